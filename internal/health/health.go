@@ -78,9 +78,10 @@ func (p *Problems) Set(kind Kind, text string) {
 	defer p.mu.Unlock()
 	next := slices.Clone(p.Now())
 	i := slices.IndexFunc(next, func(known Problem) bool { return known.Kind == kind })
+	// The list changes before the log says so. Then an operator who reads the line finds the same in /readyz.
 	switch {
 	case i < 0 && text != "":
-		next = append(next, Problem{Kind: kind, Text: text, Since: time.Now()})
+		p.now.Store(new(append(next, Problem{Kind: kind, Text: text, Since: time.Now()})))
 		if kind.NotReady {
 			p.logger.Error("not ready: "+text, zap.String("problem", kind.Name))
 		} else {
@@ -88,11 +89,12 @@ func (p *Problems) Set(kind Kind, text string) {
 		}
 	case i >= 0 && text != "":
 		next[i].Text = text
+		p.now.Store(&next)
 	case i >= 0:
-		p.logger.Info("a problem is over", zap.String("problem", kind.Name), zap.Duration("lasted", time.Since(next[i].Since)))
-		next = slices.Delete(next, i, i+1)
+		lasted := time.Since(next[i].Since)
+		p.now.Store(new(slices.Delete(next, i, i+1)))
+		p.logger.Info("a problem is over", zap.String("problem", kind.Name), zap.Duration("lasted", lasted))
 	}
-	p.now.Store(&next)
 }
 
 // Now returns the problems that the node has now. The oldest is first. The caller must not change the slice.

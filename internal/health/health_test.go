@@ -3,12 +3,14 @@ package health
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 )
 
@@ -48,5 +50,20 @@ func TestTheManualExplainsEachProblem(t *testing.T) {
 		if row := fmt.Sprintf("| `%s` | %d |", kind.Name, status); !strings.Contains(string(manual), row) {
 			t.Errorf("docs/operations.md has no row %q", row)
 		}
+	}
+}
+
+func TestTheListChangesBeforeTheLogSaysSo(t *testing.T) {
+	var problems *Problems
+	var listed []bool
+	core, _ := observer.New(zap.InfoLevel)
+	problems = New(zap.New(core, zap.Hooks(func(zapcore.Entry) error {
+		listed = append(listed, problems.Has(DiskLow))
+		return nil
+	})))
+	problems.Set(DiskLow, "make room")
+	problems.Set(DiskLow, "")
+	if !slices.Equal(listed, []bool{true, false}) {
+		t.Errorf("listed at the begin and at the end: %v", listed)
 	}
 }
