@@ -586,6 +586,18 @@ paths:
       responses:
         "200": { description: The records., content: { application/x-ndjson: { schema: { type: string } } } }
         "503": { $ref: "#/components/responses/Problem" }
+  /debug/pprof/{name}:
+    get:
+      operationId: getProfile
+      security: [{ token: [admin] }]
+      summary: Show where the node spends time or memory
+      parameters:
+        - { name: name, in: path, required: true, schema: { type: string }, description: "`profile` for the processor, `heap`, `allocs` or `goroutine`." }
+        - { name: seconds, in: query, schema: { type: integer, minimum: 1, maximum: 300, default: 30 }, description: How long the node records `profile`. }
+      responses:
+        "200": { description: A profile for `go tool pprof`., content: { application/octet-stream: { schema: { type: string } } } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
   /v1/coherence:
     post:
       operationId: startCoherenceCheck

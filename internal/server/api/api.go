@@ -171,6 +171,8 @@ func (a *API) adminResources() resources {
 		"/v1/keyring/use":     {http.MethodPost: {access.Admin, ofNode(a.stepKeyring(keyring.Use))}},
 		"/v1/keyring/remove":  {http.MethodPost: {access.Admin, ofNode(a.stepKeyring(keyring.Remove))}},
 
+		"/debug/pprof/{name}": {http.MethodGet: {access.Admin, ofNode(getProfile)}},
+
 		"/metrics": {http.MethodGet: {access.Metrics, ofNode(a.Metrics.ServeHTTP)}},
 	}
 }
