@@ -230,9 +230,10 @@ redis-apps: e2e-tools redis-apps-tools ## run applications made for Redis on kla
 
 .PHONY: redis-apps-tools
 redis-apps-tools:
-	@command -v redis-server >/dev/null && php -m | grep -q redis && /usr/bin/python3 -c 'import django_redis, flask_session' 2>/dev/null || \
+	@command -v redis-server >/dev/null && php -m | grep -q redis && /usr/bin/python3 -c 'import django_redis, flask_session' 2>/dev/null && \
+		/usr/bin/ruby -r redis-rack -r webrick -e '' 2>/dev/null || \
 		{ $(call as-root,apt-get update -q) && $(call as-root,RUNLEVEL=1 apt-get install -qy --no-install-recommends \
-			redis-server php-cli php-redis python3-django python3-django-redis python3-flask-session); }
+			redis-server php-cli php-redis python3-django python3-django-redis python3-flask-session ruby ruby-redis-rack ruby-webrick); }
 	@mkdir -p bin/redis-apps
 	cp test/redis/apps/{package.json,express.mjs} bin/redis-apps
 	npm install --silent --no-audit --no-fund --no-package-lock --ignore-scripts --legacy-peer-deps --prefix bin/redis-apps

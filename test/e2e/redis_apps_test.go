@@ -36,6 +36,7 @@ var redisApps = []redisApp{
 	{"Django, counters in its cache", "python", "/cache", true},
 	{"Flask-Session", "python", "/flask", false},
 	{"redis-py, values under its lock", "python", "/lock", true},
+	{"Ruby, Rack sessions with redis-rack", "ruby", "", false},
 	{"Go, scs", "go", "/scs", false},
 	{"Go, gorilla with redistore", "go", "/gorilla", false},
 }
