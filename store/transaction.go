@@ -28,14 +28,18 @@ const (
 	Delete
 )
 
-// MaxChanges is the maximum number of changes in a transaction. All values together may have MaxValueBytes. etcd allows 128 operations,
-// and its driver needs two for a change.
-const MaxChanges = 61
+// MaxChanges is the maximum number of changes in a transaction. All values together may have MaxValueBytes. A driver may have a lower limit.
+// Then it returns ErrTooLarge.
+const MaxChanges = 10_000
+
+// PortableChanges is the number of changes that every store accepts in a transaction. By default etcd allows 128 operations, and its
+// driver needs two for a change.
+const PortableChanges = 61
 
 // CheckTransaction returns an error for changes that no store accepts. Every driver calls it first in Transact.
 func CheckTransaction(changes []Change) error {
 	if len(changes) > MaxChanges {
-		return fmt.Errorf("%w: a transaction of %d records, at most %d are allowed", ErrInvalid, len(changes), MaxChanges)
+		return fmt.Errorf("%w: a transaction of %d records, at most %d are allowed", ErrTooLarge, len(changes), MaxChanges)
 	}
 	bytes, keys := 0, make(map[proto.Key]bool, len(changes))
 	for _, c := range changes {

@@ -29,7 +29,7 @@ type Written struct {
 }
 
 // maxChanges is the maximum number of documents in a transaction. The store needs one more change for the memory of an operation.
-const maxChanges = store.MaxChanges - 1
+const maxChanges = store.PortableChanges - 1
 
 // Transact makes all changes in one step, or none if a condition is not met. The condition is still true when the changes are made.
 // written has the result of each change, at the same index. Each document may occur once. unconfirmed is about the deleted documents,

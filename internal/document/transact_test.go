@@ -146,7 +146,7 @@ func TestBadTransactionsChangeNothing(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		fine := Change{ID: "a", Draft: draft("x")}
 		many := []Change{fine}
-		for i := range store.MaxChanges {
+		for i := range store.PortableChanges {
 			many = append(many, Change{ID: strconv.Itoa(i), Draft: draft("x")})
 		}
 		for name, c := range map[string]struct {

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// maxKeys is how many keys are written at once. A transaction of klatch can change 60.
+	// maxKeys is how many keys are written at once. Every store accepts a transaction of this size.
 	maxKeys = 50
 	// maxBytes is how many bytes of values are collected before they are written.
 	maxBytes = 4 << 20

@@ -137,7 +137,7 @@ func (u *Unit) add(v *usedValue) {
 }
 
 // Full reports whether the unit has used so many values that the next command should begin a new one.
-func (u *Unit) Full() bool { return len(u.order) > store.MaxChanges/2 }
+func (u *Unit) Full() bool { return len(u.order) > store.PortableChanges/2 }
 
 // Isolate makes the changes of the unit depend on all values that it has read until now. Call it after a command that has read one
 // value to write another one, and after MULTI and scripts. Without Isolate, the unit only checks the values that it writes.

@@ -51,6 +51,7 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	config.StrictReconfigCheck = false // plan is safe, and can replace a dead member sooner
 	config.MaxLearners = maxLearners
 	config.MaxRequestBytes = maxRequestBytes
+	config.MaxTxnOps += 2 * store.MaxChanges // the driver needs two operations for a change
 	// etcd keeps this many proposals in memory, even if they are large.
 	config.SnapshotCount, config.SnapshotCatchUpEntries = 1000, 200
 	config.PeerTLSInfo = certificates

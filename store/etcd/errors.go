@@ -37,9 +37,11 @@ func refused(err error) error {
 	case errors.Is(err, rpctypes.ErrRequestTooLarge),
 		status.Code(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "larger than max"): // from gRPC
 		return fmt.Errorf("%w: etcd allows less, see its option --max-request-bytes: %w", store.ErrTooLarge, err)
+	case errors.Is(err, rpctypes.ErrTooManyOps):
+		return fmt.Errorf("%w: etcd allows fewer changes in a transaction, see its option --max-txn-ops: %w", store.ErrTooLarge, err)
 	case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrAuthFailed), errors.Is(err, rpctypes.ErrUserEmpty),
 		errors.Is(err, rpctypes.ErrUserNotFound), errors.Is(err, rpctypes.ErrCompacted), errors.Is(err, rpctypes.ErrNoSpace),
-		errors.Is(err, rpctypes.ErrTooManyOps), errors.Is(err, rpctypes.ErrDuplicateKey), errors.Is(err, rpctypes.ErrEmptyKey):
+		errors.Is(err, rpctypes.ErrDuplicateKey), errors.Is(err, rpctypes.ErrEmptyKey):
 		return unavailable(err)
 	}
 	return nil

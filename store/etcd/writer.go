@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// maxOps is etcd's limit for the operations of a transaction. The operations of the largest transaction inside it count too.
+	// maxOps is etcd's default limit for the operations of a transaction. The operations of the largest transaction inside it count too.
+	// A larger write is sent alone.
 	maxOps = 128
 	// maxBytes is when a batch is large enough: larger ones are not faster.
 	maxBytes = 100 << 10

@@ -19,6 +19,8 @@ const (
 	undecidedTTL = 10 * time.Minute
 	// cleanupTime limits how long a transaction takes to put its records in order after it was decided.
 	cleanupTime = 5 * time.Second
+	// maxChanges limits a transaction, because it should end before other writers lose their patience.
+	maxChanges = 1024
 )
 
 // errInterrupted is returned by a transaction that has met another one, and was rolled back.
@@ -28,6 +30,9 @@ var errInterrupted = errors.New("another transaction came in between")
 func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
 	if err := store.CheckTransaction(changes); err != nil {
 		return nil, err
+	}
+	if len(changes) > maxChanges {
+		return nil, fmt.Errorf("%w: a transaction of %d records, this store allows %d", store.ErrTooLarge, len(changes), maxChanges)
 	}
 	if len(changes) == 0 {
 		return nil, nil

@@ -147,20 +147,26 @@ func (s *suite) transactInvalid() {
 }
 
 func (s *suite) transactSizes() {
-	var most []store.Change
-	for i := range store.MaxChanges {
-		most = append(most, s.change(store.Put, strconv.Itoa(i), ofLength(i), store.Absent))
+	var many []store.Change
+	for i := range store.MaxChanges + 1 {
+		many = append(many, s.change(store.Put, strconv.Itoa(i), ofLength(i%100), store.Absent))
 	}
-	s.refuses(store.ErrInvalid, append(most, s.change(store.Put, "one more", "", store.Absent))...)
+	s.refuses(store.ErrTooLarge, many...)
 	s.wantsNothing(s.key("0"))
-	for i, cas := range s.commit(most...) {
-		s.wants(s.key(strconv.Itoa(i)), ofLength(i), cas)
+	written, err := s.store.Transact(s.ctx, many[:4*store.PortableChanges])
+	if errors.Is(err, store.ErrTooLarge) {
+		written = s.commit(many[:store.PortableChanges]...)
+	} else if err != nil {
+		s.Fatal(err)
+	}
+	for i, cas := range written {
+		s.wants(s.key(strconv.Itoa(i)), ofLength(i%100), cas)
 	}
 
 	const half = store.MaxValueBytes / 2
 	s.refuses(store.ErrTooLarge, s.change(store.Put, "a", ofLength(half), store.Any), s.change(store.Put, "b", ofLength(half+1), store.Any))
 	s.wantsNothing(s.key("a"))
-	written := s.commit(s.change(store.Put, "a", ofLength(half), store.Any), s.change(store.Put, "b", ofLength(half), store.Any))
+	written = s.commit(s.change(store.Put, "a", ofLength(half), store.Any), s.change(store.Put, "b", ofLength(half), store.Any))
 	s.wants(s.key("b"), ofLength(half), written[1])
 }
 

@@ -50,11 +50,17 @@ func exists(c *call) error {
 }
 
 func del(c *call) error {
-	deleted := int64(0)
-	for _, key := range c.args {
+	deleted, err := c.delete(c.args)
+	c.out.integer(deleted)
+	return err
+}
+
+// delete deletes keys, and returns how many of them had a value.
+func (c *call) delete(keys [][]byte) (deleted int64, err error) {
+	for _, key := range keys {
 		v, err := c.get(key)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		if v == nil {
 			continue
@@ -66,11 +72,10 @@ func del(c *call) error {
 			err = c.set(key, nil)
 		}
 		if err != nil {
-			return err
+			return 0, err
 		}
 	}
-	c.out.integer(deleted)
-	return nil
+	return deleted, nil
 }
 
 var typeNames = map[proto.ValueType]string{proto.StringValue: "string", proto.HashValue: "hash"}

@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/value"
+	"klatch/store"
 )
 
 const (
@@ -234,7 +236,9 @@ func (c *connection) write(ctx context.Context, now time.Time, rest []request) (
 			continue
 		}
 		c.reading = call{ctx: ctx, values: c.values, server: c.server, database: c.database, out: &c.out, now: now}
-		c.call(&c.reading, rest[0])
+		if err := c.call(&c.reading, rest[0]); err != nil {
+			c.out.failure(replyOf(err))
+		}
 		rest = rest[1:]
 	}
 	return refused
@@ -247,7 +251,10 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 		c.out.buf = c.out.buf[:begin]
 		for done = 0; done < len(rest) && !u.Full(); done++ {
 			made, answer := c.newCall(ctx, u), len(c.out.buf)
-			c.call(made, rest[done])
+			if err := c.call(made, rest[done]); err != nil {
+				done++
+				return err
+			}
 			if made.unsaved && done > 0 {
 				c.out.buf = c.out.buf[:answer]
 				return nil
@@ -259,13 +266,39 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 		}
 		return nil
 	})
-	if err != nil {
-		c.out.buf = c.out.buf[:begin]
+	if err == nil {
+		return done, refused
+	}
+	c.out.buf = c.out.buf[:begin]
+	tooLarge := errors.Is(err, store.ErrTooLarge) || errors.Is(err, value.ErrTooLarge)
+	switch name := rest[0].command.name; {
+	case tooLarge && done > 1: // the commands of a pipeline may belong to different requests, so only the one over the limit may fail
+		return c.writeTogether(ctx, rest[:done/2])
+	case tooLarge && (name == "del" || name == "unlink"):
+		c.deleteInParts(ctx, rest[0].args)
+	default:
 		for range done {
 			c.out.failure(replyOf(err))
 		}
 	}
-	return done, refused
+	return done, nil
+}
+
+// deleteInParts answers a DEL with more keys than a transaction may have. Libraries send one to clear a cache.
+func (c *connection) deleteInParts(ctx context.Context, keys [][]byte) {
+	var all, deleted int64
+	for part := range slices.Chunk(keys, store.PortableChanges) {
+		err := c.values.Do(ctx, func(u *value.Unit) (err error) {
+			deleted, err = c.newCall(ctx, u).delete(part)
+			return err
+		})
+		if err != nil {
+			c.out.failure(replyOf(fmt.Errorf("only some of the keys were deleted, send the command again: %v", err)))
+			return
+		}
+		all += deleted
+	}
+	c.out.integer(all)
 }
 
 // newCall returns a call in a unit of work.
@@ -273,12 +306,19 @@ func (c *connection) newCall(ctx context.Context, unit *value.Unit) *call {
 	return &call{ctx: ctx, values: c.values, server: c.server, unit: unit, database: c.database, out: &c.out, now: unit.Now}
 }
 
-// call runs one command, and answers its error.
-func (c *connection) call(made *call, r request) {
+// call runs one command, and answers the errors that Redis has too. It returns other errors, such as a failure of the store. They can
+// stop a command in the middle, so the caller must not commit the unit of work.
+func (c *connection) call(made *call, r request) error {
 	begin := len(c.out.buf)
 	made.args = r.args
-	if err := r.command.run(made); err != nil {
-		c.out.buf = c.out.buf[:begin]
-		c.out.failure(replyOf(err))
+	err := r.command.run(made)
+	if err == nil {
+		return nil
 	}
+	c.out.buf = c.out.buf[:begin]
+	if answer, ok := errors.AsType[errorReply](err); ok {
+		c.out.failure(answer)
+		return nil
+	}
+	return err
 }

@@ -15,6 +15,7 @@ import (
 
 	"klatch/internal/value"
 	"klatch/proto"
+	"klatch/store"
 	"klatch/store/memory"
 )
 
@@ -311,4 +312,40 @@ func TestALongPipelineIsAnsweredInOrder(t *testing.T) {
 		want = append(want, fmt.Sprintf("+OK | $%d | %d | :%d", len(fmt.Sprint(i)), i, i+1))
 	}
 	c.expect(strings.Join(commands, "; "), strings.Join(want, " | "))
+}
+
+// numbered repeats format with the numbers from 0 to n-1.
+func numbered(format string, n int) string {
+	var all strings.Builder
+	for i := range n {
+		fmt.Fprintf(&all, format, i)
+	}
+	return all.String()
+}
+
+// encoded returns a command in the form of client libraries, because an inline command has 64 KiB at most.
+func encoded(command string) string {
+	var r reply
+	r.texts(strings.Fields(command))
+	return string(r.buf)
+}
+
+func TestATransactionChangesThousandsOfKeys(t *testing.T) {
+	c := connect(t, start(t, ""))
+	c.expect("multi; "+encoded("mset"+numbered(" k%d v", 2000))+"expire k1999 100; exec; dbsize", "+OK | +QUEUED | +QUEUED | *2 | +OK | :1 | :2000")
+}
+
+func TestDelTakesMoreKeysThanATransaction(t *testing.T) {
+	c := connect(t, start(t, ""))
+	c.expect(encoded("mset"+numbered(" k%d v", store.MaxChanges))+"set more v", "+OK | +OK")
+	c.expect(encoded("del more none"+numbered(" k%d", store.MaxChanges))+"dbsize", ":10001 | :0")
+}
+
+func TestACommandOverALimitChangesNothingAndFailsAlone(t *testing.T) {
+	const tooLarge = "-ERR string exceeds maximum allowed size (session.max-bytes)"
+	c := connect(t, start(t, ""))
+	c.expect(encoded("mset a 1 b "+strings.Repeat("x", 1<<20+1))+"exists a", tooLarge+" | :0")
+	c.expect(encoded("set full "+strings.Repeat("x", 1<<20)), "+OK")
+	c.expect("multi; set a 1; append full x; exec; exists a", "+OK | +QUEUED | +QUEUED | "+tooLarge+" | :0")
+	c.expect("incr a; incr a; append full x; incr a", ":1 | :2 | "+tooLarge+" | :3")
 }

@@ -112,8 +112,8 @@ func exec(c *connection, ctx context.Context, _ [][]byte) error {
 		for _, r := range queued.requests {
 			if r.connection != nil {
 				c.runOnConnection(ctx, r.connection, r.args)
-			} else {
-				c.call(c.newCall(ctx, u), r)
+			} else if err := c.call(c.newCall(ctx, u), r); err != nil {
+				return err
 			}
 		}
 		u.Isolate()
