@@ -217,6 +217,12 @@ func (c *Cluster) Publish(items ...proto.Item) { c.sender.publish(items, nil) }
 // A node that has not confirmed may still be alive and use old copies. This lasts at most three seconds after the last
 // message that the node received from this one. Then the node checks every read against the store.
 func (c *Cluster) Confirm(ctx context.Context, items ...proto.Item) (unconfirmed []string) {
+	if c.health.alone() {
+		c.Publish(items...)
+		if c.health.alone() { // a peer that joins from now on begins with a fence
+			return []string{}
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 	defer cancel()
 	w := newWaiter()

@@ -60,6 +60,13 @@ func (h *peerHealth) addWaiter(w *waiter, seq uint64, now time.Time) {
 	w.closeIfDone()
 }
 
+// alone reports whether this node knows of no other node, so that there is no confirmation to wait for.
+func (h *peerHealth) alone() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.known) == 0 && len(h.unheard) == 0
+}
+
 // hasWaiters reports whether a call of Confirm is waiting.
 func (h *peerHealth) hasWaiters() bool {
 	h.mu.Lock()

@@ -14,6 +14,9 @@ import (
 const (
 	// logBytes is the maximum size of the write-ahead log after a burst of writes. SQLite cuts a longer log to this size.
 	logBytes = 64 << 20
+	// checkpointPages is the length of the log at which SQLite copies it into the file, in pages of 4 KiB. A page that has changed
+	// several times is copied once. With SQLite's default of 1000, nearly every large commit is followed by a checkpoint.
+	checkpointPages = 4000
 
 	writerCacheKiB = 16 << 10
 	readerCacheKiB = 8 << 10
@@ -99,7 +102,8 @@ func (d *dialer) dial(pragmas string) (*sqlite3.Conn, error) {
 
 func (d *dialer) dialWriter() (*sqlite3.Conn, error) {
 	// With synchronous = full, each commit waits for the disk. So a write that has returned survives a loss of power.
-	return d.dial(fmt.Sprintf("PRAGMA synchronous = full; PRAGMA cache_size = -%d; PRAGMA journal_size_limit = %d", writerCacheKiB, logBytes))
+	return d.dial(fmt.Sprintf("PRAGMA synchronous = full; PRAGMA cache_size = -%d; PRAGMA journal_size_limit = %d; PRAGMA wal_autocheckpoint = %d",
+		writerCacheKiB, logBytes, checkpointPages))
 }
 
 func (d *dialer) dialReader() (*sqlite3.Conn, error) {
