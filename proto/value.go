@@ -7,7 +7,7 @@ import (
 
 const (
 	valueSchema = 1
-	valueFields = 12
+	valueFields = 13
 )
 
 // Value is the record of one key of the Redis protocol, or the tombstone of a deleted key.
@@ -30,6 +30,9 @@ type Value struct {
 	// Changes has the last changes of a session in JSON, the oldest first. It has all changes after the version ChangesAfter.
 	Changes      []MemberChange
 	ChangesAfter Version
+
+	// Joint is the version of the last write that readers must see together with writes of other values, as after MSET.
+	Joint Version
 
 	newer newerElements
 }
@@ -96,6 +99,7 @@ func (v *Value) Encode() []byte {
 		e.uint(uint64(c.Before))
 	}
 	e.version(v.ChangesAfter)
+	e.version(v.Joint)
 	e.raw(v.newer.encoded)
 	return e.buf.Bytes()
 }
@@ -115,7 +119,7 @@ func DecodeValue(p []byte) (*Value, error) {
 	for range d.array(0) / 4 {
 		record.Changes = append(record.Changes, MemberChange{d.version(), uint32(d.uint()), uint32(d.uint()), uint32(d.uint())})
 	}
-	record.ChangesAfter = d.version()
+	record.ChangesAfter, record.Joint = d.version(), d.version()
 	record.newer = d.newer()
 	return closeRecord(d, "value record", record)
 }

@@ -52,15 +52,26 @@ func (n *Node) serveRedis() {
 
 // loginRedis returns the values that a client may use. The user is the name of a token and the password is its secret. A token for one
 // tenant gives the values of this tenant.
-func (n *Node) loginRedis(ctx context.Context, address, name, password string) *value.Manager {
+func (n *Node) loginRedis(ctx context.Context, address, name, password string) redis.Grant {
 	token := n.guard.Login(name, password)
 	if token == nil {
 		n.guard.Refuse(ctx, address, access.UnknownToken, name)
 		return nil
 	}
+	if n.valuesOf(token) == nil {
+		n.guard.Refuse(ctx, address, access.OtherScope, name)
+		return nil
+	}
+	return func() *value.Manager { return n.valuesOf(n.guard.Renew(token)) }
+}
+
+// valuesOf returns the values that a token may change, or nil.
+func (n *Node) valuesOf(token *access.Token) *value.Manager {
+	if token == nil {
+		return nil
+	}
 	found, err := n.tenants.byName(token.Tenant())
 	if err != nil || !token.Allows(access.Write, found.Name) {
-		n.guard.Refuse(ctx, address, access.OtherScope, name)
 		return nil
 	}
 	return found.values

@@ -86,6 +86,14 @@ func (m *Manager) Tenant(name string, maxBytes int) *Manager {
 	return &other
 }
 
+// Space returns the storage space of the tenant. It is empty if m is nil.
+func (m *Manager) Space() string {
+	if m == nil {
+		return ""
+	}
+	return m.opts.Tenant
+}
+
 // Close stops the reads and background tasks of the managers of all tenants.
 func (m *Manager) Close() {
 	m.end()

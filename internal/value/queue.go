@@ -101,14 +101,16 @@ func (u *Unit) save() []usedValue {
 
 // restore undoes all changes since save. Values that were read since then stay, because reading changes nothing.
 func (u *Unit) restore(saved []usedValue) {
+	u.bytes = 0
 	for i, v := range u.order {
 		switch {
 		case i < len(saved):
 			*v = saved[i]
+			u.bytes += v.bytes
 		case v.assumed:
 			delete(u.used, v.unitKey)
 		default:
-			v.now, v.written, v.touched = nil, false, false
+			v.now, v.written, v.touched, v.bytes = nil, false, false, 0
 			if v.base != nil {
 				v.now = v.base.Value.value(u.Now, v.flushed)
 			}

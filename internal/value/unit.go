@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -24,6 +25,8 @@ type Unit struct {
 	level   near.Level
 	used    map[unitKey]*usedValue
 	order   []*usedValue // in the order of their first use
+	bytes   int          // of the values that it will write
+	joint   bool         // see Join
 }
 
 // unitKey names a value in a unit.
@@ -39,6 +42,7 @@ type usedValue struct {
 	base    *near.Copy[*revision] // nil if there is no record
 	now     *Value                // with the changes of the unit; nil if there is no value
 	written bool
+	bytes   int  // its part of Unit.bytes
 	touched bool // a client has moved the deadline
 	flushed proto.Version
 	checked bool // the changes of the unit are only right if this value has not changed
@@ -71,7 +75,25 @@ func (u *Unit) Set(database int, name []byte, value *Value) error {
 	default:
 		v.now, v.written, v.touched = value, true, false
 	}
+	return u.weigh(v)
+}
+
+// weigh counts a changed value. It returns an error as soon as the store would refuse the unit, so that no script fills the memory.
+func (u *Unit) weigh(v *usedValue) error {
+	u.bytes, v.bytes = u.bytes-v.bytes, 0
+	if v.written && v.now != nil {
+		v.bytes = size(v.now)
+	}
+	if u.bytes += v.bytes; u.bytes > store.MaxValueBytes {
+		return fmt.Errorf("%w: one step may write %d bytes", store.ErrTooLarge, store.MaxValueBytes)
+	}
 	return nil
+}
+
+// Changed reports whether the unit has changed a key. Work of several clients may share a unit.
+func (u *Unit) Changed(database int, name []byte) bool {
+	v := u.used[unitKey{database, string(name)}]
+	return v != nil && v.written
 }
 
 // Put is like Set for a caller that does not need the old value. If this node has no copy of the record, Put does not read the store, but
@@ -89,8 +111,9 @@ func (u *Unit) Put(database int, name []byte, value *Value) error {
 	if err != nil {
 		return err
 	}
-	u.add(&usedValue{unitKey: key, key: record, flushed: flushed, now: value, written: true, assumed: true})
-	return nil
+	v := &usedValue{unitKey: key, key: record, flushed: flushed, now: value, written: true, assumed: true}
+	u.add(v)
+	return u.weigh(v)
 }
 
 // Release deletes a lock. If it has a deadline, and the store loses power before the next write, it is there again until its deadline. So
@@ -119,7 +142,11 @@ func (u *Unit) use(database int, name []byte) (*usedValue, error) {
 		return nil, err
 	}
 	id := string(recordID(nil, database, name))
-	base, err := u.manager.read(u.ctx, id, near.Want{Level: u.level, Arrived: u.Now})
+	want := near.Want{Level: u.level, Arrived: u.Now}
+	if u.manager.mode(name) == Latest {
+		want.Level = near.Latest
+	}
+	base, err := u.manager.read(u.ctx, id, want)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +168,9 @@ func (u *Unit) Full() bool { return len(u.order) > store.PortableChanges/2 }
 
 // Isolate makes the changes of the unit depend on all values that it has read until now. Call it after a command that has read one
 // value to write another one, and after MULTI and scripts. Without Isolate, the unit only checks the values that it writes.
+// Isolate includes Join.
 func (u *Unit) Isolate() {
+	u.Join()
 	for _, v := range u.order {
 		v.checked = true
 	}
@@ -169,10 +198,15 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) erro
 	}
 	defer leave()
 	now := m.opts.Now()
+	var seen jointWrites // by the attempt before
 	for attempt, level := 0, near.Session; ; attempt, level = attempt+1, near.Latest {
 		u := &Unit{Now: now, ctx: ctx, manager: m, level: level, used: map[unitKey]*usedValue{}}
 		if err := work(u); err != nil {
 			return err
+		}
+		if recent := u.recentJointWrites(); len(recent) > 0 && !maps.Equal(recent, seen) {
+			seen = recent
+			continue
 		}
 		if key, only := u.onlyWrite(); only && held == (proto.Key{}) {
 			if place := m.queues.enter(key, work); place != nil {
@@ -183,6 +217,7 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) erro
 		news, err := u.commit()
 		switch {
 		case err == nil:
+			u.keepTouches()
 			leave()
 			m.tell(ctx, news, u.confirms())
 			return nil
@@ -233,7 +268,16 @@ func (u *Unit) Deleted(database int, name []byte) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return v.now == nil && (v.base == nil || v.base.Value.record.Type == 0 || v.base.Value.record.Version <= v.flushed), nil
+	return v.now == nil && (v.written || v.base == nil || v.base.Value.record.Type == 0 || v.base.Value.record.Version <= v.flushed), nil
+}
+
+// keepTouches keeps the deadlines in memory that the unit has moved without a write.
+func (u *Unit) keepTouches() {
+	for _, v := range u.order {
+		if v.touched && !v.written {
+			v.base.Value.touched.Store(v.now)
+		}
+	}
 }
 
 // commit writes the changes, and returns the news of them.
@@ -245,10 +289,8 @@ func (u *Unit) commit() ([]proto.Item, error) {
 	for _, v := range u.order {
 		switch {
 		case v.written:
-			write := v.write(m, u.Now)
+			write := v.write(m, u.Now, u.joint && len(u.order) > 1)
 			writes, news = append(writes, write), append(news, write.News...)
-		case v.touched:
-			v.base.Value.touched.Store(v.now)
 		case v.checked:
 			check := store.Change{Verb: store.Check, Key: v.key, PutOptions: store.PutOptions{CAS: store.Absent}}
 			if v.base != nil {
@@ -272,7 +314,7 @@ func (u *Unit) commit() ([]proto.Item, error) {
 const kept = 15 * time.Minute
 
 // write returns the write that puts the changed value, or a tombstone, in the place of the old record.
-func (v *usedValue) write(m *Manager, now time.Time) casput.Write[*revision] {
+func (v *usedValue) write(m *Manager, now time.Time, joint bool) casput.Write[*revision] {
 	next := &Value{}
 	if v.base != nil {
 		next = v.base.Value.record.Clone()
@@ -288,6 +330,9 @@ func (v *usedValue) write(m *Manager, now time.Time) casput.Write[*revision] {
 	}
 	next.Name = v.name
 	next.Stamp(m.opts.Clock.Next(max(next.Version, v.flushed)), m.opts.Writer)
+	if joint {
+		next.Joint = next.Version
+	}
 	if next.ChangesAfter == 0 {
 		next.ChangesAfter = next.Version
 	}

@@ -7,13 +7,11 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"klatch/internal/value"
 )
 
 // clientInfo is what CLIENT LIST shows of a connection. The connection replaces it when something changes.
 type clientInfo struct {
-	values                 *value.Manager
+	space                  string // of the tenant; empty until the client has logged in
 	name, library, release string
 	database               int
 	resp3, tracking        bool
@@ -59,7 +57,7 @@ func client(c *connection, _ context.Context, args [][]byte) error {
 	case is(what, "list"):
 		var text strings.Builder
 		for _, other := range c.server.clients() {
-			if other.info.Load().values == c.values { // a client sees only the clients of its own tenant
+			if other.info.Load().space == c.values.Space() { // a client sees only the clients of its own tenant
 				text.WriteString(other.describe() + "\n")
 			}
 		}

@@ -114,12 +114,16 @@ func auth(c *connection, ctx context.Context, args [][]byte) error {
 }
 
 func (c *connection) login(ctx context.Context, name, password string) error {
-	values := c.server.Login(ctx, c.net.RemoteAddr().String(), name, password)
+	grant := c.server.Login(ctx, c.net.RemoteAddr().String(), name, password)
+	if grant == nil {
+		return errWrongPass
+	}
+	values := grant()
 	if values == nil {
 		return errWrongPass
 	}
-	c.values, c.reader.known = values, true
-	c.change(func(i *clientInfo) { i.values = values })
+	c.values, c.grant, c.reader.known = values, grant, true
+	c.change(func(i *clientInfo) { i.space = values.Space() })
 	return nil
 }
 
@@ -133,8 +137,8 @@ func quit(c *connection, _ context.Context, _ [][]byte) error {
 func reset(c *connection, _ context.Context, _ [][]byte) error {
 	c.endTracking()
 	c.multi, c.watched, c.database, c.out.resp3 = nil, nil, 0, false
-	c.values, c.reader.known = c.server.Values, c.server.Values != nil
-	c.info.Store(&clientInfo{values: c.values})
+	c.values, c.grant, c.reader.known = c.server.Values, nil, c.server.Values != nil
+	c.info.Store(&clientInfo{space: c.values.Space()})
 	c.out.status("RESET")
 	return nil
 }

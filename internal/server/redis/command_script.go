@@ -49,8 +49,11 @@ type scripts struct {
 	pool *script.Pool
 
 	mu       sync.Mutex // guards compiled
-	compiled map[string]*compiledScript
+	compiled map[scriptID]*compiledScript
 }
+
+// scriptID names a script of one tenant.
+type scriptID struct{ space, hash string }
 
 type compiledScript struct {
 	*lua.FunctionProto
@@ -61,14 +64,14 @@ type compiledScript struct {
 const maxCompiled = 500
 
 func newScripts() *scripts {
-	return &scripts{pool: script.NewPool(redisLibrary), compiled: map[string]*compiledScript{}}
+	return &scripts{pool: script.NewPool(redisLibrary), compiled: map[scriptID]*compiledScript{}}
 }
 
 // find returns a script that this node has compiled before, or nil.
-func (s *scripts) find(hash string) *compiledScript {
+func (s *scripts) find(id scriptID) *compiledScript {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.compiled[hash]
+	return s.compiled[id]
 }
 
 func (s *scripts) forget() {
@@ -78,8 +81,8 @@ func (s *scripts) forget() {
 }
 
 // compile returns the compiled form of a script.
-func (s *scripts) compile(hash, text string) (*compiledScript, error) {
-	if known := s.find(hash); known != nil {
+func (s *scripts) compile(id scriptID, text string) (*compiledScript, error) {
+	if known := s.find(id); known != nil {
 		return known, nil
 	}
 	text, readOnly, err := cutShebang(text)
@@ -96,7 +99,7 @@ func (s *scripts) compile(hash, text string) (*compiledScript, error) {
 	if len(s.compiled) >= maxCompiled {
 		clear(s.compiled)
 	}
-	s.compiled[hash] = made
+	s.compiled[id] = made
 	return made, nil
 }
 
@@ -142,7 +145,7 @@ func eval(c *call) error {
 		return err
 	}
 	hash := hashOf(c.args[0])
-	compiled, err := c.server.scripts.compile(hash, string(c.args[0]))
+	compiled, err := c.server.scripts.compile(scriptID{c.values.Space(), hash}, string(c.args[0]))
 	if err != nil {
 		return err
 	}
@@ -173,7 +176,7 @@ func evalsha(c *call) error {
 		return err
 	}
 	hash := string(lower(c.args[0]))
-	compiled := c.server.scripts.find(hash)
+	compiled := c.server.scripts.find(scriptID{c.values.Space(), hash})
 	if compiled == nil {
 		known, err := c.storedScripts()
 		if err != nil {
@@ -183,7 +186,7 @@ func evalsha(c *call) error {
 		if text == nil {
 			return errNoScript
 		}
-		if compiled, err = c.server.scripts.compile(hash, string(text)); err != nil {
+		if compiled, err = c.server.scripts.compile(scriptID{c.values.Space(), hash}, string(text)); err != nil {
 			return err
 		}
 	}
@@ -209,7 +212,7 @@ func (c *call) checkKeys() error {
 func (c *call) runScript(hash string, compiled *compiledScript) error {
 	keys, _ := integer(c.args[1]) // see checkKeys
 	c.readOnly = c.readOnly || compiled.readOnly
-	result, err := c.server.scripts.pool.Run(c.ctx, compiled.FunctionProto, map[string]lua.LValue{
+	result, err := c.server.scripts.pool.Run(c.ctx, c.values.Space(), compiled.FunctionProto, map[string]lua.LValue{
 		"KEYS": list(c.args[2 : 2+keys]), "ARGV": list(c.args[2+keys:]),
 	}, c)
 	if c.failed != nil {
@@ -248,7 +251,7 @@ func scriptCommand(c *call) error {
 	switch what := c.args[0]; {
 	case is(what, "load") && len(c.args) == 2:
 		hash := hashOf(c.args[1])
-		if _, err := c.server.scripts.compile(hash, string(c.args[1])); err != nil {
+		if _, err := c.server.scripts.compile(scriptID{c.values.Space(), hash}, string(c.args[1])); err != nil {
 			return err
 		}
 		c.out.text(hash)
@@ -325,6 +328,7 @@ func (c *call) fromScript(l *lua.LState) lua.LValue {
 			return luaError("ERR Lua redis lib command arguments must be strings or integers")
 		}
 		args[i] = []byte(lua.LVAsString(value))
+		script.Spend(l, len(args[i]))
 	}
 	if len(args) == 0 {
 		return luaError("ERR Please specify at least one argument for this redis lib call")
@@ -357,6 +361,7 @@ func (c *call) fromScript(l *lua.LState) lua.LValue {
 		}
 		return luaError(own)
 	}
+	script.Spend(l, len(inner.out.buf))
 	answer, _ := toLua(inner.out.buf)
 	return answer
 }

@@ -101,7 +101,7 @@ func commandCommand(c *connection, _ context.Context, args [][]byte) error {
 // lastKeys has the commands with more than one key: the index of the last key, and the distance between two.
 var lastKeys = map[string][2]int64{
 	"del": {-1, 1}, "unlink": {-1, 1}, "exists": {-1, 1}, "touch": {-1, 1}, "mget": {-1, 1}, "mset": {-1, 2}, "msetnx": {-1, 2},
-	"rename": {2, 1}, "renamenx": {2, 1}, "copy": {2, 1},
+	"rename": {2, 1}, "renamenx": {2, 1}, "copy": {2, 1}, "lcs": {2, 1},
 }
 
 func (r *reply) describe(c *command) {

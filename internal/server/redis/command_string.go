@@ -251,7 +251,7 @@ func setnx(c *call) error {
 	c.out.integer(1)
 	next := newString(c.args[1], time.Time{})
 	next.Lock = true
-	return c.set(c.args[0], next)
+	return c.setText(c.args[0], next)
 }
 
 func getset(c *call) error {
@@ -260,7 +260,7 @@ func getset(c *call) error {
 		return err
 	}
 	c.out.textOrNull(old)
-	return c.set(c.args[0], newString(c.args[1], time.Time{}))
+	return c.setText(c.args[0], newString(c.args[1], time.Time{}))
 }
 
 func getdel(c *call) error {
@@ -313,7 +313,7 @@ func mset(c *call) error {
 
 func (c *call) setAll() error {
 	for pair := range slices.Chunk(c.args, 2) {
-		if err := c.put(pair[0], newString(pair[1], time.Time{})); err != nil {
+		if err := c.setText(pair[0], newString(pair[1], time.Time{})); err != nil {
 			return err
 		}
 	}
@@ -429,6 +429,12 @@ func incrbyfloat(c *call) error {
 	return c.changeText(c.args[0], sum)
 }
 
+// The limits of a long double in Redis. Without them, one number could take minutes to read or print.
+const (
+	maxFloatBytes = 5 << 10
+	maxExponent   = 1 << 14 // of two
+)
+
 // addFloat adds to the number in a text, with the 17 digits behind the point that Redis has. No text is zero.
 func addFloat(text, by []byte) ([]byte, error) {
 	sum := new(big.Float).SetPrec(64) // as the long double of Redis
@@ -437,12 +443,15 @@ func addFloat(text, by []byte) ([]byte, error) {
 		if part == nil {
 			continue
 		}
+		if len(part) > maxFloatBytes {
+			return nil, errNotFloat
+		}
 		base := 10
 		if digits := bytes.TrimLeft(part, "+-"); len(digits) > 1 && is(digits[:2], "0x") {
 			base = 0
 		}
 		n, _, err := big.ParseFloat(string(part), base, 64, big.ToNearestEven)
-		if err != nil {
+		if err != nil || max(n.MantExp(nil), -n.MantExp(nil)) > maxExponent {
 			return nil, errNotFloat
 		}
 		if n.IsInf() {

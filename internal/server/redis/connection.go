@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -25,6 +26,10 @@ const (
 	maxPipeline = 1000
 	// keptBytes is the size up to which a connection keeps its buffers.
 	keptBytes = 64 << 10
+	// flushBytes is the size from which answers are sent before the rest of their pipeline runs.
+	flushBytes = 1 << 20
+	// loginTimeout limits how long a client may keep a connection without logging in.
+	loginTimeout = 30 * time.Second
 )
 
 // connection is one client. Only the goroutine of serve uses it.
@@ -36,14 +41,16 @@ type connection struct {
 	out    reply
 
 	values   *value.Manager // nil until the client has logged in
+	grant    Grant          // nil if the client has not sent a password
 	database int
-	closing  bool // the client has sent QUIT
+	closing  bool // the client has sent QUIT, or does not read its answers
 
 	pipeline []request
 	args     [][]byte // of all commands in pipeline
 
-	multi   *transaction // after MULTI
-	watched []watched
+	multi        *transaction // after MULTI
+	watched      []watched
+	watchedBytes int
 
 	ctx     context.Context // see limitTime
 	cancel  context.CancelFunc
@@ -62,9 +69,18 @@ type request struct {
 	args       [][]byte           // without the name
 }
 
+// severalKeys reports whether the command may use more than one key.
+func (r request) severalKeys() bool {
+	if len(r.args) < 2 {
+		return false
+	}
+	_, several := lastKeys[r.command.name]
+	return several || strings.HasPrefix(r.command.name, "eval")
+}
+
 func newConnection(s *Server, accepted net.Conn) *connection {
 	c := &connection{server: s, net: accepted, id: s.lastID.Add(1), values: s.Values, began: time.Now(), cancel: func() {}}
-	c.info.Store(&clientInfo{values: s.Values})
+	c.info.Store(&clientInfo{space: s.Values.Space()})
 	c.reader = reader{source: accepted, known: c.values != nil}
 	return c
 }
@@ -79,15 +95,17 @@ func (c *connection) serve() {
 		}
 	}()
 	defer func() { c.cancel() }()
-	for {
+	if c.values == nil {
+		defer time.AfterFunc(loginTimeout, func() {
+			if c.info.Load().space == "" {
+				c.net.Close()
+			}
+		}).Stop()
+	}
+	for c.allowed() {
 		err := c.answer(c.limitTime(time.Now()))
 		c.invalidate()
-		if len(c.out.buf) > 0 {
-			if _, writeErr := c.net.Write(c.out.buf); writeErr != nil {
-				return
-			}
-			c.out.buf = c.out.buf[:0]
-		}
+		c.flush()
 		switch {
 		case c.closing, c.server.closed.Load():
 			return
@@ -103,6 +121,30 @@ func (c *connection) serve() {
 			return
 		}
 	}
+}
+
+// allowed reports whether the client may still use the keys for which it has logged in.
+func (c *connection) allowed() bool {
+	if c.grant == nil {
+		return true
+	}
+	now := c.grant()
+	if now == nil || now.Space() != c.values.Space() {
+		return false
+	}
+	c.values = now // the settings of the tenant may have changed
+	return true
+}
+
+// flush sends the answers.
+func (c *connection) flush() {
+	if len(c.out.buf) == 0 {
+		return
+	}
+	if _, err := c.net.Write(c.out.buf); err != nil {
+		c.closing = true
+	}
+	c.out.buf = c.out.buf[:0]
 }
 
 // limitTime returns a context for the next commands, and limits the time to write their answers. Timers for each command would cost more
@@ -131,7 +173,7 @@ func (c *connection) trim() {
 // error if the connection cannot go on.
 func (c *connection) answer(ctx context.Context) error {
 	defer func() { clear(c.args); c.pipeline, c.args = c.pipeline[:0], c.args[:0] }()
-	for count := 0; !c.closing && count < maxPipeline; count++ {
+	for count := 0; !c.closing && count < maxPipeline && len(c.out.buf) < flushBytes; count++ {
 		begin := len(c.args)
 		args, err := c.reader.next(c.args)
 		if err != nil {
@@ -161,8 +203,7 @@ func (c *connection) take(ctx context.Context, args [][]byte) {
 		case wrong != nil:
 			c.refuse(ctx, wrong)
 		case c.multi != nil:
-			c.multi.queue(request{command: command, args: args[1:]})
-			c.out.status("QUEUED")
+			c.queue(ctx, request{command: command, args: args[1:]})
 		default:
 			r := request{command: command, args: args[1:]}
 			c.server.monitors.tell(c, r)
@@ -178,9 +219,10 @@ func (c *connection) take(ctx context.Context, args [][]byte) {
 		c.refuse(ctx, errUnknown(args[0], args[1:]))
 	case checkForm(command.name, command.arity, command.subcommands, args) != nil:
 		c.refuse(ctx, checkForm(command.name, command.arity, command.subcommands, args))
+	case c.multi != nil && (command.name == "monitor" || command.name == "auth"): // other clients may wait for the transaction
+		c.refuse(ctx, errorReply("ERR Command not allowed inside a transaction"))
 	case c.multi != nil && !unqueued[command.name]:
-		c.multi.queue(request{connection: command, args: args[1:]})
-		c.out.status("QUEUED")
+		c.queue(ctx, request{connection: command, args: args[1:]})
 	default:
 		c.run(ctx)
 		c.runOnConnection(ctx, command, args[1:])
@@ -225,11 +267,14 @@ func (c *connection) run(ctx context.Context) {
 	}
 }
 
-// write runs commands. Commands that only read need no unit of work, unless a command before them writes. refused is the lock that the
+// write runs commands. Commands that only read one key need no unit of work, unless a command before them writes. refused is the lock that the
 // last command wanted.
 func (c *connection) write(ctx context.Context, now time.Time, rest []request) (refused *value.Value) {
-	for len(rest) > 0 {
-		if rest[0].command.writes {
+	for first := true; len(rest) > 0; first = false {
+		if !first && len(c.out.buf) >= flushBytes {
+			c.flush()
+		}
+		if rest[0].command.writes || rest[0].severalKeys() {
 			var done int
 			done, refused = c.writeTogether(ctx, rest)
 			rest, now = rest[done:], time.Now()
@@ -249,7 +294,7 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 	begin := len(c.out.buf)
 	err := c.values.Do(ctx, func(u *value.Unit) error {
 		c.out.buf = c.out.buf[:begin]
-		for done = 0; done < len(rest) && !u.Full(); done++ {
+		for done = 0; done < len(rest) && !u.Full() && len(c.out.buf)-begin < flushBytes; done++ {
 			made, answer := c.newCall(ctx, u), len(c.out.buf)
 			if err := c.call(made, rest[done]); err != nil {
 				done++
@@ -262,6 +307,8 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 			refused = made.refused
 			if rest[done].command.isolated {
 				u.Isolate()
+			} else if rest[done].severalKeys() {
+				u.Join()
 			}
 		}
 		return nil
@@ -312,6 +359,9 @@ func (c *connection) call(made *call, r request) error {
 	begin := len(c.out.buf)
 	made.args = r.args
 	err := r.command.run(made)
+	if c.out.overflowed() {
+		err = errLongAnswer
+	}
 	if err == nil {
 		return nil
 	}

@@ -31,6 +31,9 @@ const (
 	errAborted    errorReply = "EXECABORT Transaction discarded because of previous errors."
 )
 
+// errLongAnswer is not an errorReply, because a transaction with such an answer must not be committed.
+var errLongAnswer = fmt.Errorf("%w: the answer would have more than %d bytes, ask for fewer keys", store.ErrTooLarge, maxAnswer)
+
 func errArguments(command string) errorReply {
 	return errorReply(fmt.Sprintf("ERR wrong number of arguments for '%s' command", command))
 }

@@ -7,15 +7,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"klatch/internal/value"
 )
 
 // monitors are the clients that watch all commands.
 type monitors struct {
-	count atomic.Int64                   // so that a command costs nothing while no client watches
-	mu    sync.Mutex                     // guards all
-	all   map[chan string]*value.Manager // a client sees only the commands of its tenant
+	count atomic.Int64           // so that a command costs nothing while no client watches
+	mu    sync.Mutex             // guards all
+	all   map[chan string]string // the space of each client, which sees only the commands of its tenant
 }
 
 // tell shows a command to the clients that watch. A client that reads too slowly misses some.
@@ -27,8 +25,8 @@ func (m *monitors) tell(c *connection, r request) {
 	line := fmt.Sprintf("+%d.%06d [%d %s] %q\r\n", now.Unix(), now.Nanosecond()/1000, c.database, c.net.RemoteAddr(), strings.Join(r.words(), " "))
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for watching, values := range m.all {
-		if values != c.values {
+	for watching, space := range m.all {
+		if space != c.values.Space() {
 			continue
 		}
 		select {
@@ -38,11 +36,11 @@ func (m *monitors) tell(c *connection, r request) {
 	}
 }
 
-func (m *monitors) add(lines chan string, values *value.Manager) (remove func()) {
+func (m *monitors) add(lines chan string, space string) (remove func()) {
 	m.count.Add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.all[lines] = values
+	m.all[lines] = space
 	return func() {
 		m.count.Add(-1)
 		m.mu.Lock()
@@ -54,7 +52,7 @@ func (m *monitors) add(lines chan string, values *value.Manager) (remove func())
 // monitor shows the client the commands that this node gets for its tenant, until the client sends something.
 func monitor(c *connection, _ context.Context, _ [][]byte) error {
 	lines := make(chan string, 1000)
-	defer c.server.monitors.add(lines, c.values)()
+	defer c.server.monitors.add(lines, c.values.Space())()
 	c.out.ok()
 	ended := make(chan struct{})
 	go func() { // ends with the connection, or when the client sends something
@@ -63,12 +61,14 @@ func monitor(c *connection, _ context.Context, _ [][]byte) error {
 	}()
 	for {
 		_ = c.net.SetWriteDeadline(time.Now().Add(writeTimeout))
-		if _, err := c.net.Write(c.out.buf); err != nil {
+		if c.closing = !c.allowed(); !c.closing {
+			c.flush()
+		}
+		if c.closing {
 			c.net.Close()
 			<-ended
 			return nil
 		}
-		c.out.buf = c.out.buf[:0]
 		select {
 		case line := <-lines:
 			c.out.buf = append(c.out.buf, line...)

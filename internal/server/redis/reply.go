@@ -40,7 +40,16 @@ func (r *reply) texts(all []string) {
 	}
 }
 
+// maxAnswer limits the bytes of one answer, because a short command can ask for a large value many times.
+const maxAnswer = 128 << 20
+
+// overflowed reports whether the answer is too long. Then it is incomplete and must not be sent.
+func (r *reply) overflowed() bool { return len(r.buf) > maxAnswer }
+
 func (r *reply) bulk(p []byte) {
+	if r.overflowed() {
+		return
+	}
 	r.length('$', len(p))
 	r.buf = append(append(r.buf, p...), '\r', '\n')
 }

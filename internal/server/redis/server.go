@@ -20,13 +20,17 @@ import (
 type Options struct {
 	// Values has the keys of clients that have not logged in. If it is nil, clients must log in first.
 	Values *value.Manager
-	// Login returns the keys that a user may use. It returns nil if the password is wrong. Clients that send only a password have
+	// Login returns what a user may use. It returns nil if the password is wrong. Clients that send only a password have
 	// the name "default".
-	Login func(ctx context.Context, address, name, password string) *value.Manager
+	Login func(ctx context.Context, address, name, password string) Grant
 	// Sessions are patterns of keys with sessions in JSON; see session.go.
 	Sessions []string
 	Logger   *zap.Logger
 }
+
+// Grant returns the keys that a client may use now. It returns nil after an operator has removed the token or the tenant. Then the
+// connection ends.
+type Grant func() *value.Manager
 
 // maxConnections limits the clients of one node.
 const maxConnections = 10_000
@@ -48,7 +52,7 @@ type Server struct {
 
 // New returns a server. Call Serve with a listener.
 func New(opts Options) *Server {
-	return &Server{Options: opts, scripts: newScripts(), monitors: monitors{all: map[chan string]*value.Manager{}}, started: time.Now(), connections: map[*connection]bool{}}
+	return &Server{Options: opts, scripts: newScripts(), monitors: monitors{all: map[chan string]string{}}, started: time.Now(), connections: map[*connection]bool{}}
 }
 
 // Serve accepts connections until the listener is closed.

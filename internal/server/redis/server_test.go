@@ -35,19 +35,22 @@ type testClient struct {
 }
 
 // start starts a server and returns its address. If password is not empty, clients must log in as the user app.
-func start(t *testing.T, password string) string {
+func start(t *testing.T, password string, changes ...func(*Options)) string {
 	t.Helper()
 	s := memory.New(memory.Options{})
 	values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	options := Options{Values: values, Sessions: []string{"sess:*"}, Logger: zaptest.NewLogger(t), Login: func(_ context.Context, _, name, given string) *value.Manager {
+	options := Options{Values: values, Sessions: []string{"sess:*"}, Logger: zaptest.NewLogger(t), Login: func(_ context.Context, _, name, given string) Grant {
 		if (name == "app" || name == "default") && given == password {
-			return values
+			return func() *value.Manager { return values }
 		}
 		return nil
 	}}
+	for _, change := range changes {
+		change(&options)
+	}
 	if password != "" {
 		options.Values = nil
 	}

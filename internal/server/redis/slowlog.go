@@ -25,7 +25,7 @@ type slowCommand struct {
 	took   time.Duration
 	words  []string
 	client string
-	values *value.Manager // a client sees only the commands of its tenant
+	space  string // a client sees only the commands of its tenant
 }
 
 // slowlog has the last slow commands.
@@ -44,7 +44,7 @@ func (l *slowlog) add(began time.Time, c *connection, r request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lastID++
-	l.entries = append([]slowCommand{{l.lastID, began, took, r.words(), c.net.RemoteAddr().String(), c.values}}, l.entries[:min(len(l.entries), maxSlow-1)]...)
+	l.entries = append([]slowCommand{{l.lastID, began, took, r.words(), c.net.RemoteAddr().String(), c.values.Space()}}, l.entries[:min(len(l.entries), maxSlow-1)]...)
 }
 
 // words returns the name of the command and its first argument, which is nearly always a key. A key may hold the secret of a session, so
@@ -64,7 +64,7 @@ func slowlogCommand(c *connection, _ context.Context, args [][]byte) error {
 	l := &c.server.slowlog
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	foreign := func(e slowCommand) bool { return e.values != c.values }
+	foreign := func(e slowCommand) bool { return e.space != c.values.Space() }
 	mine := slices.DeleteFunc(slices.Clone(l.entries), foreign)
 	switch {
 	case is(args[0], "len") && len(args) == 1:

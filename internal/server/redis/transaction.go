@@ -11,6 +11,7 @@ import (
 // transaction has the commands between MULTI and EXEC.
 type transaction struct {
 	requests []request
+	bytes    int  // memory of requests
 	failed   bool // a command was wrong, so EXEC must fail
 }
 
@@ -22,9 +23,24 @@ type watched struct {
 }
 
 // queue keeps a command until EXEC. It copies the arguments, because the buffer of the connection is used again.
-func (t *transaction) queue(r request) {
+func (c *connection) queue(ctx context.Context, r request) {
+	if c.multi.bytes += weight(r.args); c.multi.bytes > maxCommand {
+		c.refuse(ctx, errorReply("ERR the transaction is too large, send fewer commands"))
+		return
+	}
 	r.args = copyAll(r.args)
-	t.requests = append(t.requests, r)
+	c.multi.requests = append(c.multi.requests, r)
+	c.out.status("QUEUED")
+}
+
+// weight returns about how many bytes a copy of a command needs.
+func weight(args [][]byte) int {
+	const overhead = 48
+	bytes := overhead
+	for _, a := range args {
+		bytes += overhead + len(a)
+	}
+	return bytes
 }
 
 func copyAll(args [][]byte) [][]byte {
@@ -59,6 +75,12 @@ func discard(c *connection, _ context.Context, _ [][]byte) error {
 func watch(c *connection, ctx context.Context, args [][]byte) error {
 	if c.multi != nil {
 		return errorReply("ERR WATCH inside MULTI is not allowed")
+	}
+	if len(c.watched) == 0 {
+		c.watchedBytes = 0
+	}
+	if c.watchedBytes += weight(args); c.watchedBytes > maxCommand {
+		return errorReply("ERR too many keys are watched, send UNWATCH")
 	}
 	for _, key := range args {
 		v, err := c.values.Get(ctx, c.database, key)
@@ -103,7 +125,7 @@ func exec(c *connection, ctx context.Context, _ [][]byte) error {
 			if err != nil {
 				return err
 			}
-			if version(v) != w.version {
+			if version(v) != w.version || u.Changed(w.database, w.key) {
 				c.out.noArray()
 				return nil
 			}
@@ -114,6 +136,9 @@ func exec(c *connection, ctx context.Context, _ [][]byte) error {
 				c.runOnConnection(ctx, r.connection, r.args)
 			} else if err := c.call(c.newCall(ctx, u), r); err != nil {
 				return err
+			}
+			if c.out.overflowed() {
+				return errLongAnswer
 			}
 		}
 		u.Isolate()

@@ -74,8 +74,8 @@ func work(l *lua.LState, steps int) {
 	}
 }
 
-// spend takes bytes from the budget before they are made. It ends the script if there are not enough.
-func spend(l *lua.LState, bytes int) {
+// Spend takes bytes from the budget before they are made. It ends the script if there are not enough.
+func Spend(l *lua.LState, bytes int) {
 	b := budgetOf(l)
 	if bytes < 0 || bytes > b.bytes {
 		b.bytes, b.steps = -1, -1

@@ -24,7 +24,7 @@ func JSON(l *lua.LState) map[string]lua.LValue {
 		}),
 		"decode": l.NewFunction(func(l *lua.LState) int {
 			text := l.CheckString(1)
-			spend(l, 4*elementBytes*len(text)) // a table is larger than its text
+			Spend(l, 4*elementBytes*len(text)) // a table is larger than its text
 			d := json.NewDecoder(bytes.NewReader([]byte(text)))
 			value, err := decode(l, d, 0)
 			if _, more := d.Token(); err != nil || more != io.EOF {
@@ -42,7 +42,7 @@ const maxNesting = 1000
 
 func encode(l *lua.LState, text *bytes.Buffer, value lua.LValue, depth int) {
 	before := text.Len()
-	defer func() { spend(l, text.Len()-before) }()
+	defer func() { Spend(l, text.Len()-before) }()
 	switch v := value.(type) {
 	case lua.LBool:
 		text.WriteString(strconv.FormatBool(bool(v)))

@@ -179,7 +179,7 @@ func (p *pattern) captures(l *lua.LState, text string, found []int) int {
 
 func checkPattern(l *lua.LState, argument int) *pattern {
 	text := l.CheckString(argument)
-	spend(l, 100*len(text))
+	Spend(l, 100*len(text))
 	p, err := compilePattern(text)
 	if err != nil {
 		l.RaiseError("%s", err.Error())
@@ -266,7 +266,7 @@ func gsub(l *lua.LState) int {
 	text, p, most := l.CheckString(1), checkPattern(l, 2), l.OptInt(4, lua.MaxArrayIndex)
 	var changed strings.Builder
 	write := func(part string) {
-		spend(l, len(part))
+		Spend(l, len(part))
 		changed.WriteString(part)
 	}
 	count, done := 0, 0
@@ -320,7 +320,7 @@ func (p *pattern) expand(l *lua.LState, form, text string, found []int) string {
 	var made strings.Builder
 	for {
 		plain, rest, more := strings.Cut(form, "%")
-		spend(l, len(plain))
+		Spend(l, len(plain))
 		made.WriteString(plain)
 		if !more || rest == "" {
 			return made.String()
@@ -337,7 +337,7 @@ func (p *pattern) expand(l *lua.LState, form, text string, found []int) string {
 			l.RaiseError("invalid capture index")
 		default:
 			part := text[max(found[2*capture], 0):max(found[2*capture+1], 0)]
-			spend(l, len(part))
+			Spend(l, len(part))
 			made.WriteString(part)
 		}
 	}

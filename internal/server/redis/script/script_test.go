@@ -23,7 +23,7 @@ func run(t *testing.T, p *Pool, text string) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	result, err := p.Run(ctx, compiled, map[string]lua.LValue{"KEYS": &lua.LTable{Metatable: lua.LNil}}, nil)
+	result, err := p.Run(ctx, "", compiled, map[string]lua.LValue{"KEYS": &lua.LTable{Metatable: lua.LNil}}, nil)
 	if err != nil {
 		return "", err
 	}
@@ -144,7 +144,7 @@ func BenchmarkRun(b *testing.B) {
 	for b.Loop() {
 		keys := &lua.LTable{Metatable: lua.LNil}
 		keys.Append(lua.LString("a"))
-		if _, err := p.Run(b.Context(), compiled, map[string]lua.LValue{"KEYS": keys}, nil); err != nil {
+		if _, err := p.Run(b.Context(), "", compiled, map[string]lua.LValue{"KEYS": keys}, nil); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -13,19 +13,19 @@ type Libraries map[string]map[string]lua.LValue
 
 // Pool runs scripts. It keeps interpreters for the next script.
 type Pool struct {
+	open   func(l *lua.LState) Libraries
 	states sync.Pool
 }
 
 // NewPool returns a pool whose scripts have these libraries. open is called for each new interpreter.
 func NewPool(open func(l *lua.LState) Libraries) *Pool {
-	p := &Pool{}
-	p.states.New = func() any { return newState(open) }
-	return p
+	return &Pool{open: open}
 }
 
 // state is one interpreter. All that a script can change outlives it only in globals, which Run empties.
 type state struct {
 	*lua.LState
+	tenant  string // of all scripts that it runs
 	budget  budget
 	globals *lua.LTable
 }
@@ -86,8 +86,14 @@ func newState(open func(l *lua.LState) Libraries) *state {
 
 // Run runs a script and returns its result. globals are the variables that the script has. host is for the functions of Libraries.
 // Run returns ErrLimit, or the error that the script has raised as a *lua.ApiError.
-func (p *Pool) Run(ctx context.Context, script *lua.FunctionProto, globals map[string]lua.LValue, host any) (lua.LValue, error) {
-	s := p.states.Get().(*state)
+//
+// Tenants never share an interpreter. So a hole in the sandbox cannot give a script the keys of another tenant.
+func (p *Pool) Run(ctx context.Context, tenant string, script *lua.FunctionProto, globals map[string]lua.LValue, host any) (lua.LValue, error) {
+	s, _ := p.states.Get().(*state)
+	if s == nil || s.tenant != tenant {
+		s = newState(p.open)
+		s.tenant = tenant
+	}
 	s.budget.reset(ctx, host)
 	for name, value := range globals {
 		s.globals.RawSetString(name, value)

@@ -24,7 +24,7 @@ func (s *state) replace(protected map[*lua.LTable]bool) {
 			l.RaiseError("Attempt to modify a readonly table")
 		}
 		if n, ok := key.(lua.LNumber); ok && n > lua.LNumber(table.Len()+1) && n < lua.LNumber(lua.MaxArrayIndex) {
-			spend(l, (int(n)-table.Len())*elementBytes) // gopher-lua fills the gap
+			Spend(l, (int(n)-table.Len())*elementBytes) // gopher-lua fills the gap
 		}
 	}
 	functions := map[string]lua.LGFunction{
@@ -36,7 +36,7 @@ func (s *state) replace(protected map[*lua.LTable]bool) {
 		},
 		keyName: func(l *lua.LState) int {
 			if n, ok := l.Get(1).(lua.LNumber); ok && n > 0 && n < lua.LNumber(lua.MaxArrayIndex) {
-				spend(l, int(n)*elementBytes)
+				Spend(l, int(n)*elementBytes)
 			}
 			l.SetTop(1)
 			return 1
@@ -64,7 +64,10 @@ func (s *state) replace(protected map[*lua.LTable]bool) {
 	}))
 	first := func(l *lua.LState) int { change(l, l.Get(1), lua.LNil); return 0 }
 	wrap(all, "rawset", func(l *lua.LState) int { change(l, l.Get(1), l.Get(2)); return 0 })
-	wrap(all, "setmetatable", first)
+	wrap(all, "setmetatable", func(l *lua.LState) int {
+		l.CheckTable(1) // gopher-lua would set the metatable of all strings or numbers, also for the next script
+		return first(l)
+	})
 	table := all.RawGetString("table").(*lua.LTable)
 	wrap(table, "insert", func(l *lua.LState) int {
 		if l.GetTop() > 2 {
@@ -78,7 +81,7 @@ func (s *state) replace(protected map[*lua.LTable]bool) {
 
 	text := all.RawGetString("string").(*lua.LTable)
 	for _, name := range []string{"upper", "lower", "reverse"} {
-		wrap(text, name, func(l *lua.LState) int { spend(l, len(l.CheckString(1))); return 0 })
+		wrap(text, name, func(l *lua.LState) int { Spend(l, len(l.CheckString(1))); return 0 })
 	}
 	text.RawSetString("dump", lua.LNil)
 	for name, function := range map[string]lua.LGFunction{
@@ -103,7 +106,7 @@ func concat(l *lua.LState) int {
 		}
 	}
 	a, b := lua.LVAsString(l.Get(1)), lua.LVAsString(l.Get(2))
-	spend(l, len(a)+len(b))
+	Spend(l, len(a)+len(b))
 	l.Push(lua.LString(a + b))
 	return 1
 }
@@ -117,7 +120,7 @@ func tableConcat(l *lua.LState) int {
 			l.RaiseError("invalid value (%s) at index %d in table for 'concat'", value.Type(), i)
 		}
 		part := lua.LVAsString(value)
-		spend(l, len(part)+len(separator))
+		Spend(l, len(part)+len(separator))
 		text.WriteString(part)
 		if i < last {
 			text.WriteString(separator)
@@ -132,7 +135,7 @@ func repeat(l *lua.LState) int {
 	if len(text) > 0 && times > maxBytes {
 		times = maxBytes + 1 // so that the product does not overflow
 	}
-	spend(l, len(text)*times)
+	Spend(l, len(text)*times)
 	if text != "" {
 		text = strings.Repeat(text, times)
 	}
@@ -145,7 +148,7 @@ func format(l *lua.LState) int {
 	form, next := l.CheckString(1), 2
 	var text strings.Builder
 	write := func(part string) {
-		spend(l, len(part))
+		Spend(l, len(part))
 		text.WriteString(part)
 	}
 	for {
@@ -193,7 +196,7 @@ func formatted(l *lua.LState, argument int, flags string, verb byte) string {
 		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`).Replace(l.CheckString(argument)) + `"`
 	case 's':
 		value := l.ToStringMeta(l.CheckAny(argument)).String()
-		spend(l, len(value))
+		Spend(l, len(value))
 		return fmt.Sprintf("%"+flags+"s", value)
 	}
 	l.RaiseError("invalid option '%%%c' to 'format'", verb)

@@ -1,0 +1,78 @@
+package redis
+
+import (
+	"context"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"klatch/internal/value"
+)
+
+// refused sends a command and expects an error with this text in it.
+func (c *testClient) refused(command, want string) {
+	c.t.Helper()
+	if _, err := io.WriteString(c.net, command+"\r\n"); err != nil {
+		c.t.Fatal(err)
+	}
+	if got, err := c.answers.ReadString('\n'); err != nil || got[0] != '-' || !strings.Contains(got, want) {
+		c.t.Fatalf("%.80s: got %.200q, %v, want an error with %q", command, got, err, want)
+	}
+}
+
+// withTenants gives each user a tenant of the same name, until revoked is set.
+func withTenants(revoked *atomic.Bool) func(*Options) {
+	return func(o *Options) {
+		all := o.Values
+		o.Login = func(_ context.Context, _, name, _ string) Grant {
+			return func() *value.Manager {
+				if revoked.Load() {
+					return nil
+				}
+				return all.Tenant(name, 0)
+			}
+		}
+	}
+}
+
+func TestAConnectionEndsWithItsToken(t *testing.T) {
+	var revoked atomic.Bool
+	c := connect(t, start(t, "x", withTenants(&revoked)))
+	c.expect("auth a x; set k 1", "+OK | +OK")
+	revoked.Store(true)
+	_, _ = io.WriteString(c.net, "get k\r\n")
+	if got, err := c.answers.ReadString('\n'); err == nil {
+		t.Errorf("answered %q", got)
+	}
+}
+
+func TestScriptsDoNotReachOtherTenants(t *testing.T) {
+	c := connect(t, start(t, "x", withTenants(new(atomic.Bool))))
+	c.expect("auth a x; eval 'return 1' 0; auth b x", "+OK | :1 | +OK")
+	c.refused("evalsha "+hashOf([]byte("return 1"))+" 0", "NOSCRIPT")
+	for _, shared := range []string{"''", "1", "true", "type", "cjson.null"} {
+		c.refused(`eval "setmetatable(`+shared+`, {})" 0`, "table expected")
+	}
+}
+
+func TestShortCommandsCannotTakeMuchMemoryOrTime(t *testing.T) {
+	c := connect(t, start(t, ""))
+	c.expect("setrange big 1000000 x", ":1000001")
+	c.refused("mget"+strings.Repeat(" big", 300), "ask for fewer keys")
+	c.refused(`eval "local t={} for i=1,300 do t[i]=redis.call('get','big') end" 0`, "too much memory")
+	c.refused(`eval "for i=1,300 do redis.call('setrange',i,1000000,'x') end" 0`, "one step may write")
+	c.refused("incrbyfloat f 1e-200000", "not a valid float")
+	c.expect("multi", "+OK")
+	c.refused("monitor", "not allowed")
+}
+
+func TestNoCommandBringsASessionBack(t *testing.T) {
+	c := connect(t, start(t, ""))
+	c.expect("set sess:a {}", "+OK")
+	_, _ = io.WriteString(c.net, "get sess:a\r\n")
+	_, _ = c.answers.ReadString('\n')
+	read, _ := c.answers.ReadString('\n')
+	pair := " sess:a '" + strings.TrimSpace(read) + "'; "
+	c.expect("del sess:a; mset"+pair+"getset"+pair+"setnx"+pair+"exists sess:a", ":1 | +OK | $-1 | :1 | :0")
+}
