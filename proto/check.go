@@ -8,6 +8,8 @@ func Check(key Key, value []byte) error {
 		_, err = DecodeSession(value)
 	case key.Kind == KindDocument:
 		_, err = DecodeDocument(value)
+	case key.Kind == KindValue:
+		_, err = DecodeValue(value)
 	case key.Kind == KindOperation:
 		_, err = DecodeOperation(value)
 	case key.Kind == KindPrincipal:

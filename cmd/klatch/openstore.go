@@ -16,7 +16,7 @@ import (
 type oneStore struct{ configPath string }
 
 func (o *oneStore) addFlags(flags *pflag.FlagSet) {
-	addSomeSettings(flags, "store", "store-user", "store-password-file", "secret-file")
+	addSomeSettings(flags, "store", "store-user", "store-password-file", "store-key-file", "secret-file")
 	flags.StringVar(&o.configPath, "config", "", "YAML `file` with settings")
 }
 

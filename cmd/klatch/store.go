@@ -21,12 +21,12 @@ import (
 func newStore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "store",
-		Short:   "Back up, restore, recover, move, check and measure the store",
+		Short:   "Back up, restore, recover, move, encrypt, check and measure the store",
 		Example: "  klatch store backup klatch.backup\n  klatch store stat\n  klatch store copy sqlite:klatch-data/klatch.db postgres://klatch@db1/klatch",
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newStoreBackup(), newStoreRestore(), newStoreCopy(), newStoreCheck(), newStoreStat(), newStoreRecover())
+	cmd.AddCommand(newStoreBackup(), newStoreRestore(), newStoreCopy(), newStoreCheck(), newStoreStat(), newStoreRecover(), newStoreEncrypt())
 	return cmd
 }
 
@@ -40,7 +40,7 @@ records of one moment. An older backup with this name is replaced when the new o
 
 If records of the store are damaged, the others are copied into FILE.incomplete, an older backup stays, and the exit code is 1.
 
-Who has the file can read all sessions, but cannot log in with it. Couchbase has tools of its own for backups.`,
+The file shows all sessions, unless the nodes have a store-key-file. It has nothing to log in with. Couchbase has tools of its own for backups.`,
 		Example: "  klatch store backup klatch.backup\n  klatch store backup --admin http://web1:7071 --token-file ops.token /backup/klatch.backup",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -121,6 +121,10 @@ logged out since then are logged in again, unless the idle time of their session
 }
 
 func restore(ctx context.Context, config node.Config, path string, report io.Writer) (records int, err error) {
+	keys, err := config.StoreKeys()
+	if err != nil {
+		return 0, err
+	}
 	file, err := os.Open(path)
 	if err != nil {
 		return 0, err
@@ -128,7 +132,7 @@ func restore(ctx context.Context, config node.Config, path string, report io.Wri
 	defer file.Close()
 	open := func(ctx context.Context) (store.Conn, error) { return node.OpenStore(ctx, config, zap.NewNop()) }
 	restored := newProgress(report, "records restored", 1)
-	return backup.Restore(ctx, open, file, time.Now, func() { restored.add(1) })
+	return backup.Restore(ctx, open, keys, file, time.Now, func() { restored.add(1) })
 }
 
 // progress reports once a second how far a command is.

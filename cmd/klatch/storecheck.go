@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/backup"
+	"klatch/internal/encryption"
 	"klatch/internal/node"
 	"klatch/proto"
 	"klatch/store"
@@ -85,11 +86,23 @@ func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
 	if err != nil {
 		return checked, usageError{err}
 	}
+	keys, err := config.StoreKeys()
+	if err != nil {
+		return checked, err
+	}
+	var missing error // a record without its key is not damaged
 	visit := func(key proto.Key, value []byte, damage error) {
 		wire := ""
 		if key != (proto.Key{}) {
 			checked.Records++
 			wire = key.Wire()
+		}
+		if damage == nil {
+			value, damage = keys.Decrypt(key, value)
+		}
+		if errors.Is(damage, encryption.ErrNoKey) {
+			missing = fmt.Errorf("%s: %w", key, damage)
+			return
 		}
 		if damage == nil {
 			damage = proto.Check(key, value)
@@ -99,7 +112,8 @@ func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
 		}
 	}
 	if checker, ok := connector.(store.Checker); ok {
-		return checked, checker.Check(cmd.Context(), visit)
+		err := checker.Check(cmd.Context(), visit)
+		return checked, errors.Join(err, missing)
 	}
 	opened, err := node.OpenExistingStore(cmd.Context(), config, zap.NewNop())
 	if err != nil {
@@ -109,7 +123,7 @@ func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
 		visit(key, value, nil)
 		return nil
 	})
-	return checked, errors.Join(err, opened.Close())
+	return checked, errors.Join(err, missing, opened.Close())
 }
 
 func (c checkedStore) table(w io.Writer) error {

@@ -6,6 +6,9 @@
 # Where sessions, documents and tenants are. A file is for one machine. For several machines, see the next part.
 store: sqlite:/var/lib/klatch/sqlite/klatch.db
 
+# Keys that encrypt the records in the store. See "Encryption at rest" in operations.md before you set it.
+#store-key-file: /etc/klatch/store.key
+
 # --- Several machines, without a database -----------------------------------------------------------------------------
 # Replace the store above by the next two lines, the same on each machine. Before you start the nodes, run on one machine:
 #   sudo -u klatch klatch init /var/lib/klatch

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/backup"
+	"klatch/internal/encryption"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -63,7 +64,7 @@ func (k kept) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.T
 
 func restore(ctx context.Context, s store.Conn, file []byte) (int, error) {
 	open := func(context.Context) (store.Conn, error) { return kept{s}, nil }
-	return backup.Restore(ctx, open, bytes.NewReader(file), time.Now, func() {})
+	return backup.Restore(ctx, open, encryption.Off(), bytes.NewReader(file), time.Now, func() {})
 }
 
 var (
@@ -137,7 +138,7 @@ func TestADamagedBackupOpensNoStore(t *testing.T) {
 		t.Error("the store was opened before the backup was checked")
 		return nil, store.ErrUnavailable
 	}
-	if _, err := backup.Restore(t.Context(), open, strings.NewReader("{}\n"), time.Now, func() {}); !errors.Is(err, backup.ErrDamaged) {
+	if _, err := backup.Restore(t.Context(), open, encryption.Off(), strings.NewReader("{}\n"), time.Now, func() {}); !errors.Is(err, backup.ErrDamaged) {
 		t.Error(err)
 	}
 }

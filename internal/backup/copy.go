@@ -136,7 +136,7 @@ func (c *Copier) pass(ctx context.Context) (changed int, err error) {
 // remove makes the record of the second store equal to the one of the first store.
 func (d Difference) remove(ctx context.Context, to store.Store, now time.Time) error {
 	if d.Kind != Extra {
-		return put(ctx, to, d.from, now)
+		return put(ctx, to, d.from, store.Any, now)
 	}
 	if err := to.Delete(ctx, d.Key, store.Any); !errors.Is(err, store.ErrNotFound) {
 		return err

@@ -49,13 +49,13 @@ func (w *writers) wait() error {
 }
 
 // put writes one record with its deadline, unless it has expired.
-func put(ctx context.Context, s store.Store, one record, now time.Time) error {
+func put(ctx context.Context, s store.Store, one record, cas store.CAS, now time.Time) error {
 	ttl := store.Forever
 	if !one.expires.IsZero() {
 		if ttl = one.expires.Sub(now); ttl <= 0 {
 			return nil
 		}
 	}
-	_, err := s.Put(ctx, one.key, one.value, store.PutOptions{TTL: ttl, Durable: true})
+	_, err := s.Put(ctx, one.key, one.value, store.PutOptions{CAS: cas, TTL: ttl, Durable: true})
 	return err
 }

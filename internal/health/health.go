@@ -45,10 +45,11 @@ var (
 
 	StoreRestoring = Kind{"store-restoring", true} // a backup or another store is being copied into the store
 	StoreMoved     = Kind{"store-moved", true}     // the records of the store are in another one now
+	StoreKey       = Kind{"store-key", true}       // records are encrypted with a key that this node does not have
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreWaiting, StoreBehind, StoreDown, StoreUnconfirmed, MemberAway, StoreReadOnly, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
+var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreBehind, StoreDown, StoreUnconfirmed, MemberAway, StoreReadOnly, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
 
 // Problem is a problem that a node has now.
 type Problem struct {

@@ -72,6 +72,8 @@ func (c *Config) fileProblems() []error {
 	}
 	_, err := readStorePassword(c)
 	all = append(all, err)
+	_, err = c.StoreKeys()
+	all = append(all, err)
 	_, err = c.Changes.logins()
 	all = append(all, err)
 	if file := c.secretFile(); file != "" {

@@ -50,6 +50,7 @@ type Config struct {
 	StoreUser         string
 	StorePassword     Secret // from KLATCH_STORE_PASSWORD; not a setting, because --print-config prints all settings
 	StorePasswordFile string
+	StoreKeyFile      string
 	StoreMinFree      int64
 	StoreVoters       int
 	StoreReplaceAfter time.Duration

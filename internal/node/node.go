@@ -17,6 +17,7 @@ import (
 	"klatch/internal/backup"
 	"klatch/internal/console"
 	"klatch/internal/damage"
+	"klatch/internal/encryption"
 	"klatch/internal/health"
 	"klatch/internal/keyring"
 	"klatch/internal/observe"
@@ -49,8 +50,9 @@ type Node struct {
 	socket     *cluster.Socket                  // nil if the node has no address for gossip
 	rotation   atomic.Pointer[keyring.Rotation] // the field keys of the engine, for the store, which opens before the engine
 	store      store.Conn
+	storeKeys  atomic.Pointer[encryption.Keys]
 	observed   *observe.Store
-	damaged    *damage.Store // passes all operations to observed
+	damaged    *damage.Store // encrypts values, and passes all operations to observed
 	disk       storeDisk
 	storeWatch storeWatch
 	engine
@@ -102,6 +104,9 @@ func (n *Node) start(ctx context.Context, release string) error {
 			return err
 		}
 	}
+	if err := n.watchStoreKeys(); err != nil {
+		return err
+	}
 	var secrets []secret.Secret
 	var keeper keyring.Keeper
 	var err error
@@ -130,10 +135,13 @@ func (n *Node) start(ctx context.Context, release string) error {
 		Now:      now,
 		Problems: n.problems,
 	})
-	n.damaged = damage.New(damage.Options{Store: n.observed, Problems: n.problems, Logger: n.logger})
+	encrypted := encryption.Store{Store: n.observed, Keys: func() encryption.Keys { return *n.storeKeys.Load() }}
+	n.damaged = damage.New(damage.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
 	if found, err := n.identifyStore(ctx); err == nil { // else watchStore does it when the store answers
 		n.storeWatch.known = found
-		n.checkUsable(found.id)
+		if err := n.checkUsable(ctx, found.id); errors.Is(err, encryption.ErrNoKey) {
+			return fmt.Errorf("%w: %w", ErrConfig, err)
+		}
 	}
 	if err := n.engine.start(ctx, engineOptions{
 		config:  &n.config,

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/backup"
+	"klatch/internal/encryption"
 	"klatch/internal/health"
 	"klatch/proto"
 	"klatch/session"
@@ -54,7 +55,7 @@ func TestNoCopyAndNoTokenWinsOverARestoredStore(t *testing.T) {
 		awaitProblem(t, n, health.StoreReplaced, true)
 		return empty, err
 	}
-	if _, err := backup.Restore(t.Context(), open, bytes.NewReader(taken.Bytes()), time.Now, func() {}); err != nil {
+	if _, err := backup.Restore(t.Context(), open, encryption.Off(), bytes.NewReader(taken.Bytes()), time.Now, func() {}); err != nil {
 		t.Fatal(err)
 	}
 	<-n.StoreReplaced()

@@ -46,6 +46,8 @@ func (c *Config) groups() []group {
 				Help: "`user` of the store. The password comes from KLATCH_STORE_PASSWORD or --store-password-file, never from the URL"},
 			{Key: "store-password-file", Value: text(&c.StorePasswordFile),
 				Help: "`file` with the password of the store"},
+			{Key: "store-key-file", Value: text(&c.StoreKeyFile),
+				Help: "`file` with keys that encrypt the records in the store. The first key encrypts, and all decrypt"},
 			{Key: "store-min-free", Default: "0", Value: size(&c.StoreMinFree, 0, unbounded),
 				Help: "free `bytes` on the disk of a SQLite store below which /readyz and the log warn; 0 for 5 % of the disk, at most 1GiB"},
 			{Key: "store.voters", Default: "5", Value: valueOf(&c.StoreVoters, "1, 3 or 5", strconv.Atoi, func(n int) bool { return n == 1 || n == 3 || n == 5 }),

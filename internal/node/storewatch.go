@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/backup"
 	"klatch/internal/clock"
+	"klatch/internal/encryption"
 	"klatch/internal/health"
 	"klatch/store"
 )
@@ -73,8 +74,8 @@ func (n *Node) checkStore(ctx context.Context) (replaced bool) {
 	case w.known.id != found.id && !backup.Restoring(found.id): // else the store gets another id soon
 		return n.checkReplacement(ctx)
 	}
-	if !n.checkUsable(found.id) {
-		return false // the node starts again when the store gets a new id
+	if n.checkUsable(ctx, found.id) != nil {
+		return false // the node waits for a new id of the store, or for a new key file
 	}
 	text := otherStore(n.cluster.Members())
 	n.problems.Set(health.OtherStore, text)
@@ -88,10 +89,10 @@ func (n *Node) checkStore(ctx context.Context) (replaced bool) {
 	return false
 }
 
-// checkUsable reports whether nodes may use a store with this id. If not, all operations of this node fail. Being not ready is not
+// checkUsable returns an error if this node must not use a store with this id. Then all its operations fail. Being not ready is not
 // enough: programs on this machine may not ask for that.
-func (n *Node) checkUsable(id string) bool {
-	restoring, moved := "", ""
+func (n *Node) checkUsable(ctx context.Context, id string) error {
+	restoring, moved, key := "", "", ""
 	var refusal *store.RefusedError
 	switch {
 	case backup.Restoring(id):
@@ -100,11 +101,19 @@ func (n *Node) checkUsable(id string) bool {
 	case backup.Moved(id):
 		moved = "the records of this store are in another one now, by klatch store copy: start this node with --store set to the new one"
 		refusal = &store.RefusedError{Reason: "the records are in another store now", Cause: errUnusable}
+	default:
+		if err := n.checkStoreKeys(ctx); err != nil {
+			key, refusal = err.Error(), encryption.Refusal(err)
+		}
 	}
 	n.observed.Refuse(refusal)
 	n.problems.Set(health.StoreRestoring, restoring)
 	n.problems.Set(health.StoreMoved, moved)
-	return refusal == nil
+	n.problems.Set(health.StoreKey, key)
+	if refusal != nil {
+		return refusal.Cause
+	}
+	return nil
 }
 
 // errUnusable is the cause of errors while nodes must not use their store.

@@ -43,6 +43,9 @@ func (s Secret) Fingerprint() string { return hex.EncodeToString(s.derive("finge
 // GossipKey returns the AES-256 key for gossip.
 func (s Secret) GossipKey() []byte { return s.derive("gossip", 32) }
 
+// StoreKey returns the key of 256 bits for the records of the store.
+func (s Secret) StoreKey() []byte { return s.derive("store", 32) }
+
 func (s Secret) derive(label string, length int) []byte {
 	key, err := hkdf.Key(sha256.New, s.bytes[:], nil, "klatch "+label, length)
 	if err != nil {

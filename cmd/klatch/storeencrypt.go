@@ -1,0 +1,52 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.uber.org/zap"
+
+	"klatch/internal/backup"
+	"klatch/internal/node"
+)
+
+func newStoreEncrypt() *cobra.Command {
+	var target oneStore
+	cmd := &cobra.Command{
+		Use:   "encrypt",
+		Short: "Encrypt all records with the first key of the key file, while nodes run",
+		Long: `Encrypt all records with the first key of the key file, while nodes run. Afterwards you can delete the other lines of the file.
+All nodes must have the same file. The command finds the store and the file as klatch serve does: by flags, the environment or --config.
+If it fails, run it again.`,
+		Example: "  klatch store encrypt --store-key-file store.key\n  klatch store encrypt --config /etc/klatch/klatch.yaml",
+		Args:    noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			config, err := target.config(cmd.Flags())
+			if err != nil {
+				return err
+			}
+			if config.StoreKeyFile == "" {
+				return usageError{errors.New("name the key file of the nodes with --store-key-file")}
+			}
+			keys, err := config.StoreKeys()
+			if err != nil {
+				return err
+			}
+			opened, err := node.OpenExistingStore(cmd.Context(), config, zap.NewNop())
+			if err != nil {
+				return err
+			}
+			read := newProgress(cmd.ErrOrStderr(), "records read", 1)
+			written, err := backup.Encrypt(cmd.Context(), opened, keys, time.Now, func() { read.add(1) })
+			if err := errors.Join(err, opened.Close()); err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d records were written again. The store needs only the first key now; older backups still need theirs.\n", written)
+			return err
+		},
+	}
+	target.addFlags(cmd.Flags())
+	return cmd
+}

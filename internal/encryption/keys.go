@@ -1,0 +1,131 @@
+// Package encryption encrypts the values of records before the store gets them.
+//
+// An encrypted value has a marker, the id of its key, a random nonce, and the ciphertext of XChaCha20-Poly1305
+// (draft-irtf-cfrg-xchacha). AES-GCM allows only 2³² random nonces for a key, which a busy cluster uses within days. The name of the record
+// is authenticated too, so a value cannot be moved to another record.
+//
+// The key "none" stands for values without encryption. So turning encryption on or off is the same as changing the key.
+package encryption
+
+import (
+	"bytes"
+	"crypto/cipher"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/crypto/chacha20poly1305"
+
+	"klatch/internal/secret"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// ErrNoKey is returned if a record needs a key that the key file does not have.
+var ErrNoKey = errors.New("a key of the store is missing")
+
+const (
+	none = "none"
+	// marker is the beginning of a record with a very high schema number. So older releases do not replace the record as damaged.
+	marker      = "\x91\xceenc1"
+	idBytes     = 8
+	nonceAt     = len(marker) + idBytes
+	headerBytes = nonceAt + chacha20poly1305.NonceSizeX
+)
+
+// Keys are the keys of a key file. The first one encrypts, and all decrypt. Keys are safe for concurrent use.
+type Keys []key
+
+type key struct {
+	id   string
+	aead cipher.AEAD // nil for none
+}
+
+// Off returns the keys of a node without a key file.
+func Off() Keys { return Keys{{id: none}} }
+
+// Parse reads a key file. Each line has base64 of 32 bytes, the word none, or a comment after #.
+func Parse(text []byte) (Keys, error) {
+	var keys Keys
+	for i, line := range strings.Split(string(text), "\n") {
+		line, _, _ = strings.Cut(line, "#")
+		switch line = strings.TrimSpace(line); line {
+		case "":
+		case none:
+			keys = append(keys, Off()...)
+		default:
+			s, err := secret.Parse(line)
+			if err != nil {
+				return nil, fmt.Errorf("line %d: %w", i+1, err)
+			}
+			aead, err := chacha20poly1305.NewX(s.StoreKey())
+			if err != nil {
+				return nil, err
+			}
+			keys = append(keys, key{s.Fingerprint()[:idBytes], aead})
+		}
+	}
+	if len(keys) == 0 {
+		return nil, errors.New("the file has no key (make one with: head -c 32 /dev/urandom | base64)")
+	}
+	return keys, nil
+}
+
+// Encrypt returns the value in the form in which the store keeps it.
+func (k Keys) Encrypt(record proto.Key, value []byte) []byte {
+	first := k[0]
+	if first.aead == nil || exempt(record) {
+		return value
+	}
+	header := make([]byte, headerBytes, headerBytes+len(value)+first.aead.Overhead())
+	copy(header, marker+first.id)
+	rand.Read(header[nonceAt:])
+	return first.aead.Seal(header, header[nonceAt:], value, []byte(record.Wire()))
+}
+
+// Decrypt undoes Encrypt. It returns [ErrNoKey], or store.ErrDamaged for a value that was changed or belongs to another record.
+func (k Keys) Decrypt(record proto.Key, stored []byte) ([]byte, error) {
+	if exempt(record) {
+		return stored, nil
+	}
+	found, err := k.find(keyID(stored))
+	if err != nil {
+		return nil, err
+	}
+	if found.aead == nil {
+		return stored, nil
+	}
+	value, err := found.aead.Open(nil, stored[nonceAt:headerBytes], stored[headerBytes:], []byte(record.Wire()))
+	if err != nil {
+		return nil, fmt.Errorf("%w: it cannot be decrypted", store.ErrDamaged)
+	}
+	return value, nil
+}
+
+// Current reports whether a stored value has the first key.
+func (k Keys) Current(record proto.Key, stored []byte) bool {
+	return exempt(record) || keyID(stored) == k[0].id
+}
+
+func (k Keys) find(id string) (key, error) {
+	switch i := slices.IndexFunc(k, func(known key) bool { return known.id == id }); {
+	case i >= 0:
+		return k[i], nil
+	case id == none:
+		return key{}, fmt.Errorf("%w: some records are not encrypted. Keep a line with the word none in --store-key-file until klatch store encrypt has run", ErrNoKey)
+	default:
+		return key{}, fmt.Errorf("%w: some records are encrypted with the key %q. Set --store-key-file to a file that has this key", ErrNoKey, id)
+	}
+}
+
+func keyID(stored []byte) string {
+	if len(stored) < headerBytes || !bytes.HasPrefix(stored, []byte(marker)) {
+		return none
+	}
+	return string(stored[len(marker):nonceAt])
+}
+
+// exempt reports whether a record is never encrypted. The records about nodes have no data of users, and commands read them without keys.
+func exempt(record proto.Key) bool { return record.Kind == proto.KindNode }

@@ -1,0 +1,103 @@
+package encryption
+
+import (
+	"bytes"
+	"errors"
+	"strings"
+	"testing"
+
+	"klatch/internal/secret"
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+var (
+	cart = proto.NewKey("t", proto.KindDocument, "cart")
+	tea  = []byte("a pound of tea")
+)
+
+func newKeys(t testing.TB) Keys {
+	t.Helper()
+	keys, err := Parse([]byte("# a comment\n" + secret.New().Encode() + " # of today\r\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return keys
+}
+
+func TestOnlyTheRightKeyAndRecordDecryptAValue(t *testing.T) {
+	keys := newKeys(t)
+	stored := keys.Encrypt(cart, tea)
+	if bytes.Contains(stored, tea) || bytes.Equal(stored, keys.Encrypt(cart, tea)) {
+		t.Errorf("%q shows the value, or that two values are equal", stored)
+	}
+	for name, c := range map[string]struct {
+		keys   Keys
+		record proto.Key
+		stored []byte
+		want   error
+	}{
+		"an older key":    {append(newKeys(t), keys...), cart, stored, nil},
+		"another key":     {newKeys(t), cart, stored, ErrNoKey},
+		"no key":          {Off(), cart, stored, ErrNoKey},
+		"a planted value": {keys, cart, tea, ErrNoKey},
+		"another tenant":  {keys, proto.NewKey("u", proto.KindDocument, "cart"), stored, store.ErrDamaged},
+		"a changed value": {keys, cart, stored[:len(stored)-1], store.ErrDamaged},
+	} {
+		if got, err := c.keys.Decrypt(c.record, c.stored); !errors.Is(err, c.want) || bytes.Equal(got, tea) != (c.want == nil) {
+			t.Errorf("%s: %q, %v; want %v", name, got, err, c.want)
+		}
+	}
+	if err := proto.Check(cart, stored); !errors.Is(err, proto.ErrSchema) {
+		t.Errorf("a release without encryption gets %v", err)
+	}
+}
+
+func TestAWrongKeyFileIsRefusedWithoutShowingIt(t *testing.T) {
+	for _, text := range []string{"", "# hunter2", "none\nhunter2"} {
+		if _, err := Parse([]byte(text)); err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+func TestTransactionsAndListsAreEncryptedToo(t *testing.T) {
+	below, keys := memory.New(memory.Options{}), newKeys(t)
+	defer below.Close()
+	s := Store{below, func() Keys { return keys }}
+	changes := []store.Change{{Verb: store.Put, Key: cart, Value: tea, PutOptions: store.PutOptions{TTL: store.Forever}}}
+	for range 2 { // callers send the same changes again after a lost answer
+		if _, err := s.Transact(t.Context(), changes); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var listed []byte
+	err := s.List(t.Context(), cart, func(_ proto.Key, r store.Record) error { listed = r.Value; return nil })
+	if err != nil || !bytes.Equal(listed, tea) {
+		t.Errorf("listed %q, %v", listed, err)
+	}
+	keys = Off()
+	if _, err := s.Get(t.Context(), cart); !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("without the key: %v", err)
+	}
+}
+
+func FuzzDecrypt(f *testing.F) {
+	keys := newKeys(f)
+	f.Add(keys.Encrypt(cart, tea))
+	f.Add([]byte(marker))
+	f.Fuzz(func(t *testing.T, stored []byte) {
+		if got, err := keys.Decrypt(cart, stored); err == nil && !bytes.Equal(got, tea) {
+			t.Errorf("accepted %q", got)
+		}
+	})
+}
+
+func BenchmarkEncrypt1KiB(b *testing.B) {
+	keys, value := newKeys(b), make([]byte, 1<<10)
+	b.ReportAllocs()
+	for b.Loop() {
+		keys.Encrypt(cart, value)
+	}
+}

@@ -1,0 +1,66 @@
+package encryption
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Store encrypts the values of another store. It is safe for concurrent use.
+type Store struct {
+	store.Store
+	Keys func() Keys // the keys may change while the store is in use
+}
+
+var _ store.Lister = Store{}
+
+// Get implements store.Store. A record without a known key is unavailable and not damaged, so that no caller replaces it.
+func (s Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	record, err := s.Store.Get(ctx, key)
+	if err != nil {
+		return record, err
+	}
+	value, err := s.Keys().Decrypt(key, record.Value)
+	switch {
+	case err == nil:
+		record.Value = value
+	case errors.Is(err, ErrNoKey):
+		return store.Record{}, Refusal(err)
+	}
+	return record, err
+}
+
+// Refusal turns an [ErrNoKey] into an error that clients may see.
+func Refusal(err error) *store.RefusedError {
+	return &store.RefusedError{Reason: "this node lacks a key of the store: give all nodes the same store-key-file", Cause: err}
+}
+
+// Put implements store.Store.
+func (s Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	return s.Store.Put(ctx, key, s.Keys().Encrypt(key, value), opts)
+}
+
+// Transact implements store.Store.
+func (s Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
+	changes = slices.Clone(changes)
+	for i, c := range changes {
+		if c.Verb == store.Put {
+			changes[i].Value = s.Keys().Encrypt(c.Key, c.Value)
+		}
+	}
+	return s.Store.Transact(ctx, changes)
+}
+
+// List implements store.Lister.
+func (s Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
+	return store.List(ctx, s.Store, prefix, func(key proto.Key, record store.Record) error {
+		value, err := s.Keys().Decrypt(key, record.Value)
+		if errors.Is(err, ErrNoKey) && len(record.Value) > 0 { // damaged records are listed without a value
+			return err
+		}
+		return visit(key, store.Record{Value: value, CAS: record.CAS})
+	})
+}

@@ -1,0 +1,58 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"klatch/internal/encryption"
+	"klatch/internal/secret"
+)
+
+// StoreKeys reads the keys with which the records of the store are encrypted.
+func (c *Config) StoreKeys() (keys encryption.Keys, err error) {
+	if c.StoreKeyFile == "" {
+		return encryption.Off(), nil
+	}
+	text, err := secret.ReadFile(c.StoreKeyFile)
+	if err == nil {
+		keys, err = encryption.Parse(text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("--store-key-file: %w", err)
+	}
+	return keys, nil
+}
+
+// watchStoreKeys reads the key file, and makes the node follow its changes.
+func (n *Node) watchStoreKeys() error {
+	if n.config.StoreKeyFile == "" {
+		n.storeKeys.Store(new(encryption.Off()))
+		return nil
+	}
+	return n.files.add("store-key-file", func(texts [][]byte) error {
+		keys, err := encryption.Parse(texts[0])
+		if err == nil && n.storeKeys.Load() != nil { // checkStoreKeys registers the first keys, when the store answers
+			err = n.register(context.Background(), keys)
+		}
+		if err == nil {
+			n.storeKeys.Store(&keys)
+		}
+		return err
+	}, file{n.config.StoreKeyFile, secret.ReadFile})
+}
+
+// checkStoreKeys returns an error if the store has records that this node cannot read. The node repeats the check while it runs, because
+// another node may begin to use a new key. If the store fails, its probes say so.
+func (n *Node) checkStoreKeys(ctx context.Context) error {
+	if err := n.register(ctx, *n.storeKeys.Load()); errors.Is(err, encryption.ErrNoKey) {
+		return err
+	}
+	return nil
+}
+
+func (n *Node) register(ctx context.Context, keys encryption.Keys) error {
+	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
+	defer cancel()
+	return keys.Register(ctx, n.store)
+}

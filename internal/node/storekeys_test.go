@@ -1,0 +1,134 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/backup"
+	"klatch/internal/encryption"
+	"klatch/internal/secret"
+	"klatch/proto"
+	"klatch/session"
+	"klatch/store"
+)
+
+// keyed is a node with a key file and one session.
+type keyed struct {
+	*Node
+	t       *testing.T
+	dir, id string
+}
+
+const privateText = "a pound of tea"
+
+func startKeyed(t *testing.T, dir string, lines ...string) *keyed {
+	k := &keyed{t: t, dir: dir}
+	path := k.write(lines...)
+	var err error
+	k.Node, err = startAt(t, "n1", dir, zap.NewNop(), func(c *Config) { c.StoreKeyFile = path })
+	k.must(err)
+	awaitState(t, k.Node, "ready")
+	made, err := k.Sessions().Create(t.Context(), session.Draft{})
+	k.must(err)
+	k.id = made.ID()
+	k.save("cart")
+	return k
+}
+
+func (k *keyed) must(err error) {
+	k.t.Helper()
+	if err != nil {
+		k.t.Fatal(err)
+	}
+}
+
+func (k *keyed) write(lines ...string) (path string) {
+	path = filepath.Join(k.dir, "store.key")
+	k.must(os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600))
+	return path
+}
+
+// use does what the node does when its key file changes.
+func (k *keyed) use(lines ...string) error {
+	return k.files[0].use([][]byte{[]byte(strings.Join(lines, "\n"))})
+}
+
+func (k *keyed) save(name string) {
+	k.t.Helper()
+	_, err := k.Sessions().Update(k.t.Context(), k.id, session.LoadOptions{}, session.CommitOptions{}, func(s *session.Session) error {
+		s.Set(name, session.Value{Data: []byte(privateText)})
+		return nil
+	})
+	k.must(err)
+}
+
+func (k *keyed) readable() (found bool) {
+	k.must(store.Snapshot(k.t.Context(), k.store, func(_ proto.Key, value []byte, _ time.Time) error {
+		found = found || bytes.Contains(value, []byte(privateText))
+		return nil
+	}))
+	return found
+}
+
+func TestTheKeyOfTheStoreChangesWhileANodeRuns(t *testing.T) {
+	old := "none"
+	k := startKeyed(t, t.TempDir(), old)
+	for _, next := range []string{secret.New().Encode(), secret.New().Encode(), "none"} {
+		k.must(k.use(next, old))
+		if err := k.use(next); !errors.Is(err, encryption.ErrNoKey) {
+			t.Fatalf("a file without a key that is in use: %v", err)
+		}
+		_, err := backup.Encrypt(t.Context(), k.store, *k.storeKeys.Load(), time.Now, func() {})
+		k.must(err)
+		k.must(k.use(next))
+		if k.readable() != (next == "none") {
+			t.Errorf("with the key %s, the session is readable in the store: %v", next, k.readable())
+		}
+		k.save("after " + next)
+		old = next
+	}
+}
+
+func TestANodeWithoutAKeyOfTheStoreGetsNoClients(t *testing.T) {
+	k := startKeyed(t, t.TempDir(), "none")
+	other, err := startAt(t, "n2", k.dir, zap.NewNop(), nil)
+	k.must(err)
+	awaitState(t, other, "ready")
+	k.must(k.use(secret.New().Encode(), "none"))
+	awaitState(t, other, "store-key")
+	if _, err := startAt(t, "n3", k.dir, zap.NewNop(), nil); !errors.Is(err, encryption.ErrNoKey) {
+		t.Errorf("a start without the key: %v", err)
+	}
+}
+
+func TestABackupNeedsItsKey(t *testing.T) {
+	key := secret.New().Encode()
+	k := startKeyed(t, t.TempDir(), key)
+	var taken bytes.Buffer
+	k.must(backup.Write(t.Context(), k.store, time.Now(), &taken))
+	dir, config := t.TempDir(), valid()
+	config.Store = "sqlite:" + filepath.Join(dir, "klatch.db")
+	restore := func(keys encryption.Keys) error {
+		open := func(ctx context.Context) (store.Conn, error) { return OpenStore(ctx, config, zap.NewNop()) }
+		_, err := backup.Restore(t.Context(), open, keys, bytes.NewReader(taken.Bytes()), time.Now, func() {})
+		return err
+	}
+	if err := restore(encryption.Off()); !errors.Is(err, encryption.ErrNoKey) {
+		t.Fatalf("without the key: %v", err)
+	}
+	k.must(restore(*k.storeKeys.Load()))
+	restored := startKeyed(t, dir, key)
+	read, err := restored.Sessions().Load(t.Context(), k.id, session.LoadOptions{})
+	k.must(err)
+	if cart, _ := read.Get("cart"); string(cart.Data) != privateText || restored.readable() {
+		t.Errorf("the cart is %q; readable in the store: %v", cart.Data, restored.readable())
+	}
+}
