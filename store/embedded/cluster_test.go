@@ -2,9 +2,12 @@ package embedded_test
 
 import (
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -44,7 +47,15 @@ type testNode struct {
 }
 
 func newCluster(t *testing.T) *testCluster {
-	return &testCluster{t: t, secrets: []secret.Secret{secret.New()}, host: "127.0.0.1", voters: 3, replaceAfter: 10 * time.Minute}
+	return &testCluster{t: t, secrets: []secret.Secret{secret.New()}, host: ownHost(), voters: 3, replaceAfter: 10 * time.Minute}
+}
+
+// ownHost returns a loopback address for one cluster. So no other test takes the port of a node while the node is closed.
+func ownHost() string {
+	if runtime.GOOS != "linux" {
+		return "127.0.0.1" // the only one
+	}
+	return fmt.Sprintf("127.1.%d.%d", rand.N(256), 1+rand.N(254))
 }
 
 // node adds a node that is not open yet. Only the first one may found the cluster.
@@ -262,7 +273,7 @@ func TestNodesRestartAtOtherAddresses(t *testing.T) {
 
 // move gives a closed node another address.
 func (n *testNode) move() {
-	n.peering.Listener = listen(n.cluster.t, "127.0.0.1:0")
+	n.peering.Listener = listen(n.cluster.t, n.cluster.host+":0")
 	address := n.peering.Listener.Addr().String()
 	n.cluster.seeds = slices.Clone(n.cluster.seeds) // running nodes read the old one
 	n.cluster.seeds[slices.Index(n.cluster.seeds, n.peering.Address)] = address

@@ -61,7 +61,12 @@ func (n *network) connect(addresses []string, logger *zap.Logger) (*clientv3.Cli
 
 // ask asks the nodes at these addresses for their state, all at once. The result has only the answers.
 func (n *network) ask(ctx context.Context, addresses []string) map[string]state {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	return n.askWithin(ctx, askTimeout, addresses)
+}
+
+// askWithin is like ask with another time limit.
+func (n *network) askWithin(ctx context.Context, limit time.Duration, addresses []string) map[string]state {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var (
 		asking  sync.WaitGroup

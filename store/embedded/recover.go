@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	bbolt "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/client/pkg/v3/types"
@@ -59,6 +60,9 @@ func PlanRecovery(ctx context.Context, dir string, given secret.File) (*Recovery
 	return r, checkLost(ctx, secretFile(dir, given), found, log.member)
 }
 
+// lostAfter is how long a voter must be silent to count as lost. A recovery beside a voter that is only slow would make two stores.
+const lostAfter = 5 * time.Second
+
 // checkLost returns an error if another voter answers.
 func checkLost(ctx context.Context, file secret.File, found saved, self types.ID) error {
 	secrets, err := file.Load()
@@ -67,7 +71,7 @@ func checkLost(ctx context.Context, file secret.File, found saved, self types.ID
 	}
 	network := newNetwork(func() []secret.Secret { return secrets })
 	defer network.close()
-	answers, own := network.ask(ctx, addresses(found.peers(""), func(peer) bool { return true })), state{Revision: found.revision}
+	answers, own := network.askWithin(ctx, lostAfter, addresses(found.peers(""), func(peer) bool { return true })), state{Revision: found.revision}
 	for _, m := range found.members {
 		answer := answers[addressOf(m)]
 		switch {

@@ -128,7 +128,7 @@ func (n *testNode) keepWriting() (stop func()) {
 			select {
 			case <-done:
 				return
-			default:
+			case <-time.After(10 * time.Millisecond): // without a pause, the members of parallel tests miss their heartbeats
 			}
 			if _, err := n.Put(ctx, key, []byte(strconv.Itoa(i)), store.PutOptions{TTL: store.Forever}); err != nil {
 				failed++

@@ -76,7 +76,7 @@ func TestAValueAboveTheLimitOfTheServerIsTooLarge(t *testing.T) {
 
 func TestUserAndPassword(t *testing.T) {
 	t.Parallel()
-	server, address := serve(t, func(*embed.Config) {})
+	server, address := serve(t, func(config *embed.Config) { config.BcryptCost = 4 }) // the default takes seconds with the race detector
 	admin := v3client.New(server.Server)
 	for _, step := range []func() error{
 		func() error { _, err := admin.UserAdd(t.Context(), "root", "r"); return err },

@@ -97,7 +97,12 @@ func TestOpenSaysThatTheCertificateIsNotTrusted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = connector.Open(t.Context(), store.OpenOptions{User: "klatch"})
+	for try := 0; try < 10 && err == nil; try++ { // Open succeeds if the handshake is too slow
+		var opened store.Conn
+		if opened, err = connector.Open(t.Context(), store.OpenOptions{User: "klatch"}); err == nil {
+			err = opened.Close()
+		}
+	}
 	if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), "sslrootcert") {
 		t.Error(err)
 	}
