@@ -15,6 +15,12 @@ func (m *Engine) Sample(n int) []proto.Key { return m.near.Sample(n) }
 // Served returns the version that a read would get from memory now. It returns false if the read would ask the store.
 func (m *Engine) Served(key proto.Key) (content proto.Version, ok bool) { return m.near.Served(key) }
 
+// LeaseOf returns the lease that a session had when it was loaded, or nil. The lease may have expired. Do not modify it.
+func (m *Engine) LeaseOf(s *Session) *proto.Lease { return s.shown().Lease }
+
+// Queued returns how many requests of this node have the lock of a session or wait for it.
+func (m *Engine) Queued(id string) int { return m.queues.length(m.key(id)) }
+
 // List calls visit for every live session, in any order. If visit returns an error, List stops and returns this error. List reads
 // the whole store and skips damaged records. It fails with errors.ErrUnsupported if the store cannot list its records.
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/tracing"
 	"klatch/proto"
 )
 
@@ -71,6 +72,7 @@ func (q *lockQueues) await(ctx context.Context, w *waiter, maxWait time.Duration
 	if w.hasTurn() { // usually the queue is empty, and no timer is needed
 		return nil
 	}
+	defer tracing.WaitFor(ctx, tracing.Lock).End()
 	timeout := time.NewTimer(maxWait)
 	defer timeout.Stop()
 	var err error
@@ -202,4 +204,14 @@ func (q *lockQueues) waiting() (n int) {
 		n += len(queue.waiters) - 1
 	}
 	return n
+}
+
+// length returns how many requests are in the queue of a session, including the request that has the turn.
+func (q *lockQueues) length(key proto.Key) int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if queue := q.queues[key]; queue != nil {
+		return len(queue.waiters)
+	}
+	return 0
 }

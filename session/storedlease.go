@@ -192,6 +192,7 @@ func (m *Manager) awaitRelease(ctx context.Context, w *waiter, held *proto.Lease
 	now := m.opts.Now()
 	timeout := time.NewTimer(min(held.TTL-m.observed.age(w.key, held, now), m.pollPause(), until.Sub(now)))
 	defer timeout.Stop()
+	defer tracing.WaitFor(ctx, tracing.Lock).End()
 	select {
 	case <-w.queue.released:
 		return true, nil

@@ -127,14 +127,14 @@ func (c *Cache[V]) Get(ctx context.Context, key proto.Key, want Want) (*Copy[V],
 	down := c.opts.Down()
 
 	f, joined := c.read(ctx, key, want.Level, began, since)
-	if err := wait(ctx, f.done); err != nil {
+	if err := f.await(ctx); err != nil {
 		return nil, err
 	}
 	if joined && want.Level == Session && f.below(want.After) && !f.began.After(arrived) {
 		// The joined read may have begun before the write that the reader's token names. So read again. The second result is
 		// final, because the second read begins after this call.
 		f, _ = c.read(ctx, key, want.Level, c.opts.Now(), arrived)
-		if err := wait(ctx, f.done); err != nil {
+		if err := f.await(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -211,6 +211,12 @@ func (f *fill[V]) below(after proto.Version) bool {
 	}
 	_, changed := f.copy.Value.Stamps()
 	return changed < after
+}
+
+// await waits for the end of the read. The time counts as a wait for the store, also for a request that has joined the read.
+func (f *fill[V]) await(ctx context.Context) error {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
+	return wait(ctx, f.done)
 }
 
 // read joins an open read of the key, or begins a new one. If since is set, older results are of no use to the reader. Then read

@@ -107,6 +107,7 @@ func (s *Store) Refuses() bool { return s.writes.refusal.Load() != nil }
 
 // Get implements store.Store.
 func (s *Store) Get(ctx context.Context, key proto.Key) (record store.Record, err error) {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store get")
 	began, err := s.reads.enter()
 	if err == nil {
@@ -118,6 +119,7 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (record store.Record, er
 
 // Put implements store.Store.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (cas store.CAS, err error) {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store put")
 	began, err := s.writes.enter()
 	if err == nil {
@@ -129,6 +131,7 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 
 // Delete implements store.Store.
 func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store delete")
 	began, err := s.writes.enter()
 	if err == nil {
@@ -140,6 +143,7 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 
 // Transact implements store.Store. It counts as one operation, with the kind of its first record.
 func (s *Store) Transact(ctx context.Context, changes []store.Change) (written []store.CAS, err error) {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store transact")
 	began, err := s.writes.enter()
 	if err == nil {

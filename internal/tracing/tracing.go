@@ -1,4 +1,4 @@
-// Package tracing makes the spans of a node for OpenTelemetry.
+// Package tracing makes the spans of a node for OpenTelemetry, and measures what each request waits for: see [Waits].
 //
 // A span is recorded only if its context already has a span. This is the span of a request to the node, or a span of the Go program
 // that runs the node. Otherwise nothing is recorded and nothing is allocated.

@@ -32,7 +32,7 @@ type Tenant struct {
 // Admit reports whether the tenant may get one more request now. If not, Admit sends an error. If it returns true, call
 // Limiter.Release when the request has ended.
 func (t *Tenant) Admit(w http.ResponseWriter) bool {
-	traffic.Of(w, t.Traffic)
+	traffic.Of(w, t.Traffic, t.Space)
 	err := t.Limiter.Acquire(time.Now())
 	if err != nil {
 		if t.Traffic != nil {

@@ -48,6 +48,7 @@ func awaitBeginning(response *http.Response) error {
 	if stored || response.ContentLength <= 0 || response.Request.Method == http.MethodHead {
 		return nil // a body without a length is sent at once, byte by byte
 	}
+	defer tracing.WaitFor(response.Request.Context(), tracing.Origin).End()
 	beginning := make([]byte, min(response.ContentLength, heldBytes))
 	if _, err := io.ReadFull(response.Body, beginning); err != nil {
 		response.Body.Close()
@@ -103,7 +104,9 @@ func (p *Proxy) passThrough(m *miss, out *http.Request) (*http.Response, error) 
 	counts.fetches.Add(1)
 	requested := p.opts.Now()
 	span := tracing.StartCall(out.Context(), "origin", out.Header)
+	waiting := tracing.WaitFor(out.Context(), tracing.Origin)
 	response, err := p.origin.RoundTrip(out)
+	waiting.End()
 	span.Fail(err)
 	span.End()
 	counts.origin.Observe(p.opts.Now().Sub(requested))
@@ -124,7 +127,7 @@ func (p *Proxy) startFlight(m *miss, f *flight, out *http.Request) (*http.Respon
 		f.finish(nil, context.Canceled)
 		close(f.done)
 	}
-	if err := wait(out.Context(), f.finished); err != nil {
+	if err := awaitResult(out.Context(), f); err != nil {
 		return nil, err // the client has gone; the flight continues for the other requests
 	}
 	if errors.Is(f.err, errNotShared) {
@@ -138,6 +141,13 @@ func (p *Proxy) startFlight(m *miss, f *flight, out *http.Request) (*http.Respon
 	m.stored = nil // free its memory: the client may be slow
 	p.addStatus(response.Header, status)
 	return response, nil
+}
+
+// awaitResult waits until a flight has its result. The time counts as a wait for the origin, also if the flight asks the disk or another
+// node.
+func awaitResult(ctx context.Context, f *flight) error {
+	defer tracing.WaitFor(ctx, tracing.Origin).End()
+	return wait(ctx, f.finished)
 }
 
 // resultForFirst returns the result of a flight as the response for the request that started it.
@@ -175,7 +185,7 @@ func (p *Proxy) resultForFirst(ctx context.Context, m *miss, f *flight) (respons
 // waitForFlight waits for a flight that another request has started, and returns its response. If this request cannot use the
 // response, both results are nil.
 func (p *Proxy) waitForFlight(ctx context.Context, m *miss, f *flight) (*http.Response, error) {
-	if err := wait(ctx, f.finished); err != nil {
+	if err := awaitResult(ctx, f); err != nil {
 		return nil, err
 	}
 	if f.err != nil && !errors.Is(f.err, errNotShared) {

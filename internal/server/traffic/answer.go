@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
+
+	"klatch/internal/tracing"
 )
 
 // answer measures the answer to one request. Each connection has one, which its requests use one after the other, so that a request
@@ -17,6 +19,8 @@ import (
 type answer struct {
 	http.ResponseWriter
 	tenant *Tenant
+	space  string // of the tenant, which may share its counts with others
+	waits  *tracing.Waits
 	began  time.Time
 	took   time.Duration // until the answer began
 	status int           // 0: it has not begun
@@ -28,7 +32,20 @@ type connectionKey struct{}
 
 // Connection is for http.Server.ConnContext.
 func Connection(ctx context.Context, _ net.Conn) context.Context {
-	return context.WithValue(ctx, connectionKey{}, &answer{})
+	waits := &tracing.Waits{Context: ctx}
+	return context.WithValue(waits, connectionKey{}, &answer{waits: waits})
+}
+
+// separate gives a request an answer and waits of its own, in one allocation.
+func separate(r *http.Request) (*answer, *http.Request) {
+	own := &struct {
+		answer  answer
+		waits   tracing.Waits
+		request http.Request
+	}{}
+	own.waits.Context, own.answer.waits = r.Context(), &own.waits
+	own.request = *r.WithContext(&own.waits)
+	return &own.answer, &own.request
 }
 
 // Handler measures the requests of a listener, which must have [Connection].
@@ -37,22 +54,24 @@ func (m *Meter) Handler(listener string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a, ok := r.Context().Value(connectionKey{}).(*answer)
 		if !ok || r.ProtoMajor == 2 { // a connection of HTTP/2 has several requests at a time
-			a = &answer{}
+			a, r = separate(r)
 		}
+		a.waits.Reset()
 		r, span := m.trace(r, listener)
-		*a = answer{ResponseWriter: w, tenant: m.nobody, began: time.Now(), span: span}
+		*a = answer{ResponseWriter: w, tenant: m.nobody, waits: a.waits, began: time.Now(), span: span}
 		defer m.end(a, index, r)
 		next.ServeHTTP(a, r)
 		a.begin(http.StatusOK)
 	})
 }
 
-// Of says which tenant gets the request that w answers. It does nothing if the request came to no listener of this node.
-func Of(w http.ResponseWriter, t *Tenant) {
+// Of says which tenant gets the request that w answers. space is the tenant's prefix of keys. Of does nothing if the request came to no
+// listener of this node.
+func Of(w http.ResponseWriter, t *Tenant, space string) {
 	for t != nil {
 		switch known := w.(type) {
 		case *answer:
-			known.tenant = t
+			known.tenant, known.space = t, space
 			return
 		case interface{ Unwrap() http.ResponseWriter }:
 			w = known.Unwrap()
@@ -76,6 +95,12 @@ func (m *Meter) end(a *answer, listener int, r *http.Request) {
 	}
 	if m.log != nil && !untraced[r.URL.Path] {
 		m.log.write(a, r, Listeners[listener])
+	}
+	if a.took >= SlowAfter || failed(a.status) {
+		// Health checks fail on purpose, and profiles and backups are always slow.
+		if a.space != "" || !untraced[r.URL.Path] && Listeners[listener] != "admin" {
+			m.slow.add(a, r)
+		}
 	}
 	a.endSpan()
 }

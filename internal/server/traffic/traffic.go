@@ -35,6 +35,18 @@ type Tenant struct {
 	listeners [len(Listeners)]counts
 }
 
+// Total returns the number of HTTP requests on all listeners, and how many of them had a status of 5xx.
+func (t *Tenant) Total() (requests, errors uint64) {
+	for i := range t.listeners {
+		classes := &t.listeners[i].classes
+		for class := range classes {
+			requests += classes[class].Load()
+		}
+		errors += classes[5].Load()
+	}
+	return requests, errors
+}
+
 // counts are the counts of one tenant on one listener.
 type counts struct {
 	classes        [6]atomic.Uint64 // by the first digit of the status
@@ -55,6 +67,7 @@ type Meter struct {
 	nobody, others *Tenant
 	tracer         trace.Tracer // nil: no traces; see TraceWith
 	log            *AccessLog   // nil: none; see LogTo
+	slow           slowRequests
 
 	mu    sync.Mutex         // guards named
 	named map[string]*Tenant // by the tenant's prefix of keys, which no later tenant gets again
@@ -79,6 +92,9 @@ func (m *Meter) Tenant(space, name string) *Tenant {
 	}
 	return known
 }
+
+// Shared reports whether several tenants share these counts.
+func (m *Meter) Shared(t *Tenant) bool { return t == m.others }
 
 // Forget drops the counts of a tenant that was removed. Another tenant can then get counts of its own.
 func (m *Meter) Forget(space string) {

@@ -28,7 +28,7 @@ func TestAnswersAreCountedForTheirTenant(t *testing.T) {
 		if r.URL.Path == "/healthz" {
 			return
 		}
-		Of(w, shop)
+		Of(w, shop, "shop~1")
 		if r.URL.Path == "/panic" {
 			panic(http.ErrAbortHandler)
 		}
@@ -85,7 +85,7 @@ func BenchmarkRequest(b *testing.B) {
 	shop := m.Tenant("shop~1", "shop")
 	page := make([]byte, 1000)
 	handler := m.Handler("http", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		Of(w, shop)
+		Of(w, shop, "shop~1")
 		_, _ = w.Write(page) // cannot fail
 	}))
 	request := httptest.NewRequest(http.MethodGet, "/", nil)
