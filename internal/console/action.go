@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// actionTimeout limits how long an action may take.
+// actionTimeout limits how long an action, or loading a page, may take.
 const actionTimeout = 10 * time.Second
 
 // ask asks before an action.
@@ -40,7 +40,9 @@ func (c *Console) do(w http.ResponseWriter, r *http.Request, v visitor, a action
 		return
 	}
 	if note != "" {
-		c.write(w, http.StatusOK, "message", c.frame(v, "Done", note))
+		f := c.frame(v, "Done", note)
+		f.Path = a.back
+		c.write(w, http.StatusOK, "message", f)
 		return
 	}
 	http.Redirect(w, r, a.back, http.StatusSeeOther)

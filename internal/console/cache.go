@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,9 @@ import (
 	"net/url"
 	"time"
 
+	"klatch/internal/authority"
 	"klatch/internal/server/proxy"
+	"klatch/session"
 )
 
 // Cached says what the cache of this node does with a page.
@@ -43,21 +46,54 @@ func (c Cached) Why() string {
 	return "other pages needed the memory, or the page is too large: see cache.max-object-bytes"
 }
 
-// cache asks for the page that the query names, as a browser without cookies does.
+// cachePage says where a page is kept.
+type cachePage struct {
+	Tenant, URL string
+	Copies      survey[[]proxy.Copy]
+	Keepers     int     // how many nodes have a copy
+	Found       *Cached // nil: the console has not asked for the page
+}
+
+// cache shows the copies of the page that the query names. If there are none, or the visitor wants it, cache then asks for the page as
+// a browser without cookies does. The answer shows why the page is not kept.
 func (c *Console) cache(r *http.Request) (any, error) {
-	data := struct {
-		URL   string
-		Found *Cached
-	}{URL: r.URL.Query().Get("url")}
+	query := r.URL.Query()
+	data := cachePage{Tenant: query.Get("tenant"), URL: query.Get("url")}
 	if data.URL == "" {
+		return data, nil
+	}
+	target, err := parsePage(data.URL)
+	if err != nil {
+		return nil, err
+	}
+	data.Copies = askAll[[]proxy.Copy](r.Context(), c.Cluster, methodCopies, Subject{Tenant: data.Tenant, URL: target.String()})
+	for _, answer := range data.Copies.Answers {
+		data.Keepers += min(len(answer.Value), 1)
+	}
+	if data.Keepers > 0 && !query.Has("ask") {
 		return data, nil
 	}
 	if c.Look == nil {
 		return nil, errors.New("this node has no cache: see the settings proxy and origin")
 	}
-	found, err := c.Look(r.Context(), data.URL)
+	found, err := c.Look(r.Context(), target.String())
+	if found.Header["Set-Cookie"] != nil {
+		found.Header.Set("Set-Cookie", "(hidden)")
+	}
 	data.Found = &found
 	return data, err
+}
+
+// parsePage reads the URL of a page. Its host gets the form in which the proxy sees it.
+func parsePage(text string) (*url.URL, error) {
+	target, err := url.Parse(text)
+	if err == nil {
+		target.Host, err = authority.Parse(target.Host)
+	}
+	if err != nil || target.Host == "" || target.Scheme != "http" && target.Scheme != "https" {
+		return nil, fmt.Errorf("%.100q is not a URL such as http://shop.example/tea", text)
+	}
+	return target, nil
 }
 
 // purgeOf returns what the query wants to purge.
@@ -80,7 +116,7 @@ func (c *Console) askPurge(query url.Values) (question, error) {
 	purge, text := purgeOf(query)
 	_, err := purge.Scopes()
 	return question{
-		Title: "Purge?",
+		Title: fmt.Sprintf("Purge for the tenant %.64q?", cmp.Or(query.Get("tenant"), session.DefaultTenant)),
 		Text:  fmt.Sprintf("%s will leave the caches of all nodes. The next request fetches it from the server.", text),
 		Do:    "Purge",
 	}, err

@@ -7,11 +7,13 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/events"
 	"klatch/internal/server/access"
+	"klatch/internal/server/api"
 	"klatch/internal/server/inbound"
 	"klatch/internal/server/problem"
 	"klatch/internal/server/proxy"
-	"klatch/session"
+	"klatch/proto"
 )
 
 // Options configure a [Console]. All fields are required, except Hosts and Look.
@@ -23,8 +25,13 @@ type Options struct {
 	Hosts  func(host string) bool
 	Logger *zap.Logger
 
-	// Sessions returns the sessions of a tenant. An empty name means the default tenant.
-	Sessions func(tenant string) (*session.Manager, error)
+	Tenants  api.Tenants
+	Registry api.Registry
+	Events   *events.Log
+	// Settings returns all settings that a tenant has on this node. nil means the default tenant.
+	Settings func(*proto.Tenant) []Setting
+	// CountSessions returns how many sessions the tenant with this space has.
+	CountSessions func(ctx context.Context, space string) (int, error)
 	// Look asks the caching proxy of this node for a page. It is nil if the node has none.
 	Look func(ctx context.Context, url string) (Cached, error)
 	// Purge removes pages from the caches of all nodes. It returns the names of nodes that have not confirmed.
@@ -60,12 +67,14 @@ func (c *Console) Handler(next http.Handler) http.Handler {
 	mux.HandleFunc("GET "+loginPath, c.askToken)
 	mux.HandleFunc("POST "+loginPath, c.logIn)
 	mux.HandleFunc("POST /logout", c.logOut)
+	mux.Handle("POST /sessions/find", c.with(forTenant(access.Admin), c.findSessions))
+	mux.Handle("POST /sessions", c.with(forTenant(access.Admin), c.showAttributes))
 	for _, p := range pages {
-		mux.Handle("GET "+exactly(p.Path), c.with(p.scope, func(w http.ResponseWriter, r *http.Request, v visitor) { c.show(w, r, v, p) }))
+		mux.Handle("GET "+exactly(p.Path), c.with(p.need, func(w http.ResponseWriter, r *http.Request, v visitor) { c.show(w, r, v, p) }))
 	}
 	for _, a := range actions {
-		mux.Handle("GET "+a.path, c.with(a.scope, func(w http.ResponseWriter, r *http.Request, v visitor) { c.ask(w, r, v, a) }))
-		mux.Handle("POST "+a.path, c.with(a.scope, func(w http.ResponseWriter, r *http.Request, v visitor) { c.do(w, r, v, a) }))
+		mux.Handle("GET "+a.path, c.with(a.need, func(w http.ResponseWriter, r *http.Request, v visitor) { c.ask(w, r, v, a) }))
+		mux.Handle("POST "+a.path, c.with(a.need, func(w http.ResponseWriter, r *http.Request, v visitor) { c.do(w, r, v, a) }))
 	}
 
 	sameOrigin := http.NewCrossOriginProtection()

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -18,8 +19,11 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"klatch/cluster"
+	"klatch/internal/events"
 	"klatch/internal/server/access"
+	"klatch/internal/server/api"
 	"klatch/internal/server/proxy"
+	"klatch/internal/server/traffic"
 	"klatch/internal/vitals"
 	"klatch/proto"
 	"klatch/session"
@@ -35,7 +39,7 @@ type fakeCluster struct {
 	forgotten []string
 	purged    []string
 
-	sessions *session.Manager
+	sessions *session.Engine
 }
 
 func (f *fakeCluster) Members() (members []cluster.Member) {
@@ -62,6 +66,11 @@ func (f *fakeCluster) Ask(_ context.Context, member, method string, body []byte)
 		},
 		Drain:       func() { f.drained = append(f.drained, member) },
 		SetLogLevel: func(string) error { return nil },
+		Queue: func(context.Context, Subject) (Queue, error) {
+			return Queue{Boot: uint64(member[1] - '0'), Requests: 2}, nil
+		},
+		Copies: func(context.Context, Subject) ([]proxy.Copy, error) { return nil, nil },
+		Slow:   func(context.Context, Subject) ([]traffic.SlowRequest, error) { return nil, context.DeadlineExceeded },
 	}
 	reply, _, err := answers.Answer(method, body)
 	return reply, err
@@ -74,7 +83,16 @@ func (f *fakeCluster) Forget(_ context.Context, name string) error {
 	return nil
 }
 
-func (f *fakeCluster) sessionsOf(string) (*session.Manager, error) { return f.sessions, nil }
+func (f *fakeCluster) ByName(name string) (*api.Tenant, error) {
+	if name = cmp.Or(name, session.DefaultTenant); name == session.DefaultTenant {
+		return &api.Tenant{Name: name, Space: name, Sessions: *f.sessions}, nil
+	}
+	return &api.Tenant{Name: name, Space: name, Sessions: *f.sessions.Tenant(name, session.Settings{})}, nil
+}
+
+func (f *fakeCluster) ByHost(host string) (*api.Tenant, error) {
+	return f.ByName(strings.TrimSuffix(host, ".example"))
+}
 
 // alone is the news of a node without peers.
 type alone struct{}
@@ -82,18 +100,20 @@ type alone struct{}
 func (alone) Publish(...proto.Item)                           {}
 func (alone) Confirm(context.Context, ...proto.Item) []string { return nil }
 
-func newSessions(t *testing.T) *session.Manager {
+func newSessions(t *testing.T) *session.Engine {
 	t.Helper()
 	m, err := session.New(session.Options{Store: memory.New(memory.Options{}), News: alone{}, Node: "n1", Writer: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.Close() })
-	return &m.Manager
+	return m
 }
 
-func (f *fakeCluster) purge(_ context.Context, _ string, purge proxy.Purge) ([]string, error) {
-	f.purged = append(f.purged, purge.Paths()...)
+func (f *fakeCluster) purge(_ context.Context, tenant string, purge proxy.Purge) ([]string, error) {
+	for _, path := range purge.Paths() {
+		f.purged = append(f.purged, tenant+path)
+	}
 	return []string{"n3"}, nil
 }
 
@@ -111,9 +131,9 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 			t.Fatal(err)
 		}
 	}
-	f := &fakeCluster{}
+	f := &fakeCluster{sessions: newSessions(t)}
 	c := New(Options{
-		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Sessions: f.sessionsOf, Purge: f.purge,
+		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f, Events: events.New(proto.Origin{}, time.Now), Purge: f.purge,
 		Look: func(context.Context, string) (Cached, error) { return Cached{Status: 200, Reason: "private"}, nil },
 	})
 	server := httptest.NewServer(c.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "for programs") })))
@@ -183,9 +203,11 @@ func TestTheFirstPageSaysHowTheClusterIs(t *testing.T) {
 	f.mu.Lock()
 	f.dead, f.problems = "", []Problem{{Name: "store-down", Text: "the store does not answer: look at its load"}}
 	f.mu.Unlock()
-	time.Sleep(refreshEvery)
-	b.expect("/") // makes the nodes report again
-	time.Sleep(100 * time.Millisecond)
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		if _, body := b.send(http.MethodGet, "/", nil); strings.Contains(body, "look at its load") {
+			break // the nodes have reported again
+		}
+	}
 	b.expect("/", "The store does not answer.", "look at its load")
 }
 
@@ -292,7 +314,6 @@ func TestOtherSitesCannotUseTheConsole(t *testing.T) {
 
 func TestAVisitorEndsTheSessionsOfAUser(t *testing.T) {
 	f, server, _ := start(t, "")
-	f.sessions = newSessions(t)
 	for _, label := range []string{"phone", "laptop"} {
 		if _, err := f.sessions.Create(t.Context(), session.Draft{Principal: "ann", Label: label}); err != nil {
 			t.Fatal(err)
@@ -322,4 +343,17 @@ func TestAVisitorPurgesPages(t *testing.T) {
 		t.Errorf("purged %v: %s", f.purged, body)
 	}
 	b.expect("/cache/purge?by=url&what=no+path", "neither a URL")
+}
+
+func TestAPurgeGoesToTheTenantOfItsURL(t *testing.T) {
+	f, server, _ := start(t, "")
+	open(t, server).send(http.MethodPost, "/cache/purge?what=http://SHOP.example/tea", url.Values{})
+	if !slices.Equal(f.purged, []string{"shop/tea"}) {
+		t.Errorf("purged %v", f.purged)
+	}
+}
+
+func TestAPageNamesTheNodesThatDoNotAnswer(t *testing.T) {
+	_, server, _ := start(t, "")
+	open(t, server).expect("/requests", "no answer from n1, n2, n3")
 }

@@ -11,10 +11,11 @@
 //     inside of a page.
 //  2. Write NAME.go with a method of [Console] that returns the data of the template, as nodes.go does. What the page needs from the node
 //     is a field of [Options], filled in internal/node/console.go. If all nodes have to answer, call look: it returns what each of them
-//     reports about itself. Add a field to [Report] if something is missing there.
-//  3. List the page in the table of routes.go. The navigation shows it, and the table says which scope a visitor needs.
+//     reports about itself. Add a field to [Report] if something is missing there. To ask them about one session, URL or tenant,
+//     call askAll.
+//  3. List the page in the table of routes.go. The navigation shows it, and the table says which permission a visitor needs.
 //  4. An action, such as ending a session, is an entry in the second table of routes.go. The console asks before it does something,
 //     checks the scope, and logs who did it. A page links to an action by its path and a query, such as /nodes/drain?node=n2.
 //
-// A page whose data is expensive has the field Still: it is made once, and not live.
+// A page whose data is expensive has the field still: it is made once, and not live.
 package console

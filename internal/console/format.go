@@ -17,9 +17,11 @@ var functions = template.FuncMap{
 	},
 	"size":     size,
 	"duration": duration,
+	"exact":    exact,
 	"age":      age,
 	"ago":      func(t time.Time) string { return age(time.Since(t)) },
 	"sentence": sentence,
+	"join":     strings.Join,
 	"clock":    clock,
 }
 
@@ -61,6 +63,11 @@ func duration(d time.Duration) string {
 	}
 }
 
+// exact writes a time as settings do, such as 1h30m.
+func exact(d time.Duration) string {
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+}
+
 // clock says how far a clock is from the others.
 func clock(ahead time.Duration) string {
 	switch {
@@ -78,14 +85,14 @@ func age(d time.Duration) string {
 	for _, unit := range []struct {
 		size time.Duration
 		name string
-	}{{24 * time.Hour, "day"}, {time.Hour, "hour"}, {time.Minute, "minute"}} {
+	}{{24 * time.Hour, "day"}, {time.Hour, "hour"}, {time.Minute, "minute"}, {time.Second, "second"}} {
 		if n := int(d / unit.size); n == 1 {
 			return "1 " + unit.name
 		} else if n > 1 {
 			return fmt.Sprintf("%d %ss", n, unit.name)
 		}
 	}
-	return fmt.Sprintf("%d seconds", int(max(d, 0)/time.Second))
+	return "0 seconds"
 }
 
 // sentence makes a sentence of a text for the log, which begins with a small letter and has no full stop.

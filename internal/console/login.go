@@ -24,12 +24,15 @@ const (
 	loginLimit = 12 * time.Hour
 	// maxLogins limits the memory for logins.
 	maxLogins = 1000
+	// maxForm is the largest body of a request, in bytes.
+	maxForm = 4096
 )
 
 // visitor is a person who looks at a page.
 type visitor struct {
-	token *access.Token
-	login string // the id of the login; empty: the visitor has a client certificate, or the node has no tokens
+	token  *access.Token
+	login  string // the id of the login; empty: the visitor has a client certificate, or the node has no tokens
+	tenant string // of the page that is open; empty: the page is not for a certain tenant
 }
 
 // Name returns the name of the visitor's token. It is empty if the node has no tokens.
@@ -43,8 +46,8 @@ func (v visitor) Name() string {
 // LoggedIn reports whether the visitor can log out.
 func (v visitor) LoggedIn() bool { return v.login != "" }
 
-// Admin reports whether the visitor may change the cluster.
-func (v visitor) Admin() bool { return v.token != nil && v.token.Allows(access.Admin, "") }
+// Admin reports whether the visitor may do the actions of the page that is open.
+func (v visitor) Admin() bool { return v.token != nil && v.token.Allows(access.Admin, v.tenant) }
 
 // logins has the visitors who have sent a token. The cookie of a visitor has only the random id of the login.
 type logins struct {
@@ -116,11 +119,11 @@ func (c *Console) identify(r *http.Request) (visitor, access.Reason) {
 	if token = c.Guard.Renew(c.logins.use(cookie.Value, time.Now())); token == nil {
 		return visitor{}, access.UnknownToken
 	}
-	return visitor{token, cookie.Value}, ""
+	return visitor{token: token, login: cookie.Value}, ""
 }
 
-// with calls handle for visitors with a scope. It sends others to the login.
-func (c *Console) with(scope access.Scope, handle func(http.ResponseWriter, *http.Request, visitor)) http.Handler {
+// with calls handle for visitors with a permission. It sends others to the login.
+func (c *Console) with(need permission, handle func(http.ResponseWriter, *http.Request, visitor)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, reason := c.identify(r)
 		switch {
@@ -128,11 +131,8 @@ func (c *Console) with(scope access.Scope, handle func(http.ResponseWriter, *htt
 			http.Redirect(w, r, loginPath+"?to="+url.QueryEscape(r.URL.RequestURI()), http.StatusSeeOther)
 		case reason != "":
 			c.write(w, http.StatusUnauthorized, "login", c.frame(v, "Log in", loginForm{To: "/"}))
-		case !v.token.Allows(scope, ""):
-			c.Guard.Refuse(r.Context(), r.RemoteAddr, access.OtherScope, v.Name())
-			c.write(w, http.StatusForbidden, "message", c.frame(v, "Not allowed", "Your token "+v.Name()+" lacks the scope "+scope.String()+" for all tenants. Log in with another one."))
 		default:
-			handle(w, r, v)
+			c.authorize(w, r, v, need, handle)
 		}
 	})
 }
@@ -148,7 +148,7 @@ func (c *Console) askToken(w http.ResponseWriter, r *http.Request) {
 }
 
 func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
-	r.Body = http.MaxBytesReader(w, r.Body, 4096)
+	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	token := c.Guard.Login("default", strings.TrimSpace(r.PostFormValue("token")))
 	if token == nil {
 		c.Guard.Refuse(r.Context(), r.RemoteAddr, access.UnknownToken, "")

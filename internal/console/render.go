@@ -79,7 +79,7 @@ func assets() http.Handler {
 }
 
 func (c *Console) frame(v visitor, title string, data any) frame {
-	return frame{Title: title, Node: c.Node, Pages: pages, visitor: v, Data: data, Build: build()}
+	return frame{Title: title, Node: c.Node, Pages: v.visiblePages(), visitor: v, Data: data, Build: build()}
 }
 
 // write sends a page.
@@ -105,17 +105,21 @@ func (p *page) template() string { return cmp.Or(strings.TrimPrefix(p.Path, "/")
 
 // show sends a page, or the changes of an open page.
 func (c *Console) show(w http.ResponseWriter, r *http.Request, v visitor, p *page) {
-	if isStream(r) {
+	if isStream(r) && !p.still {
 		c.stream(w, r, p)
 		return
 	}
-	data, err := p.load(c, r)
+	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
+	defer cancel()
+	data, err := p.load(c, r.WithContext(ctx))
 	if err != nil {
 		c.fail(w, v, http.StatusBadGateway, err)
 		return
 	}
 	f := c.frame(v, p.Title, data)
-	f.Path, f.Live, f.Others = p.Path, !p.still, others(c.Cluster.Members(), r.TLS != nil)
+	if f.Path, f.Live = p.Path, !p.still; f.Live {
+		f.Others = others(c.Cluster.Members(), r.TLS != nil)
+	}
 	c.write(w, http.StatusOK, p.template(), f)
 }
 
@@ -141,7 +145,7 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, p *page) {
 	last, sent := "", time.Time{}
 	for {
 		v, reason := c.identify(r)
-		if reason != "" || !v.token.Allows(p.scope, "") {
+		if reason != "" || !v.token.Allows(p.need.scope, "") {
 			return // the browser connects again, and learns why
 		}
 		now, err := c.content(r, v, p)

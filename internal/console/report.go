@@ -1,10 +1,13 @@
 package console
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"time"
 
+	"klatch/internal/server/proxy"
+	"klatch/internal/server/traffic"
 	"klatch/internal/vitals"
 )
 
@@ -13,6 +16,12 @@ const (
 	methodReport   = "console.report"    // the body is the number of the last sample that the asking node has
 	methodDrain    = "console.drain"     // no body
 	methodLogLevel = "console.log-level" // the body is the level
+
+	// The body of these is a Subject.
+	methodQueue  = "console.queue"
+	methodCopies = "console.copies"
+	methodSlow   = "console.slow"
+	methodUse    = "console.use"
 )
 
 // Report is what a node says about itself.
@@ -39,6 +48,11 @@ type Responder struct {
 	Report      func(after int64) Report // the report has the samples with numbers above after
 	Drain       func()
 	SetLogLevel func(level string) error
+
+	Queue  func(context.Context, Subject) (Queue, error)                 // of a session
+	Copies func(context.Context, Subject) ([]proxy.Copy, error)          // of a URL
+	Slow   func(context.Context, Subject) ([]traffic.SlowRequest, error) // of a tenant, or of all if the subject names none
+	Use    func(context.Context, Subject) (Use, error)                   // of a tenant
 }
 
 // Answer answers a request of another node. It returns false if the request is not from a console.
@@ -51,6 +65,14 @@ func (r Responder) Answer(method string, body []byte) (reply []byte, handled boo
 		}
 		reply, err = json.Marshal(r.Report(after))
 		return reply, true, err
+	case methodQueue:
+		return answerWith(r.Queue, body)
+	case methodCopies:
+		return answerWith(r.Copies, body)
+	case methodSlow:
+		return answerWith(r.Slow, body)
+	case methodUse:
+		return answerWith(r.Use, body)
 	case methodDrain:
 		r.Drain()
 		return nil, true, nil

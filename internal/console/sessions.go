@@ -9,26 +9,95 @@ import (
 	"slices"
 	"strings"
 
+	"klatch/internal/server/api"
 	"klatch/session"
+	"klatch/store"
 )
 
-// sessions lists the sessions of the user that the query names.
+// sessionsPage has the sessions of a user, or one session.
+type sessionsPage struct {
+	Tenant, User string
+	Devices      []session.Device
+	One          *sessionDetails
+	NoMatch      bool // a search has found nothing
+}
+
 func (c *Console) sessions(r *http.Request) (any, error) {
-	data := struct {
-		Tenant, User string
-		Devices      []session.Device
-	}{Tenant: r.URL.Query().Get("tenant"), User: r.URL.Query().Get("user")}
-	if data.User == "" {
-		return data, nil
+	return c.loadSessions(r.Context(), r.URL.Query())
+}
+
+// loadSessions returns the session or the user that the query names.
+func (c *Console) loadSessions(ctx context.Context, query url.Values) (sessionsPage, error) {
+	tenant, err := c.Tenants.ByName(query.Get("tenant"))
+	if err != nil {
+		return sessionsPage{}, err
 	}
-	manager, err := c.Sessions(data.Tenant)
-	if err == nil {
-		data.Devices, err = manager.Devices(r.Context(), data.User)
+	data := sessionsPage{Tenant: tenant.Name}
+	if id := query.Get("id"); session.ValidID(id) {
+		if data.One, err = c.readSession(ctx, tenant, id); err == nil {
+			data.One.Queues = askAll[Queue](ctx, c.Cluster, methodQueue, Subject{Tenant: tenant.Name, Session: id})
+		}
+	} else if data.User = query.Get("user"); data.User != "" {
+		data.Devices, err = tenant.Sessions.Devices(ctx, data.User)
 	}
 	return data, err
 }
 
+// writeSessions answers a form with the page Sessions.
+func (c *Console) writeSessions(w http.ResponseWriter, v visitor, data sessionsPage) {
+	f := c.frame(v, "Sessions", data)
+	f.Path = "/sessions"
+	c.write(w, http.StatusOK, "sessions", f)
+}
+
+// findSessions sends the visitor to the page of a user or a session. The text of the search may be a secret. So it comes by POST, and
+// appears in an answer only if it has proved to be an id or the name of a user.
+func (c *Console) findSessions(w http.ResponseWriter, r *http.Request, v visitor) {
+	tenant, err := c.Tenants.ByName(v.tenant)
+	if err != nil {
+		c.fail(w, v, http.StatusBadRequest, err)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
+	defer cancel()
+	switch query, err := c.match(ctx, tenant, strings.TrimSpace(r.PostFormValue("text"))); {
+	case err != nil && !errors.Is(err, store.ErrInvalid): // an invalid key is the name of no user
+		c.fail(w, v, http.StatusBadGateway, errors.New("the store cannot be read: try again")) // err may quote the text
+	case query == nil:
+		c.writeSessions(w, v, sessionsPage{Tenant: tenant.Name, NoMatch: true})
+	default:
+		query.Set("tenant", tenant.Name)
+		http.Redirect(w, r, "/sessions?"+query.Encode(), http.StatusSeeOther)
+	}
+}
+
+// match returns the query for the session or the user that a text means, or nil.
+func (c *Console) match(ctx context.Context, tenant *api.Tenant, text string) (url.Values, error) {
+	value := text[strings.Index(text, "=")+1:] // people copy the name of the cookie too
+	if token, ok := session.ParseToken(value); ok && strings.Contains(value, "~") {
+		return url.Values{"id": {token.Secret.ID()}}, nil
+	}
+	if session.ValidID(value) { // a secret without the rest of its cookie has the same form as an id
+		for _, id := range []string{session.Secret(value).ID(), value} {
+			found, err := c.readSession(ctx, tenant, id)
+			if err != nil {
+				return nil, err
+			}
+			if found.Session != nil || found.History != nil {
+				return url.Values{"id": {id}}, nil
+			}
+		}
+	}
+	if devices, err := tenant.Sessions.Devices(ctx, text); len(devices) == 0 {
+		return nil, err
+	}
+	return url.Values{"user": {text}}, nil
+}
+
 func (c *Console) askEnd(query url.Values) (question, error) {
+	if query.Get("user") == "" && query.Get("id") != "" {
+		return question{Title: "End this session?", Text: "It ends on all nodes, and its attributes are lost.", Do: "End the session"}, nil
+	}
 	if query.Get("user") == "" {
 		return question{}, errors.New("name a user")
 	}
@@ -45,15 +114,15 @@ func (c *Console) askEnd(query url.Values) (question, error) {
 }
 
 func (c *Console) end(ctx context.Context, query url.Values) (string, error) {
-	manager, err := c.Sessions(query.Get("tenant"))
+	tenant, err := c.Tenants.ByName(query.Get("tenant"))
 	if err != nil {
 		return "", err
 	}
 	var unconfirmed []string
 	if id := query.Get("id"); id != "" {
-		unconfirmed, err = manager.Delete(ctx, id)
+		unconfirmed, err = tenant.Sessions.Delete(ctx, id)
 	} else {
-		unconfirmed, err = manager.RevokeAll(ctx, query.Get("user"))
+		unconfirmed, err = tenant.Sessions.RevokeAll(ctx, query.Get("user"))
 	}
 	return c.receipt(unconfirmed), err
 }

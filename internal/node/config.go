@@ -88,6 +88,8 @@ type Config struct {
 
 	Near          NearConfig
 	CoherenceRate int
+
+	given map[string]string // the texts that ParseConfig got for settings that tenants can have too; see explain
 }
 
 // SessionConfig configures sessions.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net/http"
 	runtime "runtime/metrics"
@@ -17,7 +18,6 @@ import (
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/traffic"
 	"klatch/internal/vitals"
-	"klatch/session"
 )
 
 // describeTimeout limits how long the store may take to describe itself.
@@ -25,7 +25,10 @@ const describeTimeout = 300 * time.Millisecond
 
 // responder answers the web consoles of all nodes.
 func (n *Node) responder() console.Responder {
-	return console.Responder{Report: n.report, Drain: func() { n.Drain(true) }, SetLogLevel: n.setLogLevel}
+	return console.Responder{
+		Report: n.report, Drain: func() { n.Drain(true) }, SetLogLevel: n.setLogLevel,
+		Queue: n.lockQueue, Copies: n.cachedCopies, Slow: n.slowRequests, Use: n.tenantUse,
+	}
 }
 
 // report says how the node is. It has the samples with numbers above after.
@@ -98,15 +101,6 @@ func memoryUsed() uint64 {
 	return read[0].Value.Uint64() - read[1].Value.Uint64()
 }
 
-// sessionsOf returns the sessions of the tenant with this name, for the console.
-func (n *Node) sessionsOf(name string) (*session.Manager, error) {
-	found, err := n.tenants.byName(name)
-	if err != nil {
-		return nil, err
-	}
-	return &found.Sessions.Manager, nil
-}
-
 // purgePages removes pages of a tenant from the caches of all nodes, for the console.
 func (n *Node) purgePages(ctx context.Context, name string, pages proxy.Purge) (unconfirmed []string, err error) {
 	found, err := n.tenants.byName(name)
@@ -146,10 +140,13 @@ func (h *headOnly) Write(body []byte) (int, error) {
 // lookInCache asks the proxy of this node for a page, for the console.
 func (n *Node) lookInCache(ctx context.Context, url string) (console.Cached, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil || r.URL.Host == "" {
-		return console.Cached{}, fmt.Errorf("%.100q is not a URL such as http://shop.example/tea", url)
+	if err != nil {
+		return console.Cached{}, err
 	}
 	r.RequestURI, r.RemoteAddr = r.URL.RequestURI(), "127.0.0.1:0"
+	if r.URL.Scheme == "https" {
+		r.TLS = &tls.ConnectionState{} // the proxy keeps the pages of each scheme apart
+	}
 	asked, answer := time.Now(), headOnly{header: http.Header{}}
 	n.proxied().ServeHTTP(&answer, r)
 	header := answer.header
@@ -164,6 +161,10 @@ func (n *Node) lookInCache(ctx context.Context, url string) (console.Cached, err
 	})
 	if found.Reason = storage.Reason; storage.Response != nil {
 		found.Left = storage.Response.TTL(time.Now())
+		if site, err := n.tenants.byHost(r.Host); err == nil && !found.Kept { // a page from the disk or another node does not say "stored"
+			copies, _ := n.proxy.Copies(ctx, site.Space, r.URL) // after an error, the proxy keeps nothing either
+			found.Kept = len(copies) > 0
+		}
 	}
 	return found, nil
 }

@@ -269,7 +269,7 @@ func (n *Node) serve() {
 	})
 	pages := console.Options{
 		Node: n.config.Name, Cluster: membership{n.cluster, n.store}, Guard: n.guard, Hosts: n.namedHosts("admin", n.tenants.hosts.Has), Logger: n.logger,
-		Sessions: n.sessionsOf, Purge: n.purgePages,
+		Tenants: n.tenants, Registry: n.tenants, Events: n.events, Settings: n.config.explain, CountSessions: n.countSessionsOf, Purge: n.purgePages,
 	}
 	if n.proxy != nil {
 		pages.Look = n.lookInCache

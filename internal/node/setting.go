@@ -77,7 +77,7 @@ func Default() Config {
 // ParseConfig returns the configuration for texts, a map from the keys of settings to their values. A setting without a text
 // gets its default. The error names all wrong settings. It also includes found, the problems that the caller has already found.
 func ParseConfig(texts map[string]string, found ...error) (Config, error) {
-	var config Config
+	config := Config{given: map[string]string{}}
 	settings, values := config.settings(), map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
 		if !slices.ContainsFunc(settings, func(s Setting) bool { return s.Key == key }) {
@@ -91,6 +91,9 @@ func ParseConfig(texts map[string]string, found ...error) (Config, error) {
 		}
 		text = s.Clean(text)
 		values[s.Key] = text
+		if given && s.PerTenant {
+			config.given[s.Key] = text
+		}
 		if err := s.set(text); err != nil {
 			found = append(found, fmt.Errorf("--%s %w", s.Key, err))
 			_ = s.set(s.Default) // the checks below need a value

@@ -29,6 +29,16 @@ func (t *Token) Allows(scope Scope, tenant string) bool {
 	return false
 }
 
+// FirstTenant returns the first tenant that the token names with at least this scope. It is empty if there is none.
+func (t *Token) FirstTenant(scope Scope) string {
+	for _, g := range t.grants {
+		if g.scope >= scope && g.tenant != "" {
+			return g.tenant
+		}
+	}
+	return ""
+}
+
 // Tenant returns the tenant that the token is for. It is empty if the token is for all tenants, or for several.
 func (t *Token) Tenant() string {
 	for _, g := range t.grants {

@@ -1,0 +1,45 @@
+package console
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"klatch/internal/server/access"
+)
+
+func TestATokenKeepsToItsTenants(t *testing.T) {
+	const refused = "Not allowed"
+	token, line, _ := access.NewToken("keeper", "read:blog,admin:shop")
+	for _, c := range []struct{ request, formTenant, want string }{
+		{"GET /nodes?tenant=shop", "", refused},
+		{"POST /nodes/drain?node=n2&tenant=shop", "", refused},
+		{"GET /sessions?user=ann", "", "0 sessions of ann"},
+		{"GET /sessions?user=ann&tenant=default", "", refused},
+		{"GET /sessions?tenant=blog", "", refused},
+		{"POST /sessions?id=ID&tenant=default", "", refused},
+		{"POST /sessions?id=ID&tenant=default", "shop", "has never had it"},
+		{"POST /sessions/find?tenant=shop", "default", refused},
+		{"POST /sessions/end?user=ann&tenant=default", "", refused},
+		{"GET /cache?url=http://blog.example/", "", "No node had this page"},
+		{"GET /cache?url=http://bank.example/&tenant=shop", "", refused},
+		{"POST /cache/purge?what=http://blog.example/&tenant=shop", "", refused},
+		{"GET /cache/purge?what=/tea", "", "tenant &#34;shop&#34;"},
+		{"GET /requests?tenant=", "", "requests of shop"},
+		{"GET /requests?tenant=default", "", refused},
+		{"GET /tenants?tenant=default", "", refused},
+	} {
+		f, server, _ := start(t, line) // a new one, because a node delays repeated refusals
+		method, path, _ := strings.Cut(strings.Replace(c.request, "ID", f.logInAnn(t).ID(), 1), " ")
+		form := url.Values{}
+		if c.formTenant != "" {
+			form.Set("tenant", c.formTenant)
+		}
+		b := open(t, server)
+		b.send(http.MethodPost, "/login", url.Values{"token": {token}, "to": {"/cache"}})
+		if _, body := b.send(method, path, form); !strings.Contains(body, c.want) || strings.Contains(body, `href="/nodes"`) {
+			t.Errorf("%+v: %s", c, body)
+		}
+	}
+}

@@ -1,0 +1,44 @@
+package console
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"klatch/internal/server/traffic"
+)
+
+// slowRequest is a row of the page Requests.
+type slowRequest struct {
+	traffic.SlowRequest
+	Node string
+}
+
+// Tenant returns the name of the request's tenant: see proto.Tenant.Space.
+func (r slowRequest) Tenant() string {
+	name, _, _ := strings.Cut(r.Space, "~")
+	return name
+}
+
+// requests lists the last slow or failed requests of all nodes, the newest first.
+func (c *Console) requests(r *http.Request) (any, error) {
+	tenant := r.URL.Query().Get("tenant")
+	if _, err := c.Tenants.ByName(tenant); err != nil {
+		return nil, err
+	}
+	all := askAll[[]traffic.SlowRequest](r.Context(), c.Cluster, methodSlow, Subject{Tenant: tenant})
+	var rows []slowRequest
+	for _, answer := range all.Answers {
+		for _, request := range answer.Value {
+			rows = append(rows, slowRequest{request, answer.Node})
+		}
+	}
+	slices.SortFunc(rows, func(a, b slowRequest) int { return b.Answered.Compare(a.Answered) })
+	return struct {
+		Tenant    string
+		Rows      []slowRequest
+		Missing   []string
+		SlowAfter time.Duration
+	}{tenant, rows[:min(len(rows), traffic.MaxSlow)], all.Missing, traffic.SlowAfter}, nil
+}

@@ -1,0 +1,67 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/server/access"
+	"klatch/session"
+)
+
+// logInAnn makes a session of the default tenant.
+func (f *fakeCluster) logInAnn(t *testing.T) *session.Session {
+	t.Helper()
+	s, err := f.sessions.Create(t.Context(), session.Draft{Principal: "ann", Attributes: map[string]session.Value{"cart": session.JSON([]byte(`"<oolong>"`))}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func TestASearchFindsASessionAndNeverRepeatsItsSecret(t *testing.T) {
+	f, server, logs := start(t, "")
+	s := f.logInAnn(t)
+	cookie, secret := s.Token().Cookie(), string(s.Token().Secret)
+	for text, want := range map[string]string{
+		cookie: "1 attribute", "klatch=" + cookie: "1 attribute", secret: "1 attribute", s.ID(): "1 attribute",
+		" ann ": "1 session of ann", "bob": "No session", "": "No session", strings.Repeat("x", 2000): "No session", "copied badly " + cookie: "No session",
+	} {
+		response, body := open(t, server).send(http.MethodPost, "/sessions/find", url.Values{"text": {text}})
+		if !strings.Contains(body, want) || strings.Contains(fmt.Sprint(response.Request.URL, body, logs.All()), secret) {
+			t.Errorf("%q leads to %s, want %q and no secret: %s", text, response.Request.URL, want, body)
+		}
+	}
+}
+
+func TestTheLogNamesWhoHasSeenAttributes(t *testing.T) {
+	token, line, _ := access.NewToken("ops", "admin")
+	f, server, logs := start(t, line)
+	id := f.logInAnn(t).ID()
+	b := open(t, server)
+	b.send(http.MethodPost, "/login", url.Values{"token": {token}})
+	for looks, method := range []string{http.MethodGet, http.MethodPost} {
+		_, body := b.send(method, "/sessions?id="+id, nil)
+		logged := logs.FilterField(zap.String("token", "ops")).FilterField(zap.String("session", id)).Len()
+		if strings.Count(body, "&lt;oolong&gt;") != looks || logged != looks {
+			t.Errorf("%s has logged %d looks: %s", method, logged, body)
+		}
+	}
+}
+
+func TestTheHolderOfALockDoesNotWait(t *testing.T) {
+	f, server, _ := start(t, "")
+	id := f.logInAnn(t).ID()
+	lease, err := f.sessions.Acquire(t.Context(), id, session.LeaseOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	open(t, server).expect("/sessions?id="+id, "A request on n1 holds the lock.", "1 on n1, 2 on n2, 2 on n3")
+	if err := lease.Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,25 @@
+package events
+
+import (
+	"slices"
+
+	"klatch/proto"
+)
+
+// Past is an event that the log still has.
+type Past struct {
+	proto.Event
+	Boot uint64 // of the node that has published it
+}
+
+// History returns up to most events of a record, the newest first. The log has only the last few thousand events of all records.
+func (l *Log) History(key proto.Key, most int) (past []Past) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, r := range slices.Backward(l.ring) {
+		if r.event.Key == key && len(past) < most {
+			past = append(past, Past{r.event, r.boot})
+		}
+	}
+	return past
+}

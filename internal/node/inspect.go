@@ -1,0 +1,92 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"klatch/internal/console"
+	"klatch/internal/server/proxy"
+	"klatch/internal/server/traffic"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// This file tells the consoles what only this node knows about a tenant: see console.Responder.
+
+func (n *Node) lockQueue(_ context.Context, about console.Subject) (console.Queue, error) {
+	found, err := n.tenants.byName(about.Tenant)
+	if err != nil {
+		return console.Queue{}, err
+	}
+	return console.Queue{Boot: n.opts.boot, Requests: found.Sessions.Queued(about.Session)}, nil
+}
+
+func (n *Node) cachedCopies(ctx context.Context, about console.Subject) ([]proxy.Copy, error) {
+	found, err := n.tenants.byName(about.Tenant)
+	if err != nil || n.proxy == nil {
+		return nil, err
+	}
+	target, err := url.Parse(about.URL)
+	if err != nil {
+		return nil, err
+	}
+	return n.proxy.Copies(ctx, found.Space, target)
+}
+
+func (n *Node) slowRequests(_ context.Context, about console.Subject) ([]traffic.SlowRequest, error) {
+	all := n.tenants.traffic.Slow()
+	if about.Tenant == "" {
+		return all, nil
+	}
+	found, err := n.tenants.byName(about.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(all, func(r traffic.SlowRequest) bool { return r.Space != found.Space }), nil
+}
+
+func (n *Node) tenantUse(_ context.Context, about console.Subject) (use console.Use, err error) {
+	found, err := n.tenants.byName(about.Tenant)
+	if err != nil {
+		return use, err
+	}
+	use.Limits, use.Running, use.BurstUsed = found.Limiter.Use(time.Now())
+	if use.Counted = !n.tenants.traffic.Shared(found.Traffic); use.Counted {
+		use.Requests, use.Errors = found.Traffic.Total()
+		use.Limited = found.Traffic.Limited.Load()
+	}
+	return use, nil
+}
+
+// countSessionsOf returns how many sessions the tenant with this space has in the store.
+func (n *Node) countSessionsOf(ctx context.Context, space string) (int, error) {
+	counter, ok := n.store.(store.Counter)
+	if !ok || n.observed.Refuses() {
+		return 0, errors.ErrUnsupported
+	}
+	return counter.Count(ctx, proto.Key{Tenant: space, Kind: proto.KindSession})
+}
+
+// explain returns the settings that forTenant gives to a tenant, each with its source. t is nil for the default tenant.
+func (c *Config) explain(t *proto.Tenant) (all []console.Setting) {
+	for _, s := range Settings() {
+		if !s.PerTenant {
+			continue
+		}
+		found := console.Setting{Key: s.Key, Value: s.Default, Help: strings.ReplaceAll(s.Help, "`", "")}
+		if text, given := c.given[s.Key]; given && (t == nil || !strings.HasPrefix(s.Key, "changes.")) {
+			found.Value, found.Source = text, "node "+c.Name
+		}
+		if t != nil {
+			if text, given := t.Settings[s.Key]; given && s.set(s.Clean(text)) == nil {
+				found.Value, found.Source = text, "the tenant"
+			}
+		}
+		all = append(all, found)
+	}
+	return all
+}

@@ -1,0 +1,96 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"klatch/httpcache"
+)
+
+// Copy describes a stored response, for operators.
+type Copy struct {
+	Variant  string        `json:"variant"` // the requests that get it, in words; empty: the response has no Vary
+	Memory   bool          `json:"memory"`
+	Disk     bool          `json:"disk"`
+	Status   int           `json:"status"`
+	Bytes    uint64        `json:"bytes"`    // of the body
+	Received time.Time     `json:"received"` // from the origin
+	Fresh    time.Duration `json:"fresh"`    // how much longer; 0: the response is stale
+}
+
+// Copies returns the responses that this node keeps for a URL, except purged ones. It fetches nothing.
+//
+// The disk cannot list the variants of a URL. So Copies looks there only for the variants in memory, and for the variant of a request
+// without any fields.
+func (p *Proxy) Copies(ctx context.Context, tenant string, target *url.URL) ([]Copy, error) {
+	epoch, err := p.opts.Stamps.Current(ctx, tenant)
+	if err != nil {
+		return nil, fmt.Errorf("reading the purges: %w", err)
+	}
+	key := cacheKey{tenant, httpcache.Key(target.Scheme, target.Host, target)}
+	copies := map[string]Copy{} // by variant
+	if e, ok := p.memory.entries.GetEntryQuietly(key); ok {
+		for _, o := range e.Value.objects {
+			if p.alive(o) {
+				found := p.describe(o)
+				found.Memory, found.Disk = true, p.onDisk(ctx, key, o.variant, epoch) != nil
+				copies[o.variant] = found
+			}
+		}
+	}
+	if o := p.onDisk(ctx, key, "", epoch); o != nil && !copies[o.variant].Memory {
+		found := p.describe(o)
+		found.Disk = true
+		copies[o.variant] = found
+	}
+	return slices.SortedFunc(maps.Values(copies), func(a, b Copy) int { return strings.Compare(a.Variant, b.Variant) }), nil
+}
+
+// onDisk returns a variant from the disk, or nil if it is missing or purged. fetchFromDisk explains markers and the epoch.
+func (p *Proxy) onDisk(ctx context.Context, key cacheKey, variant string, epoch uint64) *object {
+	if p.disk == nil {
+		return nil
+	}
+	record, ok := p.disk.read(ctx, key, variant)
+	if ok && record.Status == 0 {
+		variant, _ = p.opts.Policy.VariantFor(nil, record.Header["Vary"])
+		record, ok = p.disk.read(ctx, key, variant)
+	}
+	if !ok || record.Status == 0 || record.Epoch > epoch {
+		return nil
+	}
+	if o := p.restore(key, record); o != nil && p.alive(o) {
+		return o
+	}
+	return nil
+}
+
+func (p *Proxy) describe(o *object) Copy {
+	found := Copy{Variant: o.describeVariant(), Status: o.Status, Bytes: uint64(len(o.body)), Received: o.Received}
+	if !p.softPurged(o) {
+		found.Fresh = max(o.TTL(p.opts.Now()), 0)
+	}
+	return found
+}
+
+// describeVariant shows only the values of well-known fields. Any other field may have credentials.
+func (o *object) describeVariant() string {
+	var fields []string
+	for _, name := range slices.Sorted(maps.Keys(o.Selecting)) {
+		value := "(hidden)"
+		switch name {
+		case "Accept", "Accept-Charset", "Accept-Encoding", "Accept-Language", "Origin", "User-Agent":
+			value = strings.Join(o.Selecting[name], ", ")
+		}
+		fields = append(fields, name+": "+value)
+	}
+	if fields == nil && o.variant != "" {
+		fields = []string{"without " + strings.Join(o.Header["Vary"], ", ")}
+	}
+	return fmt.Sprintf("%.300s", strings.Join(fields, "; "))
+}
