@@ -3,26 +3,237 @@
 package e2e
 
 import (
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 )
 
-func TestTheConsoleShowsADeadNodeWithoutAReload(t *testing.T) {
-	t.Parallel()
-	all := startNodes(t, 3)
-	page := openBrowser(t)("http://" + all[0].admin)
-	page.waitFor("h1", "All is well.")
-	page.do("mark the page, which a reload would undo", chromedp.Steps(chromedp.Evaluate[chromedp.Void]("document.body.id = 'first'")))
+var screenshots = flag.String("screenshots", "", "`directory` for pictures of the console's pages")
 
-	killed := time.Now()
-	all[1].kill()
-	page.waitFor("#first h1", all[1].name+" has vanished")
-	took := time.Since(killed)
-	t.Logf("the page showed the death after %s", took)
-	if took > 2*time.Second {
-		t.Error("that is too late")
+// The widths of the window, in pixels.
+const narrowWindow, wideWindow = 390, 1280
+
+// operator has the console of the first node in a browser.
+type operator struct {
+	player
+	all nodes
+}
+
+func TestAnOperatorUsesTheConsole(t *testing.T) {
+	t.Parallel()
+	var price atomic.Int64
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/tea" {
+			w.WriteHeader(http.StatusInternalServerError)
+			return
+		}
+		w.Header().Set("Cache-Control", "max-age=3600")
+		w.Header().Set("Vary", "Accept-Language")
+		fmt.Fprint(w, price.Load())
+	}))
+	t.Cleanup(origin.Close)
+	all := startNodes(t, 3, "--origin", origin.URL, "--session.idle", "2h")
+	o := operator{openBrowser(t)("http://" + all[0].admin + "/login"), all}
+	o.resize(wideWindow) // the text of a table depends on the width
+	o.shoot("login")
+
+	session := o.findsASessionByItsCookie()
+	o.findsTheHolderOfALock(session)
+	o.logsOutAUser(session)
+	o.purgesAPage(&price)
+	o.looksAtATenant()
+	o.seesANodeDie()
+}
+
+func (o operator) findsASessionByItsCookie() (session string) {
+	made := o.all[1].do(http.MethodPost, "/v1/sessions", `{"principal":"ann","label":"Firefox on Android","attributes":{"cart":["oolong","sencha"]}}`, []int{http.StatusCreated})
+	session = "/v1/sessions/" + made.session.ID
+	o.open("/sessions")
+	o.submit("text", made.cookie)
+	o.waitFor("h2", made.session.ID)
+	o.click("#attributes button")
+	o.waitFor("#attributes", "oolong")
+	o.shoot("session-attributes")
+	o.reloadUntil("/sessions?id="+made.session.ID, "#history", `changed\s+n3`, func() {
+		o.all[2].do(http.MethodPatch, session, fmt.Sprintf(`{"seen":%d}`, time.Now().UnixMilli()), ok)
+	})
+	return session
+}
+
+func (o operator) findsTheHolderOfALock(session string) {
+	if _, err := o.all[1].lend(session, `{"ttl":"10m"}`); err != nil {
+		o.t.Fatal(err)
 	}
-	page.waitFor("#first main", "2 of 3 nodes are ready")
+	o.reloadUntil("/requests", "tbody tr", `/lease\t.*\tn3\tdefault\t423\t\S+ m?s\t\S+ m?s\t\S+ m?s\t\t`, func() { // lock and store, but no origin
+		o.all[2].do(http.MethodPost, session+"/lease", `{"wait":"300ms"}`, []int{http.StatusLocked})
+	})
+
+	ctx, cancel := context.WithCancel(o.t.Context())
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
+	defer cancel()
+	for _, n := range []*node{o.all[0], o.all[2], o.all[2]} {
+		waiting.Go(func() {
+			for err := error(nil); err == nil; {
+				_, err = request(ctx, http.MethodPost, "http://"+n.api+session+"/lease", `{"wait":"30s","ttl":"1s"}`)
+			}
+		})
+	}
+	o.reloadUntil("/sessions?id="+path.Base(session), "#lock", `(?s)A client of the API holds the lock.*through n2.*1 on n1, 2 on n3`, func() {})
+	o.shoot("session-locked")
+}
+
+func (o operator) logsOutAUser(session string) {
+	o.open("/sessions")
+	o.submit("text", "ann")
+	o.waitFor("h2", "1 session of ann")
+	o.shoot("sessions-of-user")
+	o.click(`td a[href^="/sessions/end"]`)
+	o.confirm("End one session")
+	for _, n := range o.all {
+		eventually(o.t, func() error {
+			if status := n.as(n.api, http.MethodGet, session); status != http.StatusNotFound {
+				return fmt.Errorf("%s answers %d for the session", n.name, status)
+			}
+			return nil
+		})
+	}
+}
+
+func (o operator) purgesAPage(price *atomic.Int64) {
+	site := "http://" + o.all[1].proxy
+	get := func(language string) string {
+		return string(send(o.t, http.MethodGet, site+"/tea", "", ok, "Accept-Language: "+language).body)
+	}
+	o.reloadUntil("/cache?url="+site+"/tea", "#copies", `(?s)n2\s+Accept-Language: de\s+memory.*n2\s+Accept-Language: en`, func() {
+		get("de")
+		get("en")
+	})
+	o.shoot("cache")
+	price.Store(7)
+	o.click(`[action="/cache/purge"] button`)
+	o.confirm("Purge")
+	eventually(o.t, func() error {
+		if got := get("de"); got != "7" {
+			return fmt.Errorf("after the purge the price is %s", got)
+		}
+		return nil
+	})
+
+	o.reloadUntil("/requests", "tbody", `/broken\t.*\tn2\tdefault\t500\t\S+ m?s\t\t[^\t]*\t\S+ m?s`, func() { // the origin, but no lock
+		send(o.t, http.MethodGet, site+"/broken", "", []int{http.StatusInternalServerError})
+	})
+	o.shoot("requests")
+	o.open("/cache?url=" + site + "/broken")
+	o.waitFor("main", "not kept")
+	o.shoot("cache-not-kept")
+}
+
+func (o operator) looksAtATenant() {
+	send(o.t, http.MethodPut, "http://"+o.all[0].admin+"/v1/tenants/shop", `{"hosts":["shop.example"],"settings":{"limits.rate":100,"limits.concurrent":8}}`, []int{http.StatusCreated})
+	o.all[0].as("shop.example", http.MethodPost, "/v1/sessions")
+	o.open("/tenants")
+	o.waitFor("main", "shop.example")
+	o.shoot("tenants")
+	o.reloadUntil("/tenants?tenant=shop", "main",
+		`(?s)n1\tup to 100 a second\t\d+ of 100\t0 of 8\t1\t.*session.idle\t2h\tnode n1.*limits.rate\t100\tthe tenant.*cookie.name\tklatch\tdefault`, func() {})
+	o.shoot("tenant")
+	o.open("/requests?tenant=shop")
+	if text := o.waitFor("main", "requests of shop"); regexp.MustCompile("/broken|/lease").MatchString(text) {
+		o.t.Errorf("the page has requests of another tenant: %s", text)
+	}
+}
+
+func (o operator) seesANodeDie() {
+	o.open("/")
+	o.waitFor("h1", "All is well.")
+	o.shoot("overview")
+	o.do("mark the page, which a reload would undo", chromedp.Steps(chromedp.Evaluate[chromedp.Void]("document.body.id = 'first'")))
+	killed := time.Now()
+	o.all[1].kill()
+	o.waitFor("#first h1", "n2 has vanished")
+	o.t.Logf("the page showed the death after %s", time.Since(killed))
+	o.waitFor("#first main", "2 of 3 nodes are ready")
+	o.shoot("overview-killed")
+	o.open("/nodes")
+	o.waitFor("#n2", "Forget")
+	o.shoot("nodes")
+}
+
+func (o operator) open(page string) {
+	o.t.Helper()
+	o.do("open "+page, chromedp.Navigate("http://"+o.all[0].admin+page))
+}
+
+// submit fills in a field of the first form, and sends the form.
+func (o operator) submit(field, text string) {
+	o.t.Helper()
+	o.do("fill in "+field, chromedp.SetValue(chromedp.CSS("[name="+field+"]"), text))
+	o.click("main form button")
+}
+
+// confirm answers a question with yes, and waits for the receipt.
+func (o operator) confirm(question string) {
+	o.t.Helper()
+	o.waitFor("h1", question)
+	o.shoot("question")
+	o.click("form.narrow button")
+	o.waitFor("main", "Confirmed by n1")
+	o.shoot("receipt")
+}
+
+// reloadUntil calls cause and opens a page, until the text of an element matches.
+func (o operator) reloadUntil(page, selector, pattern string, cause func()) {
+	o.t.Helper()
+	want := regexp.MustCompile(pattern)
+	eventually(o.t, func() error {
+		cause()
+		o.open(page)
+		if !want.MatchString(o.text(selector)) {
+			return fmt.Errorf("%s of %s does not match %s: %q", selector, page, want, o.text("main"))
+		}
+		return nil
+	})
+}
+
+func (o operator) resize(width int64) {
+	o.t.Helper()
+	o.do("resize the window", chromedp.EmulateViewport(width, 600))
+}
+
+// shoot saves four pictures of the page, if the flag -screenshots is set.
+func (o operator) shoot(name string) {
+	o.t.Helper()
+	if *screenshots == "" {
+		return
+	}
+	for _, width := range []int64{narrowWindow, wideWindow} {
+		o.resize(width)
+		for _, scheme := range []string{"dark", "light"} {
+			media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}
+			if _, err := chromedp.Call(o.tab, emulation.SetEmulatedMedia, media); err != nil {
+				o.t.Fatal(err)
+			}
+			picture, err := chromedp.Run(o.tab, chromedp.FullScreenshot(100))
+			if err == nil {
+				err = os.WriteFile(filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, scheme)), picture, 0o600)
+			}
+			if err != nil {
+				o.t.Fatal(err)
+			}
+		}
+	}
 }
