@@ -1,6 +1,7 @@
 package console
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -230,15 +231,16 @@ func TestAnOpenPageShowsADeadNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer response.Body.Close()
+	lines := bufio.NewReader(response.Body)
 	next := func() (content string) {
-		text := make([]byte, 1<<20)
-		n, err := response.Body.Read(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, data, _ := strings.Cut(string(text[:n]), "data: ")
-		if err := json.NewDecoder(strings.NewReader(data)).Decode(&content); err != nil {
-			t.Fatalf("%v: %s", err, text[:n])
+		for content == "" {
+			line, err := lines.ReadString('\n')
+			if data, ok := strings.CutPrefix(line, "data: "); ok {
+				err = json.Unmarshal([]byte(data), &content)
+			}
+			if err != nil {
+				t.Fatalf("%v: %s", err, line)
+			}
 		}
 		return content
 	}

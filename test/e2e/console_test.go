@@ -178,6 +178,18 @@ func (o operator) open(page string) {
 	o.do("open "+page, chromedp.Navigate("http://"+o.all[0].admin+page))
 }
 
+// click waits until the page has loaded. Before that, an element may still move away from under the mouse.
+func (o operator) click(selector string) {
+	o.t.Helper()
+	eventually(o.t, func() error {
+		if state, _ := chromedp.Run(o.tab, chromedp.Evaluate[string]("document.readyState")); state != "complete" {
+			return fmt.Errorf("the state of the page is %q", state)
+		}
+		return nil
+	})
+	o.player.click(selector)
+}
+
 // submit fills in a field of the first form, and sends the form.
 func (o operator) submit(field, text string) {
 	o.t.Helper()
