@@ -575,6 +575,89 @@ paths:
         "404": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/overview:
+    get:
+      operationId: getOverview
+      security: [{ token: [read] }]
+      summary: Say how the whole cluster is, as the console and `klatch top` do
+      responses:
+        "200":
+          description: What the nodes have reported in the last seconds. The texts are for people, and may change with a release.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  well: { type: boolean }
+                  sentence: { type: string }
+                  ready: { type: string, description: How many nodes are ready. }
+                  troubles:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: { type: string }
+                        nodes: { type: array, items: { type: string } }
+                        text: { type: string, description: "What is wrong, and what to do." }
+                  charts:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        title: { type: string }
+                        unit: { type: string }
+                        now: { type: string }
+                        p99: { type: string, description: "The 99th percentile, if `now` is a median." }
+                        values: { type: array, items: {}, description: "A number or null for each 5 s of the last 15 minutes, the newest last. Times are in seconds." }
+                  nodes:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: { type: string }
+                        state: { type: string, description: "The state of the member, `silent`, or the name of its first problem." }
+                        look: { type: string, enum: [well, moving, wrong] }
+                        load:
+                          type: object
+                          properties:
+                            requests: { type: number, description: Per second. }
+                            latency: { type: number, description: "The 99th percentile of requests, in seconds." }
+                            store: { type: number, description: The same for operations of the store. }
+                            processors: { type: number }
+                            memory: { type: integer, description: Bytes. }
+  /v1/logs:
+    get:
+      operationId: getLogs
+      security: [{ token: [admin] }]
+      summary: Read the last lines of the logs of all nodes
+      parameters:
+        - name: after
+          in: query
+          schema: { type: array, items: { type: string } }
+          description: To get only new lines, send `POSITION@NODE` for each entry in `next` of the previous answer.
+      responses:
+        "200":
+          description: The lines, sorted by time. Each node keeps 200 KiB of them.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  lines:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        time: { type: string, format: date-time }
+                        node: { type: string }
+                        level: { type: string }
+                        logger: { type: string }
+                        message: { type: string }
+                        fields: { type: object }
+                  next: { type: object, additionalProperties: { type: integer }, description: The position of each node. }
+                  lost: { type: integer, description: How many lines after the positions the nodes no longer have. }
+                  silent: { type: array, items: { type: string }, description: The nodes that have not answered. }
+        "400": { $ref: "#/components/responses/Problem" }
   /v1/store/backup:
     get:
       operationId: getBackup

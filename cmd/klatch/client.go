@@ -22,10 +22,11 @@ import (
 
 // nodeClient calls the admin API of one node.
 type nodeClient struct {
-	base      string
-	tokenFile string
-	tls       tlsFiles
-	http      *http.Client
+	base       string
+	tokenFile  string
+	tenantName string // empty: the default tenant
+	tls        tlsFiles
+	http       *http.Client
 	printer
 }
 
@@ -89,6 +90,9 @@ func (c *nodeClient) open(ctx context.Context, method, path string, body any, he
 	}
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
+	}
+	if c.tenantName != "" {
+		request.Header.Set("Klatch-Tenant", c.tenantName)
 	}
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ": ")

@@ -109,7 +109,7 @@ Start with: klatch demo`,
 		return usageError{fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath())}
 	})
 	root.AddCommand(
-		newServe(), newInit(), newDemo(), newStatus(), newHealth(), newMembers(), newJoin(), newDrain(), newLeave(), newForget(),
+		newServe(), newInit(), newDemo(), newStatus(), newTop(), newLogs(), newHealth(), newMembers(), newJoin(), newDrain(), newLeave(), newForget(),
 		newSession(), newTenant(), newPurge(), newStore(), newRedis(), newToken(), newKeyring(), newCheck(), newBench(), newVersion(), newManual(),
 	)
 	return root

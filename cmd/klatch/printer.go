@@ -8,6 +8,8 @@ import (
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
+
+	"klatch/internal/terminal"
 )
 
 // printer writes the result of a command in the form that the flag --output names.
@@ -49,4 +51,16 @@ func (p *printer) printValue(result any, text func(w io.Writer) error) error {
 		return err
 	}
 	return p.print(encoded, text)
+}
+
+// printLine writes one of many results at once: as a line of JSON with --output json, else as the given line.
+func (p *printer) printLine(result any, line terminal.Line) error {
+	if p.form == "json" {
+		encoded, err := json.Marshal(result)
+		if err != nil {
+			return err
+		}
+		line = terminal.Line{Text: string(encoded)}
+	}
+	return terminal.New(p.out).Print(line)
 }

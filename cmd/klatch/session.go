@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -35,13 +36,23 @@ func idsLast(args []string) []string {
 func newSession() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "session",
-		Short:   "Look at one session, or end it",
-		Example: "  klatch session get Zk3J…\n  klatch session delete Zk3J…",
+		Short:   "Look at sessions, watch them, or end one",
+		Example: "  klatch session get Zk3J…\n  klatch session watch --user ann\n  klatch session delete Zk3J…",
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newSessionGet(), newSessionDelete())
+	cmd.AddCommand(newSessionGet(), newSessionWatch(), newSessionDelete())
 	return cmd
+}
+
+func addSessionFlags(cmd *cobra.Command, c *nodeClient) {
+	addClientFlags(cmd, c)
+	cmd.Flags().StringVar(&c.tenantName, "tenant", "", "`name` of the tenant (default: the default tenant)")
+}
+
+// session reads a session from the store, without extending it.
+func (c *nodeClient) session(ctx context.Context, id string) ([]byte, error) {
+	return c.call(ctx, http.MethodGet, "/v1/sessions/"+url.PathEscape(id)+"?consistency=latest&passive=true", nil)
 }
 
 func newSessionGet() *cobra.Command {
@@ -52,7 +63,7 @@ func newSessionGet() *cobra.Command {
 		Example: "  klatch session get Zk3J…",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := client.call(cmd.Context(), http.MethodGet, "/v1/sessions/"+url.PathEscape(args[0])+"?consistency=latest&passive=true", nil)
+			text, err := client.session(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -66,7 +77,7 @@ func newSessionGet() *cobra.Command {
 			})
 		},
 	}
-	addClientFlags(cmd, &client)
+	addSessionFlags(cmd, &client)
 	return cmd
 }
 
@@ -87,6 +98,6 @@ func newSessionDelete() *cobra.Command {
 			})
 		},
 	}
-	addClientFlags(cmd, &client)
+	addSessionFlags(cmd, &client)
 	return cmd
 }

@@ -2,16 +2,20 @@ package main
 
 import (
 	"fmt"
-	"io"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
+
+	"klatch/internal/console"
+	"klatch/internal/terminal"
 )
 
 func newStatus() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
 		Use:     "status",
-		Short:   "Show one node and how it sees the cluster",
+		Short:   "Say whether all is well in the cluster, and show one node",
 		Example: "  klatch status\n  klatch status --admin http://127.0.0.1:8012  # of klatch demo, which make run starts\n  klatch status -o json",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -19,25 +23,42 @@ func newStatus() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return client.print(text, func(w io.Writer) error {
-				ready := 0
-				for _, m := range answer.Members {
-					if m.State == "ready" {
-						ready++
-					}
-				}
-				state := answer.State
-				if !answer.Ready {
-					state = "not ready: " + state
-				}
-				if answer.Store != "" {
-					answer.Store = "\n" + answer.Store
-				}
-				_, err := fmt.Fprintf(w, "node %s is %s; %d of %d members are ready%s%s\n", answer.Node, state, ready, len(answer.Members), answer.Store, answer.Problems)
+			if client.form == "json" {
+				return client.print(text, nil)
+			}
+			summary, _, err := client.overview(cmd.Context())
+			if err != nil {
 				return err
-			})
+			}
+			return terminal.New(client.out).Print(statusLines(summary, answer)...)
 		},
 	}
 	addClientFlags(cmd, &client)
 	return cmd
+}
+
+func statusLines(summary console.Summary, answer clusterAnswer) []terminal.Line {
+	lines := []terminal.Line{summary.Headline()}
+	for _, t := range summary.Troubles {
+		if !slices.Contains(t.Nodes, answer.Node) { // the problems of this node follow
+			lines = append(lines, terminal.Line{Text: "  " + t.String()})
+		}
+	}
+	ready := 0
+	for _, m := range answer.Members {
+		if m.State == "ready" {
+			ready++
+		}
+	}
+	if !answer.Ready {
+		answer.State = "not ready: " + answer.State
+	}
+	if answer.Store != "" {
+		answer.Store = "\n" + answer.Store
+	}
+	node := fmt.Sprintf("node %s is %s; %d of %d members are ready%s%s", answer.Node, answer.State, ready, len(answer.Members), answer.Store, answer.Problems)
+	for text := range strings.SplitSeq(node, "\n") {
+		lines = append(lines, terminal.Line{Text: text})
+	}
+	return lines
 }

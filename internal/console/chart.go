@@ -15,12 +15,13 @@ type line []float64
 
 // chart is a small chart with its present value.
 type chart struct {
-	Title string
-	Unit  string
-	Now   string // the newest value
-	Also  string // the newest 99th percentile, if Now is a median
-	Top   string // the value at the upper edge
-	SVG   template.HTML
+	Title  string        `json:"title"`
+	Unit   string        `json:"unit"`
+	Now    string        `json:"now"`           // the newest value
+	Also   string        `json:"p99,omitempty"` // the newest 99th percentile, if Now is a median
+	Values line          `json:"values"`        // the main line
+	Top    string        `json:"-"`             // the value at the upper edge
+	SVG    template.HTML `json:"-"`
 }
 
 // The size of a chart in its own units. The browser stretches it.

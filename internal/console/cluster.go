@@ -73,8 +73,9 @@ func (all *reports) look(ctx context.Context) []node {
 	nodes := make([]node, len(members))
 	for i, m := range members {
 		nodes[i] = all.known[m.Name]
+		asked := nodes[i].Alive // false for a node that has joined since the last refresh
 		nodes[i].Member = m
-		nodes[i].Silent = m.Alive && time.Since(nodes[i].Reported) > staleAfter
+		nodes[i].Silent = m.Alive && asked && time.Since(nodes[i].Reported) > staleAfter
 	}
 	return nodes
 }

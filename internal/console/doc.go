@@ -4,6 +4,8 @@
 // content if it has changed (server-sent events). One small script, assets/console.js, puts the changes in place. So a page needs no
 // script of its own, and works without one.
 //
+// The overview also exists as JSON (summary.go), which klatch top draws in a terminal (top.go).
+//
 // # How to add a page
 //
 //  1. Write the template pages/NAME.html. It defines "main", the content of the page. Look at pages/nodes.html for the classes to use;

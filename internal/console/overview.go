@@ -10,14 +10,13 @@ import (
 )
 
 type overview struct {
-	verdict
+	Summary
 	Picture template.HTML
-	Charts  []chart
 }
 
 func (c *Console) overview(r *http.Request) (any, error) {
 	nodes := c.reports.look(r.Context())
-	return overview{judge(nodes), picture(nodes), charts(totals(nodes, time.Now()))}, nil
+	return overview{summarize(nodes), picture(nodes)}, nil
 }
 
 // charts returns the charts of the whole cluster.
@@ -50,7 +49,7 @@ func charts(all []total) []chart {
 // one returns a chart with one line. least is the lowest value for its upper edge.
 func one(title, unit string, least float64, l line, format func(float64) string) chart {
 	top := ceiling(least, l)
-	return chart{Title: title, Unit: unit, Now: format(l.newest()), Top: format(top), SVG: draw(top, l)}
+	return chart{Title: title, Unit: unit, Now: format(l.newest()), Values: l, Top: format(top), SVG: draw(top, l)}
 }
 
 // times returns a chart with the median and the 99th percentile of durations.
@@ -65,7 +64,7 @@ func times(title, unit string, all []total, of func(total) vitals.Times) chart {
 	}
 	median, slow := quantile(0.5), quantile(0.99)
 	top := ceiling(0.001, slow)
-	return chart{Title: title, Unit: unit, Now: seconds(median.newest()), Also: seconds(slow.newest()), Top: seconds(top), SVG: draw(top, median, slow)}
+	return chart{Title: title, Unit: unit, Now: seconds(median.newest()), Also: seconds(slow.newest()), Values: median, Top: seconds(top), SVG: draw(top, median, slow)}
 }
 
 func percent(n float64) string {

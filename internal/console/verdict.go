@@ -10,18 +10,20 @@ import (
 
 // verdict says how the cluster is.
 type verdict struct {
-	Well     bool
-	Sentence string
-	Ready    string // how many nodes are ready, and what else happens
-	Troubles []trouble
+	Well     bool      `json:"well"`
+	Sentence string    `json:"sentence"`
+	Ready    string    `json:"ready"` // how many nodes are ready, and what else happens
+	Troubles []trouble `json:"troubles,omitempty"`
 }
 
 // trouble is something that is wrong, on one node or several.
 type trouble struct {
-	Name  string   // as in health.Kind, or vanished or silent
-	Nodes []string // that have it
-	Text  string   // what is wrong, and what to do about it
+	Name  string   `json:"name"`  // as in health.Kind, or vanished or silent
+	Nodes []string `json:"nodes"` // that have it
+	Text  string   `json:"text"`  // what is wrong, and what to do about it
 }
+
+func (t trouble) String() string { return enumerate(t.Nodes) + ": " + t.Text }
 
 // The troubles that other nodes see.
 const (

@@ -23,6 +23,7 @@ import (
 	"klatch/internal/health"
 	"klatch/internal/keyring"
 	"klatch/internal/liveness"
+	"klatch/internal/logtail"
 	"klatch/internal/purge"
 	"klatch/internal/secret"
 	"klatch/internal/server/proxy"
@@ -75,6 +76,7 @@ type engineOptions struct {
 	logger    *zap.Logger
 	problems  *health.Problems // nil: the node keeps no list
 	console   console.Responder
+	tail      *logtail.Ring
 	refuse    func(error) // ends the node, because it must not be in this cluster; nil: the node goes on
 }
 
@@ -303,6 +305,9 @@ func (e *engine) answer(ctx context.Context, from string, method string, body []
 		return reply, err
 	}
 	if reply, handled, err := e.opts.console.Answer(method, body); handled {
+		return reply, err
+	}
+	if reply, handled, err := e.opts.tail.Answer(method, body); handled {
 		return reply, err
 	}
 	return nil, fmt.Errorf("the request %.40q is not known; the release may be older", method)

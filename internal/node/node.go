@@ -20,6 +20,7 @@ import (
 	"klatch/internal/encryption"
 	"klatch/internal/health"
 	"klatch/internal/keyring"
+	"klatch/internal/logtail"
 	"klatch/internal/observe"
 	"klatch/internal/secret"
 	"klatch/internal/server/access"
@@ -45,6 +46,7 @@ const lockTimeout = shutdownTimeout / 2
 type Node struct {
 	config Config
 	logger *zap.Logger
+	tail   *logtail.Ring // the last lines of logger
 
 	problems   *health.Problems
 	socket     *cluster.Socket                  // nil if the node has no address for gossip
@@ -86,7 +88,9 @@ func Start(ctx context.Context, config Config, release string, logger *zap.Logge
 	if err := checkDescriptors(); err != nil {
 		return nil, err
 	}
-	n := &Node{config: config, logger: logger, problems: health.New(logger), storeWatch: newStoreWatch(), leaving: make(chan bool, 1), reload: make(chan struct{}, 1), refused: make(chan error, 1)}
+	tail := logtail.New()
+	logger = tail.Tee(logger)
+	n := &Node{config: config, logger: logger, tail: tail, problems: health.New(logger), storeWatch: newStoreWatch(), leaving: make(chan bool, 1), reload: make(chan struct{}, 1), refused: make(chan error, 1)}
 	n.vitals = vitals.New(n.counts, now)
 	n.setState(proto.Joining)
 	if err := n.start(ctx, release); err != nil {
@@ -161,6 +165,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 		problems: n.problems,
 		refuse:   n.refuse,
 		console:  n.responder(),
+		tail:     n.tail,
 		logger:   n.logger,
 	}); err != nil {
 		return err
@@ -264,6 +269,7 @@ func (n *Node) serve() {
 		Tenants: n.tenants, Registry: n.tenants, Guard: n.guard,
 		Events: n.events, Stamps: n.stamps, Keys: n.keys, Checker: n.checker,
 		PublicHosts: n.namedHosts("http", n.tenants.has), AdminHosts: n.namedHosts("admin", n.tenants.hosts.Has),
+		Overview: func(ctx context.Context) any { return n.console.Summary(ctx) }, Logs: n.cluster,
 		Backup:   func(ctx context.Context, out io.Writer) error { return backup.Write(ctx, n.store, now(), out) },
 		Announce: n.announce, Node: n, Problems: n.problems, Membership: membership{n.cluster, n.store}, Metrics: n.metrics(), Logger: n.logger,
 	})

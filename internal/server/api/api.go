@@ -18,6 +18,7 @@ import (
 	"klatch/internal/events"
 	"klatch/internal/health"
 	"klatch/internal/keyring"
+	"klatch/internal/logtail"
 	"klatch/internal/purge"
 	"klatch/internal/server/access"
 	"klatch/internal/server/inbound"
@@ -68,6 +69,10 @@ type Options struct {
 
 	// Backup writes a copy of all records of the store.
 	Backup func(ctx context.Context, out io.Writer) error
+
+	// Overview returns the body of the answer to GET /v1/overview.
+	Overview func(ctx context.Context) any
+	Logs     logtail.Cluster
 
 	Metrics http.Handler // answers GET /metrics on the admin listener
 	Logger  *zap.Logger
@@ -160,6 +165,9 @@ func (a *API) adminResources() resources {
 		"/v1/cluster/leave":  {http.MethodPost: {access.Admin, ofNode(a.leave(false))}},
 		"/v1/cluster/drain":  {http.MethodPost: {access.Admin, ofNode(a.leave(true))}},
 		"/v1/cluster/forget": {http.MethodPost: {access.Admin, ofNode(a.forgetMember)}},
+
+		"/v1/overview": {http.MethodGet: {access.Read, ofNode(a.getOverview)}},
+		"/v1/logs":     {http.MethodGet: {access.Admin, ofNode(a.getLogs)}},
 
 		"/v1/store/backup": {http.MethodGet: {access.Admin, ofNode(a.getBackup)}},
 

@@ -44,6 +44,10 @@ func (a *API) getCluster(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
+func (a *API) getOverview(w http.ResponseWriter, r *http.Request) {
+	a.writeJSON(w, http.StatusOK, a.Overview(r.Context()))
+}
+
 func (a *API) joinCluster(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Addresses []string `json:"addresses"`

@@ -1,0 +1,132 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"go.uber.org/zap/zapcore"
+
+	"klatch/internal/clock"
+	"klatch/internal/logtail"
+	"klatch/internal/terminal"
+)
+
+func newLogs() *cobra.Command {
+	var client nodeClient
+	var follow bool
+	var last uint
+	cmd := &cobra.Command{
+		Use:   "logs",
+		Short: "Show the last lines of the logs of all nodes",
+		Long: `Show the last lines of the logs of all nodes, sorted by time. Each node keeps about a thousand lines in memory. To learn why
+a node has ended, read its log on its machine. A token needs the scope admin.`,
+		Example: "  klatch logs\n  klatch logs --follow\n  klatch logs -n 1000 -o json | jq 'select(.level != \"info\")'",
+		Args:    noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			page, err := client.logs(cmd.Context(), nil)
+			if err != nil {
+				return err
+			}
+			if all := uint(len(page.Lines)); all > last {
+				page.Lines = page.Lines[all-last:]
+			}
+			out := logPrinter{printer: client.printer, warnings: terminal.New(cmd.ErrOrStderr())}
+			if err := out.printPage(page); err != nil || !follow {
+				return err
+			}
+			return client.followLogs(cmd.Context(), page.Next, &out)
+		},
+	}
+	addClientFlags(cmd, &client)
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on with new lines, until Ctrl-C")
+	cmd.Flags().UintVarP(&last, "lines", "n", 100, "`number` of old lines to show")
+	return cmd
+}
+
+func (c *nodeClient) logs(ctx context.Context, after logtail.Positions) (page logtail.Page, err error) {
+	query := url.Values{}
+	for node, position := range after {
+		query.Add("after", fmt.Sprintf("%d@%s", position, node))
+	}
+	path := url.URL{Path: "/v1/logs", RawQuery: query.Encode()}
+	text, err := c.call(ctx, http.MethodGet, path.String(), nil)
+	if err == nil {
+		err = c.decode(text, &page)
+	}
+	return page, err
+}
+
+// followLogs prints new lines until ctx ends. It outlasts a restart of the node that it asks.
+func (c *nodeClient) followLogs(ctx context.Context, after logtail.Positions, out *logPrinter) error {
+	for clock.Sleep(ctx, pollEvery) == nil {
+		page, err := c.logs(ctx, after)
+		if err != nil {
+			if ctx.Err() == nil {
+				out.warn("trying again: " + err.Error())
+			}
+			continue
+		}
+		if err := out.printPage(page); err != nil {
+			return err
+		}
+		after = page.Next
+	}
+	return nil
+}
+
+// logPrinter prints the lines of logs, and warns if some are missing.
+type logPrinter struct {
+	printer
+	warnings terminal.Output
+	warning  string // the last one, which is not repeated
+}
+
+func (p *logPrinter) warn(warning string) {
+	if warning != "" && warning != p.warning {
+		_ = p.warnings.Print(terminal.Line{Style: terminal.Yellow, Text: "klatch: " + warning}) // there is no other place for an error
+	}
+	p.warning = warning
+}
+
+func (p *logPrinter) printPage(page logtail.Page) error {
+	names := 0
+	for node := range page.Next {
+		names = max(names, len(node))
+	}
+	for _, l := range page.Lines {
+		if err := p.printLine(l, logLine(l, names)); err != nil {
+			return err
+		}
+	}
+	var missing []string
+	if len(page.Silent) > 0 {
+		missing = append(missing, "no answer from "+strings.Join(page.Silent, ", "))
+	}
+	if page.Lost > 0 {
+		missing = append(missing, fmt.Sprintf("the nodes dropped %d lines before they were read", page.Lost))
+	}
+	p.warn(strings.Join(missing, "; "))
+	return nil
+}
+
+// logLine formats a line. names is the width of the column with the node.
+func logLine(l logtail.Line, names int) terminal.Line {
+	style := terminal.Plain
+	switch {
+	case l.Level >= zapcore.ErrorLevel:
+		style = terminal.Red
+	case l.Level == zapcore.WarnLevel:
+		style = terminal.Yellow
+	case l.Level == zapcore.DebugLevel:
+		style = terminal.Faint
+	}
+	if l.Logger != "" {
+		l.Message = l.Logger + ": " + l.Message
+	}
+	text := fmt.Sprintf("%s %-*s %-5s %s %s", l.Time.Local().Format("2006-01-02 15:04:05.000"), names, l.Node, l.Level, l.Message, l.Fields)
+	return terminal.Line{Style: style, Text: strings.TrimSpace(text)}
+}

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"klatch/internal/terminal"
+)
+
+func newSessionWatch() *cobra.Command {
+	var client nodeClient
+	var user string
+	cmd := &cobra.Command{
+		Use:   "watch [ID]",
+		Short: "Print a line whenever a session is created, changes or ends",
+		Long: `Print a line whenever a session is created, changes or ends on any node, until Ctrl-C. Watch one session, the sessions of
+one user, or all. A line has the id of the session and its user; klatch session get shows its attributes.`,
+		Example: "  klatch session watch\n  klatch session watch --user ann\n  klatch session watch Zk3J… -o json",
+		Args:    arguments(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			topic := "tenant"
+			switch {
+			case len(args) == 1 && user != "":
+				return usageError{errors.New("name a session or --user, not both")}
+			case len(args) == 1:
+				if _, err := client.session(cmd.Context(), args[0]); err != nil { // a mistyped id would wait for ever
+					return err
+				}
+				topic = "session:" + args[0]
+			case user != "":
+				topic = "principal:" + user
+			}
+			return client.watch(cmd.Context(), topic, cmd.ErrOrStderr())
+		},
+	}
+	addSessionFlags(cmd, &client)
+	cmd.Flags().StringVar(&user, "user", "", "watch only the sessions of the user with this `name`")
+	return cmd
+}
+
+// sessionEvent is a line of klatch session watch.
+type sessionEvent struct {
+	Time      time.Time `json:"time"` // when the event arrived
+	Event     string    `json:"event"`
+	Session   string    `json:"session,omitempty"`
+	Principal string    `json:"principal,omitempty"`
+	Version   string    `json:"version,omitempty"`
+}
+
+// watch prints the events of a topic that are about sessions, until ctx ends.
+func (c *nodeClient) watch(ctx context.Context, topic string, notes io.Writer) error {
+	stream, err := c.open(ctx, http.MethodGet, "/v1/events?topic="+url.QueryEscape(topic), nil)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	fmt.Fprintln(notes, "watching; Ctrl-C ends it")
+	lines := bufio.NewScanner(stream)
+	lines.Buffer(nil, maxAnswer)
+	var e sessionEvent
+	for lines.Scan() && ctx.Err() == nil {
+		switch field, value, _ := strings.Cut(lines.Text(), ": "); field {
+		case "event":
+			e = sessionEvent{Time: time.Now(), Event: value}
+		case "data":
+			if err := c.decode([]byte(value), &e); err != nil {
+				return err
+			}
+			if err := c.printEvent(e); err != nil {
+				return err
+			}
+		}
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return fmt.Errorf("%s sends no more events: the node has stopped, the token or the tenant was removed, or the output was too slow", c.base)
+}
+
+func (p *printer) printEvent(e sessionEvent) error {
+	what := strings.TrimSpace(e.Session + "  " + e.Principal)
+	switch {
+	case e.Event == "reset":
+		what = "some events may be missing here"
+	case e.Session == "": // about a document or a page
+		return nil
+	}
+	styles := map[string]terminal.Style{"created": terminal.Green, "destroyed": terminal.Red, "expired": terminal.Faint, "reset": terminal.Yellow}
+	return p.printLine(e, terminal.Line{Style: styles[e.Event], Text: fmt.Sprintf("%s  %-9s  %s", e.Time.Format("15:04:05.000"), e.Event, what)})
+}

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"klatch/internal/clock"
+	"klatch/internal/console"
+	"klatch/internal/terminal"
+)
+
+const (
+	// pollEvery is how often klatch top and klatch logs --follow ask the node.
+	pollEvery = 500 * time.Millisecond
+	// topTimeout limits how long klatch top shows old figures while its node hangs.
+	topTimeout = 3 * time.Second
+)
+
+func newTop() *cobra.Command {
+	var client nodeClient
+	cmd := &cobra.Command{
+		Use:   "top",
+		Short: "Show how the cluster is, and the load of each node, live",
+		Long: `Show the overview of the web console in the terminal: what is wrong, the last 15 minutes, and each node. Type q to quit.
+The figures cover five seconds. "99 %" is the time within which 99 of 100 requests were answered.
+Into a pipe or a file, and with -o json, it prints once and exits.`,
+		Example: "  klatch top\n  klatch top --admin http://127.0.0.1:8012  # of klatch demo\n  klatch top -o json",
+		Args:    noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			summary, text, err := client.overview(cmd.Context())
+			out := terminal.New(client.out)
+			switch {
+			case err != nil:
+				return err
+			case client.form == "json":
+				return client.print(text, nil)
+			case out.IsScreen():
+				return client.top(cmd.Context(), out)
+			}
+			width, _ := out.Size()
+			return out.Print(summary.Top(width, math.MaxInt)...)
+		},
+	}
+	addClientFlags(cmd, &client)
+	return cmd
+}
+
+func (c *nodeClient) overview(ctx context.Context) (summary console.Summary, text []byte, err error) {
+	if text, err = c.call(ctx, http.MethodGet, "/v1/overview", nil); err == nil {
+		err = c.decode(text, &summary)
+	}
+	return summary, text, err
+}
+
+// top draws the overview again and again, until the user quits.
+func (c *nodeClient) top(ctx context.Context, out terminal.Output) error {
+	ctx, quit := context.WithCancel(ctx)
+	defer quit()
+	defer out.FullScreen(os.Stdin, quit)()
+	for {
+		asking, cancel := context.WithTimeout(ctx, topTimeout)
+		summary, _, err := c.overview(asking)
+		if errors.Is(asking.Err(), context.DeadlineExceeded) {
+			err = fmt.Errorf("%s did not answer within %s", c.base, topTimeout)
+		}
+		cancel()
+		if ctx.Err() != nil {
+			return nil
+		}
+		width, height := out.Size()
+		lines := summary.Top(width, height-1)
+		if err != nil { // old figures would look like a healthy cluster
+			lines = terminal.Wrap(terminal.Red, "Trying again: "+err.Error(), width)
+		}
+		screen := make([]terminal.Line, height)
+		copy(screen, lines)
+		screen[height-1] = terminal.Line{Style: terminal.Faint, Text: time.Now().Format(time.TimeOnly) + "  " + c.base + "  q quits"}
+		if err := out.Draw(screen); err != nil || clock.Sleep(ctx, pollEvery) != nil {
+			return err
+		}
+	}
+}

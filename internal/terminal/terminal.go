@@ -1,0 +1,95 @@
+// Package terminal writes text for people: with colours only on a terminal, and without the control characters of other programs.
+package terminal
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"golang.org/x/sys/unix"
+)
+
+// Style is how a line looks. Its value is the parameter of the escape sequence SGR (ECMA-48).
+type Style string
+
+// The styles.
+const (
+	Plain  Style = ""
+	Faint  Style = "2"
+	Red    Style = "31"
+	Green  Style = "32"
+	Yellow Style = "33"
+)
+
+// Line is one line of output. Text may come from anyone: it is escaped when it is written.
+type Line struct {
+	Style Style
+	Text  string
+}
+
+// Output is a terminal, a pipe or a file.
+type Output struct {
+	w       io.Writer
+	screen  *os.File // nil unless w is a terminal that knows escape sequences
+	colours bool
+}
+
+// New returns the output that writes to w. It has colours if w is a terminal, unless NO_COLOR is set (no-color.org).
+func New(w io.Writer) Output {
+	o := Output{w: w}
+	if file, ok := w.(*os.File); ok && os.Getenv("TERM") != "dumb" {
+		if _, err := unix.IoctlGetTermios(int(file.Fd()), getTermios); err == nil {
+			o.screen, o.colours = file, os.Getenv("NO_COLOR") == ""
+		}
+	}
+	return o
+}
+
+// Print writes lines.
+func (o Output) Print(lines ...Line) error {
+	var text strings.Builder
+	for _, l := range lines {
+		text.WriteString(o.paint(l.Style, Escape(l.Text)) + "\n")
+	}
+	_, err := io.WriteString(o.w, text.String())
+	return err
+}
+
+func (o Output) paint(style Style, text string) string {
+	if !o.colours || style == Plain {
+		return text
+	}
+	return "\x1b[" + string(style) + "m" + text + "\x1b[m"
+}
+
+// Escape writes invisible characters as JSON does, such as \u001b. So the text cannot control a terminal, forge another line, or reverse
+// the direction of writing. A line of JSON keeps its meaning.
+func Escape(text string) string {
+	var safe strings.Builder
+	for _, r := range text { // a byte that is not UTF-8 becomes U+FFFD
+		if unicode.IsGraphic(r) {
+			safe.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&safe, `\u%04x`, unit)
+		}
+	}
+	return safe.String()
+}
+
+// Wrap breaks a text between its words into lines of at most width characters. A longer word gets a line of its own.
+func Wrap(style Style, text string, width int) (lines []Line) {
+	for word := range strings.FieldsSeq(text) {
+		if last := len(lines) - 1; last >= 0 && utf8.RuneCountInString(lines[last].Text+word) < width {
+			lines[last].Text += " " + word
+		} else {
+			lines = append(lines, Line{style, word})
+		}
+	}
+	return lines
+}
