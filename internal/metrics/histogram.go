@@ -32,12 +32,15 @@ type Histogram struct {
 }
 
 // Observe counts a duration. It does nothing if h is nil.
-func (h *Histogram) Observe(d time.Duration) {
+func (h *Histogram) Observe(d time.Duration) { h.ObserveN(d, 1) }
+
+// ObserveN counts a duration n times.
+func (h *Histogram) ObserveN(d time.Duration, n uint64) {
 	if h == nil {
 		return
 	}
-	h.sum.Add(int64(d))
-	h.counts[bucketOf(d.Seconds())].Add(1)
+	h.sum.Add(int64(d) * int64(n))
+	h.counts[bucketOf(d.Seconds())].Add(n)
 }
 
 // bucketOf returns the first bucket whose bound is not below the value.

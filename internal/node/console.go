@@ -77,6 +77,7 @@ func (n *Node) counts() vitals.Counts {
 		}
 	}
 	for _, t := range n.tenants.traffic.Tenants() {
+		c.Requests = c.Requests.With(t.Redis.Latency.Read())
 		cached := t.Cache.Read()
 		c.Hits += cached.Hits
 		c.Reads += cached.Hits

@@ -42,6 +42,7 @@ func writeTraffic(meter *traffic.Meter, out metrics.Writer) {
 	}
 	for _, t := range meter.Tenants() {
 		out.Counter(requestsLimited, float64(t.Limited.Load()), t.Name)
+		writeCommands(t, out)
 	}
 }
 

@@ -8,8 +8,11 @@ import (
 	"net"
 	"syscall"
 
+	"klatch/internal/metrics"
 	"klatch/internal/server/access"
 	"klatch/internal/server/redis"
+	"klatch/internal/server/traffic"
+	"klatch/internal/tenant"
 	"klatch/internal/value"
 )
 
@@ -42,7 +45,7 @@ func (n *Node) serveRedis() {
 	if n.redis.socket == nil {
 		return
 	}
-	options := redis.Options{Login: n.loginRedis, Sessions: n.config.RedisSessions, Logger: n.logger}
+	options := redis.Options{Login: n.loginRedis, Tenant: n.tenants.redisUsage, Sessions: n.config.RedisSessions, Logger: n.logger}
 	if n.config.APITokens == "" {
 		options.Values = n.values
 	}
@@ -75,6 +78,34 @@ func (n *Node) valuesOf(token *access.Token) *value.Manager {
 		return nil
 	}
 	return found.values
+}
+
+// redisUsage returns the counters and the limiter for the commands of the tenant with this space.
+func (s *tenantTable) redisUsage(space string) (*traffic.Commands, *tenant.Limiter) {
+	found := s.unknown
+	if space != found.Space {
+		known := s.InSpace(space)
+		if known == nil { // it was just removed
+			return nil, nil
+		}
+		found = known.Value()
+	}
+	return &found.Traffic.Redis, found.Limiter
+}
+
+var (
+	commandsTotal  = metrics.New("klatch_redis_commands_total", "Commands of Redis clients: answered, failed because of the node or its store, or limited by the rate of their tenant.", "tenant", "outcome")
+	commandSeconds = metrics.New("klatch_redis_command_duration_seconds", "Time until the answer to a command was ready. A command takes as long as its pipeline.", "tenant")
+)
+
+// writeCommands writes the metrics of a tenant's Redis clients, if it has had any.
+func writeCommands(t *traffic.Tenant, out metrics.Writer) {
+	if latency := t.Redis.Latency.Read(); latency.Count > 0 {
+		out.Counter(commandsTotal, float64(t.Redis.Answered.Load()), t.Name, "answered")
+		out.Counter(commandsTotal, float64(t.Redis.Failed.Load()), t.Name, "failed")
+		out.Counter(commandsTotal, float64(t.Redis.Limited.Load()), t.Name, "limited")
+		out.Histogram(commandSeconds, latency, t.Name)
+	}
 }
 
 // shutdown ends the connections after their current commands.

@@ -89,3 +89,24 @@ func (l *Limiter) Use(now time.Time) (limits Limits, running, burstUsed int) {
 	}
 	return limits, int(l.active.Load()), burstUsed
 }
+
+// Allow admits one request if the rate allows it. It ignores the limit Concurrent, and needs no Release.
+func (l *Limiter) Allow() bool {
+	bucket := l.bucket()
+	return bucket == nil || bucket.Allow()
+}
+
+// Charge counts a request that cannot be refused any more. If it is over the rate, later requests are refused for longer.
+func (l *Limiter) Charge() {
+	if bucket := l.bucket(); bucket != nil {
+		bucket.ReserveN(time.Now(), 1)
+	}
+}
+
+// bucket returns nil if any rate is allowed.
+func (l *Limiter) bucket() *rate.Limiter {
+	if l == nil {
+		return nil
+	}
+	return l.rate.Load()
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -124,8 +125,9 @@ func (r *Registry[T]) Named(name string) *Site[T] { return r.current.Load().name
 
 // InSpace returns the tenant with this space, or nil. The keys of a tenant's records begin with its space.
 func (r *Registry[T]) InSpace(space string) *Site[T] {
-	name, _, _ := strings.Cut(space, "~")
-	if site := r.Named(name); site != nil && site.Space() == space {
+	name, made, _ := strings.Cut(space, "~")
+	var digits [13]byte // Site.Space would allocate, for each pipeline of a Redis client
+	if site := r.Named(name); site != nil && string(strconv.AppendUint(digits[:0], uint64(site.Made), 36)) == made {
 		return site
 	}
 	return nil

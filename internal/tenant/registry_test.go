@@ -224,3 +224,17 @@ func TestListGoesByPages(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestASpaceFindsItsTenantWithoutAllocation(t *testing.T) {
+	r := newNodes(t, 1).all[0]
+	put(t, r, "shop", "shop.example.com")
+	site := r.Named("shop")
+	space := site.Space()
+	if n := testing.AllocsPerRun(100, func() {
+		if r.InSpace(space) != site || r.InSpace("shop~1") != nil {
+			t.Fatal("a space must find its own tenant, and no other one with the same name")
+		}
+	}); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+}

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	redigo "github.com/gomodule/redigo/redis"
 	"golang.org/x/sys/unix"
 
 	"klatch/internal/testcert"
@@ -172,6 +173,19 @@ func startVisits(t *testing.T, all nodes) *visits {
 	return v
 }
 
+// sendCommand sends one command as a client of Redis.
+func sendCommand(t *testing.T, address string) {
+	t.Helper()
+	c, err := redigo.Dial("tcp", address, redigo.DialReadTimeout(maxWait))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Do("GET", "cart"); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // Every query of the dashboard has a result, and every alert fires when its fault is made.
 func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	t.Parallel()
@@ -180,7 +194,14 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 		fmt.Fprint(w, "a page")
 	}))
 	defer origin.Close()
-	all := startNodes(t, 3, "--origin", origin.URL)
+	all, store, redis := newNodes(t, 3), newStore(t), freeAddress(t)
+	all[0].start(all[0].gossip, store, "--origin", origin.URL, "--redis", redis)
+	for _, n := range all[1:] {
+		n.start(all[0].gossip, store, "--origin", origin.URL)
+	}
+	t.Cleanup(all.stop)
+	all.waitWhole()
+	sendCommand(t, redis)
 	alone := startDoomed(t)
 	p, alerts := startPrometheus(t, map[string][]string{"http": {all[0].admin, all[1].admin, all[2].admin}, "https": {alone.admin}})
 	native, _ := startPrometheus(t, map[string][]string{"http": {all[0].admin}}, "--enable-feature=native-histograms")
@@ -195,6 +216,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	for title, queries := range dashboardQueries(t) {
 		for _, query := range queries {
 			eventually(t, func() error {
+				sendCommand(t, redis)
 				if series, err := p.query(query); err != nil || len(series) == 0 {
 					return fmt.Errorf("the panel %q is empty: %s: %v", title, query, err)
 				}

@@ -63,7 +63,9 @@ func startRedisApps(t *testing.T, redis string) (urls map[string]string) {
 	start("python", func(_, port string) []string {
 		return []string{"/usr/bin/python3", "../redis/apps/python_apps.py", port, redisPort}
 	})
-	start("ruby", func(_, port string) []string { return []string{"/usr/bin/ruby", "../redis/apps/rack.rb", port, redisPort} })
+	start("ruby", func(_, port string) []string {
+		return []string{"/usr/bin/ruby", "../redis/apps/rack.rb", port, redisPort}
+	})
 	start("go", func(_, port string) []string { return []string{"../../bin/redis-apps/apps", port, redisPort} })
 	return urls
 }

@@ -25,10 +25,11 @@ type command struct {
 
 // connectionCommand is a command that concerns the connection, so it runs by itself and not in a unit of work.
 type connectionCommand struct {
-	name   string
-	arity  int
-	run    func(*connection, context.Context, [][]byte) error
-	public bool // allowed before the login
+	name    string
+	arity   int
+	run     func(*connection, context.Context, [][]byte) error
+	limited bool // it works on keys, so the rate of the tenant applies
+	public  bool // allowed before the login
 
 	subcommands map[string]int // as in command
 }

@@ -60,6 +60,7 @@ type connection struct {
 	info    atomic.Pointer[clientInfo]
 	began   time.Time
 	tracker tracker
+	usage   usage
 }
 
 // request is one command of a client.
@@ -173,6 +174,7 @@ func (c *connection) trim() {
 // error if the connection cannot go on.
 func (c *connection) answer(ctx context.Context) error {
 	defer func() { clear(c.args); c.pipeline, c.args = c.pipeline[:0], c.args[:0] }()
+	defer c.usage.flush()
 	for count := 0; !c.closing && count < maxPipeline && len(c.out.buf) < flushBytes; count++ {
 		begin := len(c.args)
 		args, err := c.reader.next(c.args)
@@ -184,6 +186,7 @@ func (c *connection) answer(ctx context.Context) error {
 			return err
 		}
 		c.args = args
+		c.countCommand()
 		c.take(ctx, slices.Clip(args[begin:]))
 	}
 	c.run(ctx)
@@ -202,6 +205,8 @@ func (c *connection) take(ctx context.Context, args [][]byte) {
 		switch {
 		case wrong != nil:
 			c.refuse(ctx, wrong)
+		case command.name != "ping" && !c.usage.admit(): // load balancers check the node with PING
+			c.refuse(ctx, errRate)
 		case c.multi != nil:
 			c.queue(ctx, request{command: command, args: args[1:]})
 		default:
@@ -221,6 +226,8 @@ func (c *connection) take(ctx context.Context, args [][]byte) {
 		c.refuse(ctx, checkForm(command.name, command.arity, command.subcommands, args))
 	case c.multi != nil && (command.name == "monitor" || command.name == "auth"): // other clients may wait for the transaction
 		c.refuse(ctx, errorReply("ERR Command not allowed inside a transaction"))
+	case command.limited && !c.usage.admit():
+		c.refuse(ctx, errRate)
 	case c.multi != nil && !unqueued[command.name]:
 		c.queue(ctx, request{connection: command, args: args[1:]})
 	default:
@@ -240,7 +247,7 @@ func (c *connection) runOnConnection(ctx context.Context, command *connectionCom
 	begin := len(c.out.buf)
 	if err := command.run(c, ctx, args); err != nil {
 		c.out.buf = c.out.buf[:begin]
-		c.out.failure(replyOf(err))
+		c.fail(err)
 	}
 }
 
@@ -250,7 +257,7 @@ func (c *connection) refuse(ctx context.Context, err error) {
 	if c.multi != nil {
 		c.multi.failed = true
 	}
-	c.out.failure(replyOf(err))
+	c.fail(err)
 }
 
 // run runs the commands in the pipeline.
@@ -282,7 +289,7 @@ func (c *connection) write(ctx context.Context, now time.Time, rest []request) (
 		}
 		c.reading = call{ctx: ctx, values: c.values, server: c.server, database: c.database, out: &c.out, now: now}
 		if err := c.call(&c.reading, rest[0]); err != nil {
-			c.out.failure(replyOf(err))
+			c.fail(err)
 		}
 		rest = rest[1:]
 	}
@@ -317,7 +324,7 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 		return done, refused
 	}
 	c.out.buf = c.out.buf[:begin]
-	tooLarge := errors.Is(err, store.ErrTooLarge) || errors.Is(err, value.ErrTooLarge)
+	tooLarge := isTooLarge(err)
 	switch name := rest[0].command.name; {
 	case tooLarge && done > 1: // the commands of a pipeline may belong to different requests, so only the one over the limit may fail
 		return c.writeTogether(ctx, rest[:done/2])
@@ -325,7 +332,7 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 		c.deleteInParts(ctx, rest[0].args)
 	default:
 		for range done {
-			c.out.failure(replyOf(err))
+			c.fail(err)
 		}
 	}
 	return done, nil
@@ -340,7 +347,7 @@ func (c *connection) deleteInParts(ctx context.Context, keys [][]byte) {
 			return err
 		})
 		if err != nil {
-			c.out.failure(replyOf(fmt.Errorf("only some of the keys were deleted, send the command again: %v", err)))
+			c.fail(fmt.Errorf("only some of the keys were deleted, send the command again: %v", err))
 			return
 		}
 		all += deleted

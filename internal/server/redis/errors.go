@@ -28,6 +28,7 @@ const (
 	errTooLarge   errorReply = "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
 	errNoAuth     errorReply = "NOAUTH Authentication required."
 	errWrongPass  errorReply = "WRONGPASS invalid username-password pair or user is disabled."
+	errRate       errorReply = "TRYAGAIN the tenant sends too many commands (limits.rate); nothing was changed"
 	errAborted    errorReply = "EXECABORT Transaction discarded because of previous errors."
 )
 

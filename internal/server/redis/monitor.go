@@ -51,6 +51,7 @@ func (m *monitors) add(lines chan string, space string) (remove func()) {
 
 // monitor shows the client the commands that this node gets for its tenant, until the client sends something.
 func monitor(c *connection, _ context.Context, _ [][]byte) error {
+	c.usage.flush() // the time of watching is no latency
 	lines := make(chan string, 1000)
 	defer c.server.monitors.add(lines, c.values.Space())()
 	c.out.ok()

@@ -13,6 +13,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/server/traffic"
+	"klatch/internal/tenant"
 	"klatch/internal/value"
 )
 
@@ -23,6 +25,9 @@ type Options struct {
 	// Login returns what a user may use. It returns nil if the password is wrong. Clients that send only a password have
 	// the name "default".
 	Login func(ctx context.Context, address, name, password string) Grant
+	// Tenant returns the counters and the limiter of the tenant with this prefix of keys. It is called once for a pipeline. Both results
+	// may be nil.
+	Tenant func(space string) (*traffic.Commands, *tenant.Limiter)
 	// Sessions are patterns of keys with sessions in JSON; see session.go.
 	Sessions []string
 	Logger   *zap.Logger

@@ -13,6 +13,8 @@ import (
 	"go.uber.org/goleak"
 	"go.uber.org/zap/zaptest"
 
+	"klatch/internal/server/traffic"
+	"klatch/internal/tenant"
 	"klatch/internal/value"
 	"klatch/proto"
 	"klatch/store"
@@ -145,7 +147,9 @@ func TestAGetFromMemoryAllocatesNothing(t *testing.T) {
 	unused, other := net.Pipe() // the commands are already in the buffer
 	defer other.Close()
 	defer unused.Close()
-	c := newConnection(New(Options{Values: values}), unused)
+	counts, limiter := &traffic.Commands{}, &tenant.Limiter{}
+	limiter.SetLimits(tenant.Limits{Rate: 1e9})
+	c := newConnection(New(Options{Values: values, Tenant: func(string) (*traffic.Commands, *tenant.Limiter) { return counts, limiter }}), unused)
 	defer func() { c.cancel() }()
 	ask := func(commands, want string) {
 		c.reader.buf, c.reader.begin, c.out.buf = append(c.reader.buf[:0], commands...), 0, c.out.buf[:0]

@@ -30,6 +30,7 @@ const (
 type Tenant struct {
 	Name    string
 	Cache   proxy.Counts
+	Redis   Commands
 	Limited atomic.Uint64 // requests over a limit of the tenant
 
 	listeners [len(Listeners)]counts
