@@ -27,7 +27,7 @@ type Use struct {
 	// The requests since the start of the node. A node counts them only for its first tenants.
 	Counted  bool   `json:"counted"`
 	Requests uint64 `json:"requests"`
-	Errors   uint64 `json:"errors"`  // with a status of 5xx
+	Errors   uint64 `json:"errors"`  // status 5xx, and failed commands of Redis clients
 	Limited  uint64 `json:"limited"` // over a limit
 }
 

@@ -57,7 +57,10 @@ func (n *Node) tenantUse(_ context.Context, about console.Subject) (use console.
 	use.Limits, use.Running, use.BurstUsed = found.Limiter.Use(time.Now())
 	if use.Counted = !n.tenants.traffic.Shared(found.Traffic); use.Counted {
 		use.Requests, use.Errors = found.Traffic.Total()
-		use.Limited = found.Traffic.Limited.Load()
+		commands := &found.Traffic.Redis
+		use.Requests += commands.Latency.Read().Count
+		use.Errors += commands.Failed.Load()
+		use.Limited = found.Traffic.Limited.Load() + commands.Limited.Load()
 	}
 	return use, nil
 }
