@@ -165,10 +165,13 @@ func (c *copier) write(group []entry) error {
 		if errors.Is(err, redis.ErrNil) { // a client has changed one of the keys
 			continue
 		}
+		c.result.Kept += len(group) - len(missing)
+		if err != nil && strings.Contains(err.Error(), "maximum allowed size") {
+			return c.writeEach(missing)
+		}
 		if err != nil {
 			return fmt.Errorf("writing to klatch: %w", err)
 		}
-		c.result.Kept += len(group) - len(missing)
 		return c.count(missing, answers)
 	}
 }
@@ -227,18 +230,27 @@ func (c *copier) send(entries []entry) (any, error) {
 	return c.to.Do("EXEC")
 }
 
-// count counts the entries that were written. The node refuses values over its limit, which is a setting.
+// writeEach writes the entries of a transaction that the node has refused, because a value is over its limit.
+func (c *copier) writeEach(entries []entry) error {
+	if len(entries) == 1 {
+		c.result.TooLarge++
+		return nil
+	}
+	for one := range slices.Chunk(entries, 1) {
+		if err := c.write(one); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// count counts the entries that were written.
 func (c *copier) count(entries []entry, answers []any) error {
-	c.result.Copied += len(entries)
 	for _, a := range answers {
-		refused, failed := a.(redis.Error)
-		switch {
-		case failed && strings.Contains(refused.Error(), "maximum allowed size"):
-			c.result.Copied--
-			c.result.TooLarge++
-		case failed:
+		if refused, failed := a.(redis.Error); failed {
 			return fmt.Errorf("writing to klatch: %w", refused)
 		}
 	}
+	c.result.Copied += len(entries)
 	return nil
 }
