@@ -121,7 +121,7 @@ func (f *fakeCluster) purge(_ context.Context, tenant string, purge proxy.Purge)
 // start serves a console. tokens are lines of the token file; empty: the node has none.
 func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observer.ObservedLogs) {
 	t.Helper()
-	core, logs := observer.New(zap.InfoLevel)
+	core, logs := observer.New(zap.ErrorLevel)
 	guard := access.NewGuard(zap.NewNop())
 	if tokens != "" {
 		all, err := access.ParseTokens([]byte(tokens))

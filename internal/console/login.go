@@ -160,7 +160,7 @@ func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
 		c.write(w, http.StatusServiceUnavailable, "login", c.frame(visitor{}, "Log in", loginForm{r.PostFormValue("to"), "Too many people are logged in. Try again later."}))
 		return
 	}
-	c.Logger.Info("somebody has logged in to the console", zap.String("token", token.Name), zap.String("address", r.RemoteAddr))
+	c.audit("a visitor has logged in to the console", zap.String("token", token.Name), zap.String("address", r.RemoteAddr))
 	http.SetCookie(w, &http.Cookie{Name: c.cookie(), Value: id, Path: "/", HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode})
 	http.Redirect(w, r, ownPath(r.PostFormValue("to")), http.StatusSeeOther)
 }

@@ -116,7 +116,7 @@ func (c *Console) showAttributes(w http.ResponseWriter, r *http.Request, v visit
 		return
 	}
 	if one := data.One; one != nil && one.Session != nil {
-		c.Logger.Info("the console has shown the attributes of a session",
+		c.audit("the console has shown the attributes of a session",
 			zap.String("token", v.Name()), zap.String("address", r.RemoteAddr), zap.String("tenant", data.Tenant), zap.String("session", one.ID))
 		for name, value := range one.Session.All() {
 			one.Attributes = append(one.Attributes, attribute{name, printable(value.Data), uint64(len(value.Data))})
