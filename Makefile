@@ -146,13 +146,28 @@ kubernetes: ## make deploy/kubernetes/klatch.yaml from the Helm chart, for those
 deploy-check: ## check compose file, image, HAProxy, Prometheus, scripts, without Docker (tools by apt-get)
 	deploy/check.sh
 
+# Debian has no Traefik and no Envoy. If they are in your PATH, add them: BALANCERS="traefik envoy".
+BALANCERS ?= haproxy nginx caddy
+
+.PHONY: balancers
+balancers: e2e-tools ## kill a node behind each load balancer, sticky and not (BALANCERS="haproxy nginx caddy", which it installs by apt-get)
+	@PATH=$$PATH:/usr/sbin command -v nginx >/dev/null && command -v caddy >/dev/null || \
+		{ $(call as-root,apt-get update -q) && $(call as-root,RUNLEVEL=1 apt-get install -qy --no-install-recommends nginx-light caddy); }
+	PATH=$$PATH:/usr/sbin go test -tags e2e,balancers -count=1 -timeout 15m -run "^TestBalancers$$/($$(tr ' ' '|' <<<'$(strip $(BALANCERS))'))" -v ./test/e2e
+
+.PHONY: sizes
+sizes: build ## measure memory, disk and network for sessions (STORE=cluster or sqlite, SESSIONS=10000; as root): docs/operations.md
+	@for tool in ab curl nft ip; do command -v $$tool >/dev/null || missing=1; done; test -z "$$missing" || \
+		{ $(call as-root,apt-get update -q) && $(call as-root,apt-get install -qy apache2-utils curl nftables iproute2); }
+	timeout 30m deploy/sizes.sh $(or $(STORE),cluster) $(or $(SESSIONS),10000)
+
 .PHONY: lint
 lint: ## check form, vet, staticcheck, and that the planted faults still fit the code
 	@test -z "$$(gofmt -l .)" || { echo "gofmt would change:"; gofmt -l .; exit 1; }
 	go vet ./...
 	go vet -tags e2e ./test/e2e/...
 	go vet -tags clockoffset,nogossip ./internal/node
-	go vet -tags e2e,gossipcost ./test/e2e/...
+	go vet -tags e2e,gossipcost,balancers ./test/e2e/...
 	go run $(STATICCHECK) -tags e2e ./...
 	cd test/couchbase && go vet ./... && go run $(STATICCHECK) ./...
 	cd test/redis && go vet ./...

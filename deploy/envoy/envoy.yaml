@@ -1,0 +1,123 @@
+# Envoy before a klatch cluster: port 8001 is sticky, port 8002 is not. Put in your addresses, and copy the file to /etc/envoy.
+# Name the address of Envoy in --trusted-proxies of the nodes. docs/operations.md compares the load balancers.
+#
+# This file has never been run. Try it first: make balancers BALANCERS=envoy
+static_resources:
+  listeners:
+    - name: sticky
+      address:
+        socket_address: {address: 127.0.0.1, port_value: 8001}
+      filter_chains:
+        - filters:
+            - name: envoy.filters.network.http_connection_manager
+              typed_config:
+                "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+                stat_prefix: sticky
+                use_remote_address: true
+                request_headers_timeout: 10s
+                common_http_protocol_options: {headers_with_underscores_action: DROP_HEADER}
+                upgrade_configs: [{upgrade_type: websocket}]
+                http_filters: &filters
+                  - name: envoy.filters.http.router
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+                route_config:
+                  # Clients must not set these headers. Add all others that your application trusts.
+                  request_headers_to_remove: &forged
+                    - Klatch-Session
+                    - Klatch-Tenant
+                    - Forwarded
+                    - X-Forwarded-Port
+                    - X-Forwarded-Prefix
+                    - X-Original-URL
+                    - X-Rewrite-URL
+                    - X-Real-IP
+                    - Client-IP
+                    - X-Client-IP
+                    - True-Client-IP
+                    - CF-Connecting-IP
+                    - Client-Cert
+                    - X-Client-Cert
+                    - Remote-User
+                    - X-Remote-User
+                    - Proxy
+                  request_headers_to_add: &forwarded
+                    - header: {key: X-Forwarded-For, value: "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"}
+                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                    - header: {key: X-Forwarded-Host, value: "%REQ(:AUTHORITY)%"}
+                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                  virtual_hosts:
+                    - name: all
+                      domains: ["*"]
+                      # Envoy repeats a request on another server if it got no connection.
+                      retry_policy: &retry
+                        retry_on: connect-failure
+                        num_retries: 3
+                        host_selection_retry_max_attempts: 10
+                        retry_host_predicate:
+                          - name: envoy.retry_host_predicates.previous_hosts
+                            typed_config:
+                              "@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+                      routes:
+                        - &refused
+                          match:
+                            prefix: /
+                            headers: [{name: ":method", string_match: {safe_regex: {regex: PURGE|TRACE}}}]
+                          direct_response: {status: 405}
+                        - match: {prefix: /}
+                          route:
+                            cluster: nodes
+                            timeout: 60s
+                            # With ttl 0s, Envoy makes a cookie that lasts until the browser is closed.
+                            hash_policy: [{cookie: {name: klatch-server, path: /, ttl: 0s}}]
+
+    - name: nonsticky
+      address:
+        socket_address: {address: 127.0.0.1, port_value: 8002}
+      filter_chains:
+        - filters:
+            - name: envoy.filters.network.http_connection_manager
+              typed_config:
+                "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+                stat_prefix: nonsticky
+                use_remote_address: true
+                request_headers_timeout: 10s
+                common_http_protocol_options: {headers_with_underscores_action: DROP_HEADER}
+                upgrade_configs: [{upgrade_type: websocket}]
+                http_filters: *filters
+                route_config:
+                  request_headers_to_remove: *forged
+                  request_headers_to_add: *forwarded
+                  virtual_hosts:
+                    - name: all
+                      domains: ["*"]
+                      retry_policy: *retry
+                      routes:
+                        - *refused
+                        - match: {prefix: /}
+                          route: {cluster: nodes, timeout: 60s}
+
+  clusters:
+    - name: nodes
+      type: STRICT_DNS
+      dns_lookup_family: V4_PREFERRED
+      connect_timeout: 2s
+      lb_policy: RING_HASH # a request without a hash_policy goes to a random server
+      common_lb_config:
+        healthy_panic_threshold: {value: 0} # by default, Envoy uses dead servers too if most are dead
+      circuit_breakers:
+        thresholds: [{max_retries: 1024}] # by default, Envoy repeats only three requests at a time
+      health_checks:
+        - http_health_check: {path: /readyz}
+          interval: 0.25s
+          no_traffic_interval: 0.25s
+          timeout: 2s
+          healthy_threshold: 1
+          unhealthy_threshold: 1
+      load_assignment:
+        cluster_name: nodes
+        endpoints:
+          - lb_endpoints:
+              - endpoint: {address: {socket_address: {address: web1, port_value: 8080}}}
+              - endpoint: {address: {socket_address: {address: web2, port_value: 8080}}}
+              - endpoint: {address: {socket_address: {address: web3, port_value: 8080}}}

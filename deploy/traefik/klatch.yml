@@ -1,0 +1,50 @@
+# The routes for traefik.yml. Traefik reads this file again when it changes.
+http:
+  routers:
+    sticky: &router
+      entryPoints: [sticky]
+      service: sticky
+      rule: "!Method(`PURGE`) && !Method(`TRACE`) && !Method(`CONNECT`)"
+      middlewares: [outside, retry]
+    nonsticky:
+      <<: *router
+      entryPoints: [nonsticky]
+      service: nonsticky
+
+  services:
+    nonsticky:
+      loadBalancer: &nodes
+        servers:
+          - url: http://web1:8080
+          - url: http://web2:8080
+          - url: http://web3:8080
+        healthCheck: {path: /readyz, interval: 250ms, timeout: 2s}
+    sticky:
+      loadBalancer:
+        <<: *nodes
+        sticky:
+          cookie: {name: klatch-server, httpOnly: true, sameSite: lax}
+
+  middlewares:
+    # Traefik repeats a request only if it has not sent it. A sticky request goes to the same server until the health check has failed,
+    # so the attempts must last longer than that.
+    retry:
+      retry: {attempts: 8, initialInterval: 100ms}
+    # Clients must not set these headers. Add all others that your application trusts. Traefik sets X-Forwarded-* and X-Real-IP itself.
+    outside:
+      headers:
+        customRequestHeaders:
+          Klatch-Session: ""
+          Klatch-Tenant: ""
+          Forwarded: ""
+          X-Original-URL: ""
+          X-Rewrite-URL: ""
+          Client-IP: ""
+          X-Client-IP: ""
+          True-Client-IP: ""
+          CF-Connecting-IP: ""
+          Client-Cert: ""
+          X-Client-Cert: ""
+          Remote-User: ""
+          X-Remote-User: ""
+          Proxy: ""

@@ -1,0 +1,234 @@
+//go:build e2e && balancers
+
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+)
+
+// balancerCommands start each load balancer in a directory that has its files from deploy.
+var balancerCommands = map[string][]string{
+	"haproxy": {"-db", "-f", "haproxy.cfg"},
+	"nginx":   {"-p", ".", "-e", "stderr", "-c", "nginx.conf"},
+	"caddy":   {"run"},
+	"traefik": {"--configFile", "traefik.yml"},
+	"envoy":   {"--disable-hot-restart", "-c", "envoy.yaml"},
+}
+
+// nginxMain takes the place of /etc/nginx/nginx.conf.
+const nginxMain = `daemon off; pid nginx.pid; error_log stderr; events {}
+http {
+	access_log off; client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
+	include klatch.conf;
+}`
+
+// TestBalancers runs the configurations in deploy. Run it by make balancers.
+func TestBalancers(t *testing.T) {
+	for name := range balancerCommands {
+		t.Run(name, func(t *testing.T) {
+			t.Run("sticky", func(t *testing.T) { testKilledNode(t, name, "sticky") })
+			t.Run("non-sticky", func(t *testing.T) { testKilledNode(t, name, "non-sticky") })
+			t.Run("requests", func(t *testing.T) { testPassedRequests(t, name) })
+		})
+	}
+}
+
+// startBalancer runs a load balancer before three servers, and returns its URL for each session.mode. It changes only addresses, names
+// of nodes and paths in the configuration.
+func startBalancer(t *testing.T, name string, servers ...string) map[string]string {
+	t.Helper()
+	dir, sticky, nonsticky := t.TempDir(), freeAddress(t), freeAddress(t)
+	port := func(address string) string { return strings.TrimPrefix(address, "127.0.0.1:") }
+	changes := []string{"8001", port(sticky), "8002", port(nonsticky), "$STICKY", sticky, "$NONSTICKY", nonsticky,
+		"/etc/traefik", dir, "localhost:2019", "off"}
+	for i, server := range servers {
+		web := fmt.Sprint("web", i+1)
+		changes = append(changes, web+":8080", server, fmt.Sprint("$NODE", i+1), server,
+			web+", port_value: 8080", "127.0.0.1, port_value: "+port(server), web, fmt.Sprint("n", i+1))
+	}
+	files := map[string]string{"nginx.conf": nginxMain}
+	paths, _ := filepath.Glob("../../deploy/" + name + "/*") // Glob fails only for an invalid pattern
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[filepath.Base(path)] = strings.NewReplacer(changes...).Replace(string(text))
+	}
+	for file, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	var log bytes.Buffer
+	process := exec.Command(name, balancerCommands[name]...)
+	process.Dir, process.Env, process.Stdout, process.Stderr = dir, []string{"HOME=" + dir}, &log, &log
+	if err := process.Start(); err != nil {
+		t.Fatalf("%v: install it, or leave it out of BALANCERS", err)
+	}
+	t.Cleanup(func() {
+		http.DefaultClient.CloseIdleConnections() // some balancers would wait for them
+		_ = process.Process.Signal(syscall.SIGTERM)
+		_ = process.Wait() // may return an error, because a signal ended the process
+		if t.Failed() {
+			t.Logf("the log of %s:\n%.3000s", name, &log)
+		}
+	})
+	urls := map[string]string{"sticky": "http://" + sticky, "non-sticky": "http://" + nonsticky}
+	for _, url := range urls {
+		eventually(t, func() error {
+			if got, err := request(t.Context(), http.MethodGet, url+"/readyz", ""); err != nil || got.status != http.StatusOK {
+				return fmt.Errorf("%s is not ready: status %d, %v", name, got.status, err)
+			}
+			return nil
+		})
+	}
+	return urls
+}
+
+// balancedUser uses the test application, and keeps all cookies as a browser does.
+type balancedUser struct {
+	client http.Client
+	url    string
+}
+
+// do returns the name of the node that has answered. If the session is lost, it returns an error.
+func (u *balancedUser) do(method string) (node string, err error) {
+	r, err := http.NewRequest(method, u.url+"/app", nil)
+	if err != nil {
+		return "", err
+	}
+	response, err := u.client.Do(r)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	if response.StatusCode/100 != 2 {
+		return "", fmt.Errorf("%s: %s", method, response.Status)
+	}
+	var answer struct{ Node string }
+	err = json.NewDecoder(response.Body).Decode(&answer)
+	return answer.Node, err
+}
+
+// testKilledNode kills a node while users change their sessions. Only requests that are under way at that moment may fail.
+func testKilledNode(t *testing.T, name, mode string) {
+	cluster := startNodes(t, 3, "--session.mode", mode)
+	url := startBalancer(t, name, cluster[0].app, cluster[1].app, cluster[2].app)[mode]
+	users := make([]balancedUser, 12)
+	var victim string // the node of the last user
+	for i := range users {
+		jar, _ := cookiejar.New(nil) // never fails
+		users[i] = balancedUser{http.Client{Jar: jar, Timeout: maxWait}, url}
+		var err error
+		if victim, err = users[i].do(http.MethodPost); err != nil {
+			t.Fatal(err)
+		}
+	}
+	checkStickiness(t, users, mode)
+
+	var answered, failed atomic.Int64
+	var dead atomic.Bool
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	for _, user := range users {
+		running.Go(func() {
+			for ; ctx.Err() == nil; answered.Add(1) {
+				late := dead.Load()
+				if _, err := user.do(http.MethodPut); err != nil {
+					failed.Add(1)
+					if late {
+						t.Errorf("a request that began after the kill failed: %v", err)
+					}
+				}
+			}
+		})
+	}
+	waitForRequests := func() {
+		want := answered.Load() + 500
+		eventually(t, func() error {
+			if got := answered.Load(); got < want {
+				return fmt.Errorf("%d of %d requests were answered", got, want)
+			}
+			return nil
+		})
+	}
+	waitForRequests()
+	for _, n := range cluster {
+		if n.name == victim {
+			n.kill()
+			dead.Store(true)
+		}
+	}
+	waitForRequests()
+	stop()
+	running.Wait()
+	checkStickiness(t, users, mode)
+	t.Logf("%d of %d requests failed", failed.Load(), answered.Load())
+}
+
+// checkStickiness checks that each user has a session, and meets one node if the mode is sticky, and else several.
+func checkStickiness(t *testing.T, users []balancedUser, mode string) {
+	t.Helper()
+	for _, user := range users {
+		served := map[string]int{}
+		for range 25 {
+			node, err := user.do(http.MethodPut)
+			if err != nil {
+				t.Fatal(err)
+			}
+			served[node]++
+		}
+		if (len(served) == 1) != (mode == "sticky") {
+			t.Errorf("the requests of one user went to %v", served)
+		}
+	}
+}
+
+// testPassedRequests checks that the servers get no forged header, no PURGE, and no POST twice.
+func testPassedRequests(t *testing.T, name string) {
+	var posts atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			posts.Add(1)
+			panic(http.ErrAbortHandler) // closes the connection, as a crash does
+		}
+		_ = r.Header.Write(w)
+	}))
+	t.Cleanup(server.Close)
+	address := server.Listener.Addr().String()
+	var forged []string
+	for header := range strings.FieldsSeq(`Klatch-Session Klatch-Tenant Forwarded X-Forwarded-For X-Forwarded-Host X-Forwarded-Proto
+		X-Forwarded-Port X-Forwarded-Prefix X-Original-URL X-Rewrite-URL X-Real-IP Client-IP X-Client-IP True-Client-IP CF-Connecting-IP
+		Client-Cert X-Client-Cert Remote-User X-Remote-User Proxy`) {
+		forged = append(forged, header+": evil")
+	}
+	for _, url := range startBalancer(t, name, address, address, address) {
+		got := string(send(t, http.MethodGet, url, "", ok, forged...).body)
+		if strings.Contains(got, "evil") || !strings.Contains(got, "X-Forwarded-For: 127.0.0.1\r\n") || !strings.Contains(got, "X-Forwarded-Proto: http\r\n") {
+			t.Errorf("the server received:\n%s", got)
+		}
+		send(t, "PURGE", url, "", []int{http.StatusMethodNotAllowed, http.StatusNotFound})
+		_, _ = request(t.Context(), http.MethodPost, url, "") // the balancer answers with an error, or closes the connection
+		if got := posts.Swap(0); got != 1 {
+			t.Errorf("the servers received one POST %d times", got)
+		}
+	}
+}
