@@ -45,6 +45,10 @@ packages: ## make a .deb and an .rpm for this processor in bin/packages, list wh
 	systemd-analyze security --offline=true --threshold=20 --no-pager bin/packages/klatch.service | tail -1
 	@rm bin/packages/klatch.service && ls -lh bin/packages
 
+.PHONY: release
+release: ## make archives and packages for Linux and macOS on amd64 and arm64 in bin/release, with checksums and bills of materials
+	deploy/package/release.sh bin/release
+
 .PHONY: packages-test
 packages-test: ## install the .deb of make packages on a small Debian with systemd, upgrade it, remove it, and show what stays (as root)
 	timeout 10m deploy/package/test.sh bin/packages/*.deb

@@ -1,4 +1,4 @@
-# Three klatch nodes, which keep the data themselves, as caching proxies before your server, behind HAProxy, watched by Prometheus.
+# Three klatch nodes, which keep the data themselves, as caching proxies before your server, behind HAProxy, watched by Prometheus and Grafana.
 # docs/deploy.md explains it. deploy/couchbase/compose.yml adds Couchbase as the store.
 #
 #   make secrets && cp .env.example .env && docker compose up -d --build
@@ -6,7 +6,22 @@
 # Traffic between containers is HTTP without TLS: --insecure=http waives that, and only that; the tokens of the API and the secret of
 # the cluster are set. What is published is published on BIND, the loopback of this machine.
 
+x-service: &service
+  restart: unless-stopped
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  logging:
+    driver: json-file
+    options: {max-size: 10m, max-file: "3"}
+
+x-health: &health
+  interval: 5s
+  timeout: 3s
+  start_period: 60s
+  retries: 3
+
 x-klatch: &klatch
+  <<: *service
   image: klatch:${KLATCH_VERSION:-dev}
   build:
     context: .
@@ -38,17 +53,12 @@ x-klatch: &klatch
     default:
       aliases: [klatch] # the name behind which HAProxy, Prometheus and joining nodes find all of them
   healthcheck:
+    <<: *health
     test: ["CMD", "/klatch", "health"]
-    interval: 5s
-    timeout: 3s
-    start_period: 30s
-    retries: 3
   # More than a drain may take: 3 s until balancers have noticed, 10 s for requests under way, 5 s to leave the cluster.
   stop_grace_period: 30s
-  restart: unless-stopped
+  mem_limit: ${NODE_MEMORY:-2g}
   read_only: true
-  cap_drop: [ALL]
-  security_opt: ["no-new-privileges:true"]
 
 services:
   # Founds the cluster at the first "up", and ends. At each later one it finds a volume that has been in use, and changes nothing. So
@@ -96,7 +106,8 @@ services:
     scale: ${KLATCH_EXTRA:-0}
 
   haproxy:
-    image: haproxy:2.6-alpine
+    <<: *service
+    image: haproxy:2.6.23-alpine
     environment:
       STICKY: ":8081"
       NONSTICKY: ":8082"
@@ -107,12 +118,14 @@ services:
     ports:
       - ${BIND:-127.0.0.1}:${PORT:-8080}:8082
     depends_on: [klatch1, klatch2, klatch3]
-    restart: unless-stopped
+    healthcheck: # HAProxy reaches a node that is ready
+      <<: *health
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8082/readyz"]
+    mem_limit: 256m
     read_only: true
-    cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
 
   prometheus:
+    <<: *service
     image: prom/prometheus:v2.53.3
     volumes:
       - ./deploy/prometheus:/etc/prometheus:ro
@@ -120,9 +133,32 @@ services:
     secrets: [metrics_token]
     ports:
       - ${BIND:-127.0.0.1}:${PROMETHEUS_PORT:-9090}:9090
-    restart: unless-stopped
-    cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
+    healthcheck:
+      <<: *health
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:9090/-/ready"]
+    mem_limit: 512m
+
+  grafana:
+    <<: *service
+    image: grafana/grafana:12.3.3
+    environment:
+      GF_SECURITY_ADMIN_PASSWORD__FILE: /run/secrets/grafana_password
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/klatch.json
+      GF_ANALYTICS_REPORTING_ENABLED: "false"
+      GF_PLUGINS_PREINSTALL_DISABLED: "true" # the dashboard needs no plug-in
+    volumes:
+      - ./deploy/grafana/datasources.yml:/etc/grafana/provisioning/datasources/klatch.yml:ro
+      - ./deploy/grafana/dashboards.yml:/etc/grafana/provisioning/dashboards/klatch.yml:ro
+      - ./deploy/grafana/klatch.json:/etc/grafana/dashboards/klatch.json:ro
+      - grafana-data:/var/lib/grafana
+    secrets: [grafana_password]
+    ports:
+      - ${BIND:-127.0.0.1}:${GRAFANA_PORT:-3001}:3000 # 3000 of this machine is for your server
+    depends_on: [prometheus]
+    healthcheck:
+      <<: *health
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:3000/api/health"]
+    mem_limit: 768m
 
 networks:
   default:
@@ -135,6 +171,7 @@ volumes:
   klatch2-data:
   klatch3-data:
   prometheus-data:
+  grafana-data:
 
 secrets:
   api_tokens:
@@ -145,3 +182,5 @@ secrets:
     file: deploy/secrets/metrics_token
   cluster_secret:
     file: deploy/secrets/cluster_secret
+  grafana_password:
+    file: deploy/secrets/grafana_password

@@ -60,6 +60,7 @@ make_token metrics
 make_token app
 make_secret api_tokens lines_of_tokens
 make_secret cluster_secret base64_of_32_bytes
+make_secret grafana_password hex_of_24_bytes
 # For deploy/couchbase/compose.yml:
 make_secret couchbase_admin_password hex_of_24_bytes
 make_secret store_password hex_of_24_bytes

@@ -24,6 +24,16 @@ services:
       - couchbase-data:/opt/couchbase/var
     ports:
       - ${BIND:-127.0.0.1}:${COUCHBASE_CONSOLE_PORT:-8091}:8091
+    healthcheck: # this page needs no password, before and after couchbase-init
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8091/ui/index.html"]
+      interval: 5s
+      timeout: 3s
+      start_period: 120s
+      retries: 3
+    mem_limit: ${COUCHBASE_MEMORY_LIMIT:-4g}
+    logging: &logging
+      driver: json-file
+      options: {max-size: 10m, max-file: "3"}
     stop_grace_period: 60s
     restart: unless-stopped
 
@@ -48,6 +58,8 @@ services:
     tmpfs: [/tmp]
     secrets: [couchbase_admin_password, store_password]
     depends_on: [couchbase]
+    mem_limit: 64m
+    logging: *logging
     restart: "no"
     read_only: true
     cap_drop: [ALL]

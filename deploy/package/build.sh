@@ -19,11 +19,15 @@ umask 022
 # licenses prints the licenses and notices of Go and of all libraries in the program.
 licenses() {
 	shopt -s nullglob nocaseglob
-	printf 'klatch contains these libraries.\n\n==== %s\n\n' "$(go env GOVERSION)"
+	printf 'klatch contains these libraries, unchanged. To get the source of one, run: go mod download NAME@VERSION\n\n==== %s\n\n' "$(go env GOVERSION)"
 	cat "$(go env GOROOT)/LICENSE"
 	for os in linux darwin; do
 		GOOS=$os go list -deps -f '{{with .Module}}{{if .Version}}{{.Path}} {{.Version}} {{.Dir}} {{$.Dir}}{{end}}{{end}}' ./cmd/klatch
 	done | awk 'NF { print $1, $2, $3; print $1, $2, $4 }' | sort -u | while read -r module version dir; do
+		files=("$dir"/{licen[sc]e,copying}*)
+		if [[ $dir = *@"$version" && ${#files[@]} = 0 ]]; then
+			printf '\n==== %s %s\n\nThis module has no license file.\n' "$module" "$version"
+		fi
 		for file in "$dir"/{licen[sc]e,copying,notice,patents}*; do
 			if [[ -f $file && $file != *.go ]]; then
 				printf '\n==== %s %s: %s\n\n' "$module" "$version" "${file##*/}"
@@ -63,7 +67,7 @@ for platform in "$@"; do
 		done
 	fi
 	# The archive is for any directory, such as /usr/local.
-	cp deploy/package/klatch.yaml "$ROOT/usr/share/doc/klatch"
+	install -m 644 deploy/package/klatch.yaml "$ROOT/usr/share/doc/klatch"
 	sed -i 's|/usr/bin/klatch|/usr/local/bin/klatch|' "$ROOT/usr/lib/systemd/system/klatch.service"
 	[ "$os" = linux ] || rm -r "$ROOT/usr/lib"
 	tar -c --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --transform "s|^usr|$name|" -C "$ROOT" usr |

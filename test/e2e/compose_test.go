@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -21,6 +22,10 @@ type service struct {
 	Environment map[string]string
 	Volumes     []string
 	Healthcheck struct{ Test []string }
+	Image       string
+	Restart     string
+	MemoryLimit string `yaml:"mem_limit"`
+	Logging     struct{ Options map[string]string }
 }
 
 // readServices reads a compose file with its defaults.
@@ -254,6 +259,34 @@ func TestTheComposeFilesHaveNoWrongSetting(t *testing.T) {
 			}
 			if out, err := process.CombinedOutput(); err != nil {
 				t.Errorf("%s: %v: %s", name, err, out)
+			}
+		}
+	}
+}
+
+func TestTheComposeFilesPinLimitAndCheckEachService(t *testing.T) {
+	t.Parallel()
+	pinned := regexp.MustCompile(`^klatch:|:.*\d+\.\d+\.\d+`)
+	for _, path := range []string{"docker-compose.yml", "deploy/couchbase/compose.yml"} {
+		for name, s := range readServices(t, "../../"+path) {
+			if s.Image == "" { // it only adds to a service of the first file
+				continue
+			}
+			if !pinned.MatchString(s.Image) {
+				t.Errorf("%s: %s is not a patch release", name, s.Image)
+			}
+			if s.MemoryLimit == "" || s.Logging.Options["max-size"] == "" {
+				t.Errorf("%s has no limit for its memory or its log", name)
+			}
+			if s.Restart != "no" && len(s.Healthcheck.Test) == 0 {
+				t.Errorf("%s has no health check", name)
+			}
+			for _, volume := range s.Volumes {
+				if source, _, _ := strings.Cut(volume, ":"); strings.HasPrefix(source, "./") {
+					if _, err := os.Stat("../../" + source); err != nil {
+						t.Errorf("%s: Docker would mount an empty directory: %v", name, err)
+					}
+				}
 			}
 		}
 	}

@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# Builds the files of a release: the archives and packages of build.sh for all platforms, a software bill of materials for each
+# platform, and the checksums. Use: release.sh DIRECTORY
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+export LC_ALL=C
+
+command -v jq >/dev/null || { echo "A release needs jq. Run as root: apt-get install jq" >&2; exit 1; }
+[ -z "$(git status --porcelain)" ] || { echo "Commit your changes first, so that others can build the same release." >&2; exit 1; }
+: "${VERSION:=$(git describe --tags --always)}"
+export VERSION
+
+# bill prints the modules that the linker has put into a program, in the format CycloneDX. It has no random serial number, and
+# the time of the commit, so that two builds give the same bytes.
+bill() {
+	go version -m -json "$1" | jq --arg version "$VERSION" --argjson time "$(git log -1 --format=%ct)" '{
+		bomFormat: "CycloneDX", specVersion: "1.6", version: 1,
+		metadata: {
+			timestamp: ($time | todate),
+			component: {type: "application", name: "klatch", version: $version, licenses: [{license: {id: "Apache-2.0"}}]}
+		},
+		components: [{Path: "stdlib", Version: (.GoVersion | ltrimstr("go"))}, (.Deps[] | .Replace // .)] |
+			map({type: "library", name: .Path, version: .Version, purl: "pkg:golang/\(.Path)@\(.Version | @uri)"})
+	}'
+}
+
+deploy/package/build.sh "$1" {linux,darwin}/{amd64,arm64}
+
+program=$(mktemp)
+trap 'rm -f "$program"' EXIT
+for archive in "$1"/*.tar.gz; do
+	tar -xOf "$archive" --wildcards '*/bin/klatch' >"$program"
+	bill "$program" >"${archive%.tar.gz}.cdx.json"
+done
+cd "$1"
+sha256sum klatch-* | tee SHA256SUMS
