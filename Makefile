@@ -91,7 +91,7 @@ OLD ?= $(shell git describe --tags --abbrev=0 2>/dev/null || echo HEAD~50)
 
 .PHONY: chaos
 chaos: e2e-tools ## let faults loose for long (RUNS=1000 seeds): in memory, planted ones, between network namespaces (as root)
-	go test -count=1 -timeout 60m -run '^Test(Chaos|StampsUnderFaults)$$' -v ./internal/node -chaos.runs $(or $(RUNS),1000) | grep -v '^ *\(---\|===\)'
+	go test -count=1 -timeout 60m -run '^Test(Chaos|StampsUnderFaults)$$' -v ./internal/node ./internal/document -chaos.runs $(or $(RUNS),1000) | grep -v '^ *\(---\|===\)'
 	internal/node/chaos-faults.sh
 	rm -rf bin/old && mkdir -p bin/old && git archive $(OLD) | tar -x -C bin/old && (cd bin/old && CGO_ENABLED=0 go build -trimpath -o ../klatch-old ./cmd/klatch) && rm -rf bin/old
 	go test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./test/e2e -args -long -old $(CURDIR)/bin/klatch-old

@@ -22,7 +22,7 @@ type price struct {
 }
 
 // nodes starts some nodes of one cluster in this process.
-func nodes(t *testing.T, count int) []*klatch.Node {
+func nodes(t testing.TB, count int) []*klatch.Node {
 	t.Helper()
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 	free, err := net.Listen("tcp", "127.0.0.1:0")
@@ -41,7 +41,7 @@ func nodes(t *testing.T, count int) []*klatch.Node {
 	return all
 }
 
-func eventually(t *testing.T, condition func() bool) {
+func eventually(t testing.TB, condition func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); !condition(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {

@@ -38,7 +38,7 @@ func ExampleOpen() {
 	// Output: visit 1
 }
 
-func open(t *testing.T, config klatch.Config) *klatch.Node {
+func open(t testing.TB, config klatch.Config) *klatch.Node {
 	t.Helper()
 	node, err := klatch.Open(config)
 	if err != nil {

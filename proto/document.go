@@ -8,6 +8,8 @@ import (
 const (
 	documentSchema = 1
 	documentFields = 9
+	// readLeaseFields follow the others. Records of older releases do not have them.
+	readLeaseFields = 2
 )
 
 // Document is the record of one document, or the tombstone of a deleted document. Clients choose the ids, so a client may
@@ -25,25 +27,29 @@ type Document struct {
 	ContentType string
 	Body        []byte // shared by all readers of the record; do not change it
 
+	Readers []Origin  // the nodes that may have a read lease on this version
+	Revoked time.Time // when a writer has stopped new read leases; zero if no writer has
+
 	newer newerElements
 }
 
 // Clone returns a copy. The caller may change everything in the copy except Body, because both documents share it.
 func (d *Document) Clone() *Document {
 	c := *d
-	c.Writes = slices.Clone(d.Writes)
+	c.Writes, c.Readers = slices.Clone(d.Writes), slices.Clone(d.Readers)
 	return &c
 }
 
-// Stamp sets the version and the writer for the next write, and adds the write to Writes.
+// Stamp sets the version and the writer for the next write, and adds the write to Writes. The new version has no readers.
 func (d *Document) Stamp(v Version, writer uint64) {
 	d.Version, d.Writer = v, writer
+	d.Readers, d.Revoked = nil, time.Time{}
 	d.Writes = remember(d.Writes, Write{Version: v, Writer: writer})
 }
 
 // Encode returns the msgpack form.
 func (d *Document) Encode() []byte {
-	e := newRecord(documentSchema, documentFields, d.newer)
+	e := newRecord(documentSchema, documentFields+readLeaseFields, d.newer)
 	e.buf.Grow(len(d.Body) + 512) // the body may be large; the other fields are small
 	e.version(d.Version)
 	e.uint(d.Writer)
@@ -53,6 +59,11 @@ func (d *Document) Encode() []byte {
 	e.deadline(d.Expires)
 	e.string(d.ContentType)
 	e.bytes(d.Body)
+	e.array(2 * len(d.Readers))
+	for _, reader := range d.Readers {
+		e.origin(reader)
+	}
+	e.deadline(d.Revoked)
 	e.raw(d.newer.encoded)
 	return e.buf.Bytes()
 }
@@ -61,6 +72,46 @@ func (d *Document) Encode() []byte {
 func DecodeDocument(p []byte) (*Document, error) {
 	d := openRecord(p, documentSchema, documentFields)
 	record := &Document{Version: d.version(), Writer: d.uint(), Writes: d.writes(), ID: d.string(), Deleted: d.bool()}
-	record.Expires, record.ContentType, record.Body, record.newer = d.deadline(), d.string(), d.bytes(), d.newer()
+	record.Expires, record.ContentType, record.Body = d.deadline(), d.string(), d.bytes()
+	if d.extra >= readLeaseFields {
+		d.extra -= readLeaseFields
+		for range d.array(0) / 2 {
+			record.Readers = append(record.Readers, d.origin())
+		}
+		record.Revoked = d.deadline()
+	}
+	record.newer = d.newer()
 	return closeRecord(d, "document record", record)
+}
+
+const (
+	revocationSchema = 1
+	revocationFields = 4
+)
+
+// Revocation asks a node to end its read leases on some documents.
+type Revocation struct {
+	Reader Origin
+	Keys   []Key
+}
+
+// Encode returns the msgpack form.
+func (r Revocation) Encode() []byte {
+	e := newRecord(revocationSchema, revocationFields, newerElements{})
+	e.origin(r.Reader)
+	e.array(len(r.Keys))
+	for _, key := range r.Keys {
+		e.key(key)
+	}
+	return e.buf.Bytes()
+}
+
+// DecodeRevocation reads the msgpack form.
+func DecodeRevocation(p []byte) (Revocation, error) {
+	d := openRecord(p, revocationSchema, revocationFields)
+	r := Revocation{Reader: d.origin()}
+	for range d.array(0) {
+		r.Keys = append(r.Keys, d.key())
+	}
+	return closeRecord(d, "revocation", r)
 }

@@ -10,6 +10,7 @@ import (
 
 func sampleDocument() *Document {
 	return &Document{
+		Readers: []Origin{{"n1", 7}}, Revoked: time.UnixMilli(1_700_000_000_000),
 		Version: 12, Writer: 7, Writes: []Write{{Version: 11, Writer: 3}, {Version: 12, Writer: 7}},
 		ID: "price list/2026", Expires: time.UnixMilli(1_700_000_000_000),
 		ContentType: "text/plain; charset=utf-8", Body: []byte{0, 1, 0xff},
@@ -75,6 +76,28 @@ func FuzzDecodeDocument(f *testing.F) {
 		}
 		if !reflect.DeepEqual(again, record) {
 			t.Errorf("got %+v, want %+v", again, record)
+		}
+	})
+}
+
+func TestADocumentOfAReleaseWithoutLeasesIsRead(t *testing.T) {
+	old := (&Document{Body: []byte("tea")}).Encode()
+	old = old[:len(old)-readLeaseFields] // each empty field is one byte
+	old[0] -= readLeaseFields
+	if got, err := DecodeDocument(old); err != nil || string(got.Body) != "tea" {
+		t.Errorf("%+v, %v", got, err)
+	}
+}
+
+func FuzzDecodeRevocation(f *testing.F) {
+	f.Add(Revocation{Origin{"n1", 7}, []Key{NewKey("t", KindDocument, "a")}}.Encode())
+	f.Fuzz(func(t *testing.T, p []byte) {
+		r, err := DecodeRevocation(p)
+		if err != nil {
+			return
+		}
+		if again, err := DecodeRevocation(r.Encode()); err != nil || !reflect.DeepEqual(again, r) {
+			t.Errorf("%+v became %+v, %v", r, again, err)
 		}
 	})
 }

@@ -2,6 +2,7 @@ package document
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -75,12 +76,7 @@ func (m *Manager) Delete(ctx context.Context, id string, condition Condition) (e
 // the store has afterwards. created is true if the document did not exist before.
 func (m *Manager) change(ctx context.Context, id string, condition Condition, draft *Draft) (saved *revision, created bool, err error) {
 	if once.From(ctx) != nil {
-		t, err := m.transact(ctx, []Change{{ID: id, Condition: condition, Draft: draft, Delete: draft == nil}})
-		if err != nil {
-			return nil, false, err
-		}
-		m.watch(id, t.writes[0].Value)
-		return t.writes[0].Value, t.written[0].Created, nil
+		return m.changeInTransaction(ctx, id, condition, draft)
 	}
 	saved, err = casput.Update(ctx, m.near, m.key(id), func(old *revision) (*casput.Write[*revision], error) {
 		exists := old != nil && old.exists(m.opts.Now())
@@ -88,13 +84,29 @@ func (m *Manager) change(ctx context.Context, id string, condition Condition, dr
 		if err := condition.check(id, old, exists); err != nil {
 			return nil, err
 		}
+		if old != nil && len(old.record.Readers) > 0 {
+			return nil, errLeased
+		}
 		return m.revise(id, old, exists, draft), nil
 	})
+	if errors.Is(err, errLeased) {
+		return m.changeInTransaction(ctx, id, condition, draft)
+	}
 	if err != nil {
 		return nil, false, err
 	}
 	m.watch(id, saved)
 	return saved, created, nil
+}
+
+// changeInTransaction is like change. It also remembers the operation of ctx, and ends read leases.
+func (m *Manager) changeInTransaction(ctx context.Context, id string, condition Condition, draft *Draft) (saved *revision, created bool, err error) {
+	t, err := m.transact(ctx, []Change{{ID: id, Condition: condition, Draft: draft, Delete: draft == nil}})
+	if err != nil {
+		return nil, false, err
+	}
+	m.watch(id, t.writes[0].Value)
+	return t.writes[0].Value, t.written[0].Created, nil
 }
 
 // revise returns the write that replaces old by the draft, or by a tombstone if draft is nil.

@@ -3,6 +3,7 @@ package document
 import (
 	"context"
 	"errors"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -102,6 +103,15 @@ func (w wire) Confirm(_ context.Context, items ...proto.Item) []string {
 	return nil
 }
 
+func (n *nodes) ask(_ context.Context, node, method string, body []byte) ([]byte, error) {
+	if n.cut.Load() {
+		return nil, errors.New("cut off")
+	}
+	i, _ := strconv.Atoi(node)
+	_, err := n.all[i].Answer(method, body)
+	return nil, err
+}
+
 // onVirtualTime runs a test with three nodes in virtual time. At the end, every copy in memory must have the same version as the
 // store. This is not checked if the test made nodes lose news.
 func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
@@ -109,7 +119,7 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &nodes{t: t, store: &faultyStore{Store: memory.New(memory.Options{})}, all: make([]*Manager, 3)}
 		for i := range n.all {
-			m, err := New(Options{Store: n.store, News: wire{n, i}, Tenant: "t", Writer: uint64(i + 1), MaxBytes: 1000})
+			m, err := New(Options{Store: n.store, News: wire{n, i}, Node: strconv.Itoa(i), Ask: n.ask, Tenant: "t", Writer: uint64(i + 1), MaxBytes: 1000})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -2,6 +2,7 @@ package document
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -21,6 +22,10 @@ type Options struct {
 	News   near.Publisher
 	Tenant string
 	Writer uint64 // identifies this run of the node: a new number at each start
+
+	Node string // the name of this node
+	// Ask sends a request to [Manager.Answer] of a node, which may be this one. Default: only this node answers.
+	Ask func(ctx context.Context, node, method string, body []byte) ([]byte, error)
 
 	MaxBytes  int                      // size limit of one body. Default 1 MiB
 	NearBytes uint64                   // memory for all copies. Default as in near.Options
@@ -44,8 +49,8 @@ type shared struct {
 	near *near.Cache[*revision]
 
 	deadlines clock.Deadlines[name] // expiry times of the documents that this node has written
-	working   chan struct{}         // limits how many expired documents are replaced by tombstones at the same time
-	tasks     task.Group            // the tasks that replace expired documents
+	working   chan struct{}         // limits how many tasks run at the same time
+	tasks     task.Group            // the tasks that replace expired documents, or get read leases
 }
 
 // name identifies a document of any tenant.
@@ -66,6 +71,12 @@ func New(opts Options) (*Manager, error) {
 	}
 	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
 	m := &Manager{opts, &shared{working: make(chan struct{}, maxWorking)}}
+	if opts.Ask == nil {
+		m.opts.Ask = func(_ context.Context, _, method string, body []byte) ([]byte, error) {
+			_, err := m.Answer(method, body)
+			return nil, err
+		}
+	}
 	var err error
 	m.near, err = near.New(near.Options[*revision]{
 		Store: opts.Store, Decode: m.decode, News: opts.News,

@@ -82,7 +82,13 @@ func (m *Manager) expire(ended name) {
 // revision may be a tombstone. If the document has expired, find replaces it by a tombstone. If this fails, find returns the
 // expired revision, and the next reader tries again.
 func (m *Manager) find(ctx context.Context, id string, want near.Want) (*revision, error) {
-	copy, err := m.near.Get(ctx, m.key(id), want)
+	var copy *near.Copy[*revision]
+	var err error
+	if want.Level == near.Latest {
+		copy, err = m.latest(ctx, m.key(id), want.Arrived)
+	} else {
+		copy, err = m.near.Get(ctx, m.key(id), want)
+	}
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return nil, nil

@@ -1,17 +1,19 @@
 package document
 
 import (
+	"sync/atomic"
 	"time"
 
 	"klatch/internal/casput"
 	"klatch/proto"
 )
 
-// revision is one decoded record in the near cache. It is immutable.
+// revision is one decoded record in the near cache. Only reads changes.
 type revision struct {
 	record  *proto.Document
 	size    int
-	damaged error // why the record could not be decoded, or nil. A damaged record can only be replaced or deleted
+	damaged error        // why the record could not be decoded, or nil. A damaged record can only be replaced or deleted
+	reads   atomic.Int32 // of this version at the level Latest, in a row: see hotReads
 }
 
 var _ casput.Value = (*revision)(nil)

@@ -65,6 +65,9 @@ func (m *Manager) transact(ctx context.Context, changes []Change) (*transaction,
 			memory, err = operation.Remember(ctx, t.written)
 		}
 		if err == nil {
+			err = m.revoke(ctx, t.writes)
+		}
+		if err == nil {
 			err = casput.Transact(ctx, m.near, t.writes, append(t.checks, memory...))
 		}
 		switch {

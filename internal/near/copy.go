@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -28,6 +29,9 @@ type Copy[V any] struct {
 	// was restored from a backup.
 	refuted atomic.Bool
 }
+
+// Age returns the time since the begin of the store operation that read or wrote this revision.
+func (c *Copy[V]) Age(now time.Time) time.Duration { return clock.Elapsed(c.began, now) }
 
 // found returns the copy, or store.ErrNotFound if it stands for a missing record.
 func (c *Copy[V]) found() (*Copy[V], error) {

@@ -15,12 +15,14 @@ fi
 missed=0
 for name; do
 	fault=internal/node/testdata/faults/$name.patch
+	package=internal/node
+	[[ $name != read-lease-* ]] || package=internal/document
 	rm -rf "$copy/tree"
 	mkdir "$copy/tree"
 	git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$copy/tree"
 	git -C "$copy/tree" apply --whitespace=nowarn "$PWD/$fault" # fails where the source has moved on: make the patch anew
-	(cd "$copy/tree" && go test -c -o "$copy/node.test" ./internal/node)
-	if (cd "$copy/tree/internal/node" && timeout 600 "$copy/node.test" -test.run '^TestChaos$' -chaos.runs "$runs") >"$copy/log" 2>&1; then
+	(cd "$copy/tree" && go test -c -o "$copy/node.test" "./$package")
+	if (cd "$copy/tree/$package" && timeout 600 "$copy/node.test" -test.run '^TestChaos$' -chaos.runs "$runs") >"$copy/log" 2>&1; then
 		echo "$name: NOT FOUND in $runs runs"
 		missed=1
 		continue

@@ -149,7 +149,7 @@ func (e *engine) startDocuments(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.documents, err = document.New(document.Options{
 		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.boot, MaxBytes: e.opts.config.Session.MaxBytes,
-		NearBytes: near.MaxBytes / documentsShare, MaxAge: near.MaxAge, Outage: near.Outage,
+		Node: e.opts.config.Name, Ask: e.news.Ask, NearBytes: near.MaxBytes / documentsShare, MaxAge: near.MaxAge, Outage: near.Outage,
 		News: e.news, Trusted: e.news.Trusted, Down: e.opts.down, Clock: e.versions, Now: e.opts.now,
 	})
 	return err
@@ -300,6 +300,9 @@ func (e *engine) answer(ctx context.Context, from string, method string, body []
 	}
 	if caches := e.caches.Load(); caches != nil && strings.HasPrefix(method, "cache/") {
 		return (*caches).Answer(from, method, body)
+	}
+	if handled, err := e.documents.Answer(method, body); handled {
+		return nil, err
 	}
 	if reply, handled, err := e.checker.Answer(method, body); handled {
 		return reply, err

@@ -1,0 +1,164 @@
+package document
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"klatch/internal/casput"
+	"klatch/internal/clock"
+	"klatch/internal/near"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// A read lease lets a node answer reads at the level Latest from memory (Gray and Cheriton, "Leases", 1989). A copy is a lease if its
+// record names this node as a reader, has no mark of a writer, and was read from the store less than leaseTime ago.
+// docs/decisions/0023-read-leases.md says why such reads are linearizable.
+
+const (
+	leaseTime = 950 * time.Millisecond
+	// revokeTime is how long a writer waits for a reader that does not answer. It is longer than leaseTime, because the clocks of two
+	// machines may run at different speeds.
+	revokeTime = time.Second
+	// askAgain is how long a writer waits for an answer before it repeats its request.
+	askAgain = 100 * time.Millisecond
+
+	// A node becomes a reader after hotReads reads of one version, each within hotPause of the one before. A lease costs two writes, so
+	// it does not pay for a document that changes often or is seldom read.
+	hotReads = 64
+	hotPause = 100 * time.Millisecond
+
+	// maxReaders limits the list of readers, which keeps nodes that have ended until the next change.
+	maxReaders = 256
+	// abandonedAfter is the age from which a mark belongs to a writer that has given up. Then a reader removes the mark.
+	abandonedAfter = 2 * casput.Timeout
+	// expiryMargin is how long before its expiry a document has no leases any more. So its tombstone need not wait for readers.
+	expiryMargin = 10 * time.Second
+
+	methodRevoke = "document.revoke" // the body is a proto.Revocation
+)
+
+// errLeased means that a change must end the leases of its document first.
+var errLeased = errors.New("the document has read leases")
+
+func (m *Manager) self() proto.Origin { return proto.Origin{Node: m.opts.Node, Boot: m.opts.Writer} }
+
+// latest returns the newest revision of a record: from memory if this node has a lease, and otherwise from the store.
+func (m *Manager) latest(ctx context.Context, key proto.Key, now time.Time) (*near.Copy[*revision], error) {
+	known, ok := m.near.Peek(key)
+	if ok && m.grants(known.Value, now) && known.Age(now) < leaseTime {
+		return known, nil
+	}
+	read, err := m.near.Get(ctx, key, near.Want{Level: near.Latest, Arrived: now})
+	if err != nil || !ok || known.Value.record.Version != read.Value.record.Version || known.Age(now) > hotPause {
+		return read, err
+	}
+	if reads := known.Value.reads.Load() + 1; reads < hotReads {
+		read.Value.reads.Store(reads)
+	} else {
+		m.tasks.Try(m.working, casput.Timeout, func(ctx context.Context) { m.becomeReader(ctx, key, read) })
+	}
+	return read, nil
+}
+
+// grants reports whether a revision gives this node a lease.
+func (m *Manager) grants(r *revision, now time.Time) bool {
+	return slices.Contains(r.record.Readers, m.self()) && r.record.Revoked.IsZero() && r.exists(now.Add(expiryMargin))
+}
+
+// becomeReader adds this node to the readers of a record.
+func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *near.Copy[*revision]) {
+	now, next := m.opts.Now(), base.Value.record.Clone()
+	if base.Value.damaged != nil || !base.Value.exists(now.Add(expiryMargin)) || m.grants(base.Value, now) ||
+		len(next.Readers) >= maxReaders || now.Sub(next.Revoked) < abandonedAfter {
+		return
+	}
+	if !slices.Contains(next.Readers, m.self()) {
+		next.Readers = append(next.Readers, m.self())
+	}
+	next.Revoked = time.Time{}
+	_, _ = m.rewrite(ctx, key, base, next) // after an error, reads go on to use the store
+}
+
+// rewrite writes a record whose content and version are the same as before.
+func (m *Manager) rewrite(ctx context.Context, key proto.Key, base *near.Copy[*revision], next *proto.Document) (*near.Copy[*revision], error) {
+	encoded := next.Encode()
+	return m.near.Put(ctx, key, &revision{record: next, size: len(encoded)}, encoded, store.PutOptions{CAS: base.CAS, TTL: m.ttl(next), Durable: true})
+}
+
+// revoke ends all leases on the records of the writes. It marks each record, so that no new lease begins, and makes the marked record
+// the base of its write. Then it waits for the readers. After store.ErrConflict, read the records again.
+func (m *Manager) revoke(ctx context.Context, writes []casput.Write[*revision]) error {
+	held := map[proto.Origin][]proto.Key{}
+	for i := range writes {
+		w := &writes[i]
+		if w.Base == nil || len(w.Base.Value.record.Readers) == 0 {
+			continue
+		}
+		if err := m.stopGrants(ctx, w); err != nil {
+			return err
+		}
+		for _, reader := range w.Base.Value.record.Readers {
+			held[reader] = append(held[reader], w.Key)
+		}
+	}
+	var asking sync.WaitGroup
+	for reader, keys := range held {
+		asking.Go(func() { m.awaitReader(ctx, proto.Revocation{Reader: reader, Keys: keys}) })
+	}
+	asking.Wait()
+	if ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", store.ErrUnavailable, context.Cause(ctx))
+	}
+	return nil
+}
+
+// stopGrants marks the base of a write. The mark of another writer is just as good.
+func (m *Manager) stopGrants(ctx context.Context, w *casput.Write[*revision]) (err error) {
+	marked := w.Base.Value.record.Clone()
+	if !marked.Revoked.IsZero() {
+		return nil
+	}
+	marked.Revoked = m.opts.Now()
+	w.Base, err = m.rewrite(ctx, w.Key, w.Base, marked)
+	if errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrNotFound) {
+		return store.ErrConflict
+	}
+	return err
+}
+
+// awaitReader returns when a reader has dropped its copies, when its leases have run out, or when ctx ends.
+func (m *Manager) awaitReader(ctx context.Context, r proto.Revocation) {
+	ctx, cancel := context.WithTimeout(ctx, revokeTime)
+	defer cancel()
+	for confirmed := false; !confirmed && ctx.Err() == nil; {
+		attempt, cancel := context.WithTimeout(ctx, askAgain)
+		_, err := m.opts.Ask(attempt, r.Reader.Node, methodRevoke, r.Encode())
+		if confirmed = err == nil; !confirmed {
+			_ = clock.Sleep(attempt, askAgain/10) // the node may only be busy
+		}
+		cancel()
+	}
+}
+
+// Answer answers the request of a writer to end leases. handled is false for other requests.
+func (m *Manager) Answer(method string, body []byte) (handled bool, err error) {
+	if method != methodRevoke {
+		return false, nil
+	}
+	r, err := proto.DecodeRevocation(body)
+	if err != nil {
+		return true, err
+	}
+	if r.Reader != m.self() {
+		return true, errors.New("the leases belong to another process with this name, which may still run")
+	}
+	for _, key := range r.Keys {
+		m.near.Apply(proto.Invalidate{Key: key, Dead: true}) // reads of the store that are under way keep no copy either
+	}
+	return true, nil
+}

@@ -1,0 +1,281 @@
+package document
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"math"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+
+	"klatch/internal/near"
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+// readOften reads the newest document many times, and returns how many reads the store has got.
+func (n *nodes) readOften(node int, want string) (fromStore int64) {
+	n.t.Helper()
+	before := n.store.gets.Load()
+	for range 2 * hotReads {
+		time.Sleep(time.Millisecond)
+		if got, err := n.all[node].Get(n.t.Context(), "a", ReadOptions{Level: near.Latest}); err != nil || string(got.Body) != want {
+			n.t.Fatalf("%+v, %v, want %q", got, err, want)
+		}
+	}
+	return n.store.gets.Load() - before
+}
+
+func TestAWriterWaitsOnlyForReadersThatDoNotAnswer(t *testing.T) {
+	for cut, want := range map[bool]time.Duration{false: 0, true: revokeTime} {
+		onVirtualTime(t, func(t *testing.T, n *nodes) {
+			n.put(0, "a", "old")
+			n.readOften(1, "old")
+			if reads := n.readOften(1, "old"); reads > 0 {
+				t.Errorf("%d reads of the store with a lease", reads)
+			}
+			n.cut.Store(cut)
+			began := time.Now()
+			if n.put(0, "a", "new"); time.Since(began) != want {
+				t.Errorf("cut off: %v; the write took %v, want %v", cut, time.Since(began), want)
+			}
+			n.readOften(1, "new")
+		})
+	}
+}
+
+func TestLeasesComeBackAfterAWriterHasGivenUp(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.put(0, "a", "old")
+		n.readOften(1, "old")
+		n.cut.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), revokeTime/2)
+		defer cancel()
+		if _, _, err := n.all[0].Put(ctx, "a", Draft{}, Condition{}); !errors.Is(err, store.ErrUnavailable) {
+			t.Fatal(err)
+		}
+		time.Sleep(abandonedAfter)
+		n.readOften(1, "old")
+		if reads := n.readOften(1, "old"); reads > 0 {
+			t.Errorf("%d reads of the store", reads)
+		}
+	})
+}
+
+var chaosRuns = flag.Int("chaos.runs", 10, "how many seeds TestChaos tries")
+
+// TestChaos checks that reads at the level Latest are linearizable. Processes are killed, frozen for longer than a lease, replaced while
+// they still run, and cut off in one direction. Their clocks drift, the store loses answers, and no news arrives.
+func TestChaos(t *testing.T) {
+	var operations, fromMemory int
+	for seed := range *chaosRuns {
+		s := &simulation{random: rand.New(rand.NewPCG(uint64(seed), 0))}
+		synctest.Test(t, s.run)
+		if !porcupine.CheckOperations(register, s.history) {
+			t.Fatalf("seed %d broke a promise, found by porcupine", seed)
+		}
+		operations, fromMemory = operations+len(s.history), fromMemory+s.fromMemory
+	}
+	t.Logf("%d operations, %d of them reads from memory", operations, fromMemory)
+	if fromMemory < operations/10 {
+		t.Error("too few reads had a lease to show anything")
+	}
+}
+
+// register is one document. The input of a write is its body, and a read has none.
+var register = porcupine.Model{
+	Init: func() any { return "" },
+	Step: func(state, input, output any) (bool, any) {
+		if input != nil {
+			return true, input
+		}
+		return output == state, state
+	},
+}
+
+type simulation struct {
+	store     *memory.Store
+	end       time.Time
+	processes [3]atomic.Pointer[process]
+	numbers   atomic.Int64 // for boots, bodies, and the order of calls and returns
+	running   sync.WaitGroup
+
+	mu         sync.Mutex // guards the fields below
+	random     *rand.Rand
+	history    []porcupine.Operation
+	fromMemory int
+}
+
+func (s *simulation) draw(n int) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.random.IntN(n)
+}
+
+func (s *simulation) sleepUpTo(most time.Duration) { time.Sleep(time.Duration(1 + s.draw(int(most)))) }
+
+func (s *simulation) run(*testing.T) {
+	s.store, s.end = memory.New(memory.Options{}), time.Now().Add(10*time.Second)
+	defer s.store.Close()
+	for node := range s.processes {
+		s.start(node)
+	}
+	for s.sleepUpTo(2 * time.Second); time.Now().Before(s.end); s.sleepUpTo(2 * time.Second) {
+		node, until := s.draw(len(s.processes)), time.Now().Add(2*leaseTime).UnixNano()
+		switch p := s.processes[node].Load(); s.draw(5) {
+		case 0:
+			p.killed.Store(true)
+			s.start(node)
+		case 1:
+			s.start(node)
+		case 2:
+			p.frozen.Store(until)
+		case 3:
+			p.deaf.Store(until)
+		case 4:
+			p.mute.Store(until)
+		}
+	}
+	s.running.Wait()
+}
+
+// process is one start of a node. It is also the store and the network of its manager.
+type process struct {
+	store.Store
+	sim                *simulation
+	manager            *Manager
+	killed             atomic.Bool
+	frozen, deaf, mute atomic.Int64 // until when
+}
+
+func (s *simulation) start(node int) {
+	p := &process{Store: s.store, sim: s}
+	// Timers cannot drift here. So the clock of a reader has the drift of the writer too: twice 1 %.
+	began, percent := time.Now(), time.Duration(98+2*s.draw(3))
+	var err error
+	p.manager, err = New(Options{
+		Store: p, News: p, Ask: p.ask, Tenant: "t", Node: strconv.Itoa(node), Writer: uint64(s.numbers.Add(1)),
+		Now: func() time.Time { return began.Add(time.Since(began) * percent / 100) },
+	})
+	if err != nil {
+		panic(err)
+	}
+	s.processes[node].Store(p)
+	s.running.Go(func() {
+		defer p.manager.Close()
+		var writing sync.WaitGroup
+		writing.Go(func() { p.repeat(8*time.Second, p.write) })
+		p.repeat(8*time.Millisecond, p.read)
+		writing.Wait()
+	})
+}
+
+// repeat records operations with pauses between them.
+func (p *process) repeat(pause time.Duration, do func(*porcupine.Operation) error) {
+	s := p.sim
+	for p.step(pause) && time.Now().Before(s.end) {
+		began, op := time.Now(), porcupine.Operation{Call: s.numbers.Add(1)}
+		err := do(&op)
+		op.Return = s.numbers.Add(1)
+		if errors.Is(err, ErrOutcomeUnknown) {
+			op.Return = math.MaxInt64
+		} else if err != nil {
+			continue
+		}
+		s.mu.Lock()
+		s.history = append(s.history, op)
+		if time.Since(began) == 0 {
+			s.fromMemory++
+		}
+		s.mu.Unlock()
+	}
+}
+
+func (p *process) read(op *porcupine.Operation) error {
+	got, err := p.manager.Get(context.Background(), "a", ReadOptions{Level: near.Latest})
+	if op.Output = ""; err == nil {
+		op.Output = string(got.Body)
+	} else if !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	return nil
+}
+
+func (p *process) write(op *porcupine.Operation) (err error) {
+	ctx, body := context.Background(), strconv.FormatInt(op.Call, 10)
+	switch op.Input = body; p.sim.draw(8) {
+	case 0:
+		op.Input = ""
+		_, _, err = p.manager.Delete(ctx, "a", Condition{})
+	case 1, 2:
+		_, _, err = p.manager.Transact(ctx, []Change{{ID: "b", Draft: draft(body)}, {ID: "a", Draft: draft(body)}})
+	default:
+		_, _, err = p.manager.Put(ctx, "a", *draft(body), Condition{})
+	}
+	return err
+}
+
+// step lets some time pass, and waits while the process is frozen. It reports whether the process still lives.
+func (p *process) step(most time.Duration) bool {
+	p.sim.sleepUpTo(most)
+	time.Sleep(time.Until(time.Unix(0, p.frozen.Load())))
+	return !p.killed.Load()
+}
+
+// travel is the way of a message to or from the process. Some messages are slow, so that others overtake them.
+func (p *process) travel() bool {
+	if p.sim.draw(30) == 0 {
+		return p.step(30 * time.Millisecond)
+	}
+	return p.step(time.Millisecond)
+}
+
+// useStore does an operation of the store. lost is the error for a lost answer.
+func useStore[T any](p *process, lost error, operation func() (T, error)) (none T, err error) {
+	if !p.travel() {
+		return none, store.ErrUnavailable
+	}
+	result, err := operation()
+	if !p.travel() || p.sim.draw(20) == 0 {
+		return none, lost
+	}
+	return result, err
+}
+
+func (p *process) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	return useStore(p, store.ErrUnavailable, func() (store.Record, error) { return p.Store.Get(ctx, key) })
+}
+
+func (p *process) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	return useStore(p, store.ErrAmbiguous, func() (store.CAS, error) { return p.Store.Put(ctx, key, value, opts) })
+}
+
+func (p *process) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
+	return useStore(p, store.ErrAmbiguous, func() ([]store.CAS, error) { return p.Store.Transact(ctx, changes) })
+}
+
+func (*process) Publish(...proto.Item)                           {}
+func (*process) Confirm(context.Context, ...proto.Item) []string { return nil }
+
+func (p *process) ask(ctx context.Context, node, method string, body []byte) ([]byte, error) {
+	i, _ := strconv.Atoi(node)
+	if to := p.sim.processes[i].Load(); p.travel() && p.reaches(to) {
+		if _, err := to.manager.Answer(method, body); p.travel() && to.reaches(p) {
+			return nil, err
+		}
+	}
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func (p *process) reaches(to *process) bool {
+	return max(p.mute.Load(), to.deaf.Load(), to.frozen.Load()) < time.Now().UnixNano()
+}
