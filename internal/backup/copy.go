@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/encryption"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
@@ -75,6 +76,9 @@ func (c *Copier) Finish(ctx context.Context) (err error) {
 		if changed, err = c.pass(ctx); err != nil {
 			return err
 		}
+	}
+	if err := c.patiently(ctx, func() error { return encryption.CopyInUse(ctx, c.From, c.To) }); err != nil {
+		return err
 	}
 	return setID(ctx, c.To, rand.Text())
 }

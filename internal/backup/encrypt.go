@@ -20,7 +20,10 @@ const encryptPasses = 3
 // Encrypt writes all records again that do not have the first key, while nodes use the store. Afterwards nodes need no other key.
 // Encrypt calls read for each record, and returns how many it has written. Damaged records stay as they are.
 func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func() time.Time, read func()) (written int, err error) {
-	if err := keys.Register(ctx, s); err != nil {
+	if err := keys.CheckNodes(ctx, s); err != nil {
+		return 0, err
+	}
+	if err := keys.Register(ctx, s, ""); err != nil {
 		return 0, err
 	}
 	var count atomic.Int64
@@ -47,7 +50,7 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func(
 				return err
 			})
 		}))
-		if err := cmp.Or(err, w.wait()); err != nil {
+		if err := cmp.Or(err, w.wait(), keys.CheckNodes(ctx, s)); err != nil {
 			return 0, err
 		}
 		if !found {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"klatch/internal/casput"
 	"klatch/internal/encryption"
 	"klatch/internal/secret"
 )
@@ -33,7 +34,9 @@ func (n *Node) watchStoreKeys() error {
 	return n.files.add("store-key-file", func(texts [][]byte) error {
 		keys, err := encryption.Parse(texts[0])
 		if err == nil && n.storeKeys.Load() != nil { // checkStoreKeys registers the first keys, when the store answers
-			err = n.register(context.Background(), keys)
+			ctx, cancel := context.WithTimeout(context.Background(), casput.Timeout)
+			defer cancel()
+			err = keys.Register(ctx, n.store, n.config.Name)
 		}
 		if err == nil {
 			n.storeKeys.Store(&keys)
@@ -45,14 +48,12 @@ func (n *Node) watchStoreKeys() error {
 // checkStoreKeys returns an error if the store has records that this node cannot read. The node repeats the check while it runs, because
 // another node may begin to use a new key. If the store fails, its probes say so.
 func (n *Node) checkStoreKeys(ctx context.Context) error {
-	if err := n.register(ctx, *n.storeKeys.Load()); errors.Is(err, encryption.ErrNoKey) {
-		return err
-	}
-	return nil
-}
-
-func (n *Node) register(ctx context.Context, keys encryption.Keys) error {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
-	return keys.Register(ctx, n.store)
+	keys := *n.storeKeys.Load()
+	if err := keys.Register(ctx, n.store, n.config.Name); errors.Is(err, encryption.ErrNoKey) {
+		return err
+	}
+	_ = keys.Announce(ctx, n.store, n.config.Name) // the next check tries again
+	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
+	"klatch/store/memory"
 )
 
 // keyed is a node with a key file and one session.
@@ -36,6 +37,7 @@ func startKeyed(t *testing.T, dir string, lines ...string) *keyed {
 	k.Node, err = startAt(t, "n1", dir, zap.NewNop(), func(c *Config) { c.StoreKeyFile = path })
 	k.must(err)
 	awaitState(t, k.Node, "ready")
+	k.until(func() error { return k.storeKeys.Load().CheckNodes(t.Context(), k.store) })
 	made, err := k.Sessions().Create(t.Context(), session.Draft{})
 	k.must(err)
 	k.id = made.ID()
@@ -59,6 +61,21 @@ func (k *keyed) write(lines ...string) (path string) {
 // use does what the node does when its key file changes.
 func (k *keyed) use(lines ...string) error {
 	return k.files[0].use([][]byte{[]byte(strings.Join(lines, "\n"))})
+}
+
+func (k *keyed) encrypt(keys encryption.Keys) error {
+	_, err := backup.Encrypt(k.t.Context(), k.store, keys, time.Now, func() {})
+	return err
+}
+
+// until repeats a step until the node has announced its keys, and the step succeeds.
+func (k *keyed) until(step func() error) {
+	k.t.Helper()
+	err := step()
+	for deadline := time.Now().Add(30 * time.Second); err != nil && time.Now().Before(deadline); err = step() {
+		time.Sleep(10 * time.Millisecond)
+	}
+	k.must(err)
 }
 
 func (k *keyed) save(name string) {
@@ -86,8 +103,7 @@ func TestTheKeyOfTheStoreChangesWhileANodeRuns(t *testing.T) {
 		if err := k.use(next); !errors.Is(err, encryption.ErrNoKey) {
 			t.Fatalf("a file without a key that is in use: %v", err)
 		}
-		_, err := backup.Encrypt(t.Context(), k.store, *k.storeKeys.Load(), time.Now, func() {})
-		k.must(err)
+		k.until(func() error { return k.encrypt(*k.storeKeys.Load()) })
 		k.must(k.use(next))
 		if k.readable() != (next == "none") {
 			t.Errorf("with the key %s, the session is readable in the store: %v", next, k.readable())
@@ -97,15 +113,37 @@ func TestTheKeyOfTheStoreChangesWhileANodeRuns(t *testing.T) {
 	}
 }
 
-func TestANodeWithoutAKeyOfTheStoreGetsNoClients(t *testing.T) {
-	k := startKeyed(t, t.TempDir(), "none")
-	other, err := startAt(t, "n2", k.dir, zap.NewNop(), nil)
+func TestStepsOfAKeyChangeInTheWrongOrderAreRefused(t *testing.T) {
+	old := secret.New().Encode()
+	k := startKeyed(t, t.TempDir(), old)
+	ahead, err := encryption.Parse([]byte(secret.New().Encode() + "\n" + old))
 	k.must(err)
-	awaitState(t, other, "ready")
-	k.must(k.use(secret.New().Encode(), "none"))
-	awaitState(t, other, "store-key")
-	if _, err := startAt(t, "n3", k.dir, zap.NewNop(), nil); !errors.Is(err, encryption.ErrNoKey) {
+	if err := ahead.Register(t.Context(), k.store, "n2"); !errors.Is(err, encryption.ErrNoKey) {
+		t.Errorf("a node with a key that n1 lacks: %v", err)
+	}
+	if err := k.encrypt(ahead); err == nil {
+		t.Error("the key of n1 was retired")
+	}
+	if n2, err := startAt(t, "n2", k.dir, zap.NewNop(), nil); err == nil { // the store was too slow for the check at the start
+		awaitState(t, n2, "store-key")
+	} else if !errors.Is(err, encryption.ErrNoKey) {
 		t.Errorf("a start without the key: %v", err)
+	}
+	k.must(ahead.RetireOthers(t.Context(), k.store)) // as if n1 had been frozen during a key change
+	awaitState(t, k.Node, "store-key")
+}
+
+func TestTheCopyOfAStoreNeedsTheSameKey(t *testing.T) {
+	k := startKeyed(t, t.TempDir(), secret.New().Encode())
+	k.must(k.stop(t.Context()))
+	from, err := OpenStore(t.Context(), k.config, zap.NewNop())
+	k.must(err)
+	defer from.Close()
+	to := memory.New(memory.Options{})
+	defer to.Close()
+	k.must((&backup.Copier{From: from, To: to, Now: time.Now, Read: func() {}, Say: func(string) {}}).Finish(t.Context()))
+	if err := encryption.Off().Register(t.Context(), to, "n1"); !errors.Is(err, encryption.ErrNoKey) {
+		t.Errorf("a node without the key: %v", err)
 	}
 }
 
