@@ -34,7 +34,7 @@ const (
 
 	// maxReaders limits the list of readers, which keeps nodes that have ended until the next change.
 	maxReaders = 256
-	// abandonedAfter is the age from which a mark belongs to a writer that has given up. Then a reader removes the mark.
+	// abandonedAfter is the age from which a mark belongs to a writer that has died. Then a reader removes the mark.
 	abandonedAfter = 2 * casput.Timeout
 	// expiryMargin is how long before its expiry a document has no leases any more. So its tombstone need not wait for readers.
 	expiryMargin = 10 * time.Second
@@ -87,7 +87,11 @@ func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *near.Co
 // rewrite writes a record whose content and version are the same as before.
 func (m *Manager) rewrite(ctx context.Context, key proto.Key, base *near.Copy[*revision], next *proto.Document) (*near.Copy[*revision], error) {
 	encoded := next.Encode()
-	return m.near.Put(ctx, key, &revision{record: next, size: len(encoded)}, encoded, store.PutOptions{CAS: base.CAS, TTL: m.ttl(next), Durable: true})
+	written, err := m.near.Put(ctx, key, &revision{record: next, size: len(encoded)}, encoded, store.PutOptions{CAS: base.CAS, TTL: m.ttl(next), Durable: true})
+	if errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrNotFound) {
+		err = store.ErrConflict // the next read shows what has happened
+	}
+	return written, err
 }
 
 // revoke ends all leases on the records of the writes. It marks each record, so that no new lease begins, and makes the marked record
@@ -96,7 +100,7 @@ func (m *Manager) revoke(ctx context.Context, writes []casput.Write[*revision]) 
 	held := map[proto.Origin][]proto.Key{}
 	for i := range writes {
 		w := &writes[i]
-		if w.Base == nil || len(w.Base.Value.record.Readers) == 0 {
+		if !leased(w) {
 			continue
 		}
 		if err := m.stopGrants(ctx, w); err != nil {
@@ -106,15 +110,47 @@ func (m *Manager) revoke(ctx context.Context, writes []casput.Write[*revision]) 
 			held[reader] = append(held[reader], w.Key)
 		}
 	}
-	var asking sync.WaitGroup
-	for reader, keys := range held {
-		asking.Go(func() { m.awaitReader(ctx, proto.Revocation{Reader: reader, Keys: keys}) })
+	if len(held) == 0 {
+		return nil
 	}
-	asking.Wait()
-	if ctx.Err() != nil {
+	done := make(chan error, 1)
+	if !m.tasks.Go(func() { done <- m.awaitReaders(context.WithoutCancel(ctx), held, writes) }) {
+		return fmt.Errorf("%w: the node is stopping", store.ErrUnavailable)
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", store.ErrUnavailable, context.Cause(ctx))
 	}
-	return nil
+}
+
+// awaitReaders waits until the leases have ended. If a reader was silent, it then removes the readers from the records. Otherwise each
+// attempt would wait again, so a caller with little time, or a transaction with a busy document, would never succeed.
+func (m *Manager) awaitReaders(ctx context.Context, held map[proto.Origin][]proto.Key, writes []casput.Write[*revision]) (err error) {
+	leases, cancel := context.WithTimeout(ctx, revokeTime)
+	defer cancel()
+	var asking sync.WaitGroup
+	for reader, keys := range held {
+		asking.Go(func() { m.askReader(leases, proto.Revocation{Reader: reader, Keys: keys}) })
+	}
+	if asking.Wait(); leases.Err() == nil {
+		return nil
+	}
+	ctx, cancel = casput.Follow(ctx)
+	defer cancel()
+	for i := range writes {
+		if w := &writes[i]; leased(w) && err == nil {
+			free := w.Base.Value.record.Clone()
+			free.Readers, free.Revoked = nil, time.Time{}
+			w.Base, err = m.rewrite(ctx, w.Key, w.Base, free)
+		}
+	}
+	return err
+}
+
+func leased(w *casput.Write[*revision]) bool {
+	return w.Base != nil && len(w.Base.Value.record.Readers) > 0
 }
 
 // stopGrants marks the base of a write. The mark of another writer is just as good.
@@ -125,16 +161,11 @@ func (m *Manager) stopGrants(ctx context.Context, w *casput.Write[*revision]) (e
 	}
 	marked.Revoked = m.opts.Now()
 	w.Base, err = m.rewrite(ctx, w.Key, w.Base, marked)
-	if errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrNotFound) {
-		return store.ErrConflict
-	}
 	return err
 }
 
-// awaitReader returns when a reader has dropped its copies, when its leases have run out, or when ctx ends.
-func (m *Manager) awaitReader(ctx context.Context, r proto.Revocation) {
-	ctx, cancel := context.WithTimeout(ctx, revokeTime)
-	defer cancel()
+// askReader returns when a reader has dropped its copies, or when ctx ends.
+func (m *Manager) askReader(ctx context.Context, r proto.Revocation) {
 	for confirmed := false; !confirmed && ctx.Err() == nil; {
 		attempt, cancel := context.WithTimeout(ctx, askAgain)
 		_, err := m.opts.Ask(attempt, r.Reader.Node, methodRevoke, r.Encode())

@@ -52,15 +52,29 @@ func TestAWriterWaitsOnlyForReadersThatDoNotAnswer(t *testing.T) {
 	}
 }
 
-func TestLeasesComeBackAfterAWriterHasGivenUp(t *testing.T) {
+func TestAWriterWithLittleTimeSucceedsAfterTheEndOfAReader(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "a", "old")
 		n.readOften(1, "old")
 		n.cut.Store(true)
-		ctx, cancel := context.WithTimeout(t.Context(), revokeTime/2)
-		defer cancel()
-		if _, _, err := n.all[0].Put(ctx, "a", Draft{}, Condition{}); !errors.Is(err, store.ErrUnavailable) {
-			t.Fatal(err)
+		for _, want := range []error{store.ErrUnavailable, nil} {
+			ctx, cancel := context.WithTimeout(t.Context(), revokeTime/2)
+			if _, _, err := n.all[0].Put(ctx, "a", Draft{}, Condition{}); !errors.Is(err, want) {
+				t.Errorf("%v, want %v", err, want)
+			}
+			cancel()
+			time.Sleep(revokeTime)
+		}
+	})
+}
+
+func TestLeasesComeBackAfterAWriterHasDied(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.put(0, "a", "old")
+		n.readOften(1, "old")
+		begun, err := n.all[0].prepare(t.Context(), []Change{{ID: "a", Delete: true}}, near.Want{Level: near.Latest})
+		if err != nil || n.all[0].stopGrants(t.Context(), &begun.writes[0]) != nil {
+			t.Fatal("no mark", err)
 		}
 		time.Sleep(abandonedAfter)
 		n.readOften(1, "old")
