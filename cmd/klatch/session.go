@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/terminal"
 	"klatch/session"
 )
 
@@ -31,6 +32,14 @@ func idsLast(args []string) []string {
 		return args
 	}
 	return append(append(others, "--"), ids...)
+}
+
+// sessionID turns the value of a cookie into the id of its session, so that the secret appears in no URL. It returns other texts as they are.
+func sessionID(arg string) string {
+	if token, ok := session.ParseToken(arg[strings.Index(arg, "=")+1:]); ok && strings.Contains(arg, "~") {
+		return token.Secret.ID()
+	}
+	return arg
 }
 
 func newSession() *cobra.Command {
@@ -63,7 +72,7 @@ func newSessionGet() *cobra.Command {
 		Example: "  klatch session get Zk3J…",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := client.session(cmd.Context(), args[0])
+			text, err := client.session(cmd.Context(), sessionID(args[0]))
 			if err != nil {
 				return err
 			}
@@ -72,8 +81,10 @@ func newSessionGet() *cobra.Command {
 				if err := json.Indent(&indented, bytes.TrimSpace(text), "", "  "); err != nil {
 					return err
 				}
-				_, err := fmt.Fprintln(w, indented.String())
-				return err
+				for line := range strings.SplitSeq(indented.String(), "\n") {
+					fmt.Fprintln(w, terminal.Escape(line))
+				}
+				return nil
 			})
 		},
 	}
@@ -89,7 +100,7 @@ func newSessionDelete() *cobra.Command {
 		Example: "  klatch session delete Zk3J…",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := client.call(cmd.Context(), http.MethodDelete, "/v1/sessions/"+url.PathEscape(args[0]), nil); err != nil {
+			if _, err := client.call(cmd.Context(), http.MethodDelete, "/v1/sessions/"+url.PathEscape(sessionID(args[0])), nil); err != nil {
 				return err
 			}
 			return client.print([]byte(`{"deleted":true}`), func(w io.Writer) error {

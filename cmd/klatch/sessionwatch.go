@@ -32,10 +32,10 @@ one user, or all. A line has the id of the session and its user; klatch session 
 			case len(args) == 1 && user != "":
 				return usageError{errors.New("name a session or --user, not both")}
 			case len(args) == 1:
-				if _, err := client.session(cmd.Context(), args[0]); err != nil { // a mistyped id would wait for ever
+				if _, err := client.session(cmd.Context(), sessionID(args[0])); err != nil { // a mistyped id would wait for ever
 					return err
 				}
-				topic = "session:" + args[0]
+				topic = "session:" + sessionID(args[0])
 			case user != "":
 				topic = "principal:" + user
 			}

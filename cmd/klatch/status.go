@@ -44,19 +44,13 @@ func statusLines(summary console.Summary, answer clusterAnswer) []terminal.Line 
 			lines = append(lines, terminal.Line{Text: "  " + t.String()})
 		}
 	}
-	ready := 0
-	for _, m := range answer.Members {
-		if m.State == "ready" {
-			ready++
-		}
-	}
 	if !answer.Ready {
 		answer.State = "not ready: " + answer.State
 	}
 	if answer.Store != "" {
 		answer.Store = "\n" + answer.Store
 	}
-	node := fmt.Sprintf("node %s is %s; %d of %d members are ready%s%s", answer.Node, answer.State, ready, len(answer.Members), answer.Store, answer.Problems)
+	node := fmt.Sprintf("node %s is %s; members of its cluster: %d%s%s", answer.Node, answer.State, len(answer.Members), answer.Store, answer.Problems)
 	for text := range strings.SplitSeq(node, "\n") {
 		lines = append(lines, terminal.Line{Text: text})
 	}

@@ -76,7 +76,10 @@ func (c *Console) cache(r *http.Request) (any, error) {
 	if c.Look == nil {
 		return nil, errors.New("this node has no cache: see the settings proxy and origin")
 	}
-	found, err := c.Look(r.Context(), target.String())
+	if site := r.Header.Get("Sec-Fetch-Site"); site == "cross-site" || site == "same-site" {
+		return data, nil // another web site must not send requests to the origin this way
+	}
+	found, err := c.Look(r.Context(), target.String(), r.RemoteAddr)
 	if found.Header["Set-Cookie"] != nil {
 		found.Header.Set("Set-Cookie", "(hidden)")
 	}

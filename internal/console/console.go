@@ -32,8 +32,8 @@ type Options struct {
 	Settings func(*proto.Tenant) []Setting
 	// CountSessions returns how many sessions the tenant with this space has.
 	CountSessions func(ctx context.Context, space string) (int, error)
-	// Look asks the caching proxy of this node for a page. It is nil if the node has none.
-	Look func(ctx context.Context, url string) (Cached, error)
+	// Look asks the caching proxy of this node for a page, as the client with this address would. It is nil if the node has none.
+	Look func(ctx context.Context, url, client string) (Cached, error)
 	// Purge removes pages from the caches of all nodes. It returns the names of nodes that have not confirmed.
 	Purge func(ctx context.Context, tenant string, purge proxy.Purge) (unconfirmed []string, err error)
 }

@@ -135,7 +135,9 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 	f := &fakeCluster{sessions: newSessions(t)}
 	c := New(Options{
 		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f, Events: events.New(proto.Origin{}, time.Now), Purge: f.purge,
-		Look: func(context.Context, string) (Cached, error) { return Cached{Status: 200, Reason: "private"}, nil },
+		Look: func(context.Context, string, string) (Cached, error) {
+			return Cached{Status: 200, Reason: "private"}, nil
+		},
 	})
 	server := httptest.NewServer(c.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "for programs") })))
 	t.Cleanup(server.Close)
@@ -358,4 +360,23 @@ func TestAPurgeGoesToTheTenantOfItsURL(t *testing.T) {
 func TestAPageNamesTheNodesThatDoNotAnswer(t *testing.T) {
 	_, server, _ := start(t, "")
 	open(t, server).expect("/requests", "no answer from n1, n2, n3")
+}
+
+func TestOneTokenCannotUseUpTheLoginsOfOthers(t *testing.T) {
+	var all logins
+	for all.add(&access.Token{Name: "metrics"}, time.Now()) != "" {
+	}
+	if all.add(&access.Token{Name: "ops"}, time.Now()) == "" {
+		t.Error("ops cannot log in")
+	}
+}
+
+func TestOtherSitesCannotMakeTheConsoleAskTheOrigin(t *testing.T) {
+	_, server, _ := start(t, "")
+	for site, want := range map[string]bool{"same-origin": true, "cross-site": false} {
+		_, body := open(t, server).send(http.MethodGet, "/cache?ask&url=http://example.org/tea", nil, "Sec-Fetch-Site: "+site)
+		if strings.Contains(body, "Cache-Control: private") != want {
+			t.Errorf("%s: %s", site, body)
+		}
+	}
 }

@@ -22,8 +22,8 @@ const (
 	idleLimit = time.Hour
 	// loginLimit is how long a login lives at most.
 	loginLimit = 12 * time.Hour
-	// maxLogins limits the memory for logins.
-	maxLogins = 1000
+	// maxLogins limits the logins of one token. A limit for all would let one token lock out the others.
+	maxLogins = 100
 	// maxForm is the largest body of a request, in bytes.
 	maxForm = 4096
 )
@@ -72,7 +72,13 @@ func (all *logins) add(token *access.Token, now time.Time) string {
 		all.known = map[string]login{}
 	}
 	maps.DeleteFunc(all.known, func(_ string, l login) bool { return l.ended(now) })
-	if len(all.known) >= maxLogins {
+	count := 0
+	for _, l := range all.known {
+		if l.token.Name == token.Name {
+			count++
+		}
+	}
+	if count >= maxLogins {
 		return ""
 	}
 	id := rand.Text()
@@ -157,7 +163,7 @@ func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
 	}
 	id := c.logins.add(token, time.Now())
 	if id == "" {
-		c.write(w, http.StatusServiceUnavailable, "login", c.frame(visitor{}, "Log in", loginForm{r.PostFormValue("to"), "Too many people are logged in. Try again later."}))
+		c.write(w, http.StatusServiceUnavailable, "login", c.frame(visitor{}, "Log in", loginForm{r.PostFormValue("to"), "Too many people are logged in with this token. Try again later."}))
 		return
 	}
 	c.audit("a visitor has logged in to the console", zap.String("token", token.Name), zap.String("address", r.RemoteAddr))

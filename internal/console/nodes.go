@@ -14,10 +14,11 @@ import (
 // row is a node on the page Nodes.
 type row struct {
 	node
-	Processors float64 // how many processors it keeps busy
-	Memory     uint64
-	Requests   float64 // per second
-	Delays     []delay // to all other nodes
+	Processors            float64 // how many processors it keeps busy
+	Memory                uint64
+	Requests              float64       // per second
+	Latency, StoreLatency time.Duration // the 99th percentiles; 0: nothing has happened
+	Delays                []delay       // to all other nodes
 }
 
 type delay struct {
@@ -33,6 +34,7 @@ func (c *Console) nodes(r *http.Request) (any, error) {
 		if count := len(n.Samples); count > 0 && n.Alive {
 			last := n.Samples[count-1]
 			rows[i].Processors, rows[i].Memory = last.Processor.Seconds()/vitals.Interval.Seconds(), last.Memory
+			rows[i].Latency, rows[i].StoreLatency = last.Requests.Quantile(0.99), last.Store.Quantile(0.99)
 			rows[i].Requests = float64(last.Requests.Count()) / vitals.Interval.Seconds()
 		}
 		for _, other := range nodes {

@@ -73,9 +73,12 @@ func (c *Console) findSessions(w http.ResponseWriter, r *http.Request, v visitor
 
 // match returns the query for the session or the user that a text means, or nil.
 func (c *Console) match(ctx context.Context, tenant *api.Tenant, text string) (url.Values, error) {
-	value := text[strings.Index(text, "=")+1:] // people copy the name of the cookie too
-	if token, ok := session.ParseToken(value); ok && strings.Contains(value, "~") {
-		return url.Values{"id": {token.Secret.ID()}}, nil
+	var value string
+	for cookie := range strings.SplitSeq(text, ";") { // people copy the name of the cookie too, or the whole header
+		value = cookie[strings.Index(cookie, "=")+1:]
+		if token, ok := session.ParseToken(value); ok && strings.Contains(value, "~") {
+			return url.Values{"id": {token.Secret.ID()}}, nil
+		}
 	}
 	if session.ValidID(value) { // a secret without the rest of its cookie has the same form as an id
 		for _, id := range []string{session.Secret(value).ID(), value} {

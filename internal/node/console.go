@@ -139,12 +139,12 @@ func (h *headOnly) Write(body []byte) (int, error) {
 }
 
 // lookInCache asks the proxy of this node for a page, for the console.
-func (n *Node) lookInCache(ctx context.Context, url string) (console.Cached, error) {
+func (n *Node) lookInCache(ctx context.Context, url, client string) (console.Cached, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return console.Cached{}, err
 	}
-	r.RequestURI, r.RemoteAddr = r.URL.RequestURI(), "127.0.0.1:0"
+	r.RequestURI, r.RemoteAddr = r.URL.RequestURI(), client
 	if r.URL.Scheme == "https" {
 		r.TLS = &tls.ConnectionState{} // the proxy keeps the pages of each scheme apart
 	}

@@ -176,7 +176,7 @@ func TestTheOperatorsCommands(t *testing.T) {
 		args []string
 		says string
 	}{
-		{[]string{"status"}, "2 of 2 members are ready"},
+		{[]string{"status"}, "members of its cluster: 2"},
 		{[]string{"members"}, "n2"},
 		{[]string{"session", "get", created.session.ID}, `"x": 1`},
 		{[]string{"join", cluster[1].gossip}, "joined"},
