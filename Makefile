@@ -224,6 +224,11 @@ compare-redis: ## compare sessions on klatch with sessions on Redis, in Go and i
 	@npm install --silent --no-audit --no-fund --no-package-lock --ignore-scripts --prefix test/redis
 	@cd test/redis && go run .
 
+.PHONY: compare-caches
+compare-caches: ## compare klatch.NewCache with otter, ristretto, groupcache, Olric and Redis: docs/measurements.md (installs Redis by apt-get)
+	@command -v redis-server >/dev/null || { $(call as-root,apt-get update -q) && $(call as-root,apt-get install -qy redis-server); }
+	@cd test/caches && go run .
+
 .PHONY: redis-suites
 redis-suites: build redis-suites-tools ## run the tests of Redis, phpredis, Django and Go libraries on one node (SUITES="hash multi"), and print a table: docs/redis.md
 	@test/redis/suites.sh $(SUITES)

@@ -37,7 +37,8 @@ type CacheOptions[K comparable, V any] struct {
 	// calls the function load for each key.
 	LoadMany func(ctx context.Context, keys []K) (map[K]V, error)
 
-	// MaxBytes limits the memory of the cache on each node. Default 64 MiB.
+	// MaxBytes limits the memory of the cache on each node. Default 64 MiB. What a value keeps behind pointers and in maps counts only
+	// if the fields are exported.
 	MaxBytes uint64
 }
 
@@ -82,7 +83,7 @@ const (
 // it the same name. load should return [ErrNotFound] if there is no value for the key. It may be called for a request of another node.
 //
 // All readers get the same value, so they must not change it. Nodes send values to each other in msgpack, which has only exported
-// fields. If K or V has other fields, each node loads its values itself.
+// fields. If K or V has other fields or refers to its own type, each node loads its values itself.
 //
 // NewCache panics if the node already has a cache of this name.
 func NewCache[K comparable, V any](node *Node, name string, load func(ctx context.Context, key K) (V, error), opts CacheOptions[K, V]) *Cache[K, V] {
@@ -93,7 +94,9 @@ func NewCache[K comparable, V any](node *Node, name string, load func(ctx contex
 	}
 	c.values = otter.Must(&otter.Options[K, *cached[V]]{
 		MaximumWeight: cmp.Or(opts.MaxBytes, defaultCacheBytes),
-		Weigher:       func(_ K, v *cached[V]) uint32 { return uint32(v.size + cacheOverhead) },
+		Weigher: func(key K, v *cached[V]) uint32 {
+			return uint32(min(sizeOf(key)+sizeOf(v.scopes)+v.size+cacheOverhead, 1<<31))
+		},
 	})
 	c.hub.add(name, c)
 	return c

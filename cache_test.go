@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"path/filepath"
 	"slices"
@@ -244,4 +245,21 @@ func BenchmarkCacheHit(b *testing.B) {
 			}
 		}
 	})
+}
+
+func TestMistakesOfTheProgramAreErrorsOfTheCache(t *testing.T) {
+	t.Parallel()
+	cache := klatch.NewCache(nodes(t, 1)[0], "prices", func(context.Context, float64) (*price, error) { return nil, nil },
+		klatch.CacheOptions[float64, *price]{
+			Tags:     func(_ float64, p *price) []string { return []string{p.Brand} },
+			LoadMany: func(_ context.Context, keys []float64) (map[float64]*price, error) { clear(keys); return nil, nil },
+		})
+	for key, want := range map[float64]string{math.NaN(): "NaN", 1: "panicked"} {
+		if _, err := cache.Get(t.Context(), key); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v: %v", key, err)
+		}
+	}
+	if found, err := cache.GetMany(t.Context(), []float64{2, 3}); err != nil || len(found) > 0 {
+		t.Errorf("%v, %v", found, err)
+	}
 }

@@ -197,10 +197,14 @@ func unpack(packed []byte, value any) error { return msgpack.Unmarshal(packed, v
 func travels(t reflect.Type) bool { return travelsWithin(t, map[reflect.Type]bool{}) }
 
 func travelsWithin(t reflect.Type, seen map[reflect.Type]bool) bool {
-	if seen[t] || t.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
-		return true
+	if seen[t] {
+		return false // the value may have a cycle
+	}
+	if t.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+		return !embeds(t) // a method of an embedded field leaves the other fields out
 	}
 	seen[t] = true
+	defer delete(seen, t)
 	switch t.Kind() {
 	case reflect.Chan, reflect.Func, reflect.Interface, reflect.UnsafePointer, reflect.Complex64, reflect.Complex128, reflect.Uintptr:
 		return false
@@ -216,4 +220,12 @@ func travelsWithin(t reflect.Type, seen map[reflect.Type]bool) bool {
 		}
 	}
 	return true
+}
+
+// embeds reports whether a struct, or the struct behind a pointer, has an embedded field.
+func embeds(t reflect.Type) bool {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.Kind() == reflect.Struct && slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool { return f.Anonymous })
 }

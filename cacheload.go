@@ -43,6 +43,9 @@ type cacheWant struct {
 // await loads values and returns them in the order of their keys. arrived is when the caller called the cache: a value that was loaded
 // earlier must not have been forgotten meanwhile.
 func (c *Cache[K, V]) await(ctx context.Context, keys []K, want cacheWant, arrived time.Time) ([]*cached[V], error) {
+	if slices.ContainsFunc(keys, isNaN) {
+		return nil, errors.New("a key of a cache must not contain NaN")
+	}
 	results := make([]*cached[V], len(keys))
 	var outdated []K
 	var places []int
@@ -67,6 +70,9 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, want cacheWant, arriv
 	}
 	return results, err
 }
+
+// isNaN reports whether a key is not equal to itself. A map cannot find such a key.
+func isNaN[K comparable](key K) bool { return !slices.Contains([]K{key}, key) }
 
 // begin returns the running loads of these keys, and starts those that are missing or not good enough.
 func (c *Cache[K, V]) begin(ctx context.Context, keys []K, want cacheWant) []*cacheLoad[V] {
@@ -120,7 +126,12 @@ func (c *Cache[K, V]) turn(nodes []string, key K) string {
 	if len(nodes) == 1 {
 		return nodes[0]
 	}
-	return inquire.Turn(nodes, c.space+string(pack(key)))
+	var arrives K
+	packed := pack(key)
+	if unpack(packed, &arrives) != nil || arrives != key { // for example, a time loses its zone
+		return c.hub.self()
+	}
+	return inquire.Turn(nodes, c.space+string(packed))
 }
 
 // run loads values and finishes their loads.
@@ -138,11 +149,12 @@ func (c *Cache[K, V]) run(ctx context.Context, nodes []string, loads map[K]*cach
 }
 
 // finish keeps the result of a load and gives it to those who wait.
-func (c *Cache[K, V]) finish(key K, load *cacheLoad[V], result *cached[V]) {
+func (j *cacheJob[K, V]) finish(key K, result *cached[V]) {
+	c, load := j.cache, j.loads[key]
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old, _ := c.values.GetIfPresent(key)
-	if old != nil && old.err == nil && result.err != nil && !errors.Is(result.err, ErrNotFound) {
+	if old != nil && old.err == nil && result.err != nil && !errors.Is(result.err, ErrNotFound) && !j.unsure { // else old may be forgotten
 		result = c.extend(old, result)
 	}
 	if result.expires == 0 {
@@ -222,8 +234,11 @@ func (c *Cache[K, V]) answer(ctx context.Context, question cacheQuestion, load b
 		answers[i] = cacheAnswer{Epoch: f.epoch, Age: clock.Elapsed(f.asOf, time.Now())}
 		if errors.Is(f.err, ErrNotFound) {
 			answers[i].Kind = cacheAbsent
-		} else if size += f.size; f.err == nil && size <= maxCacheAnswer {
-			answers[i].Kind, answers[i].Value = cacheValue, pack(f.value)
+		} else if f.err == nil && c.shares && size <= maxCacheAnswer {
+			packed := pack(f.value)
+			if size += len(packed); size <= maxCacheAnswer {
+				answers[i].Kind, answers[i].Value = cacheValue, packed
+			}
 		}
 	}
 	return answers
@@ -282,7 +297,7 @@ func (j *cacheJob[K, V]) there(ctx context.Context, node string, keys []K) (miss
 
 // take finishes a load with the answer of another node, and reports whether this was possible.
 func (j *cacheJob[K, V]) take(key K, answer cacheAnswer, asOf time.Time) bool {
-	found := &cached[V]{size: len(answer.Value), epoch: min(j.epoch, answer.Epoch), asOf: asOf.Add(-answer.Age)}
+	found := &cached[V]{epoch: min(j.epoch, answer.Epoch), asOf: asOf.Add(-answer.Age)}
 	switch answer.Kind {
 	case cacheAbsent:
 		found.err = ErrNotFound
@@ -297,7 +312,7 @@ func (j *cacheJob[K, V]) take(key K, answer cacheAnswer, asOf time.Time) bool {
 	if !j.cache.stamps.Alive(j.cache.space, found.epoch, found.scopes...) || found.err == nil && answer.Age >= found.expires {
 		return false
 	}
-	j.cache.finish(key, j.loads[key], found)
+	j.finish(key, found)
 	return true
 }
 
@@ -327,7 +342,7 @@ func (j *cacheJob[K, V]) hereAtOnce(ctx context.Context, keys []K) {
 	var values map[K]V
 	began := j.started()
 	err := guard(func() (err error) {
-		values, err = j.cache.opts.LoadMany(ctx, keys)
+		values, err = j.cache.opts.LoadMany(ctx, slices.Clone(keys))
 		return err
 	})
 	for _, key := range keys {
@@ -347,27 +362,28 @@ func (j *cacheJob[K, V]) started() *cached[V] { return &cached[V]{epoch: j.epoch
 
 // loaded finishes a load with what the program has returned.
 func (j *cacheJob[K, V]) loaded(key K, found *cached[V]) {
-	if found.err == nil {
-		found.size = len(pack(found.value))
-	}
 	if j.complete(key, found); j.unsure {
 		found.expires = 0
 	}
-	j.cache.finish(key, j.loads[key], found)
+	j.finish(key, found)
 }
 
 // complete sets what follows from the options of the cache.
 func (j *cacheJob[K, V]) complete(key K, found *cached[V]) {
 	found.scopes = []string{"", keyScope(key)}
+	if found.err == nil && j.cache.opts.Tags != nil {
+		found.err = guard(func() error {
+			for _, tag := range j.cache.opts.Tags(key, found.value) {
+				found.scopes = append(found.scopes, scope('t', []byte(tag)))
+			}
+			return nil
+		})
+	}
 	if found.err != nil {
 		found.expires, found.refresh = j.cache.opts.ErrorTTL, j.cache.opts.ErrorTTL
 		return
 	}
-	if j.cache.opts.Tags != nil {
-		for _, tag := range j.cache.opts.Tags(key, found.value) {
-			found.scopes = append(found.scopes, scope('t', []byte(tag)))
-		}
-	}
+	found.size = sizeOf(found.value)
 	found.expires = j.cache.lifetime()
 	found.refresh = found.expires - found.expires/5
 }
@@ -376,7 +392,7 @@ func (j *cacheJob[K, V]) complete(key K, found *cached[V]) {
 func guard(call func() error) (err error) {
 	defer func() {
 		if reason := recover(); reason != nil {
-			err = fmt.Errorf("the function that loads values for the cache has panicked: %v\n%s", reason, debug.Stack())
+			err = fmt.Errorf("a function of the cache has panicked: %v\n%s", reason, debug.Stack())
 		}
 	}()
 	return call()

@@ -5,6 +5,7 @@ package inquire
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -47,6 +48,7 @@ type Client struct {
 func New(peers Peers, patience time.Duration, now func() time.Time) *Client {
 	return &Client{
 		peers: peers, patience: patience, now: now,
+		last:   rand.Uint64() >> 1, // a reply for an earlier process with this name may still arrive
 		silent: map[string]time.Time{}, deliveries: map[uint64]chan []byte{}, slots: map[string]chan struct{}{},
 	}
 }

@@ -95,7 +95,7 @@ func (t *tenant) apply(maxStamps int, stamp proto.Stamp) bool {
 	}
 	t.news++
 	if stamp.Scope == whole || len(t.told) >= maxStamps {
-		t.blind, t.looked, t.told = t.news, time.Time{}, nil // the next read finds the stamps in the store
+		t.blind, t.looked = t.news, time.Time{} // the next read finds the stamps in the store
 		return true
 	}
 	if t.told == nil {

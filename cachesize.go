@@ -1,0 +1,62 @@
+package klatch
+
+import (
+	"reflect"
+	"unsafe"
+)
+
+// sizeOf returns about how many bytes of memory a value needs, with what it points to.
+func sizeOf[T any](value T) int {
+	return int(unsafe.Sizeof(value)) + sizer{}.behind(reflect.ValueOf(&value).Elem())
+}
+
+// sizer has the addresses that were counted, because values may have cycles.
+type sizer map[unsafe.Pointer]bool
+
+// behind returns the bytes that v points to.
+func (s sizer) behind(v reflect.Value) (bytes int) {
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Map, reflect.Slice:
+		// Private pointers and maps often lead to things that other goroutines change, such as the database in the row of an ORM.
+		if v.IsNil() || s[v.UnsafePointer()] || v.Kind() != reflect.Slice && !v.CanInterface() {
+			return 0
+		}
+		s[v.UnsafePointer()] = true
+	}
+	switch v.Kind() {
+	case reflect.String:
+		return v.Len()
+	case reflect.Pointer, reflect.Interface:
+		return s.whole(v.Elem())
+	case reflect.Slice:
+		return v.Cap()*int(v.Type().Elem().Size()) + s.behindElements(v)
+	case reflect.Array:
+		return s.behindElements(v)
+	case reflect.Map:
+		for key, element := range v.Seq2() {
+			bytes += s.whole(key) + s.whole(element)
+		}
+	case reflect.Struct:
+		for i := range v.NumField() {
+			bytes += s.behind(v.Field(i))
+		}
+	}
+	return bytes
+}
+
+func (s sizer) whole(v reflect.Value) int {
+	if !v.IsValid() {
+		return 0
+	}
+	return int(v.Type().Size()) + s.behind(v)
+}
+
+func (s sizer) behindElements(v reflect.Value) (bytes int) {
+	if v.Type().Elem().Kind() <= reflect.Complex128 { // numbers point to nothing
+		return 0
+	}
+	for i := range v.Len() {
+		bytes += s.behind(v.Index(i))
+	}
+	return bytes
+}

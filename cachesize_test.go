@@ -1,0 +1,41 @@
+package klatch
+
+import (
+	"reflect"
+	"testing"
+	"time"
+)
+
+type tree struct {
+	Parent   *tree
+	Children []*tree
+	Data     []byte
+}
+
+func TestTheSizeOfAValueIncludesWhatItPointsTo(t *testing.T) {
+	data := make([]byte, 1<<20)
+	root := &tree{}
+	root.Children = []*tree{{Parent: root, Data: data}}
+	for name, value := range map[string]any{
+		"a cycle":         root,
+		"a private field": struct{ data []byte }{data},
+		"a map":           map[string]any{"a": string(data), "b": time.Now(), "c": nil},
+	} {
+		if size := sizeOf(value); size < len(data) || size > len(data)+500 {
+			t.Errorf("%s: %d bytes", name, size)
+		}
+	}
+}
+
+func TestOnlyValuesTravelThatArriveWhole(t *testing.T) {
+	type dated struct {
+		time.Time // its MarshalBinary leaves Cents out
+		Cents     int
+	}
+	type pair struct{ A, B struct{ At time.Time } }
+	for value, want := range map[any]bool{dated{}: false, &dated{}: false, &tree{}: false, pair{}: true} {
+		if travels(reflect.TypeOf(value)) != want {
+			t.Errorf("%T: want %v", value, want)
+		}
+	}
+}
