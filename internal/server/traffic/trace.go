@@ -21,21 +21,30 @@ func (m *Meter) TraceWith(provider trace.TracerProvider) {
 // untraced are the paths that monitoring systems ask for all the time. They are not in the access log either.
 var untraced = map[string]bool{"/healthz": true, "/readyz": true, "/metrics": true}
 
-// trace begins the span of a request, which goes on the trace of the client. The caller must end the span.
+var asServer = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}
+
+// trace begins the span of a request, which goes on the trace of the client. The caller must end the span, if there is one.
 func (m *Meter) trace(r *http.Request, listener string) (*http.Request, trace.Span) {
 	if m.tracer == nil || untraced[r.URL.Path] {
 		return r, nil
 	}
-	ctx := propagation.TraceContext{}.Extract(r.Context(), propagation.HeaderCarrier(r.Header))
-	ctx, span := m.tracer.Start(ctx, r.Method, trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(
+	ctx := r.Context()
+	if r.Header["Traceparent"] != nil { // Extract allocates even without this field
+		ctx = propagation.TraceContext{}.Extract(ctx, propagation.HeaderCarrier(r.Header))
+	}
+	ctx, span := m.tracer.Start(ctx, r.Method, asServer...)
+	if !span.IsRecording() { // most requests are not sampled, so they must cost little
+		return r, span
+	}
+	span.SetAttributes(
 		attribute.String("http.request.method", r.Method), attribute.String("url.path", r.URL.Path),
-		attribute.String("server.address", r.Host), attribute.String("klatch.listener", listener)))
+		attribute.String("server.address", r.Host), attribute.String("klatch.listener", listener))
 	return r.WithContext(ctx), span
 }
 
 // endSpan ends the span of the request.
 func (a *answer) endSpan() {
-	if a.span == nil {
+	if a.span == nil || !a.span.IsRecording() {
 		return
 	}
 	a.span.SetAttributes(attribute.Int("http.response.status_code", a.status), attribute.String("klatch.tenant", a.tenant.Name))
