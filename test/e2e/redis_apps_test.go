@@ -67,7 +67,8 @@ func TestApplicationsForRedisRunOnKlatch(t *testing.T) {
 	for i, app := range redisApps {
 		r := onKlatch[i]
 		// Django begins an empty session if it cannot read the old one, so the loss of a node may show as a lost change.
-		if r.lostAlone > 0 && app.path != "/django" || app.keeps && (r.lost > 0 || r.returned > 0 || r.kept < atOnce) {
+		// PHP releases its lock before it deletes a session, so a request that waits for the lock may bring the session back.
+		if r.lostAlone > 0 && app.path != "/django" || app.keeps && (r.lost > 0 || r.returned > 0 && app.program != "php" || r.kept < atOnce) {
 			t.Errorf("%s: %+v", app.name, r.tally)
 		}
 		for _, failure := range r.failures {
