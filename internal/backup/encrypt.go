@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +49,7 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func(
 				return err
 			})
 		}))
-		if err := cmp.Or(err, w.wait(), keys.CheckNodes(ctx, s)); err != nil {
+		if err := errors.Join(err, w.wait(), keys.CheckNodes(ctx, s)); err != nil {
 			return 0, err
 		}
 		if !found {
