@@ -46,7 +46,7 @@ func PackBatch(origin Origin, seq uint64, items [][]byte, confirm bool, limit in
 		e.raw(item)
 	}
 	e.bool(confirm)
-	return e.buf.Bytes(), packed
+	return e.finish(), packed
 }
 
 func (e *encoder) items(items []Item) {

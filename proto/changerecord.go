@@ -47,7 +47,7 @@ func (r ChangeRecord) Encode() []byte {
 		e.version(c.Version)
 	}
 	e.string(r.Created)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeChangeRecord reads the msgpack form.

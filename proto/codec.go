@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
@@ -20,10 +21,26 @@ type encoder struct {
 	enc *msgpack.Encoder
 }
 
-func newEncoder() *encoder {
+var encoders = sync.Pool{New: func() any {
 	e := &encoder{}
 	e.enc = msgpack.NewEncoder(&e.buf)
 	return e
+}}
+
+// maxPooledBytes is the size of the largest buffer that is used again.
+const maxPooledBytes = 16 << 10
+
+func newEncoder() *encoder { return encoders.Get().(*encoder) }
+
+// finish returns what was written. Do not use the encoder afterwards.
+func (e *encoder) finish() []byte {
+	if e.buf.Cap() > maxPooledBytes {
+		return e.buf.Bytes()
+	}
+	encoded := bytes.Clone(e.buf.Bytes())
+	e.buf.Reset()
+	encoders.Put(e)
+	return encoded
 }
 
 // newerElements are elements that a later release has added at the end of a record. This release does not decode them. It
@@ -76,15 +93,17 @@ func must(err error) {
 // decoder reads msgpack from memory. After the first error, all its methods return zero values. So a caller can read all
 // fields first and then check err once.
 type decoder struct {
-	src   *bytes.Reader
-	dec   *msgpack.Decoder
+	input []byte
+	src   bytes.Reader // reads input
+	dec   msgpack.Decoder
 	err   error
 	extra int // how many elements a later release has added to the record
 }
 
 func newDecoder(p []byte) *decoder {
-	d := &decoder{src: bytes.NewReader(p)}
-	d.dec = msgpack.NewDecoder(d.src)
+	d := &decoder{input: p}
+	d.src.Reset(p)
+	d.dec.Reset(&d.src)
 	return d
 }
 
@@ -113,7 +132,8 @@ func read[T any](d *decoder, verb func() (T, error)) T {
 }
 
 func (d *decoder) uint() uint64   { return read(d, d.dec.DecodeUint64) }
-func (d *decoder) string() string { return string(d.bytes()) }
+func (d *decoder) string() string { return string(d.view()) }
+func (d *decoder) bytes() []byte  { return bytes.Clone(d.view()) }
 func (d *decoder) strings() []string {
 	all := make([]string, d.array(0))
 	for i := range all {
@@ -123,9 +143,8 @@ func (d *decoder) strings() []string {
 }
 func (d *decoder) bool() bool { return read(d, d.dec.DecodeBool) }
 
-// bytes reads a string or a byte slice. It checks the length against the remaining bytes first. Otherwise, the msgpack
-// decoder would allocate up to 4 GiB for a damaged length.
-func (d *decoder) bytes() []byte {
+// view reads a string or a byte slice. The result shares memory with the input.
+func (d *decoder) view() []byte {
 	n := read(d, d.dec.DecodeBytesLen)
 	if d.err != nil || n < 0 { // a length below zero means nil
 		return nil
@@ -134,10 +153,8 @@ func (d *decoder) bytes() []byte {
 		d.fail(fmt.Errorf("%w: %d bytes are claimed, %d remain", ErrCorrupt, n, d.src.Len()))
 		return nil
 	}
-	p := make([]byte, n)
-	_, err := io.ReadFull(d.src, p)
-	d.fail(err)
-	return p
+	end, _ := d.src.Seek(int64(n), io.SeekCurrent) // fails only for a negative position
+	return d.input[int(end)-n : end]
 }
 
 // array reads the length of an array. It fails if the length is below atLeast. It also fails if the length is larger than

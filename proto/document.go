@@ -65,7 +65,7 @@ func (d *Document) Encode() []byte {
 	}
 	e.deadline(d.Revoked)
 	e.raw(d.newer.encoded)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeDocument reads the msgpack form. The record does not share memory with p.
@@ -103,7 +103,7 @@ func (r Revocation) Encode() []byte {
 	for _, key := range r.Keys {
 		e.key(key)
 	}
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeRevocation reads the msgpack form.

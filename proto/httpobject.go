@@ -37,7 +37,7 @@ func (o HTTPObject) Encode() []byte {
 	e.time(o.Requested)
 	e.time(o.Received)
 	e.bytes(o.Body)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // header writes an array of arrays. Each inner array has the name of a header field, and then its values.

@@ -61,7 +61,7 @@ func (i Intent) Encode() []byte {
 	e.uint(i.CAS)
 	e.deadline(i.Expires)
 	e.bytes(i.Value)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeIntent reads the msgpack form.
@@ -88,7 +88,7 @@ func (c Commit) Encode() []byte {
 		e.deadline(change.Expires)
 		e.bytes(change.Value)
 	}
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeCommit reads the msgpack form.

@@ -33,7 +33,7 @@ func EncodeItem(item Item) []byte {
 	e.array(1 + fields)
 	e.uint(uint64(number))
 	item.encode(e)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // decodeItem reads one item. If this release does not know the type, it skips the item and reports false.

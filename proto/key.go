@@ -73,7 +73,7 @@ func NewKey(tenant string, kind Kind, id string) Key {
 
 // Wire returns the encoded form, as the store and the messages use it.
 func (k Key) Wire() string {
-	return string(append(k.AppendPrefix(make([]byte, 0, len(k.Tenant)+3+len(k.ID))), k.ID...))
+	return string(append(k.AppendPrefix(make([]byte, 0, MaxKeyBytes)), k.ID...))
 }
 
 // String returns a form for logs and errors. For a session it shows the id, so that an operator can look it up. For other

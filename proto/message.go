@@ -31,7 +31,7 @@ var messageTypes = Messages()
 func EncodeMessage(m Message) []byte {
 	e := newFrame(m)
 	m.encode(e)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // newFrame begins a message. It writes everything that comes before the fields.

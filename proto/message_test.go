@@ -224,7 +224,7 @@ func TestTheNodeMetaOfTheReleaseBeforeIsRead(t *testing.T) {
 	e.uint(uint64(Ready))
 	e.uint(42)
 	want := NodeMeta{Release: "v1", HTTP: "127.0.0.1:7070", Admin: "127.0.0.1:7071", State: Ready, Started: 42}
-	if got, err := DecodeNodeMeta(e.buf.Bytes()); err != nil || got != want {
+	if got, err := DecodeNodeMeta(e.finish()); err != nil || got != want {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

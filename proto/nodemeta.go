@@ -67,7 +67,7 @@ func (m NodeMeta) Encode() []byte {
 	e.uint(m.Started)
 	e.string(m.StoreID)
 	e.string(shortened(m.Store, maxStoreBytes))
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // shortened replaces the middle of a long text by "…".

@@ -31,7 +31,7 @@ func (r NodeRecord) Encode() []byte {
 	e := newRecord(nodeSchema, nodeRecordFields, newerElements{})
 	e.uint(r.Boot)
 	e.string(r.Address)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeNodeRecord reads the msgpack form.
@@ -44,7 +44,7 @@ func DecodeNodeRecord(p []byte) (NodeRecord, error) {
 func (i NodeIndex) Encode() []byte {
 	e := newRecord(nodeSchema, nodeIndexFields, newerElements{})
 	e.strings(i.Names)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeNodeIndex reads the msgpack form.

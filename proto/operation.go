@@ -34,7 +34,7 @@ func (o *Operation) Encode() []byte {
 	e.uint(uint64(o.Status))
 	e.strings(o.Header)
 	e.bytes(o.Body)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeOperation reads the msgpack form.

@@ -49,7 +49,7 @@ func (p *Principal) Encode() []byte {
 		e.time(s.Bound)
 	}
 	e.raw(p.newer.encoded)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodePrincipal reads the msgpack form.

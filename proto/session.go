@@ -2,8 +2,6 @@ package proto
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 )
 
@@ -14,22 +12,6 @@ const (
 
 	successorFields = 2
 )
-
-// ContentKind is the format of an attribute's bytes. klatch stores the bytes unchanged. The kind JSON lets the HTTP API
-// show the attribute as JSON and merge patches into it.
-type ContentKind uint8
-
-// The content kinds.
-const (
-	Opaque ContentKind = 0
-	JSON   ContentKind = 1
-)
-
-// Attribute is one named value of a session. Several copies of a session share Data, so do not change it.
-type Attribute struct {
-	Kind ContentKind
-	Data []byte
-}
 
 // Lease is a lock on a session. Until it expires, only its holder may change the session's attributes. Several copies of a
 // record may share a Lease. So do not change a Lease: replace it by a new one.
@@ -73,21 +55,16 @@ type Session struct {
 	Route          string // the node that served the session last; the load balancer reads it in the cookie
 	Lease          *Lease // nil if the session is not locked
 
-	Attributes map[string]Attribute
+	Attributes Attributes
 
 	Successor *Successor // set after a change of the id; otherwise nil
 
 	newer newerElements
 }
 
-// Clone returns a copy. The caller may add, replace and delete attributes in the copy.
+// Clone returns a copy. The caller may set its fields and call Stamp.
 func (s *Session) Clone() *Session {
 	c := *s
-	c.Attributes = maps.Clone(s.Attributes)
-	if c.Attributes == nil {
-		c.Attributes = map[string]Attribute{}
-	}
-	c.Writes = slices.Clone(s.Writes)
 	return &c
 }
 
@@ -100,6 +77,7 @@ func (s *Session) Stamp(v Version, writer uint64) {
 // Encode returns the msgpack form. It is the same for equal records.
 func (s *Session) Encode() []byte {
 	e := newRecord(sessionSchema, sessionFields, s.newer)
+	e.buf.Grow(s.Attributes.Size() + 512)
 	e.version(s.Version)
 	e.uint(s.Writer)
 	e.version(s.Changed)
@@ -121,13 +99,7 @@ func (s *Session) Encode() []byte {
 		e.millis(s.Lease.TTL)
 		e.version(s.Lease.Renewed)
 	}
-	e.array(3 * len(s.Attributes))
-	for _, name := range slices.Sorted(maps.Keys(s.Attributes)) {
-		a := s.Attributes[name]
-		e.string(name)
-		e.uint(uint64(a.Kind))
-		e.bytes(a.Data)
-	}
+	e.attributes(s.Attributes)
 	if s.Successor == nil {
 		e.nil()
 	} else {
@@ -137,7 +109,7 @@ func (s *Session) Encode() []byte {
 	}
 	e.millis(s.FirstIdle)
 	e.raw(s.newer.encoded)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeSession reads the msgpack form. The record does not share memory with p.
@@ -159,7 +131,7 @@ func DecodeSession(p []byte) (*Session, error) {
 		Route:          d.string(),
 		Lease:          decodeLease(d),
 
-		Attributes: decodeAttributes(d),
+		Attributes: d.attributes(),
 		Successor:  decodeSuccessor(d),
 		FirstIdle:  d.duration(),
 
@@ -185,26 +157,4 @@ func decodeSuccessor(d *decoder) *Successor {
 		d.fail(fmt.Errorf("%w: successor of %d elements", ErrCorrupt, n))
 	}
 	return &Successor{ID: d.string(), Until: d.time()}
-}
-
-func decodeAttributes(d *decoder) map[string]Attribute {
-	n := d.array(0)
-	if n%3 != 0 {
-		d.fail(fmt.Errorf("%w: attribute list of length %d", ErrCorrupt, n))
-		return nil
-	}
-	attributes := make(map[string]Attribute, n/3)
-	for range n / 3 {
-		name := d.string()
-		kind := d.uint()
-		data := d.bytes()
-		if kind > 255 {
-			d.fail(fmt.Errorf("%w: content kind %d", ErrCorrupt, kind))
-		}
-		if d.err != nil {
-			return nil
-		}
-		attributes[name] = Attribute{Kind: ContentKind(kind), Data: data}
-	}
-	return attributes
 }

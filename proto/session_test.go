@@ -18,11 +18,11 @@ func sampleSession() *Session {
 		Idle: 30 * time.Minute, Absolute: 400 * 24 * time.Hour, FirstIdle: 10 * time.Minute,
 		Principal: "ann", PrincipalEpoch: 4, Route: "n1",
 		Lease: &Lease{Token: 12, Holder: "n2", Writer: 7, TTL: 30 * time.Second, Renewed: 14},
-		Attributes: map[string]Attribute{
+		Attributes: Attributes{}.With(map[string]Attribute{
 			"cart": {Kind: JSON, Data: []byte(`{"n":1e400}`)},
 			"blob": {Kind: Opaque, Data: []byte{0, 1, 0xff}},
 			"":     {Kind: Opaque, Data: []byte{}},
-		},
+		}, nil),
 		Successor: &Successor{ID: "next", Until: time.UnixMilli(1_700_000_002_000)},
 	}
 }
@@ -30,7 +30,7 @@ func sampleSession() *Session {
 func TestSessionRecordSurvivesTheCodec(t *testing.T) {
 	for name, want := range map[string]*Session{
 		"full":  sampleSession(),
-		"empty": {Created: time.UnixMilli(0), LastAccess: time.UnixMilli(0), Writes: []Write{}, Attributes: map[string]Attribute{}},
+		"empty": {Created: time.UnixMilli(0), LastAccess: time.UnixMilli(0), Writes: []Write{}},
 	} {
 		got, err := DecodeSession(want.Encode())
 		if err != nil {
@@ -89,7 +89,7 @@ func TestDamagedRecordsAreErrorsNotPanics(t *testing.T) {
 
 func TestADamagedLengthAllocatesNothing(t *testing.T) {
 	whole := sampleSession()
-	whole.Attributes = map[string]Attribute{"x": {Data: []byte("data")}}
+	whole.Attributes = Attributes{}.With(map[string]Attribute{"x": {Data: []byte("data")}}, nil)
 	encoded := whole.Encode()
 	claim := []byte{0xc6, 0xff, 0xff, 0xff, 0xf0} // a byte string that claims to have almost 4 GiB
 	damaged := append(encoded[:len(encoded)-len("\xc4\x04data")], claim...)
@@ -130,7 +130,7 @@ func TestStampKeepsTheLastWriteOfEachNode(t *testing.T) {
 func TestCloneIsIndependent(t *testing.T) {
 	original := sampleSession()
 	clone := original.Clone()
-	clone.Attributes["cart"] = Attribute{}
+	clone.Attributes = clone.Attributes.With(map[string]Attribute{"cart": {}}, nil)
 	clone.Stamp(99, 9)
 	if !reflect.DeepEqual(original, sampleSession()) {
 		t.Error("changing a clone changed the original")

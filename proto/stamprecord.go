@@ -42,7 +42,7 @@ func (r StampRecord) Encode() []byte {
 		e.uint(s.Epoch)
 		e.time(s.Raised)
 	}
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeStampRecord reads the msgpack form.

@@ -119,7 +119,7 @@ func (l *TenantLog) Encode() []byte {
 	e.version(l.Compacted)
 	e.tenants(l.Recent)
 	e.raw(l.newer.encoded)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeTenantLog reads the msgpack form.
@@ -136,7 +136,7 @@ func (s *TenantShard) Encode() []byte {
 	e.version(s.Through)
 	e.tenants(s.Tenants)
 	e.raw(s.newer.encoded)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeTenantShard reads the msgpack form.
@@ -159,7 +159,7 @@ func (t *Tenant) Encode() []byte {
 		e.string(t.Settings[key])
 	}
 	e.raw(t.newer.encoded)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // decodeTenant reads the msgpack form.

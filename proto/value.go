@@ -101,7 +101,7 @@ func (v *Value) Encode() []byte {
 	e.version(v.ChangesAfter)
 	e.version(v.Joint)
 	e.raw(v.newer.encoded)
-	return e.buf.Bytes()
+	return e.finish()
 }
 
 // DecodeValue reads the msgpack form. The record does not share memory with p.

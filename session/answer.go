@@ -18,17 +18,18 @@ import (
 // can be for another user.
 type answer struct {
 	to      http.ResponseWriter
-	header  http.Header // what the handler sets; sent when the answer begins
 	request *http.Request
 	opts    *MiddlewareOptions
 	current *Current
+	room    [2]string // for limitCaches
 
 	sending sync.Mutex // guards begun and err. A write to the client holds sending, so that only one call writes at a time
 	begun   bool
 	err     error // the error of the save. If it is set, the output of the handler is not sent
 
-	mu    sync.Mutex // guards ended. To change ended, hold sending too
-	ended bool       // the handler has returned
+	mu     sync.Mutex  // guards the fields below. To change ended, hold sending too
+	header http.Header // what the handler sets; sent when the answer begins. Nil while it is empty and unused
+	ended  bool        // the handler has returned
 }
 
 var errReturned = fmt.Errorf("%w: the handler has returned", ErrLate)
@@ -57,21 +58,24 @@ func (a *answer) begin() error {
 		a.opts.fail(a.to, a.request, err)
 		return err
 	}
-	if o.setCookie {
-		a.header.Add("Set-Cookie", a.opts.cookie(a.request, o.session).String())
-	}
-	limitCaches(a.header, o.personal)
 	a.publish()
+	if o.setCookie {
+		a.to.Header().Add("Set-Cookie", a.opts.cookie(a.request, o.session).String())
+	}
+	limitCaches(a.to.Header(), o.personal, &a.room)
 	return nil
 }
 
 // publish copies the headers of the handler into the answer.
 func (a *answer) publish() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	clear(a.to.Header())
 	maps.Copy(a.to.Header(), a.header)
 }
 
-// publishTrailers copies only the trailers. The other headers are already sent, or another middleware has set them.
+// publishTrailers copies only the trailers. The other headers are already sent, or another middleware has set them. The caller
+// holds a.mu.
 func (a *answer) publishTrailers() {
 	for _, names := range a.header["Trailer"] {
 		for name := range strings.SplitSeq(names, ",") {
@@ -93,11 +97,11 @@ func (a *answer) close() {
 	a.sending.Lock()
 	defer a.sending.Unlock()
 	a.current.close()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	if a.begun && a.err == nil {
 		a.publishTrailers()
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
 	a.ended = true
 }
 
@@ -107,6 +111,9 @@ func (a *answer) Header() http.Header {
 	defer a.mu.Unlock()
 	if a.ended {
 		return http.Header{}
+	}
+	if a.header == nil {
+		a.header = http.Header{}
 	}
 	return a.header
 }

@@ -7,15 +7,16 @@ import (
 )
 
 // limitCaches sets headers so that a shared cache does not give a personal answer, or an answer with a cookie, to other clients.
-func limitCaches(header http.Header, personal bool) {
+// room is memory for the values of two fields, so that most calls do not allocate.
+func limitCaches(header http.Header, personal bool, room *[2]string) {
 	if personal && !varies(header) {
-		header.Add("Vary", "Cookie")
+		header["Vary"] = append(append(room[0:0:1], header["Vary"]...), "Cookie")
 	}
 	switch {
 	case len(header["Set-Cookie"]) > 0: // if a shared cache kept the answer, other clients would get this session
 		forBrowserAlone(header)
 	case personal && header.Get("Cache-Control") == "":
-		header.Set("Cache-Control", "private")
+		header["Cache-Control"] = append(room[1:1], "private")
 	}
 }
 

@@ -105,23 +105,27 @@ func (c changes) beyond(saved changes) changes {
 	return rest
 }
 
-// applyTo changes attributes, and reports whether they are different now.
-func (c changes) applyTo(attributes map[string]Value) bool {
-	changed := false
-	for name, made := range c {
-		old, had := attributes[name]
-		value, has := made.apply(old, had)
-		switch {
-		case !has && had:
-			delete(attributes, name)
-		case has && !(had && same(old, value)):
-			attributes[name] = value
-		default:
-			continue
-		}
-		changed = true
+// applyTo changes the attributes of a record, and reports whether they are different now.
+func (c changes) applyTo(record *proto.Session) bool {
+	before := record.Attributes
+	record.Attributes = c.over(before)
+	return !record.Attributes.Equal(before)
+}
+
+// over returns the attributes after the changes.
+func (c changes) over(attributes proto.Attributes) proto.Attributes {
+	if len(c) == 0 {
+		return attributes
 	}
-	return changed
+	set, remove := map[string]Value{}, map[string]bool{}
+	for name, made := range c {
+		if value, has := made.apply(attributes.Get(name)); has {
+			set[name] = value
+		} else {
+			remove[name] = true
+		}
+	}
+	return attributes.With(set, remove)
 }
 
 // merge applies the changes of s to next, a copy of the newest revision. seen is the revision that the caller had read before it
@@ -134,7 +138,7 @@ func (m *Manager) merge(s *Session, seen, next *proto.Session, opts CommitOption
 		next.FirstIdle = 0
 	}
 	changed = s.limits.applyTo(next)
-	changed = s.changes.applyTo(next.Attributes) || changed
+	changed = s.changes.applyTo(next) || changed
 	return changed, checkAttributes(next.Attributes)
 }
 
@@ -151,8 +155,8 @@ func (m *Manager) checkConflict(s *Session, seen, newest *proto.Session, opts Co
 		if made.kind == addNumber || made.kind == appendItems {
 			continue // additions never conflict
 		}
-		before, had := seen.Attributes[name]
-		now, has := newest.Attributes[name]
+		before, had := seen.Attributes.Get(name)
+		now, has := newest.Attributes.Get(name)
 		if had != has || !same(before, now) {
 			return &ConflictError{Current: newest.Changed, Attribute: name}
 		}
@@ -160,11 +164,11 @@ func (m *Manager) checkConflict(s *Session, seen, newest *proto.Session, opts Co
 	return nil
 }
 
-func checkAttributes(attributes map[string]Value) error {
-	if len(attributes) > maxAttributes {
-		return fmt.Errorf("%w: %d attributes, at most %d are allowed", ErrInvalid, len(attributes), maxAttributes)
+func checkAttributes(attributes proto.Attributes) error {
+	if attributes.Len() > maxAttributes {
+		return fmt.Errorf("%w: %d attributes, at most %d are allowed", ErrInvalid, attributes.Len(), maxAttributes)
 	}
-	for name := range attributes {
+	for name := range attributes.All() {
 		if len(name) > maxAttributeName {
 			return fmt.Errorf("%w: attribute name of %d bytes, at most %d are allowed", ErrInvalid, len(name), maxAttributeName)
 		}

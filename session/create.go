@@ -66,10 +66,7 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 		Idle:       idle,
 		Absolute:   absolute,
 		Principal:  draft.Principal,
-		Attributes: make(map[string]Value, len(draft.Attributes)),
-	}
-	for name, v := range draft.Attributes {
-		record.Attributes[name] = clone(v)
+		Attributes: proto.Attributes{}.With(draft.Attributes, nil),
 	}
 	return &Session{state: state{id: secret.ID(), secret: secret, given: draft.Secret != "", record: record, label: draft.Label}}, nil
 }

@@ -388,7 +388,7 @@ func (c *Current) deleteAll(ctx context.Context, ended *Session) error {
 	if _, err := c.manager.DeleteLoaded(ctx, ended); err != nil {
 		return err
 	}
-	for token := range c.opts.tokens(c.request) {
+	for _, token := range c.opts.tokens(nil, c.request) {
 		other, err := c.manager.Load(ctx, token.Secret.ID(), LoadOptions{Passive: true})
 		if err == nil {
 			_, err = c.manager.DeleteLoaded(ctx, other)

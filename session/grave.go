@@ -24,7 +24,7 @@ func (m *Manager) bury(ctx context.Context, key proto.Key) error {
 	grave := &proto.Session{Created: now.Add(-time.Second), LastAccess: now, Absolute: time.Millisecond}
 	m.stamp(grave)
 	encoded := grave.Encode()
-	_, err := m.near.Put(ctx, key, newRevision(key, grave, len(encoded)), encoded, store.PutOptions{CAS: store.Any, TTL: graveTime, Durable: true})
+	_, err := m.near.Put(ctx, key, newRevision(key, grave), encoded, store.PutOptions{CAS: store.Any, TTL: graveTime, Durable: true})
 	return err
 }
 

@@ -37,6 +37,11 @@ type LoadOptions struct {
 
 // Load returns a session. It fails with ErrNotFound if the session does not exist or has expired, or with an error of the store.
 func (m *Manager) Load(ctx context.Context, id string, opts LoadOptions) (*Session, error) {
+	return m.loadInto(ctx, new(Session), id, opts)
+}
+
+// loadInto is like Load, but fills and returns s, which must be empty.
+func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts LoadOptions) (*Session, error) {
 	if !ValidID(id) {
 		return nil, ErrNotFound
 	}
@@ -61,7 +66,7 @@ func (m *Manager) Load(ctx context.Context, id string, opts LoadOptions) (*Sessi
 	if !opts.Passive {
 		m.touch(key, copy, now)
 	}
-	s := view(id, copy)
+	s.state = view(id, copy).state
 	if m.settings.Saving == Async {
 		m.writeBehind.show(s, queued)
 	}

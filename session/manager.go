@@ -43,5 +43,5 @@ func (m *Manager) decode(key proto.Key, value []byte) (*revision, error) {
 		return nil, err
 	}
 	m.opts.Clock.Observe(record.Version)
-	return newRevision(key, record, len(value)), nil
+	return newRevision(key, record), nil
 }

@@ -4,9 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"iter"
 	"maps"
 	"net/http"
+	"net/textproto"
+	"strings"
 
 	"klatch/proto"
 )
@@ -87,23 +88,53 @@ func Prepare(opts MiddlewareOptions) *Prepared {
 	return &Prepared{opts}
 }
 
+// exchange has what the middleware needs for one request, in one allocation. It cannot come from a pool, because handlers may use its
+// parts after the request. It is also the context that handlers get.
+type exchange struct {
+	context.Context
+	request http.Request // with the exchange as its context
+	answer  answer
+	current Current
+	session Session // for the first cookie
+}
+
+// Value implements context.Context.
+func (e *exchange) Value(key any) any {
+	if key == (contextKey{}) {
+		return &e.current
+	}
+	return e.Context.Value(key)
+}
+
+// String keeps the cookie out of the log if a program prints its context.
+func (e *exchange) String() string { return "context with a klatch session" }
+
+// GoString is like String, for %#v.
+func (e *exchange) GoString() string { return e.String() }
+
 // Serve is [Manager.Middleware] for one request.
 func (p *Prepared) Serve(m *Manager, next http.Handler, w http.ResponseWriter, r *http.Request) {
-	opts := &p.opts
-	current, err := m.current(r, opts)
-	if err != nil {
+	opts, e := &p.opts, &exchange{Context: r.Context()}
+	e.current = Current{manager: m, readOnly: opts.ReadOnly(r), request: r, opts: opts, lastUse: m.opts.Now()}
+	if err := e.current.load(&e.session); err != nil {
 		opts.fail(w, r, err)
 		return
 	}
-	a := &answer{to: w, header: maps.Clone(w.Header()), request: r, opts: opts, current: current}
+	m.underWay.add(&e.current)
+	e.request = *r.WithContext(e)
+	e.answer = answer{to: w, request: r, opts: opts, current: &e.current}
+	a := &e.answer
+	if len(w.Header()) > 0 {
+		a.header = maps.Clone(w.Header())
+	}
 	defer a.close() // also if the handler panics
-	next.ServeHTTP(a, r.WithContext(context.WithValue(r.Context(), contextKey{}, current)))
+	next.ServeHTTP(a, &e.request)
 	_ = a.send(func() error { return nil }) // after an error, send has already sent the error page
 }
 
 // fail answers a request whose session could not be loaded or saved. Shared caches must not keep the answer for other visitors.
 func (opts *MiddlewareOptions) fail(w http.ResponseWriter, r *http.Request, err error) {
-	limitCaches(w.Header(), true)
+	limitCaches(w.Header(), true, new([2]string))
 	opts.OnError(w, r, err)
 }
 
@@ -119,36 +150,37 @@ func (m *Manager) exclusive(r *http.Request, opts *MiddlewareOptions) bool {
 	}
 }
 
-// tokens returns the session cookies of a request: at most maxCookies.
-func (opts *MiddlewareOptions) tokens(r *http.Request) iter.Seq[Token] {
-	return func(yield func(Token) bool) {
-		found := 0
-		for _, cookie := range r.CookiesNamed(opts.CookieName) {
-			token, ok := ParseToken(cookie.Value)
-			if !ok {
+// tokens appends the session cookies of a request to found: at most maxCookies. Unlike Request.CookiesNamed, it does not allocate.
+func (opts *MiddlewareOptions) tokens(found []Token, r *http.Request) []Token {
+	for _, line := range r.Header["Cookie"] {
+		for pair := range strings.SplitSeq(line, ";") {
+			name, value, _ := strings.Cut(textproto.TrimString(pair), "=")
+			if textproto.TrimString(name) != opts.CookieName {
 				continue
 			}
-			if found++; found > maxCookies || !yield(token) {
-				return
+			if token, ok := ParseToken(strings.Trim(value, `"`)); ok && len(found) < maxCookies {
+				found = append(found, token)
 			}
 		}
 	}
+	return found
 }
 
-// current loads the session of the cookie. If the browser has sent several cookies, current takes the first with a live session. An
-// id that a login has replaced comes last: the login may have set its cookie for another path, and the browser sends both.
-func (m *Manager) current(r *http.Request, opts *MiddlewareOptions) (*Current, error) {
-	c := &Current{manager: m, readOnly: opts.ReadOnly(r), request: r, opts: opts, lastUse: m.opts.Now()}
+// load loads the session of the cookie. If the browser has sent several cookies, load takes the first with a live session. An
+// id that a login has replaced comes last: the login may have set its cookie for another path, and the browser sends both. spare is
+// an empty session that load may use.
+func (c *Current) load(spare *Session) error {
+	m, r, opts := c.manager, c.request, c.opts
 	exclusive := !c.readOnly && m.exclusive(r, opts)
 	var replaced *Session
-	for token := range opts.tokens(r) {
-		s, err := m.visit(r, opts, token, exclusive)
+	for _, token := range opts.tokens(make([]Token, 0, maxCookies), r) {
+		s, err := c.visit(spare, token, exclusive)
 		switch {
 		case errors.Is(err, ErrNotFound):
 		case err != nil:
-			return nil, err
+			return err
 		case s.record.Successor != nil && s.lease == nil:
-			replaced = cmp.Or(replaced, s)
+			replaced, spare = cmp.Or(replaced, s), new(Session)
 		default:
 			if c.lease = s.lease; c.lease != nil {
 				c.watchUpload(r)
@@ -158,18 +190,16 @@ func (m *Manager) current(r *http.Request, opts *MiddlewareOptions) (*Current, e
 			// after each change of the owner.
 			c.wrote = m.outdated(s, token, opts.Level)
 			c.session, c.visited = s, s
-			m.underWay.add(c)
-			return c, nil
+			return nil
 		}
 	}
 	c.session, c.visited = replaced, replaced
-	m.underWay.add(c)
-	return c, nil
+	return nil
 }
 
 // visit loads the session of one cookie, and locks it if the request is exclusive.
-func (m *Manager) visit(r *http.Request, opts *MiddlewareOptions, token Token, exclusive bool) (s *Session, err error) {
-	id := token.Secret.ID()
+func (c *Current) visit(spare *Session, token Token, exclusive bool) (s *Session, err error) {
+	m, r, id := c.manager, c.request, token.Secret.ID()
 	if exclusive {
 		readEarly(r)
 		lease, err := m.Acquire(r.Context(), id, LeaseOptions{After: token.Version})
@@ -182,7 +212,7 @@ func (m *Manager) visit(r *http.Request, opts *MiddlewareOptions, token Token, e
 		}
 	}
 	// The load is passive, because Current.finish records the access.
-	if s, err = m.Load(r.Context(), id, LoadOptions{Level: opts.Level, After: token.Version, Passive: true}); err != nil {
+	if s, err = m.loadInto(r.Context(), spare, id, LoadOptions{Level: c.opts.Level, After: token.Version, Passive: true}); err != nil {
 		return nil, err
 	}
 	s.secret, s.remember = token.Secret, token.Remember

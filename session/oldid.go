@@ -75,7 +75,7 @@ func (s *Session) recordAfter(saved *near.Copy[*revision]) *proto.Session {
 		return saved.Value.record
 	}
 	record := s.record.Clone()
-	s.changes.applyTo(record.Attributes)
+	s.changes.applyTo(record)
 	s.limits.applyTo(record)
 	return record
 }

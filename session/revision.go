@@ -18,20 +18,19 @@ var _ casput.Value = (*revision)(nil)
 type revision struct {
 	key    proto.Key // after a rotation, the client may know the session by another id
 	record *proto.Session
-	size   int
 
 	// superseded is true if another writer had already replaced this revision when the store's answer arrived. The next save must
 	// read a newer revision first. No cache has a superseded revision.
 	superseded bool
 
-	// touched is the last access, in Unix milliseconds, that the store has or that this node is writing.
-	touched atomic.Int64
 	// recorded is true if another node has sent the news that it has written a later access.
 	recorded atomic.Bool
+	// touched is the last access, in Unix milliseconds, that the store has or that this node is writing.
+	touched atomic.Int64
 }
 
-func newRevision(key proto.Key, record *proto.Session, encodedSize int) *revision {
-	r := &revision{key: key, record: record, size: encodedSize}
+func newRevision(key proto.Key, record *proto.Session) *revision {
+	r := &revision{key: key, record: record}
 	r.touched.Store(record.LastAccess.UnixMilli())
 	return r
 }
@@ -44,8 +43,11 @@ func (r *revision) Stamps() (version, changed proto.Version) {
 // Writes implements casput.Value.
 func (r *revision) Writes() []proto.Write { return r.record.Writes }
 
-// Size implements near.Value. A decoded record takes about twice its encoded size.
-func (r *revision) Size() int { return 2*r.size + 300 }
+// Size implements near.Value.
+func (r *revision) Size() int {
+	const structs, perWrite = 304, 16 // TestMemoryOfACachedSession compares the result with the heap
+	return structs + r.record.Attributes.Size() + perWrite*cap(r.record.Writes) + len(r.record.Principal) + len(r.record.Route)
+}
 
 // Expired implements near.Value.
 func (r *revision) Expired(now time.Time) bool {

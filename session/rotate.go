@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"time"
 
 	"klatch/internal/near"
@@ -164,7 +163,7 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 		if err := m.rebind(ctx, r.binding, record, r.login); err != nil {
 			return err
 		}
-		r.session.changes.applyTo(record.Attributes)
+		r.session.changes.applyTo(record)
 		r.session.limits.applyTo(record)
 		if err := checkAttributes(record.Attributes); err != nil {
 			return err
@@ -243,7 +242,7 @@ func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error
 		return err
 	}
 	shown := old.Value.record
-	again.record.Idle, again.record.Absolute, again.record.Attributes = shown.Idle, shown.Absolute, maps.Clone(shown.Attributes)
+	again.record.Idle, again.record.Absolute, again.record.Attributes = shown.Idle, shown.Absolute, shown.Attributes
 	again.changes, again.limits = s.changes, s.limits
 	if err := m.Commit(ctx, again, CommitOptions{}); err != nil {
 		return err

@@ -249,7 +249,7 @@ func (m *Manager) writeOnce(ctx context.Context, opts *CommitOptions, key proto.
 	if opts.operation == nil {
 		return m.write(ctx, key, base, record, news...)
 	}
-	memory, err := opts.operation.Remember(ctx, opts.show(&near.Copy[*revision]{Value: newRevision(key, record, 0)}))
+	memory, err := opts.operation.Remember(ctx, opts.show(&near.Copy[*revision]{Value: newRevision(key, record)}))
 	if err != nil {
 		return nil, err
 	}
@@ -274,7 +274,7 @@ func (m *Manager) writeWith(ctx context.Context, others []store.Change, key prot
 			return nil, err
 		}
 	}
-	next := newRevision(key, record, len(encoded))
+	next := newRevision(key, record)
 	write := casput.Write[*revision]{
 		Key: key, Base: base, Value: next, Encoded: encoded, News: news, Once: true,
 		TTL:     m.ttl(next),
@@ -287,7 +287,7 @@ func (m *Manager) writeWith(ctx context.Context, others []store.Change, key prot
 		saved, newest, err = casput.Put(ctx, m.near, write)
 	} else {
 		err = casput.Transact(ctx, m.near, []casput.Write[*revision]{write}, others)
-		saved = &near.Copy[*revision]{Value: newRevision(key, record, len(encoded))} // its CAS is not known, so it is not the newest
+		saved = &near.Copy[*revision]{Value: newRevision(key, record)} // its CAS is not known, so it is not the newest
 	}
 	switch {
 	case errors.Is(err, store.ErrNotFound):

@@ -7,7 +7,6 @@ import (
 	"io"
 	"iter"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -284,7 +283,7 @@ func (s *Session) Get(name string) (Value, bool) {
 func (s *Session) find(name string) (Value, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v, ok := s.record.Attributes[name]
+	v, ok := s.record.Attributes.Get(name)
 	if made, changed := s.changes[name]; changed {
 		return made.apply(v, ok)
 	}
@@ -323,7 +322,7 @@ func (s *Session) change(name string, made change) { s.modify(func() { s.addChan
 // Replace sets the given attributes and removes all others.
 func (s *Session) Replace(attributes map[string]Value) {
 	s.modify(func() {
-		for name := range s.record.Attributes {
+		for name := range s.record.Attributes.All() {
 			s.addChange(name, change{kind: removeValue})
 		}
 		for name := range s.changes {
@@ -354,9 +353,9 @@ func (s *Session) Len() int {
 }
 
 func (s *Session) count() int {
-	n := len(s.record.Attributes)
+	n := s.record.Attributes.Len()
 	for name, made := range s.changes {
-		_, had := s.record.Attributes[name]
+		_, had := s.record.Attributes.Get(name)
 		switch {
 		case made.kind != removeValue && !had:
 			n++
@@ -371,25 +370,19 @@ func (s *Session) count() int {
 // each value.
 func (s *Session) All() iter.Seq2[string, Value] {
 	return func(yield func(string, Value) bool) {
-		all := s.attributes()
-		for _, name := range slices.Sorted(maps.Keys(all)) {
-			if !yield(name, clone(all[name])) {
+		for name, v := range s.attributes().All() {
+			if !yield(name, clone(v)) {
 				return
 			}
 		}
 	}
 }
 
-// attributes returns all attributes, with the unsaved changes. The caller must not modify the map.
-func (s *Session) attributes() map[string]Value {
+// attributes returns all attributes, with the unsaved changes.
+func (s *Session) attributes() proto.Attributes {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.changes) == 0 {
-		return s.record.Attributes
-	}
-	all := maps.Clone(s.record.Attributes)
-	s.changes.applyTo(all)
-	return all
+	return s.changes.over(s.record.Attributes)
 }
 
 // applyTo sets the limits of a record, and reports whether they were different.

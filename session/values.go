@@ -3,8 +3,6 @@ package session
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"klatch/proto"
@@ -60,8 +58,10 @@ func (c *Current) Keys() []string {
 		return nil
 	}
 	all := s.attributes()
-	names := slices.AppendSeq(make([]string, 0, len(all)), maps.Keys(all))
-	slices.Sort(names)
+	names := make([]string, 0, all.Len())
+	for name := range all.All() {
+		names = append(names, name)
+	}
 	return names
 }
 

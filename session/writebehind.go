@@ -105,7 +105,7 @@ func (m *Manager) saveLater(s *Session, opts CommitOptions) (queued bool, err er
 		return false, nil
 	}
 	next := s.record.Clone()
-	if !s.changes.applyTo(next.Attributes) {
+	if !s.changes.applyTo(next) {
 		return false, nil // the copy in memory has these values already; Commit must compare with the store
 	}
 	if err := checkAttributes(next.Attributes); err != nil {
@@ -232,7 +232,7 @@ func (w *writeBehind) show(s *Session, before []*batch) {
 	s.record = s.record.Clone()
 	for _, made := range before {
 		if !made.settledIn(s.base.Value.record.Version) {
-			made.changes.applyTo(s.record.Attributes)
+			made.changes.applyTo(s.record)
 		}
 	}
 }
@@ -257,7 +257,7 @@ func (m *Manager) saveChanges(key proto.Key, made changes, passive bool) (saved 
 			}
 		}
 		attempt, base = next, next.Version
-		return made.applyTo(next.Attributes), nil
+		return made.applyTo(next), nil
 	}
 	for evenLocked := false; ; {
 		saved, err := m.saveOnce(key, passive, evenLocked, mutate)

@@ -77,7 +77,7 @@ var (
 func TestARestoredStoreHasTheRecordsAndNewVersions(t *testing.T) {
 	from, to := openFile(t), memory.New(memory.Options{})
 	newest := proto.VersionAt(time.Now()) // clients have seen this version, after the backup
-	session := &proto.Session{Created: time.UnixMilli(1), Attributes: map[string]proto.Attribute{"cart": {Data: []byte("book")}}, Lease: &proto.Lease{Token: 5, Holder: "n1"}}
+	session := &proto.Session{Created: time.UnixMilli(1), Attributes: proto.Attributes{}.With(map[string]proto.Attribute{"cart": {Data: []byte("book")}}, nil), Lease: &proto.Lease{Token: 5, Holder: "n1"}}
 	session.Stamp(7, 1)
 	document := &proto.Document{ID: "price list/ü", Body: []byte("1 €")}
 	document.Stamp(7, 1)
@@ -90,7 +90,7 @@ func TestARestoredStoreHasTheRecordsAndNewVersions(t *testing.T) {
 		t.Fatalf("%d records, %v", records, err)
 	}
 	restored, err := proto.DecodeSession(get(t, to, ofSession))
-	if err != nil || string(restored.Attributes["cart"].Data) != "book" || restored.Lease != nil || restored.Changed <= newest {
+	if err != nil || !restored.Attributes.Equal(session.Attributes) || restored.Lease != nil || restored.Changed <= newest {
 		t.Errorf("%+v, %v", restored, err)
 	}
 	page, err := proto.DecodeDocument(get(t, to, ofDocument))

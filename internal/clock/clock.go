@@ -10,7 +10,7 @@ import (
 // Elapsed returns the time from since to now. It measures with the monotonic clock and with the wall clock, and returns the
 // longer time. The monotonic clock stops while the machine sleeps. The wall clock may be set back.
 func Elapsed(since, now time.Time) time.Duration {
-	return max(now.Sub(since), now.Round(0).Sub(since.Round(0)))
+	return max(now.Sub(since), time.Duration(now.UnixNano()-since.UnixNano()))
 }
 
 // Sleep waits for d or until ctx ends. It returns nil after d, and the cause of ctx if ctx ended first.

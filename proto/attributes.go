@@ -1,0 +1,154 @@
+package proto
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"slices"
+	"sort"
+)
+
+// ContentKind is the format of an attribute's bytes. klatch stores the bytes unchanged. The kind JSON lets the HTTP API
+// show the attribute as JSON and merge patches into it.
+type ContentKind uint8
+
+// The content kinds.
+const (
+	Opaque ContentKind = 0
+	JSON   ContentKind = 1
+)
+
+// Attribute is one named value of a session. Several copies of a session share Data, so do not change it.
+type Attribute struct {
+	Kind ContentKind
+	Data []byte
+}
+
+// Attributes are the attributes of a session, sorted by name. They are immutable, so requests can share them. The zero value has none.
+//
+// A node keeps many sessions in memory. A map would need more memory than the data of most of them, and the garbage collector would
+// have to follow two pointers for each attribute. So all attributes are in one block without pointers.
+type Attributes struct {
+	// block has an entry for each attribute, and then the name and the data of each. An entry has the offset of the name (4 bytes), the
+	// offset of the data (4 bytes) and the kind. The data ends where the next name begins.
+	block []byte
+}
+
+const entryBytes = 9
+
+// namedAttribute is an attribute outside a block.
+type namedAttribute struct {
+	name []byte
+	Attribute
+}
+
+// fewAttributes is the capacity of temporary lists. They stay on the stack for most sessions.
+const fewAttributes = 24
+
+func packAttributes(sorted []namedAttribute) Attributes {
+	entries := len(sorted) * entryBytes
+	size := entries
+	for _, a := range sorted {
+		size += len(a.name) + len(a.Data)
+	}
+	block := slices.Grow([]byte(nil), size)[:entries] // unlike make, Grow shows in the capacity how much was really allocated
+	for i, a := range sorted {
+		entry := block[i*entryBytes:]
+		binary.LittleEndian.PutUint32(entry, uint32(len(block)))
+		binary.LittleEndian.PutUint32(entry[4:], uint32(len(block)+len(a.name)))
+		entry[8] = byte(a.Kind)
+		block = append(append(block, a.name...), a.Data...)
+	}
+	return Attributes{block}
+}
+
+func (a Attributes) offset(at int) int { return int(binary.LittleEndian.Uint32(a.block[at:])) }
+
+func (a Attributes) at(i int) namedAttribute {
+	entry := i * entryBytes
+	name, data, end := a.offset(entry), a.offset(entry+4), len(a.block)
+	if i+1 < a.Len() {
+		end = a.offset(entry + entryBytes)
+	}
+	return namedAttribute{a.block[name:data], Attribute{ContentKind(a.block[entry+8]), a.block[data:end:end]}}
+}
+
+// Len returns the number of attributes.
+func (a Attributes) Len() int {
+	if len(a.block) == 0 {
+		return 0
+	}
+	return a.offset(0) / entryBytes
+}
+
+// Size returns how many bytes of memory the attributes need.
+func (a Attributes) Size() int { return cap(a.block) }
+
+// Equal reports whether a and other have the same names and values.
+func (a Attributes) Equal(other Attributes) bool { return bytes.Equal(a.block, other.block) }
+
+// Get returns the attribute with this name, and false if there is none.
+func (a Attributes) Get(name string) (Attribute, bool) {
+	i := sort.Search(a.Len(), func(i int) bool { return string(a.at(i).name) >= name })
+	if i == a.Len() || string(a.at(i).name) != name {
+		return Attribute{}, false
+	}
+	return a.at(i).Attribute, true
+}
+
+// All returns the attributes in the order of their names.
+func (a Attributes) All() iter.Seq2[string, Attribute] {
+	return func(yield func(string, Attribute) bool) {
+		for i := range a.Len() {
+			if one := a.at(i); !yield(string(one.name), one.Attribute) {
+				return
+			}
+		}
+	}
+}
+
+// With returns a copy without the attributes in remove, and with those in set. It copies their data.
+func (a Attributes) With(set map[string]Attribute, remove map[string]bool) Attributes {
+	all := make([]namedAttribute, 0, fewAttributes)
+	for i := range a.Len() {
+		old := a.at(i)
+		if _, replaced := set[string(old.name)]; !replaced && !remove[string(old.name)] {
+			all = append(all, old)
+		}
+	}
+	for name, value := range set {
+		all = append(all, namedAttribute{[]byte(name), value})
+	}
+	slices.SortFunc(all, func(a, b namedAttribute) int { return bytes.Compare(a.name, b.name) })
+	return packAttributes(all)
+}
+
+func (e *encoder) attributes(a Attributes) {
+	e.array(3 * a.Len())
+	for i := range a.Len() {
+		one := a.at(i)
+		e.string(string(one.name))
+		e.uint(uint64(one.Kind))
+		e.bytes(one.Data)
+	}
+}
+
+func (d *decoder) attributes() Attributes {
+	n := d.array(0)
+	if n%3 != 0 {
+		d.fail(fmt.Errorf("%w: attribute list of length %d", ErrCorrupt, n))
+	}
+	all := make([]namedAttribute, 0, fewAttributes)
+	for i := 0; i < n/3 && d.err == nil; i++ {
+		name, kind, data := d.view(), d.uint(), d.view()
+		if kind > 255 {
+			d.fail(fmt.Errorf("%w: content kind %d", ErrCorrupt, kind))
+		}
+		if i > 0 && bytes.Compare(all[i-1].name, name) >= 0 {
+			d.fail(fmt.Errorf("%w: the attributes are not sorted", ErrCorrupt))
+		}
+		all = append(all, namedAttribute{name, Attribute{ContentKind(kind), data}})
+	}
+	return packAttributes(all)
+}
