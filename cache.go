@@ -10,9 +10,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/maypok86/otter/v2"
+	"github.com/vmihailenco/msgpack/v5"
 
 	"klatch/cluster"
 	"klatch/internal/clock"
@@ -36,6 +38,12 @@ type CacheOptions[K comparable, V any] struct {
 	// LoadMany loads several values at once, for [Cache.GetMany]. A key that is not in the result has no value. Default: GetMany
 	// calls the function load for each key.
 	LoadMany func(ctx context.Context, keys []K) (map[K]V, error)
+
+	// Marshal and Unmarshal are the codec in which nodes send values to each other, such as json.Marshal and json.Unmarshal. Marshal
+	// gets a V, and Unmarshal a *V. Set both or none, and the same on all nodes. If one fails, each node loads the value itself.
+	// Default: msgpack.
+	Marshal   func(value any) ([]byte, error)
+	Unmarshal func(data []byte, value any) error
 
 	// MaxBytes limits the memory of the cache on each node. Default 64 MiB. What a value keeps behind pointers and in maps counts only
 	// if the fields are exported.
@@ -63,6 +71,8 @@ type cached[V any] struct {
 	err    error
 	scopes []string
 	size   int
+	// checked has the last view of the purge stamps in which the value was valid. Copies of this struct share it.
+	checked *atomic.Pointer[purge.View]
 
 	epoch   uint64        // the purge epoch before the load began
 	asOf    time.Time     // when the load began
@@ -83,14 +93,21 @@ const (
 // it the same name. load should return [ErrNotFound] if there is no value for the key. It may be called for a request of another node.
 //
 // All readers get the same value, so they must not change it. Nodes send values to each other in msgpack, which has only exported
-// fields. If K or V has other fields or refers to its own type, each node loads its values itself.
+// fields. If K or V has other fields or refers to its own type, each node loads its values itself. For such a V, set
+// [CacheOptions.Marshal].
 //
-// NewCache panics if the node already has a cache of this name.
+// NewCache panics if the node already has a cache of this name, or if only one of Marshal and Unmarshal is set.
 func NewCache[K comparable, V any](node *Node, name string, load func(ctx context.Context, key K) (V, error), opts CacheOptions[K, V]) *Cache[K, V] {
 	opts.Outage = cmp.Or(opts.Outage, 5*time.Minute)
+	if (opts.Marshal == nil) != (opts.Unmarshal == nil) {
+		panic(fmt.Sprintf("klatch: the cache %q needs both Marshal and Unmarshal, or none", name))
+	}
+	if opts.Marshal == nil && travels(reflect.TypeFor[V]()) {
+		opts.Marshal, opts.Unmarshal = msgpack.Marshal, msgpack.Unmarshal
+	}
 	c := &Cache[K, V]{
 		name: name, space: cacheSpace + name, load: load, opts: opts, hub: node.cacheHub(), stamps: node.node.Stamps(),
-		shares: travels(reflect.TypeFor[K]()) && travels(reflect.TypeFor[V]()), loads: map[K]*cacheLoad[V]{},
+		shares: travels(reflect.TypeFor[K]()) && opts.Marshal != nil, loads: map[K]*cacheLoad[V]{},
 	}
 	c.values = otter.Must(&otter.Options[K, *cached[V]]{
 		MaximumWeight: cmp.Or(opts.MaxBytes, defaultCacheBytes),
@@ -157,7 +174,7 @@ func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *cache
 		return nil
 	}
 	age := clock.Elapsed(found.asOf, now)
-	if age >= found.expires || !c.valid(ctx, found) {
+	if age >= found.expires || !c.stamps.Holds(found.checked.Load(), now) && !c.valid(ctx, found) {
 		return nil
 	}
 	if age >= found.refresh {
@@ -168,8 +185,12 @@ func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *cache
 
 // valid reports whether a value was not forgotten since its load began. If this node cannot know that, it returns false.
 func (c *Cache[K, V]) valid(ctx context.Context, found *cached[V]) bool {
-	newest, err := c.stamps.Heard(ctx, c.space)
-	return err == nil && (found.epoch >= newest || c.stamps.Alive(c.space, found.epoch, found.scopes...))
+	view, err := c.stamps.View(ctx, c.space)
+	if err != nil || !c.stamps.Alive(c.space, found.epoch, found.scopes...) {
+		return false
+	}
+	found.checked.Store(view)
+	return true
 }
 
 // Forget makes all nodes forget the values for the keys. Call it after each change of the data that load reads. If it returns nil, no

@@ -263,3 +263,33 @@ func TestMistakesOfTheProgramAreErrorsOfTheCache(t *testing.T) {
 		t.Errorf("%v, %v", found, err)
 	}
 }
+
+func TestACodecLetsNodesShareValuesWithPrivateFields(t *testing.T) {
+	t.Parallel()
+	type private struct{ text string }
+	var loads atomic.Int64
+	load := func(_ context.Context, key string) (private, error) { loads.Add(1); return private{key}, nil }
+	var caches []*klatch.Cache[string, private]
+	for _, node := range nodes(t, 2) {
+		caches = append(caches, klatch.NewCache(node, "private", load, klatch.CacheOptions[string, private]{
+			Marshal: func(value any) ([]byte, error) { return []byte(value.(private).text), nil },
+			Unmarshal: func(data []byte, value any) error {
+				if string(data) == "breaks the codec" {
+					panic("broken")
+				}
+				value.(*private).text = string(data)
+				return nil
+			},
+		}))
+	}
+	for key, want := range map[string]int64{"travels": 1, "breaks the codec": 2} {
+		for _, cache := range caches {
+			if got, err := cache.Get(t.Context(), key); got.text != key || err != nil {
+				t.Errorf("%s: %v, %v", key, got, err)
+			}
+		}
+		if got := loads.Swap(0); got != want {
+			t.Errorf("%s: %d loads, want %d", key, got, want)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -235,8 +236,12 @@ func (c *Cache[K, V]) answer(ctx context.Context, question cacheQuestion, load b
 		if errors.Is(f.err, ErrNotFound) {
 			answers[i].Kind = cacheAbsent
 		} else if f.err == nil && c.shares && size <= maxCacheAnswer {
-			packed := pack(f.value)
-			if size += len(packed); size <= maxCacheAnswer {
+			var packed []byte
+			err := guard(func() (err error) {
+				packed, err = c.opts.Marshal(f.value)
+				return err
+			})
+			if size += len(packed); err == nil && size <= maxCacheAnswer {
 				answers[i].Kind, answers[i].Value = cacheValue, packed
 			}
 		}
@@ -302,7 +307,7 @@ func (j *cacheJob[K, V]) take(key K, answer cacheAnswer, asOf time.Time) bool {
 	case cacheAbsent:
 		found.err = ErrNotFound
 	case cacheValue:
-		if err := unpack(answer.Value, &found.value); err != nil {
+		if err := guard(func() error { return j.cache.opts.Unmarshal(answer.Value, &found.value) }); err != nil {
 			return false
 		}
 	default:
@@ -370,7 +375,7 @@ func (j *cacheJob[K, V]) loaded(key K, found *cached[V]) {
 
 // complete sets what follows from the options of the cache.
 func (j *cacheJob[K, V]) complete(key K, found *cached[V]) {
-	found.scopes = []string{"", keyScope(key)}
+	found.scopes, found.checked = []string{"", keyScope(key)}, new(atomic.Pointer[purge.View])
 	if found.err == nil && j.cache.opts.Tags != nil {
 		found.err = guard(func() error {
 			for _, tag := range j.cache.opts.Tags(key, found.value) {

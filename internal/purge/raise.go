@@ -167,7 +167,7 @@ type remembered struct {
 
 func (r remembered) Get(ctx context.Context, key proto.Key, want near.Want) (*near.Copy[proto.StampRecord], error) {
 	t := r.tenant
-	if _, heard, _ := t.state(); t.last != nil && t.last.Value.Epoch >= heard && want.Level != near.Latest {
+	if heard := t.view.Load().heard; t.last != nil && t.last.Value.Epoch >= heard && want.Level != near.Latest {
 		return t.last, nil
 	}
 	return r.Uncached.Get(ctx, key, want)
@@ -180,7 +180,7 @@ func (r remembered) Put(ctx context.Context, key proto.Key, value proto.StampRec
 
 // stamped returns the next record: the scopes get new stamps, and stamps that no object needs any more are removed.
 func (r *Register) stamped(record proto.StampRecord, t *tenant, scopes []string) proto.StampRecord {
-	known, _ := t.known()
+	known := t.known()
 	next := proto.StampRecord{Epoch: max(record.Epoch, known) + 1, Floor: record.Floor}
 	_, all := slices.BinarySearch(scopes, whole)
 	if all || record.Epoch < known { // if the epoch went down, the store has lost stamps: purge the whole tenant

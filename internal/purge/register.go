@@ -118,12 +118,34 @@ func (r *Register) Close() {
 // Heard reads the store only if the last read is too old or if news may have been missed. While the store is down, Heard accepts
 // an older read, because otherwise all requests would go to the origins.
 func (r *Register) Heard(ctx context.Context, tenant string) (epoch uint64, err error) {
-	t := r.tenant(tenant)
-	if err := r.inform(ctx, t); err != nil {
+	view, err := r.View(ctx, tenant)
+	if err != nil {
 		return 0, err
 	}
-	_, epoch, _ = t.state()
-	return epoch, nil
+	return view.heard, nil
+}
+
+// View stands for the stamps of one tenant that this node knew at one moment.
+type View struct {
+	heard  uint64 // this and looked are as in tenant
+	looked time.Time
+	ended  atomic.Bool
+}
+
+// View is like Heard, but returns the current view. If Alive then returns true for an object, the object stays valid while
+// [Register.Holds] returns true for this view.
+func (r *Register) View(ctx context.Context, tenant string) (*View, error) {
+	t := r.tenant(tenant)
+	if err := r.inform(ctx, t); err != nil {
+		return nil, err
+	}
+	return t.view.Load(), nil
+}
+
+// Holds reports whether the stamps are certainly still as in the view, which may be nil. It takes no lock and writes nothing, so
+// readers on many processors do not slow each other down.
+func (r *Register) Holds(view *View, now time.Time) bool {
+	return view != nil && !view.ended.Load() && r.usable(view.looked, now, r.opts.MaxAge)
 }
 
 // Current is like Heard, but returns the epoch of the store and ignores epochs from news. Call Current before each fetch, and
@@ -133,21 +155,20 @@ func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, er
 	if err := r.inform(ctx, t); err != nil {
 		return 0, err
 	}
-	epoch, _, unsure := t.state()
+	epoch, unsure := t.state()
 	if !unsure {
 		return epoch, nil
 	}
 	if err := r.look(ctx, t, r.opts.Now()); err != nil {
 		return 0, err
 	}
-	epoch, _ = t.known()
-	return epoch, nil
+	return t.known(), nil
 }
 
 // inform makes sure that this node knows the current stamps. It reads the store only if the last read is no longer usable.
 func (r *Register) inform(ctx context.Context, t *tenant) error {
 	now := r.opts.Now()
-	_, looked := t.known()
+	looked := t.view.Load().looked
 	if r.usable(looked, now, r.opts.MaxAge) || r.opts.Down() && r.usable(looked, now, r.opts.MaxAge+r.opts.Outage) {
 		return nil
 	}
@@ -211,6 +232,9 @@ func (r *Register) Recent() []proto.Item { return r.recent.items() }
 func (r *Register) Forget(tenant string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if t := r.tenants[tenant]; t != nil {
+		t.view.Load().ended.Store(true)
+	}
 	delete(r.tenants, tenant)
 }
 
@@ -227,6 +251,7 @@ func (r *Register) tenant(name string) *tenant {
 	defer r.mu.Unlock()
 	if t = r.tenants[name]; t == nil {
 		t = &tenant{name: name, scopes: map[string]uint64{}}
+		t.view.Store(&View{})
 		r.tenants[name] = t
 	}
 	return t
@@ -257,7 +282,7 @@ func (r *Register) read(t *tenant, l *look) error {
 	ctx, cancel := context.WithTimeout(r.life, storeTimeout)
 	defer cancel()
 	r.stats.reads.Add(1)
-	known, _ := t.known()
+	known := t.known()
 	record, err := r.load(ctx, t.name)
 	if err != nil {
 		return err
@@ -276,7 +301,7 @@ func (r *Register) read(t *tenant, l *look) error {
 // renew calls Options.Renew if next, the new record, has a new compaction. Without the stamps that the compaction replaces, the
 // node cannot know which objects are valid. So renew does nothing if this node does not know all these stamps.
 func (r *Register) renew(t *tenant, next proto.StampRecord) {
-	if epoch, _ := t.known(); r.opts.Renew != nil && t.below(next.Floor) && next.Floor <= epoch {
+	if epoch := t.known(); r.opts.Renew != nil && t.below(next.Floor) && next.Floor <= epoch {
 		r.opts.Renew(t.name, epoch)
 	}
 }

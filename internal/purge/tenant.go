@@ -2,6 +2,7 @@ package purge
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"klatch/internal/clock"
@@ -19,6 +20,7 @@ const whole = ""
 // too high, later purges would not invalidate these objects.
 type tenant struct {
 	name string
+	view atomic.Pointer[View] // replaced under mu after each change of the stamps
 
 	mu     sync.RWMutex      // guards all below
 	epoch  uint64            // the highest epoch that the store had
@@ -54,20 +56,24 @@ type look struct {
 	err   error
 }
 
-// known returns the highest epoch that the store had, and when the last successful read began.
-func (t *tenant) known() (epoch uint64, looked time.Time) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.epoch, t.looked
+// changed ends the current view, and begins the next one. The caller holds the lock.
+func (t *tenant) changed() {
+	t.view.Swap(&View{heard: t.heard, looked: t.looked}).ended.Store(true)
 }
 
-// state returns the highest epoch from the store (epoch), and the highest epoch from the store or from news (heard). unsure is
-// true if stamps have come as news that this node has not found in the store yet. The store may then have a higher epoch, so the
-// caller must read the store before it uses epoch.
-func (t *tenant) state() (epoch, heard uint64, unsure bool) {
+// known returns the highest epoch that the store had.
+func (t *tenant) known() uint64 {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.epoch, t.heard, len(t.told) > 0
+	return t.epoch
+}
+
+// state returns the highest epoch from the store. unsure is true if stamps have come as news that this node has not found in the store
+// yet. The store may then have a higher epoch, so the caller must read the store before it uses epoch.
+func (t *tenant) state() (epoch uint64, unsure bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.epoch, len(t.told) > 0
 }
 
 func (t *tenant) alive(epoch uint64, scopes []string) bool {
@@ -93,6 +99,7 @@ func (t *tenant) apply(maxStamps int, stamp proto.Stamp) bool {
 	if stamp.Epoch <= t.epoch || stamp.Epoch <= t.told[stamp.Scope].epoch {
 		return false
 	}
+	defer t.changed()
 	t.news++
 	if stamp.Scope == whole || len(t.told) >= maxStamps {
 		t.blind, t.looked = t.news, time.Time{} // the next read finds the stamps in the store
@@ -140,6 +147,7 @@ func (t *tenant) merge(record proto.StampRecord, news uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mergeLocked(record, news)
+	t.changed()
 }
 
 func (t *tenant) mergeLocked(record proto.StampRecord, news uint64) {
@@ -171,6 +179,7 @@ func (t *tenant) read(record proto.StampRecord, l *look) {
 	if l.news >= t.blind && l.began.After(t.looked) {
 		t.looked = l.began
 	}
+	t.changed()
 }
 
 // join returns the running read of the record, or a new read. If created is true, the caller must carry out the new read. join
