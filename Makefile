@@ -241,7 +241,7 @@ redis-suites-tools:
 
 .PHONY: redis-diff
 redis-diff: build redis-apps-tools ## send a million random commands to klatch and to Redis, and compare the answers (COMMANDS=1000000)
-	go test -tags e2e -count=1 -timeout 120m -run '^TestKlatchAnswersAsRedis$$' -v ./test/e2e/redis -args -commands $(or $(COMMANDS),1000000)
+	go test -tags e2e -count=1 -timeout 120m -run '^TestKlatchAnswersAsRedis$$' -v ./test/e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $$(date +%s%N)
 
 .PHONY: compare-stores
 compare-stores: databases ## measure sessions on each store of klatch, and with scs on Redis: docs/measurements.md (installs both by apt-get)

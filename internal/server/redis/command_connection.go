@@ -159,6 +159,9 @@ func databaseNumber(text []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	if n != int64(int32(n)) {
+		return 0, errorReply("ERR value is out of range, value must between -2147483648 and 2147483647")
+	}
 	if n < 0 || n >= value.MaxDatabases {
 		return 0, errorReply("ERR DB index is out of range")
 	}

@@ -18,7 +18,7 @@ import (
 
 var (
 	commands = flag.Int("commands", 20_000, "how many random commands TestKlatchAnswersAsRedis sends")
-	seed     = flag.Uint64("seed", uint64(time.Now().UnixNano()), "the seed of its first stream; each further one has the next number")
+	seed     = flag.Uint64("seed", 1, "the seed of its first stream; each further one has the next number")
 )
 
 const (
