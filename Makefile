@@ -115,9 +115,9 @@ propagation: ## measure the news on loopback: delays to 2, 9 and 29 peers with a
 	go test -count=1 -timeout 30m -run '^$$' -bench 'Propagation|NewsCost' -benchtime 200x ./cluster
 
 .PHONY: gossip-cost
-gossip-cost: e2e-tools ## measure what gossip costs three nodes: pairs of runs with and without it (PAIRS=10)
-	go build -tags nogossip -o bin/klatch-nogossip ./cmd/klatch
-	go test -tags e2e,gossipcost -count=1 -timeout 60m -run '^TestGossipCost$$' -v ./test/e2e -pairs $(or $(PAIRS),10)
+gossip-cost: e2e-tools ## measure what gossip costs three nodes: pairs of runs with and without it (PAIRS=60)
+	CGO_ENABLED=0 go build -trimpath -tags nogossip -o bin/klatch-nogossip ./cmd/klatch
+	go test -tags e2e,gossipcost -count=1 -timeout 60m -run '^TestGossipCost$$' -v ./test/e2e -pairs $(or $(PAIRS),60)
 
 comma := ,
 

@@ -104,8 +104,9 @@ func TestOverflowingQueueMakesPeersRaiseTheFence(t *testing.T) {
 func quietReceiver(handler Handler) *receiver {
 	opts := Options{Handler: handler, Logger: zap.NewNop(), Now: func() time.Time { return start }}
 	r := newCluster(opts, self).receiver
-	silent := func(*memberlist.Node, []byte) error { return nil }
-	r.sender.transmit, r.streams.datagram = silent, silent
+	r.sender.seal = func(message []byte) ([]byte, error) { return message, nil }
+	r.sender.transmit = func([]byte, string) (time.Time, error) { return start, nil }
+	r.streams.datagram = func(*memberlist.Node, []byte) error { return nil }
 	return r
 }
 

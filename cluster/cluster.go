@@ -88,8 +88,8 @@ func Start(ctx context.Context, opts Options) (*Cluster, error) {
 		return nil, errors.Join(fmt.Errorf("start membership: %w", err), conf.Transport.Shutdown(), c.closeSocket())
 	}
 	c.address = c.memberlist.LocalNode().Address()
-	c.sender.transmit, c.streams.transmit = c.memberlist.SendBestEffort, c.memberlist.SendReliable
-	c.streams.datagram = c.memberlist.SendBestEffort
+	c.sender.seal, c.sender.transmit = packetSealer(opts.Label, c.keyring), conf.Transport.WriteTo
+	c.streams.transmit, c.streams.datagram = c.memberlist.SendReliable, c.memberlist.SendBestEffort
 	c.working.Go(func() { c.sender.run(c.stopWorkers) })
 	c.working.Go(func() { c.receiver.run(c.stopWorkers) })
 	c.search(context.WithoutCancel(ctx), opts)
@@ -181,7 +181,7 @@ func (c *Cluster) useSocket(opts Options, conf *memberlist.Config) (err error) {
 		socket.TLS().Close()
 		c.socket = socket
 	}
-	c.transport = newTransport(socket, c.self.Boot, func() *guard { return newGuard(opts.Label, c.keyring) }, conf.Logger)
+	c.transport = newTransport(socket, c.self.Boot, func() *guard { return newGuard(opts.Label, c.keyring) }, c.receiver.enqueueMessage, conf.Logger)
 	c.lifelines.open = c.transport.lifeline
 	conf.DelegateProtocolMax = delegateProtocolMax
 	conf.Transport = boundedTransport{c.transport}

@@ -55,7 +55,7 @@ func (d *delegate) NodeMeta(int) []byte {
 	return d.meta.Encode()
 }
 
-// NotifyMsg implements memberlist.Delegate. memberlist calls it for every message. The comment at the type receiver lists
+// NotifyMsg implements memberlist.Delegate. memberlist calls it for the messages that reach it. The comment at the type receiver lists
 // the next steps.
 func (d *delegate) NotifyMsg(p []byte) { d.receiver.enqueueMessage(p) }
 

@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/memberlist"
@@ -19,6 +19,7 @@ import (
 // These are the types of memberlist's messages that the guard must recognise, by their first byte.
 const (
 	kindCompound   = 7
+	kindUser       = 8 // a message of the bus follows
 	kindCompressed = 9
 	kindEncrypted  = 10
 	kindChecked    = 12 // a checksum of four bytes and another message follow
@@ -46,45 +47,50 @@ type guard struct {
 	ring  *memberlist.Keyring
 
 	ciphers map[string]cipher.AEAD // by key
-	plain   []byte                 // buffer for decrypted messages
+	plain   []byte                 // buffer for messages that are not encrypted
 }
 
 func newGuard(label string, ring *memberlist.Keyring) *guard {
 	return &guard{label: []byte(label), ring: ring, ciphers: map[string]cipher.AEAD{}}
 }
 
-// packet returns an error for a packet that contains a compressed message. It returns nil for packets that it cannot
-// decrypt, because memberlist refuses them itself.
-func (g *guard) packet(p []byte) error {
+// packet returns an error for a packet that contains a compressed message. If the packet is a message of the bus, packet returns this
+// message, which is valid until the next call. It returns no error for packets that it cannot decrypt, because memberlist refuses
+// them itself.
+func (g *guard) packet(p []byte) (ofBus []byte, err error) {
 	rest, label, err := memberlist.RemoveLabelHeaderFromPacket(p)
 	if err != nil || label != string(g.label) {
-		return nil
+		return nil, nil
 	}
-	if compressed(g.open(rest, g.label)) {
-		return errCompressed
+	plain := g.open(rest, g.label)
+	if compressed(plain) {
+		return nil, errCompressed
 	}
-	return nil
+	if message := withoutChecksum(plain); len(message) > 1 && message[0] == kindUser {
+		return message[1:], nil
+	}
+	return nil, nil
+}
+
+// withoutChecksum removes the checksum from a message that has one. The decryption has already shown that no byte has changed.
+func withoutChecksum(message []byte) []byte {
+	if len(message) >= 5 && message[0] == kindChecked {
+		return message[5:]
+	}
+	return message
 }
 
 // open decrypts a message as memberlist would. It returns nil if no key fits.
 func (g *guard) open(p, authenticated []byte) []byte {
-	const version, nonce = 1, 12
-	if len(p) < version+nonce {
+	if len(p) < sealOverhead {
 		return nil
 	}
 	for _, key := range g.ring.GetKeys() {
-		sealed := g.ciphers[string(key)]
-		if sealed == nil {
-			block, err := aes.NewCipher(key)
-			if err != nil {
-				continue
-			}
-			if sealed, err = cipher.NewGCM(block); err != nil {
-				continue
-			}
-			g.ciphers[string(key)] = sealed
+		sealed, err := g.cipher(key)
+		if err != nil {
+			continue
 		}
-		if plain, err := sealed.Open(g.plain[:0], p[version:version+nonce], p[version+nonce:], authenticated); err == nil {
+		if plain, err := sealed.Open(g.plain[:0], nil, p[1:], authenticated); err == nil {
 			g.plain = plain
 			return plain
 		}
@@ -95,9 +101,7 @@ func (g *guard) open(p, authenticated []byte) []byte {
 // compressed reports whether a message, or a part of a compound message, is compressed. It also reports true if a part is a
 // compound message itself, because klatch nodes never send this.
 func compressed(message []byte) bool {
-	if len(message) >= 5 && message[0] == kindChecked {
-		message = message[5:]
-	}
+	message = withoutChecksum(message)
 	if len(message) < 2 || message[0] != kindCompound {
 		return len(message) > 0 && message[0] == kindCompressed
 	}
@@ -119,25 +123,51 @@ func compressed(message []byte) bool {
 	return false
 }
 
-// seal encrypts a message for a TCP connection, in the way that open expects.
-func (g *guard) seal(message []byte) ([]byte, error) {
-	block, err := aes.NewCipher(g.ring.GetPrimaryKey())
+// cipher returns the cipher for a key. It is kept, because making it costs more than encrypting a datagram.
+func (g *guard) cipher(key []byte) (cipher.AEAD, error) {
+	if known := g.ciphers[string(key)]; known != nil {
+		return known, nil
+	}
+	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, err
 	}
-	sealed, err := cipher.NewGCM(block)
-	if err != nil {
-		return nil, err
-	}
-	body := make([]byte, 1+sealed.NonceSize(), 1+sealed.NonceSize()+len(message)+sealed.Overhead())
-	body[0] = 1                // memberlist's version of the encryption
-	_, _ = rand.Read(body[1:]) // never fails
-	header := binary.BigEndian.AppendUint32([]byte{kindEncrypted}, uint32(cap(body)))
-	body = sealed.Seal(body, body[1:], message, append(bytes.Clone(header), g.label...))
-	return slices.Concat(g.labelHeader(), header, body), nil
+	g.ciphers[string(key)], err = cipher.NewGCMWithRandomNonce(block)
+	return g.ciphers[string(key)], err
 }
 
-// labelHeader returns the bytes with which each TCP connection of a member begins.
+// sealOverhead is what the encryption adds to a message: memberlist's version of the encryption, the nonce and the tag.
+const sealOverhead = 1 + 12 + 16
+
+// appendSealed encrypts a message in the way that open expects, and appends it to dst.
+func (g *guard) appendSealed(dst, message, authenticated []byte) ([]byte, error) {
+	sealed, err := g.cipher(g.ring.GetPrimaryKey())
+	if err != nil {
+		return nil, err
+	}
+	const version = 1
+	return sealed.Seal(append(dst, version), nil, message, authenticated), nil
+}
+
+// seal encrypts a message for a TCP connection.
+func (g *guard) seal(message []byte) ([]byte, error) {
+	header := binary.BigEndian.AppendUint32([]byte{kindEncrypted}, uint32(sealOverhead+len(message)))
+	return g.appendSealed(append(g.labelHeader(), header...), message, slices.Concat(header, g.label))
+}
+
+// packetSealer returns a function that makes the datagram for a message of the bus. The function is safe for concurrent use.
+func packetSealer(label string, ring *memberlist.Keyring) func(message []byte) ([]byte, error) {
+	var mu sync.Mutex // guards g
+	g := newGuard(label, ring)
+	return func(message []byte) ([]byte, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		g.plain = append(append(g.plain[:0], kindUser), message...)
+		return g.appendSealed(g.labelHeader(), g.plain, g.label)
+	}
+}
+
+// labelHeader returns the bytes with which each datagram and TCP connection of a member begins.
 func (g *guard) labelHeader() []byte {
 	return append([]byte{kindLabelled, byte(len(g.label))}, g.label...)
 }

@@ -141,7 +141,7 @@ func BenchmarkGuard(b *testing.B) {
 	packet := append(label, sealed(b, key, make([]byte, proto.MaxMessageBytes), []byte(defaultLabel))...)
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := g.packet(packet); err != nil {
+		if _, err := g.packet(packet); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -24,7 +24,7 @@ const maxInbox = 4096
 
 // receiver processes the messages from other nodes. A message goes through these steps:
 //
-//	delegate.NotifyMsg  memberlist has received a message
+//	readPackets         the transport has received a datagram; a message by TCP comes through delegate.NotifyMsg
 //	enqueueMessage      copy it into the inbox
 //	run                 one goroutine takes the arrivals out, in order
 //	receive             decode the message and choose the step for its type

@@ -28,7 +28,7 @@ func (r *receiver) requestRepair(wanted repair) {
 	few := wanted.count <= fewMissing
 	if few {
 		request.Reply = proto.ReplyDatagram
-		r.sender.send(to, proto.EncodeMessage(request))
+		r.sender.send(proto.EncodeMessage(request), to)
 	}
 	if !few || wanted.again {
 		request.Reply = proto.ReplyStream
@@ -55,10 +55,10 @@ func (r *receiver) answerRepair(m proto.RepairRequest) {
 		return
 	}
 	for _, batch := range batches {
-		r.sender.send(to, batch)
+		r.sender.send(batch, to)
 	}
 	if len(gone) > 0 {
-		r.sender.send(to, proto.EncodeMessage(proto.RepairReply{Origin: r.self, Gone: gone}))
+		r.sender.send(proto.EncodeMessage(proto.RepairReply{Origin: r.self, Gone: gone}), to)
 	}
 }
 

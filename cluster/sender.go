@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/memberlist"
-
 	"klatch/proto"
 )
 
@@ -30,7 +28,8 @@ const linger = 20 * time.Millisecond
 // goroutine sends. Items that are published during a send go into the next batch together.
 type sender struct {
 	*shared
-	transmit func(to *memberlist.Node, message []byte) error
+	seal     func(message []byte) (packet []byte, err error)
+	transmit func(packet []byte, address string) (time.Time, error)
 
 	silent func(proto.Origin) // called if a peer has not answered for long
 
@@ -249,7 +248,7 @@ func (s *sender) sendHeartbeat(m outgoing) {
 		s.streams.send(m.to, message, nil)
 		return
 	}
-	s.send(m.to, message)
+	s.send(message, m.to)
 }
 
 func (s *sender) sendBatches(items [][]byte, confirm bool) {
@@ -263,14 +262,18 @@ func (s *sender) sendBatches(items [][]byte, confirm bool) {
 	}
 }
 
-func (s *sender) sendAll(message []byte) {
-	for _, peer := range s.members.live() {
-		s.send(peer, message)
+// send sends a datagram to the peers. It encrypts the message once for all of them; memberlist would do so for each.
+func (s *sender) send(message []byte, peers ...*peer) {
+	packet, err := s.seal(message)
+	if err != nil {
+		s.stats.add(&s.stats.SendErrors, len(peers))
+		return
+	}
+	for _, to := range peers {
+		if _, err := s.transmit(packet, to.node.Address()); err != nil {
+			s.stats.add(&s.stats.SendErrors, 1)
+		}
 	}
 }
 
-func (s *sender) send(to *peer, message []byte) {
-	if err := s.transmit(to.node, message); err != nil {
-		s.stats.add(&s.stats.SendErrors, 1)
-	}
-}
+func (s *sender) sendAll(message []byte) { s.send(message, s.members.live()...) }

@@ -17,7 +17,7 @@ func TestHeartbeatsMayBeAskedForDuringARound(t *testing.T) {
 	s.now = time.Now
 	s.members.put(&peer{origin: other, node: &memberlist.Node{}})
 	// On a slow machine, the sender may also send heartbeats by TCP, because the peer has been silent for long.
-	s.streams.transmit = s.transmit
+	s.streams.transmit = s.streams.datagram
 	defer s.streams.tasks.Close()
 	var asking sync.WaitGroup
 	asking.Go(func() {

@@ -33,6 +33,8 @@ type netTransport struct {
 	log    *log.Logger
 	guard  func() *guard
 	boot   uint64 // identifies this start of the node
+	// deliver gets the datagrams of the bus. memberlist would decrypt them again, and pass them through two more goroutines.
+	deliver func(message []byte)
 
 	packets   chan *memberlist.Packet
 	streams   chan net.Conn
@@ -47,8 +49,8 @@ var _ memberlist.Transport = (*netTransport)(nil)
 
 // newTransport begins to read from the socket. If memberlist then fails to start, the caller must call Shutdown, because memberlist
 // does not.
-func newTransport(socket *Socket, boot uint64, guard func() *guard, logger *log.Logger) *netTransport {
-	t := &netTransport{socket: socket, boot: boot, guard: guard, log: logger, packets: make(chan *memberlist.Packet, packetsAhead), streams: make(chan net.Conn)}
+func newTransport(socket *Socket, boot uint64, guard func() *guard, deliver func([]byte), logger *log.Logger) *netTransport {
+	t := &netTransport{socket: socket, boot: boot, guard: guard, deliver: deliver, log: logger, packets: make(chan *memberlist.Packet, packetsAhead), streams: make(chan net.Conn)}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.running.Go(t.readPackets)
 	t.running.Go(t.acceptStreams)
@@ -60,12 +62,16 @@ func (t *netTransport) readPackets() {
 	for t.ctx.Err() == nil {
 		n, from, err := t.socket.udp.ReadFromUDPAddrPort(buffer)
 		at := time.Now()
-		switch {
-		case err != nil:
+		if err != nil {
 			t.failed("reading a UDP packet", err)
+			continue
+		}
+		switch ofBus, err := guard.packet(buffer[:n]); {
 		case n == 0:
-		case guard.packet(buffer[:n]) != nil:
-			t.log.Printf("[WARN] memberlist: dropped a packet: %v from=%s", errCompressed, from)
+		case err != nil:
+			t.log.Printf("[WARN] memberlist: dropped a packet: %v from=%s", err, from)
+		case ofBus != nil:
+			t.deliver(ofBus)
 		default:
 			select {
 			case t.packets <- &memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: net.UDPAddrFromAddrPort(from), Timestamp: at}:

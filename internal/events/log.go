@@ -295,9 +295,12 @@ func (l *Log) release(boot uint64, o *origin) {
 				o.first = r.event.Number + 1
 			}
 		}
-		l.ring = slices.Clone(l.ring[retained:])
+		l.ring = append(make([]released, 0, 2*retained), l.ring[retained:]...) // a new follower may be reading the old ring
 	}
 	l.ring = append(l.ring, released{boot, e})
+	if len(l.followers) == 0 {
+		return
+	}
 	id := sync.OnceValue(l.reached.String) // made once, because most followers have the same position
 	for f := range l.followers {
 		f.offer(boot, e, l.reached, id)

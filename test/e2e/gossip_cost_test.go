@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-var pairs = flag.Int("pairs", 10, "pairs of runs that TestGossipCost makes of each load")
+var pairs = flag.Int("pairs", 60, "pairs of runs that TestGossipCost makes of each load")
 
 // gossipRun is the result of one measurement of three nodes. Each node has its own load tool.
 type gossipRun struct {
@@ -23,50 +23,53 @@ type gossipRun struct {
 }
 
 // TestGossipCost measures how much gossip costs. It compares three normal nodes with three nodes of a build without
-// gossip. Each run has a new store.
+// gossip. Each cluster has a store of its own.
 //
 // Each node has its own clients, as with sticky sessions. If clients changed nodes, the nodes without gossip would
-// return old copies. The speed of the machine may change, so the test runs both builds in pairs and compares the two
-// runs of each pair.
+// return old copies. The speed of the machine may change, so both clusters stay up and have the load in short
+// turns. The test compares the two runs of each pair.
 func TestGossipCost(t *testing.T) {
 	for _, load := range []struct {
 		name string
 		args []string
 	}{
-		{"full load", []string{"-t", "8", "-i", "40", "-ci", "50", "-ur", "50"}},
-		{"think time of 5 ms", []string{"-t", "8", "-i", "10", "-ci", "50", "-ur", "50", "-ts", "5"}},
+		{"full load", []string{"-t", "8", "-i", "6", "-ci", "50", "-ur", "50"}},
+		{"think time of 5 ms", []string{"-t", "8", "-i", "3", "-ci", "50", "-ur", "50", "-ts", "5"}},
 	} {
 		t.Run(load.name, func(t *testing.T) {
 			var throughput, latency, processor []float64
 			var with, without gossipRun
+			gossiping, silent := startGossip(t, "klatch"), startGossip(t, "klatch-nogossip")
+			defer gossiping.stop()
+			defer silent.stop()
 			for i := range *pairs {
 				if i%2 == 0 {
-					without, with = runGossip(t, "klatch-nogossip", load.args), runGossip(t, "klatch", load.args)
+					without, with = runGossip(t, silent, load.args), runGossip(t, gossiping, load.args)
 				} else {
-					with, without = runGossip(t, "klatch", load.args), runGossip(t, "klatch-nogossip", load.args)
+					with, without = runGossip(t, gossiping, load.args), runGossip(t, silent, load.args)
 				}
 				t.Logf("pair %d: with %+v, without %+v", i+1, with, without)
 				throughput = append(throughput, with.perSecond/without.perSecond)
 				latency = append(latency, with.meanMS/without.meanMS)
 				processor = append(processor, with.cpuMicros/without.cpuMicros)
 			}
-			t.Logf("with gossip against without, median (lowest to highest) of %d pairs: operations per second %s, mean time %s, processor time per operation %s",
+			t.Logf("with gossip against without, median (quartiles) of %d pairs: operations per second %s, mean time %s, processor time per operation %s",
 				*pairs, spread(throughput), spread(latency), spread(processor))
 		})
 	}
 }
 
-// spread returns the median of the ratios, with the lowest and the highest in parentheses.
+// spread returns the median of the ratios, with the quartiles in parentheses.
 func spread(ratios []float64) string {
 	slices.Sort(ratios)
 	n := len(ratios)
-	return fmt.Sprintf("%.3f (%.3f to %.3f)", (ratios[(n-1)/2]+ratios[n/2])/2, ratios[0], ratios[n-1])
+	return fmt.Sprintf("%.3f (%.3f to %.3f)", (ratios[(n-1)/2]+ratios[n/2])/2, ratios[n/4], ratios[3*n/4])
 }
 
-func runGossip(t *testing.T, build string, args []string) (run gossipRun) {
+func startGossip(t *testing.T, build string) (cluster nodes) {
 	t.Helper()
 	withBinary(t, build, func() {
-		cluster := newNodes(t, 3)
+		cluster = newNodes(t, 3)
 		store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 		for _, n := range cluster {
 			seed := cluster[0].gossip
@@ -75,7 +78,6 @@ func runGossip(t *testing.T, build string, args []string) (run gossipRun) {
 			}
 			n.start(seed, store)
 		}
-		defer cluster.stop()
 		for _, n := range cluster {
 			n.waitReady()
 			if build != "klatch-nogossip" {
@@ -83,26 +85,31 @@ func runGossip(t *testing.T, build string, args []string) (run gossipRun) {
 				n.waitTrusted()
 			}
 		}
-		before := cluster.processorSeconds()
-		var operations int
-		var mu sync.Mutex // guards operations and run
-		var running sync.WaitGroup
-		for _, n := range cluster {
-			running.Go(func() {
-				report := runLoad(t, n.app, args...)
-				mu.Lock()
-				defer mu.Unlock()
-				for _, o := range report.Operations {
-					operations += o.Count
-					run.meanMS += o.MeanMs * float64(o.Count)
-				}
-				run.perSecond += report.PerSecond
-			})
-		}
-		running.Wait()
-		run.meanMS /= float64(operations)
-		run.cpuMicros = 1e6 * (cluster.processorSeconds() - before) / float64(operations)
 	})
+	return cluster
+}
+
+func runGossip(t *testing.T, cluster nodes, args []string) (run gossipRun) {
+	t.Helper()
+	before := cluster.processorSeconds()
+	var operations int
+	var mu sync.Mutex // guards operations and run
+	var running sync.WaitGroup
+	for _, n := range cluster {
+		running.Go(func() {
+			report := runLoad(t, n.app, args...)
+			mu.Lock()
+			defer mu.Unlock()
+			for _, o := range report.Operations {
+				operations += o.Count
+				run.meanMS += o.MeanMs * float64(o.Count)
+			}
+			run.perSecond += report.PerSecond
+		})
+	}
+	running.Wait()
+	run.meanMS /= float64(operations)
+	run.cpuMicros = 1e6 * (cluster.processorSeconds() - before) / float64(operations)
 	return run
 }
 
