@@ -34,7 +34,8 @@ func (r *Response) Answer(header http.Header, method string, request http.Header
 	for _, f := range r.fields {
 		header[f.name] = f.values
 	}
-	header["Age"] = []string{strconv.FormatInt(int64(r.Age(now)/time.Second), 10)}
+	numbers := r.numbersFor(int64(r.Age(now)/time.Second), size)
+	header["Age"] = numbers.ageText[:]
 	if r.Status == http.StatusOK {
 		if r.unmodified(request) {
 			return r.notModified(header)
@@ -46,9 +47,24 @@ func (r *Response) Answer(header http.Header, method string, request http.Header
 		}
 	}
 	if r.Status != http.StatusNoContent {
-		header["Content-Length"] = []string{strconv.FormatInt(size, 10)}
+		header["Content-Length"] = numbers.sizeText[:]
 	}
 	return Answer{Status: r.Status, Whole: method != http.MethodHead}
+}
+
+// numbers has the values of Age and Content-Length. All answers within one second share them, so that a hit does not allocate.
+type numbers struct {
+	age, size         int64
+	ageText, sizeText [1]string
+}
+
+func (r *Response) numbersFor(age, size int64) *numbers {
+	n := r.numbers.Load()
+	if n == nil || n.age != age || n.size != size {
+		n = &numbers{age, size, [1]string{strconv.FormatInt(age, 10)}, [1]string{strconv.FormatInt(size, 10)}}
+		r.numbers.Store(n)
+	}
+	return n
 }
 
 // notModified removes the fields that a 304 does not have (RFC 9110, section 15.4.5).

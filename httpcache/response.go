@@ -2,6 +2,7 @@ package httpcache
 
 import (
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"klatch/internal/clock"
@@ -39,8 +40,9 @@ type Response struct {
 	modified   time.Time     // Last-Modified, or zero
 	etag       string
 	vary       []selector
-	once       bool    // the response answers only the request for which it was fetched
-	fields     []field // the part of Header that clients get
+	once       bool                     // the response answers only the request for which it was fetched
+	fields     []field                  // the part of Header that clients get
+	numbers    *atomic.Pointer[numbers] // of the last answer
 }
 
 // field is one header field of an answer. The slice of values has no spare capacity, so appending to it makes a copy.
@@ -54,6 +56,7 @@ type field struct {
 func (p *Policy) Restore(head Head) *Response {
 	r := &Response{
 		Head:     head,
+		numbers:  new(atomic.Pointer[numbers]),
 		Groups:   groups(head.Header["Cache-Groups"]),
 		Tags:     tags(head.Header),
 		policy:   p,

@@ -38,26 +38,53 @@ type conn struct {
 	deadline atomic.Int64  // the deadline of writes, in Unix nanoseconds
 	acked    atomic.Uint64 // bytes that the client had received when conn set the deadline
 	foreign  atomic.Bool   // true: net/http or a handler has set a deadline, which Write must not change
+
+	expected atomic.Int64 // see Expect
+	held     []byte       // the beginning of an answer, which leaves with the next write
 }
 
 // slack saves system calls. A write keeps the deadline of an earlier write if at least maxWait minus slack is left. So not every
 // write has to set a new deadline.
 const slack = time.Second
 
+// maxHeld is the size of the buffer of net/http.
+const maxHeld = 4 << 10
+
+// Expect says that the next writes have at least n bytes together. If the first one is shorter, it leaves with the second one.
+//
+// net/http fills its buffer with the header and the beginning of a large body, and writes the rest separately. Sending a TCP segment
+// costs more than all other work for a hit of the cache.
+func (c *conn) Expect(n int) { c.expected.Store(int64(n)) }
+
 // Write implements net.Conn.
 func (c *conn) Write(p []byte) (int, error) {
+	if int64(len(p)) < c.expected.Swap(0) && len(c.held)+len(p) <= maxHeld {
+		c.held = append(c.held, p...)
+		return len(p), nil
+	}
 	return inChunks(p, func(chunk []byte) (written int, err error) {
 		for {
 			if err := c.setDeadline(); err != nil {
 				return written, err
 			}
-			n, err := c.Conn.Write(chunk[written:])
+			n, err := c.send(chunk[written:])
 			written += n
 			if !errors.Is(err, os.ErrDeadlineExceeded) || c.foreign.Load() || !c.isReading() {
 				return written, err
 			}
 		}
 	})
+}
+
+// send writes the held bytes and p with one system call, writev. It returns how many bytes of p were written.
+func (c *conn) send(p []byte) (int, error) {
+	if len(c.held) == 0 {
+		return c.Conn.Write(p)
+	}
+	n, err := (&net.Buffers{c.held, p}).WriteTo(c.Conn)
+	ofHeld := min(int(n), len(c.held))
+	c.held = append(c.held[:0], c.held[ofHeld:]...)
+	return int(n) - ofHeld, err
 }
 
 // setDeadline sets the deadline for the next write.

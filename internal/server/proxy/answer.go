@@ -57,7 +57,9 @@ func (p *Proxy) bodyOf(o *object, answer httpcache.Answer) io.ReadCloser {
 			body.unpin = append(body.unpin, unpin)
 		}
 	}
-	body.Reader = io.MultiReader(pieces...)
+	if body.Reader = pieces[0]; len(pieces) > 1 { // a copy from a MultiReader allocates 32 KiB
+		body.Reader = io.MultiReader(pieces...)
+	}
 	return body
 }
 

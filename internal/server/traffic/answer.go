@@ -18,6 +18,8 @@ import (
 // allocates nothing.
 type answer struct {
 	http.ResponseWriter
+	conn   expecter // nil for other connections, such as those with TLS
+	head   bool     // net/http does not send the body
 	tenant *Tenant
 	space  string // of the tenant, which may share its counts with others
 	waits  *tracing.Waits
@@ -28,12 +30,16 @@ type answer struct {
 	span   trace.Span // nil: the request is not traced
 }
 
+// expecter is a connection of package pace. It sends an answer with fewer system calls if it knows how many bytes follow.
+type expecter interface{ Expect(bytes int) }
+
 type connectionKey struct{}
 
 // Connection is for http.Server.ConnContext.
-func Connection(ctx context.Context, _ net.Conn) context.Context {
+func Connection(ctx context.Context, c net.Conn) context.Context {
+	conn, _ := c.(expecter)
 	waits := &tracing.Waits{Context: ctx}
-	return context.WithValue(waits, connectionKey{}, &answer{waits: waits})
+	return context.WithValue(waits, connectionKey{}, &answer{conn: conn, waits: waits})
 }
 
 // separate gives a request an answer and waits of its own, in one allocation.
@@ -58,7 +64,7 @@ func (m *Meter) Handler(listener string, next http.Handler) http.Handler {
 		}
 		a.waits.Reset()
 		r, span := m.trace(r, listener)
-		*a = answer{ResponseWriter: w, tenant: m.nobody, waits: a.waits, began: time.Now(), span: span}
+		*a = answer{ResponseWriter: w, conn: a.conn, head: r.Method == http.MethodHead, tenant: m.nobody, waits: a.waits, began: time.Now(), span: span}
 		defer m.end(a, index, r)
 		next.ServeHTTP(a, r)
 		a.begin(http.StatusOK)
@@ -123,6 +129,10 @@ func (a *answer) WriteHeader(status int) {
 // Write implements io.Writer.
 func (a *answer) Write(p []byte) (int, error) {
 	a.begin(http.StatusOK)
+	if a.conn != nil && a.sent == 0 && !a.head {
+		a.conn.Expect(len(p))
+		defer a.conn.Expect(0)
+	}
 	n, err := a.ResponseWriter.Write(p)
 	a.sent += int64(n)
 	return n, err

@@ -10,12 +10,16 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
+
+	"klatch/internal/server/pace"
 )
 
 // serve starts a server whose requests are measured, as on the listener http.
 func serve(t *testing.T, m *Meter, handler http.HandlerFunc) *httptest.Server {
 	server := httptest.NewUnstartedServer(m.Handler("http", handler))
 	server.Config.ConnContext = Connection
+	server.Listener = pace.Listener(server.Listener, 1)
 	server.Start()
 	t.Cleanup(server.Close)
 	return server
@@ -135,6 +139,30 @@ func TestTheAccessLogNamesTheClientBehindTrustedProxies(t *testing.T) {
 		line = strings.Replace(line, server.Listener.Addr().String(), "HOST", 1)
 		if !strings.HasSuffix(line, want+"\n") || strings.Count(line, "\n") != 1 {
 			t.Errorf("%s: got %s, want %s", format, line, want)
+		}
+	}
+}
+
+// The connection holds back the beginning of a large answer. It must not do so if nothing follows.
+func TestAFlushSendsAllThatWasWritten(t *testing.T) {
+	for _, size := range []int{1, 2049, 3900, 4096, 4097, 8192, 9000, 200_000} {
+		for _, method := range []string{http.MethodGet, http.MethodHead} {
+			want := strings.Repeat("1234567", size)[:size]
+			server := serve(t, New(), func(w http.ResponseWriter, r *http.Request) {
+				_, _ = w.Write([]byte(want)) // the client notices an error
+				w.(http.Flusher).Flush()
+				<-r.Context().Done()
+			})
+			client := http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+			request, _ := http.NewRequest(method, server.URL, nil)
+			response, err := client.Do(request)
+			if err != nil {
+				t.Fatalf("%s of %d bytes: %v", method, size, err)
+			}
+			got, err := io.ReadAll(io.LimitReader(response.Body, int64(size)))
+			if response.Body.Close(); err != nil || method == http.MethodGet && string(got) != want {
+				t.Fatalf("%s of %d bytes: got %d, %v", method, size, len(got), err)
+			}
 		}
 	}
 }

@@ -1,0 +1,95 @@
+#!/usr/bin/env bash
+# Measures builds of klatch with wrk: hits of the proxy beside nginx, and reads and saves of sessions on SQLite.
+#
+#   test/speed.sh bin/klatch [OTHER BUILD...]
+#
+# The speed of a shared machine changes, so all servers run from the start and have the load in turns of a second. The ratios are
+# medians over the rounds. For hits, the server has processor 0 and wrk has processor 1; for sessions they share all processors.
+set -euo pipefail
+rounds=${ROUNDS:-15} loads=${LOADS:-hit-1k hit-64k read save} port=${PORT:-21600}
+dir=$(mktemp -d) && chmod 755 "$dir"
+trap 'kill $(jobs -p) 2>/dev/null; wait; rm -rf "$dir"' EXIT
+declare -A pids ports
+
+await() { curl -sf --retry 30 --retry-all-errors --retry-delay 1 -o /dev/null "$1"; }
+
+# One nginx is the origin on $port, and a cache of itself on the next port.
+start_nginx() {
+	head -c 1K /dev/urandom >"$dir/hit-1k"
+	head -c 64K /dev/urandom >"$dir/hit-64k"
+	cat >"$dir/nginx.conf" <<-END
+		daemon off; master_process off; pid nginx.pid; events {}
+		http {
+		  access_log off; sendfile on; keepalive_requests 10000000;
+		  client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
+		  proxy_cache_path cache levels=2 keys_zone=objects:1m;
+		  server { listen 127.0.0.1:$port; root $dir; expires 1d; }
+		  server { listen 127.0.0.1:$((port + 1)); location / { proxy_pass http://127.0.0.1:$port; proxy_cache objects; } }
+		}
+	END
+	PATH=$PATH:/usr/sbin taskset -c 0 nginx -p "$dir" -c nginx.conf -e stderr &
+	pids[nginx]=$! ports[nginx]=$((port + 1)) origin=http://127.0.0.1:$port
+	await "$origin/hit-1k"
+}
+
+# start_klatch BUILD LOAD
+start_klatch() {
+	local command=("$1") at=127.0.0.1
+	port=$((port + 4)) ports[$1]=$port
+	[[ $2 != hit-* ]] || command=(taskset -c 0 "$1") ports[$1]=$((port + 1))
+	"${command[@]}" serve --http $at:$port --proxy $at:$((port + 1)) --admin $at:$((port + 2)) --gossip $at:$((port + 3)) \
+		--origin "$origin" --store "sqlite:$dir/$port/klatch.db" --drain-grace 0s --log-level error &
+	pids[$1]=$!
+	await "http://$at:$port/readyz"
+	curl -sf -d "{\"attributes\": {\"cart\": \"$(printf %01000d 0)\"}}" "http://$at:$port/v1/sessions#[1-1000]" |
+		grep -o '"id": *"[^"]*' | cut -d'"' -f4 >"$dir/ids-$port"
+	if [[ -n ${PROFILES:-} ]]; then # a directory for processor profiles
+		curl -sf -o "$PROFILES/$2.pprof" "http://$at:$((port + 2))/debug/pprof/profile?seconds=$rounds" &
+	fi
+}
+
+cat >"$dir/sessions.lua" <<-'END'
+	local ids, n, save = {}, 0, false
+	function init(args)
+	  save, n = args[1] == "save", os.time() % 1e4 * 1e5
+	  for id in io.lines(args[2]) do ids[#ids + 1] = id end
+	end
+	function request()
+	  n = n + 1
+	  local path = "/v1/sessions/" .. ids[n * 37 % #ids + 1] -- neighbours in the file would share a page
+	  if save then return wrk.format("PATCH", path, nil, string.format('{"n": %d}', n)) end
+	  return wrk.format("GET", path)
+	end
+END
+
+ticks() { awk '{ print $14 + $15 }' "/proc/${pids[$1]}/stat"; }
+
+# turn SERVER LOAD prints the requests a second, and the server's processor time for a request in µs.
+turn() {
+	local url=http://127.0.0.1:${ports[$1]} before out
+	before=$(ticks "$1")
+	case $2 in
+	hit-*) out=$(taskset -c 1 wrk -t1 -c32 -d1s "$url/$2") ;;
+	*) out=$(wrk -t1 -c64 -d1s -s "$dir/sessions.lua" "$url" -- "$2" "$dir/ids-${ports[$1]}") ;;
+	esac
+	if grep 'Non-2xx\|Socket errors' <<<"$out" >&2; then return 1; fi
+	awk -v ticks=$(($(ticks "$1") - before)) '/requests in/ { n = $1 } /^Requests/ { print $2, ticks * 1e4 / n }' <<<"$out"
+}
+
+median() { sort -g | awk '{ all[NR] = $1 } END { print all[int((NR + 1) / 2)] }'; }
+
+start_nginx
+printf '%-8s %-20s %10s %13s %11s\n' load server requests/s 'to the first' µs/request
+for load in $loads; do
+	servers=("$@")
+	[[ $load != hit-* ]] || servers=(nginx "$@")
+	for build; do start_klatch "$build" "$load"; done
+	for ((round = 0; round < rounds; round++)); do
+		for i in "${!servers[@]}"; do turn "${servers[i]}" "$load" >>"$dir/$load.$i"; done
+	done
+	for i in "${!servers[@]}"; do
+		printf '%-8s %-20s %10.0f %13.2f %10.1f\n' "$load" "${servers[i]}" "$(median <"$dir/$load.$i")" \
+			"$(paste "$dir/$load.$i" "$dir/$load.0" | awk '{ print $1 / $3 }' | median)" "$(cut -d' ' -f2 "$dir/$load.$i" | median)"
+	done
+	for build; do kill "${pids[$build]}" && wait "${pids[$build]}"; done
+done
