@@ -114,7 +114,7 @@ func newCluster(opts Options, self proto.Origin) *Cluster {
 	}
 	c := &Cluster{
 		shared:      parts,
-		sender:      &sender{shared: parts, wake: make(chan struct{}, 1), heartbeats: map[proto.Origin]proto.ReplyPath{}},
+		sender:      &sender{shared: parts, wake: make(chan struct{}, 1), heartbeats: map[proto.Origin]proto.ReplyPath{}, acks: map[proto.Origin]bool{}},
 		calls:       newCalls(parts, opts.Answer),
 		memberLog:   newLogWriter(opts.Logger, opts.Now, stats),
 		searched:    make(chan struct{}),

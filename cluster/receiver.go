@@ -112,7 +112,7 @@ func (r *receiver) receive(p []byte, at time.Time) {
 	case proto.Batch:
 		r.receiveBatch(m, at)
 		if m.Confirm {
-			r.sender.queueHeartbeat(m.Origin, proto.ReplyDatagram)
+			r.sender.queueAck(m.Origin)
 		}
 	case proto.Heartbeat:
 		r.receiveHeartbeat(m, at)

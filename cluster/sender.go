@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -43,6 +44,7 @@ type sender struct {
 	lingering  bool                             // run has seen the queue and waits for more items
 	waiters    []*waiter                        // calls of Confirm that wait for items in the queue
 	heartbeats map[proto.Origin]proto.ReplyPath // peers that get a heartbeat at once, by datagram or by TCP
+	acks       map[proto.Origin]bool            // peers that wait until this node confirms their batches
 	leaving    []chan<- struct{}                // each is closed when proto.Leave has been sent
 
 	// Only the goroutine of run uses these.
@@ -96,6 +98,28 @@ func (s *sender) queueHeartbeat(peer proto.Origin, path proto.ReplyPath) {
 	s.signal()
 }
 
+// queueAck makes the sender confirm all batches of a peer that this node has applied. It never blocks.
+func (s *sender) queueAck(peer proto.Origin) {
+	s.mu.Lock()
+	s.acks[peer] = true
+	s.mu.Unlock()
+	s.signal()
+}
+
+// sendAcks sends the confirmations. Each is a heartbeat without an echo. With an echo, it would promise that all news of this node has
+// been sent. Then each logout in the cluster would make every node send its queue to every other node.
+func (s *sender) sendAcks() {
+	s.mu.Lock()
+	peers := slices.Collect(maps.Keys(s.acks))
+	clear(s.acks)
+	s.mu.Unlock()
+	for _, origin := range peers {
+		if to := s.members.find(origin); to != nil {
+			s.sendHeartbeat(outgoing{to: to, heartbeat: proto.Heartbeat{To: origin.Boot}})
+		}
+	}
+}
+
 // sendLeave sends everything in the queue, and then proto.Leave. It returns when both have been sent.
 func (s *sender) sendLeave(ctx context.Context) error {
 	sent := make(chan struct{})
@@ -126,6 +150,7 @@ func (s *sender) run(stop <-chan struct{}) {
 		case <-stop:
 			return
 		case <-s.wake:
+			s.sendAcks()
 			if wait := s.lingers(); wait > 0 {
 				timer.Reset(min(wait, s.pause()))
 				continue

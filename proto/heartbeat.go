@@ -11,7 +11,8 @@ type Heartbeat struct {
 	To     uint64 // the boot of the peer
 	Sent   uint64 // the sender's wall clock in microseconds; each heartbeat to the same peer has a higher value
 	// Echo is the field Sent of the latest heartbeat that has arrived from the peer, or 0 if none has arrived. The sender
-	// reads Echo before Last, so that Last includes all news up to the moment when Echo was read.
+	// reads Echo before Last, so that Last includes all news up to the moment when Echo was read. Echo is also 0
+	// in a heartbeat that only confirms batches.
 	Echo uint64
 	// Held is the time from the arrival of the peer's heartbeat until this heartbeat was sent. It is encoded in
 	// microseconds.

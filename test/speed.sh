@@ -6,7 +6,7 @@
 # The speed of a shared machine changes, so all servers run from the start and have the load in turns of a second. The ratios are
 # medians over the rounds. For hits, the server has processor 0 and wrk has processor 1; for sessions they share all processors.
 set -euo pipefail
-rounds=${ROUNDS:-15} loads=${LOADS:-hit-1k hit-64k read save} port=${PORT:-21600}
+rounds=${ROUNDS:-15} loads=${LOADS:-hit-1k hit-16k hit-64k read save} port=${PORT:-21600}
 dir=$(mktemp -d) && chmod 755 "$dir"
 trap 'kill $(jobs -p) 2>/dev/null; wait; rm -rf "$dir"' EXIT
 declare -A pids ports
@@ -15,8 +15,7 @@ await() { curl -sf --retry 30 --retry-all-errors --retry-delay 1 -o /dev/null "$
 
 # One nginx is the origin on $port, and a cache of itself on the next port.
 start_nginx() {
-	head -c 1K /dev/urandom >"$dir/hit-1k"
-	head -c 64K /dev/urandom >"$dir/hit-64k"
+	for size in 1k 16k 64k; do head -c $size /dev/urandom >"$dir/hit-$size"; done
 	cat >"$dir/nginx.conf" <<-END
 		daemon off; master_process off; pid nginx.pid; events {}
 		http {

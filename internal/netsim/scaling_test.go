@@ -24,7 +24,10 @@ var (
 )
 
 // measureFor is how long the test measures each write rate, in virtual time.
-const measureFor = 10 * time.Second
+const measureFor = 4 * time.Second
+
+// logoutEvery says how many writes there are for each logout. A logout waits until all nodes have confirmed it.
+const logoutEvery = 25
 
 // TestScaling simulates clusters of different sizes in virtual time. For each size it prints the number of messages and
 // bytes, the delay of the news, and the staleness that the nodes report (see cluster.Stats). It does not measure processor
@@ -63,6 +66,23 @@ func TestScaling(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+}
+
+// A node that confirms a logout must not send its own news early. Otherwise each logout costs a datagram for each pair of nodes.
+func TestConfirmationsDoNotBreakUpBatches(t *testing.T) {
+	simulate(t, netsim.Options{Seed: 1}, func(t *testing.T, network *netsim.Network) {
+		s := newScaled(t, network, 3)
+		defer s.stop()
+		const logouts = 500
+		for range logouts {
+			s.publish(0, 1, false)
+			s.publish(1, 1, true)
+			time.Sleep(time.Millisecond)
+		}
+		if batches := s.clusters[0].Stats().BatchesSent; batches > logouts/10 {
+			t.Errorf("%d batches in half a second, want about one in 20 ms", batches)
+		}
+	})
 }
 
 func numbers(t *testing.T, list string) (all []int) {
@@ -197,7 +217,7 @@ func (s *scaled) measure(rate int) (m measured) {
 	written := 0
 	for i := range int(measureFor / tick) {
 		for ; written < rate*i/int(time.Second/tick); written++ {
-			s.publish(s.rand.IntN(m.nodes), proto.Version(time.Now().UnixNano()+int64(written%1000)))
+			s.publish(s.rand.IntN(m.nodes), proto.Version(time.Now().UnixNano()+int64(written%1000)), written%logoutEvery == 0)
 		}
 		if i%250 == 0 {
 			s.sample(&m)
@@ -216,13 +236,18 @@ func (s *scaled) measure(rate int) (m measured) {
 }
 
 // publish publishes an item on a node.
-func (s *scaled) publish(node int, v proto.Version) {
+func (s *scaled) publish(node int, v proto.Version, logout bool) {
 	for i, w := range s.news {
 		if i != node {
 			w.expect(v)
 		}
 	}
-	s.clusters[node].Publish(proto.Invalidate{Key: proto.NewKey("tenant", proto.KindSession, "0123456789abcdefghijklmnopqrstu"), Version: v})
+	item := proto.Invalidate{Key: proto.NewKey("tenant", proto.KindSession, "0123456789abcdefghijklmnopqrstu"), Version: v, Dead: logout}
+	if logout {
+		go s.clusters[node].Confirm(s.t.Context(), item) // ends within a second
+	} else {
+		s.clusters[node].Publish(item)
+	}
 }
 
 // sample adds the current staleness of each node to m.
