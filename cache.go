@@ -39,9 +39,11 @@ type CacheOptions[K comparable, V any] struct {
 	// calls the function load for each key.
 	LoadMany func(ctx context.Context, keys []K) (map[K]V, error)
 
-	// Marshal and Unmarshal are the codec in which nodes send values to each other, such as json.Marshal and json.Unmarshal. Marshal
-	// gets a V, and Unmarshal a *V. Set both or none, and the same on all nodes. If one fails, each node loads the value itself.
-	// Default: msgpack.
+	// Marshal and Unmarshal are the codec in which nodes send values to each other. Marshal gets a V, and Unmarshal a *V. Set both or
+	// none. If one fails, each node loads the value itself. Default: msgpack.
+	//
+	// The codec must keep the whole value: json.Marshal drops unexported fields, unless the type has its own methods for JSON. You can
+	// add or remove a codec while other nodes run, but do not run two different ones at the same time.
 	Marshal   func(value any) ([]byte, error)
 	Unmarshal func(data []byte, value any) error
 
@@ -59,6 +61,7 @@ type Cache[K comparable, V any] struct {
 	hub         *cacheHub
 	stamps      *purge.Register
 	shares      bool // nodes can send keys and values to each other
+	codec       byte // cacheMsgpack or cacheCustom
 	values      *otter.Cache[K, *cached[V]]
 
 	mu    sync.Mutex // guards loads, and the order of writes to values
@@ -102,12 +105,13 @@ func NewCache[K comparable, V any](node *Node, name string, load func(ctx contex
 	if (opts.Marshal == nil) != (opts.Unmarshal == nil) {
 		panic(fmt.Sprintf("klatch: the cache %q needs both Marshal and Unmarshal, or none", name))
 	}
+	codec := byte(cacheCustom)
 	if opts.Marshal == nil && travels(reflect.TypeFor[V]()) {
-		opts.Marshal, opts.Unmarshal = msgpack.Marshal, msgpack.Unmarshal
+		codec, opts.Marshal, opts.Unmarshal = cacheMsgpack, msgpack.Marshal, msgpack.Unmarshal
 	}
 	c := &Cache[K, V]{
 		name: name, space: cacheSpace + name, load: load, opts: opts, hub: node.cacheHub(), stamps: node.node.Stamps(),
-		shares: travels(reflect.TypeFor[K]()) && opts.Marshal != nil, loads: map[K]*cacheLoad[V]{},
+		shares: travels(reflect.TypeFor[K]()) && opts.Marshal != nil, codec: codec, loads: map[K]*cacheLoad[V]{},
 	}
 	c.values = otter.Must(&otter.Options[K, *cached[V]]{
 		MaximumWeight: cmp.Or(opts.MaxBytes, defaultCacheBytes),
@@ -196,6 +200,8 @@ func (c *Cache[K, V]) valid(ctx context.Context, found *cached[V]) bool {
 // Forget makes all nodes forget the values for the keys. Call it after each change of the data that load reads. If it returns nil, no
 // node returns an old value to any read that begins after this moment. If some nodes have not confirmed in time, Forget returns a
 // [*StaleError]. After other errors, call Forget again.
+//
+// Call Forget also if the change has failed. The database may have made it, and lost only its answer.
 func (c *Cache[K, V]) Forget(ctx context.Context, keys ...K) error {
 	scopes := make([]string, len(keys))
 	for i, key := range keys {

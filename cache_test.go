@@ -2,6 +2,7 @@ package klatch_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -290,6 +291,24 @@ func TestACodecLetsNodesShareValuesWithPrivateFields(t *testing.T) {
 		}
 		if got := loads.Swap(0); got != want {
 			t.Errorf("%s: %d loads, want %d", key, got, want)
+		}
+	}
+}
+
+// The JSON text 250 is valid msgpack too: it begins with the number 50.
+func TestACodecCanBeAddedWhileOtherNodesRun(t *testing.T) {
+	t.Parallel()
+	load := func(_ context.Context, key int) (int, error) { return key, nil }
+	all := nodes(t, 2)
+	caches := []*klatch.Cache[int, int]{
+		klatch.NewCache(all[0], "numbers", load, klatch.CacheOptions[int, int]{}),
+		klatch.NewCache(all[1], "numbers", load, klatch.CacheOptions[int, int]{Marshal: json.Marshal, Unmarshal: json.Unmarshal}),
+	}
+	for key := range 60 {
+		for _, cache := range caches {
+			if got, err := cache.Get(t.Context(), key); got != key || err != nil {
+				t.Fatalf("%d: %v, %v", key, got, err)
+			}
 		}
 	}
 }

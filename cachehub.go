@@ -51,7 +51,8 @@ type cacheAnswer struct {
 const (
 	cacheNothing = 0 // the node cannot say
 	cacheAbsent  = 1 // there is no value for the key
-	cacheValue   = 2
+	cacheMsgpack = 2 // a value in msgpack
+	cacheCustom  = 3 // a value from CacheOptions.Marshal
 )
 
 // cacheHub lets the caches of this node talk to the caches of other nodes.

@@ -242,7 +242,7 @@ func (c *Cache[K, V]) answer(ctx context.Context, question cacheQuestion, load b
 				return err
 			})
 			if size += len(packed); err == nil && size <= maxCacheAnswer {
-				answers[i].Kind, answers[i].Value = cacheValue, packed
+				answers[i].Kind, answers[i].Value = c.codec, packed
 			}
 		}
 	}
@@ -306,7 +306,7 @@ func (j *cacheJob[K, V]) take(key K, answer cacheAnswer, asOf time.Time) bool {
 	switch answer.Kind {
 	case cacheAbsent:
 		found.err = ErrNotFound
-	case cacheValue:
+	case j.cache.codec:
 		if err := guard(func() error { return j.cache.opts.Unmarshal(answer.Value, &found.value) }); err != nil {
 			return false
 		}

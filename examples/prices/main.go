@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"flag"
 	"fmt"
 	"log"
 	"net/http"
@@ -16,6 +17,8 @@ import (
 )
 
 func main() {
+	listen := flag.String("listen", ":8080", "address of the web server")
+	flag.Parse()
 	db, err := sql.Open("sqlite3", "file:shop.db")
 	if err != nil {
 		log.Fatal(err)
@@ -23,7 +26,7 @@ func main() {
 	if _, err := db.Exec("CREATE TABLE IF NOT EXISTS prices (sku TEXT PRIMARY KEY, cents INTEGER)"); err != nil {
 		log.Fatal(err)
 	}
-	node, err := klatch.Open(klatch.Config{})
+	node, err := klatch.Open(klatch.Config{Gossip: "127.0.0.1:0"}) // programs with the same store find each other
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -49,14 +52,17 @@ func main() {
 		}
 	})
 	http.HandleFunc("PUT /{sku}", func(w http.ResponseWriter, r *http.Request) {
-		sku := r.PathValue("sku")
-		_, err := db.ExecContext(r.Context(), "INSERT OR REPLACE INTO prices VALUES (?, ?)", sku, r.FormValue("cents"))
-		if err == nil {
-			err = prices.Forget(r.Context(), sku) // after the commit: from now on, every node reads the new price
+		ctx, sku := context.WithoutCancel(r.Context()), r.PathValue("sku") // go on if the client leaves
+		_, err := db.ExecContext(ctx, "INSERT OR REPLACE INTO prices VALUES (?, ?)", sku, r.FormValue("cents"))
+		forgot := prices.Forget(ctx, sku) // also after an error, because the database may have lost only its answer
+		if stale, ok := errors.AsType[*klatch.StaleError](forgot); ok {
+			log.Print(stale) // a node has probably just crashed
+		} else {
+			err = errors.Join(err, forgot)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
 	})
-	log.Fatal(http.ListenAndServe(":8080", nil))
+	log.Fatal(http.ListenAndServe(*listen, nil))
 }
