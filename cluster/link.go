@@ -130,7 +130,9 @@ func (l *link) answer(m proto.Heartbeat, at time.Time) (measured bool) {
 	if m.Sent > l.heard || at.Sub(l.heardAt) > maxOvertaken {
 		l.heard, l.heardAt = m.Sent, at
 	}
-	l.acked = max(l.acked, m.Applied)
+	if m.Applied > l.acked { // a confirmation has no echo, but it also shows that the peer hears this node
+		l.acked, l.owes = m.Applied, time.Time{}
+	}
 	sent, ok := l.sentAt(m.Echo)
 	if !ok {
 		return false

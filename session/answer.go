@@ -27,9 +27,10 @@ type answer struct {
 	begun   bool
 	err     error // the error of the save. If it is set, the output of the handler is not sent
 
-	mu     sync.Mutex  // guards the fields below. To change ended, hold sending too
-	header http.Header // what the handler sets; sent when the answer begins. Nil while it is empty and unused
-	ended  bool        // the handler has returned
+	mu       sync.Mutex  // guards the fields below. To change ended, hold sending too
+	header   http.Header // what the handler sets; sent when the answer begins. Nil while it is empty and unused
+	personal bool        // the answer has begun, and may depend on the session
+	ended    bool        // the handler has returned
 }
 
 var errReturned = fmt.Errorf("%w: the handler has returned", ErrLate)
@@ -58,18 +59,22 @@ func (a *answer) begin() error {
 		a.opts.fail(a.to, a.request, err)
 		return err
 	}
-	a.publish()
 	if o.setCookie {
-		a.to.Header().Add("Set-Cookie", a.opts.cookie(a.request, o.session).String())
+		a.Header().Add("Set-Cookie", a.opts.cookie(a.request, o.session).String())
 	}
-	limitCaches(a.to.Header(), o.personal, &a.room)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.personal = o.personal; a.header == nil {
+		limitCaches(a.to.Header(), a.personal, &a.room)
+		return nil
+	}
+	limitCaches(a.header, a.personal, &a.room)
+	a.publish()
 	return nil
 }
 
-// publish copies the headers of the handler into the answer.
+// publish copies the headers of the handler into the answer. The caller holds a.mu.
 func (a *answer) publish() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
 	clear(a.to.Header())
 	maps.Copy(a.to.Header(), a.header)
 }
@@ -114,6 +119,9 @@ func (a *answer) Header() http.Header {
 	}
 	if a.header == nil {
 		a.header = http.Header{}
+		if a.personal { // a cache inside this middleware must see what was sent
+			limitCaches(a.header, true, new([2]string))
+		}
 	}
 	return a.header
 }
@@ -137,7 +145,9 @@ func (a *answer) inform(status int) {
 		return
 	}
 	before := maps.Clone(a.to.Header()) // an error page must not have headers of the handler
+	a.mu.Lock()
 	a.publish()
+	a.mu.Unlock()
 	a.to.WriteHeader(status)
 	clear(a.to.Header())
 	maps.Copy(a.to.Header(), before)

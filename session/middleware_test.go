@@ -11,6 +11,7 @@ import (
 
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/memory"
 )
 
 // site is a real server with a handler behind the middleware of one node.
@@ -320,5 +321,24 @@ func TestManyForgedCookiesCostFewReads(t *testing.T) {
 	response.Body.Close()
 	if n := s.nodes.store.gets.Load() - gets; n == 0 || n > maxCookies {
 		t.Errorf("%d reads of the store for 100 forged cookies, want 1 to %d", n, maxCookies)
+	}
+}
+
+// A cache inside the middleware reads the header after the answer. So does httputil.ReverseProxy, after Hijack.
+func TestAHandlerSeesTheFieldsThatWereSent(t *testing.T) {
+	records := memory.New(memory.Options{})
+	defer records.Close()
+	for field, use := range map[string]func(*Current){
+		"Set-Cookie":    func(c *Current) { c.Add("visits", 1) },
+		"Cache-Control": func(c *Current) { c.User() },
+	} {
+		sent := httptest.NewRecorder()
+		benchManager(t, records).Middleware(MiddlewareOptions{})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			use(From(r))
+			w.WriteHeader(http.StatusOK)
+			if seen := w.Header().Get(field); seen == "" || seen != sent.Header().Get(field) {
+				t.Errorf("%s: the handler sees %v, the client %v", field, w.Header(), sent.Header())
+			}
+		})).ServeHTTP(sent, httptest.NewRequest(http.MethodGet, "/", nil))
 	}
 }
