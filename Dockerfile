@@ -6,7 +6,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=dev
-RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.release=$VERSION" -o /out/klatch ./cmd/klatch \
+RUN CGO_ENABLED=0 go build -trimpath -pgo=cmd/klatch/release.pgo -ldflags "-s -w -X main.release=$VERSION" -o /out/klatch ./cmd/klatch \
  && mkdir /out/data
 
 FROM scratch

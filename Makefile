@@ -18,8 +18,8 @@ run: build ## build, start three nodes with two balancers, and play blackjack on
 	bin/klatch demo
 
 .PHONY: build
-build: ## build bin/klatch
-	CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X main.release=$(VERSION)" -o $(or $(BINARY),bin/klatch) ./cmd/klatch
+build: ## build bin/klatch (PGO=cmd/klatch/release.pgo: optimised as in a release, which takes minutes)
+	CGO_ENABLED=0 go build -trimpath -buildvcs=false -pgo=$(or $(PGO),off) -ldflags "-s -w -X main.release=$(VERSION)" -o $(or $(BINARY),bin/klatch) ./cmd/klatch
 
 PREFIX ?= /usr/local
 
@@ -47,7 +47,7 @@ packages: ## make a .deb and an .rpm for this processor in bin/packages, list wh
 
 .PHONY: release
 release: ## make archives and packages for Linux and macOS on amd64 and arm64 in bin/release, with checksums and bills of materials
-	deploy/package/release.sh bin/release
+	PGO=cmd/klatch/release.pgo deploy/package/release.sh bin/release
 
 .PHONY: packages-test
 packages-test: ## install the .deb of make packages on a small Debian with systemd, upgrade it, remove it, and show what stays (as root)
@@ -97,8 +97,7 @@ chaos: e2e-tools ## let faults loose for long (RUNS=1000 seeds): in memory, plan
 	go test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./test/e2e -args -long -old $(CURDIR)/bin/klatch-old
 
 .PHONY: soak
-soak: e2e-tools ## let random faults happen to a loaded cluster (SOAK=1h), and draw what it needed: docs/soak.svg (installs gnuplot)
-	@command -v gnuplot >/dev/null || { $(call as-root,apt-get update -q) && $(call as-root,apt-get install -qy gnuplot-nox); }
+soak: e2e-tools gnuplot ## let random faults happen to a loaded cluster (SOAK=1h), and draw what it needed: docs/soak.svg (installs gnuplot)
 	go test -tags e2e -count=1 -timeout 180m -run '^TestSoak$$' -v ./test/e2e -args -soak $(or $(SOAK),1h)
 	gnuplot test/e2e/soak.gnuplot
 
@@ -107,8 +106,15 @@ attack: e2e-tools ## attack three nodes behind HAProxy from outside, as stranger
 	go test -tags e2e -count=1 -timeout 30m -run '^TestAttack$$' -v ./test/e2e -args -long
 
 .PHONY: scaling
-scaling: ## simulate clusters of 10 to 100 nodes in virtual time: the table of docs/scaling.md (more than an hour)
-	go test -count=1 -timeout 180m -run '^TestScaling$$' -v ./internal/netsim -scaling.nodes $(or $(NODES),10$(comma)30$(comma)64$(comma)100) -scaling.rates $(or $(RATES),0$(comma)10$(comma)100$(comma)1000)
+scaling: gnuplot ## simulate clusters of 3 to 100 nodes in virtual time: the table and the curves of docs/scaling.md (a quarter of an hour)
+	@mkdir -p bin
+	go test -count=1 -timeout 180m -run '^TestScaling$$' -v ./internal/netsim -scaling.table $(CURDIR)/bin/scaling.md \
+		-scaling.nodes $(or $(NODES),3$(comma)10$(comma)20$(comma)50$(comma)100) -scaling.rates 0,100,1000,10000
+	gnuplot internal/netsim/scaling.gnuplot
+
+.PHONY: gnuplot
+gnuplot:
+	@command -v gnuplot >/dev/null || { $(call as-root,apt-get update -q) && $(call as-root,apt-get install -qy gnuplot-nox); }
 
 .PHONY: propagation
 propagation: ## measure the news on loopback: delays to 2, 9 and 29 peers with and without loss, processor time
@@ -185,6 +191,21 @@ vuln: ## look for known vulnerabilities (needs the Go vulnerability database)
 .PHONY: bench
 bench: ## run the benchmarks
 	go test -run '^$$' -bench . -benchtime 3s ./...
+
+.PHONY: speed
+speed: build speed-tools ## measure hits beside nginx, and reads and saves of sessions (BEFORE=another build to compare with): docs/measurements.md
+	@timeout 20m test/speed.sh $(BEFORE) bin/klatch
+
+# The name is not default.pgo, because then each build and test of the program would compile all libraries once more.
+.PHONY: profile
+profile: build speed-tools ## record cmd/klatch/release.pgo, the profile by which the compiler optimises releases
+	dir=$$(mktemp -d) && cp bin/klatch $$dir && PROFILES=$$dir timeout 20m test/speed.sh $$dir/klatch && \
+		go tool pprof -proto $$dir/*.pprof > cmd/klatch/release.pgo && rm -r $$dir
+
+.PHONY: speed-tools
+speed-tools:
+	@for tool in nginx wrk curl; do PATH=$$PATH:/usr/sbin command -v $$tool >/dev/null || missing=1; done; test -z "$$missing" || \
+		{ $(call as-root,apt-get update -q) && $(call as-root,RUNLEVEL=1 apt-get install -qy --no-install-recommends nginx-light wrk curl); }
 
 .PHONY: situations
 situations: build ## measure sessions on memory, SQLite and a Couchbase test server : docs/measurements.md

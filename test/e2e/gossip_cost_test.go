@@ -33,7 +33,7 @@ func TestGossipCost(t *testing.T) {
 		name string
 		args []string
 	}{
-		{"full load", []string{"-t", "8", "-i", "6", "-ci", "50", "-ur", "50"}},
+		{"full load", []string{"-t", "8", "-i", "12", "-ci", "50", "-ur", "50"}},
 		{"think time of 5 ms", []string{"-t", "8", "-i", "3", "-ci", "50", "-ur", "50", "-ts", "5"}},
 	} {
 		t.Run(load.name, func(t *testing.T) {
