@@ -199,12 +199,7 @@ func (r *Registry[T]) Apply(item proto.Item) {
 
 // Removal returns nil if the tenant can be served. If news says that the tenant was removed, the node must first read the log.
 // Then Removal returns a channel that is closed after this read. Wait for the channel, and look up the tenant again.
-func (r *Registry[T]) Removal(site *Site[T]) <-chan struct{} {
-	if !r.removals.some.Load() { // with many tenants, the name is not in the processor's caches, so do not read it
-		return nil
-	}
-	return r.removals.about(site.Name)
-}
+func (r *Registry[T]) Removal(site *Site[T]) <-chan struct{} { return r.removals.about(site.Name) }
 
 // Fence makes the registry read the log soon. Call it when this node may have missed news.
 func (r *Registry[T]) Fence() { r.refreshSoon() }

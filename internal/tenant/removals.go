@@ -43,6 +43,9 @@ func (d *removals) add(name string, known bool) {
 // about returns nil if no removal of the tenant is noted. Otherwise it returns a channel. The channel is closed when a read of
 // the log has shown whether the tenant was removed.
 func (d *removals) about(name string) <-chan struct{} {
+	if !d.some.Load() {
+		return nil
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if read, ok := d.names[name]; ok {

@@ -52,8 +52,8 @@ const maxHeld = 4 << 10
 
 // Expect says that the next writes have at least n bytes together. If the first one is shorter, it leaves with the second one.
 //
-// net/http fills its buffer with the header and the beginning of a large body, and writes the rest separately. Sending a TCP segment
-// costs more than all other work for a hit of the cache.
+// net/http fills its buffer with the header and the beginning of a large body, and writes the rest separately. The second write
+// would make a hit of 16 KiB a quarter more expensive.
 func (c *conn) Expect(n int) { c.expected.Store(int64(n)) }
 
 // Write implements net.Conn.
