@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -119,7 +118,8 @@ func serve(ctx context.Context, config node.Config, logger *zap.Logger) error {
 	signal.Notify(hangups, syscall.SIGHUP)
 	manager := newSystemd(logger)
 	defer time.AfterFunc(maxStart, manager.started).Stop()
-	defer context.AfterFunc(ctx, func() { manager.tell(daemon.SdNotifyStopping) })()
+	context.AfterFunc(ctx, manager.stopping)
+	defer manager.stopping() // the node may stop by itself, or before the other call has run
 	for again := true; again; {
 		var err error
 		if again, err = runNode(ctx, config, hangups, manager, logger); err != nil {

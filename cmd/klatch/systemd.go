@@ -14,13 +14,14 @@ const maxStart = time.Minute
 
 // systemd tells the service manager what the node does. It does nothing if systemd has not started the process.
 type systemd struct {
-	started func() // says that the node has started; only the first call counts
-	logger  *zap.Logger
+	started, stopping func() // tell these states; only the first call of each counts
+	logger            *zap.Logger
 }
 
 func newSystemd(logger *zap.Logger) *systemd {
 	s := &systemd{logger: logger}
 	s.started = sync.OnceFunc(func() { s.tell(daemon.SdNotifyReady) })
+	s.stopping = sync.OnceFunc(func() { s.tell(daemon.SdNotifyStopping) })
 	return s
 }
 

@@ -13,15 +13,17 @@ import (
 	"klatch/internal/node"
 )
 
-func TestSystemdLearnsWhatTheNodeDoes(t *testing.T) {
+// listenAsSystemd returns a function that waits for the next message to systemd, and checks it.
+func listenAsSystemd(t *testing.T) (hear func(want string)) {
+	t.Helper()
 	path := filepath.Join(t.TempDir(), "notify")
 	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer manager.Close()
+	t.Cleanup(func() { manager.Close() })
 	t.Setenv("NOTIFY_SOCKET", path)
-	hear := func(want string) {
+	return func(want string) {
 		t.Helper()
 		text := make([]byte, 100)
 		_ = manager.SetReadDeadline(time.Now().Add(30 * time.Second))
@@ -29,12 +31,21 @@ func TestSystemdLearnsWhatTheNodeDoes(t *testing.T) {
 			t.Fatalf("systemd was told %q (%v), want %q", text[:n], err, want)
 		}
 	}
+}
+
+func nodeInMemory(t *testing.T) node.Config {
+	t.Helper()
 	config, err := node.ParseConfig(map[string]string{
 		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store": "memory:", "drain-grace": "0s",
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+	return config
+}
+
+func TestSystemdLearnsWhatTheNodeDoes(t *testing.T) {
+	hear, config := listenAsSystemd(t), nodeInMemory(t)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- serve(ctx, config, zap.NewNop()) }()
@@ -50,4 +61,14 @@ func TestSystemdLearnsWhatTheNodeDoes(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
+}
+
+func TestSystemdLearnsOfAStopBeforeServeReturns(t *testing.T) {
+	hear, config := listenAsSystemd(t), nodeInMemory(t)
+	config.Store = "unknown:" // the node stops by itself
+
+	if err := serve(t.Context(), config, zap.NewNop()); err == nil {
+		t.Fatal("the node has started with an unknown store")
+	}
+	hear("STOPPING=1")
 }
