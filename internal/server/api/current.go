@@ -58,7 +58,7 @@ func (a tenantAPI) rotateSession(w http.ResponseWriter, r *http.Request) {
 	nameUnconfirmed(w, unconfirmed)
 	w.Header().Set("Location", "/v1/sessions/"+s.ID())
 	a.setCookie(w, r, s)
-	a.writeSession(w, http.StatusOK, s)
+	writeSession(w, s)
 }
 
 // renewCookie sends a new cookie if a change has made the browser's cookie out of date. It does nothing if the request had no

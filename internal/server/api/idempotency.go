@@ -99,7 +99,7 @@ func idempotencyKey(fields []string) (string, error) {
 func (a tenantAPI) answer(w http.ResponseWriter, r *http.Request, result any) {
 	switch done := result.(type) {
 	case *session.Session:
-		a.writeSession(w, http.StatusOK, done)
+		writeSession(w, done)
 	case []document.Written:
 		switch r.Method {
 		case http.MethodPut:

@@ -26,6 +26,11 @@ func (a *API) writeJSON(w http.ResponseWriter, status int, body any) {
 		http.Error(w, "internal error", http.StatusInternalServerError)
 		return
 	}
+	writeEncoded(w, status, text)
+}
+
+// writeEncoded answers with a JSON text.
+func writeEncoded(w http.ResponseWriter, status int, text []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
@@ -198,10 +203,13 @@ func (p *maxWait) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// MarshalJSON implements json.Marshaler. It writes zero as "never", because records use zero for this.
-func (d duration) MarshalJSON() ([]byte, error) {
+// MarshalJSON implements json.Marshaler.
+func (d duration) MarshalJSON() ([]byte, error) { return json.Marshal(d.String()) }
+
+// String returns a form like "30m". It returns "never" for zero, because records use zero for this.
+func (d duration) String() string {
 	if d == 0 {
-		return []byte(`"never"`), nil
+		return "never"
 	}
 	text := time.Duration(d).String()
 	if strings.HasSuffix(text, "m0s") {
@@ -210,5 +218,5 @@ func (d duration) MarshalJSON() ([]byte, error) {
 	if strings.HasSuffix(text, "h0m") {
 		text = strings.TrimSuffix(text, "0m")
 	}
-	return json.Marshal(text)
+	return text
 }

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"time"
 
@@ -49,7 +50,7 @@ func (a tenantAPI) acquireLease(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("ETag", etag(s.Version()))
-	a.writeLease(w, token, showSession(s))
+	a.writeLease(w, token, sessionJSON(s, ""))
 }
 
 // renewLease extends the life of a lock.
@@ -87,11 +88,11 @@ func (a tenantAPI) releaseLease(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func (a tenantAPI) writeLease(w http.ResponseWriter, token proto.Version, s *sessionBody) {
+func (a tenantAPI) writeLease(w http.ResponseWriter, token proto.Version, s json.RawMessage) {
 	w.Header().Set(leaseHeader, token.String())
 	a.writeJSON(w, http.StatusOK, struct {
-		Token   string       `json:"token"`
-		Session *sessionBody `json:"session,omitempty"`
+		Token   string          `json:"token"`
+		Session json.RawMessage `json:"session,omitempty"`
 	}{token.String(), s})
 }
 

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -17,19 +16,6 @@ import (
 	"klatch/proto"
 	"klatch/session"
 )
-
-// sessionBody is a session in an answer.
-type sessionBody struct {
-	ID         string                     `json:"id"`
-	Version    string                     `json:"version"`
-	Created    string                     `json:"created"`
-	LastAccess string                     `json:"lastAccess"`
-	Idle       duration                   `json:"idle"`
-	Absolute   duration                   `json:"absolute"`
-	Principal  string                     `json:"principal"`
-	Route      string                     `json:"route"`
-	Attributes map[string]json.RawMessage `json:"attributes"`
-}
 
 // attributes maps the names of all attributes of a session to their values in JSON.
 type attributes map[string]json.RawMessage
@@ -87,10 +73,7 @@ func (a tenantAPI) createSession(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Location", "/v1/sessions/"+s.ID())
 	w.Header().Set("ETag", etag(s.Version()))
 	a.setCookie(w, r, s)
-	a.writeJSON(w, http.StatusCreated, struct {
-		*sessionBody
-		Secret string `json:"secret"` // no other answer contains the secret
-	}{showSession(s), string(s.Token().Secret)})
+	writeEncoded(w, http.StatusCreated, sessionJSON(s, s.Token().Secret)) // no other answer contains the secret
 }
 
 func (a tenantAPI) getSession(w http.ResponseWriter, r *http.Request) {
@@ -108,7 +91,7 @@ func (a tenantAPI) getSession(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
-	a.writeSession(w, http.StatusOK, s)
+	writeSession(w, s)
 }
 
 func (a tenantAPI) patchSession(w http.ResponseWriter, r *http.Request) {
@@ -188,7 +171,7 @@ func (a tenantAPI) updateSession(w http.ResponseWriter, r *http.Request, change 
 		return
 	}
 	a.renewCookie(w, r, s)
-	a.writeSession(w, http.StatusOK, s)
+	writeSession(w, s)
 }
 
 func (a tenantAPI) deleteSession(w http.ResponseWriter, r *http.Request) {
@@ -225,35 +208,9 @@ func nameUnconfirmed(w http.ResponseWriter, nodes []string) {
 	}
 }
 
-func (a tenantAPI) writeSession(w http.ResponseWriter, status int, s *session.Session) {
+func writeSession(w http.ResponseWriter, s *session.Session) {
 	w.Header().Set("ETag", etag(s.Version()))
-	a.writeJSON(w, status, showSession(s))
-}
-
-func showSession(s *session.Session) *sessionBody {
-	body := &sessionBody{
-		ID:         s.ID(),
-		Version:    s.Version().String(),
-		Created:    s.Created().UTC().Format(time.RFC3339Nano),
-		LastAccess: s.LastAccess().UTC().Format(time.RFC3339Nano),
-		Idle:       duration(s.Idle()),
-		Absolute:   duration(s.Absolute()),
-		Principal:  s.Principal(),
-		Route:      s.Route(),
-		Attributes: make(map[string]json.RawMessage, s.Len()),
-	}
-	for name, v := range s.All() {
-		body.Attributes[name] = attributeJSON(v)
-	}
-	return body
-}
-
-// attributeJSON returns a value as JSON. It returns bytes that are not JSON as {"$base64": "…"}.
-func attributeJSON(v session.Value) json.RawMessage {
-	if v.Kind == proto.JSON {
-		return v.Data
-	}
-	return json.RawMessage(`{"$base64":"` + base64.StdEncoding.EncodeToString(v.Data) + `"}`)
+	writeEncoded(w, http.StatusOK, sessionJSON(s, ""))
 }
 
 // knownParameters checks that the request has only known query parameters. If there is an unknown one, it sends an error and
