@@ -201,6 +201,8 @@ func (c *Cache[K, V]) valid(ctx context.Context, found *cached[V]) bool {
 // node returns an old value to any read that begins after this moment. If some nodes have not confirmed in time, Forget returns a
 // [*StaleError]. After other errors, call Forget again.
 //
+// Forget also drops the values of keys that differ from these only in pointers, or in times in unexported fields.
+//
 // Call Forget also if the change has failed. The database may have made it, and lost only its answer.
 func (c *Cache[K, V]) Forget(ctx context.Context, keys ...K) error {
 	scopes := make([]string, len(keys))
@@ -261,5 +263,3 @@ func scope(kind byte, text []byte) string {
 	sum := sha256.Sum256(text)
 	return string(append([]byte{kind}, sum[:16]...))
 }
-
-func keyScope(key any) string { return scope('k', pack(key)) }

@@ -1,0 +1,49 @@
+package klatch
+
+import (
+	"reflect"
+	"time"
+)
+
+// keyScope returns the purge scope of a key. Equal keys must have the same scope on every node, or Forget would miss a value. Different
+// keys may share a scope: then Forget only drops too much.
+func keyScope(key any) string { return scope('k', pack(identity(reflect.ValueOf(key)))) }
+
+// identity returns the parts of a key that == compares and that mean the same in every process. msgpack alone would not do: it leaves
+// out unexported fields, and follows pointers to things that can change.
+func identity(v reflect.Value) any {
+	switch kind := v.Kind(); {
+	case kind == reflect.String:
+		return v.String()
+	case kind == reflect.Bool:
+		return v.Bool()
+	case v.CanInt():
+		return v.Int()
+	case v.CanUint():
+		return v.Uint()
+	case v.CanFloat() && v.Float() != 0: // 0 and -0 are equal, but have different bits
+		return v.Float()
+	case kind == reflect.Interface:
+		return identity(v.Elem())
+	case kind == reflect.Array:
+		return identities(v.Len(), v.Index)
+	case kind != reflect.Struct:
+		return nil
+	case !v.CanConvert(timeType):
+		return identities(v.NumField(), v.Field)
+	case v.CanInterface():
+		return v.Convert(timeType).Interface()
+	default:
+		return nil // an unexported time: its fields depend on the monotonic clock of the process
+	}
+}
+
+var timeType = reflect.TypeFor[time.Time]()
+
+func identities(count int, part func(int) reflect.Value) []any {
+	parts := make([]any, count)
+	for i := range parts {
+		parts[i] = identity(part(i))
+	}
+	return parts
+}
