@@ -5,6 +5,7 @@
 #
 # The speed of a shared machine changes, so all servers run from the start and have the load in turns of a second. The ratios are
 # medians over the rounds. For hits, the server has processor 0 and wrk has processor 1; for sessions they share all processors.
+# With SENDFILE=off, nginx copies each body, which is its default.
 set -euo pipefail
 rounds=${ROUNDS:-15} loads=${LOADS:-hit-1k hit-16k hit-64k read save} port=${PORT:-21600}
 dir=$(mktemp -d) && chmod 755 "$dir"
@@ -19,7 +20,7 @@ start_nginx() {
 	cat >"$dir/nginx.conf" <<-END
 		daemon off; master_process off; pid nginx.pid; events {}
 		http {
-		  access_log off; sendfile on; keepalive_requests 10000000;
+		  access_log off; sendfile ${SENDFILE:-on}; keepalive_requests 10000000;
 		  client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
 		  proxy_cache_path cache levels=2 keys_zone=objects:1m;
 		  server { listen 127.0.0.1:$port; root $dir; expires 1d; }
