@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/maypok86/otter/v2"
-	"github.com/vmihailenco/msgpack/v5"
 
 	"klatch/cluster"
 	"klatch/internal/clock"
@@ -26,8 +25,8 @@ type CacheOptions[K comparable, V any] struct {
 	// TTL is how long the cache uses a value. In the last fifth of this time, the next read loads the value again in the background.
 	// Default: until the value is forgotten, for at most 30 days.
 	TTL time.Duration
-	// Outage is how long after TTL the cache still uses a value, if it cannot load a new one. Default five minutes. A negative Outage
-	// means not at all.
+	// Outage is how long after TTL the cache still uses a value, if the load of a new one fails or takes more than three seconds.
+	// Default five minutes, at most 15 days. A negative Outage means not at all.
 	Outage time.Duration
 	// ErrorTTL is how long the cache repeats an error of the function load, including ErrNotFound, before it calls load again.
 	// Default: not at all.
@@ -60,8 +59,8 @@ type Cache[K comparable, V any] struct {
 	opts        CacheOptions[K, V]
 	hub         *cacheHub
 	stamps      *purge.Register
-	shares      bool // nodes can send keys and values to each other
-	codec       byte // cacheMsgpack or cacheCustom
+	shares      bool   // nodes can send keys and values to each other
+	format      string // stands for K, V and the kind of codec; only caches with the same format share values
 	values      *otter.Cache[K, *cached[V]]
 
 	mu    sync.Mutex // guards loads, and the order of writes to values
@@ -93,25 +92,26 @@ const (
 )
 
 // NewCache returns a cache for the results of load, which may read a database. Programs on different nodes share the cache if they give
-// it the same name. load should return [ErrNotFound] if there is no value for the key. It may be called for a request of another node.
+// it the same name. load should return [ErrNotFound] if there is no value for the key. It may be called for a request of another node,
+// so its result must depend only on the key, and not on values in ctx.
 //
 // All readers get the same value, so they must not change it. Nodes send values to each other in msgpack, which has only exported
-// fields. If K or V has other fields or refers to its own type, each node loads its values itself. For such a V, set
-// [CacheOptions.Marshal].
+// fields. If K or V has other fields or interfaces, or refers to its own type, each node loads its values itself. For such a V, set
+// [CacheOptions.Marshal]. Nodes share no values above 200 KiB, and none with a release of the program that has another K or V.
 //
 // NewCache panics if the node already has a cache of this name, or if only one of Marshal and Unmarshal is set.
 func NewCache[K comparable, V any](node *Node, name string, load func(ctx context.Context, key K) (V, error), opts CacheOptions[K, V]) *Cache[K, V] {
-	opts.Outage = cmp.Or(opts.Outage, 5*time.Minute)
+	opts.Outage = min(max(cmp.Or(opts.Outage, 5*time.Minute), 0), purge.DefaultLifetime/2)
 	if (opts.Marshal == nil) != (opts.Unmarshal == nil) {
 		panic(fmt.Sprintf("klatch: the cache %q needs both Marshal and Unmarshal, or none", name))
 	}
-	codec := byte(cacheCustom)
+	format := fingerprint(reflect.TypeFor[K](), reflect.TypeFor[V]())
 	if opts.Marshal == nil && travels(reflect.TypeFor[V]()) {
-		codec, opts.Marshal, opts.Unmarshal = cacheMsgpack, msgpack.Marshal, msgpack.Unmarshal
+		format, opts.Marshal, opts.Unmarshal = format+"msgpack", marshalValue, unmarshalValue
 	}
 	c := &Cache[K, V]{
 		name: name, space: cacheSpace + name, load: load, opts: opts, hub: node.cacheHub(), stamps: node.node.Stamps(),
-		shares: travels(reflect.TypeFor[K]()) && opts.Marshal != nil, codec: codec, loads: map[K]*cacheLoad[V]{},
+		shares: travels(reflect.TypeFor[K]()) && opts.Marshal != nil, format: format, loads: map[K]*cacheLoad[V]{},
 	}
 	c.values = otter.Must(&otter.Options[K, *cached[V]]{
 		MaximumWeight: cmp.Or(opts.MaxBytes, defaultCacheBytes),
@@ -212,13 +212,14 @@ func (c *Cache[K, V]) Forget(ctx context.Context, keys ...K) error {
 	return c.forget(ctx, scopes)
 }
 
-// ForgetTag is like [Cache.Forget] for all values with one of the tags.
+// ForgetTag is like [Cache.Forget] for all values with one of the tags. It also forgets all errors and missing values, because their
+// tags are unknown.
 func (c *Cache[K, V]) ForgetTag(ctx context.Context, tags ...string) error {
 	scopes := make([]string, len(tags))
 	for i, tag := range tags {
 		scopes[i] = scope('t', []byte(tag))
 	}
-	return c.forget(ctx, scopes)
+	return c.forget(ctx, append(scopes, errorScope))
 }
 
 // ForgetAll is like [Cache.Forget] for all values of the cache.
@@ -257,6 +258,9 @@ type StaleError struct {
 func (e *StaleError) Error() string {
 	return fmt.Sprintf("%s may use old values until %s", strings.Join(e.Nodes, ", "), e.Until.Format(time.TimeOnly))
 }
+
+// errorScope is the purge scope of all errors.
+const errorScope = "e"
 
 // scope returns the purge scope of a key or a tag. It is short, and the store does not see the text.
 func scope(kind byte, text []byte) string {

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"klatch"
@@ -311,4 +312,84 @@ func TestACodecCanBeAddedWhileOtherNodesRun(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestAClosedNodeUsesNoValues(t *testing.T) {
+	t.Parallel()
+	var s source
+	all := nodes(t, 1)
+	cache := caches(all, &s, klatch.CacheOptions[string, price]{})[0]
+	if _, err := cache.Get(t.Context(), "tea"); errors.Join(err, all[0].Close()) != nil {
+		t.Fatal(err, all[0].Close())
+	}
+	s.cents.Store(8) // a Forget no longer reaches this node
+	if got, err := cache.Get(t.Context(), "tea"); err == nil && got.Cents != 8 {
+		t.Errorf("got the old value %v", got)
+	}
+}
+
+func TestForgetTagAlsoForgetsErrors(t *testing.T) {
+	t.Parallel()
+	var s source
+	cache := caches(nodes(t, 1), &s, klatch.CacheOptions[string, price]{ErrorTTL: time.Hour})[0]
+	s.down.Store(true)
+	if _, err := cache.Get(t.Context(), "tea"); !errors.Is(err, errDown) {
+		t.Fatal(err)
+	}
+	s.down.Store(false)
+	if err := cache.ForgetTag(t.Context(), "acme"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := cache.Get(t.Context(), "tea"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestALongOutageDoesNotTurnTheCacheOff(t *testing.T) {
+	t.Parallel()
+	var s source
+	cache := caches(nodes(t, 1), &s, klatch.CacheOptions[string, price]{Outage: 365 * 24 * time.Hour})[0]
+	for range 2 {
+		if _, err := cache.Get(t.Context(), "tea"); err != nil || s.loads.Load() != 1 {
+			t.Errorf("%d loads, %v", s.loads.Load(), err)
+		}
+	}
+}
+
+// withSlowSource runs a test in virtual time. Each load takes the next time from delays, and ignores its context. It fails for the
+// key "bad", and otherwise returns its number.
+func withSlowSource(t *testing.T, delays []time.Duration, test func(*testing.T, *klatch.Cache[string, int])) {
+	synctest.Test(t, func(t *testing.T) {
+		var loads atomic.Int64
+		test(t, klatch.NewCache(open(t, klatch.Config{Store: "memory:"}), "slow", func(_ context.Context, key string) (int, error) {
+			number := int(loads.Add(1))
+			time.Sleep(delays[number-1])
+			if key == "bad" {
+				return 0, errDown
+			}
+			return number, nil
+		}, klatch.CacheOptions[string, int]{TTL: 10 * time.Second, ErrorTTL: time.Second}))
+		time.Sleep(slices.Max(delays)) // until all loads have ended
+	})
+}
+
+func TestOldValuesStayWhileALoadHangs(t *testing.T) {
+	withSlowSource(t, []time.Duration{0, 3 * time.Minute, 0}, func(t *testing.T, cache *klatch.Cache[string, int]) {
+		for i, want := range []int{1, 1, 1, 3} { // after a minute, a new load replaces the one that hangs
+			if got, err := cache.Get(t.Context(), "tea"); got != want || err != nil {
+				t.Errorf("read %d: the value of load %d (%v), want %d", i+1, got, err, want)
+			}
+			time.Sleep(40 * time.Second)
+		}
+	})
+}
+
+func TestErrorTTLCountsFromTheError(t *testing.T) {
+	withSlowSource(t, []time.Duration{2 * time.Second}, func(t *testing.T, cache *klatch.Cache[string, int]) {
+		for range 2 {
+			if _, err := cache.Get(t.Context(), "bad"); !errors.Is(err, errDown) {
+				t.Error(err)
+			}
+		}
+	})
 }

@@ -2,10 +2,8 @@ package klatch
 
 import (
 	"context"
-	"encoding"
 	"encoding/binary"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -34,7 +32,8 @@ const (
 )
 
 type cacheQuestion struct {
-	Cache  string
+	Name   string // of the cache
+	Format string // see Cache.format
 	Keys   [][]byte
 	MaxAge time.Duration // see cacheWant
 	Number uint64        // methodCacheGive must send it with the values
@@ -51,8 +50,7 @@ type cacheAnswer struct {
 const (
 	cacheNothing = 0 // the node cannot say
 	cacheAbsent  = 1 // there is no value for the key
-	cacheMsgpack = 2 // a value in msgpack
-	cacheCustom  = 3 // a value from CacheOptions.Marshal
+	cacheValue   = 2
 )
 
 // cacheHub lets the caches of this node talk to the caches of other nodes.
@@ -154,9 +152,9 @@ func (h *cacheHub) Answer(from, method string, body []byte) ([]byte, error) {
 	if err := unpack(body, &question); err != nil {
 		return nil, fmt.Errorf("%s: %w", method, err)
 	}
-	c := h.named(question.Cache)
+	c := h.named(question.Name)
 	if c == nil {
-		return nil, fmt.Errorf("this node has no cache with the name %.40q", question.Cache)
+		return nil, fmt.Errorf("this node has no cache with the name %.40q", question.Name)
 	}
 	if answers := c.answer(h.life, question, false); answers != nil {
 		return pack(answers), nil
@@ -186,47 +184,10 @@ func (h *cacheHub) Close() {
 	h.giving.Close()
 }
 
-// pack returns the msgpack form of a value. It returns nil if there is none; see travels.
+// pack returns the msgpack form of a value that always has one.
 func pack(value any) []byte {
 	packed, _ := msgpack.Marshal(value)
 	return packed
 }
 
 func unpack(packed []byte, value any) error { return msgpack.Unmarshal(packed, value) }
-
-// travels reports whether msgpack keeps all of a value of this type.
-func travels(t reflect.Type) bool { return travelsWithin(t, map[reflect.Type]bool{}) }
-
-func travelsWithin(t reflect.Type, seen map[reflect.Type]bool) bool {
-	if seen[t] {
-		return false // the value may have a cycle
-	}
-	if t.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
-		return !embeds(t) // a method of an embedded field leaves the other fields out
-	}
-	seen[t] = true
-	defer delete(seen, t)
-	switch t.Kind() {
-	case reflect.Chan, reflect.Func, reflect.Interface, reflect.UnsafePointer, reflect.Complex64, reflect.Complex128, reflect.Uintptr:
-		return false
-	case reflect.Map:
-		return travelsWithin(t.Key(), seen) && travelsWithin(t.Elem(), seen)
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return travelsWithin(t.Elem(), seen)
-	case reflect.Struct:
-		for i := range t.NumField() {
-			if field := t.Field(i); !field.IsExported() || field.Tag.Get("msgpack") == "-" || !travelsWithin(field.Type, seen) {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-// embeds reports whether a struct, or the struct behind a pointer, has an embedded field.
-func embeds(t reflect.Type) bool {
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-	return t.Kind() == reflect.Struct && slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool { return f.Anonymous })
-}

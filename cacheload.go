@@ -1,6 +1,7 @@
 package klatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,8 @@ const (
 	maxCacheLoad = time.Minute
 	// outagePause is how long the cache uses an old value before it tries again to load a new one.
 	outagePause = time.Second
+	// slowLoad is how long a load may take before readers get the old value, as in an outage.
+	slowLoad = 3 * time.Second
 	// parallelLoads is how many values GetMany loads at once, if there is no CacheOptions.LoadMany.
 	parallelLoads = 16
 )
@@ -51,13 +54,10 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, want cacheWant, arriv
 	var outdated []K
 	var places []int
 	for i, load := range c.begin(ctx, keys, want) {
-		select {
-		case <-load.done:
-		case <-ctx.Done():
+		if results[i] = c.wait(ctx, keys[i], load, want); results[i] == nil {
 			return nil, context.Cause(ctx)
 		}
-		results[i] = load.result
-		if load.began.Before(arrived) && !c.valid(ctx, load.result) {
+		if load.began.Before(arrived) && !c.valid(ctx, results[i]) {
 			outdated, places = append(outdated, keys[i]), append(places, i)
 		}
 	}
@@ -70,6 +70,26 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, want cacheWant, arriv
 		results[places[i]] = result
 	}
 	return results, err
+}
+
+// wait returns the result of a load, or the old value if the load is slow. It returns nil if ctx ends first.
+func (c *Cache[K, V]) wait(ctx context.Context, key K, load *cacheLoad[V], want cacheWant) *cached[V] {
+	var slow <-chan time.Time
+	if !want.here { // another node has no use for an old value
+		slow = time.After(time.Until(load.began.Add(slowLoad)))
+	}
+	for {
+		select {
+		case <-load.done:
+			return load.result
+		case <-ctx.Done():
+			return nil
+		case <-slow:
+			if old, _ := c.values.GetIfPresent(key); c.extend(old) != nil && c.valid(ctx, old) {
+				return old
+			}
+		}
+	}
 }
 
 // isNaN reports whether a key is not equal to itself. A map cannot find such a key.
@@ -90,7 +110,8 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, want cacheWant) []*ca
 			continue
 		}
 		running := c.loads[key]
-		if running == nil || running.began.Before(want.since) || want.here && running.node != self {
+		hangs := running != nil && time.Since(running.began) > maxCacheLoad // the program ignores the context
+		if running == nil || hangs || running.began.Before(want.since) || want.here && running.node != self {
 			running = &cacheLoad[V]{began: time.Now(), node: c.turn(nodes, key), done: make(chan struct{})}
 			c.loads[key], started[key] = running, running
 		}
@@ -128,8 +149,8 @@ func (c *Cache[K, V]) turn(nodes []string, key K) string {
 		return nodes[0]
 	}
 	var arrives K
-	packed := pack(key)
-	if unpack(packed, &arrives) != nil || arrives != key { // for example, a time loses its zone
+	packed, err := marshalValue(key)
+	if err != nil || unmarshalValue(packed, &arrives) != nil || arrives != key { // for example, the key has a pointer
 		return c.hub.self()
 	}
 	return inquire.Turn(nodes, c.space+string(packed))
@@ -137,11 +158,14 @@ func (c *Cache[K, V]) turn(nodes []string, key K) string {
 
 // run loads values and finishes their loads.
 func (c *Cache[K, V]) run(ctx context.Context, nodes []string, loads map[K]*cacheLoad[V], maxAge time.Duration) {
-	epoch, err := c.stamps.Current(ctx, c.space)
-	if err != nil { // what other nodes have in memory may be forgotten already
+	job := cacheJob[K, V]{cache: c, loads: loads, maxAge: maxAge}
+	_, err := c.stamps.View(ctx, c.space)
+	if job.informed = err == nil; job.informed {
+		job.epoch, err = c.stamps.Current(ctx, c.space)
+	}
+	if job.unsure = err != nil; job.unsure { // what other nodes have in memory may be forgotten already
 		nodes = []string{c.hub.self()}
 	}
-	job := cacheJob[K, V]{cache: c, loads: loads, epoch: epoch, unsure: err != nil, maxAge: maxAge}
 	keys := make([]K, 0, len(loads))
 	for key := range loads {
 		keys = append(keys, key)
@@ -155,8 +179,8 @@ func (j *cacheJob[K, V]) finish(key K, result *cached[V]) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old, _ := c.values.GetIfPresent(key)
-	if old != nil && old.err == nil && result.err != nil && !errors.Is(result.err, ErrNotFound) && !j.unsure { // else old may be forgotten
-		result = c.extend(old, result)
+	if result.err != nil && !errors.Is(result.err, ErrNotFound) && j.informed { // else old may be forgotten
+		result = cmp.Or(c.extend(old), result)
 	}
 	if result.expires == 0 {
 		c.values.Invalidate(key)
@@ -170,11 +194,14 @@ func (j *cacheJob[K, V]) finish(key K, result *cached[V]) {
 	close(load.done)
 }
 
-// extend returns the old value for further use, because no new one can be loaded. If the old one may not be used, it returns failed.
-func (c *Cache[K, V]) extend(old, failed *cached[V]) *cached[V] {
-	age, end := clock.Elapsed(old.asOf, time.Now()), c.lifetime()+max(c.opts.Outage, 0)
+// extend returns the old value for further use, because no new one can be loaded. If the old one may not be used, it returns nil.
+func (c *Cache[K, V]) extend(old *cached[V]) *cached[V] {
+	if old == nil || old.err != nil {
+		return nil
+	}
+	age, end := clock.Elapsed(old.asOf, time.Now()), c.lifetime()+c.opts.Outage
 	if age >= end || !c.stamps.Alive(c.space, old.epoch, old.scopes...) {
-		return failed
+		return nil
 	}
 	extended := *old
 	extended.refresh, extended.expires = age+outagePause, end
@@ -183,7 +210,7 @@ func (c *Cache[K, V]) extend(old, failed *cached[V]) *cached[V] {
 
 // lifetime returns how long the cache uses a value.
 func (c *Cache[K, V]) lifetime() time.Duration {
-	longest := purge.DefaultLifetime - max(c.opts.Outage, 0) // there are no older purge stamps
+	longest := purge.DefaultLifetime - c.opts.Outage // there are no older purge stamps
 	if c.opts.TTL <= 0 {
 		return longest
 	}
@@ -205,12 +232,15 @@ func (c *Cache[K, V]) renew(epoch uint64) {
 
 // answer returns values for another node, in the order of the keys. If load is false and a value is not in memory, it returns nil.
 func (c *Cache[K, V]) answer(ctx context.Context, question cacheQuestion, load bool) []cacheAnswer {
+	if question.Format != c.format {
+		return []cacheAnswer{} // the other node runs another release of the program
+	}
 	now := time.Now()
 	found, keys := make([]*cached[V], len(question.Keys)), make([]K, len(question.Keys))
 	var missing []K
 	for i, packed := range question.Keys {
-		if err := unpack(packed, &keys[i]); err != nil {
-			return []cacheAnswer{} // the program of the other node is not the same
+		if err := unmarshalValue(packed, &keys[i]); err != nil {
+			return []cacheAnswer{}
 		}
 		if found[i] = c.inMemory(ctx, keys[i], now); found[i] == nil || question.MaxAge > 0 && clock.Elapsed(found[i].asOf, now) >= question.MaxAge {
 			found[i], missing = nil, append(missing, keys[i])
@@ -242,7 +272,7 @@ func (c *Cache[K, V]) answer(ctx context.Context, question cacheQuestion, load b
 				return err
 			})
 			if size += len(packed); err == nil && size <= maxCacheAnswer {
-				answers[i].Kind, answers[i].Value = c.codec, packed
+				answers[i].Kind, answers[i].Value = cacheValue, packed
 			}
 		}
 	}
@@ -251,11 +281,12 @@ func (c *Cache[K, V]) answer(ctx context.Context, question cacheQuestion, load b
 
 // cacheJob loads some values, here or on other nodes.
 type cacheJob[K comparable, V any] struct {
-	cache  *Cache[K, V]
-	loads  map[K]*cacheLoad[V]
-	epoch  uint64 // the purge epoch before the job began
-	unsure bool   // the epoch is not known, so nothing can be kept
-	maxAge time.Duration
+	cache    *Cache[K, V]
+	loads    map[K]*cacheLoad[V]
+	epoch    uint64 // the purge epoch before the job began
+	informed bool   // this node knew of all calls of Forget when the job began
+	unsure   bool   // the epoch is not known, so nothing can be kept
+	maxAge   time.Duration
 }
 
 // divide lets each value be loaded on the node whose turn it is. If this node does not answer, it is the turn of the next one.
@@ -284,9 +315,10 @@ func (j *cacheJob[K, V]) divide(ctx context.Context, nodes []string, keys []K) {
 // there asks another node for values. It returns the keys that this node has to load itself: the other one could not load them, or
 // they were forgotten meanwhile.
 func (j *cacheJob[K, V]) there(ctx context.Context, node string, keys []K) (missing []K, err error) {
-	question := cacheQuestion{Cache: j.cache.name, MaxAge: j.maxAge}
+	question := cacheQuestion{Name: j.cache.name, Format: j.cache.format, MaxAge: j.maxAge}
 	for _, key := range keys {
-		question.Keys = append(question.Keys, pack(key))
+		packed, _ := marshalValue(key) // turn has checked it
+		question.Keys = append(question.Keys, packed)
 	}
 	answers, asOf, err := j.cache.hub.ask(ctx, node, question)
 	if err != nil {
@@ -306,7 +338,7 @@ func (j *cacheJob[K, V]) take(key K, answer cacheAnswer, asOf time.Time) bool {
 	switch answer.Kind {
 	case cacheAbsent:
 		found.err = ErrNotFound
-	case j.cache.codec:
+	case cacheValue:
 		if err := guard(func() error { return j.cache.opts.Unmarshal(answer.Value, &found.value) }); err != nil {
 			return false
 		}
@@ -369,6 +401,9 @@ func (j *cacheJob[K, V]) started() *cached[V] { return &cached[V]{epoch: j.epoch
 func (j *cacheJob[K, V]) loaded(key K, found *cached[V]) {
 	if j.complete(key, found); j.unsure {
 		found.expires = 0
+	} else if found.err != nil && found.expires > 0 { // ErrorTTL counts from now, because a timeout can take longer
+		found.expires += min(time.Since(found.asOf), maxCacheLoad)
+		found.refresh = found.expires
 	}
 	j.finish(key, found)
 }
@@ -385,7 +420,9 @@ func (j *cacheJob[K, V]) complete(key K, found *cached[V]) {
 		})
 	}
 	if found.err != nil {
-		found.expires, found.refresh = j.cache.opts.ErrorTTL, j.cache.opts.ErrorTTL
+		found.scopes = append(found.scopes, errorScope)
+		found.expires = min(j.cache.opts.ErrorTTL, purge.DefaultLifetime-maxCacheLoad) // there are no older purge stamps
+		found.refresh = found.expires
 		return
 	}
 	found.size = sizeOf(found.value)

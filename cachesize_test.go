@@ -29,11 +29,11 @@ func TestTheSizeOfAValueIncludesWhatItPointsTo(t *testing.T) {
 
 func TestOnlyValuesTravelThatArriveWhole(t *testing.T) {
 	type dated struct {
-		time.Time // its MarshalBinary leaves Cents out
-		Cents     int
+		time.Time // its MarshalBinary leaves cents out
+		cents     int
 	}
 	type pair struct{ A, B struct{ At time.Time } }
-	for value, want := range map[any]bool{dated{}: false, &dated{}: false, &tree{}: false, pair{}: true} {
+	for value, want := range map[any]bool{dated{cents: 1}: false, &dated{}: false, &tree{}: false, pair{}: true} {
 		if travels(reflect.TypeOf(value)) != want {
 			t.Errorf("%T: want %v", value, want)
 		}

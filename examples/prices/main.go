@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"strconv"
 	"time"
 
 	_ "github.com/ncruces/go-sqlite3/driver"
@@ -52,8 +53,13 @@ func main() {
 		}
 	})
 	http.HandleFunc("PUT /{sku}", func(w http.ResponseWriter, r *http.Request) {
+		cents, err := strconv.Atoi(r.FormValue("cents"))
+		if err != nil {
+			http.Error(w, "cents must be a whole number", http.StatusBadRequest)
+			return
+		}
 		ctx, sku := context.WithoutCancel(r.Context()), r.PathValue("sku") // go on if the client leaves
-		_, err := db.ExecContext(ctx, "INSERT OR REPLACE INTO prices VALUES (?, ?)", sku, r.FormValue("cents"))
+		_, err = db.ExecContext(ctx, "INSERT OR REPLACE INTO prices VALUES (?, ?)", sku, cents)
 		forgot := prices.Forget(ctx, sku) // also after an error, because the database may have lost only its answer
 		if stale, ok := errors.AsType[*klatch.StaleError](forgot); ok {
 			log.Print(stale) // a node has probably just crashed

@@ -109,6 +109,7 @@ func New(opts Options) (*Register, error) {
 func (r *Register) Close() {
 	r.cancel()
 	r.tasks.Close()
+	r.Fence() // no more news arrives, so no object may be used any more
 }
 
 // Heard makes sure that this node knows the current stamps. It returns the highest epoch that the node knows, from the store or

@@ -1,0 +1,221 @@
+package klatch
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/vmihailenco/msgpack/v5"
+)
+
+// fingerprint returns a hash of the structure of types. Two releases of a program may have caches with the same name and different
+// types. They must not share values: the new release would keep values without its new fields.
+func fingerprint(types ...reflect.Type) string {
+	hash, seen := sha256.New(), map[reflect.Type]bool{}
+	for i := 0; i < len(types); i++ { // the loop appends the parts of each type
+		t := types[i]
+		fmt.Fprintln(hash, t, t.Kind())
+		if seen[t] {
+			continue
+		}
+		seen[t] = true
+		types = append(types, partsOf(t)...)
+		switch t.Kind() {
+		case reflect.Array:
+			fmt.Fprintln(hash, t.Len())
+		case reflect.Struct:
+			for field := range t.Fields() {
+				fmt.Fprintln(hash, field.Name, field.Tag)
+			}
+		}
+	}
+	return string(hash.Sum(nil)[:8])
+}
+
+// partsOf returns the types of the fields, keys and elements of t.
+func partsOf(t reflect.Type) (parts []reflect.Type) {
+	switch t.Kind() {
+	case reflect.Map:
+		return []reflect.Type{t.Key(), t.Elem()}
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		return []reflect.Type{t.Elem()}
+	case reflect.Struct:
+		for field := range t.Fields() {
+			parts = append(parts, field.Type)
+		}
+	}
+	return parts
+}
+
+// travels reports whether marshalValue keeps all of a value of type t. outer are the types that contain t.
+func travels(t reflect.Type, outer ...reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Chan, reflect.Func, reflect.Interface, reflect.UnsafePointer, reflect.Complex64, reflect.Complex128, reflect.Uintptr:
+		return false
+	}
+	if isOpaque(t) {
+		p := reflect.PointerTo(t)
+		encodesItself := p.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) || p.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+		// The method of an embedded field leaves the other fields out.
+		return encodesItself && !hasField(t, func(f reflect.StructField) bool { return f.Anonymous })
+	}
+	if slices.Contains(outer, t) {
+		return false // the value may have a cycle
+	}
+	return !slices.ContainsFunc(partsOf(t), func(part reflect.Type) bool { return !travels(part, append(outer, t)...) })
+}
+
+// isOpaque reports whether t is a struct that only its own methods can encode.
+func isOpaque(t reflect.Type) bool {
+	return t.Kind() == reflect.Struct && hasField(t, func(f reflect.StructField) bool { return !f.IsExported() })
+}
+
+func hasField(t reflect.Type, match func(reflect.StructField) bool) bool {
+	for i := range t.NumField() {
+		if match(t.Field(i)) {
+			return true
+		}
+	}
+	return false
+}
+
+// marshalValue is the default codec. It writes the parts of a value one after the other in msgpack, so the reader needs the same type.
+// msgpack.Marshal would change values: it drops time zones, mixes up the fields of embedded structs, and fills in nil pointers.
+func marshalValue(value any) ([]byte, error) {
+	var packed bytes.Buffer
+	err := encodeValue(msgpack.NewEncoder(&packed), reflect.ValueOf(value))
+	return packed.Bytes(), err
+}
+
+func unmarshalValue(packed []byte, into any) error {
+	return decodeValue(msgpack.NewDecoder(bytes.NewReader(packed)), reflect.ValueOf(into).Elem())
+}
+
+func encodeValue(e *msgpack.Encoder, v reflect.Value) (err error) {
+	encode := func(part reflect.Value) error { return encodeValue(e, part) }
+	switch t, kind := v.Type(), v.Kind(); {
+	case t == timeType:
+		at, _ := reflect.TypeAssert[time.Time](v)
+		_, offset := at.Zone()
+		return e.EncodeMulti(at, at.Location().String(), offset)
+	case isOpaque(t):
+		own := reflect.New(t) // the method may need a pointer
+		own.Elem().Set(v)
+		return e.EncodeValue(own)
+	case kind == reflect.Struct:
+		return forEach(v.NumField(), v.Field, encode)
+	case kind == reflect.Array:
+		return forEach(v.Len(), v.Index, encode)
+	case isBytes(t):
+		return e.EncodeBytes(v.Bytes())
+	case basicTypes[kind] != nil:
+		return e.EncodeValue(v.Convert(basicTypes[kind]))
+	case v.IsNil():
+		return e.EncodeInt(-1)
+	case kind == reflect.Pointer:
+		return errors.Join(e.EncodeInt(1), encode(v.Elem()))
+	case kind == reflect.Slice:
+		return errors.Join(e.Encode(v.Len()), forEach(v.Len(), v.Index, encode))
+	}
+	err = e.Encode(v.Len())
+	for entry := v.MapRange(); err == nil && entry.Next(); {
+		err = errors.Join(encode(entry.Key()), encode(entry.Value()))
+	}
+	return err
+}
+
+func decodeValue(d *msgpack.Decoder, v reflect.Value) error {
+	decode := func(part reflect.Value) error { return decodeValue(d, part) }
+	t, kind := v.Type(), v.Kind()
+	switch {
+	case t == timeType:
+		at, err := decodeTime(d)
+		v.Set(reflect.ValueOf(at))
+		return err
+	case isOpaque(t):
+		return d.DecodeValue(v)
+	case kind == reflect.Struct:
+		return forEach(v.NumField(), v.Field, decode)
+	case kind == reflect.Array:
+		return forEach(v.Len(), v.Index, decode)
+	case isBytes(t):
+		data, err := d.DecodeBytes()
+		v.SetBytes(data)
+		return err
+	case basicTypes[kind] != nil:
+		basic := reflect.New(basicTypes[kind]).Elem()
+		err := d.DecodeValue(basic)
+		v.Set(basic.Convert(t))
+		return err
+	}
+	count, err := d.DecodeInt()
+	switch {
+	case err != nil || count < 0:
+		return err
+	case count > maxCacheAnswer:
+		return fmt.Errorf("%d elements do not fit into an answer", count)
+	case kind == reflect.Pointer:
+		v.Set(reflect.New(t.Elem()))
+		return decode(v.Elem())
+	case kind == reflect.Slice:
+		v.Set(reflect.MakeSlice(t, count, count))
+		return forEach(count, v.Index, decode)
+	}
+	v.Set(reflect.MakeMap(t))
+	for ; err == nil && count > 0; count-- {
+		key, element := reflect.New(t.Key()).Elem(), reflect.New(t.Elem()).Elem()
+		err = errors.Join(decode(key), decode(element))
+		v.SetMapIndex(key, element)
+	}
+	return err
+}
+
+func forEach(count int, part func(int) reflect.Value, do func(reflect.Value) error) (err error) {
+	for i := 0; err == nil && i < count; i++ {
+		err = do(part(i))
+	}
+	return err
+}
+
+func isBytes(t reflect.Type) bool {
+	return t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8
+}
+
+// basicTypes are the types in which strings and numbers travel. A named type may have a method MarshalText that hides or rounds its value.
+var basicTypes = func() map[reflect.Kind]reflect.Type {
+	types := map[reflect.Kind]reflect.Type{}
+	for _, v := range []any{"", false, 0, int8(0), int16(0), int32(0), int64(0), uint(0), uint8(0), uint16(0), uint32(0), uint64(0), float32(0), 0.0} {
+		types[reflect.TypeOf(v).Kind()] = reflect.TypeOf(v)
+	}
+	return types
+}()
+
+// decodeTime reads a time with its zone. It fails if this machine does not know the zone, or has other rules for it.
+func decodeTime(d *msgpack.Decoder) (at time.Time, err error) {
+	var name string
+	var offset int
+	if err := d.DecodeMulti(&at, &name, &offset); err != nil || name == "" {
+		return at.In(time.FixedZone("", offset)), err
+	}
+	zone, known := zones.Load(name)
+	if !known {
+		if zone, err = time.LoadLocation(name); err != nil {
+			return at, err
+		}
+		zones.Store(name, zone)
+	}
+	at = at.In(zone.(*time.Location))
+	if _, here := at.Zone(); here != offset {
+		return at, fmt.Errorf("the time zone %s has another offset on this machine", name)
+	}
+	return at, nil
+}
+
+// zones has each *time.Location by its name, because time.LoadLocation reads a file.
+var zones sync.Map
