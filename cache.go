@@ -97,7 +97,7 @@ const (
 //
 // All readers get the same value, so they must not change it. Nodes send values to each other in msgpack, which has only exported
 // fields. If K or V has other fields or interfaces, or refers to its own type, each node loads its values itself. For such a V, set
-// [CacheOptions.Marshal]. Nodes share no values above 200 KiB, and none with a release of the program that has another K or V.
+// [CacheOptions.Marshal]. Nodes share up to 200 KiB for one call, and nothing with a release of the program that has another K or V.
 //
 // NewCache panics if the node already has a cache of this name, or if only one of Marshal and Unmarshal is set.
 func NewCache[K comparable, V any](node *Node, name string, load func(ctx context.Context, key K) (V, error), opts CacheOptions[K, V]) *Cache[K, V] {

@@ -73,7 +73,7 @@ func travels(t reflect.Type, outer ...reflect.Type) bool {
 
 // isOpaque reports whether t is a struct that only its own methods can encode.
 func isOpaque(t reflect.Type) bool {
-	return t.Kind() == reflect.Struct && hasField(t, func(f reflect.StructField) bool { return !f.IsExported() })
+	return t.Kind() == reflect.Struct && hasField(t, func(f reflect.StructField) bool { return !f.IsExported() || f.Tag.Get("msgpack") == "-" })
 }
 
 func hasField(t reflect.Type, match func(reflect.StructField) bool) bool {
@@ -89,12 +89,14 @@ func hasField(t reflect.Type, match func(reflect.StructField) bool) bool {
 // msgpack.Marshal would change values: it drops time zones, mixes up the fields of embedded structs, and fills in nil pointers.
 func marshalValue(value any) ([]byte, error) {
 	var packed bytes.Buffer
-	err := encodeValue(msgpack.NewEncoder(&packed), reflect.ValueOf(value))
+	err := guard(func() error { return encodeValue(msgpack.NewEncoder(&packed), reflect.ValueOf(value)) })
 	return packed.Bytes(), err
 }
 
 func unmarshalValue(packed []byte, into any) error {
-	return decodeValue(msgpack.NewDecoder(bytes.NewReader(packed)), reflect.ValueOf(into).Elem())
+	return guard(func() error {
+		return decodeValue(msgpack.NewDecoder(bytes.NewReader(packed)), reflect.ValueOf(into).Elem())
+	})
 }
 
 func encodeValue(e *msgpack.Encoder, v reflect.Value) (err error) {
@@ -102,12 +104,9 @@ func encodeValue(e *msgpack.Encoder, v reflect.Value) (err error) {
 	switch t, kind := v.Type(), v.Kind(); {
 	case t == timeType:
 		at, _ := reflect.TypeAssert[time.Time](v)
-		_, offset := at.Zone()
-		return e.EncodeMulti(at, at.Location().String(), offset)
+		return encodeTime(e, at)
 	case isOpaque(t):
-		own := reflect.New(t) // the method may need a pointer
-		own.Elem().Set(v)
-		return e.EncodeValue(own)
+		return encodeOpaque(e, v)
 	case kind == reflect.Struct:
 		return forEach(v.NumField(), v.Field, encode)
 	case kind == reflect.Array:
@@ -196,12 +195,35 @@ var basicTypes = func() map[reflect.Kind]reflect.Type {
 	return types
 }()
 
+// encodeOpaque lets a struct encode itself. It fails if the struct would arrive changed, as a big.Float does.
+func encodeOpaque(e *msgpack.Encoder, v reflect.Value) error {
+	own, arrives := reflect.New(v.Type()), reflect.New(v.Type()).Interface() // the methods may need a pointer
+	own.Elem().Set(v)
+	packed, err := msgpack.Marshal(own.Interface())
+	if err != nil || unpack(packed, arrives) != nil || !reflect.DeepEqual(own.Interface(), arrives) {
+		return fmt.Errorf("the encoding of %s does not keep this value", v.Type())
+	}
+	return e.Encode(msgpack.RawMessage(packed))
+}
+
+func encodeTime(e *msgpack.Encoder, at time.Time) error {
+	short, offset := at.Zone()
+	start, end := at.ZoneBounds()
+	name := at.Location().String()
+	if at.Location() == time.Local { // its own name depends on $TZ
+		name = "Local"
+	}
+	fixed := name == short && start.IsZero() && end.IsZero() && at.Location() != time.UTC
+	return e.EncodeMulti(at, name, offset, fixed)
+}
+
 // decodeTime reads a time with its zone. It fails if this machine does not know the zone, or has other rules for it.
 func decodeTime(d *msgpack.Decoder) (at time.Time, err error) {
 	var name string
 	var offset int
-	if err := d.DecodeMulti(&at, &name, &offset); err != nil || name == "" {
-		return at.In(time.FixedZone("", offset)), err
+	var fixed bool
+	if err := d.DecodeMulti(&at, &name, &offset, &fixed); err != nil || fixed {
+		return at.In(time.FixedZone(name, offset)), err
 	}
 	zone, known := zones.Load(name)
 	if !known {

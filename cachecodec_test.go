@@ -17,6 +17,11 @@ import (
 // expectShared checks that one node loads the value, and that it arrives unchanged on the other.
 func expectShared[V any](t *testing.T, all []*klatch.Node, name string, value V) {
 	t.Helper()
+	expectLoads(t, all, name, value, 1)
+}
+
+func expectLoads[V any](t *testing.T, all []*klatch.Node, name string, value V, want int64) {
+	t.Helper()
 	var loads atomic.Int64
 	load := func(context.Context, int) (V, error) { loads.Add(1); return value, nil }
 	var opts klatch.CacheOptions[int, V]
@@ -25,7 +30,7 @@ func expectShared[V any](t *testing.T, all []*klatch.Node, name string, value V)
 			t.Errorf("%s: got %#v (%v), want %#v", name, got, err, value)
 		}
 	}
-	if loads.Load() != 1 {
+	if loads.Load() != want {
 		t.Errorf("%s: %d loads", name, loads.Load())
 	}
 }
@@ -49,7 +54,7 @@ func TestValuesArriveUnchanged(t *testing.T) {
 	}
 	all, day := nodes(t, 2), time.Date(2026, 3, 1, 0, 0, 0, 5, time.UTC)
 
-	expectShared(t, all, "zones", []time.Time{{}, day, day.Local(), day.In(tokyo), day.In(time.FixedZone("", 7200))})
+	expectShared(t, all, "zones", []time.Time{{}, day, day.Local(), day.In(tokyo), day.In(time.FixedZone("", 7200)), day.In(time.FixedZone("CET", 3600))})
 	expectShared(t, all, "time in a map", map[string]*sql.NullTime{"a": {Time: day, Valid: true}, "b": nil})
 	expectShared(t, all, "embedded", []row{{&Base{-1}, day, 2, nil}, {nil, day, 3, []string{}}})
 	expectShared(t, all, "nil and empty", [3]*[]byte{new([]byte), {}, {1}})
@@ -57,6 +62,7 @@ func TestValuesArriveUnchanged(t *testing.T) {
 	expectShared(t, all, "nil", (*price)(nil))
 	expectShared(t, all, "text for logs", password("secret"))
 	expectShared(t, all, "own encoding", map[netip.Addr]*big.Int{netip.MustParseAddr("::1"): big.NewInt(7)})
+	expectLoads(t, all, "own encoding that rounds", big.NewFloat(0.1), 2)
 }
 
 func TestANewReleaseGetsNoValuesOfTheOldType(t *testing.T) {

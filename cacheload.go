@@ -179,12 +179,15 @@ func (j *cacheJob[K, V]) finish(key K, result *cached[V]) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old, _ := c.values.GetIfPresent(key)
+	overtaken := old != nil && old.asOf.After(result.asOf)
 	if result.err != nil && !errors.Is(result.err, ErrNotFound) && j.informed { // else old may be forgotten
 		result = cmp.Or(c.extend(old), result)
 	}
-	if result.expires == 0 {
+	switch {
+	case overtaken: // the result of a later load stays
+	case result.expires == 0:
 		c.values.Invalidate(key)
-	} else if old == nil || !old.asOf.After(result.asOf) {
+	default:
 		c.values.Set(key, result)
 	}
 	if c.loads[key] == load {
