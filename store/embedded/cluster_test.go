@@ -150,6 +150,18 @@ func (n *testNode) put(id, value string) {
 	}
 }
 
+// awaitPut writes a value, and tries again until the store takes it.
+func (n *testNode) awaitPut(id, value string) {
+	t := n.cluster.t
+	t.Helper()
+	within(t, time.Minute, func() string {
+		if _, err := n.Put(t.Context(), proto.NewKey("t", proto.KindDocument, id), []byte(value), store.PutOptions{TTL: store.Forever}); err != nil {
+			return n.peering.Node + ": " + err.Error()
+		}
+		return ""
+	})
+}
+
 // want waits until the node reads this value. It never accepts another one.
 func (n *testNode) want(id, value string) {
 	t := n.cluster.t
@@ -241,12 +253,7 @@ func TestNodesThatWaitForAClusterNoticeThatItIsFounded(t *testing.T) {
 	if founded, err := embedded.Found(first.dir, secret.File(filepath.Join(t.TempDir(), "secret"))); err != nil || !founded {
 		t.Fatal(founded, err)
 	}
-	within(t, time.Minute, func() string {
-		if _, err := second.Put(t.Context(), key, []byte("v"), store.PutOptions{TTL: store.Forever}); err != nil {
-			return err.Error()
-		}
-		return ""
-	})
+	second.awaitPut("d", "v")
 }
 
 func TestNodesRestartAtOtherAddresses(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -128,19 +129,44 @@ func TestANodeWhoseDiskFailsUsesTheOthers(t *testing.T) {
 				t.Fatal("the member does not fail")
 			}
 		}
-		for i, n := range all {
-			within(t, 20*time.Second, func() string {
-				if _, err := n.Put(t.Context(), proto.NewKey("t", proto.KindDocument, "a"), []byte{byte(i)}, store.PutOptions{TTL: store.Forever}); err != nil {
-					return n.peering.Node + ": " + err.Error()
-				}
-				return ""
-			})
+		for _, n := range all {
+			n.awaitPut("a", n.peering.Node)
 		}
 		t.Logf("all nodes write again %s after the disk was full", time.Since(began))
 		n1.close()
-		fmt.Println("--- PASS: " + t.Name())
-		os.Exit(0) // the goroutines of the failed member stay until the end of the process
+		exitIfPassed(t)
 	})
+}
+
+// A member that fails never frees its locks.
+func TestCallsThatWaitForAMemberEndWhenItFails(t *testing.T) {
+	t.Parallel()
+	disktest.Run(t, func(t *testing.T, _ string) {
+		embedded.ShrinkLimits(t) // so the upkeep calls the member too
+		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
+		n1, n2 := nodes[0], nodes[1]
+		n1.awaitPut("a", "before")
+
+		fail := embedded.BeginCommit(n1.Conn)
+		var calls sync.WaitGroup
+		calls.Go(func() { n1.want("a", "before") })
+		calls.Go(func() { n1.awaitPut("b", "meanwhile") })
+		n2.awaitText("n1 does not answer")
+		fail()
+		calls.Wait()
+
+		n2.want("b", "meanwhile")
+		n1.close()
+		exitIfPassed(t)
+	})
+}
+
+// exitIfPassed ends the process before TestMain finds the goroutines of a failed member. They never end.
+func exitIfPassed(t *testing.T) {
+	if !t.Failed() {
+		fmt.Println("--- PASS: " + t.Name())
+		os.Exit(0)
+	}
 }
 
 func TestANodeAloneWithAFullDiskAnswersReads(t *testing.T) {

@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"strings"
@@ -10,7 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 
 	"klatch/internal/clock"
 	"klatch/internal/health"
@@ -63,7 +64,6 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	fail := sync.OnceFunc(func() { close(failed) })
 	logger := survive(quiet(s.logger), func(reason string) {
 		s.room.lost.Store(true)
-		s.room.resting.Store(true)
 		s.peering.Problems.Set(health.MemberFailed, "the part of this node in the store has failed: start the node again when its disk works and has room ("+reason+")")
 		fail()
 	})
@@ -84,7 +84,9 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 		return nil, fmt.Errorf("start the store: %w", err)
 	}
 	s.listener.serve(etcd.Server, logger)
-	return &member{etcd: etcd, client: v3client.New(etcd.Server), failed: failed, trusted: trusted}, nil
+	m := &member{etcd: etcd, failed: failed, trusted: trusted}
+	m.client = m.newClient()
+	return m, nil
 }
 
 var errMemberFailed = fmt.Errorf("%w: look at the disk, then start the node again", store.ErrUnavailable)
@@ -98,7 +100,7 @@ func (m *member) await(ctx context.Context, waiting func()) error {
 		_, err := m.client.Get(attempt, "a")
 		late := attempt.Err() != nil
 		cancel()
-		if err == nil || clock.Sleep(ctx, 10*time.Millisecond) != nil {
+		if err == nil || errors.Is(err, errMemberFailed) || clock.Sleep(ctx, 10*time.Millisecond) != nil {
 			return err
 		}
 		if late {
@@ -107,10 +109,23 @@ func (m *member) await(ctx context.Context, waiting func()) error {
 	}
 }
 
-// peers returns the members of the store. It takes what is not in the list of members from known.
+// revision returns the revision of the data of the member. If the member fails, it returns known.
+func (m *member) revision(known int64) int64 {
+	revision, err := guard(m, func() (int64, error) { return m.etcd.Server.KV().Rev(), nil })
+	if err != nil {
+		return known
+	}
+	return revision
+}
+
+// peers returns the members of the store. It takes what is not in the list of members from known. If the member fails, it returns known.
 func (m *member) peers(known []peer) []peer {
+	members, err := guard(m, func() ([]*membership.Member, error) { return m.etcd.Server.Cluster().Members(), nil })
+	if err != nil {
+		return known
+	}
 	var peers []peer
-	for _, listed := range m.etcd.Server.Cluster().Members() {
+	for _, listed := range members {
 		p := peer{ID: uint64(listed.ID)}
 		for _, k := range known {
 			if k.ID == p.ID {

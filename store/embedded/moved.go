@@ -51,7 +51,11 @@ func (s *Store) announce(ctx context.Context, m *member, answers map[string]stat
 			}
 			ctx, cancel := context.WithTimeout(ctx, askTimeout)
 			defer cancel()
-			if _, err := m.client.MemberUpdate(ctx, self, []string{peerURL(s.peering.Address)}); err != nil {
+			err := m.do(func() error {
+				_, err := m.client.MemberUpdate(ctx, self, []string{peerURL(s.peering.Address)})
+				return err
+			})
+			if err != nil {
 				s.logger.Info("cannot tell the store the new address of this node yet", zap.Error(err))
 			}
 			return

@@ -17,7 +17,7 @@ import (
 func TestMembersReachEachOtherWithoutTheProxyOfTheEnvironment(t *testing.T) {
 	const inside = "KLATCH_TEST_PROXY"
 	if os.Getenv(inside) == "" {
-		again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
+		again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=3m")
 		again.Env = append(os.Environ(), inside+"=1", "HTTPS_PROXY=http://127.0.0.1:1", "NO_PROXY=example.org")
 		again.SysProcAttr = &syscall.SysProcAttr{
 			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET,

@@ -32,7 +32,7 @@ const (
 func (s *Store) run(ctx context.Context, m *member, there func()) {
 	defer s.disconnect()
 	for ctx.Err() == nil {
-		if m == nil && s.listener != nil && hasMember(s.dir) && !s.room.resting.Load() { // a command must not touch the data of the node
+		if m == nil && s.listener != nil && hasMember(s.dir) && !s.room.memberOff() { // a command must not touch the data of the node
 			m = s.resume(ctx)
 		} else if m == nil {
 			m = s.beClient(ctx, there)
@@ -108,7 +108,7 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 			cancel()
 		}
 	}) == nil {
-		s.revision.Store(m.etcd.Server.KV().Rev())
+		s.revision.Store(m.revision(s.revision.Load()))
 		s.member.Store(m)
 		defer s.member.Store(nil)
 		s.use(m.client, m.etcd.Server.LeaderChangedNotify)
@@ -124,6 +124,9 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		s.Use(nil, nil)
 		cancel()
 		upkeep.Wait()
+	}
+	if s.room.lost.Load() { // the member still has its files open
+		return func() error { return nil }
 	}
 	if newer != "" {
 		return func() error { return s.dropMember(newer) }
@@ -158,7 +161,7 @@ func (s *Store) lead(ctx context.Context, m *member) (newer string) {
 	heard, odd := map[uint64]time.Time{}, time.Now()
 	for ctx.Err() == nil && !s.mustRestart(ctx, m) {
 		peers, newer := s.look(ctx, m, heard)
-		if newer != "" {
+		if newer != "" || s.room.lost.Load() {
 			return newer
 		}
 		s.learn(peers)
@@ -168,7 +171,7 @@ func (s *Store) lead(ctx context.Context, m *member) (newer string) {
 		if s.state().leads() {
 			next := plan(peers, uint64(m.etcd.Server.MemberID()), s.peering, time.Since(odd))
 			if next != (step{}) {
-				if err := m.change(ctx, next); err == nil {
+				if err := m.do(func() error { return m.change(ctx, next) }); err == nil {
 					continue
 				} else if ctx.Err() == nil {
 					s.logger.Warn("cannot change the members of the store", zap.Error(err))
@@ -241,7 +244,7 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 				there()
 			}
 		}
-		if s.room.resting.Load() {
+		if s.room.memberOff() {
 			if m := s.wake(ctx); m != nil {
 				return m
 			}

@@ -25,6 +25,9 @@ type room struct {
 	lost    atomic.Bool // it has failed, and can only start again with the process
 }
 
+// memberOff reports whether this node must do without its own member.
+func (r *room) memberOff() bool { return r.resting.Load() || r.lost.Load() }
+
 var errFull = &store.RefusedError{
 	Reason: "the store is full, so it takes no new sessions and documents until others have ended: shorten their limits of time, or use a larger store",
 	Cause:  store.ErrFull,

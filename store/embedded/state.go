@@ -48,10 +48,10 @@ func (s *Store) serveState(w http.ResponseWriter, _ *http.Request) {
 
 func (s *Store) state() state {
 	now := state{Node: s.peering.Node, Address: s.peering.Address, Revision: s.revision.Load(), Saved: s.saved.Load(), Peers: s.knownPeers()}
-	if m := s.member.Load(); m != nil && !s.room.resting.Load() {
+	if m := s.member.Load(); m != nil && !s.room.memberOff() {
 		server := m.etcd.Server
 		now.Member, now.Leader, now.Applied = uint64(server.MemberID()), server.Lead(), server.AppliedIndex()
-		now.Revision, now.Saved = server.KV().Rev(), now.Member
+		now.Revision, now.Saved = m.revision(now.Revision), now.Member
 		now.Peers = m.peers(now.Peers)
 		now.Used, now.NoDisk = s.room.used.Load(), s.room.noDisk.Load()
 		now.Vacant = now.leads() && vacant(now.Peers, s.peering)

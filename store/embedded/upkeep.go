@@ -65,7 +65,11 @@ func (s *Store) keepSmall(ctx context.Context, m *member) {
 			continue
 		}
 		looked = time.Now()
-		if err := u.work(ctx); err != nil && ctx.Err() == nil {
+		err := m.do(func() error { return u.work(ctx) })
+		if errors.Is(err, errMemberFailed) {
+			return
+		}
+		if err != nil && ctx.Err() == nil {
 			s.logger.Warn("old data was not removed; the next attempt follows soon", zap.Error(err))
 		}
 		if u.sparse && s.rest(ctx, m, true, "its file has become much larger than its data") {

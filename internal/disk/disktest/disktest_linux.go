@@ -14,7 +14,8 @@ import (
 )
 
 // Run runs the calling test again in a process of its own, and calls test there with the directory of a new disk of 4 MiB. The
-// process has its own namespaces. So it needs no rights of root, and the disk disappears with the process.
+// process has its own namespaces. So it needs no rights of root, and the disk disappears with the process. If the test hangs,
+// the process ends after three minutes and shows its goroutines.
 func Run(t *testing.T, test func(t *testing.T, disk string)) {
 	t.Helper()
 	const inside = "KLATCH_TEST_DISK"
@@ -25,7 +26,7 @@ func Run(t *testing.T, test func(t *testing.T, disk string)) {
 		test(t, disk)
 		return
 	}
-	again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
+	again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=3m")
 	again.Env = append(os.Environ(), inside+"="+t.TempDir())
 	again.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
