@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest"
 
+	"klatch/internal/health"
 	"klatch/internal/secret"
 	"klatch/proto"
 	"klatch/store"
@@ -64,7 +65,7 @@ func (c *testCluster) node(name string) *testNode {
 	address := socket.Addr().String()
 	n := &testNode{cluster: c, dir: c.t.TempDir(), peering: store.Peering{
 		Node: name, Listener: socket, Address: address, Secrets: func() []secret.Secret { return c.secrets },
-		Voters: c.voters, ReplaceAfter: c.replaceAfter,
+		Voters: c.voters, ReplaceAfter: c.replaceAfter, Problems: health.New(zap.NewNop()),
 	}}
 	if len(c.seeds) == 0 {
 		if _, err := embedded.Found(n.dir, ""); err != nil {
@@ -143,19 +144,23 @@ func within(t *testing.T, limit time.Duration, wrong func() string) {
 	t.Fatal(text)
 }
 
+func (n *testNode) tryPut(id, value string) error {
+	_, err := n.Put(n.cluster.t.Context(), proto.NewKey("t", proto.KindDocument, id), []byte(value), store.PutOptions{TTL: store.Forever})
+	return err
+}
+
 func (n *testNode) put(id, value string) {
 	n.cluster.t.Helper()
-	if _, err := n.Put(n.cluster.t.Context(), proto.NewKey("t", proto.KindDocument, id), []byte(value), store.PutOptions{TTL: store.Forever}); err != nil {
+	if err := n.tryPut(id, value); err != nil {
 		n.cluster.t.Fatalf("%s: %v", n.peering.Node, err)
 	}
 }
 
 // awaitPut writes a value, and tries again until the store takes it.
 func (n *testNode) awaitPut(id, value string) {
-	t := n.cluster.t
-	t.Helper()
-	within(t, time.Minute, func() string {
-		if _, err := n.Put(t.Context(), proto.NewKey("t", proto.KindDocument, id), []byte(value), store.PutOptions{TTL: store.Forever}); err != nil {
+	n.cluster.t.Helper()
+	within(n.cluster.t, time.Minute, func() string {
+		if err := n.tryPut(id, value); err != nil {
 			return n.peering.Node + ": " + err.Error()
 		}
 		return ""

@@ -107,6 +107,7 @@ func TestANodeAloneMakesItsFileSmallerAtItsNextStart(t *testing.T) {
 	})
 	n.close()
 	n.open()
+	n.awaitText("The data is on n1 only")
 	if after, _ := n.measure(); after.FileBytes > before.FileBytes*2/3 {
 		t.Errorf("the file has %d bytes, and had %d before", after.FileBytes, before.FileBytes)
 	}

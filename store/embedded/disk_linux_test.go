@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/zap"
-
 	"klatch/internal/disk"
 	"klatch/internal/disk/disktest"
 	"klatch/internal/health"
@@ -21,13 +19,13 @@ import (
 	"klatch/store/embedded"
 )
 
-// mountSmallDisk gives the founder of a cluster a disk of its own for a directory.
-func (n *testNode) mountSmallDisk(t *testing.T, dir string) {
+// mount gives a directory a disk of its own.
+func mount(t *testing.T, dir, size string) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := syscall.Mount("none", dir, "tmpfs", 0, "size=700m"); err != nil {
+	if err := syscall.Mount("none", dir, "tmpfs", 0, "size="+size); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -35,25 +33,39 @@ func (n *testNode) mountSmallDisk(t *testing.T, dir string) {
 			t.Error(err)
 		}
 	})
+}
+
+// mountSmallDisk gives the founder of a cluster a disk of its own for a directory.
+func (n *testNode) mountSmallDisk(t *testing.T, dir string) {
+	t.Helper()
+	mount(t, dir, "700m")
 	if _, err := embedded.Found(n.dir, ""); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// leave makes the disk smaller, so that only this many bytes are free. Call release to get them back.
+// leave changes the size of the disk, so that only this many bytes are free. Call release to get them back.
 func leave(t *testing.T, dir string, free int64) (release func()) {
 	t.Helper()
-	resize := func(size int64) {
-		if err := syscall.Mount("none", dir, "", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", size)); err != nil {
+	resize := func(size int64) error {
+		return syscall.Mount("none", dir, "", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", size))
+	}
+	var space disk.Space
+	within(t, time.Minute, func() string { // the kernel refuses the size if a file has just grown beyond it
+		var err error
+		if space, err = disk.SpaceAt(dir); err != nil {
+			t.Fatal(err)
+		}
+		if err := resize(space.Total - space.Free + free); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	return func() {
+		if err := resize(space.Total); err != nil {
 			t.Fatal(err)
 		}
 	}
-	space, err := disk.SpaceAt(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resize(space.Total - space.Free + free)
-	return func() { resize(space.Total) }
 }
 
 func TestANodeWithAFullDiskUsesTheOthers(t *testing.T) {
@@ -105,6 +117,20 @@ func TestANodeWithAFullDiskUsesTheOthers(t *testing.T) {
 	})
 }
 
+func TestANodeThatStartsOnAFullDiskUsesTheOthers(t *testing.T) {
+	t.Parallel()
+	disktest.Run(t, func(t *testing.T, _ string) {
+		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
+		n1, certificates := nodes[0], filepath.Join(nodes[0].dir, "tls") // the first files that a member writes
+		n1.close()
+		mount(t, certificates, "4k")
+		n1.open()
+		n1.awaitPut("a", "1")
+		leave(t, certificates, 1<<20)
+		n1.awaitVoter()
+	})
+}
+
 // A program may fill the disk before the node has noticed it. etcd would end the process.
 func TestANodeWhoseDiskFailsUsesTheOthers(t *testing.T) {
 	t.Parallel()
@@ -113,7 +139,6 @@ func TestANodeWhoseDiskFailsUsesTheOthers(t *testing.T) {
 		n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
 		member := filepath.Join(n1.dir, "etcd") // the node watches the disk of the directory above
 		n1.mountSmallDisk(t, member)
-		n1.peering.Problems = health.New(zap.NewNop())
 		all := []*testNode{n1, n2, n3}
 		for _, n := range all {
 			n.open()
@@ -123,12 +148,7 @@ func TestANodeWhoseDiskFailsUsesTheOthers(t *testing.T) {
 		}
 		leave(t, member, 0)
 		began := time.Now()
-		for i := 0; !n1.peering.Problems.Has(health.MemberFailed); i++ {
-			_, _ = n2.Put(t.Context(), proto.NewKey("t", proto.KindDocument, "b"), make([]byte, 1<<20), store.PutOptions{TTL: store.Forever})
-			if time.Since(began) > 20*time.Second {
-				t.Fatal("the member does not fail")
-			}
-		}
+		n1.awaitFailure(func() { n2.awaitPut("b", strings.Repeat("b", 1<<20)) })
 		for _, n := range all {
 			n.awaitPut("a", n.peering.Node)
 		}
@@ -161,6 +181,38 @@ func TestCallsThatWaitForAMemberEndWhenItFails(t *testing.T) {
 	})
 }
 
+// Here the goroutine fails that applies the log. Other goroutines of etcd go on giving it work.
+func TestANodeThatCannotSaveASnapshotUsesTheOthers(t *testing.T) {
+	t.Parallel()
+	disktest.Run(t, func(t *testing.T, _ string) {
+		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
+		n1, n2 := nodes[0], nodes[1]
+		if err := os.RemoveAll(filepath.Join(n1.dir, "etcd", "member", "snap")); err != nil {
+			t.Fatal(err)
+		}
+		n1.awaitFailure(func() {
+			for range 50 { // a member saves a snapshot after 1,000 writes
+				n2.awaitPut("a", "before")
+			}
+		})
+		n1.awaitPut("a", "after")
+		n2.want("a", "after")
+		n1.close()
+		exitIfPassed(t)
+	})
+}
+
+// awaitFailure calls write until the member of the node has failed.
+func (n *testNode) awaitFailure(write func()) {
+	n.cluster.t.Helper()
+	within(n.cluster.t, time.Minute, func() string {
+		if write(); !n.peering.Problems.Has(health.MemberFailed) {
+			return "the member does not fail"
+		}
+		return ""
+	})
+}
+
 // exitIfPassed ends the process before TestMain finds the goroutines of a failed member. They never end.
 func exitIfPassed(t *testing.T) {
 	if !t.Failed() {
@@ -175,7 +227,7 @@ func TestANodeAloneWithAFullDiskAnswersReads(t *testing.T) {
 		n := newCluster(t).node("n1")
 		n.mountSmallDisk(t, n.dir)
 		n.open()
-		n.put("a", "before")
+		n.awaitPut("a", "before")
 		release := leave(t, n.dir, 100<<20)
 		key := proto.NewKey("t", proto.KindDocument, "a")
 		put := func() error {

@@ -1,7 +1,6 @@
 package embedded
 
 import (
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -18,7 +17,7 @@ func quiet(logger *zap.Logger) *zap.Logger {
 }
 
 // survive returns a logger for a member of etcd in this process. Where etcd would end the process, for example because the disk is
-// full, the logger calls failed and ends only the goroutine. The member is then lost until the process starts again.
+// full, the logger calls failed and blocks the goroutine for ever. The member is then lost until the process starts again.
 func survive(logger *zap.Logger, failed func(reason string)) *zap.Logger {
 	return logger.WithOptions(zap.WithFatalHook(fatalHook(failed)), zap.WithPanicHook(fatalHook(failed)))
 }
@@ -37,7 +36,7 @@ func (failed fatalHook) OnWrite(entry *zapcore.CheckedEntry, fields []zapcore.Fi
 		reason += ": " + cause
 	}
 	failed(reason)
-	runtime.Goexit()
+	select {} // runtime.Goexit would run the deferred calls of etcd, and its other goroutines would then panic
 }
 
 // quietCore writes the log lines of etcd at a lower level:

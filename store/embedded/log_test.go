@@ -3,6 +3,7 @@ package embedded
 import (
 	"errors"
 	"net"
+	"runtime"
 	"testing"
 
 	"go.uber.org/zap"
@@ -32,16 +33,18 @@ func TestTheLogOfEtcdIsQuiet(t *testing.T) {
 	}
 }
 
-func TestAFatalErrorOfEtcdEndsOnlyItsGoroutine(t *testing.T) {
+func TestAFatalErrorOfEtcdDoesNotEndTheProcess(t *testing.T) {
 	core, logs := observer.New(zap.WarnLevel)
 	reasons := make(chan string, 1)
-	logger := survive(quiet(zap.New(core)), func(reason string) { reasons <- reason })
+	logger := survive(quiet(zap.New(core)), func(reason string) {
+		reasons <- reason
+		runtime.Goexit() // else the goroutine would stay for ever
+	})
 	for _, end := range []func(string, ...zap.Field){logger.Fatal, logger.Panic} {
 		ended := make(chan bool)
 		go func() {
 			defer close(ended)
 			end("cannot save", zap.Error(errors.New("no space left on device")))
-			t.Error("it goes on")
 		}()
 		<-ended
 		if reason := <-reasons; reason != "cannot save: no space left on device" {

@@ -38,6 +38,9 @@ type member struct {
 // InitialCluster has it. It is only used if there is no data yet. state is embed.ClusterStateFlagNew for the first member, else
 // ClusterStateFlagExisting.
 func (s *Store) startMember(peers, token, state string) (*member, error) {
+	if s.room.lost.Load() { // the failed member still locks the files
+		return nil, errMemberFailed
+	}
 	trusted := s.trusted()
 	certificates, err := writeCertificates(s.dir, s.peering.Secrets())
 	if err != nil {
@@ -68,24 +71,22 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 		fail()
 	})
 	config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger)
-	started := make(chan error, 1)
-	var etcd *embed.Etcd
-	go func() { // survive may end this goroutine
-		var err error
-		etcd, err = embed.StartEtcd(config)
-		started <- err
-	}()
-	select {
-	case err = <-started:
-	case <-failed:
-		err = errMemberFailed
-	}
+	m := &member{failed: failed, trusted: trusted}
+	err = m.do(func() (err error) {
+		defer func() {
+			if cause := recover(); cause != nil { // the files stay locked, so a second start would hang
+				logger.Fatal(fmt.Sprint(cause))
+			}
+		}()
+		if m.etcd, err = embed.StartEtcd(config); err == nil {
+			m.client = m.newClient()
+			s.listener.serve(m.etcd.Server, logger)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("start the store: %w", err)
 	}
-	s.listener.serve(etcd.Server, logger)
-	m := &member{etcd: etcd, failed: failed, trusted: trusted}
-	m.client = m.newClient()
 	return m, nil
 }
 
@@ -139,7 +140,7 @@ func (m *member) peers(known []peer) []peer {
 	return peers
 }
 
-// close hands the leadership over, if the member has it, and stops the member. A member that has failed is left alone.
+// close hands the leadership over, if the member has it, and stops the member. A member that has failed is only silenced.
 func (m *member) close() {
 	closed := make(chan struct{})
 	go func() {
@@ -150,5 +151,6 @@ func (m *member) close() {
 	select {
 	case <-closed:
 	case <-m.failed:
+		m.etcd.Server.PauseSending() // else the other members would still take it for the leader
 	}
 }

@@ -60,7 +60,7 @@ func TestALostVoterJoinsTheStoreThatWasRecovered(t *testing.T) {
 	learner.recover()
 	learner.open()
 	learner.awaitText("asks the others whether they have newer data")
-	within(t, 20*time.Second, func() string { return text(learner.tryPut("a", "2")) })
+	learner.awaitPut("a", "2")
 	voter.open()
 	voter.awaitValue("a", "2")
 	voter.put("a", "3")
@@ -73,13 +73,12 @@ func TestAVoterThatComesBackAloneServes(t *testing.T) {
 	voter, learner := pair(t)
 	voter.close()
 	learner.close()
-	voter.peering.Problems = health.New(zap.NewNop())
 	begun := time.Now()
 	voter.open()
 	if err := voter.tryPut("a", "2"); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("before it has asked the other node: %v", err)
 	}
-	within(t, 20*time.Second, func() string { return text(voter.tryPut("a", "2")) })
+	voter.awaitPut("a", "2")
 	t.Log("served after", time.Since(begun))
 	shown := func(want bool) {
 		t.Helper()
@@ -104,7 +103,7 @@ func TestAVoterStopsServingOldDataWhenItMeetsTheNewStore(t *testing.T) {
 	learner.close()
 	learner.recover()
 	voter.open()
-	within(t, 20*time.Second, func() string { return text(voter.tryPut("a", "old")) })
+	voter.awaitPut("a", "old")
 	learner.open()
 	learner.awaitValue("a", "1")
 	learner.put("a", "new")
@@ -177,11 +176,6 @@ func TestARecoveryThatWasBrokenOffCanBeRepeated(t *testing.T) {
 	n.awaitValue("a", "1")
 }
 
-func (n *testNode) tryPut(id, value string) error {
-	_, err := n.Put(n.cluster.t.Context(), proto.NewKey("t", proto.KindDocument, id), []byte(value), store.PutOptions{TTL: store.Forever})
-	return err
-}
-
 // awaitValue waits until the node reads this value.
 func (n *testNode) awaitValue(id, value string) {
 	t := n.cluster.t
@@ -192,11 +186,4 @@ func (n *testNode) awaitValue(id, value string) {
 		}
 		return ""
 	})
-}
-
-func text(err error) string {
-	if err == nil {
-		return ""
-	}
-	return err.Error()
 }

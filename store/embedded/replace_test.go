@@ -42,13 +42,19 @@ func TestANodeThatLostItsDirectoryJoinsAnew(t *testing.T) {
 		}
 		n.open()
 		n.want("a", strconv.Itoa(i))
-		within(t, 3*time.Minute, func() string { // the other nodes may not know yet that it has lost its data
-			if measured, here := n.measure(); !here || measured.Voters != 3 {
-				return fmt.Sprintf("%s is no voter yet: %t, %+v", n.peering.Node, here, measured)
-			}
-			return ""
-		})
+		n.awaitVoter() // the other nodes may not know yet that it has lost its data
 	}
+}
+
+// awaitVoter waits until the node is one of three voters.
+func (n *testNode) awaitVoter() {
+	n.cluster.t.Helper()
+	within(n.cluster.t, 3*time.Minute, func() string {
+		if measured, here := n.measure(); !here || measured.Voters != 3 {
+			return fmt.Sprintf("%s is no voter yet: %t, %+v", n.peering.Node, here, measured)
+		}
+		return ""
+	})
 }
 
 // An operator copies the whole directory and not only the secret.

@@ -2,10 +2,12 @@ package embedded
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -43,6 +45,9 @@ func (s *Store) run(ctx context.Context, m *member, there func()) {
 		}
 		repair := s.beMember(ctx, m, there)
 		m = nil
+		if s.room.lost.Load() { // the failed member still has its files open
+			continue
+		}
 		if err := repair(); err != nil {
 			s.logger.Error("cannot change the data of this node", zap.Error(err))
 			_ = clock.Sleep(ctx, lookInterval)
@@ -62,6 +67,9 @@ func (s *Store) resume(ctx context.Context) *member {
 		return nil
 	}
 	m, err := s.startMember(s.peering.Node+"="+peerURL(s.peering.Address), "", embed.ClusterStateFlagExisting)
+	if errors.Is(err, syscall.ENOSPC) {
+		s.room.resting.Store(true) // use the other nodes until the disk has room
+	}
 	if err != nil {
 		s.logger.Error("this node cannot use its data", zap.Error(err))
 		return nil
@@ -92,7 +100,6 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		case <-stopped:
 			cancel()
 		case <-m.failed:
-			m.etcd.Server.PauseSending() // else the other members would still take it for the leader
 			cancel()
 		case <-ctx.Done():
 		}
@@ -125,9 +132,6 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		cancel()
 		upkeep.Wait()
 	}
-	if s.room.lost.Load() { // the member still has its files open
-		return func() error { return nil }
-	}
 	if newer != "" {
 		return func() error { return s.dropMember(newer) }
 	}
@@ -141,7 +145,7 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 			if len(moved) == 0 {
 				return nil
 			}
-			return readdress(s.dir, moved, quiet(s.logger))
+			return m.do(func() error { return readdress(s.dir, moved, m.etcd.GetLogger()) })
 		}
 	}
 }

@@ -148,9 +148,12 @@ func (s *Store) Measure() (store.Measures, bool) {
 	if m == nil {
 		return store.Measures{}, false
 	}
-	server := m.etcd.Server
-	return store.Measures{
-		FileBytes: server.Backend().Size(), UsedBytes: server.Backend().SizeInUse(),
-		Leads: server.Leader() == server.MemberID(), Voters: len(addresses(m.peers(nil), isVoter)),
-	}, true
+	measures, err := guard(m, func() (store.Measures, error) {
+		server := m.etcd.Server
+		return store.Measures{
+			FileBytes: server.Backend().Size(), UsedBytes: server.Backend().SizeInUse(),
+			Leads: server.Leader() == server.MemberID(), Voters: len(addresses(m.peers(nil), isVoter)),
+		}, nil
+	})
+	return measures, err == nil
 }

@@ -110,7 +110,7 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 			if missing == nil && number == p.number {
 				return result{revision: p.last}, nil
 			}
-			p.unsure = missing != nil
+			p.unsure = p.unsure || missing != nil
 			return result{}, p.failed(err)
 		case refused(err) != nil:
 			return result{}, p.failed(refused(err))
@@ -248,7 +248,7 @@ func (p *proposer) deleteOnly(batch []*write, full error) {
 			return err
 		})
 		if err != nil {
-			w.answer(fmt.Errorf("%w: %w", store.ErrAmbiguous, err))
+			w.answer(fmt.Errorf("%w: %v", store.ErrAmbiguous, err))
 			continue
 		}
 		w.answer(p.outcome(w, 0, result{answers: done.Responses}))
