@@ -27,7 +27,7 @@ func Run(t *testing.T, test func(t *testing.T, disk string)) {
 		return
 	}
 	again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=3m")
-	again.Env = append(os.Environ(), inside+"="+t.TempDir())
+	again.Env = append(os.Environ(), inside+"="+t.TempDir(), "TMPDIR="+t.TempDir()) // the process may end without cleaning up
 	again.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
 		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
