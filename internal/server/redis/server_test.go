@@ -8,11 +8,13 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 	"go.uber.org/zap/zaptest"
 
+	"klatch/internal/connqueue"
 	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
 	"klatch/internal/value"
@@ -39,6 +41,16 @@ type testClient struct {
 // start starts a server and returns its address. If password is not empty, clients must log in as the user app.
 func start(t *testing.T, password string, changes ...func(*Options)) string {
 	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	startOn(t, listener, password, changes...)
+	return listener.Addr().String()
+}
+
+func startOn(t *testing.T, listener net.Listener, password string, changes ...func(*Options)) {
+	t.Helper()
 	s := memory.New(memory.Options{})
 	values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
 	if err != nil {
@@ -56,10 +68,6 @@ func start(t *testing.T, password string, changes ...func(*Options)) string {
 	if password != "" {
 		options.Values = nil
 	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	server := New(options)
 	go server.Serve(listener)
 	t.Cleanup(func() {
@@ -68,7 +76,6 @@ func start(t *testing.T, password string, changes ...func(*Options)) string {
 		values.Close()
 		s.Close()
 	})
-	return listener.Addr().String()
 }
 
 func connect(t *testing.T, address string) *testClient {
@@ -91,7 +98,7 @@ func (c *testClient) expect(commands, want string) {
 	want = strings.ReplaceAll(want, " | ", "\r\n") + "\r\n"
 	got := make([]byte, len(want))
 	if n, err := io.ReadFull(c.answers, got); err != nil || string(got) != want {
-		c.t.Fatalf("%s: got %q, %v, want %q", commands, got[:n], err, want)
+		c.t.Fatalf("%.300s: got %q, %v, want %q", commands, got[:n], err, want)
 	}
 }
 
@@ -342,10 +349,18 @@ func TestATransactionChangesThousandsOfKeys(t *testing.T) {
 	c.expect("multi; "+encoded("mset"+numbered(" k%d v", 2000))+"expire k1999 100; exec; dbsize", "+OK | +QUEUED | +QUEUED | *2 | +OK | :1 | :2000")
 }
 
+// The clock is simulated: with the race detector, a busy machine needs longer for so many keys than a command may take.
 func TestDelTakesMoreKeysThanATransaction(t *testing.T) {
-	c := connect(t, start(t, ""))
-	c.expect(encoded("mset"+numbered(" k%d v", store.MaxChanges))+"set more v", "+OK | +OK")
-	c.expect(encoded("del more none"+numbered(" k%d", store.MaxChanges))+"dbsize", ":10001 | :0")
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		defer client.Close()
+		listener := connqueue.New(server.LocalAddr())
+		startOn(t, listener, "")
+		listener.Give(t.Context(), server)
+		c := &testClient{t, client, bufio.NewReader(client)}
+		c.expect(encoded("mset"+numbered(" k%d v", store.MaxChanges))+"set more v", "+OK | +OK")
+		c.expect(encoded("del more none"+numbered(" k%d", store.MaxChanges))+"dbsize", ":10001 | :0")
+	})
 }
 
 func TestACommandOverALimitChangesNothingAndFailsAlone(t *testing.T) {
