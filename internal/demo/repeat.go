@@ -13,11 +13,19 @@ import (
 type heldBody struct {
 	io.ReadCloser
 	touched atomic.Bool
+	ended   bool
 }
 
+// Read remembers the end of the body. A transport reads once more after the last byte. If the answer has begun by then, the server has
+// closed the body. The transport would take that error for a broken request, and cut the answer off.
 func (b *heldBody) Read(p []byte) (int, error) {
+	if b.ended {
+		return 0, io.EOF
+	}
 	b.touched.Store(true)
-	return b.ReadCloser.Read(p)
+	n, err := b.ReadCloser.Read(p)
+	b.ended = err == io.EOF
+	return n, err
 }
 
 func (b *heldBody) Close() error {
