@@ -72,12 +72,12 @@ func (d *diskTier) run(ctx context.Context, logger *zap.Logger) {
 		select {
 		case one := <-d.queue:
 			err := d.write(ctx, one)
-			d.queued.Add(-one.size())
 			if err == nil {
 				d.written.Add(1)
 			} else {
 				d.dropped.Add(1)
 			}
+			d.queued.Add(-one.size())
 			if (err != nil) != failing {
 				if failing = err != nil; failing {
 					logger.Warn("cannot write responses to the disk; they stay in memory", zap.Error(err))

@@ -42,6 +42,7 @@ func (p *Proxy) run(m *miss, f *flight, out *http.Request) {
 		f.kept = p.receive(m, f, r)
 	default:
 		cancel()
+		p.flights.close(f)
 		f.finish(result, err)
 	}
 }
@@ -221,6 +222,7 @@ func (p *Proxy) receive(m *miss, f *flight, r *streamingResponse) (kept *object)
 		} else {
 			p.keep(m.key, kept)
 		}
+		p.flights.close(f)
 		return kept
 	})
 	if r.body.exceeds(p.opts.MaxObject) {

@@ -103,7 +103,8 @@ func (f *flights) get(key flightKey) *flight {
 	return f.open[key]
 }
 
-// close stops other requests from joining a flight.
+// close stops other requests from joining a flight. Call it before a client has the whole response. Else its next request could join
+// the same flight, and a reload would get the old page.
 func (f *flights) close(one *flight) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

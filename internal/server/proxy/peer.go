@@ -142,8 +142,9 @@ func (p *Proxy) Answer(from, method string, body []byte) (reply []byte, handled 
 // serveToPeer returns the reply to a node that asks for an object. If this node is still fetching the object, the reply is
 // replyLater. The object then follows by methodGive.
 func (p *Proxy) serveToPeer(to string, q question) []byte {
-	stored := p.storedForPeer(q)
+	// A flight stores its object before it closes. So in this order, one of the two is found.
 	f := cmp.Or(p.flights.get(flightKey{cacheKey: q.cacheKey(), variant: q.Variant}), p.flights.get(flightKey{cacheKey: q.cacheKey()}))
+	stored := p.storedForPeer(q)
 	if f == nil || stored[0] == replyObject || f.epoch < q.Epoch && !p.aliveSince(f.epoch, q.cacheKey(), &httpcache.Response{}) {
 		return stored
 	}
