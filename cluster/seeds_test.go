@@ -12,7 +12,7 @@ import (
 
 func TestDeadSeedIsJoinedWhenItAppears(t *testing.T) {
 	t.Parallel()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	free, err := net.Listen("tcp", "127.0.0.2:0") // on 127.0.0.1, the node of another test could take the port
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -275,7 +275,7 @@ func TestPeopleWhoLookForFaultsSeeNoSecrets(t *testing.T) {
 	address := start(t, "")
 	c, watching := connect(t, address), connect(t, address)
 	watching.expect("monitor", "+OK")
-	c.expect("set sess:secretname secretvalue; slowlog len", "+OK | :0")
+	c.expect("set sess:secretname secretvalue; slowlog reset; slowlog len", "+OK | +OK | :0")
 	line, err := watching.answers.ReadString('\n')
 	if err != nil || strings.Contains(line, "secret") || !strings.Contains(line, "set sess:") {
 		t.Errorf("%q, %v", line, err)
