@@ -76,6 +76,11 @@ func readID(memberDir string) (uint64, error) {
 		if err := decoder.Decode(&record); err != nil {
 			return 0, fmt.Errorf("read %s: %w", file.Name(), err)
 		}
+		// The checksum runs on across segments. Once etcd has purged the first segment, the oldest one no longer
+		// starts from zero, but from the value in its first record.
+		if record.GetType() == wal.CrcType {
+			decoder.UpdateCRC(record.GetCrc())
+		}
 	}
 	var self etcdserverpb.Metadata
 	if err := pb.Unmarshal(record.Data, &self); err != nil {

@@ -1,0 +1,89 @@
+package embedded_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"klatch/internal/testkit"
+)
+
+// age writes until etcd has taken a snapshot and purged the first WAL segment of the node. The segments have their
+// production size, 64 MB, and etcd purges every 30 seconds.
+func (n *testNode) age() {
+	t := n.cluster.t
+	t.Helper()
+	large := strings.Repeat("x", 500_000)
+	for range 400 {
+		n.awaitPut("large", large)
+	}
+	within(t, 3*time.Minute, func() string {
+		var writers sync.WaitGroup
+		for i := range 4 {
+			writers.Go(func() { _ = n.tryPut(fmt.Sprint("small", i), "1") }) // only the number of log entries matters
+		}
+		writers.Wait()
+		first, err := filepath.Glob(filepath.Join(n.dir, "etcd", "member", "wal", "0000000000000000-*.wal"))
+		if err != nil || len(first) > 0 {
+			return fmt.Sprintf("first WAL segment = %v, %v, want it purged", first, err)
+		}
+		return ""
+	})
+}
+
+// Each step reads the files of a stopped member, which look different once the log no longer starts at its beginning.
+func TestStoreRestartsAfterWALPurge(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	c := newCluster(t)
+	n1 := c.node("n1")
+	n1.open()
+	n1.age()
+	n1.put("a", "aged")
+
+	t.Log("restart of a single node")
+	n1.close()
+	n1.open()
+	n1.want("a", "aged")
+
+	t.Log("two nodes join from a snapshot, then a rolling restart")
+	nodes := []*testNode{n1, c.node("n2"), c.node("n3")}
+	nodes[1].open()
+	nodes[2].open()
+	for _, n := range nodes {
+		n.awaitText(allThree)
+	}
+	for _, n := range nodes {
+		n.close()
+		n.open()
+		n.awaitText(allThree)
+		n.want("a", "aged")
+	}
+
+	t.Log("full stop, and a start at new addresses")
+	for _, step := range []func(*testNode){(*testNode).close, (*testNode).move, (*testNode).open} {
+		for _, n := range nodes {
+			step(n)
+		}
+	}
+	for _, n := range nodes {
+		n.awaitText(allThree)
+		n.want("a", "aged")
+	}
+
+	t.Log("recovery from the aged node")
+	n1.put("a", "last")
+	for _, n := range nodes {
+		n.close()
+	}
+	n1.recover()
+	for _, n := range nodes {
+		n.open()
+	}
+	for _, n := range nodes {
+		n.awaitValue("a", "last")
+	}
+}
