@@ -93,6 +93,7 @@ share one store, which has every change before it is answered. Nodes tell each o
 
 Start with: klatch demo`,
 		Example:       "  klatch demo\n  klatch serve --config /etc/klatch.yaml\n  klatch status",
+		Version:       release,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          noArguments,
@@ -108,11 +109,27 @@ Start with: klatch demo`,
 		}
 		return usageError{fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath())}
 	})
-	root.AddCommand(
-		newServe(), newInit(), newDemo(), newStatus(), newTop(), newLogs(), newHealth(), newMembers(), newJoin(), newDrain(), newLeave(), newForget(),
-		newSession(), newTenant(), newPurge(), newStore(), newRedis(), newToken(), newKeyring(), newCheck(), newBench(), newVersion(), newManual(),
-	)
+	root.SetVersionTemplate(versionLine())
+	root.Flags().Bool("version", false, "print the version") // declared here, or cobra would also take -v
+	addGroup(root, "Run nodes", newDemo(), newInit(), newServe())
+	addGroup(root, "Monitor a cluster", newStatus(), newTop(), newLogs(), newHealth(), newCheck())
+	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain(), newLeave(), newForget())
+	addGroup(root, "Manage data", newSession(), newTenant(), newPurge(), newStore(), newRedis())
+	addGroup(root, "Manage credentials", newToken(), newKeyring())
+	other := addGroup(root, "Other commands", newBench(), newVersion(), newManual())
+	root.SetHelpCommandGroupID(other)
+	root.SetCompletionCommandGroupID(other)
 	return root
+}
+
+// addGroup adds commands that the help lists under a title, and returns the group's ID.
+func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) string {
+	root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+	}
+	root.AddCommand(commands...)
+	return title
 }
 
 // noArguments returns an error if there are arguments. For a mistyped command, the error suggests the nearest command.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -25,4 +26,24 @@ func TestASignalThatIsSentTwiceDoesNotCutTheDrainShort(t *testing.T) {
 			t.Error("a second signal does not end the process")
 		}
 	})
+}
+
+func TestVersionFlagMatchesVersionCommand(t *testing.T) {
+	want := "klatch " + release + " (" + runtime.Version() + ")\n"
+	for _, arg := range []string{"version", "--version"} {
+		if got, err := run(t, arg); got != want || err != nil {
+			t.Errorf("klatch %s = %q, %v; want %q", arg, got, err, want)
+		}
+	}
+}
+
+func TestRootGroupsEveryCommand(t *testing.T) {
+	root := newRoot()
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	for _, cmd := range root.Commands() {
+		if !root.ContainsGroup(cmd.GroupID) {
+			t.Errorf("klatch %s has group %q, want one that addGroup created", cmd.Name(), cmd.GroupID)
+		}
+	}
 }
