@@ -40,7 +40,7 @@ func New(node *klatch.Node) *Casino { return &Casino{node: node, once: node.Once
 type player struct {
 	Name    string `json:"name"`
 	Balance int    `json:"balance"`
-	Issued  int    `json:"issued"` // the chips that the player got from SavePlayer and AdjustBalance
+	Issued  int    `json:"issued"` // the chips that the player got from SavePlayer, AdjustBalance and Refill
 	Table   string `json:"table"`  // where the player sat down last
 }
 
@@ -87,7 +87,7 @@ func changePlayer(tx *klatch.Tx, id string, change func(*player)) error {
 	case p.Name == "":
 		return errNoPlayer
 	case p.Balance < 0:
-		return Refusal("the player has not enough chips")
+		return errNoChips
 	case players == nil:
 		players = map[string]player{}
 	}
@@ -110,11 +110,19 @@ func (c *Casino) changeTable(tx *klatch.Tx, name string, change func(*game) erro
 		return err
 	}
 	for _, seat := range g.Seats {
-		if seat.due == 0 {
+		if seat.due == 0 && seat.needs == 0 {
 			continue
 		}
-		if err := changePlayer(tx, seat.Player, func(p *player) { p.Balance += seat.due }); err != nil {
+		covered := false
+		err := changePlayer(tx, seat.Player, func(p *player) {
+			covered = p.Balance >= seat.needs
+			p.Balance += seat.due
+		})
+		if err != nil {
 			return err
+		}
+		if !covered {
+			return errNoChips
 		}
 	}
 	if g.Turn == nil {
@@ -147,9 +155,24 @@ func (c *Casino) Tables(ctx context.Context) ([]string, error) {
 	return decode[[]string](c.node.Documents().Get(ctx, tablesID))
 }
 
+// readGames returns the state of all tables.
+func readGames(tx *klatch.Tx) ([]game, error) {
+	names, err := decode[[]string](tx.Get(tablesID))
+	if err != nil {
+		return nil, err
+	}
+	games := make([]game, len(names))
+	for i, name := range names {
+		if games[i], err = decode[game](tx.Get(tableID(name))); err != nil {
+			return nil, err
+		}
+	}
+	return games, nil
+}
+
 // Chips says where the chips of the casino are.
 type Chips struct {
-	Issued  int `json:"issued"`  // what SavePlayer and AdjustBalance have put into the casino
+	Issued  int `json:"issued"`  // what SavePlayer, AdjustBalance and Refill have put into the casino
 	Players int `json:"players"` // what the players have
 	Bets    int `json:"bets"`    // what lies on the tables
 	House   int `json:"house"`   // what the house has won; negative if it has lost
@@ -171,15 +194,11 @@ func (c *Casino) Chips(ctx context.Context) (Chips, error) {
 				chips.Players += p.Balance
 			}
 		}
-		tables, err := decode[[]string](tx.Get(tablesID))
+		games, err := readGames(tx)
 		if err != nil {
 			return err
 		}
-		for _, name := range tables {
-			g, err := decode[game](tx.Get(tableID(name)))
-			if err != nil {
-				return err
-			}
+		for _, g := range games {
 			chips.Bets += g.bets()
 			chips.House += g.House
 		}

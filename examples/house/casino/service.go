@@ -10,6 +10,7 @@ import (
 
 const (
 	errNoPlayer = Refusal("there is no such player")
+	errNoChips  = Refusal("the player does not have enough chips")
 	errNoTable  = Refusal("there is no such table")
 )
 
@@ -65,6 +66,34 @@ func (c *Casino) AdjustBalance(ctx context.Context, op Operation, playerID strin
 			p.Issued += adjust
 			p.Balance += adjust
 		})
+	})
+}
+
+// Refill issues chips to a player who cannot afford the minimum bet and has no chips on any table. The check and the
+// change are one transaction, so only one of several parallel refills succeeds.
+func (c *Casino) Refill(ctx context.Context, op Operation, playerID string, chips int) error {
+	return c.apply(ctx, op, func(tx *klatch.Tx) error {
+		games, err := readGames(tx) // all of them: a hand stays in play after its player has moved to another table
+		if err != nil {
+			return err
+		}
+		owned := 0
+		for _, g := range games {
+			for _, seat := range g.Seats {
+				if seat.Player == playerID {
+					owned += seat.bets()
+				}
+			}
+		}
+		err = changePlayer(tx, playerID, func(p *player) {
+			owned += p.Balance
+			p.Issued += chips
+			p.Balance += chips
+		})
+		if err == nil && owned >= MinBet {
+			return Refusal("the player still has chips")
+		}
+		return err
 	})
 }
 

@@ -31,7 +31,26 @@ type Seat struct {
 	Missed int    `json:"missed"` // rounds without a bet
 	Left   bool   `json:"left"`   // has left during the round
 
-	due int // chips that the player must still get from the table, or pay if it is negative
+	due   int // chips that the player must still get from the table, or pay if it is negative
+	needs int // the balance that covers the player's stakes before they win anything
+}
+
+// stake moves chips from the player to the table. The player must have them now: if winnings of the same move counted,
+// only a losing move would be refused.
+func (s *Seat) stake(chips int) {
+	s.due -= chips
+	s.needs = max(s.needs, -s.due)
+}
+
+// bets returns the chips that the seat has on the table.
+func (s *Seat) bets() int {
+	sum := s.Bet
+	for _, hand := range s.Hands {
+		if hand.Result == "" {
+			sum += hand.Bet
+		}
+	}
+	return sum
 }
 
 // Hand is the cards of the dealer, or the cards of a player for one bet.
@@ -127,7 +146,7 @@ func (g *game) bet(seat *Seat, chips int) error {
 	if g.Turn == nil && g.bets() == 0 {
 		g.Until = g.now.Add(betTime)
 	}
-	seat.due += seat.Bet - chips
+	seat.stake(chips - seat.Bet)
 	seat.Bet = chips
 	return nil
 }
@@ -184,11 +203,11 @@ func (g *game) play(seat *Seat, move Move) error {
 	case Hit:
 		g.draw(hand)
 	case Double:
-		seat.due -= hand.Bet
+		seat.stake(hand.Bet)
 		hand.Bet *= 2
 		g.draw(hand)
 	case Split:
-		seat.due -= hand.Bet
+		seat.stake(hand.Bet)
 		seat.Hands = []Hand{{Bet: hand.Bet, Cards: hand.Cards[:1:1]}, {Bet: hand.Bet, Cards: hand.Cards[1:]}}
 		g.draw(&seat.Hands[0])
 		g.draw(&seat.Hands[1])
@@ -269,12 +288,7 @@ func (g *game) goOn() {
 func (g *game) bets() int {
 	sum := 0
 	for _, seat := range g.Seats {
-		sum += seat.Bet
-		for _, hand := range seat.Hands {
-			if hand.Result == "" {
-				sum += hand.Bet
-			}
-		}
+		sum += seat.bets()
 	}
 	return sum
 }

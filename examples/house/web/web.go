@@ -164,7 +164,7 @@ func (s site) play(w http.ResponseWriter, r *http.Request) {
 	case "deal":
 		err = s.casino.StartGame(ctx, op, player, table)
 	case "refill":
-		err = s.casino.AdjustBalance(ctx, op, player, gift)
+		err = s.casino.Refill(ctx, op, player, gift)
 	default:
 		err = s.casino.Play(ctx, op, player, casino.Move(do))
 	}

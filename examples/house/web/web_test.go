@@ -140,3 +140,11 @@ func TestOnlyADemoHasPlugs(t *testing.T) {
 		t.Errorf("status %d", response.StatusCode)
 	}
 }
+
+func TestPlayRefusesRefillWhilePlayerHasChips(t *testing.T) {
+	ann := visit(t, open(t))
+	ann.until(func(news) bool { return true })
+	if got := ann.play("1", "refill"); got != http.StatusConflict {
+		t.Errorf("refill with %d chips: status %d, want %d", gift, got, http.StatusConflict)
+	}
+}

@@ -193,6 +193,9 @@ function showTable(table) {
 	const focused = document.activeElement;
 	for (const button of document.querySelectorAll("#table [data-do]")) {
 		button.hidden = !(allowed[button.dataset.do] || moves.includes(button.dataset.do));
+		if (["double", "split"].includes(button.dataset.do) && !button.hidden) {
+			button.disabled = news.chips < seat.hands[table.turn.hand].bet;
+		}
 		if (button.dataset.bet) {
 			button.disabled = purse < button.dataset.bet;
 			button.setAttribute("aria-pressed", seat?.bet == button.dataset.bet);
