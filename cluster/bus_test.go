@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -18,7 +19,6 @@ import (
 )
 
 func TestLostBatchIsRepaired(t *testing.T) {
-	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		next string // an item after the lost one; if it is empty, only a heartbeat can show that a batch was lost
@@ -27,77 +27,68 @@ func TestLostBatchIsRepaired(t *testing.T) {
 		{"the last one", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
-			network := newFaultyTransport(t)
-			rarely := func(o *Options) { o.syncInterval = time.Hour }
-			a := startNode(t, "a", func(o *Options) { rarely(o); o.Transport = network })
-			b := startNode(t, "b", func(o *Options) { rarely(o); seeds(a)(o) })
-			introduced(t, a, b)
+			simulate(t, func(t *testing.T, network *testNetwork) {
+				rarely := func(o *Options) { o.syncInterval = time.Hour }
+				a := network.start(t, "a", rarely)
+				b := network.start(t, "b", func(o *Options) { rarely(o); seeds(a)(o) })
+				introduced(t, a, b)
 
-			network.loseNext("s/lost")
-			a.say("lost")
-			eventually(t, "the batch is sent", func() bool { return a.Stats().BatchesSent == 1 })
-			if tt.next != "" {
-				a.say(tt.next)
-			}
-			eventually(t, "b hears what was lost", func() bool { return b.heard("a", "lost") })
-			if stats := b.Stats(); stats.Repairs != 1 || b.fenced(FenceGap) != 0 {
-				t.Errorf("%d repairs and fences %v, want one repair and no fence", stats.Repairs, b.allFences())
-			}
+				a.faults.drop("s/lost")
+				a.say("lost")
+				eventually(t, "the batch is sent", func() bool { return a.Stats().BatchesSent == 1 })
+				if tt.next != "" {
+					a.say(tt.next)
+				}
+				eventually(t, "b hears what was lost", func() bool { return b.heard("a", "lost") })
+				if stats := b.Stats(); stats.Repairs != 1 || b.fenced(FenceGap) != 0 {
+					t.Errorf("%d repairs and fences %v, want one repair and no fence", stats.Repairs, b.allFences())
+				}
+			})
 		})
 	}
 }
 
 func TestLostLastBatchBeforeTheLeaveIsRepairedOrBehindTheFence(t *testing.T) {
-	t.Parallel()
-	network := newFaultyTransport(t)
-	a := startNode(t, "a", func(o *Options) { o.Transport = network; o.syncInterval = time.Hour })
-	b := startNode(t, "b", func(o *Options) { seeds(a)(o); o.syncInterval = time.Hour })
-	introduced(t, a, b)
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", func(o *Options) { o.syncInterval = time.Hour })
+		b := network.start(t, "b", func(o *Options) { seeds(a)(o); o.syncInterval = time.Hour })
+		introduced(t, a, b)
 
-	network.loseNext("s/lost")
-	a.say("lost")
-	if err := a.Leave(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "b has it again or raises the fence", func() bool { return b.heard("a", "lost") || b.fenced(FenceGap) == 1 })
+		a.faults.drop("s/lost")
+		a.say("lost")
+		if err := a.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "b has it again or raises the fence", func() bool { return b.heard("a", "lost") || b.fenced(FenceGap) == 1 })
+		if a.faults.dropped.Load() == 0 {
+			t.Error("dropped 0 packets, want at least 1")
+		}
+	})
 }
 
 func TestOverflowingQueueMakesPeersRaiseTheFence(t *testing.T) {
-	t.Parallel()
-	network := newFaultyTransport(t)
-	a := startNode(t, "a", func(o *Options) { o.Transport = network })
-	b := startNode(t, "b", seeds(a))
-	introduced(t, a, b)
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", nil)
+		b := network.start(t, "b", seeds(a))
+		introduced(t, a, b)
 
-	items := make([]proto.Item, maxQueued)
-	for i := range items {
-		items[i] = invalidate("x")
-	}
-	taken := func() bool {
-		a.sender.mu.Lock()
-		defer a.sender.mu.Unlock()
-		return len(a.sender.queue) == 0
-	}
-	network.hold.Lock()
-	a.say("held up")
-	for began := time.Now(); !taken(); time.Sleep(time.Millisecond) {
-		if time.Since(began) > time.Second { // the sender was held up by a heartbeat, before it could take the queue
-			network.hold.Unlock()
-			eventually(t, "the sender takes the queue", taken)
-			network.hold.Lock()
-			a.say("held up")
-			began = time.Now()
+		items := make([]proto.Item, maxQueued)
+		for i := range items {
+			items[i] = invalidate("x")
 		}
-	}
-	a.Publish(items...)
-	a.say("one too many")
-	network.hold.Unlock()
+		release := a.faults.hold()
+		a.say("held up")
+		time.Sleep(linger) // the sender takes the item from the queue, and blocks
+		synctest.Wait()
+		a.Publish(items...)
+		a.say("one too many")
+		release()
 
-	eventually(t, "b raises the fence", func() bool { return b.fenced(FenceGap) > 0 })
-	if drops := a.Stats().SendDrops; drops != 1 {
-		t.Errorf("%d items were dropped, want 1", drops)
-	}
+		eventually(t, "b raises the fence", func() bool { return b.fenced(FenceGap) > 0 })
+		if drops := a.Stats().SendDrops; drops != 1 {
+			t.Errorf("%d items were dropped, want 1", drops)
+		}
+	})
 }
 
 // quietReceiver returns a receiver without a running goroutine. The test calls the receiver's methods itself.
@@ -267,97 +258,106 @@ func (discard) Apply(proto.Origin, proto.Item) {}
 func (discard) Fence(string)                   {}
 
 func TestConfirmWaitsForEveryPeerAndNamesThoseThatAreSilent(t *testing.T) {
-	t.Parallel()
-	a := startNode(t, "a", nil)
-	b := startNode(t, "b", seeds(a))
-	network := newFaultyTransport(t)
-	c := startNode(t, "c", func(o *Options) { seeds(a)(o); o.Transport = network })
-	introduced(t, a, b, c)
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", nil)
+		b := network.start(t, "b", seeds(a))
+		c := network.start(t, "c", seeds(a))
+		introduced(t, a, b, c)
 
-	if unconfirmed := a.Confirm(t.Context(), invalidate("1")); len(unconfirmed) != 0 {
-		t.Fatalf("unconfirmed by %v, want none", unconfirmed)
-	}
-	if !b.heard("a", "1") || !c.heard("a", "1") {
-		t.Error("confirmed by a peer that has not applied it")
-	}
+		if unconfirmed := a.Confirm(t.Context(), invalidate("1")); len(unconfirmed) != 0 {
+			t.Fatalf("unconfirmed by %v, want none", unconfirmed)
+		}
+		if !b.heard("a", "1") || !c.heard("a", "1") {
+			t.Error("confirmed by a peer that has not applied it")
+		}
 
-	network.hold.Lock() // blocks everything that c sends
-	unconfirmed := a.Confirm(t.Context(), invalidate("2"))
-	network.hold.Unlock()
-	if !slices.Equal(unconfirmed, []string{"c"}) {
-		t.Errorf("unconfirmed by %v, want c", unconfirmed)
-	}
+		release := c.faults.hold() // blocks everything that c sends
+		unconfirmed := a.Confirm(t.Context(), invalidate("2"))
+		release()
+		if !slices.Equal(unconfirmed, []string{"c"}) {
+			t.Errorf("unconfirmed by %v, want c", unconfirmed)
+		}
+	})
 }
 
 func TestConfirmedBatchThatWasLostIsRepairedMeanwhile(t *testing.T) {
-	t.Parallel()
-	network := newFaultyTransport(t)
-	a := startNode(t, "a", func(o *Options) { o.Transport = network; o.syncInterval = time.Hour })
-	b := startNode(t, "b", func(o *Options) { seeds(a)(o); o.syncInterval = time.Hour })
-	introduced(t, a, b)
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", func(o *Options) { o.syncInterval = time.Hour })
+		b := network.start(t, "b", func(o *Options) { seeds(a)(o); o.syncInterval = time.Hour })
+		introduced(t, a, b)
 
-	network.loseNext("s/lost")
-	if unconfirmed := a.Confirm(t.Context(), invalidate("lost")); len(unconfirmed) != 0 || !b.heard("a", "lost") {
-		t.Errorf("unconfirmed by %v; b has heard it: %v", unconfirmed, b.heard("a", "lost"))
-	}
+		a.faults.drop("s/lost")
+		unconfirmed := a.Confirm(t.Context(), invalidate("lost"))
+		if len(unconfirmed) != 0 || !b.heard("a", "lost") {
+			t.Errorf("unconfirmed by %v; b has heard it: %v", unconfirmed, b.heard("a", "lost"))
+		}
+		if a.faults.dropped.Load() == 0 {
+			t.Error("dropped 0 packets, want at least 1")
+		}
+	})
 }
 
 func TestAsk(t *testing.T) {
-	t.Parallel()
-	a := startNode(t, "a", nil)
-	b := startNode(t, "b", func(o *Options) {
-		seeds(a)(o)
-		o.Answer = func(ctx context.Context, from, method string, body []byte) ([]byte, error) {
-			switch method {
-			case "echo":
-				return append([]byte(from+" says "), body...), nil
-			case "hang":
-				<-ctx.Done()
-				return nil, ctx.Err()
-			default:
-				return nil, fmt.Errorf("unknown method %q", method)
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", nil)
+		b := network.start(t, "b", func(o *Options) {
+			seeds(a)(o)
+			o.Answer = func(ctx context.Context, from, method string, body []byte) ([]byte, error) {
+				switch method {
+				case "echo":
+					return append([]byte(from+" says "), body...), nil
+				case "hang":
+					<-ctx.Done()
+					return nil, ctx.Err()
+				default:
+					return nil, fmt.Errorf("unknown method %q", method)
+				}
 			}
+		})
+		introduced(t, a, b)
+
+		if got, err := a.Ask(t.Context(), "b", "echo", []byte("hello")); err != nil || string(got) != "a says hello" {
+			t.Errorf("got %q, %v", got, err)
+		}
+		_, err := a.Ask(t.Context(), "b", "sing", nil)
+		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), `unknown method "sing"`) {
+			t.Errorf("an unknown method: %v", err)
+		}
+		if _, err := b.Ask(t.Context(), "a", "echo", nil); !errors.Is(err, ErrRefused) {
+			t.Errorf("a node without Answer: %v", err)
+		}
+		if _, err := a.Ask(t.Context(), "c", "echo", nil); !errors.Is(err, ErrUnreachable) {
+			t.Errorf("an unknown member: %v", err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		if _, err := a.Ask(ctx, "b", "hang", nil); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a member that does not answer: %v", err)
 		}
 	})
-	introduced(t, a, b)
-
-	if got, err := a.Ask(t.Context(), "b", "echo", []byte("hello")); err != nil || string(got) != "a says hello" {
-		t.Errorf("got %q, %v", got, err)
-	}
-	if _, err := a.Ask(t.Context(), "b", "sing", nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), `unknown method "sing"`) {
-		t.Errorf("an unknown method: %v", err)
-	}
-	if _, err := b.Ask(t.Context(), "a", "echo", nil); !errors.Is(err, ErrRefused) {
-		t.Errorf("a node without Answer: %v", err)
-	}
-	if _, err := a.Ask(t.Context(), "c", "echo", nil); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("an unknown member: %v", err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, err := a.Ask(ctx, "b", "hang", nil); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("a member that does not answer: %v", err)
-	}
 }
 
 func TestAQuestionThatIsLostIsAskedAgain(t *testing.T) {
-	t.Parallel()
-	network := newFaultyTransport(t)
-	a := startNode(t, "a", func(o *Options) { o.Transport = network })
-	b := startNode(t, "b", func(o *Options) {
-		seeds(a)(o)
-		o.Answer = func(_ context.Context, from, _ string, body []byte) ([]byte, error) {
-			return append([]byte(from), body...), nil
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", nil)
+		b := network.start(t, "b", func(o *Options) {
+			seeds(a)(o)
+			o.Answer = func(_ context.Context, from, _ string, body []byte) ([]byte, error) {
+				return append([]byte(from), body...), nil
+			}
+		})
+		introduced(t, a, b)
+		for _, size := range []int{10, proto.MaxMessageBytes, 100 << 10} {
+			body := bytes.Repeat([]byte("x"), size)
+			a.faults.drop("who")
+			if got, err := a.Inquire(t.Context(), "b", "who", body); err != nil || string(got) != "a"+string(body) {
+				t.Errorf("%d bytes: got %d, %v", size, len(got), err)
+			}
+		}
+		if a.faults.dropped.Load() == 0 {
+			t.Error("dropped 0 packets, want at least 1")
 		}
 	})
-	introduced(t, a, b)
-	for _, size := range []int{10, proto.MaxMessageBytes, 100 << 10} {
-		body := bytes.Repeat([]byte("x"), size)
-		network.loseNext("who")
-		if got, err := a.Inquire(t.Context(), "b", "who", body); err != nil || string(got) != "a"+string(body) {
-			t.Errorf("%d bytes: got %d, %v", size, len(got), err)
-		}
-	}
 }
 
 func TestFullExchangeCarriesRecentNews(t *testing.T) {

@@ -53,54 +53,57 @@ func TestNewsReachesEveryoneInBothDirections(t *testing.T) {
 }
 
 func TestNewsThatDoesNotFitOneDatagramComesInSeveral(t *testing.T) {
-	t.Parallel()
-	a := startNode(t, "a", nil)
-	b := startNode(t, "b", seeds(a))
-	introduced(t, a, b)
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", nil)
+		b := network.start(t, "b", seeds(a))
+		introduced(t, a, b)
 
-	items := make([]proto.Item, 200)
-	for i := range items {
-		items[i] = invalidate(fmt.Sprintf("%0100d", i))
-	}
-	a.Publish(items...)
-	for i := range items {
-		eventually(t, "all items arrive", func() bool { return b.heard("a", fmt.Sprintf("%0100d", i)) })
-	}
-	if sent := a.Stats().BatchesSent; sent < 10 {
-		t.Errorf("%d items were sent in %d datagrams, but so many do not fit", len(items), sent)
-	}
+		items := make([]proto.Item, 200)
+		for i := range items {
+			items[i] = invalidate(fmt.Sprintf("%0100d", i))
+		}
+		a.Publish(items...)
+		for i := range items {
+			eventually(t, "all items arrive", func() bool { return b.heard("a", fmt.Sprintf("%0100d", i)) })
+		}
+		if sent := a.Stats().BatchesSent; sent < 10 {
+			t.Errorf("%d items were sent in %d datagrams, but so many do not fit", len(items), sent)
+		}
+	})
 }
 
 func TestFirstContactRaisesTheFenceOnce(t *testing.T) {
-	t.Parallel()
-	a := startNode(t, "a", nil)
-	a.say("before b was there")
-	b := startNode(t, "b", seeds(a))
-	introduced(t, a, b)
-	for i := range 20 {
-		a.say(fmt.Sprint(i))
-		b.say(fmt.Sprint(i))
-	}
-	eventually(t, "the last news arrives", func() bool { return a.heard("b", "19") && b.heard("a", "19") })
-
-	for _, n := range []*testNode{a, b} {
-		if got := n.allFences(); !slices.Equal(got, []string{FenceFirstContact}) {
-			t.Errorf("%s raised fences %v, want one first contact", n.name, got)
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", nil)
+		a.say("before b was there")
+		b := network.start(t, "b", seeds(a))
+		introduced(t, a, b)
+		for i := range 20 {
+			a.say(fmt.Sprint(i))
+			b.say(fmt.Sprint(i))
 		}
-	}
+		eventually(t, "the last news arrives", func() bool { return a.heard("b", "19") && b.heard("a", "19") })
+
+		for _, n := range []*testNode{a, b} {
+			if got := n.allFences(); !slices.Equal(got, []string{FenceFirstContact}) {
+				t.Errorf("%s raised fences %v, want one first contact", n.name, got)
+			}
+		}
+	})
 }
 
 func TestMembersThatHaveNotExchangedStatesGreetEachOther(t *testing.T) {
-	t.Parallel()
-	rarely := func(o *Options) { o.syncInterval = time.Hour }
-	a := startNode(t, "a", rarely)
-	b := startNode(t, "b", func(o *Options) { rarely(o); seeds(a)(o) })
-	introduced(t, a, b)
-	c := startNode(t, "c", func(o *Options) { rarely(o); seeds(b)(o) })
-	introduced(t, a, b, c)
-	if got := a.fenced(FenceFirstContact); got != 2 {
-		t.Errorf("a raised %d fences for first contacts, want one for each peer", got)
-	}
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		rarely := func(o *Options) { o.syncInterval = time.Hour }
+		a := network.start(t, "a", rarely)
+		b := network.start(t, "b", func(o *Options) { rarely(o); seeds(a)(o) })
+		introduced(t, a, b)
+		c := network.start(t, "c", func(o *Options) { rarely(o); seeds(b)(o) })
+		introduced(t, a, b, c)
+		if got := a.fenced(FenceFirstContact); got != 2 {
+			t.Errorf("a raised %d fences for first contacts, want one for each peer", got)
+		}
+	})
 }
 
 func TestStateSpreads(t *testing.T) {
@@ -119,25 +122,26 @@ func TestStateSpreads(t *testing.T) {
 }
 
 func TestLeaveRaisesNoFence(t *testing.T) {
-	t.Parallel()
-	a := startNode(t, "a", nil)
-	b := startNode(t, "b", seeds(a))
-	introduced(t, a, b)
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", nil)
+		b := network.start(t, "b", seeds(a))
+		introduced(t, a, b)
 
-	b.say("the last thing")
-	if err := b.Leave(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "a no longer lists b", func() bool { return len(a.Members()) == 1 })
-	if !a.heard("b", "the last thing") {
-		t.Error("what was queued before the leave did not arrive")
-	}
-	if got := a.allFences(); !slices.Equal(got, []string{FenceFirstContact}) {
-		t.Errorf("a raised fences %v, want none when a member leaves", got)
-	}
-	if _, err := b.Join(t.Context(), a.address()); !errors.Is(err, ErrClosed) {
-		t.Errorf("join after leave: %v, want ErrClosed", err)
-	}
+		b.say("the last thing")
+		if err := b.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "a no longer lists b", func() bool { return len(a.Members()) == 1 })
+		if !a.heard("b", "the last thing") {
+			t.Error("what was queued before the leave did not arrive")
+		}
+		if got := a.allFences(); !slices.Equal(got, []string{FenceFirstContact}) {
+			t.Errorf("a raised fences %v, want none when a member leaves", got)
+		}
+		if _, err := b.Join(t.Context(), a.address()); !errors.Is(err, ErrClosed) {
+			t.Errorf("join after leave: %v, want ErrClosed", err)
+		}
+	})
 }
 
 func TestVanishedMemberRaisesTheFence(t *testing.T) {
@@ -177,26 +181,27 @@ func TestRestartedNodeComesBackUnderANewAddress(t *testing.T) {
 }
 
 func TestSecondNodeOfOneNameIsReportedOnce(t *testing.T) {
-	t.Parallel()
-	a := startNode(t, "a", nil)
-	b := startNode(t, "b", seeds(a))
-	// If two live nodes have the same name, the node that was heard first keeps the name. So wait until a has heard b.
-	eventually(t, "a has a heartbeat from b", func() bool { return a.Trusted(time.Now()) && len(a.Members()) == 2 })
-	second := startNode(t, "b", seeds(a))
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", nil)
+		b := network.start(t, "b", seeds(a))
+		// If two live nodes have the same name, the node that was heard first keeps the name. So wait until a has heard b.
+		eventually(t, "a has a heartbeat from b", func() bool { return a.Trusted(time.Now()) && len(a.Members()) == 2 })
+		second := network.start(t, "b", seeds(a))
 
-	clashes := func() int { return a.logs.FilterMessageSnippet("two live nodes have the same name").Len() }
-	eventually(t, "a reports the clash", func() bool { return clashes() > 0 })
-	for range 5 {
-		if _, err := second.Join(t.Context(), a.address()); err != nil {
-			t.Fatal(err)
+		clashes := func() int { return a.logs.FilterMessageSnippet("two live nodes have the same name").Len() }
+		eventually(t, "a reports the clash", func() bool { return clashes() > 0 })
+		for range 5 {
+			if _, err := second.Join(t.Context(), a.address()); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if clashes() != 1 {
-		t.Errorf("a reported the clash %d times", clashes())
-	}
-	eventually(t, "the name stands for the earlier node again", func() bool {
-		m, _ := a.sees("b")
-		return m.Address == b.address()
+		if clashes() != 1 {
+			t.Errorf("a reported the clash %d times", clashes())
+		}
+		eventually(t, "the name stands for the earlier node again", func() bool {
+			m, _ := a.sees("b")
+			return m.Address == b.address()
+		})
 	})
 }
 

@@ -93,8 +93,16 @@ func TestNothingIsUnpacked(t *testing.T) {
 		eventually(t, name+" is refused as a stream", func() bool { return refused() > before })
 		tcp.Close()
 	}
-	if len(n.news) > 0 {
-		t.Errorf("heard %v", n.news)
+	// The same packet without compression is accepted, so the others were not refused for their encryption or format.
+	plain := append(bytes.Clone(label), sealed(t, key, user("plain"), []byte(defaultLabel))...)
+	if _, err := udp.Write(plain); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the uncompressed packet is applied", func() bool { return n.heard("b", "plain") })
+	n.recorder.mu.Lock()
+	defer n.recorder.mu.Unlock()
+	if len(n.news) != 1 {
+		t.Errorf("applied %v, want only the uncompressed packet", n.news)
 	}
 }
 

@@ -7,7 +7,9 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -98,8 +100,9 @@ func (r *recorder) allFences() []string {
 type testNode struct {
 	*Cluster
 	*recorder
-	name string
-	logs *observer.ObservedLogs
+	name   string
+	logs   *observer.ObservedLogs
+	faults *faultyTransport // nil on the real network
 }
 
 func (n *testNode) address() string {
@@ -190,15 +193,55 @@ func (o *origins) knowsNodeNow(name string) bool {
 	return false
 }
 
-// faultyTransport is the real network with faults. It loses each packet for which lose returns true. While hold is locked,
-// it blocks all packets.
-type faultyTransport struct {
-	*memberlist.NetTransport
-	mu   sync.Mutex // guards lose
-	lose func(packet []byte) bool
-	hold sync.RWMutex
+// simulate runs a test in virtual time. Use it when an assertion holds only if a message arrives before a timeout.
+func simulate(t *testing.T, test func(t *testing.T, network *testNetwork)) {
+	synctest.Test(t, func(t *testing.T) {
+		network := netsim.New(netsim.Options{Conditions: netsim.Conditions{Delay: time.Millisecond}})
+		t.Cleanup(func() {
+			network.Close()
+			time.Sleep(time.Minute) // memberlist does not wait for its goroutines
+		})
+		test(t, &testNetwork{Network: network})
+	})
 }
 
+// testNetwork is a simulated network that gives each node a new address.
+type testNetwork struct {
+	*netsim.Network
+	nodes int
+}
+
+// start is like startNode, but on the simulated network.
+func (s *testNetwork) start(t *testing.T, name string, change func(*Options)) *testNode {
+	t.Helper()
+	time.Sleep(time.Millisecond) // so that the nodes differ in their incarnations and start times
+	s.nodes++
+	transport, err := s.Transport(netsim.Addr(s.nodes))
+	if err != nil {
+		t.Fatal(err)
+	}
+	faults := &faultyTransport{Transport: transport}
+	n := startNode(t, name, func(o *Options) {
+		o.Transport = faults
+		if change != nil {
+			change(o)
+		}
+	})
+	n.faults = faults
+	return n
+}
+
+// faultyTransport drops or blocks the packets that a node sends.
+type faultyTransport struct {
+	memberlist.Transport
+	dropped atomic.Int64
+
+	mu       sync.Mutex // guards the fields below
+	lose     func(packet []byte) bool
+	released chan struct{} // if not nil, WriteTo waits until it is closed
+}
+
+// newFaultyTransport returns a transport on the real network.
 func newFaultyTransport(t testing.TB) *faultyTransport {
 	t.Helper()
 	transport, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
@@ -208,23 +251,37 @@ func newFaultyTransport(t testing.TB) *faultyTransport {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &faultyTransport{NetTransport: transport}
+	return &faultyTransport{Transport: transport}
 }
 
-func (f *faultyTransport) loseNext(content string) {
+// drop drops all packets that contain content.
+func (f *faultyTransport) drop(content string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lose = func(packet []byte) bool { return bytes.Contains(netsim.Decrypt(testKey, packet), []byte(content)) }
 }
 
-func (f *faultyTransport) WriteTo(p []byte, to string) (time.Time, error) {
-	f.hold.RLock()
-	defer f.hold.RUnlock()
+// hold blocks all packets until release is called.
+func (f *faultyTransport) hold() (release func()) {
 	f.mu.Lock()
-	lost := f.lose != nil && f.lose(p)
+	defer f.mu.Unlock()
+	released := make(chan struct{})
+	f.released = released
+	return func() { close(released) }
+}
+
+func (f *faultyTransport) WriteTo(p []byte, to string) (time.Time, error) {
+	f.mu.Lock()
+	lost, released := f.lose != nil && f.lose(p), f.released
+	if lost {
+		f.dropped.Add(1)
+	}
 	f.mu.Unlock()
+	if released != nil {
+		<-released
+	}
 	if lost {
 		return time.Now(), nil
 	}
-	return f.NetTransport.WriteTo(p, to)
+	return f.Transport.WriteTo(p, to)
 }

@@ -13,17 +13,14 @@ func withoutProbes(o *Options) { o.probeInterval = time.Hour }
 
 func TestAnEndedProcessIsKnownAtOnce(t *testing.T) {
 	t.Parallel()
-	a := startNode(t, "a", withoutProbes)
+	now := time.Now() // a's clock stands still, so no heartbeat is ever overdue: only the liveness connection can tell
+	a := startNode(t, "a", func(o *Options) { withoutProbes(o); o.Now = func() time.Time { return now } })
 	b := startNode(t, "b", func(o *Options) { seeds(a)(o); withoutProbes(o) })
 	introduced(t, a, b)
 	eventually(t, "both have a lifeline", func() bool { return a.lifelinesHeld() == 1 && b.lifelinesHeld() == 1 })
 
-	began := time.Now()
 	b.Close()
 	eventually(t, "b has vanished", func() bool { _, alive := a.sees("b"); return !alive })
-	if took := time.Since(began); took >= silentAfter {
-		t.Errorf("it took %v, so heartbeats have shown it and not the lifeline", took)
-	}
 	if unconfirmed := a.Confirm(t.Context(), invalidate("1")); len(unconfirmed) != 1 {
 		t.Errorf("unconfirmed are %v, want b", unconfirmed)
 	}
