@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"klatch/internal/near"
@@ -32,6 +33,8 @@ type lists struct {
 	mu    sync.Mutex // guards all
 	all   map[listKey]*list
 	reads sync.Mutex // one list is read at a time, because it reads all records of the database
+	// started counts the reads. It orders them relative to calls of List, which a coarse clock cannot.
+	started atomic.Uint64
 }
 
 type listKey struct {
@@ -41,6 +44,7 @@ type listKey struct {
 
 type list struct {
 	began   time.Time // of the read
+	number  uint64    // of the read, from lists.started
 	entries []Entry
 }
 
@@ -52,11 +56,11 @@ const listAge = time.Minute
 // may be missing, as in Redis. Some stores cannot list their records: then List returns errors.ErrUnsupported.
 func (m *Manager) List(ctx context.Context, database int, after uint64) ([]Entry, error) {
 	arrived, key := m.opts.Now(), listKey{m.opts.Tenant, database}
-	known := m.lists.get(key)
+	earlier, known := m.lists.started.Load(), m.lists.get(key)
 	if known == nil || arrived.Sub(known.began) > listAge || after == 0 {
 		m.lists.reads.Lock()
 		defer m.lists.reads.Unlock()
-		if known = m.lists.get(key); known == nil || known.began.Before(arrived) {
+		if known = m.lists.get(key); known == nil || known.number <= earlier {
 			var err error
 			if known, err = m.readList(ctx, database); err != nil {
 				return nil, err
@@ -92,7 +96,7 @@ func (l *lists) set(key listKey, read *list) {
 }
 
 func (m *Manager) readList(ctx context.Context, database int) (*list, error) {
-	read := &list{began: m.opts.Now()}
+	read := &list{began: m.opts.Now(), number: m.lists.started.Add(1)}
 	err := m.visit(ctx, database, func(_ proto.Key, v *Value) error {
 		sum := sha256.Sum256([]byte(v.Name))
 		read.entries = append(read.entries, Entry{binary.BigEndian.Uint64(sum[:]) | 1, v.Name, v.Type, v.Expires.Add(v.Slack)})
