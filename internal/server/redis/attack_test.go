@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"klatch/internal/value"
 )
@@ -37,42 +38,50 @@ func withTenants(revoked *atomic.Bool) func(*Options) {
 }
 
 func TestAConnectionEndsWithItsToken(t *testing.T) {
-	var revoked atomic.Bool
-	c := connect(t, start(t, "x", withTenants(&revoked)))
-	c.expect("auth a x; set k 1", "+OK | +OK")
-	revoked.Store(true)
-	_, _ = io.WriteString(c.net, "get k\r\n")
-	if got, err := c.answers.ReadString('\n'); err == nil {
-		t.Errorf("answered %q", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var revoked atomic.Bool
+		c := connect(t, start(t, "x", withTenants(&revoked)))
+		c.expect("auth a x; set k 1", "+OK | +OK")
+		revoked.Store(true)
+		_, _ = io.WriteString(c.net, "get k\r\n")
+		if got, err := c.answers.ReadString('\n'); err != io.EOF {
+			t.Errorf("read %q, %v; want EOF", got, err)
+		}
+	})
 }
 
 func TestScriptsDoNotReachOtherTenants(t *testing.T) {
-	c := connect(t, start(t, "x", withTenants(new(atomic.Bool))))
-	c.expect("auth a x; eval 'return 1' 0; auth b x", "+OK | :1 | +OK")
-	c.refused("evalsha "+hashOf([]byte("return 1"))+" 0", "NOSCRIPT")
-	for _, shared := range []string{"''", "1", "true", "type", "cjson.null"} {
-		c.refused(`eval "setmetatable(`+shared+`, {})" 0`, "table expected")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, "x", withTenants(new(atomic.Bool))))
+		c.expect("auth a x; eval 'return 1' 0; auth b x", "+OK | :1 | +OK")
+		c.refused("evalsha "+hashOf([]byte("return 1"))+" 0", "NOSCRIPT")
+		for _, shared := range []string{"''", "1", "true", "type", "cjson.null"} {
+			c.refused(`eval "setmetatable(`+shared+`, {})" 0`, "table expected")
+		}
+	})
 }
 
 func TestShortCommandsCannotTakeMuchMemoryOrTime(t *testing.T) {
-	c := connect(t, start(t, ""))
-	c.expect("setrange big 1000000 x", ":1000001")
-	c.refused("mget"+strings.Repeat(" big", 300), "ask for fewer keys")
-	c.refused(`eval "local t={} for i=1,300 do t[i]=redis.call('get','big') end" 0`, "too much memory")
-	c.refused(`eval "for i=1,300 do redis.call('setrange',i,1000000,'x') end" 0`, "one step may write")
-	c.refused("incrbyfloat f 1e-200000", "not a valid float")
-	c.expect("multi", "+OK")
-	c.refused("monitor", "not allowed")
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		c.expect("setrange big 1000000 x", ":1000001")
+		c.refused("mget"+strings.Repeat(" big", 300), "ask for fewer keys")
+		c.refused(`eval "local t={} for i=1,300 do t[i]=redis.call('get','big') end" 0`, "too much memory")
+		c.refused(`eval "for i=1,300 do redis.call('setrange',i,1000000,'x') end" 0`, "one step may write")
+		c.refused("incrbyfloat f 1e-200000", "not a valid float")
+		c.expect("multi", "+OK")
+		c.refused("monitor", "not allowed")
+	})
 }
 
 func TestNoCommandBringsASessionBack(t *testing.T) {
-	c := connect(t, start(t, ""))
-	c.expect("set sess:a {}", "+OK")
-	_, _ = io.WriteString(c.net, "get sess:a\r\n")
-	_, _ = c.answers.ReadString('\n')
-	read, _ := c.answers.ReadString('\n')
-	pair := " sess:a '" + strings.TrimSpace(read) + "'; "
-	c.expect("del sess:a; mset"+pair+"getset"+pair+"setnx"+pair+"exists sess:a", ":1 | +OK | $-1 | :1 | :0")
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		c.expect("set sess:a {}", "+OK")
+		_, _ = io.WriteString(c.net, "get sess:a\r\n")
+		_, _ = c.answers.ReadString('\n')
+		read, _ := c.answers.ReadString('\n')
+		pair := " sess:a '" + strings.TrimSpace(read) + "'; "
+		c.expect("del sess:a; mset"+pair+"getset"+pair+"setnx"+pair+"exists sess:a", ":1 | +OK | $-1 | :1 | :0")
+	})
 }

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/goleak"
 	"go.uber.org/zap/zaptest"
 
-	"klatch/internal/connqueue"
+	"klatch/internal/netsim"
 	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
 	"klatch/internal/value"
@@ -38,19 +38,11 @@ type testClient struct {
 	answers *bufio.Reader
 }
 
-// start starts a server and returns its address. If password is not empty, clients must log in as the user app.
-func start(t *testing.T, password string, changes ...func(*Options)) string {
+// start starts a server on a simulated network. Call it in a synctest bubble, so that no timeout or TTL depends on the
+// speed of the machine. If password is not empty, clients must log in as the user app.
+func start(t *testing.T, password string, changes ...func(*Options)) *netsim.Listener {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	startOn(t, listener, password, changes...)
-	return listener.Addr().String()
-}
-
-func startOn(t *testing.T, listener net.Listener, password string, changes ...func(*Options)) {
-	t.Helper()
+	listener := netsim.Listen(t)
 	s := memory.New(memory.Options{})
 	values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
 	if err != nil {
@@ -76,11 +68,12 @@ func startOn(t *testing.T, listener net.Listener, password string, changes ...fu
 		values.Close()
 		s.Close()
 	})
+	return listener
 }
 
-func connect(t *testing.T, address string) *testClient {
+func connect(t *testing.T, server *netsim.Listener) *testClient {
 	t.Helper()
-	c, err := net.Dial("tcp", address)
+	c, err := server.Dial(t.Context(), "", "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,44 +96,46 @@ func (c *testClient) expect(commands, want string) {
 }
 
 func TestCommandsAnswerAsRedisDoes(t *testing.T) {
-	c := connect(t, start(t, ""))
-	for _, step := range [][2]string{
-		{"PING; ping x; echo 'a b'", "+PONG | $1 | x | $3 | a b"},
-		{"get a; set a 1; GET a; strlen a", "$-1 | +OK | $1 | 1 | :1"},
-		{"incr a; incrby a 10; decr a; decrby a 2; incrbyfloat a 0.5", ":2 | :12 | :11 | :9 | $3 | 9.5"},
-		{"incr a", "-ERR value is not an integer or out of range"},
-		{"incrbyfloat a inf; incrbyfloat z 0.1; incrbyfloat z -0.1; del z", "-ERR increment would produce NaN or Infinity | $3 | 0.1 | $1 | 0 | :1"},
-		{"set n 9223372036854775807; incr n", "+OK | -ERR increment or decrement would overflow"},
-		{"append a x; getrange a -2 -1; setrange a 5 y; get a", ":4 | $2 | 5x | :6 | $6 | 9.5x\x00y"},
-		{"set a 2 nx; set a 2 xx get; set b 1 xx; setnx b 1; setnx b 2", "$-1 | $6 | 9.5x\x00y | $-1 | :1 | :0"},
-		{"mget a none b; mset a 1 b 2 c 3; msetnx d 1 a 1; exists a b d a", "*3 | $1 | 2 | $-1 | $1 | 1 | +OK | :0 | :3"},
-		{"set a 1 ex 100; ttl a; persist a; ttl a; ttl none; expire a 10 nx; expire a 5 gt; pttl none", "+OK | :100 | :1 | :-1 | :-2 | :1 | :0 | :-2"},
-		{"set past 1; set past 2 pxat 1; get past; exists past; dbsize", "+OK | +OK | $-1 | :0 | :4"},
-		{"set a 1 ex 0", "-ERR invalid expire time in 'set' command"},
-		{"set a 1 ex 10 px 10; set a", "-ERR syntax error | -ERR wrong number of arguments for 'set' command"},
-		{"expire b -1; get b; getdel a; get a; del c d none; type n", ":1 | $-1 | $1 | 1 | $-1 | :1 | +string"},
-		{"rename none x; set a 1; rename a b; get b; renamenx b n; rename b b", "-ERR no such key | +OK | +OK | $1 | 1 | :0 | +OK"},
-		{"hset h a 1 b 2; hset h a 3 c 4; hget h a; hmget h b x; hlen h; hexists h c; hstrlen h a", ":2 | :1 | $1 | 3 | *2 | $1 | 2 | $-1 | :3 | :1 | :1"},
-		{"hgetall h; hdel h a b x; hkeys h; hvals h; hmset h d 1; hsetnx h d 2", "*6 | $1 | a | $1 | 3 | $1 | b | $1 | 2 | $1 | c | $1 | 4 | :2 | *1 | $1 | c | *1 | $1 | 4 | +OK | :0"},
-		{"hincrby h d 2; hincrbyfloat h d 0.5; hincrby h d 1; hdel h c d; exists h; hset b x 1; get h", ":3 | $3 | 3.5 | -ERR hash value is not an integer | :2 | :0 | -WRONGTYPE Operation against a key holding the wrong kind of value | $-1"},
-		{"hset h a 1; hrandfield h; hrandfield h -3 withvalues; hrandfield h 5; hrandfield none; hrandfield none 1; hrandfield h -9223372036854775808; del h",
-			":1 | $1 | a | *6 | $1 | a | $1 | 1 | $1 | a | $1 | 1 | $1 | a | $1 | 1 | *1 | $1 | a | $-1 | *0 | -ERR value is out of range | :1"},
-		{"setbit s 7 1; setbit s 17 1; getbit s 7; bitcount s; bitcount s 1 -1; bitpos s 1 1; bitpos s 1 8 -1 bit; strlen s; setbit s 0 2",
-			":0 | :0 | :1 | :2 | :1 | :17 | :17 | :3 | -ERR bit is not an integer or out of range"},
-		{"bitop not s s; bitpos s 0; bitpos s 1; bitop and s s none; bitop or s none; exists s", ":3 | :7 | :0 | :3 | :0 | :0"},
-		{"set s ohmytext; set s2 mynewtext; lcs s s2; lcs s s2 len; lcs s s2 idx minmatchlen 4 withmatchlen; del s s2",
-			"+OK | +OK | $6 | mytext | :6 | *4 | $7 | matches | *1 | *3 | *2 | :4 | :7 | *2 | :5 | :8 | :4 | $3 | len | :6 | :2"},
-		{"set m 1; move m 0; move m 1; move m 1; select 1; getdel m; select 0", "+OK | -ERR source and destination objects are the same | :1 | :0 | +OK | $1 | 1 | +OK"},
-		{"set e 1 exat 1; getdel e; incr e; getex e persist; del e", "+OK | $-1 | :1 | $1 | 1 | :1"},
-		{"getex none ex x; expire none x y; hscan none 0 x; getrange none 0 x", "$-1 | -ERR Unsupported option y | *2 | $1 | 0 | *0 | -ERR value is not an integer or out of range"},
-		{"multi; config nonsense; exec; object freq", "+OK | -ERR unknown subcommand 'nonsense'. Try CONFIG HELP. | -EXECABORT Transaction discarded because of previous errors. | -ERR unknown subcommand 'freq'. Try OBJECT HELP."},
-		{`incr e; eval_ro "return redis.call('set',KEYS[1],1)" 1 e; del e`, ":1 | -ERR Write commands are not allowed from read-only scripts. script: beef354d82996a708aa0deac229a63225ff0dd9c, on @user_script:1. | :1"},
-		{"nonsense a 'b c'", "-ERR unknown command 'nonsense', with args beginning with: 'a' 'b c' "},
-		{"select 1; get b; select 0; get b; select 99", "+OK | $-1 | +OK | $1 | 1 | -ERR DB index is out of range"},
-		{"hello 3; get none; hello 9", "%7 | $6 | server | $5 | redis | $7 | version | $5 | 7.2.4 | $5 | proto | :3 | $2 | id | :1 | $4 | mode | $10 | standalone | $4 | role | $6 | master | $7 | modules | *0 | _ | -NOPROTO unsupported protocol version"},
-	} {
-		c.expect(step[0], step[1])
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		for _, step := range [][2]string{
+			{"PING; ping x; echo 'a b'", "+PONG | $1 | x | $3 | a b"},
+			{"get a; set a 1; GET a; strlen a", "$-1 | +OK | $1 | 1 | :1"},
+			{"incr a; incrby a 10; decr a; decrby a 2; incrbyfloat a 0.5", ":2 | :12 | :11 | :9 | $3 | 9.5"},
+			{"incr a", "-ERR value is not an integer or out of range"},
+			{"incrbyfloat a inf; incrbyfloat z 0.1; incrbyfloat z -0.1; del z", "-ERR increment would produce NaN or Infinity | $3 | 0.1 | $1 | 0 | :1"},
+			{"set n 9223372036854775807; incr n", "+OK | -ERR increment or decrement would overflow"},
+			{"append a x; getrange a -2 -1; setrange a 5 y; get a", ":4 | $2 | 5x | :6 | $6 | 9.5x\x00y"},
+			{"set a 2 nx; set a 2 xx get; set b 1 xx; setnx b 1; setnx b 2", "$-1 | $6 | 9.5x\x00y | $-1 | :1 | :0"},
+			{"mget a none b; mset a 1 b 2 c 3; msetnx d 1 a 1; exists a b d a", "*3 | $1 | 2 | $-1 | $1 | 1 | +OK | :0 | :3"},
+			{"set a 1 ex 100; ttl a; persist a; ttl a; ttl none; expire a 10 nx; expire a 5 gt; pttl none", "+OK | :100 | :1 | :-1 | :-2 | :1 | :0 | :-2"},
+			{"set past 1; set past 2 pxat 1; get past; exists past; dbsize", "+OK | +OK | $-1 | :0 | :4"},
+			{"set a 1 ex 0", "-ERR invalid expire time in 'set' command"},
+			{"set a 1 ex 10 px 10; set a", "-ERR syntax error | -ERR wrong number of arguments for 'set' command"},
+			{"expire b -1; get b; getdel a; get a; del c d none; type n", ":1 | $-1 | $1 | 1 | $-1 | :1 | +string"},
+			{"rename none x; set a 1; rename a b; get b; renamenx b n; rename b b", "-ERR no such key | +OK | +OK | $1 | 1 | :0 | +OK"},
+			{"hset h a 1 b 2; hset h a 3 c 4; hget h a; hmget h b x; hlen h; hexists h c; hstrlen h a", ":2 | :1 | $1 | 3 | *2 | $1 | 2 | $-1 | :3 | :1 | :1"},
+			{"hgetall h; hdel h a b x; hkeys h; hvals h; hmset h d 1; hsetnx h d 2", "*6 | $1 | a | $1 | 3 | $1 | b | $1 | 2 | $1 | c | $1 | 4 | :2 | *1 | $1 | c | *1 | $1 | 4 | +OK | :0"},
+			{"hincrby h d 2; hincrbyfloat h d 0.5; hincrby h d 1; hdel h c d; exists h; hset b x 1; get h", ":3 | $3 | 3.5 | -ERR hash value is not an integer | :2 | :0 | -WRONGTYPE Operation against a key holding the wrong kind of value | $-1"},
+			{"hset h a 1; hrandfield h; hrandfield h -3 withvalues; hrandfield h 5; hrandfield none; hrandfield none 1; hrandfield h -9223372036854775808; del h",
+				":1 | $1 | a | *6 | $1 | a | $1 | 1 | $1 | a | $1 | 1 | $1 | a | $1 | 1 | *1 | $1 | a | $-1 | *0 | -ERR value is out of range | :1"},
+			{"setbit s 7 1; setbit s 17 1; getbit s 7; bitcount s; bitcount s 1 -1; bitpos s 1 1; bitpos s 1 8 -1 bit; strlen s; setbit s 0 2",
+				":0 | :0 | :1 | :2 | :1 | :17 | :17 | :3 | -ERR bit is not an integer or out of range"},
+			{"bitop not s s; bitpos s 0; bitpos s 1; bitop and s s none; bitop or s none; exists s", ":3 | :7 | :0 | :3 | :0 | :0"},
+			{"set s ohmytext; set s2 mynewtext; lcs s s2; lcs s s2 len; lcs s s2 idx minmatchlen 4 withmatchlen; del s s2",
+				"+OK | +OK | $6 | mytext | :6 | *4 | $7 | matches | *1 | *3 | *2 | :4 | :7 | *2 | :5 | :8 | :4 | $3 | len | :6 | :2"},
+			{"set m 1; move m 0; move m 1; move m 1; select 1; getdel m; select 0", "+OK | -ERR source and destination objects are the same | :1 | :0 | +OK | $1 | 1 | +OK"},
+			{"set e 1 exat 1; getdel e; incr e; getex e persist; del e", "+OK | $-1 | :1 | $1 | 1 | :1"},
+			{"getex none ex x; expire none x y; hscan none 0 x; getrange none 0 x", "$-1 | -ERR Unsupported option y | *2 | $1 | 0 | *0 | -ERR value is not an integer or out of range"},
+			{"multi; config nonsense; exec; object freq", "+OK | -ERR unknown subcommand 'nonsense'. Try CONFIG HELP. | -EXECABORT Transaction discarded because of previous errors. | -ERR unknown subcommand 'freq'. Try OBJECT HELP."},
+			{`incr e; eval_ro "return redis.call('set',KEYS[1],1)" 1 e; del e`, ":1 | -ERR Write commands are not allowed from read-only scripts. script: beef354d82996a708aa0deac229a63225ff0dd9c, on @user_script:1. | :1"},
+			{"nonsense a 'b c'", "-ERR unknown command 'nonsense', with args beginning with: 'a' 'b c' "},
+			{"select 1; get b; select 0; get b; select 99", "+OK | $-1 | +OK | $1 | 1 | -ERR DB index is out of range"},
+			{"hello 3; get none; hello 9", "%7 | $6 | server | $5 | redis | $7 | version | $5 | 7.2.4 | $5 | proto | :3 | $2 | id | :1 | $4 | mode | $10 | standalone | $4 | role | $6 | master | $7 | modules | *0 | _ | -NOPROTO unsupported protocol version"},
+		} {
+			c.expect(step[0], step[1])
+		}
+	})
 }
 
 func TestAGetFromMemoryAllocatesNothing(t *testing.T) {
@@ -172,115 +167,107 @@ func TestAGetFromMemoryAllocatesNothing(t *testing.T) {
 }
 
 func TestTransactions(t *testing.T) {
-	address := start(t, "")
-	c, other := connect(t, address), connect(t, address)
-	c.expect("multi; set a 1; incr a; get a; exec", "+OK | +QUEUED | +QUEUED | +QUEUED | *3 | +OK | :2 | $1 | 2")
-	c.expect("multi; set a x; incr a; get a; exec", "+OK | +QUEUED | +QUEUED | +QUEUED | *3 | +OK | -ERR value is not an integer or out of range | $1 | x")
-	c.expect("multi; set a 1; nonsense; exec; get a", "+OK | +QUEUED | -ERR unknown command 'nonsense', with args beginning with:  | -EXECABORT Transaction discarded because of previous errors. | $1 | x")
-	c.expect("watch a none; multi; set a 1", "+OK | +OK | +QUEUED")
-	other.expect("set none 1", "+OK")
-	c.expect("exec; get a", "*-1 | $1 | x")
-	c.expect("watch a; multi; set a 1; exec; exec; discard", "+OK | +OK | +QUEUED | *1 | +OK | -ERR EXEC without MULTI | -ERR DISCARD without MULTI")
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		c, other := connect(t, server), connect(t, server)
+		c.expect("multi; set a 1; incr a; get a; exec", "+OK | +QUEUED | +QUEUED | +QUEUED | *3 | +OK | :2 | $1 | 2")
+		c.expect("multi; set a x; incr a; get a; exec", "+OK | +QUEUED | +QUEUED | +QUEUED | *3 | +OK | -ERR value is not an integer or out of range | $1 | x")
+		c.expect("multi; set a 1; nonsense; exec; get a", "+OK | +QUEUED | -ERR unknown command 'nonsense', with args beginning with:  | -EXECABORT Transaction discarded because of previous errors. | $1 | x")
+		c.expect("watch a none; multi; set a 1", "+OK | +OK | +QUEUED")
+		other.expect("set none 1", "+OK")
+		c.expect("exec; get a", "*-1 | $1 | x")
+		c.expect("watch a; multi; set a 1; exec; exec; discard", "+OK | +OK | +QUEUED | *1 | +OK | -ERR EXEC without MULTI | -ERR DISCARD without MULTI")
+	})
 }
 
 // A client that waits for a lock gets it when it becomes free, although it has asked only once.
 func TestALockIsHandedOver(t *testing.T) {
-	address := start(t, "")
-	holder, waiter := connect(t, address), connect(t, address)
-	got := 0
-	for range 20 {
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		holder, waiter := connect(t, server), connect(t, server)
 		holder.expect("set lock a nx px 60000", "+OK")
-		sent := make(chan bool)
-		go func() {
-			defer close(sent)
-			io.WriteString(waiter.net, "set lock b nx px 60000\r\n")
-		}()
-		<-sent
-		time.Sleep(2 * time.Millisecond)
+		waiter.send(strings.Fields("set lock b nx px 60000"))
+		time.Sleep(lockPatience / 2)
+		released := time.Now()
 		holder.expect("del lock", ":1")
-		if answer, err := waiter.answers.ReadString('\n'); err != nil || answer == "+OK\r\n" {
-			got++
-			holder.expect("del lock", ":1")
+		if got, err := waiter.answers.ReadString('\n'); got != "+OK\r\n" || time.Since(released) > 0 {
+			t.Fatalf("waiting SET NX = %q, %v, %v after the release; want +OK at once", got, err, time.Since(released))
 		}
-	}
-	if got == 0 {
-		t.Error("no client has got the lock that it waited for")
-	}
-	holder.expect("set lock a nx px 60000", "+OK")
-	waiter.expect("set lock b nx px 60000; ping", "$-1 | +PONG")
-	waiter.expect("set lock b nx px 60000", "$-1")
-	waiter.expect("ping", "+PONG")
-	holder.expect("set lock a px 5; set lock b nx px 60000", "+OK | $-1")
+		holder.expect("getdel lock", "$1 | b")
+
+		holder.expect("set lock a nx px 60000", "+OK")
+		waiter.expect("set lock b nx px 60000; ping", "$-1 | +PONG")
+		waiter.expect("set lock b nx px 60000", "$-1")
+		waiter.expect("ping", "+PONG")
+		holder.expect("set lock a px 5; set lock b nx px 60000", "+OK | $-1")
+	})
 }
 
 func TestScripts(t *testing.T) {
-	address := start(t, "")
-	c := connect(t, address)
-	unlock := "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end"
-	hash := hashOf([]byte(unlock))
-	c.expect("evalsha "+hash+" 1 lock a", "-"+string(errNoScript))
-	c.expect("set lock a; eval \""+unlock+"\" 1 lock b; evalsha "+hash+" 1 lock a; get lock", "+OK | :0 | :1 | $-1")
-	connect(t, address).expect("script exists "+hash+" x; script flush; script exists "+hash, "*2 | :1 | :0 | +OK | *1 | :0")
-	for _, step := range [][2]string{
-		{"return {1,2.9,'x',true,false,{4},nil,5}", "*6 | :1 | :2 | $1 | x | :1 | $-1 | *1 | :4"},
-		{"return redis.call('set','a','1')", "+OK"},
-		{"return redis.status_reply('FINE')", "+FINE"},
-		{"return redis.error_reply('MY error')", "-MY error"},
-		{"return redis.error_reply('wrong')", "-ERR wrong"},
-		{"redis.call('select',1) return redis.call('exists','a')", ":0"},
-		{"return redis.pcall('sadd','a',1).err", "$52 | ERR Unknown Redis command called from script: 'sadd'"},
-		{"return redis.call('type','a').ok..redis.sha1hex('')", "$46 | stringda39a3ee5e6b4b0d3255bfef95601890afd80709"},
-		{"return redis.pcall('incr','a','b').err", "$58 | ERR Wrong number of args calling Redis command from script"},
-		{"redis.call('hset','h','f',1.5) return redis.call('hgetall','h')", "*2 | $1 | f | $3 | 1.5"},
-		{"return cjson.encode({redis.call('get','none'),KEYS[1]})", "$7 | [false]"},
-		{"local a = {} a[1] = a return a", "-ERR reached lua stack limit"},
-		{"local a = {} for i = 1, 60 do a = {a, a} end return a", "-ERR reached lua stack limit"},
-	} {
-		c.expect("eval \""+step[0]+"\" 0", step[1])
-	}
-	c.expect("eval_ro \"return redis.call('get','a')\" 0", "$1 | 1")
-	c.expect("multi; eval_ro \"return redis.pcall('del','a')\" 0; exec", "+OK | +QUEUED | *1 | -"+string(errReadOnly))
-	c.expect(`eval "#!lua flags=no-writes\nreturn redis.pcall('del','a')" 0; eval "#!lua\nreturn 7" 0; eval "#!js\nreturn 7" 0`,
-		"-"+string(errReadOnly)+" | :7 | -ERR Unexpected engine in script shebang: js")
-	c.expect("hset h f 1; multi; eval \"return redis.call('incr','a')\" 0; get a; exec", ":0 | +OK | +QUEUED | +QUEUED | *2 | :2 | $1 | 2")
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		c := connect(t, server)
+		unlock := "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end"
+		hash := hashOf([]byte(unlock))
+		c.expect("evalsha "+hash+" 1 lock a", "-"+string(errNoScript))
+		c.expect("set lock a; eval \""+unlock+"\" 1 lock b; evalsha "+hash+" 1 lock a; get lock", "+OK | :0 | :1 | $-1")
+		connect(t, server).expect("script exists "+hash+" x; script flush; script exists "+hash, "*2 | :1 | :0 | +OK | *1 | :0")
+		for _, step := range [][2]string{
+			{"return {1,2.9,'x',true,false,{4},nil,5}", "*6 | :1 | :2 | $1 | x | :1 | $-1 | *1 | :4"},
+			{"return redis.call('set','a','1')", "+OK"},
+			{"return redis.status_reply('FINE')", "+FINE"},
+			{"return redis.error_reply('MY error')", "-MY error"},
+			{"return redis.error_reply('wrong')", "-ERR wrong"},
+			{"redis.call('select',1) return redis.call('exists','a')", ":0"},
+			{"return redis.pcall('sadd','a',1).err", "$52 | ERR Unknown Redis command called from script: 'sadd'"},
+			{"return redis.call('type','a').ok..redis.sha1hex('')", "$46 | stringda39a3ee5e6b4b0d3255bfef95601890afd80709"},
+			{"return redis.pcall('incr','a','b').err", "$58 | ERR Wrong number of args calling Redis command from script"},
+			{"redis.call('hset','h','f',1.5) return redis.call('hgetall','h')", "*2 | $1 | f | $3 | 1.5"},
+			{"return cjson.encode({redis.call('get','none'),KEYS[1]})", "$7 | [false]"},
+			{"local a = {} a[1] = a return a", "-ERR reached lua stack limit"},
+			{"local a = {} for i = 1, 60 do a = {a, a} end return a", "-ERR reached lua stack limit"},
+		} {
+			c.expect("eval \""+step[0]+"\" 0", step[1])
+		}
+		c.expect("eval_ro \"return redis.call('get','a')\" 0", "$1 | 1")
+		c.expect("multi; eval_ro \"return redis.pcall('del','a')\" 0; exec", "+OK | +QUEUED | *1 | -"+string(errReadOnly))
+		c.expect(`eval "#!lua flags=no-writes\nreturn redis.pcall('del','a')" 0; eval "#!lua\nreturn 7" 0; eval "#!js\nreturn 7" 0`,
+			"-"+string(errReadOnly)+" | :7 | -ERR Unexpected engine in script shebang: js")
+		c.expect("hset h f 1; multi; eval \"return redis.call('incr','a')\" 0; get a; exec", ":0 | +OK | +QUEUED | +QUEUED | *2 | :2 | $1 | 2")
+	})
 }
 
 func TestKeysAreListed(t *testing.T) {
-	c := connect(t, start(t, ""))
-	c.expect("mset a:1 x a:2 x b x; hset h f 1 g 2; dbsize", "+OK | :2 | :4")
-	c.expect("keys a:?; select 1; keys *; select 0; scan 0 match b count 100; scan 0 type hash", "*2 | $3 | a:1 | $3 | a:2 | +OK | *0 | +OK | *2 | $1 | 0 | *1 | $1 | b | *2 | $1 | 0 | *1 | $1 | h")
-	c.expect("hscan h 0 match g; copy h h2; object encoding b", "*2 | $1 | 0 | *2 | $1 | g | $1 | 2 | :1 | $3 | raw")
-	c.expect("flushdb; dbsize; exists a:1 h; set a:1 y; get a:1; randomkey", "+OK | :0 | :0 | +OK | $1 | y | $3 | a:1")
-	c.expect("multi; select 1; set q 1; exec; get q; select 0; get q", "+OK | +QUEUED | +QUEUED | *2 | +OK | +OK | $1 | 1 | +OK | $-1")
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		c.expect("mset a:1 x a:2 x b x; hset h f 1 g 2; dbsize", "+OK | :2 | :4")
+		c.expect("keys a:?; select 1; keys *; select 0; scan 0 match b count 100; scan 0 type hash", "*2 | $3 | a:1 | $3 | a:2 | +OK | *0 | +OK | *2 | $1 | 0 | *1 | $1 | b | *2 | $1 | 0 | *1 | $1 | h")
+		c.expect("hscan h 0 match g; copy h h2; object encoding b", "*2 | $1 | 0 | *2 | $1 | g | $1 | 2 | :1 | $3 | raw")
+		c.expect("flushdb; dbsize; exists a:1 h; set a:1 y; get a:1; randomkey", "+OK | :0 | :0 | +OK | $1 | y | $3 | a:1")
+		c.expect("multi; select 1; set q 1; exec; get q; select 0; get q", "+OK | +QUEUED | +QUEUED | *2 | +OK | +OK | $1 | 1 | +OK | $-1")
+	})
 }
 
 // A client that caches values hears of each change once, also of those by others.
 func TestClientSideCaching(t *testing.T) {
-	address := start(t, "")
-	c, other := connect(t, address), connect(t, address)
-	other.expect("get a; client tracking on", "$-1 | -ERR klatch supports CLIENT TRACKING with RESP3 only. Send HELLO 3 first.")
-	if _, err := io.WriteString(c.net, "hello 3\r\n"); err != nil {
-		t.Fatal(err)
-	}
-	for line := ""; line != "*0\r\n"; {
-		line, _ = c.answers.ReadString('\n')
-	}
-	c.expect("client tracking on optin; get a", "+OK | _")
-	other.expect("set a 2", "+OK")
-	c.expect("", ">2 | $10 | invalidate | _")
-	c.expect("get a", "$1 | 2")
-}
-
-func TestPeopleWhoLookForFaultsSeeNoSecrets(t *testing.T) {
-	address := start(t, "")
-	c, watching := connect(t, address), connect(t, address)
-	watching.expect("monitor", "+OK")
-	c.expect("set sess:secretname secretvalue; slowlog reset; slowlog len", "+OK | +OK | :0")
-	line, err := watching.answers.ReadString('\n')
-	if err != nil || strings.Contains(line, "secret") || !strings.Contains(line, "set sess:") {
-		t.Errorf("%q, %v", line, err)
-	}
-	watching.expect("ping", "+PONG")
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		c, other := connect(t, server), connect(t, server)
+		other.expect("get a; client tracking on", "$-1 | -ERR klatch supports CLIENT TRACKING with RESP3 only. Send HELLO 3 first.")
+		if _, err := io.WriteString(c.net, "hello 3\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		for line := ""; line != "*0\r\n"; {
+			var err error
+			if line, err = c.answers.ReadString('\n'); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.expect("client tracking on optin; get a", "+OK | _")
+		other.expect("set a 2", "+OK")
+		c.expect("", ">2 | $10 | invalidate | _")
+		c.expect("get a", "$1 | 2")
+	})
 }
 
 func TestPatternsOfKeys(t *testing.T) {
@@ -299,33 +286,39 @@ func TestPatternsOfKeys(t *testing.T) {
 }
 
 func TestAClientMustLogIn(t *testing.T) {
-	address := start(t, "secret")
-	connect(t, address).expect("get a; auth secret; get a", "-NOAUTH Authentication required. | +OK | $-1")
-	connect(t, address).expect("auth app wrong; auth app secret; get a; reset; get a",
-		"-WRONGPASS invalid username-password pair or user is disabled. | +OK | $-1 | +RESET | -NOAUTH Authentication required.")
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "secret")
+		connect(t, server).expect("get a; auth secret; get a", "-NOAUTH Authentication required. | +OK | $-1")
+		connect(t, server).expect("auth app wrong; auth app secret; get a; reset; get a",
+			"-WRONGPASS invalid username-password pair or user is disabled. | +OK | $-1 | +RESET | -NOAUTH Authentication required.")
+	})
 }
 
 // A web page can send requests to any address that the browser reaches.
 func TestAWebPageCannotSendCommands(t *testing.T) {
-	address := start(t, "")
-	for _, request := range []string{"POST / HTTP/1.1\r\n", "PUT /a HTTP/1.1\r\nHost: localhost\r\n", "OPTIONS * HTTP/1.1\r\nhost: localhost\r\n"} {
-		page := connect(t, address)
-		if _, err := io.WriteString(page.net, request+"\r\nset a 1\r\n"); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		for _, request := range []string{"POST / HTTP/1.1\r\n", "PUT /a HTTP/1.1\r\nHost: localhost\r\n", "OPTIONS * HTTP/1.1\r\nhost: localhost\r\n"} {
+			page := connect(t, server)
+			if _, err := io.WriteString(page.net, request+"\r\nset a 1\r\n"); err != nil {
+				t.Fatal(err)
+			}
+			_, _ = io.Copy(io.Discard, page.net) // until the server ends the connection
+			connect(t, server).expect("exists a", ":0")
 		}
-		_, _ = io.Copy(io.Discard, page.net) // until the server ends the connection
-		connect(t, address).expect("exists a", ":0")
-	}
+	})
 }
 
 func TestALongPipelineIsAnsweredInOrder(t *testing.T) {
-	c := connect(t, start(t, ""))
-	var commands, want []string
-	for i := range 3000 {
-		commands = append(commands, fmt.Sprintf("set k%d %d; get k%d; incr n", i%100, i, i%100))
-		want = append(want, fmt.Sprintf("+OK | $%d | %d | :%d", len(fmt.Sprint(i)), i, i+1))
-	}
-	c.expect(strings.Join(commands, "; "), strings.Join(want, " | "))
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		var commands, want []string
+		for i := range 3000 {
+			commands = append(commands, fmt.Sprintf("set k%d %d; get k%d; incr n", i%100, i, i%100))
+			want = append(want, fmt.Sprintf("+OK | $%d | %d | :%d", len(fmt.Sprint(i)), i, i+1))
+		}
+		c.expect(strings.Join(commands, "; "), strings.Join(want, " | "))
+	})
 }
 
 // numbered repeats format with the numbers from 0 to n-1.
@@ -345,29 +338,27 @@ func encoded(command string) string {
 }
 
 func TestATransactionChangesThousandsOfKeys(t *testing.T) {
-	c := connect(t, start(t, ""))
-	c.expect("multi; "+encoded("mset"+numbered(" k%d v", 2000))+"expire k1999 100; exec; dbsize", "+OK | +QUEUED | +QUEUED | *2 | +OK | :1 | :2000")
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		c.expect("multi; "+encoded("mset"+numbered(" k%d v", 2000))+"expire k1999 100; exec; dbsize", "+OK | +QUEUED | +QUEUED | *2 | +OK | :1 | :2000")
+	})
 }
 
-// The clock is simulated: with the race detector, a busy machine needs longer for so many keys than a command may take.
 func TestDelTakesMoreKeysThanATransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client, server := net.Pipe()
-		defer client.Close()
-		listener := connqueue.New(server.LocalAddr())
-		startOn(t, listener, "")
-		listener.Give(t.Context(), server)
-		c := &testClient{t, client, bufio.NewReader(client)}
+		c := connect(t, start(t, ""))
 		c.expect(encoded("mset"+numbered(" k%d v", store.MaxChanges))+"set more v", "+OK | +OK")
 		c.expect(encoded("del more none"+numbered(" k%d", store.MaxChanges))+"dbsize", ":10001 | :0")
 	})
 }
 
 func TestACommandOverALimitChangesNothingAndFailsAlone(t *testing.T) {
-	const tooLarge = "-ERR string exceeds maximum allowed size (session.max-bytes)"
-	c := connect(t, start(t, ""))
-	c.expect(encoded("mset a 1 b "+strings.Repeat("x", 1<<20+1))+"exists a", tooLarge+" | :0")
-	c.expect(encoded("set full "+strings.Repeat("x", 1<<20)), "+OK")
-	c.expect("multi; set a 1; append full x; exec; exists a", "+OK | +QUEUED | +QUEUED | "+tooLarge+" | :0")
-	c.expect("incr a; incr a; append full x; incr a", ":1 | :2 | "+tooLarge+" | :3")
+	synctest.Test(t, func(t *testing.T) {
+		const tooLarge = "-ERR string exceeds maximum allowed size (session.max-bytes)"
+		c := connect(t, start(t, ""))
+		c.expect(encoded("mset a 1 b "+strings.Repeat("x", 1<<20+1))+"exists a", tooLarge+" | :0")
+		c.expect(encoded("set full "+strings.Repeat("x", 1<<20)), "+OK")
+		c.expect("multi; set a 1; append full x; exec; exists a", "+OK | +QUEUED | +QUEUED | "+tooLarge+" | :0")
+		c.expect("incr a; incr a; append full x; incr a", ":1 | :2 | "+tooLarge+" | :3")
+	})
 }

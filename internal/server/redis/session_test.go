@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"strconv"
 	"testing"
+	"testing/synctest"
 )
 
 // ask sends one command and returns the answer: a string, or nil.
@@ -93,90 +94,96 @@ func (r *webRequest) save(c *testClient, key string) {
 
 // Requests run at the same time and save in any order. Each change of a member survives until a later save changes the same member.
 func TestSessionsInJSONLoseNoChange(t *testing.T) {
-	c := connect(t, start(t, ""))
-	for seed := range uint64(100) {
-		random := rand.New(rand.NewPCG(seed, 0))
-		key, want := fmt.Sprint("sess:", seed), map[string]any{"a": 1.0, "b": 1.0}
-		(&webRequest{session: want}).save(c, key)
-		var running []*webRequest
-		for range 40 {
-			if len(running) < 5 && random.IntN(2) == 0 {
-				running = append(running, load(c, key))
-				continue
-			}
-			if len(running) == 0 {
-				continue
-			}
-			i := random.IntN(len(running))
-			r := running[i]
-			for range random.IntN(3) {
-				if name := string(rune('a' + random.IntN(5))); random.IntN(5) == 0 {
-					delete(r.session, name)
-				} else {
-					r.session[name] = float64(random.IntN(4))
-				}
-			}
-			for _, name := range []string{"a", "b", "c", "d", "e"} {
-				now, there := r.session[name]
-				if known, was := r.known[name]; now == known && there == was {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		for seed := range uint64(100) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			key, want := fmt.Sprint("sess:", seed), map[string]any{"a": 1.0, "b": 1.0}
+			(&webRequest{session: want}).save(c, key)
+			var running []*webRequest
+			for range 40 {
+				if len(running) < 5 && random.IntN(2) == 0 {
+					running = append(running, load(c, key))
 					continue
 				}
-				if there {
-					want[name], r.known[name] = now, now
-				} else {
-					delete(want, name)
-					delete(r.known, name)
+				if len(running) == 0 {
+					continue
+				}
+				i := random.IntN(len(running))
+				r := running[i]
+				for range random.IntN(3) {
+					if name := string(rune('a' + random.IntN(5))); random.IntN(5) == 0 {
+						delete(r.session, name)
+					} else {
+						r.session[name] = float64(random.IntN(4))
+					}
+				}
+				for _, name := range []string{"a", "b", "c", "d", "e"} {
+					now, there := r.session[name]
+					if known, was := r.known[name]; now == known && there == was {
+						continue
+					}
+					if there {
+						want[name], r.known[name] = now, now
+					} else {
+						delete(want, name)
+						delete(r.known, name)
+					}
+				}
+				r.save(c, key)
+				got := load(c, key).known
+				if !reflect.DeepEqual(got, want) {
+					t.Fatalf("seed %d: the session is %v, want %v", seed, got, want)
+				}
+				if random.IntN(3) == 0 {
+					running = append(running[:i], running[i+1:]...)
 				}
 			}
-			r.save(c, key)
-			got := load(c, key).known
-			if !reflect.DeepEqual(got, want) {
-				t.Fatalf("seed %d: the session is %v, want %v", seed, got, want)
-			}
-			if random.IntN(3) == 0 {
-				running = append(running[:i], running[i+1:]...)
-			}
 		}
-	}
+	})
 }
 
 // A client that sends the commands of several requests over one connection may read a session right after it has changed it.
 func TestSessionsInAPipelineLoseNoChange(t *testing.T) {
-	c := connect(t, start(t, ""))
-	c.send([]string{"SET", "sess:a", `{"a":1}`}, []string{"GET", "sess:a"})
-	c.answer()
-	slow := loaded(c)
-	fast := load(c, "sess:a")
-	fast.session["a"] = 3
-	fast.save(c, "sess:a")
-	slow.session["b"] = 1
-	slow.save(c, "sess:a")
-	if got, want := load(c, "sess:a").known, map[string]any{"a": 3.0, "b": 1.0}; !reflect.DeepEqual(got, want) {
-		t.Errorf("the session is %v, want %v", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		c.send([]string{"SET", "sess:a", `{"a":1}`}, []string{"GET", "sess:a"})
+		c.answer()
+		slow := loaded(c)
+		fast := load(c, "sess:a")
+		fast.session["a"] = 3
+		fast.save(c, "sess:a")
+		slow.session["b"] = 1
+		slow.save(c, "sess:a")
+		if got, want := load(c, "sess:a").known, map[string]any{"a": 3.0, "b": 1.0}; !reflect.DeepEqual(got, want) {
+			t.Errorf("the session is %v, want %v", got, want)
+		}
+	})
 }
 
 func TestNoSessionComesBackAfterALogout(t *testing.T) {
-	c := connect(t, start(t, ""))
-	(&webRequest{session: map[string]any{"user": "ann"}}).save(c, "sess:a")
-	slow := load(c, "sess:a")
-	c.ask("DEL", "sess:a")
-	slow.save(c, "sess:a")
-	if found := c.ask("GET", "sess:a"); found != nil {
-		t.Errorf("the session is back: %s", *found)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		(&webRequest{session: map[string]any{"user": "ann"}}).save(c, "sess:a")
+		slow := load(c, "sess:a")
+		c.ask("DEL", "sess:a")
+		slow.save(c, "sess:a")
+		if found := c.ask("GET", "sess:a"); found != nil {
+			t.Errorf("the session is back: %s", *found)
+		}
 
-	// At a log-in, some libraries copy everything into a new session.
-	copied := &webRequest{session: maps.Clone(slow.session)}
-	copied.save(c, "sess:b")
-	if r := load(c, "sess:b"); r == nil || r.session["user"] != "ann" {
-		t.Errorf("the new session is %v", r)
-	}
-	if found := c.ask("GET", "other"); found != nil {
-		t.Error(*found)
-	}
-	c.ask("SET", "other", `{"x":1}`)
-	if found := c.ask("GET", "other"); *found != `{"x":1}` {
-		t.Errorf("a key that is no session has changed: %s", *found)
-	}
+		// At a log-in, some libraries copy everything into a new session.
+		copied := &webRequest{session: maps.Clone(slow.session)}
+		copied.save(c, "sess:b")
+		if r := load(c, "sess:b"); r == nil || r.session["user"] != "ann" {
+			t.Errorf("the new session is %v", r)
+		}
+		if found := c.ask("GET", "other"); found != nil {
+			t.Error(*found)
+		}
+		c.ask("SET", "other", `{"x":1}`)
+		if found := c.ask("GET", "other"); *found != `{"x":1}` {
+			t.Errorf("a key that is no session has changed: %s", *found)
+		}
+	})
 }

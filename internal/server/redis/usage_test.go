@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
@@ -19,44 +20,48 @@ func expectCounts(t *testing.T, c *traffic.Commands, answered, failed, limited u
 }
 
 func TestEachTenantHasItsOwnCountsAndRate(t *testing.T) {
-	counts := map[string]*traffic.Commands{"t": {}, "shop": {}}
-	limiters := map[string]*tenant.Limiter{"shop": {}}
-	limiters["shop"].SetLimits(tenant.Limits{Rate: 1e-6, Burst: 2})
-	c := connect(t, start(t, "", func(o *Options) {
-		shop := o.Values.Tenant("shop", 1000)
-		o.Login = func(context.Context, string, string, string) Grant { return func() *value.Manager { return shop } }
-		o.Tenant = func(space string) (*traffic.Commands, *tenant.Limiter) { return counts[space], limiters[space] }
-	}))
-	over := "-" + string(errRate)
+	synctest.Test(t, func(t *testing.T) {
+		counts := map[string]*traffic.Commands{"t": {}, "shop": {}}
+		limiters := map[string]*tenant.Limiter{"shop": {}}
+		limiters["shop"].SetLimits(tenant.Limits{Rate: 1e-6, Burst: 2})
+		c := connect(t, start(t, "", func(o *Options) {
+			shop := o.Values.Tenant("shop", 1000)
+			o.Login = func(context.Context, string, string, string) Grant { return func() *value.Manager { return shop } }
+			o.Tenant = func(space string) (*traffic.Commands, *tenant.Limiter) { return counts[space], limiters[space] }
+		}))
+		over := "-" + string(errRate)
 
-	c.expect("get a; auth shop x; incr a; incr a; incr a", "$-1 | +OK | :1 | :2 | :3") // a pipeline runs to its end
-	c.expect("incr a; keys *; ping; select 0", over+" | "+over+" | +PONG | +OK")
-	c.expect("multi; incr a; exec", "+OK | "+over+" | -"+string(errAborted))
-	limiters["shop"].SetLimits(tenant.Limits{})
-	c.expect("get a", "$1 | 3")
+		c.expect("get a; auth shop x; incr a; incr a; incr a", "$-1 | +OK | :1 | :2 | :3") // a pipeline runs to its end
+		c.expect("incr a; keys *; ping; select 0", over+" | "+over+" | +PONG | +OK")
+		c.expect("multi; incr a; exec", "+OK | "+over+" | -"+string(errAborted))
+		limiters["shop"].SetLimits(tenant.Limits{})
+		c.expect("get a", "$1 | 3")
 
-	expectCounts(t, counts["t"], 2, 0, 0)
-	expectCounts(t, counts["shop"], 8, 0, 3)
+		expectCounts(t, counts["t"], 2, 0, 0)
+		expectCounts(t, counts["shop"], 8, 0, 3)
+	})
 }
 
 func TestAnErrorOfTheStoreCountsAsAFailure(t *testing.T) {
-	s := memory.New(memory.Options{})
-	values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer values.Close()
-	var counts traffic.Commands
-	c := connect(t, start(t, "", func(o *Options) {
-		o.Values, o.Tenant = values, func(string) (*traffic.Commands, *tenant.Limiter) { return &counts, nil }
-	}))
-	c.expect("set a x; incr a", "+OK | -"+string(errNotInteger))
-	s.Close()
-	if _, err := c.net.Write([]byte("get b\r\n")); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.answers.ReadString('\n'); err != nil {
-		t.Fatal(err)
-	}
-	expectCounts(t, &counts, 2, 1, 0)
+	synctest.Test(t, func(t *testing.T) {
+		s := memory.New(memory.Options{})
+		values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer values.Close()
+		var counts traffic.Commands
+		c := connect(t, start(t, "", func(o *Options) {
+			o.Values, o.Tenant = values, func(string) (*traffic.Commands, *tenant.Limiter) { return &counts, nil }
+		}))
+		c.expect("set a x; incr a", "+OK | -"+string(errNotInteger))
+		s.Close()
+		if _, err := c.net.Write([]byte("get b\r\n")); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.answers.ReadString('\n'); err != nil {
+			t.Fatal(err)
+		}
+		expectCounts(t, &counts, 2, 1, 0)
+	})
 }

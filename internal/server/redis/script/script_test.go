@@ -1,12 +1,9 @@
 package script
 
 import (
-	"context"
-	"errors"
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	lua "github.com/yuin/gopher-lua"
 )
@@ -21,9 +18,8 @@ func run(t *testing.T, p *Pool, text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
-	result, err := p.Run(ctx, "", compiled, map[string]lua.LValue{"KEYS": &lua.LTable{Metatable: lua.LNil}}, nil)
+	// There is no deadline: a script must be stopped by its budget, however fast the machine is.
+	result, err := p.Run(t.Context(), "", compiled, map[string]lua.LValue{"KEYS": &lua.LTable{Metatable: lua.LNil}}, nil)
 	if err != nil {
 		return "", err
 	}
@@ -125,8 +121,8 @@ func TestNoScriptNeedsMuchTimeOrMemory(t *testing.T) {
 		if made := after.TotalAlloc - before.TotalAlloc; made > 600<<20 {
 			t.Errorf("%s: made %d MiB", text, made>>20)
 		}
-		if err == nil && !strings.Contains(text, "find") && !strings.Contains(text, "('xy')") || errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%s: %v", text, err)
+		if err == nil && !strings.Contains(text, "find") && !strings.Contains(text, "('xy')") {
+			t.Errorf("%s: got no error, want one for an exhausted budget", text)
 		}
 	}
 	if got, err := run(t, p, "return 1"); err != nil || got != "1" {

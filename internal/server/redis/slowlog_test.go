@@ -1,0 +1,82 @@
+package redis
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/internal/value"
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+// secretCommands have the word "secret" wherever a client may put a session ID or private data. logged is how MONITOR
+// and SLOWLOG show them.
+var secretCommands = []struct{ command, reply, logged string }{
+	{"set sess:secretname secretvalue", "+OK", "set " + hidden("sess:secretname") + " (1 more arguments)"},
+	{"set secretname secretvalue", "+OK", "set " + hidden("secretname") + " (1 more arguments)"},
+	{"hset h:secretname secretfield secretvalue", ":1", "hset " + hidden("h:secretname") + " (2 more arguments)"},
+	{`eval "return redis.call('set',KEYS[1],'secretvalue')" 1 secretkey`, "+OK", "eval (2 more arguments)"},
+}
+
+func hidden(key string) string { return value.Hidden([]byte(key)) }
+
+// slowStore takes long enough for each write to appear in the slow log.
+type slowStore struct{ *memory.Store }
+
+func (s slowStore) Put(ctx context.Context, key proto.Key, data []byte, opts store.PutOptions) (store.CAS, error) {
+	time.Sleep(slow)
+	return s.Store.Put(ctx, key, data, opts)
+}
+
+func (s slowStore) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
+	time.Sleep(slow)
+	return s.Store.Transact(ctx, changes)
+}
+
+func TestSlowlogShowsNoSecrets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := slowStore{memory.New(memory.Options{})}
+		t.Cleanup(func() { s.Close() })
+		values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(values.Close)
+		c := connect(t, start(t, "", func(o *Options) { o.Values = values }))
+		c.expect("get fast; slowlog len", "$-1 | :0")
+		for _, tt := range secretCommands {
+			c.expect(tt.command, tt.reply)
+			c.expect("slowlog len; slowlog get", ":1 | *1 | *6")
+			var words []string
+			for c.answers.Buffered() > 0 {
+				if line, _ := c.answers.ReadString('\n'); !strings.ContainsAny(line[:1], ":*$") {
+					words = append(words, strings.TrimSpace(line))
+				}
+			}
+			if got := strings.Join(words, " "); strings.Contains(got, "secret") || !strings.HasPrefix(got, tt.logged) {
+				t.Errorf("SLOWLOG GET after %s = %q, want %q and no secret", tt.command, got, tt.logged)
+			}
+			c.expect("slowlog reset; slowlog len", "+OK | :0")
+		}
+	})
+}
+
+func TestMonitorShowsNoSecrets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		c, monitor := connect(t, server), connect(t, server)
+		monitor.expect("monitor", "+OK")
+		for _, tt := range secretCommands {
+			c.expect(tt.command, tt.reply)
+			got, err := monitor.answers.ReadString('\n')
+			if err != nil || strings.Contains(got, "secret") || !strings.Contains(got, tt.logged) {
+				t.Errorf("MONITOR after %s = %q, %v; want %q and no secret", tt.command, got, err, tt.logged)
+			}
+		}
+		monitor.expect("ping", "+PONG")
+	})
+}
