@@ -23,6 +23,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/health"
+	"klatch/internal/netsim"
 	"klatch/internal/purge"
 	"klatch/internal/server/access"
 	"klatch/internal/tenant"
@@ -132,12 +133,8 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	}
 	t.Cleanup(registry.Close)
 	r.api = New(Options{Tenants: served, Registry: registry, Events: events.New(proto.Origin{Node: "n1", Boot: 1}, time.Now), Stamps: register, Announce: r.announce, Node: r.node, Problems: r.problems, Membership: alone{}, Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
-	r.server = httptest.NewServer(r.api.Admin())
-	t.Cleanup(func() {
-		r.server.Client().CloseIdleConnections()
-		r.server.Close()
-		r.manager.Close()
-	})
+	t.Cleanup(func() { r.manager.Close() })
+	r.server = netsim.NewServer(t, r.api.Admin())
 	return r
 }
 

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"klatch/proto"
@@ -72,23 +73,19 @@ func TestConditionsOfDocuments(t *testing.T) {
 }
 
 func TestTheTimeToLiveOfADocument(t *testing.T) {
-	r := newRig(t)
-	const path = "/v1/documents/a"
-	for _, ttl := range []string{"never", "30m", "3600", "9600h"} {
-		r.expect(http.StatusCreated, http.MethodPut, path+"?ttl="+ttl, "x")
-		r.expect(http.StatusNoContent, http.MethodDelete, path, "")
-	}
-	begun := time.Now()
-	r.expect(http.StatusCreated, http.MethodPut, path+"?ttl=1s", "x")
-	for r.do(http.MethodGet, path, "").status == http.StatusOK {
-		if time.Since(begun) > 10*time.Second {
-			t.Fatal("the document does not expire")
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		const path = "/v1/documents/a"
+		for _, ttl := range []string{"never", "30m", "3600", "9600h"} {
+			r.expect(http.StatusCreated, http.MethodPut, path+"?ttl="+ttl, "x")
+			r.expect(http.StatusNoContent, http.MethodDelete, path, "")
 		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	if lived := time.Since(begun); lived < time.Second {
-		t.Errorf("the document expired after only %s", lived)
-	}
+		r.expect(http.StatusCreated, http.MethodPut, path+"?ttl=1s", "x")
+		time.Sleep(time.Second - time.Millisecond)
+		r.expect(http.StatusOK, http.MethodGet, path, "")
+		time.Sleep(time.Millisecond)
+		r.expect(http.StatusNotFound, http.MethodGet, path, "")
+	})
 }
 
 func TestBadRequestsForDocumentsAreRefusedAndChangeNothing(t *testing.T) {

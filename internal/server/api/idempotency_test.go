@@ -10,7 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"klatch/proto"
 	"klatch/session"
@@ -284,27 +284,20 @@ func TestARequestWhoseAnswerTheStoreLosesIsAppliedOnce(t *testing.T) {
 }
 
 func TestARepetitionWhileTheFirstRequestRunsIsToldSo(t *testing.T) {
-	r := newRig(t)
-	path, _ := r.create(`{"attributes":{"n":0}}`)
-	token := r.expect(http.StatusOK, http.MethodPost, path+"/lease", `{"ttl":"1m"}`).header.Get("Klatch-Lease")
-	var client sync.WaitGroup
-	client.Go(func() { r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey) })
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
-		running := 0
-		r.api.running.Range(func(any, any) bool { running++; return true })
-		if running == 1 {
-			break
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		path, _ := r.create(`{"attributes":{"n":0}}`)
+		token := r.expect(http.StatusOK, http.MethodPost, path+"/lease", `{"ttl":"1m"}`).header.Get("Klatch-Lease")
+		var client sync.WaitGroup
+		client.Go(func() { r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey) })
+		synctest.Wait() // the request waits for the lease
+		r.expectProblem(http.StatusConflict, "request-running", http.MethodPost, path+"/add", `{"n":1}`, opKey)
+		r.expect(http.StatusNoContent, http.MethodDelete, path+"/lease", "", "Klatch-Lease: "+token)
+		client.Wait()
+		if again := r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey); !strings.Contains(again.text, `"n":1`) {
+			t.Error(again.text)
 		}
-		if time.Now().After(deadline) {
-			t.Fatal("the first request does not begin")
-		}
-	}
-	r.expectProblem(http.StatusConflict, "request-running", http.MethodPost, path+"/add", `{"n":1}`, opKey)
-	r.expect(http.StatusNoContent, http.MethodDelete, path+"/lease", "", "Klatch-Lease: "+token)
-	client.Wait()
-	if again := r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey); !strings.Contains(again.text, `"n":1`) {
-		t.Error(again.text)
-	}
+	})
 }
 
 func TestARepeatedRequestFollowsEarlierChangesThatAreNotSavedYet(t *testing.T) {

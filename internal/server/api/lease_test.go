@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -13,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/netsim"
 	"klatch/internal/server/access"
 	"klatch/proto"
 	"klatch/session"
@@ -119,24 +119,6 @@ func TestMalformedLeasesAreRefused(t *testing.T) {
 	r.lock(path, `{"wait":0}`) // this works, because no request above has locked the session
 }
 
-// pipes is a listener whose connections are in memory, because network connections do not work in virtual time.
-type pipes chan net.Conn
-
-func (p pipes) Accept() (net.Conn, error) {
-	if c, ok := <-p; ok {
-		return c, nil
-	}
-	return nil, net.ErrClosed
-}
-func (p pipes) Close() error   { return nil }
-func (p pipes) Addr() net.Addr { return &net.TCPAddr{} }
-
-func (p pipes) dial(context.Context, string, string) (net.Conn, error) {
-	client, server := net.Pipe()
-	p <- server
-	return client, nil
-}
-
 // onVirtualTime runs test in virtual time. The test gets a client of the API and the path of a session.
 func onVirtualTime(t *testing.T, wrap func(store.Store) store.Store, test func(t *testing.T, path string, client *http.Client)) {
 	synctest.Test(t, func(t *testing.T) {
@@ -151,14 +133,12 @@ func onVirtualTime(t *testing.T, wrap func(store.Store) store.Store, test func(t
 		if err != nil {
 			t.Fatal(err)
 		}
-		listener := make(pipes)
-		server := &http.Server{Handler: New(Options{Tenants: only{&Tenant{Sessions: *manager}}, Guard: access.NewGuard(zap.NewNop()), Node: &fakeNode{}, Logger: zap.NewNop()}).Public()}
-		defer server.Close()
-		go server.Serve(listener)
-		defer close(listener)
-		transport := &http.Transport{DialContext: listener.dial}
-		defer transport.CloseIdleConnections()
-		test(t, "http://n1/v1/sessions/"+s.ID(), &http.Client{Transport: transport})
+		api := New(Options{
+			Tenants: only{&Tenant{Sessions: *manager}}, Guard: access.NewGuard(zap.NewNop()), Node: &fakeNode{},
+			Logger: zap.NewNop(),
+		})
+		server := netsim.NewServer(t, api.Public())
+		test(t, server.URL+"/v1/sessions/"+s.ID(), server.Client())
 	})
 }
 

@@ -6,43 +6,46 @@ import (
 	"net/http/httptest"
 	"slices"
 	"testing"
+	"testing/synctest"
 )
 
 func TestCopiesNameTheirVariantsAndTiers(t *testing.T) {
-	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Vary", "Accept-Language, X-Key")
-		cacheable("tea")(w, r)
-	}, onDisk(t.TempDir(), "store"))
-	page := httptest.NewRequest(http.MethodGet, "http://example.com/tea", nil)
-	tenant := p.siteOf(page).Tenant
-	expect := func(want ...string) {
-		t.Helper()
-		copies, err := p.Copies(t.Context(), tenant, page.URL)
-		var got []string
-		for _, c := range copies {
-			got = append(got, fmt.Sprintf("%s memory=%t disk=%t", c.Variant, c.Memory, c.Disk))
+	synctest.Test(t, func(t *testing.T) {
+		p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Vary", "Accept-Language, X-Key")
+			cacheable("tea")(w, r)
+		}, onDisk(t.TempDir(), "store"))
+		page := httptest.NewRequest(http.MethodGet, "http://example.com/tea", nil)
+		tenant := p.siteOf(page).Tenant
+		expect := func(want ...string) {
+			t.Helper()
+			copies, err := p.Copies(t.Context(), tenant, page.URL)
+			var got []string
+			for _, c := range copies {
+				got = append(got, fmt.Sprintf("%s memory=%t disk=%t", c.Variant, c.Memory, c.Disk))
+			}
+			if err != nil || !slices.Equal(got, want) {
+				t.Errorf("got %q, %v, want %q", got, err, want)
+			}
 		}
-		if err != nil || !slices.Equal(got, want) {
-			t.Errorf("got %q, %v, want %q", got, err, want)
+		hit := func(fields ...string) {
+			for hits := p.countsOf(tenant).Read().Hits; p.countsOf(tenant).Read().Hits == hits; {
+				ask(p, http.MethodGet, "/tea", fields...)
+			}
+			written(t, p)
 		}
-	}
-	hit := func(fields ...string) {
-		for hits := p.countsOf(tenant).Read().Hits; p.countsOf(tenant).Read().Hits == hits; {
-			ask(p, http.MethodGet, "/tea", fields...)
-		}
-		written(t, p)
-	}
-	expect()
-	hit()
-	hit("Accept-Language: de", "X-Key: secret") // a variant with credentials stays off the disk
-	expect("Accept-Language: de; X-Key: (hidden) memory=true disk=false", "without Accept-Language, X-Key memory=true disk=true")
+		expect()
+		hit()
+		hit("Accept-Language: de", "X-Key: secret") // a variant with credentials stays off the disk
+		expect("Accept-Language: de; X-Key: (hidden) memory=true disk=false", "without Accept-Language, X-Key memory=true disk=true")
 
-	p.memory.entries.InvalidateAll()
-	expect("without Accept-Language, X-Key memory=false disk=true")
+		p.memory.entries.InvalidateAll()
+		expect("without Accept-Language, X-Key memory=false disk=true")
 
-	hit()
-	if _, err := p.opts.Stamps.Raise(t.Context(), tenant, allScope); err != nil {
-		t.Fatal(err)
-	}
-	expect()
+		hit()
+		if _, err := p.opts.Stamps.Raise(t.Context(), tenant, allScope); err != nil {
+			t.Fatal(err)
+		}
+		expect()
+	})
 }

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"klatch/internal/disk"
 	"klatch/internal/filecache"
@@ -20,69 +20,71 @@ func onDisk(dir, storeID string) func(*Options) {
 	}
 }
 
-// written waits until the queue is empty, and returns how many objects have been written.
+// written returns how many responses the proxy has written to disk once it is idle. Call it in a synctest bubble.
 func written(t *testing.T, p *testProxy) uint64 {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
-		if s := p.Stats().Disk; s.Waiting == 0 {
-			return s.Written
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the disk is not written")
-		}
+	synctest.Wait()
+	s := p.Stats().Disk
+	if s.Waiting != 0 {
+		t.Fatalf("%d responses wait to be written, want 0", s.Waiting)
 	}
+	return s.Written
 }
 
 func TestOnlyResponsesWithHitsAreWrittenToTheDisk(t *testing.T) {
-	p := newProxy(t, cacheable(strings.Repeat("x", 10<<10)), onDisk(t.TempDir(), "store"))
-	for i := range 600 {
-		ask(p, http.MethodGet, fmt.Sprint("http://shop.example/search?q=", i))
-	}
-	if n := written(t, p); n != 0 {
-		t.Errorf("%d responses without a hit are on the disk", n)
-	}
-	for range 3 {
-		ask(p, http.MethodGet, "http://shop.example/search?q=7")
-	}
-	if n := written(t, p); n != 1 {
-		t.Errorf("%d responses were written, want 1: only one URL had hits", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newSimulatedProxy(t, cacheable(strings.Repeat("x", 10<<10)), onDisk(t.TempDir(), "store"))
+		for i := range 600 {
+			ask(p, http.MethodGet, fmt.Sprint("http://shop.example/search?q=", i))
+		}
+		if n := written(t, p); n != 0 {
+			t.Errorf("%d responses without a hit are on the disk", n)
+		}
+		for range 3 {
+			ask(p, http.MethodGet, "http://shop.example/search?q=7")
+		}
+		if n := written(t, p); n != 1 {
+			t.Errorf("%d responses were written, want 1: only one URL had hits", n)
+		}
+	})
 }
 
 func TestARestartFindsResponsesOnTheDiskUnlessTheyWerePurgedOrTheStoreIsAnother(t *testing.T) {
-	stamps := &fakeStamps{scopes: map[string]uint64{}}
-	dir := t.TempDir()
-	start := func(storeID string) *testProxy {
-		return newProxy(t, func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Vary", "Accept-Language")
-			cacheable("in "+r.Header.Get("Accept-Language"))(w, r)
-		}, onDisk(dir, storeID), func(o *Options) { o.Stamps, o.Details = stamps, true })
-	}
-	first := start("one")
-	for _, path := range []string{"/kept", "/purged"} {
-		for _, language := range []string{"de", "en", "de", "en"} {
-			ask(first, http.MethodGet, "http://shop.example"+path, "Accept-Language: "+language)
+	synctest.Test(t, func(t *testing.T) {
+		stamps := &fakeStamps{scopes: map[string]uint64{}}
+		dir := t.TempDir()
+		start := func(storeID string) *testProxy {
+			return newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Vary", "Accept-Language")
+				cacheable("in "+r.Header.Get("Accept-Language"))(w, r)
+			}, onDisk(dir, storeID), func(o *Options) { o.Stamps, o.Details = stamps, true })
 		}
-	}
-	if n := written(t, first); n != 4 {
-		t.Fatalf("%d responses were written, want 4", n)
-	}
-	first.Close()
-	if _, err := stamps.Raise(t.Context(), "shop", "url:/purged"); err != nil {
-		t.Fatal(err)
-	}
-
-	second := start("one")
-	for path, want := range map[string]string{"/kept": `detail="from disk"`, "/purged": "fwd=uri-miss; stored"} {
-		a := ask(second, http.MethodGet, "http://shop.example"+path, "Accept-Language: en")
-		if a.Body.String() != "in en" || !strings.Contains(a.Header().Get("Cache-Status"), want) {
-			t.Errorf("%s: %q, %s; want %s", path, a.Body, a.Header()["Cache-Status"], want)
+		first := start("one")
+		for _, path := range []string{"/kept", "/purged"} {
+			for _, language := range []string{"de", "en", "de", "en"} {
+				ask(first, http.MethodGet, "http://shop.example"+path, "Accept-Language: "+language)
+			}
 		}
-	}
-	second.Close()
+		if n := written(t, first); n != 4 {
+			t.Fatalf("%d responses were written, want 4", n)
+		}
+		first.Close()
+		if _, err := stamps.Raise(t.Context(), "shop", "url:/purged"); err != nil {
+			t.Fatal(err)
+		}
 
-	a := ask(start("two"), http.MethodGet, "http://shop.example/kept", "Accept-Language: en")
-	if strings.Contains(a.Header().Get("Cache-Status"), "disk") {
-		t.Errorf("with another store, which does not know the purges: %s", a.Header()["Cache-Status"])
-	}
+		second := start("one")
+		for path, want := range map[string]string{"/kept": `detail="from disk"`, "/purged": "fwd=uri-miss; stored"} {
+			a := ask(second, http.MethodGet, "http://shop.example"+path, "Accept-Language: en")
+			if a.Body.String() != "in en" || !strings.Contains(a.Header().Get("Cache-Status"), want) {
+				t.Errorf("%s: %q, %s; want %s", path, a.Body, a.Header()["Cache-Status"], want)
+			}
+		}
+		second.Close()
+
+		a := ask(start("two"), http.MethodGet, "http://shop.example/kept", "Accept-Language: en")
+		if strings.Contains(a.Header().Get("Cache-Status"), "disk") {
+			t.Errorf("with another store, which does not know the purges: %s", a.Header()["Cache-Status"])
+		}
+	})
 }

@@ -9,12 +9,12 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"runtime"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"klatch/httpcache"
@@ -204,57 +204,59 @@ func TestNoErrorReplacesAPage(t *testing.T) {
 }
 
 func TestAResponseThatVariesByCookieStaysOnItsNode(t *testing.T) {
-	nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
-		set(w.Header(), "Cache-Control: max-age=60", "Vary: Cookie")
-		_, _ = io.WriteString(w, r.Header.Get("Cookie")) // fails only if the proxy is gone
+	synctest.Test(t, func(t *testing.T) {
+		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
+			set(w.Header(), "Cache-Control: max-age=60", "Vary: Cookie")
+			_, _ = io.WriteString(w, r.Header.Get("Cookie")) // fails only if the proxy is gone
+		})
+		request := httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
+		set(request.Header, "Cookie: secret=1")
+		nodes["n1"].ServeHTTP(httptest.NewRecorder(), request)
+		q := question{Tenant: "shop", Key: "http://shop.example/", Credentials: httpcache.Known}
+		if given := nodes["n1"].serveToPeer("n2", q); given[0] != replyNothing {
+			t.Errorf("another node is given %q", given)
+		}
+		again := httptest.NewRecorder()
+		if nodes["n1"].ServeHTTP(again, request); !strings.Contains(again.Header().Get("Cache-Status"), "; hit") {
+			t.Errorf("the same user gets %s", again.Header().Get("Cache-Status"))
+		}
 	})
-	request := httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
-	set(request.Header, "Cookie: secret=1")
-	nodes["n1"].ServeHTTP(httptest.NewRecorder(), request)
-	q := question{Tenant: "shop", Key: "http://shop.example/", Credentials: httpcache.Known}
-	if given := nodes["n1"].serveToPeer("n2", q); given[0] != replyNothing {
-		t.Errorf("another node is given %q", given)
-	}
-	again := httptest.NewRecorder()
-	if nodes["n1"].ServeHTTP(again, request); !strings.Contains(again.Header().Get("Cache-Status"), "; hit") {
-		t.Errorf("the same user gets %s", again.Header().Get("Cache-Status"))
-	}
 }
 
 // The origin must validate the stored response before a reload gets it. Parallel reloads share one validation.
 func TestReloadsAtOnceShareOneFetch(t *testing.T) {
-	const reloads = 40
-	var validations atomic.Int64
-	release := make(chan struct{})
-	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
-		set(w.Header(), "Cache-Control: max-age=60", `Etag: "a"`)
-		if r.Header.Get("If-None-Match") == "" {
-			_, _ = io.WriteString(w, "page") // fails only if the proxy is gone
-			return
-		}
-		validations.Add(1)
-		<-release
-		w.WriteHeader(http.StatusNotModified)
-	})
-	ask(p, http.MethodGet, "http://shop.example/")
-	var all sync.WaitGroup
-	for range reloads {
-		all.Go(func() {
-			answer, request := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
-			set(request.Header, "Cache-Control: no-cache")
-			if p.ServeHTTP(answer, request); answer.Body.String() != "page" {
-				t.Errorf("got %d %q", answer.Code, answer.Body)
+	synctest.Test(t, func(t *testing.T) {
+		const reloads = 40
+		var validations atomic.Int64
+		release := make(chan struct{})
+		p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
+			set(w.Header(), "Cache-Control: max-age=60", `Etag: "a"`)
+			if r.Header.Get("If-None-Match") == "" {
+				_, _ = io.WriteString(w, "page") // fails only if the proxy is gone
+				return
 			}
+			validations.Add(1)
+			<-release
+			w.WriteHeader(http.StatusNotModified)
 		})
-	}
-	for p.countsOf("shop").Read().Misses[string(httpcache.Request)] < reloads {
-		runtime.Gosched()
-	}
-	close(release)
-	all.Wait()
-	if n := validations.Load(); n == 0 || n > reloads/4 { // some reloads may start after the first fetch has ended
-		t.Errorf("%d reloads made %d requests", reloads, n)
-	}
+		ask(p, http.MethodGet, "http://shop.example/")
+		var all sync.WaitGroup
+		for range reloads {
+			all.Go(func() {
+				answer, request := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
+				set(request.Header, "Cache-Control: no-cache")
+				if p.ServeHTTP(answer, request); answer.Body.String() != "page" {
+					t.Errorf("got %d %q", answer.Code, answer.Body)
+				}
+			})
+		}
+		synctest.Wait()
+		close(release)
+		all.Wait()
+		if n := validations.Load(); n != 1 {
+			t.Errorf("%d reloads made %d requests, want 1", reloads, n)
+		}
+	})
 }
 
 // A request with a client certificate is treated like one with Authorization, even if the origin does not get the certificate.
@@ -280,33 +282,33 @@ func TestAResponseToACertificateIsForItsOwner(t *testing.T) {
 // One unusual request makes the origin close the connection. Other requests were waiting for the same fetch. They must still get
 // their answer.
 func TestOneOddRequestFailsAlone(t *testing.T) {
-	odd, broken := make(chan struct{}), make(chan struct{})
-	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Odd") != "" {
-			close(odd)
-			<-broken
-			panic(http.ErrAbortHandler)
-		}
-		cacheable("x")(w, r)
-	})
-	const target = "http://shop.example/"
-	var asking sync.WaitGroup
-	asking.Go(func() {
-		if answer := ask(p, http.MethodGet, target, "Odd: 1"); answer.Code != http.StatusBadGateway {
-			t.Errorf("the odd request gets %d", answer.Code)
-		}
-	})
-	<-odd
-	for range 3 {
+	synctest.Test(t, func(t *testing.T) {
+		odd, broken := make(chan struct{}), make(chan struct{})
+		p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("Odd") != "" {
+				close(odd)
+				<-broken
+				panic(http.ErrAbortHandler)
+			}
+			cacheable("x")(w, r)
+		})
+		const target = "http://shop.example/"
+		var asking sync.WaitGroup
 		asking.Go(func() {
-			if answer := ask(p, http.MethodGet, target); answer.Body.String() != "x" {
-				t.Errorf("another gets %d %s", answer.Code, answer.Body)
+			if answer := ask(p, http.MethodGet, target, "Odd: 1"); answer.Code != http.StatusBadGateway {
+				t.Errorf("the odd request gets %d", answer.Code)
 			}
 		})
-	}
-	for p.countsOf("shop").Read().Misses["uri-miss"] < 4 {
-		time.Sleep(time.Millisecond)
-	}
-	close(broken)
-	asking.Wait()
+		<-odd
+		for range 3 {
+			asking.Go(func() {
+				if answer := ask(p, http.MethodGet, target); answer.Body.String() != "x" {
+					t.Errorf("another gets %d %s", answer.Code, answer.Body)
+				}
+			})
+		}
+		synctest.Wait()
+		close(broken)
+		asking.Wait()
+	})
 }

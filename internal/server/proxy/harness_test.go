@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"klatch/internal/netsim"
 	"klatch/internal/purge"
 )
 
@@ -78,6 +79,15 @@ func newProxy(t testing.TB, origin http.HandlerFunc, options ...func(*Options)) 
 		t.Fatal(err)
 	}
 	return newProxyFor(t, target, options...)
+}
+
+// newSimulatedProxy is like newProxy, but the origin is on a simulated network. Use it in a synctest bubble.
+func newSimulatedProxy(t testing.TB, origin http.HandlerFunc, options ...func(*Options)) *testProxy {
+	t.Helper()
+	server := netsim.NewServer(t, origin)
+	p := newProxyFor(t, &url.URL{Scheme: "http", Host: server.Listener.Addr().String()}, options...)
+	p.origin.DialContext = server.Listener.(*netsim.Listener).Dial
+	return p
 }
 
 // localOrigin is an origin without a network connection. Tests with synctest need it, because their clock stops while a

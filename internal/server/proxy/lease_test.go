@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -43,13 +44,13 @@ func (f *fakePeers) Ask(_ context.Context, member, method string, body []byte) (
 }
 
 // threeProxies returns three nodes with the same stamps and the same origin. After a call of mute, the named node does not answer
-// the other nodes.
+// the other nodes. Call it in a synctest bubble: in real time, a node that is slow to reply causes another fetch.
 func threeProxies(t *testing.T, origin http.HandlerFunc, options ...func(*Options)) (nodes map[string]*testProxy, mute func(name string)) {
 	nodes = map[string]*testProxy{}
 	var muted atomic.Pointer[string]
 	common := &fakeStamps{scopes: map[string]uint64{}}
 	for _, name := range []string{"n1", "n2", "n3"} {
-		nodes[name] = newProxy(t, origin, append([]func(*Options){func(o *Options) {
+		nodes[name] = newSimulatedProxy(t, origin, append([]func(*Options){func(o *Options) {
 			o.Node, o.Stamps, o.Peers = name, common, &fakePeers{name, nodes, &muted}
 		}}, options...)...)
 	}
@@ -66,40 +67,48 @@ func ask(p *testProxy, method, target string, fields ...string) *httptest.Respon
 }
 
 func TestOneFetchServesAllNodes(t *testing.T) {
-	var fetches atomic.Int64
-	nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
-		fetches.Add(1)
-		cacheable("x")(w, r)
-	})
-	for i := range 20 {
-		fetches.Store(0)
-		var asking sync.WaitGroup
-		for _, p := range nodes {
-			for range 5 {
-				asking.Go(func() {
-					if answer := ask(p, http.MethodGet, fmt.Sprint("http://shop.example/", i)); answer.Body.String() != "x" {
-						t.Errorf("got %d %q", answer.Code, answer.Body)
-					}
-				})
+	synctest.Test(t, func(t *testing.T) {
+		var fetches atomic.Int64
+		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
+			fetches.Add(1)
+			cacheable("x")(w, r)
+		})
+		for i := range 20 {
+			fetches.Store(0)
+			var asking sync.WaitGroup
+			for _, p := range nodes {
+				for range 5 {
+					asking.Go(func() {
+						if answer := ask(p, http.MethodGet, fmt.Sprint("http://shop.example/", i)); answer.Body.String() != "x" {
+							t.Errorf("got %d %q", answer.Code, answer.Body)
+						}
+					})
+				}
+			}
+			asking.Wait()
+			if n := fetches.Load(); n != 1 {
+				t.Errorf("round %d: %d fetches", i, n)
 			}
 		}
-		asking.Wait()
-		if n := fetches.Load(); n != 1 {
-			t.Errorf("round %d: %d fetches", i, n)
-		}
-	}
+	})
 }
 
 func TestANodeThatDoesNotAnswerDelaysNoRequest(t *testing.T) {
-	nodes, mute := threeProxies(t, cacheable("x"))
-	mute("n2")
-	for i := range 20 { // n2 grants the leases for a third of these URLs
-		for _, name := range []string{"n1", "n3"} {
-			if answer := ask(nodes[name], http.MethodGet, fmt.Sprint("http://shop.example/", i)); answer.Body.String() != "x" {
-				t.Errorf("%s answers %d %q", name, answer.Code, answer.Body)
+	synctest.Test(t, func(t *testing.T) {
+		nodes, mute := threeProxies(t, cacheable("x"))
+		mute("n2")
+		began := time.Now()
+		for i := range 20 { // n2 grants the leases for a third of these URLs
+			for _, name := range []string{"n1", "n3"} {
+				if answer := ask(nodes[name], http.MethodGet, fmt.Sprint("http://shop.example/", i)); answer.Body.String() != "x" {
+					t.Errorf("%s answers %d %q", name, answer.Code, answer.Body)
+				}
 			}
 		}
-	}
+		if took := time.Since(began); took > 0 {
+			t.Errorf("the requests waited for %v, want 0", took)
+		}
+	})
 }
 
 func TestCacheStatusNamesTheNodesThatHaveNotConfirmedAPurge(t *testing.T) {
@@ -112,51 +121,58 @@ func TestCacheStatusNamesTheNodesThatHaveNotConfirmedAPurge(t *testing.T) {
 }
 
 func TestAPurgeReachesResponsesOfOtherNodes(t *testing.T) {
-	var content atomic.Int64
-	nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) { cacheable(fmt.Sprint(content.Load()))(w, r) })
-	const target = "http://shop.example/a"
-	for i := range 5 {
-		for name, p := range nodes {
-			if got := ask(p, http.MethodGet, target).Body.String(); got != fmt.Sprint(i) {
-				t.Errorf("after purge %d %s answers %q", i, name, got)
+	synctest.Test(t, func(t *testing.T) {
+		var content atomic.Int64
+		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) { cacheable(fmt.Sprint(content.Load()))(w, r) })
+		const target = "http://shop.example/a"
+		for i := range 5 {
+			for name, p := range nodes {
+				if got := ask(p, http.MethodGet, target).Body.String(); got != fmt.Sprint(i) {
+					t.Errorf("after purge %d %s answers %q", i, name, got)
+				}
+			}
+			content.Add(1)
+			if answer := ask(nodes["n2"], "PURGE", target); answer.Code != http.StatusOK {
+				t.Fatalf("PURGE: %d %s", answer.Code, answer.Body)
 			}
 		}
-		content.Add(1)
-		if answer := ask(nodes["n2"], "PURGE", target); answer.Code != http.StatusOK {
-			t.Fatalf("PURGE: %d %s", answer.Code, answer.Body)
-		}
-	}
+	})
 }
 
 func TestACookieFromAValidationReachesOneClient(t *testing.T) {
-	var late, clients atomic.Int64
-	now := func() time.Time { return time.Now().Add(time.Duration(late.Load())) }
-	nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Date", now().UTC().Format(http.TimeFormat))
-		w.Header().Set("Cache-Control", "max-age=60")
-		w.Header().Set("ETag", `"1"`)
-		if r.Header.Get("If-None-Match") != "" {
-			w.Header().Set("Set-Cookie", fmt.Sprint("session=", clients.Add(1)))
-			w.WriteHeader(http.StatusNotModified)
+	synctest.Test(t, func(t *testing.T) {
+		var late, clients atomic.Int64
+		now := func() time.Time { return time.Now().Add(time.Duration(late.Load())) }
+		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Date", now().UTC().Format(http.TimeFormat))
+			w.Header().Set("Cache-Control", "max-age=60")
+			w.Header().Set("ETag", `"1"`)
+			if r.Header.Get("If-None-Match") != "" {
+				w.Header().Set("Set-Cookie", fmt.Sprint("session=", clients.Add(1)))
+				w.WriteHeader(http.StatusNotModified)
+			}
+		})
+		for _, p := range nodes {
+			p.opts.Now = now
+		}
+		for i := range 10 { // each node grants the leases for some of these URLs
+			target := fmt.Sprint("http://shop.example/", i)
+			late.Store(0)
+			ask(nodes["n1"], http.MethodGet, target)
+			late.Store(int64(2 * time.Minute))
+			seen := map[string]bool{}
+			for _, name := range []string{"n1", "n2", "n3", "n1", "n2", "n3"} {
+				cookie := ask(nodes[name], http.MethodGet, target).Header().Get("Set-Cookie")
+				if cookie != "" && seen[cookie] {
+					t.Errorf("%s gives a client %s, which another client got before", name, cookie)
+				}
+				seen[cookie] = true
+			}
+			if delete(seen, ""); len(seen) == 0 {
+				t.Errorf("%s: no client got a cookie, want at least one", target)
+			}
 		}
 	})
-	for _, p := range nodes {
-		p.opts.Now = now
-	}
-	for i := range 10 { // each node grants the leases for some of these URLs
-		target := fmt.Sprint("http://shop.example/", i)
-		late.Store(0)
-		ask(nodes["n1"], http.MethodGet, target)
-		late.Store(int64(2 * time.Minute))
-		seen := map[string]bool{}
-		for _, name := range []string{"n1", "n2", "n3", "n1", "n2", "n3"} {
-			cookie := ask(nodes[name], http.MethodGet, target).Header().Get("Set-Cookie")
-			if cookie != "" && seen[cookie] {
-				t.Errorf("%s gives a client %s, which another client got before", name, cookie)
-			}
-			seen[cookie] = true
-		}
-	}
 }
 
 func TestTenantsShareNothing(t *testing.T) {

@@ -4,41 +4,44 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 func TestRequestsWaitForAConnectionToABusyOriginForABoundedTime(t *testing.T) {
-	t.Parallel()
-	held, release := make(chan struct{}), make(chan struct{})
-	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/events" {
-			_ = http.NewResponseController(w).Flush() // if Flush fails, the client notices
-			close(held)
-			<-release
-		}
-		cacheable("x")(w, r)
-	}, func(o *Options) { o.MaxConnections = 1 })
-	ask(p, http.MethodGet, "http://shop.example/kept")
-	done := make(chan int)
-	go func() { done <- ask(p, http.MethodGet, "http://shop.example/events").Code }()
-	<-held
+	synctest.Test(t, func(t *testing.T) {
+		held, release := make(chan struct{}), make(chan struct{})
+		p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/events" {
+				_ = http.NewResponseController(w).Flush() // if Flush fails, the client notices
+				close(held)
+				<-release
+			}
+			cacheable("x")(w, r)
+		}, func(o *Options) { o.MaxConnections = 1 })
+		ask(p, http.MethodGet, "http://shop.example/kept")
+		done := make(chan int)
+		go func() { done <- ask(p, http.MethodGet, "http://shop.example/events").Code }()
+		<-held
 
-	began := time.Now()
-	refused := ask(p, http.MethodPost, "http://shop.example/order")
-	if refused.Code != http.StatusServiceUnavailable || refused.Header().Get("Retry-After") == "" || !strings.Contains(refused.Body.String(), "origin-busy") {
-		t.Errorf("got %d, %v, %s", refused.Code, refused.Header(), refused.Body)
-	}
-	if waited := time.Since(began); waited < busyTime {
-		t.Errorf("it waited for %s only", waited)
-	}
-	if hit := ask(p, http.MethodGet, "http://shop.example/kept"); hit.Code != http.StatusOK {
-		t.Errorf("a hit needs no connection, but got %d", hit.Code)
-	}
-	go func() { done <- ask(p, http.MethodPost, "http://shop.example/order").Code }() // this request gets a connection in time
-	close(release)
-	for range 2 {
-		if code := <-done; code != http.StatusOK {
-			t.Errorf("got %d", code)
+		began := time.Now()
+		refused := ask(p, http.MethodPost, "http://shop.example/order")
+		if refused.Code != http.StatusServiceUnavailable || refused.Header().Get("Retry-After") == "" || !strings.Contains(refused.Body.String(), "origin-busy") {
+			t.Errorf("got %d, %v, %s", refused.Code, refused.Header(), refused.Body)
 		}
-	}
+		if waited := time.Since(began); waited != busyTime {
+			t.Errorf("waited for %v, want %v", waited, busyTime)
+		}
+		if hit := ask(p, http.MethodGet, "http://shop.example/kept"); hit.Code != http.StatusOK {
+			t.Errorf("a hit needs no connection, but got %d", hit.Code)
+		}
+		go func() { done <- ask(p, http.MethodPost, "http://shop.example/order").Code }() // this request gets a connection in time
+		time.Sleep(busyTime - time.Millisecond)
+		close(release)
+		for range 2 {
+			if code := <-done; code != http.StatusOK {
+				t.Errorf("got %d", code)
+			}
+		}
+	})
 }

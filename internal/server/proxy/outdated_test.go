@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 )
 
 // A page changes while it is still fresh. One client finds that out. After that, no node gives the old page to others: not from
@@ -48,61 +49,65 @@ func TestAPageThatIsKnownToBeOutdatedIsGoneEverywhere(t *testing.T) {
 		}},
 	} {
 		t.Run(test.about, func(t *testing.T) {
-			var answer atomic.Pointer[http.HandlerFunc]
-			use := func(handler http.HandlerFunc) { answer.Store(&handler) }
-			origin := func(w http.ResponseWriter, r *http.Request) { (*answer.Load())(w, r) }
-			page := func(body, tag string) http.HandlerFunc {
-				return func(w http.ResponseWriter, _ *http.Request) {
-					set(w.Header(), "Cache-Control: max-age=600", "ETag: "+tag)
-					_, _ = io.WriteString(w, body) // fails only if the proxy is gone
+			synctest.Test(t, func(t *testing.T) {
+				var answer atomic.Pointer[http.HandlerFunc]
+				use := func(handler http.HandlerFunc) { answer.Store(&handler) }
+				origin := func(w http.ResponseWriter, r *http.Request) { (*answer.Load())(w, r) }
+				page := func(body, tag string) http.HandlerFunc {
+					return func(w http.ResponseWriter, _ *http.Request) {
+						set(w.Header(), "Cache-Control: max-age=600", "ETag: "+tag)
+						_, _ = io.WriteString(w, body) // fails only if the proxy is gone
+					}
 				}
-			}
-			dir := t.TempDir()
-			disk := func(o *Options) { onDisk(filepath.Join(dir, o.Node), "store")(o) }
-			nodes, _ := threeProxies(t, origin, disk)
-			use(page("old", `"1"`))
-			for _, p := range nodes {
-				for range 2 {
-					ask(p, http.MethodGet, target)
+				dir := t.TempDir()
+				disk := func(o *Options) { onDisk(filepath.Join(dir, o.Node), "store")(o) }
+				nodes, _ := threeProxies(t, origin, disk)
+				use(page("old", `"1"`))
+				for _, p := range nodes {
+					for range 2 {
+						ask(p, http.MethodGet, target)
+					}
+					if n := written(t, p); n != 1 {
+						t.Fatalf("%d pages are on the disk, want 1", n)
+					}
 				}
-				if n := written(t, p); n != 1 {
-					t.Fatalf("%d pages are on the disk, want 1", n)
-				}
-			}
-			use(test.changed)
-			ask(nodes["n1"], test.method, target, "Cache-Control: no-cache")
-			use(page("new", `"2"`))
+				use(test.changed)
+				ask(nodes["n1"], test.method, target, "Cache-Control: no-cache")
+				use(page("new", `"2"`))
 
-			for name, p := range nodes {
-				if got := ask(p, http.MethodGet, target).Body.String(); got != "new" {
-					t.Errorf("%s answers %q", name, got)
+				for name, p := range nodes {
+					if got := ask(p, http.MethodGet, target).Body.String(); got != "new" {
+						t.Errorf("%s answers %q", name, got)
+					}
 				}
-			}
-			for name, p := range nodes {
-				p.Close()
-				restarted := newProxy(t, origin, func(o *Options) { o.Node = name }, disk)
-				if got := ask(restarted, http.MethodGet, target).Body.String(); got != "new" {
-					t.Errorf("after its restart, %s answers %q", name, got)
+				for name, p := range nodes {
+					p.Close()
+					restarted := newSimulatedProxy(t, origin, func(o *Options) { o.Node = name }, disk)
+					if got := ask(restarted, http.MethodGet, target).Body.String(); got != "new" {
+						t.Errorf("after its restart, %s answers %q", name, got)
+					}
 				}
-			}
+			})
 		})
 	}
 }
 
 // A reload of a page that has not changed disturbs no other node.
 func TestAReloadOfTheSamePageKeepsItOnAllNodes(t *testing.T) {
-	var fetches atomic.Int64
-	nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
-		fetches.Add(1)
-		cacheable("page")(w, r)
-	})
-	for range 3 {
-		for _, p := range nodes {
-			ask(p, http.MethodGet, "http://shop.example/")
+	synctest.Test(t, func(t *testing.T) {
+		var fetches atomic.Int64
+		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
+			fetches.Add(1)
+			cacheable("page")(w, r)
+		})
+		for range 3 {
+			for _, p := range nodes {
+				ask(p, http.MethodGet, "http://shop.example/")
+			}
+			ask(nodes["n1"], http.MethodGet, "http://shop.example/", "Cache-Control: no-cache")
 		}
-		ask(nodes["n1"], http.MethodGet, "http://shop.example/", "Cache-Control: no-cache")
-	}
-	if n := fetches.Load(); n != 4 {
-		t.Errorf("%d fetches for one page and three reloads", n)
-	}
+		if n := fetches.Load(); n != 4 {
+			t.Errorf("%d fetches for one page and three reloads", n)
+		}
+	})
 }

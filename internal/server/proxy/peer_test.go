@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -22,26 +23,30 @@ func TestAnObjectIsFetchedOnceForAllNodes(t *testing.T) {
 		"after another URL was purged": func(nodes map[string]*testProxy) { ask(nodes["n1"], "PURGE", "http://shop.example/other") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			var fetches atomic.Int64
-			nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
-				fetches.Add(1)
-				w.Header().Set("Vary", "Accept-Encoding")
-				cacheable(r.Header.Get("Accept-Encoding"))(w, r)
-			})
-			const urls = 10 // each node grants the leases for some of these URLs
-			for _, node := range []string{"n1", "n2", "n3"} {
-				for i := range urls {
-					for _, encoding := range []string{"br", "gzip"} {
-						if got := ask(nodes[node], http.MethodGet, fmt.Sprint("http://shop.example/", i), "Accept-Encoding: "+encoding).Body.String(); got != encoding {
-							t.Errorf("%s answers %q, want %q", node, got, encoding)
+			synctest.Test(t, func(t *testing.T) {
+				var fetches atomic.Int64
+				nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
+					fetches.Add(1)
+					w.Header().Set("Vary", "Accept-Encoding")
+					cacheable(r.Header.Get("Accept-Encoding"))(w, r)
+				})
+				const urls = 10 // each node grants the leases for some of these URLs
+				for _, node := range []string{"n1", "n2", "n3"} {
+					for i := range urls {
+						for _, encoding := range []string{"br", "gzip"} {
+							target := fmt.Sprint("http://shop.example/", i)
+							got := ask(nodes[node], http.MethodGet, target, "Accept-Encoding: "+encoding).Body.String()
+							if got != encoding {
+								t.Errorf("%s answers %q, want %q", node, got, encoding)
+							}
 						}
 					}
+					meanwhile(nodes)
 				}
-				meanwhile(nodes)
-			}
-			if n := fetches.Load(); n != 2*urls {
-				t.Errorf("%d fetches of %d responses", n, 2*urls)
-			}
+				if n := fetches.Load(); n != 2*urls {
+					t.Errorf("%d fetches of %d responses", n, 2*urls)
+				}
+			})
 		})
 	}
 }
@@ -50,39 +55,39 @@ func TestAnObjectIsFetchedOnceForAllNodes(t *testing.T) {
 func TestNodesDoNotWaitForLargeObjects(t *testing.T) {
 	for name, length := range map[string]int{"with a length": 2 * maxPeerObject, "without": -1} {
 		t.Run(name, func(t *testing.T) {
-			rest := make(chan struct{})
-			nodes, _ := threeProxies(t, func(w http.ResponseWriter, _ *http.Request) {
-				w.Header().Set("Cache-Control", "max-age=60")
-				if length >= 0 {
-					w.Header().Set("Content-Length", strconv.Itoa(length))
+			synctest.Test(t, func(t *testing.T) {
+				rest := make(chan struct{})
+				nodes, _ := threeProxies(t, func(w http.ResponseWriter, _ *http.Request) {
+					w.Header().Set("Cache-Control", "max-age=60")
+					if length >= 0 {
+						w.Header().Set("Content-Length", strconv.Itoa(length))
+					}
+					_, _ = w.Write(make([]byte, maxPeerObject+1)) // fails only if the proxy is gone
+					_ = http.NewResponseController(w).Flush()
+					<-rest
+					_, _ = w.Write(make([]byte, maxPeerObject-1))
+				})
+				const target = "http://shop.example/large"
+				var asking sync.WaitGroup
+				defer asking.Wait()
+				defer close(rest)
+				asking.Go(func() { ask(nodes["n1"], http.MethodGet, target) })
+				q := question{Tenant: "shop", Key: target}
+				synctest.Wait() // n1 has the first part of the body
+				number, delivered := nodes["n2"].peers.Expect()
+				q.Wait = number
+				if answer := nodes["n1"].serveToPeer("n2", q); answer[0] != replyLater {
+					t.Fatalf("n1 answers %q", answer)
 				}
-				_, _ = w.Write(make([]byte, maxPeerObject+1)) // fails only if the proxy is gone
-				_ = http.NewResponseController(w).Flush()
-				<-rest
-				_, _ = w.Write(make([]byte, maxPeerObject-1))
+				select {
+				case reply := <-delivered:
+					if reply[0] != replyNothing {
+						t.Errorf("n1 sends %d bytes", len(reply))
+					}
+				case <-time.After(bodyTime + time.Millisecond):
+					t.Error("n1 lets another node wait")
+				}
 			})
-			const target = "http://shop.example/large"
-			var asking sync.WaitGroup
-			defer asking.Wait()
-			defer close(rest)
-			asking.Go(func() { ask(nodes["n1"], http.MethodGet, target) })
-			q := question{Tenant: "shop", Key: target}
-			for nodes["n1"].flights.get(flightKey{cacheKey: q.cacheKey()}) == nil {
-				time.Sleep(time.Millisecond)
-			}
-			number, delivered := nodes["n2"].peers.Expect()
-			q.Wait = number
-			if answer := nodes["n1"].serveToPeer("n2", q); answer[0] != replyLater {
-				t.Fatalf("n1 answers %q", answer)
-			}
-			select {
-			case reply := <-delivered:
-				if reply[0] != replyNothing {
-					t.Errorf("n1 sends %d bytes", len(reply))
-				}
-			case <-time.After(20 * time.Second):
-				t.Error("n1 lets another node wait")
-			}
 		})
 	}
 }

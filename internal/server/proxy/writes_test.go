@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"klatch/internal/purge"
@@ -28,64 +29,66 @@ func (l toPeer) Confirm(_ context.Context, items ...proto.Item) []string {
 
 // A client may write to any number of URLs. Each write must purge its own URL on all nodes, and no other URL.
 func TestWritesDropNoOtherPages(t *testing.T) {
-	truth := durable.New(durable.Options{})
-	t.Cleanup(func() { _ = truth.Close() }) // never fails
-	var content atomic.Int64
-	var registers [2]*purge.Register
-	var nodes [2]*testProxy
-	for i := range nodes {
-		var err error
-		registers[i], err = purge.New(purge.Options{
-			Store: truth, News: toPeer{&registers[1-i]}, MaxStamps: 256,
-			Renew: func(tenant string, epoch uint64) { nodes[i].RaiseEpochs(tenant, epoch) },
-		})
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		truth := durable.New(durable.Options{})
+		t.Cleanup(func() { _ = truth.Close() }) // never fails
+		var content atomic.Int64
+		var registers [2]*purge.Register
+		var nodes [2]*testProxy
+		for i := range nodes {
+			var err error
+			registers[i], err = purge.New(purge.Options{
+				Store: truth, News: toPeer{&registers[1-i]}, MaxStamps: 256,
+				Renew: func(tenant string, epoch uint64) { nodes[i].RaiseEpochs(tenant, epoch) },
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(registers[i].Close)
+			nodes[i] = newSimulatedProxy(t, func(w http.ResponseWriter, _ *http.Request) {
+				set(w.Header(), "Cache-Control: max-age=3600")
+				_, _ = io.WriteString(w, fmt.Sprint(content.Load())) // fails only if the proxy is gone
+			}, func(o *Options) { o.Node, o.Stamps = fmt.Sprint("n", i+1), registers[i] })
 		}
-		t.Cleanup(registers[i].Close)
-		nodes[i] = newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
-			set(w.Header(), "Cache-Control: max-age=3600")
-			_, _ = io.WriteString(w, fmt.Sprint(content.Load())) // fails only if the proxy is gone
-		}, func(o *Options) { o.Node, o.Stamps = fmt.Sprint("n", i+1), registers[i] })
-	}
-	const pages = 20
-	page := func(i int) string { return fmt.Sprint("http://shop.example/page/", i) }
-	for _, p := range nodes {
-		for i := range pages {
-			ask(p, http.MethodGet, page(i))
+		const pages = 20
+		page := func(i int) string { return fmt.Sprint("http://shop.example/page/", i) }
+		for _, p := range nodes {
+			for i := range pages {
+				ask(p, http.MethodGet, page(i))
+			}
 		}
-	}
-	var reads uint64
-	for i := range 1000 {
-		ask(nodes[0], http.MethodPost, fmt.Sprint("http://shop.example/?", i))
-		if i%64 == 63 { // the other node gets no requests, but must read the stamps
-			for deadline := time.Now().Add(30 * time.Second); registers[1].Stats().Reads == reads; time.Sleep(time.Millisecond) {
-				if time.Now().After(deadline) {
-					t.Fatal("the other node does not read the stamps")
+		var reads uint64
+		for i := range 1000 {
+			ask(nodes[0], http.MethodPost, fmt.Sprint("http://shop.example/?", i))
+			if i%64 == 63 { // the other node gets no requests, but must read the stamps
+				for deadline := time.Now().Add(30 * time.Second); registers[1].Stats().Reads == reads; time.Sleep(time.Millisecond) {
+					if time.Now().After(deadline) {
+						t.Fatal("the other node does not read the stamps")
+					}
+				}
+				reads = registers[1].Stats().Reads
+			}
+			if i%100 == 0 {
+				content.Add(1)
+				ask(nodes[0], http.MethodPost, page(i/100))
+			}
+		}
+		for n, p := range nodes {
+			for i := range pages {
+				answer := ask(p, http.MethodGet, page(i))
+				written := i < 10
+				if hit := strings.Contains(answer.Header().Get("Cache-Status"), "; hit"); hit == written {
+					t.Errorf("n%d, page %d: written %t, %s", n+1, i, written, answer.Header().Get("Cache-Status"))
+				}
+				if written && answer.Body.String() != "10" {
+					t.Errorf("n%d, page %d is from before the write: %s", n+1, i, answer.Body)
 				}
 			}
-			reads = registers[1].Stats().Reads
 		}
-		if i%100 == 0 {
-			content.Add(1)
-			ask(nodes[0], http.MethodPost, page(i/100))
+		if registers[0].Stats().Compactions == 0 {
+			t.Error("no stamps were compacted")
 		}
-	}
-	for n, p := range nodes {
-		for i := range pages {
-			answer := ask(p, http.MethodGet, page(i))
-			written := i < 10
-			if hit := strings.Contains(answer.Header().Get("Cache-Status"), "; hit"); hit == written {
-				t.Errorf("n%d, page %d: written %t, %s", n+1, i, written, answer.Header().Get("Cache-Status"))
-			}
-			if written && answer.Body.String() != "10" {
-				t.Errorf("n%d, page %d is from before the write: %s", n+1, i, answer.Body)
-			}
-		}
-	}
-	if registers[0].Stats().Compactions == 0 {
-		t.Error("no stamps were compacted")
-	}
+	})
 }
 
 // There is a purge while a page is being fetched. If the purge does not remove this page, new requests may still wait for the
@@ -104,39 +107,33 @@ func TestWritesToOtherURLsLetRequestsShareAFetch(t *testing.T) {
 		{allScope, 2},
 	} {
 		t.Run(test.purge, func(t *testing.T) {
-			var fetches atomic.Int64
-			answer := make(chan struct{})
-			p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
-				fetches.Add(1)
-				<-answer
-				w.Header().Set("Cache-Tag", "news")
-				cacheable("x")(w, r)
-			})
-			var asking sync.WaitGroup
-			get := func() {
-				asking.Go(func() { ask(p, http.MethodGet, page) })
-			}
-			misses := func(n uint64) {
-				for p.countsOf("shop").Read().Misses["uri-miss"] < n {
-					time.Sleep(time.Millisecond)
+			synctest.Test(t, func(t *testing.T) {
+				var fetches atomic.Int64
+				answer := make(chan struct{})
+				p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
+					fetches.Add(1)
+					<-answer
+					w.Header().Set("Cache-Tag", "news")
+					cacheable("x")(w, r)
+				})
+				var asking sync.WaitGroup
+				get := func() {
+					asking.Go(func() { ask(p, http.MethodGet, page) })
 				}
-			}
-			get()
-			misses(1)
-			for fetches.Load() == 0 {
-				time.Sleep(time.Millisecond)
-			}
-			if _, err := p.opts.Stamps.Raise(t.Context(), "shop", test.purge); err != nil {
-				t.Fatal(err)
-			}
-			get()
-			get()
-			misses(3)
-			close(answer)
-			asking.Wait()
-			if n := fetches.Load(); n != test.fetches {
-				t.Errorf("%d fetches, want %d", n, test.fetches)
-			}
+				get()
+				synctest.Wait()
+				if _, err := p.opts.Stamps.Raise(t.Context(), "shop", test.purge); err != nil {
+					t.Fatal(err)
+				}
+				get()
+				get()
+				synctest.Wait()
+				close(answer)
+				asking.Wait()
+				if n := fetches.Load(); n != test.fetches {
+					t.Errorf("%d fetches, want %d", n, test.fetches)
+				}
+			})
 		})
 	}
 }
