@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"klatch"
+	"klatch/internal/netsim"
 )
 
 type price struct {
@@ -37,6 +38,42 @@ func nodes(t testing.TB, count int) []*klatch.Node {
 	all := []*klatch.Node{open(t, klatch.Config{Store: store, Gossip: gossip, Name: "n1"})}
 	for i := 1; i < count; i++ {
 		all = append(all, open(t, klatch.Config{Store: store, Join: []string{gossip}, Name: fmt.Sprint("n", i+1)}))
+	}
+	for _, node := range all {
+		eventually(t, func() bool { return node.Ready() && len(klatch.Members(node)) == count })
+	}
+	return all
+}
+
+// simulatedNodes is like nodes, but on a simulated network. Call it in a synctest bubble. Tests that count loads need
+// it: in real time, a node loads a value itself if its owner is slow to reply.
+func simulatedNodes(t *testing.T, count int) (all []*klatch.Node) {
+	t.Helper()
+	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
+	network := netsim.New(netsim.Options{Conditions: netsim.Conditions{Delay: 100 * time.Microsecond}})
+	t.Cleanup(func() {
+		for _, node := range all {
+			if err := node.Close(); err != nil {
+				t.Error(err)
+			}
+		}
+		network.Close()
+		time.Sleep(time.Minute) // memberlist does not wait for its goroutines
+	})
+	for i := 1; i <= count; i++ {
+		transport, err := network.Transport(netsim.Addr(i))
+		if err != nil {
+			t.Fatal(err)
+		}
+		config := klatch.Config{Store: store, Name: fmt.Sprint("n", i), Gossip: transport.Addr().String()}
+		if i > 1 {
+			config.Join = []string{netsim.Addr(1).String()}
+		}
+		node, err := klatch.OpenOn(transport, config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, node)
 	}
 	for _, node := range all {
 		eventually(t, func() bool { return node.Ready() && len(klatch.Members(node)) == count })
@@ -84,28 +121,30 @@ func caches(all []*klatch.Node, s *source, opts klatch.CacheOptions[string, pric
 }
 
 func TestTheClusterLoadsEachValueOnce(t *testing.T) {
-	t.Parallel()
-	var s source
-	s.cents.Store(7)
-	var reading sync.WaitGroup
-	for _, cache := range caches(nodes(t, 3), &s, klatch.CacheOptions[string, price]{ErrorTTL: time.Minute}) {
-		for range 10 {
-			for i := range 20 {
-				reading.Go(func() {
-					if got, err := cache.Get(t.Context(), fmt.Sprint("tea ", i)); err != nil || got != (price{7, "acme"}) {
-						t.Errorf("%v, %v", got, err)
-					}
-					if _, err := cache.Get(t.Context(), "no tea"); !errors.Is(err, klatch.ErrNotFound) {
-						t.Error(err)
-					}
-				})
+	synctest.Test(t, func(t *testing.T) {
+		var s source
+		s.cents.Store(7)
+		var reading sync.WaitGroup
+		all := simulatedNodes(t, 3)
+		for _, cache := range caches(all, &s, klatch.CacheOptions[string, price]{ErrorTTL: time.Minute}) {
+			for range 10 {
+				for i := range 20 {
+					reading.Go(func() {
+						if got, err := cache.Get(t.Context(), fmt.Sprint("tea ", i)); err != nil || got != (price{7, "acme"}) {
+							t.Errorf("%v, %v", got, err)
+						}
+						if _, err := cache.Get(t.Context(), "no tea"); !errors.Is(err, klatch.ErrNotFound) {
+							t.Error(err)
+						}
+					})
+				}
 			}
 		}
-	}
-	reading.Wait()
-	if loads := s.loads.Load(); loads != 21 {
-		t.Errorf("%d loads for 21 keys", loads)
-	}
+		reading.Wait()
+		if loads := s.loads.Load(); loads != 21 {
+			t.Errorf("%d loads for 21 keys", loads)
+		}
+	})
 }
 
 func TestNoNodeReturnsAForgottenValue(t *testing.T) {
@@ -158,66 +197,68 @@ func TestNoNodeReturnsAForgottenValue(t *testing.T) {
 }
 
 func TestOldValuesStayWhileTheSourceIsDown(t *testing.T) {
-	t.Parallel()
-	var s source
-	s.cents.Store(7)
-	cache := caches(nodes(t, 1), &s, klatch.CacheOptions[string, price]{TTL: 50 * time.Millisecond})[0]
-	get := func() (price, error) { return cache.Get(t.Context(), "tea") }
-	if _, err := get(); err != nil {
-		t.Fatal(err)
-	}
-	s.down.Store(true)
-	before := s.loads.Load()
-	for end := time.Now().Add(300 * time.Millisecond); time.Now().Before(end); {
-		if got, err := get(); err != nil || got.Cents != 7 {
-			t.Fatalf("%v, %v", got, err)
+	synctest.Test(t, func(t *testing.T) {
+		var s source
+		s.cents.Store(7)
+		cache := caches(simulatedNodes(t, 1), &s, klatch.CacheOptions[string, price]{TTL: 50 * time.Millisecond})[0]
+		get := func() (price, error) { return cache.Get(t.Context(), "tea") }
+		if _, err := get(); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if loads := s.loads.Load() - before; loads == 0 || loads > 3 {
-		t.Errorf("%d loads while the source was down", loads)
-	}
-	s.cents.Store(8)
-	s.down.Store(false)
-	eventually(t, func() bool { got, err := get(); return err == nil && got.Cents == 8 })
-	s.down.Store(true)
-	if err := cache.Forget(t.Context(), "tea"); err != nil {
-		t.Fatal(err)
-	}
-	if got, err := get(); !errors.Is(err, errDown) {
-		t.Errorf("a forgotten value came back: %v, %v", got, err)
-	}
+		s.down.Store(true)
+		before := s.loads.Load()
+		for end := time.Now().Add(300 * time.Millisecond); time.Now().Before(end); time.Sleep(time.Millisecond) {
+			if got, err := get(); err != nil || got.Cents != 7 {
+				t.Fatalf("%v, %v", got, err)
+			}
+		}
+		if loads := s.loads.Load() - before; loads != 1 {
+			t.Errorf("%d loads while the source was down, want 1", loads)
+		}
+		s.cents.Store(8)
+		s.down.Store(false)
+		eventually(t, func() bool { got, err := get(); return err == nil && got.Cents == 8 })
+		s.down.Store(true)
+		if err := cache.Forget(t.Context(), "tea"); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := get(); !errors.Is(err, errDown) {
+			t.Errorf("a forgotten value came back: %v, %v", got, err)
+		}
+	})
 }
 
 func TestManyValuesAreLoadedTogether(t *testing.T) {
-	t.Parallel()
-	var batches, loaded atomic.Int64
-	opts := klatch.CacheOptions[int, string]{LoadMany: func(_ context.Context, keys []int) (map[int]string, error) {
-		batches.Add(1)
-		loaded.Add(int64(len(keys)))
-		values := map[int]string{}
-		for _, key := range keys {
-			if key < 100 {
-				values[key] = fmt.Sprint(key)
+	synctest.Test(t, func(t *testing.T) {
+		var batches, loaded atomic.Int64
+		opts := klatch.CacheOptions[int, string]{LoadMany: func(_ context.Context, keys []int) (map[int]string, error) {
+			batches.Add(1)
+			loaded.Add(int64(len(keys)))
+			values := map[int]string{}
+			for _, key := range keys {
+				if key < 100 {
+					values[key] = fmt.Sprint(key)
+				}
+			}
+			return values, nil
+		}}
+		load := func(context.Context, int) (string, error) { return "", klatch.ErrNotFound }
+		var wanted []int
+		for key := range 101 {
+			wanted = append(wanted, key)
+		}
+		all := simulatedNodes(t, 2)
+		first, second := klatch.NewCache(all[0], "texts", load, opts), klatch.NewCache(all[1], "texts", load, opts)
+		for _, cache := range []*klatch.Cache[int, string]{first, second} {
+			got, err := cache.GetMany(t.Context(), append(slices.Clone(wanted), 7))
+			if err != nil || len(got) != 100 || got[99] != "99" {
+				t.Errorf("%d values, %v", len(got), err)
 			}
 		}
-		return values, nil
-	}}
-	load := func(context.Context, int) (string, error) { return "", klatch.ErrNotFound }
-	var wanted []int
-	for key := range 101 {
-		wanted = append(wanted, key)
-	}
-	all := nodes(t, 2)
-	first, second := klatch.NewCache(all[0], "texts", load, opts), klatch.NewCache(all[1], "texts", load, opts)
-	for _, cache := range []*klatch.Cache[int, string]{first, second} {
-		got, err := cache.GetMany(t.Context(), append(slices.Clone(wanted), 7))
-		if err != nil || len(got) != 100 || got[99] != "99" {
-			t.Errorf("%d values, %v", len(got), err)
+		if batches.Load() > 4 || loaded.Load() > 103 { // key 100 has no value, so both nodes look for it
+			t.Errorf("%d values in %d batches", loaded.Load(), batches.Load())
 		}
-	}
-	if batches.Load() > 4 || loaded.Load() > 103 { // key 100 has no value, so both nodes look for it
-		t.Errorf("%d values in %d batches", loaded.Load(), batches.Load())
-	}
+	})
 }
 
 func TestAPanicReachesEachReaderAsAnError(t *testing.T) {
@@ -267,33 +308,34 @@ func TestMistakesOfTheProgramAreErrorsOfTheCache(t *testing.T) {
 }
 
 func TestACodecLetsNodesShareValuesWithPrivateFields(t *testing.T) {
-	t.Parallel()
-	type private struct{ text string }
-	var loads atomic.Int64
-	load := func(_ context.Context, key string) (private, error) { loads.Add(1); return private{key}, nil }
-	var caches []*klatch.Cache[string, private]
-	for _, node := range nodes(t, 2) {
-		caches = append(caches, klatch.NewCache(node, "private", load, klatch.CacheOptions[string, private]{
-			Marshal: func(value any) ([]byte, error) { return []byte(value.(private).text), nil },
-			Unmarshal: func(data []byte, value any) error {
-				if string(data) == "breaks the codec" {
-					panic("broken")
+	synctest.Test(t, func(t *testing.T) {
+		type private struct{ text string }
+		var loads atomic.Int64
+		load := func(_ context.Context, key string) (private, error) { loads.Add(1); return private{key}, nil }
+		var caches []*klatch.Cache[string, private]
+		for _, node := range simulatedNodes(t, 2) {
+			caches = append(caches, klatch.NewCache(node, "private", load, klatch.CacheOptions[string, private]{
+				Marshal: func(value any) ([]byte, error) { return []byte(value.(private).text), nil },
+				Unmarshal: func(data []byte, value any) error {
+					if string(data) == "breaks the codec" {
+						panic("broken")
+					}
+					value.(*private).text = string(data)
+					return nil
+				},
+			}))
+		}
+		for key, want := range map[string]int64{"travels": 1, "breaks the codec": 2} {
+			for _, cache := range caches {
+				if got, err := cache.Get(t.Context(), key); got.text != key || err != nil {
+					t.Errorf("%s: %v, %v", key, got, err)
 				}
-				value.(*private).text = string(data)
-				return nil
-			},
-		}))
-	}
-	for key, want := range map[string]int64{"travels": 1, "breaks the codec": 2} {
-		for _, cache := range caches {
-			if got, err := cache.Get(t.Context(), key); got.text != key || err != nil {
-				t.Errorf("%s: %v, %v", key, got, err)
+			}
+			if got := loads.Swap(0); got != want {
+				t.Errorf("%s: %d loads, want %d", key, got, want)
 			}
 		}
-		if got := loads.Swap(0); got != want {
-			t.Errorf("%s: %d loads, want %d", key, got, want)
-		}
-	}
+	})
 }
 
 // The JSON text 250 is valid msgpack too: it begins with the number 50.

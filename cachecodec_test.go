@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 	_ "time/tzdata"
 
@@ -40,42 +41,44 @@ type password string
 func (password) MarshalText() ([]byte, error) { return []byte("***"), nil }
 
 func TestValuesArriveUnchanged(t *testing.T) {
-	t.Parallel()
-	type Base struct{ ID int }
-	type row struct {
-		*Base
-		time.Time
-		ID    uint8
-		Notes []string `msgpack:",omitempty"`
-	}
-	tokyo, err := time.LoadLocation("Asia/Tokyo")
-	if err != nil {
-		t.Fatal(err)
-	}
-	all, day := nodes(t, 2), time.Date(2026, 3, 1, 0, 0, 0, 5, time.UTC)
+	synctest.Test(t, func(t *testing.T) {
+		type Base struct{ ID int }
+		type row struct {
+			*Base
+			time.Time
+			ID    uint8
+			Notes []string `msgpack:",omitempty"`
+		}
+		tokyo, err := time.LoadLocation("Asia/Tokyo")
+		if err != nil {
+			t.Fatal(err)
+		}
+		all, day := simulatedNodes(t, 2), time.Date(2026, 3, 1, 0, 0, 0, 5, time.UTC)
 
-	expectShared(t, all, "zones", []time.Time{{}, day, day.Local(), day.In(tokyo), day.In(time.FixedZone("", 7200)), day.In(time.FixedZone("CET", 3600))})
-	expectShared(t, all, "time in a map", map[string]*sql.NullTime{"a": {Time: day, Valid: true}, "b": nil})
-	expectShared(t, all, "embedded", []row{{&Base{-1}, day, 2, nil}, {nil, day, 3, []string{}}})
-	expectShared(t, all, "nil and empty", [3]*[]byte{new([]byte), {}, {1}})
-	expectShared(t, all, "maps", []map[int]float32{nil, {}, {1: 0.1, 2: 0}})
-	expectShared(t, all, "nil", (*price)(nil))
-	expectShared(t, all, "text for logs", password("secret"))
-	expectShared(t, all, "own encoding", map[netip.Addr]*big.Int{netip.MustParseAddr("::1"): big.NewInt(7)})
-	expectLoads(t, all, "own encoding that rounds", big.NewFloat(0.1), 2)
+		expectShared(t, all, "zones", []time.Time{{}, day, day.Local(), day.In(tokyo), day.In(time.FixedZone("", 7200)), day.In(time.FixedZone("CET", 3600))})
+		expectShared(t, all, "time in a map", map[string]*sql.NullTime{"a": {Time: day, Valid: true}, "b": nil})
+		expectShared(t, all, "embedded", []row{{&Base{-1}, day, 2, nil}, {nil, day, 3, []string{}}})
+		expectShared(t, all, "nil and empty", [3]*[]byte{new([]byte), {}, {1}})
+		expectShared(t, all, "maps", []map[int]float32{nil, {}, {1: 0.1, 2: 0}})
+		expectShared(t, all, "nil", (*price)(nil))
+		expectShared(t, all, "text for logs", password("secret"))
+		expectShared(t, all, "own encoding", map[netip.Addr]*big.Int{netip.MustParseAddr("::1"): big.NewInt(7)})
+		expectLoads(t, all, "own encoding that rounds", big.NewFloat(0.1), 2)
+	})
 }
 
 func TestANewReleaseGetsNoValuesOfTheOldType(t *testing.T) {
-	t.Parallel()
-	type before struct{ Cents int }
-	type after struct{ Cents, Tax int }
-	all := nodes(t, 2)
-	klatch.NewCache(all[0], "prices", func(context.Context, int) (before, error) { return before{100}, nil }, klatch.CacheOptions[int, before]{})
-	cache := klatch.NewCache(all[1], "prices", func(context.Context, int) (after, error) { return after{100, 19}, nil }, klatch.CacheOptions[int, after]{})
+	synctest.Test(t, func(t *testing.T) {
+		type before struct{ Cents int }
+		type after struct{ Cents, Tax int }
+		all := simulatedNodes(t, 2)
+		klatch.NewCache(all[0], "prices", func(context.Context, int) (before, error) { return before{100}, nil }, klatch.CacheOptions[int, before]{})
+		cache := klatch.NewCache(all[1], "prices", func(context.Context, int) (after, error) { return after{100, 19}, nil }, klatch.CacheOptions[int, after]{})
 
-	for key := range 30 {
-		if got, err := cache.Get(t.Context(), key); err != nil || got.Tax != 19 {
-			t.Fatalf("%d: %v, %v", key, got, err)
+		for key := range 30 {
+			if got, err := cache.Get(t.Context(), key); err != nil || got.Tax != 19 {
+				t.Fatalf("%d: %v, %v", key, got, err)
+			}
 		}
-	}
+	})
 }

@@ -1,4 +1,16 @@
 package klatch
 
+import "klatch/internal/netsim"
+
 // Members returns the names of the nodes that serve requests.
 func Members(n *Node) []string { return n.node.Peers().Ready() }
+
+// OpenOn is like Open, but the node gossips on a simulated network.
+func OpenOn(transport *netsim.Transport, config Config) (*Node, error) {
+	settings, err := config.node()
+	if err != nil {
+		return nil, err
+	}
+	settings.Transport = transport
+	return start(settings, config.logger())
+}

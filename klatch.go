@@ -48,11 +48,14 @@ const maxRequestWait = 10 * time.Second
 // Open starts a node. With the zero Config, the node is alone and keeps its data in the directory klatch-data. An error names
 // every wrong field and says how to correct it. Call Close before the program ends.
 func Open(config Config) (*Node, error) {
-	logger := config.logger()
 	settings, err := config.node()
 	if err != nil {
 		return nil, openError{err}
 	}
+	return start(settings, config.logger())
+}
+
+func start(settings node.Config, logger *zap.Logger) (*Node, error) {
 	started, err := node.Start(context.Background(), settings, "", logger)
 	if err != nil {
 		return nil, openError{err}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/memberlist"
 	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -85,6 +86,10 @@ type Config struct {
 	Metrics func(read func(metrics.Writer)) http.Handler // creates the handler of /metrics; nil: /metrics answers 404
 	Access  io.Writer                                    // gets the access log; required if AccessLog is not none
 	Traces  trace.TracerProvider                         // gets the spans of requests; nil: none are made
+
+	// Transport replaces the gossip socket, so that tests can run whole nodes in virtual time. It cannot be combined
+	// with the embedded store.
+	Transport memberlist.Transport
 
 	Near          NearConfig
 	CoherenceRate int

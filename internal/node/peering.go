@@ -17,7 +17,7 @@ func (c *Config) peered() bool { return strings.HasPrefix(c.Store, "cluster:") }
 
 // openSocket opens the address for gossip before the store, because the store may use it too.
 func (n *Node) openSocket() (err error) {
-	if n.config.Gossip == "" {
+	if n.config.Gossip == "" || n.config.Transport != nil {
 		return nil
 	}
 	n.socket, err = cluster.Listen(cluster.Options{
