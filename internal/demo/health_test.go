@@ -4,10 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"klatch/internal/netsim"
 )
 
 const fast = 5 * time.Millisecond
@@ -42,58 +43,48 @@ func TestANodeThatRefusesIsTakenOut(t *testing.T) {
 	})
 }
 
+// simulatedPool returns a pool whose health checks all go to handler. Call it in a synctest bubble.
+func simulatedPool(t *testing.T, handler http.HandlerFunc, names ...string) *pool {
+	p := newPool(checkInterval)
+	p.checker.Transport = netsim.NewServer(t, handler).Client().Transport
+	t.Cleanup(p.close)
+	for _, name := range names {
+		if err := p.add(name, "http://"+name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return p
+}
+
 func TestANodeThatHangsDelaysNoOthersCheck(t *testing.T) {
-	p, apps := startBackends(t, fast, 1)
-	release := make(chan struct{})
-	hanging := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		select {
-		case <-release:
-		case <-r.Context().Done():
+	synctest.Test(t, func(t *testing.T) {
+		p := simulatedPool(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Host == "n1" {
+				<-r.Context().Done()
+			}
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}, "n1", "n2")
+		time.Sleep(checkInterval)
+		synctest.Wait()
+		if p.all()[1].ready.Load() {
+			t.Error("n2 is ready after its first failed check, want not ready")
 		}
-	}))
-	t.Cleanup(hanging.Close)
-	t.Cleanup(func() { close(release) })
-	if err := p.add("n9", hanging.URL); err != nil {
-		t.Fatal(err)
-	}
-	begin := time.Now()
-	apps[0].notReady.Store(true)
-	eventually(t, func() error {
-		if p.all()[0].ready.Load() {
-			return errors.New("n1 still counts as ready")
-		}
-		return nil
 	})
-	if took := time.Since(begin); took >= checkTimeout {
-		t.Errorf("it took %s to see that n1 is not ready", took)
-	}
-	p.remove("n9")
 }
 
 // A node that is slow for a moment stays in use. After several checks without an answer, the node counts as not ready.
 func TestANodeIsTakenOutOnlyAfterSeveralChecksWithoutAnAnswer(t *testing.T) {
-	p := newPool(fast)
-	t.Cleanup(p.close)
-	p.checker.Timeout = 50 * time.Millisecond
-	var asked atomic.Int32
-	hanging := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		asked.Add(1)
-		<-r.Context().Done()
-	}))
-	t.Cleanup(hanging.Close)
-	if err := p.add("n1", hanging.URL); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, func() error {
-		if p.all()[0].ready.Load() {
-			return errors.New("n1 still counts as ready")
+	synctest.Test(t, func(t *testing.T) {
+		p := simulatedPool(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "n1")
+		time.Sleep(checkInterval)
+		for timeouts := 1; timeouts <= patientChecks; timeouts++ {
+			time.Sleep(checkTimeout)
+			synctest.Wait()
+			if got, want := p.all()[0].ready.Load(), timeouts < patientChecks; got != want {
+				t.Errorf("ready after %d timeouts = %t, want %t", timeouts, got, want)
+			}
 		}
-		return nil
 	})
-	if n := asked.Load(); n < patientChecks-1 { // one check may have timed out before the server got it
-		t.Errorf("taken out after %d checks, want %d", n, patientChecks)
-	}
-	p.remove("n1")
 }
 
 func TestAPoolThatIsClosedTakesNoMoreNodes(t *testing.T) {
