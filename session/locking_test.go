@@ -9,7 +9,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"klatch/internal/netsim"
 )
 
 func TestRequestsMatchByPatterns(t *testing.T) {
@@ -59,20 +62,29 @@ func TestNoSpellingOfAPathEvadesAPattern(t *testing.T) {
 }
 
 // lockedSite serves a handler on two nodes with exclusive locking. Paths under /read/ are read-only.
-func lockedSite(t *testing.T, handler http.HandlerFunc) (n *nodes, urls []string) {
+func lockedSite(t *testing.T, handler http.HandlerFunc) (n *nodes, urls []string, client *http.Client) {
 	t.Helper()
 	n = newNodes(t, func(o *Options) { o.Locking = Exclusive })
 	t.Cleanup(n.close)
 	readOnly := func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/read/") }
-	for _, m := range n.all[:2] {
-		server := httptest.NewServer(m.Middleware(MiddlewareOptions{ReadOnly: readOnly})(handler))
-		t.Cleanup(server.Close)
-		urls = append(urls, server.URL)
-	}
-	return n, urls
+	urls, client = serveSimulated(t, n, MiddlewareOptions{ReadOnly: readOnly}, handler)
+	return n, urls[:2], client
 }
 
-func getStatus(t *testing.T, url, cookie string, headers ...string) int {
+// serveSimulated serves handler behind the middleware of each node, on a simulated network. The URLs differ only in
+// their ports, so they share cookies. Call it in a synctest bubble: in real time, leases and lock waits may time out.
+func serveSimulated(t *testing.T, n *nodes, opts MiddlewareOptions, handler http.Handler) ([]string, *http.Client) {
+	var urls []string
+	hosts := map[string]http.Handler{}
+	for i, m := range n.all {
+		host := "127.0.0.1:" + strconv.Itoa(i+1)
+		hosts[host], urls = m.Middleware(opts)(handler), append(urls, "http://"+host)
+	}
+	route := func(w http.ResponseWriter, r *http.Request) { hosts[r.Host].ServeHTTP(w, r) }
+	return urls, netsim.NewServer(t, http.HandlerFunc(route)).Client()
+}
+
+func getStatus(t *testing.T, client *http.Client, url, cookie string, headers ...string) int {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {
@@ -83,7 +95,7 @@ func getStatus(t *testing.T, url, cookie string, headers ...string) int {
 		name, value, _ := strings.Cut(h, ": ")
 		request.Header.Set(name, value)
 	}
-	response, err := http.DefaultClient.Do(request)
+	response, err := client.Do(request)
 	if err != nil {
 		t.Error(err)
 		return 0
@@ -94,101 +106,111 @@ func getStatus(t *testing.T, url, cookie string, headers ...string) int {
 
 // No parameter or header from a browser may let two requests of one session run in parallel.
 func TestExclusiveRequestsRunOneAtATime(t *testing.T) {
-	var inside atomic.Int32
-	n, urls := lockedSite(t, func(_ http.ResponseWriter, r *http.Request) {
-		if inside.Add(1) > 1 {
-			t.Error("two requests run at once")
-		}
-		defer inside.Add(-1)
-		s := From(r).use()
-		v, _ := s.Get("n")
-		count, _ := strconv.Atoi(string(v.Data))
-		s.Set("n", Bytes([]byte(strconv.Itoa(count+1))))
-	})
-	const requests = 60
-	id := n.create(0, map[string]string{"n": "0"}).ID()
-	var running sync.WaitGroup
-	for i := range requests {
-		running.Go(func() {
-			url := urls[i%2] + "/?passive=true&consistency=local&read-only=true"
-			if status := getStatus(t, url, n.cookie(id), "Klatch-Read-Only: true", "Klatch-Passive: true", "Klatch-Lease: 1"); status != http.StatusOK {
-				t.Errorf("status %d", status)
+	synctest.Test(t, func(t *testing.T) {
+		var inside atomic.Int32
+		n, urls, client := lockedSite(t, func(_ http.ResponseWriter, r *http.Request) {
+			if inside.Add(1) > 1 {
+				t.Error("two requests run at once")
 			}
+			defer inside.Add(-1)
+			time.Sleep(time.Millisecond) // without the lock, the other requests would begin now
+			s := From(r).use()
+			v, _ := s.Get("n")
+			count, _ := strconv.Atoi(string(v.Data))
+			s.Set("n", Bytes([]byte(strconv.Itoa(count+1))))
 		})
-	}
-	running.Wait()
-	if got := n.value(id, "n"); got != strconv.Itoa(requests) {
-		t.Errorf("counted %s of %d", got, requests)
-	}
+		const requests = 60
+		id := n.create(0, map[string]string{"n": "0"}).ID()
+		var running sync.WaitGroup
+		for i := range requests {
+			running.Go(func() {
+				url := urls[i%2] + "/?passive=true&consistency=local&read-only=true"
+				forged := []string{"Klatch-Read-Only: true", "Klatch-Passive: true", "Klatch-Lease: 1"}
+				if status := getStatus(t, client, url, n.cookie(id), forged...); status != http.StatusOK {
+					t.Errorf("status %d", status)
+				}
+			})
+		}
+		running.Wait()
+		if got := n.value(id, "n"); got != strconv.Itoa(requests) {
+			t.Errorf("counted %s of %d", got, requests)
+		}
+	})
 }
 
 func TestAReadOnlyRequestWaitsForNobodyAndMayChangeNothing(t *testing.T) {
-	n, urls := lockedSite(t, func(_ http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/read/change" {
-			From(r).use().Set("x", Bytes([]byte("1")))
+	synctest.Test(t, func(t *testing.T) {
+		n, urls, client := lockedSite(t, func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/read/change" {
+				From(r).use().Set("x", Bytes([]byte("1")))
+			}
+		})
+		id := n.create(0, map[string]string{"x": "0"}).ID()
+		holder := n.acquire(0, id)
+		if status := getStatus(t, client, urls[1]+"/read/", n.cookie(id)); status != http.StatusOK {
+			t.Errorf("a read under a lease: status %d", status)
+		}
+		n.release(holder)
+		if status := getStatus(t, client, urls[1]+"/read/change", n.cookie(id)); status != http.StatusForbidden {
+			t.Errorf("a change in a read-only request: status %d", status)
+		}
+		if got := n.value(id, "x"); got != "0" {
+			t.Errorf("x=%s", got)
 		}
 	})
-	id := n.create(0, map[string]string{"x": "0"}).ID()
-	holder := n.acquire(0, id)
-	if status := getStatus(t, urls[1]+"/read/", n.cookie(id)); status != http.StatusOK {
-		t.Errorf("a read under a lease: status %d", status)
-	}
-	n.release(holder)
-	if status := getStatus(t, urls[1]+"/read/change", n.cookie(id)); status != http.StatusForbidden {
-		t.Errorf("a change in a read-only request: status %d", status)
-	}
-	if got := n.value(id, "x"); got != "0" {
-		t.Errorf("x=%s", got)
-	}
 }
 
 func TestAPanicFreesTheLease(t *testing.T) {
-	n, urls := lockedSite(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
-	id := n.create(0, nil).ID()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, urls[0], nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
-	if response, err := http.DefaultClient.Do(request); err == nil {
-		response.Body.Close()
-		t.Error("the panic was answered")
-	}
-	// This wait is shorter than the time to live. So Acquire succeeds only if the panic has released the lease.
-	l, err := n.all[1].Acquire(t.Context(), id, LeaseOptions{Wait: ownLease / 2})
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.release(l)
+	synctest.Test(t, func(t *testing.T) {
+		n, urls, client := lockedSite(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+		id := n.create(0, nil).ID()
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, urls[0], nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
+		if response, err := client.Do(request); err == nil {
+			response.Body.Close()
+			t.Error("the panic was answered")
+		}
+		// This wait is shorter than the time to live. So Acquire succeeds only if the panic has released the lease.
+		l, err := n.all[1].Acquire(t.Context(), id, LeaseOptions{Wait: ownLease / 2})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.release(l)
+	})
 }
 
 func TestAStreamThatChangesNothingLocksNobodyOut(t *testing.T) {
-	stop := make(chan struct{})
-	n, urls := lockedSite(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/stream" {
-			if err := http.NewResponseController(w).Flush(); err != nil {
-				t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		stop := make(chan struct{})
+		n, urls, client := lockedSite(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/stream" {
+				if err := http.NewResponseController(w).Flush(); err != nil {
+					t.Error(err)
+				}
+				<-stop
 			}
-			<-stop
+		})
+		id := n.create(0, nil).ID()
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, urls[0]+"/stream", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
+		stream, err := client.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer stream.Body.Close()
+		defer close(stop)
+		for _, url := range urls {
+			if status := getStatus(t, client, url, n.cookie(id)); status != http.StatusOK {
+				t.Errorf("status %d beside a stream", status)
+			}
 		}
 	})
-	id := n.create(0, nil).ID()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, urls[0]+"/stream", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
-	stream, err := http.DefaultClient.Do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stream.Body.Close()
-	defer close(stop)
-	for _, url := range urls {
-		if status := getStatus(t, url, n.cookie(id)); status != http.StatusOK {
-			t.Errorf("status %d beside a stream", status)
-		}
-	}
 }
 
 // Each request reads a value, waits, and sets a new value. Without the lock most of these changes would be lost.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -196,38 +197,40 @@ func TestAUserWithOneSessionCanSendALoginSeveralTimes(t *testing.T) {
 }
 
 func TestTenLoginsAtOnceAllSucceed(t *testing.T) {
-	for _, locking := range []Locking{Optimistic, Exclusive} {
-		n := newNodes(t, func(o *Options) { o.Locking = locking })
-		id := n.create(0, map[string]string{"cart": "book"}).ID()
-		handler := func(node int) http.Handler {
-			return n.all[node].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if err := From(r).Login(r.Context(), "ann"); err != nil {
-					t.Error(err)
-				}
-			}))
+	synctest.Test(t, func(t *testing.T) {
+		for _, locking := range []Locking{Optimistic, Exclusive} {
+			n := newNodes(t, func(o *Options) { o.Locking = locking })
+			id := n.create(0, map[string]string{"cart": "book"}).ID()
+			handler := func(node int) http.Handler {
+				return n.all[node].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if err := From(r).Login(r.Context(), "ann"); err != nil {
+						t.Error(err)
+					}
+				}))
+			}
+			var logins sync.WaitGroup
+			for i := range 10 {
+				logins.Go(func() {
+					request, answer := httptest.NewRequest(http.MethodPost, "/", nil), httptest.NewRecorder()
+					request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
+					handler(i%len(n.all)).ServeHTTP(answer, request)
+					cookies := answer.Result().Cookies()
+					if answer.Code != http.StatusOK || len(cookies) != 1 {
+						t.Errorf("status %d, cookies %v", answer.Code, cookies)
+						return
+					}
+					token, _ := ParseToken(cookies[0].Value)
+					got := n.load(0, token.Secret.ID())
+					n.expectContent(got, map[string]string{"cart": "book"})
+					if got.Principal() != "ann" {
+						t.Errorf("the session belongs to %q", got.Principal())
+					}
+				})
+			}
+			logins.Wait()
+			n.close()
 		}
-		var logins sync.WaitGroup
-		for i := range 10 {
-			logins.Go(func() {
-				request, answer := httptest.NewRequest(http.MethodPost, "/", nil), httptest.NewRecorder()
-				request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
-				handler(i%len(n.all)).ServeHTTP(answer, request)
-				cookies := answer.Result().Cookies()
-				if answer.Code != http.StatusOK || len(cookies) != 1 {
-					t.Errorf("status %d, cookies %v", answer.Code, cookies)
-					return
-				}
-				token, _ := ParseToken(cookies[0].Value)
-				got := n.load(0, token.Secret.ID())
-				n.expectContent(got, map[string]string{"cart": "book"})
-				if got.Principal() != "ann" {
-					t.Errorf("the session belongs to %q", got.Principal())
-				}
-			})
-		}
-		logins.Wait()
-		n.close()
-	}
+	})
 }
 
 // An attacker has planted the cookie of a session, and sends a request that runs while the victim logs in. The save of this request

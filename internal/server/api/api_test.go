@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -294,28 +295,30 @@ func TestPatchIsAJSONMergePatch(t *testing.T) {
 }
 
 func TestParallelAddAndAppendAllCount(t *testing.T) {
-	const callers, requests = 8, 10
-	first := newRig(t)
-	nodes := []*rig{first, newRigOn(t, first.store, 2)} // these nodes get no news from each other
-	path, _ := first.create(`{"attributes":{"visits":1,"cart":["pen"],"name":"ann"}}`)
-	var all sync.WaitGroup
-	for i := range callers {
-		all.Go(func() {
-			for range requests {
-				for operation, body := range map[string]string{"add": `{"visits":1,"new":-1}`, "append": `{"cart":{"book":1}}`} {
-					if a := nodes[i%2].do(http.MethodPost, path+"/"+operation, body); a.status != http.StatusOK {
-						t.Errorf("%s: %s", operation, a.text)
+	synctest.Test(t, func(t *testing.T) {
+		const callers, requests = 8, 10
+		first := newRig(t)
+		nodes := []*rig{first, newRigOn(t, first.store, 2)} // these nodes get no news from each other
+		path, _ := first.create(`{"attributes":{"visits":1,"cart":["pen"],"name":"ann"}}`)
+		var all sync.WaitGroup
+		for i := range callers {
+			all.Go(func() {
+				for range requests {
+					for operation, body := range map[string]string{"add": `{"visits":1,"new":-1}`, "append": `{"cart":{"book":1}}`} {
+						if a := nodes[i%2].do(http.MethodPost, path+"/"+operation, body); a.status != http.StatusOK {
+							t.Errorf("%s: %s", operation, a.text)
+						}
 					}
 				}
-			}
-		})
-	}
-	all.Wait()
-	got := first.expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", "").text
-	cart := `["pen"` + strings.Repeat(`,{"book":1}`, callers*requests) + "]"
-	if want := `"attributes":{"cart":` + cart + `,"name":"ann","new":-80,"visits":81}`; !strings.Contains(got, want) {
-		t.Errorf("got %s, want %s", got, want)
-	}
+			})
+		}
+		all.Wait()
+		got := first.expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", "").text
+		cart := `["pen"` + strings.Repeat(`,{"book":1}`, callers*requests) + "]"
+		if want := `"attributes":{"cart":` + cart + `,"name":"ann","new":-80,"visits":81}`; !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
 }
 
 func TestAddAndAppendRefuse(t *testing.T) {

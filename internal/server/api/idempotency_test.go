@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"klatch/proto"
 	"klatch/session"
@@ -110,37 +111,40 @@ func TestTheMemoryOfARequestHasNoSecret(t *testing.T) {
 }
 
 func TestOneRequestToManyNodesAtOnceIsAppliedOnce(t *testing.T) {
-	nodes := newCluster(t, 3)
-	path, _ := nodes[0].create(`{"attributes":{"n":0}}`)
-	for _, c := range []struct{ method, path, body string }{
-		{"POST", path + "/add", `{"n":1}`},
-		{"PUT", "/v1/documents/a", "x"},
-		{"POST", "/v1/transactions", `{"writes":[{"document":"b","json":1},{"document":"c","json":1}]}`},
-		{"DELETE", "/v1/documents/a", ""},
-	} {
-		answers := make([]answer, 30)
-		var clients sync.WaitGroup
-		for i := range answers {
-			clients.Go(func() {
-				for answers[i] = nodes[i%3].do(c.method, c.path, c.body, opKey); answers[i].status == http.StatusConflict; {
-					if answers[i].body["type"] != "urn:klatch:error:request-running" {
-						break
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newCluster(t, 3)
+		path, _ := nodes[0].create(`{"attributes":{"n":0}}`)
+		for _, c := range []struct{ method, path, body string }{
+			{"POST", path + "/add", `{"n":1}`},
+			{"PUT", "/v1/documents/a", "x"},
+			{"POST", "/v1/transactions", `{"writes":[{"document":"b","json":1},{"document":"c","json":1}]}`},
+			{"DELETE", "/v1/documents/a", ""},
+		} {
+			answers := make([]answer, 30)
+			var clients sync.WaitGroup
+			for i := range answers {
+				clients.Go(func() {
+					for answers[i] = nodes[i%3].do(c.method, c.path, c.body, opKey); answers[i].status == http.StatusConflict; {
+						if answers[i].body["type"] != "urn:klatch:error:request-running" {
+							break
+						}
+						time.Sleep(time.Millisecond)
+						answers[i] = nodes[i%3].do(c.method, c.path, c.body, opKey)
 					}
-					answers[i] = nodes[i%3].do(c.method, c.path, c.body, opKey)
-				}
-			})
-		}
-		clients.Wait()
-		for _, a := range answers {
-			if a.status >= 300 {
-				t.Fatalf("%s %s: %d %s", c.method, c.path, a.status, a.text)
+				})
 			}
-			expectSame(t, answers[0], a)
+			clients.Wait()
+			for _, a := range answers {
+				if a.status >= 300 {
+					t.Fatalf("%s %s: %d %s", c.method, c.path, a.status, a.text)
+				}
+				expectSame(t, answers[0], a)
+			}
 		}
-	}
-	if got := nodes[1].expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", ""); !strings.Contains(got.text, `"n":1`) {
-		t.Errorf("the addition was applied more or less than once: %s", got.text)
-	}
+		if got := nodes[1].expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", ""); !strings.Contains(got.text, `"n":1`) {
+			t.Errorf("the addition was applied more or less than once: %s", got.text)
+		}
+	})
 }
 
 func TestAnIdempotencyKeyCountsForOneCallerTenantMethodAndPath(t *testing.T) {

@@ -32,52 +32,56 @@ func (r *rig) lock(path, body string) (header string, taken answer) {
 }
 
 func TestALeasedSessionIsChangedByItsHolderAlone(t *testing.T) {
-	r := newRig(t)
-	path, created := r.create(`{"attributes":{"n":1}}`)
-	lease, taken := r.lock(path, "")
-	if taken.header.Get("ETag") != created.header.Get("ETag") || fmt.Sprint(taken.body["session"].(map[string]any)["attributes"]) != "map[n:1]" {
-		t.Errorf("taken: %v %s", taken.header, taken.text)
-	}
-
-	for _, refused := range []answer{
-		r.expectProblem(http.StatusLocked, "session-locked", http.MethodPost, path+"/lease", `{"wait":"20ms"}`),
-		r.expectProblem(http.StatusLocked, "session-locked", http.MethodPatch, path+"?wait=0", `{"n":7}`),
-		r.expectProblem(http.StatusLocked, "session-locked", http.MethodPut, path+"?wait=0.02", `{"n":7}`),
-	} {
-		if refused.header.Get("Retry-After") == "" {
-			t.Errorf("no Retry-After: %v", refused.header)
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		path, created := r.create(`{"attributes":{"n":1}}`)
+		lease, taken := r.lock(path, "")
+		if taken.header.Get("ETag") != created.header.Get("ETag") || fmt.Sprint(taken.body["session"].(map[string]any)["attributes"]) != "map[n:1]" {
+			t.Errorf("taken: %v %s", taken.header, taken.text)
 		}
-	}
-	r.expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", "")
 
-	r.expect(http.StatusOK, http.MethodPatch, path, `{"n":2}`, lease)
-	if renewed := r.expect(http.StatusOK, http.MethodPut, path+"/lease", `{"ttl":60}`, lease); renewed.body["token"] != taken.body["token"] {
-		t.Errorf("renewed: %s", renewed.text)
-	}
-	r.expect(http.StatusOK, http.MethodPut, path+"?release", `{"n":3}`, lease)
-	r.expect(http.StatusOK, http.MethodPatch, path+"?wait=0", `{"m":1}`)
+		for _, refused := range []answer{
+			r.expectProblem(http.StatusLocked, "session-locked", http.MethodPost, path+"/lease", `{"wait":"20ms"}`),
+			r.expectProblem(http.StatusLocked, "session-locked", http.MethodPatch, path+"?wait=0", `{"n":7}`),
+			r.expectProblem(http.StatusLocked, "session-locked", http.MethodPut, path+"?wait=0.02", `{"n":7}`),
+		} {
+			if refused.header.Get("Retry-After") == "" {
+				t.Errorf("no Retry-After: %v", refused.header)
+			}
+		}
+		r.expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", "")
 
-	lease, _ = r.lock(path, `{"ttl":"1m","wait":0}`)
-	r.expect(http.StatusNoContent, http.MethodDelete, path+"/lease", "", lease)
-	if got := r.expect(http.StatusOK, http.MethodGet, path, ""); !strings.Contains(got.text, `{"m":1,"n":3}`) {
-		t.Errorf("the session is %s", got.text)
-	}
+		r.expect(http.StatusOK, http.MethodPatch, path, `{"n":2}`, lease)
+		if renewed := r.expect(http.StatusOK, http.MethodPut, path+"/lease", `{"ttl":60}`, lease); renewed.body["token"] != taken.body["token"] {
+			t.Errorf("renewed: %s", renewed.text)
+		}
+		r.expect(http.StatusOK, http.MethodPut, path+"?release", `{"n":3}`, lease)
+		r.expect(http.StatusOK, http.MethodPatch, path+"?wait=0", `{"m":1}`)
+
+		lease, _ = r.lock(path, `{"ttl":"1m","wait":0}`)
+		r.expect(http.StatusNoContent, http.MethodDelete, path+"/lease", "", lease)
+		if got := r.expect(http.StatusOK, http.MethodGet, path, ""); !strings.Contains(got.text, `{"m":1,"n":3}`) {
+			t.Errorf("the session is %s", got.text)
+		}
+	})
 }
 
 func TestALostLeaseIsGoodForNothing(t *testing.T) {
-	r := newRig(t)
-	path, _ := r.create(`{"attributes":{"n":1}}`)
-	late, _ := r.lock(path, `{"ttl":"100ms"}`)
-	current, _ := r.lock(path, "") // this call waits until the first lock has expired
-	for _, lease := range []string{late, "Klatch-Lease: 1"} {
-		r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPatch, path, `{"n":7}`, lease)
-		r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPut, path+"?release", `{"n":7}`, lease)
-		r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPut, path+"/lease", "", lease)
-		r.expectProblem(http.StatusConflict, "lease-lost", http.MethodDelete, path+"/lease", "", lease)
-	}
-	if got := r.expect(http.StatusOK, http.MethodPatch, path, `{"m":1}`, current); !strings.Contains(got.text, `{"m":1,"n":1}`) {
-		t.Errorf("the session is %s", got.text)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		path, _ := r.create(`{"attributes":{"n":1}}`)
+		late, _ := r.lock(path, `{"ttl":"100ms"}`)
+		current, _ := r.lock(path, "") // this call waits until the first lock has expired
+		for _, lease := range []string{late, "Klatch-Lease: 1"} {
+			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPatch, path, `{"n":7}`, lease)
+			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPut, path+"?release", `{"n":7}`, lease)
+			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPut, path+"/lease", "", lease)
+			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodDelete, path+"/lease", "", lease)
+		}
+		if got := r.expect(http.StatusOK, http.MethodPatch, path, `{"m":1}`, current); !strings.Contains(got.text, `{"m":1,"n":1}`) {
+			t.Errorf("the session is %s", got.text)
+		}
+	})
 }
 
 func TestALeaseDoesNotKeepASessionFromEnding(t *testing.T) {
