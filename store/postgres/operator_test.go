@@ -93,16 +93,11 @@ func TestOpenSaysThatTheCertificateIsNotTrusted(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	connector, err := store.Parse("postgres://" + listener.Addr().String() + "/shop?sslmode=verify-full")
+	connector, err := store.Parse("postgres://" + listener.Addr().String() + "/shop?sslmode=verify-full" + slowMachine)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for try := 0; try < 10 && err == nil; try++ { // Open succeeds if the handshake is too slow
-		var opened store.Conn
-		if opened, err = connector.Open(t.Context(), store.OpenOptions{User: "klatch"}); err == nil {
-			err = opened.Close()
-		}
-	}
+	_, err = connector.Open(t.Context(), store.OpenOptions{User: "klatch"})
 	if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), "sslrootcert") {
 		t.Error(err)
 	}
