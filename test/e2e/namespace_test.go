@@ -20,6 +20,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"klatch/internal/testkit"
 )
 
 // namespace is a Linux network namespace for one test. It has its own interfaces, addresses and firewall rules.
@@ -63,7 +65,7 @@ func newNamespace(t *testing.T, suffix string) *namespace {
 			t.Fatal("the command ip is missing: make e2e installs it")
 		}
 		if strings.Contains(string(out), "not permitted") || strings.Contains(string(out), "Permission denied") {
-			t.Skipf("NOT TESTED: this kernel, or this user, may not make network namespaces (run as root): %s", out)
+			testkit.Unavailable(t, "network namespaces are not permitted; run as root")
 		}
 		t.Fatalf("ip netns add: %v: %s", err, out)
 	}

@@ -12,45 +12,50 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"klatch/internal/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// The test skips programs that are not installed.
 func TestEachInstalledCacheAnswersAndRemovesItsFiles(t *testing.T) {
+	testkit.Integration(t)
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=60")
 		fmt.Fprint(w, "hello")
 	}))
 	defer origin.Close()
 	for name := range recipes {
-		c, err := Start(t.Context(), name, strings.TrimPrefix(origin.URL, "http://"), 64<<20)
-		if errors.Is(err, ErrMissing) {
-			t.Logf("%v", err)
-			continue
-		}
-		if err != nil {
-			t.Errorf("%s: %v", name, err)
-			continue
-		}
-		response, err := http.Get("http://" + c.Addresses[0] + "/")
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, err := io.ReadAll(response.Body)
-		response.Body.Close()
-		if err != nil || string(text) != "hello" {
-			t.Errorf("%s answered %q, %v", name, text, err)
-		}
-		if used, err := c.Usage(); err != nil || used.Memory == 0 {
-			t.Errorf("%s: %+v, %v", name, used, err)
-		}
-		if err := c.Stop(); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-		if _, err := os.Stat(c.dir); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s has left files: %v", name, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			c, err := Start(t.Context(), name, strings.TrimPrefix(origin.URL, "http://"), 64<<20)
+			if errors.Is(err, ErrMissing) {
+				if name != "nginx" { // only manual benchmarks need the others, so CI does not install them
+					t.Skipf("NOT TESTED: %v", err)
+				}
+				testkit.Unavailable(t, err.Error())
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			response, err := http.Get("http://" + c.Addresses[0] + "/")
+			if err != nil {
+				t.Fatal(err)
+			}
+			text, err := io.ReadAll(response.Body)
+			response.Body.Close()
+			if err != nil || string(text) != "hello" {
+				t.Errorf("%s answered %q, %v", name, text, err)
+			}
+			if used, err := c.Usage(); err != nil || used.Memory == 0 {
+				t.Errorf("%s: %+v, %v", name, used, err)
+			}
+			if err := c.Stop(); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			if _, err := os.Stat(c.dir); !errors.Is(err, os.ErrNotExist) {
+				t.Errorf("%s has left files: %v", name, err)
+			}
+		})
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
@@ -59,8 +64,7 @@ func TestACacheThatCannotStartSaysWhy(t *testing.T) {
 	c := &Cache{dir: t.TempDir(), Addresses: []string{"127.0.0.1:1"}}
 	command, err := recipes["nginx"].command(setting{Dir: c.dir, Origin: "no port", Port: 1})
 	if errors.Is(err, ErrMissing) {
-		t.Logf("%v", err)
-		return
+		testkit.Unavailable(t, err.Error())
 	}
 	if err != nil {
 		t.Fatal(err)
