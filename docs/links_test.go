@@ -19,6 +19,7 @@ var (
 // TestLinksLeadSomewhere follows each link from one document of this repository to another, and to its heading.
 func TestLinksLeadSomewhere(t *testing.T) {
 	t.Chdir("..")
+	checked := 0
 	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -34,6 +35,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 			if strings.Contains(target, ":") {
 				continue // of another site
 			}
+			checked++
 			file := path
 			if target != "" {
 				file = filepath.Join(filepath.Dir(path), target)
@@ -46,8 +48,8 @@ func TestLinksLeadSomewhere(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || checked == 0 {
+		t.Fatalf("checked %d links, %v; want at least one", checked, err)
 	}
 }
 

@@ -119,7 +119,11 @@ func TestEveryTypeIsListedAndHasItsOwnNumber(t *testing.T) {
 			if !listed[match[1]] {
 				t.Errorf("%s declares %s, but neither Items nor Messages lists it: add it there", file, match[1])
 			}
+			delete(listed, match[1])
 		}
+	}
+	if len(listed) > 0 {
+		t.Errorf("found no declaration of %v; want the pattern to match every listed type", listed)
 	}
 }
 

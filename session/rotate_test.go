@@ -320,6 +320,9 @@ func TestARotationIsNotStarvedByBusyWriters(t *testing.T) {
 				for i := 0; ; i++ {
 					s, err := m.Load(t.Context(), id, LoadOptions{})
 					if err != nil || m.Rotated(t.Context(), s) {
+						if i == 0 {
+							t.Errorf("writer %d stopped before its first write: %v", node, err)
+						}
 						return
 					}
 					s.Set(fmt.Sprint(node), Bytes(fmt.Append(nil, i)))

@@ -287,15 +287,17 @@ func TestTheStoreHasNothingThatLogsIn(t *testing.T) {
 	browser := pair.Browse(t, app.handler)
 	browser.Expect("/login", "")
 	token := browser.Cookies()[0].Value
+	attributes := 0
 	if err := nodes[0].List(t.Context(), func(s *session.Session) error {
 		for name, v := range s.All() {
+			attributes++
 			if strings.Contains(s.ID()+name+string(v.Data), token) {
 				t.Errorf("%s of the stored session shows the token", name)
 			}
 		}
 		return nil
-	}); err != nil {
-		t.Fatal(err)
+	}); err != nil || attributes == 0 {
+		t.Fatalf("listed %d attributes, %v; want at least one", attributes, err)
 	}
 	all, err := scs.New(nodes[0], scs.Options{}).All()
 	if err != nil || len(all) != 1 {

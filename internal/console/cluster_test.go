@@ -10,7 +10,11 @@ func TestTheFirstVisitorAfterAWhileSeesNewReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := reports{cluster: &fakeCluster{}}
 		for range 3 {
-			for _, n := range all.look(t.Context()) {
+			nodes := all.look(t.Context())
+			if len(nodes) != 3 {
+				t.Fatalf("got %d reports, want 3", len(nodes))
+			}
+			for _, n := range nodes {
 				if n.Silent || !n.Ready || time.Since(n.Reported) > refreshEvery {
 					t.Errorf("%s was last heard at %s", n.Name, n.Reported)
 				}

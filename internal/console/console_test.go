@@ -306,6 +306,9 @@ func TestOtherSitesCannotUseTheConsole(t *testing.T) {
 	}
 	for _, page := range []string{"/", "/nodes", "/login", "/nodes/drain?node=n2"} {
 		response, body := b.send(http.MethodGet, page, nil)
+		if response.StatusCode != http.StatusOK || !strings.Contains(body, "</html>") {
+			t.Errorf("GET %s = %s, %q; want a page", page, response.Status, body)
+		}
 		policy := response.Header.Get("Content-Security-Policy")
 		if !strings.Contains(policy, "frame-ancestors 'none'") || !strings.HasPrefix(policy, "default-src 'none'; script-src 'self'; style-src 'self';") || response.Header.Get("X-Frame-Options") != "DENY" {
 			t.Errorf("%s has the headers %v", page, response.Header)

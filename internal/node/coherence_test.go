@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -25,7 +26,7 @@ func (c *chaosNode) check(plan coherence.Plan) map[time.Duration]coherence.Look 
 	}
 	time.Sleep(lasts + time.Second)
 	sum := map[time.Duration]coherence.Look{}
-	for _, n := range c.running().checker.Results(context.Background(), id) {
+	for _, n := range c.results(id) {
 		if !n.Done || n.Error != "" {
 			c.rig.t.Fatalf("%+v", n)
 		}
@@ -34,7 +35,22 @@ func (c *chaosNode) check(plan coherence.Plan) map[time.Duration]coherence.Look 
 			sum[l.After] = coherence.Look{After: l.After, Served: s.Served + l.Served, Stale: s.Stale + l.Stale}
 		}
 	}
+	if len(sum) == 0 || len(sum) < len(plan.After) {
+		c.rig.t.Fatalf("looks = %v, want one for each delay of %+v", sum, plan)
+	}
 	return sum
+}
+
+// results returns the results of a check. It fails the test if they lack that of this node.
+func (c *chaosNode) results(id string) []coherence.NodeResult {
+	c.rig.t.Helper()
+	running := c.running()
+	all := running.checker.Results(context.Background(), id)
+	name := running.self().Node
+	if !slices.ContainsFunc(all, func(r coherence.NodeResult) bool { return r.Node == name }) {
+		c.rig.t.Fatalf("Results() = %+v, want one for %s", all, name)
+	}
+	return all
 }
 
 // writeUnheard writes a later version of a session to the store, but sends no news. The same happens if a node dies between its
@@ -172,7 +188,7 @@ func TestACheckDoesNotCountCopiesThatAreNotServed(t *testing.T) {
 			t.Fatalf("%q, %s, %v", id, lasts, err)
 		}
 		time.Sleep(5 * time.Second)
-		for _, n := range alone.Results(context.Background(), id) {
+		for _, n := range r.nodes[2].results(id) {
 			if n.Node == "n3" && (n.Sampled != 1 || len(n.Looks) != 1 || n.Looks[0].Served != 0) {
 				t.Errorf("%+v", n)
 			}
@@ -190,7 +206,7 @@ func TestACheckOfAnIdleClusterEndsAfterItsFirstLook(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(1500 * time.Millisecond)
-		for _, n := range checker.Results(context.Background(), id) {
+		for _, n := range r.nodes[0].results(id) {
 			if !n.Done || len(n.Looks) != 1 || n.Looks[0].Served != 1 {
 				t.Errorf("%+v, want one look at one copy", n)
 			}
@@ -216,7 +232,7 @@ func TestACheckSaysWhyItCannotBeMade(t *testing.T) {
 		if failed == nil {
 			t.Error("five checks run at once")
 		}
-		for _, n := range checker.Results(context.Background(), "none") {
+		for _, n := range r.nodes[0].results("none") {
 			if !n.Done || n.Error == "" {
 				t.Errorf("an unknown check: %+v", n)
 			}

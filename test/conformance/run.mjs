@@ -90,6 +90,9 @@ const cluster = await start({ klatch, suite, nodes, directory, flags })
 let failures
 try {
   const tests = await run(cluster)
+  // With several nodes only wrong reuse is a failure, so a run in which nothing worked would pass.
+  const reused = tests.some(({ kind, mark }) => kind === 'optimal' && mark === '✅')
+  if (!reused) throw new Error('no test of cache reuse passed')
   failures = nodes === 1 ? score(tests) : scoreCluster(tests)
 } finally {
   await cluster.stop()

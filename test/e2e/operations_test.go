@@ -55,7 +55,7 @@ func (n *node) keyring() (secrets [][]string) {
 	var answer struct {
 		Nodes []struct{ Secrets []string }
 	}
-	if err := json.Unmarshal([]byte(stdout), &answer); code != 0 || err != nil {
+	if err := json.Unmarshal([]byte(stdout), &answer); code != 0 || err != nil || len(answer.Nodes) == 0 {
 		n.t.Fatalf("exit code %d, %v: %s%s", code, err, stdout, stderr)
 	}
 	for _, node := range answer.Nodes {
@@ -230,8 +230,9 @@ func TestANodeThatIsGoneForGoodIsForgotten(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	for _, n := range []*node{a, b} {
-		if _, stdout, _ := n.command("members"); strings.Contains(stdout, "n3") {
-			t.Errorf("%s still lists the forgotten node:\n%s", n.name, stdout)
+		code, stdout, stderr := n.command("members")
+		if code != 0 || !strings.Contains(stdout, n.name) || strings.Contains(stdout, "n3") {
+			t.Errorf("members on %s: exit status %d, want 0 and only n1 and n2:\n%s%s", n.name, code, stdout, stderr)
 		}
 	}
 }

@@ -131,6 +131,9 @@ func dashboardQueries(t *testing.T) (all map[string][]string) {
 			all[panel.Title] = append(all[panel.Title], values.Replace(target.Expr))
 		}
 	}
+	if len(all) == 0 {
+		t.Fatal("found no queries in the dashboard")
+	}
 	return all
 }
 

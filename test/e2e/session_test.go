@@ -214,7 +214,8 @@ func TestS19ADamagedRecordHarmsNoOtherSession(t *testing.T) {
 		if got.problem.Type != "urn:klatch:error:session-corrupt" {
 			t.Errorf("%s returned the wrong error: %s", n.name, got.body)
 		}
-		if strings.Contains(n.metrics(), "\nklatch_sessions_corrupt_total 0\n") {
+		_, count, found := strings.Cut(n.metrics(), "\nklatch_sessions_corrupt_total ")
+		if !found || strings.HasPrefix(count, "0\n") {
 			t.Errorf("%s has not counted the damaged record", n.name)
 		}
 	}

@@ -8,19 +8,24 @@ import (
 
 // A program that does not import the driver of a database has nothing of its client library in its binary.
 func TestOnlyDriversBringTheirLibraries(t *testing.T) {
-	libraries := []string{"go.etcd.io/", "google.golang.org/grpc", "github.com/jackc/pgx", "github.com/couchbase/"}
-	for driver, want := range map[string]string{"klatch": "", "klatch/store/embedded": "go.etcd.io/", "klatch/store/postgres": "github.com/jackc/pgx"} {
-		deps, err := exec.CommandContext(t.Context(), "go", "list", "-deps", driver).Output()
+	imports := func(pkg, library string) bool {
+		deps, err := exec.CommandContext(t.Context(), "go", "list", "-deps", pkg).Output()
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, library := range libraries {
-			if want == "" && strings.Contains(string(deps), "\n"+library) {
-				t.Errorf("%s brings %s", driver, library)
-			}
+		return strings.Contains(string(deps), "\n"+library)
+	}
+	for library, driver := range map[string]string{
+		"go.etcd.io/":            "klatch/store/embedded",
+		"google.golang.org/grpc": "klatch/store/etcd",
+		"github.com/jackc/pgx":   "klatch/store/postgres",
+		"github.com/couchbase/":  "klatch/store/couchbase",
+	} {
+		if imports("klatch", library) {
+			t.Errorf("klatch imports %s, want only %s to", library, driver)
 		}
-		if !strings.Contains(string(deps), "\n"+want) {
-			t.Errorf("%s no longer brings %s: look for the libraries that it brings now", driver, want)
+		if !imports(driver, library) {
+			t.Errorf("%s does not import %s; want this test to name its current library", driver, library)
 		}
 	}
 }

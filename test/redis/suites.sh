@@ -98,6 +98,7 @@ for suite; do
 		run "$suite" >"$suite.results"
 		wrong=$(comm -12 <(sort <<<"$wrong") <(unexpected "$suite" | sort))
 	fi
+	[ "$(count ok)" -gt 0 ] || wrong+="${wrong:+$'\n'}no test passed: see $dir/$suite.log"
 	printf '%-12s %7s %7s %7s %7s\n' "$suite" "$(count ok)" "$(count err)" "$(count skip)" "$SECONDS"
 	[ -z "$wrong" ] || { sed 's/^/  /' <<<"$wrong"; status=1; }
 done
