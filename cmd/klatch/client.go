@@ -27,6 +27,7 @@ type nodeClient struct {
 	tenantName string // empty: the default tenant
 	tls        tlsFiles
 	http       *http.Client
+	demo       demo.Client // where to look for a demo if the node refuses the connection
 	printer
 }
 
@@ -100,7 +101,7 @@ func (c *nodeClient) open(ctx context.Context, method, path string, body any, he
 	}
 	response, err := c.http.Do(request)
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		return nil, fmt.Errorf("no node answers at %s: start one with klatch serve, or name another by --admin; the first of klatch demo is at http://127.0.0.1:%d", c.base, demo.DefaultBasePort+12)
+		return nil, c.refused(ctx)
 	}
 	if err != nil {
 		return nil, c.tls.explain(c.base, err)
@@ -127,6 +128,16 @@ func (c *nodeClient) open(ctx context.Context, method, path string, body any, he
 		return nil, fmt.Errorf("the node at %s has no %s: is that its --admin address?", c.base, path)
 	}
 	return nil, fmt.Errorf("%s: %s", document.Title, document.Detail)
+}
+
+// refused returns the error for an address at which nothing listens. It recommends the demo only if one is running.
+func (c *nodeClient) refused(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if admin, ok := c.demo.Admin(ctx); ok {
+		return fmt.Errorf("no node answers at %s: for the running klatch demo, use --admin %s", c.base, admin)
+	}
+	return fmt.Errorf("no node answers at %s: start one with klatch serve, or name another with --admin", c.base)
 }
 
 // notNode returns the error for a response that cannot come from the admin API of a node.

@@ -22,16 +22,17 @@ func newDemo() *cobra.Command {
 one. Each node serves a casino for browsers, and the test application at /app. Ctrl-C ends everything and
 leaves nothing behind.
 
-Ports, from --base-port: +0 control, +1 sticky, +2 non-sticky; node i has its API on +10i, its application on
-+10i+1, its admin API on +10i+2, its gossip on +10i+3, and its port for clients of Redis on +10i+4.
+Ports, from --base-port: +0 control, +1 sticky, +2 non-sticky, +3 the console and admin API of any running
+node. Node i has its API on +10i, its application on +10i+1, its admin API on +10i+2, its gossip on +10i+3,
+and its Redis port on +10i+4.
 
 KLATCH_* in the environment are settings of the nodes; klatch serve --help lists them.`,
 		Example: `  klatch demo
   klatch demo --nodes 5 --dir /tmp/demo
   klatch demo --store cluster:
   KLATCH_SESSION_LOCKING=exclusive klatch demo
-  klatch demo add
-  klatch demo kill n2`,
+  klatch demo kill n2
+  klatch demo add`,
 		Args:   noArguments,
 		PreRun: outliveTerminal,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -72,7 +73,7 @@ KLATCH_* in the environment are settings of the nodes; klatch serve --help lists
 		}
 	}
 	cmd.AddCommand(
-		steer("add", "Start one more node in a running demo", "add", 0, 0, func(cmd *cobra.Command, _ []string) (any, func(io.Writer), error) {
+		steer("add", "Restart a stopped node of a running demo, or add a new one", "add", 0, 0, func(cmd *cobra.Command, _ []string) (any, func(io.Writer), error) {
 			info, err := client.Add(cmd.Context())
 			return info, func(w io.Writer) { fmt.Fprintf(w, "%s has joined: %s\n", info.Name, info.App) }, err
 		}),

@@ -12,7 +12,7 @@ func newMembers() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "members",
 		Short:   "List the members of the cluster",
-		Example: "  klatch members\n  klatch members --admin http://127.0.0.1:8012  # of klatch demo, which make run starts\n  klatch members -o json",
+		Example: "  klatch members\n  klatch members --admin http://127.0.0.1:8003  # of klatch demo, which make run starts\n  klatch members -o json",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			answer, text, err := client.cluster(cmd.Context())

@@ -16,7 +16,7 @@ func newStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status",
 		Short:   "Say whether all is well in the cluster, and show one node",
-		Example: "  klatch status\n  klatch status --admin http://127.0.0.1:8012  # of klatch demo, which make run starts\n  klatch status -o json",
+		Example: "  klatch status\n  klatch status --admin http://127.0.0.1:8003  # of klatch demo, which make run starts\n  klatch status -o json",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			answer, text, err := client.cluster(cmd.Context())

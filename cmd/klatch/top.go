@@ -31,7 +31,7 @@ func newTop() *cobra.Command {
 		Long: `Show the overview of the web console in the terminal: what is wrong, the last 15 minutes, and each node. Type q to quit.
 The figures cover five seconds. "99 %" is the time within which 99 of 100 requests were answered.
 Into a pipe or a file, and with -o json, it prints once and exits.`,
-		Example: "  klatch top\n  klatch top --admin http://127.0.0.1:8012  # of klatch demo\n  klatch top -o json",
+		Example: "  klatch top\n  klatch top --admin http://127.0.0.1:8003  # of klatch demo\n  klatch top -o json",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			summary, text, err := client.overview(cmd.Context())

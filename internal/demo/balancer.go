@@ -18,19 +18,32 @@ import (
 // sessionCookie has the value <secret>~<version>.<route>.
 const sessionCookie = "klatch"
 
-// balancer sends requests to the nodes of the pool in turn. A sticky balancer sends a request to the node that the
-// session cookie names as its route.
+// policy is how a balancer chooses a node.
+type policy int
+
+const (
+	// roundRobin rotates through the ready nodes.
+	roundRobin policy = iota
+	// sticky prefers the node that the session cookie names as its route, and otherwise rotates.
+	sticky
+	// failover uses the ready node that has run longest. If none is ready it uses any node, because the console is
+	// needed most then.
+	failover
+)
+
+// balancer forwards requests to the nodes of a pool.
 type balancer struct {
 	pool   *pool
-	sticky bool
+	policy policy
 	turn   atomic.Uint64
 }
 
-// newBalancer returns a handler that forwards to the nodes of p.
-func newBalancer(p *pool, sticky bool) http.Handler {
+// newBalancer returns a handler that forwards to the nodes of p. It keeps the Host header, which the nodes check to
+// reject cross-origin requests and DNS rebinding.
+func newBalancer(p *pool, policy policy) http.Handler {
 	return &httputil.ReverseProxy{
 		Rewrite:      func(r *httputil.ProxyRequest) { r.SetXForwarded() },
-		Transport:    &balancer{pool: p, sticky: sticky},
+		Transport:    &balancer{pool: p, policy: policy},
 		BufferPool:   &buffers{},
 		ErrorHandler: answerFailure,
 		ErrorLog:     log.New(io.Discard, "", 0), // the answer says what went wrong
@@ -76,14 +89,17 @@ func attempt(r *http.Request, node *backend, body *heldBody) *http.Request {
 	return out
 }
 
-// candidates returns the ready nodes in the order in which to try them. A sticky balancer begins with the node of the session.
+// candidates returns the nodes in the order in which to try them.
 func (b *balancer) candidates(r *http.Request) []*backend {
 	all := b.pool.all()
 	if len(all) == 0 {
 		return nil
 	}
+	if b.policy == failover {
+		return readyFirst(all)
+	}
 	route := ""
-	if b.sticky {
+	if b.policy == sticky {
 		route = routeOf(r)
 	}
 	start := int(b.turn.Add(1) % uint64(len(all)))
@@ -99,6 +115,19 @@ func (b *balancer) candidates(r *http.Request) []*backend {
 		}
 	}
 	return candidates
+}
+
+// readyFirst returns the ready nodes followed by the others, each in their original order.
+func readyFirst(all []*backend) []*backend {
+	var ready, others []*backend
+	for _, node := range all {
+		if node.ready.Load() {
+			ready = append(ready, node)
+		} else {
+			others = append(others, node)
+		}
+	}
+	return append(ready, others...)
 }
 
 // routeOf returns the name of the node that served the session last. It is the part of the session cookie after the

@@ -57,9 +57,9 @@ func startBackends(t *testing.T, interval time.Duration, n int) (*pool, []*backe
 }
 
 // startBalancer starts a balancer and returns its URL.
-func startBalancer(t *testing.T, p *pool, sticky bool) string {
+func startBalancer(t *testing.T, p *pool, policy policy) string {
 	t.Helper()
-	server := httptest.NewServer(newBalancer(p, sticky))
+	server := httptest.NewServer(newBalancer(p, policy))
 	t.Cleanup(server.Close)
 	return server.URL
 }
@@ -108,7 +108,7 @@ func expectProblem(t *testing.T, status int, text string, wantStatus int, wantTy
 
 func TestRequestsAreSpreadInTurn(t *testing.T) {
 	p, apps := startBackends(t, never, 3)
-	url := startBalancer(t, p, false)
+	url := startBalancer(t, p, roundRobin)
 	for range 30 {
 		ask(t, http.MethodGet, url+"/app", "id~1.n2", "") // only a sticky balancer uses the route
 	}
@@ -121,7 +121,7 @@ func TestRequestsAreSpreadInTurn(t *testing.T) {
 
 func TestARequestArrivesWhole(t *testing.T) {
 	p, _ := startBackends(t, never, 1)
-	url := startBalancer(t, p, false)
+	url := startBalancer(t, p, roundRobin)
 	status, text := ask(t, http.MethodPut, url+"/app?name=a%20b&value=%2F", "", "the body")
 	if want := "n1 PUT /app?name=a%20b&value=%2F the body"; status != http.StatusOK || text != want {
 		t.Errorf("status %d, %q; want %q", status, text, want)
@@ -130,7 +130,7 @@ func TestARequestArrivesWhole(t *testing.T) {
 
 func TestASessionStaysOnTheNodeOfItsRoute(t *testing.T) {
 	p, _ := startBackends(t, never, 3)
-	url := startBalancer(t, p, true)
+	url := startBalancer(t, p, sticky)
 	for _, route := range []string{"n1", "n2", "n3"} {
 		for range 10 {
 			if name := askNode(t, url, "id~117.2~9."+route); name != route { // the route is the text after the last dot
@@ -144,7 +144,7 @@ func TestRequestsWithoutAKnownRouteAreSpread(t *testing.T) {
 	for name, cookie := range map[string]string{"none": "", "unknown": "id~1.n9", "no dot": "n1", "empty": "id~1."} {
 		t.Run(name, func(t *testing.T) {
 			p, apps := startBackends(t, never, 3)
-			url := startBalancer(t, p, true)
+			url := startBalancer(t, p, sticky)
 			for range 9 {
 				askNode(t, url, cookie)
 			}
@@ -159,7 +159,7 @@ func TestRequestsWithoutAKnownRouteAreSpread(t *testing.T) {
 
 func TestASessionMovesWhenItsNodeIsNotReady(t *testing.T) {
 	p, _ := startBackends(t, never, 3)
-	url := startBalancer(t, p, true)
+	url := startBalancer(t, p, sticky)
 	p.all()[1].ready.Store(false)
 	if name := askNode(t, url, "id~1.n2"); name == "n2" || name == "" {
 		t.Errorf("served by %q", name)
@@ -174,7 +174,7 @@ func TestWithoutAnyNodeTheAnswerSaysWhatToDo(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, apps := startBackends(t, never, 1)
-			url := startBalancer(t, p, false)
+			url := startBalancer(t, p, roundRobin)
 			prepare(p, apps)
 			status, text := ask(t, http.MethodPost, url+"/app", "", "body")
 			expectProblem(t, status, text, http.StatusServiceUnavailable, "urn:klatch:error:no-node")
@@ -188,7 +188,7 @@ func TestWithoutAnyNodeTheAnswerSaysWhatToDo(t *testing.T) {
 // If a client closes its connection, the node has not failed. The balancer must not mark it as not ready.
 func TestAClientThatLeavesMarksNoNode(t *testing.T) {
 	p, _ := startBackends(t, never, 2)
-	handler := newBalancer(p, false)
+	handler := newBalancer(p, roundRobin)
 	left := make(chan struct{})
 	ctx, leave := testContext(t)
 	request := httptest.NewRequestWithContext(ctx, http.MethodGet, "/app", nil)
@@ -212,7 +212,7 @@ func TestAClientThatLeavesMarksNoNode(t *testing.T) {
 
 func TestManyClientsWhileNodesComeAndGo(t *testing.T) {
 	p, apps := startBackends(t, time.Millisecond, 3)
-	sticky, nonsticky := startBalancer(t, p, true), startBalancer(t, p, false)
+	stickyURL, nonstickyURL := startBalancer(t, p, sticky), startBalancer(t, p, roundRobin)
 	stop := make(chan struct{})
 	var changes, clients sync.WaitGroup
 	changes.Go(func() {
@@ -232,7 +232,7 @@ func TestManyClientsWhileNodesComeAndGo(t *testing.T) {
 		}
 	})
 	for i := range 8 {
-		url := []string{sticky, nonsticky}[i%2]
+		url := []string{stickyURL, nonstickyURL}[i%2]
 		clients.Go(func() {
 			for range 50 {
 				if status, text := ask(t, http.MethodPut, url+"/app", "id~1.n3", "x"); status != http.StatusOK || !strings.HasSuffix(text, "PUT /app x") {
@@ -255,7 +255,7 @@ func BenchmarkBalancer(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	lb := &balancer{pool: p, sticky: true}
+	lb := &balancer{pool: p, policy: sticky}
 	request := httptest.NewRequest(http.MethodGet, "/app", nil)
 	request.Header.Set("Cookie", "klatch=id~117709288986181633.n2")
 	b.ReportAllocs()
@@ -264,4 +264,24 @@ func BenchmarkBalancer(b *testing.B) {
 			b.Fatal("not sticky")
 		}
 	}
+}
+
+func TestFailoverPrefersOldestReadyNode(t *testing.T) {
+	p, apps := startBackends(t, never, 3)
+	url := startBalancer(t, p, failover)
+	expect := func(when, want string) {
+		t.Helper()
+		for range 3 {
+			if got := askNode(t, url, ""); got != want {
+				t.Fatalf("%s: served by %q, want %s", when, got, want)
+			}
+		}
+	}
+	expect("all ready", "n1")
+	p.all()[0].ready.Store(false)
+	expect("n1 not ready", "n2")
+	apps[1].server.Close()
+	expect("n2 down", "n3")
+	p.all()[2].ready.Store(false)
+	expect("none ready", "n1")
 }

@@ -103,6 +103,16 @@ func (c *child) waitReady(ctx context.Context, patience time.Duration) error {
 	}
 }
 
+// hasEnded reports whether the process has exited.
+func (c *child) hasEnded() bool {
+	select {
+	case <-c.ended:
+		return true
+	default:
+		return false
+	}
+}
+
 // howItEnded returns the exit status. Call it after ended is closed.
 func (c *child) howItEnded() string { return c.process.ProcessState.String() }
 

@@ -29,7 +29,13 @@ func (c Client) Nodes(ctx context.Context) ([]NodeInfo, error) {
 	return nodes, err
 }
 
-// Add starts another node and waits until it is ready.
+// Admin returns the URL of the demo's console and admin API. ok is false unless the demo has a running node.
+func (c Client) Admin(ctx context.Context) (url string, ok bool) {
+	nodes, err := c.Nodes(ctx)
+	return adminURL(cmp.Or(c.BasePort, DefaultBasePort)), err == nil && len(nodes) > 0
+}
+
+// Add restarts a stopped node, or starts a new one if all are running, and waits until it is ready.
 func (c Client) Add(ctx context.Context) (NodeInfo, error) {
 	var info NodeInfo
 	err := c.call(ctx, http.MethodPost, "/nodes", &info)

@@ -37,10 +37,11 @@ func (c *console) flush() {
 	c.notes.Flush(time.Second)
 }
 
-// Cluster has the addresses of a running demo. Sticky and Nonsticky are the URLs of the balancers.
+// Cluster has the addresses of a running demo. Sticky, Nonsticky and Admin are the URLs of the balancers.
 type Cluster struct {
 	Sticky    string     `json:"sticky"`
 	Nonsticky string     `json:"nonsticky"`
+	Admin     string     `json:"admin"`
 	Nodes     []NodeInfo `json:"nodes"`
 	dir       string     // the directory of the store and the logs
 }
@@ -57,30 +58,25 @@ func (c *console) announce(opts Options, a Cluster) error {
 // text returns the addresses, and commands to try, for people.
 func (a Cluster) text(opts Options) string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Play blackjack at %s, and pull the plug on the server that deals.\n\n", a.Nonsticky)
+	fmt.Fprintf(&text, "Play blackjack at %s, and pull the plug on the server that deals.\n", a.Nonsticky)
+	fmt.Fprintf(&text, "Watch the cluster in the console at %s.\n\n", a.Admin)
 	fmt.Fprintf(&text, "The casino runs on a klatch cluster of %d nodes:\n\n", len(a.Nodes))
 	fmt.Fprintf(&text, "  sticky balancer      %s\n  non-sticky balancer  %s\n", a.Sticky, a.Nonsticky)
+	fmt.Fprintf(&text, "  console, admin API   %s (on any running node)\n", a.Admin)
 	for _, n := range a.Nodes {
 		fmt.Fprintf(&text, "  %-4s api %s  app %s  admin %s  redis %s\n", n.Name, n.API, n.App, n.Admin, n.Redis)
 	}
-	fmt.Fprintf(&text, "  console              %s says how they are\n", a.Nodes[0].Admin)
 	fmt.Fprintf(&text, "  logs and store       %s (n1.log, n2.log, …)\n", a.dir)
-	klatch, port := opts.Binary, ""
-	if here, err := os.Getwd(); err == nil {
-		klatch = strings.TrimPrefix(klatch, here+"/")
-	}
-	if opts.BasePort != DefaultBasePort {
-		port = fmt.Sprintf(" --base-port %d", opts.BasePort)
-	}
+	klatch := opts.program()
 	steps := [][2]string{
 		{fmt.Sprintf("curl -c jar -b jar -X POST '%s/app?attributes=3'", a.Nonsticky), "make a session"},
 		{fmt.Sprintf("curl -c jar -b jar -X PUT '%s/app?name=a0&value=hello'", a.Nonsticky), "change it: see node and version"},
 		{fmt.Sprintf("curl -c jar -b jar '%s/app?name=a0'", a.Nonsticky), "read it, on any node"},
 		{fmt.Sprintf("%s bench sessions -b %s -t 16 -ct 2 -i 5 -ci 20 -ts 5", klatch, a.Nonsticky), "load"},
-		{fmt.Sprintf("%s demo kill %s%s", klatch, a.Nodes[len(a.Nodes)-1].Name, port), "a node dies, the sessions live"},
-		{fmt.Sprintf("%s demo add%s", klatch, port), "a node joins, live"},
 		{fmt.Sprintf("redis-cli -u redis://%s set greeting hello", a.Nodes[0].Redis), "klatch in place of Redis"},
-		{fmt.Sprintf("%s members --admin %s", klatch, a.Nodes[0].Admin), "who is there"},
+		{opts.command("kill " + a.Nodes[len(a.Nodes)-1].Name), "a node dies, the sessions live"},
+		{fmt.Sprintf("%s status --admin %s", klatch, a.Admin), "see what is wrong"},
+		{opts.command("add"), "restart it, or add a node"},
 	}
 	text.WriteString("\nTry, in another terminal:\n\n")
 	for _, step := range steps {
@@ -88,4 +84,20 @@ func (a Cluster) text(opts Options) string {
 	}
 	text.WriteString("\nCtrl-C ends everything.\n")
 	return text.String()
+}
+
+// program returns the path of klatch as the user would type it.
+func (o Options) program() string {
+	if here, err := os.Getwd(); err == nil {
+		return strings.TrimPrefix(o.Binary, here+"/")
+	}
+	return o.Binary
+}
+
+// command returns the command line that runs a subcommand of klatch demo against this demo.
+func (o Options) command(args string) string {
+	if o.BasePort != DefaultBasePort {
+		args += fmt.Sprintf(" --base-port %d", o.BasePort)
+	}
+	return o.program() + " demo " + args
 }

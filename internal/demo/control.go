@@ -14,14 +14,16 @@ import (
 // control returns the handler of the control port:
 //
 //	GET    /             says what this port is
+//	GET    /console      redirects to the console
 //	GET    /nodes        lists the running nodes
-//	POST   /nodes        starts another node and waits until it is ready
+//	POST   /nodes        restarts a stopped node, or else starts a new one, and waits until it is ready
 //	DELETE /nodes/NAME   kills a node, as a crash would
 func control(s *supervisor) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		answer(w, http.StatusOK, map[string]string{"title": "Control of klatch demo", "detail": "The commands klatch demo add and kill use this address.", "nodes": "/nodes"}, nil)
 	})
+	mux.Handle("GET /console", http.RedirectHandler(adminURL(s.opts.BasePort), http.StatusFound))
 	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, s.nodes(), nil) })
 	mux.HandleFunc("POST /nodes", func(w http.ResponseWriter, r *http.Request) {
 		// Finish this even if the client disconnects.

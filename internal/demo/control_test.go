@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 func TestNodesAreAddedAndKilledLive(t *testing.T) {
@@ -24,26 +26,64 @@ func TestNodesAreAddedAndKilledLive(t *testing.T) {
 	if names := r.names(t); names != "n2" {
 		t.Errorf("after the kill the nodes are %s", names)
 	}
-	info, err := r.client().Add(t.Context())
-	if err != nil {
-		t.Fatal(err)
+	for i, want := range []NodeInfo{{Name: "n1", App: r.url(11)}, {Name: "n3", App: r.url(31)}} {
+		got, err := r.client().Add(t.Context())
+		if err != nil || got.Name != want.Name || got.App != want.App || got.PID == 0 {
+			t.Fatalf("Add() number %d = %+v, %v; want %s at %s", i+1, got, err, want.Name, want.App)
+		}
 	}
-	if info.Name != "n3" || info.App != r.url(31) || info.PID == 0 {
-		t.Errorf("added %+v", info)
-	}
-	if names := r.names(t); names != "n2 n3" {
+	if names := r.names(t); names != "n1 n2 n3" {
 		t.Errorf("after the addition the nodes are %s", names)
 	}
-	for _, route := range []string{"n2", "n3"} {
+	for _, route := range []string{"n1", "n2", "n3"} {
 		if name := askNode(t, r.url(1), "id~1."+route); name != route {
 			t.Errorf("%s's session was served by %s", route, name)
 		}
 	}
-	if log, _ := os.ReadFile(filepath.Join(dir, "n3.log")); !strings.Contains(string(log), "n3 joins "+loopback(r.opts.BasePort+23)+"\n") {
+	if log, _ := os.ReadFile(filepath.Join(dir, "n1.log")); !strings.Contains(string(log), "n1 joins "+loopback(r.opts.BasePort+23)+"\n") {
 		t.Errorf("a new node joins those that live; its log is %s", log)
 	}
 	if said := r.stdout.String(); !strings.Contains(said, "n1 was killed") || strings.Contains(said, "by itself") {
 		t.Errorf("the console says\n%s", said)
+	}
+}
+
+func TestAdminAddressSurvivesAnyNode(t *testing.T) {
+	r := startUp(t, Options{Nodes: 2})
+	admin, ok := r.client().Admin(t.Context())
+	if !ok || !strings.Contains(r.stdout.String(), "console at "+admin) {
+		t.Fatalf("Admin() = %s, %t; want the address in\n%s", admin, ok, r.stdout.String())
+	}
+	for _, step := range []struct{ kill, want string }{{"n1", "n2"}, {"n2", "n1"}} {
+		if err := r.client().Kill(t.Context(), step.kill); err != nil {
+			t.Fatal(err)
+		}
+		for _, url := range []string{admin, r.url(controlPort) + "/console"} {
+			if _, got := ask(t, http.MethodGet, url, "", ""); got != step.want {
+				t.Errorf("GET %s after killing %s = %q, want %s", url, step.kill, got, step.want)
+			}
+		}
+		if _, err := r.client().Add(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestAddKeepsRestartedNodeThatIsNotReady(t *testing.T) {
+	testkit.Integration(t)
+	r := startUp(t, Options{Nodes: 1, ReadyWait: 5 * time.Second})
+	if err := r.client().Kill(t.Context(), "n1"); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv(faultEnv, "n1=never ready") // like a node without a quorum
+	if _, err := r.client().Add(t.Context()); err == nil || !strings.Contains(err.Error(), "n1 keeps running") {
+		t.Errorf("Add() = %v, want an error that says that n1 keeps running", err)
+	}
+	if got, err := r.client().Add(t.Context()); got.Name != "n2" || err != nil {
+		t.Errorf("second Add() = %+v, %v; want n2", got, err)
+	}
+	if got, want := r.names(t), "n1 n2"; got != want {
+		t.Errorf("nodes = %q, want %q", got, want)
 	}
 }
 

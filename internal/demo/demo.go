@@ -20,7 +20,7 @@ var ErrOptions = errors.New("demo options")
 type Options struct {
 	Nodes    int    // number of nodes to start, 1 to 64
 	Dir      string // directory of the store and the logs; empty: a temporary directory, removed at the end
-	BasePort int    // control port; +1 sticky balancer, +2 the other balancer, +10i node i; zero: DefaultBasePort
+	BasePort int    // control port; +1 sticky, +2 non-sticky, +3 admin, +10i node i; zero: DefaultBasePort
 	JSON     bool   // print the addresses as one line of JSON
 	Binary   string // the klatch executable; empty: the executable of this process
 
@@ -113,9 +113,10 @@ func serveDuring(ctx context.Context, opts Options, out *console, use func(Clust
 	if err := found(opts, dir); err != nil {
 		return fmt.Errorf("make the secret of the nodes: %w", err)
 	}
-	p := newPool(checkInterval)
-	defer p.close()
-	nodes, err := newSupervisor(opts, dir, p, out)
+	apps, admins := newPool(checkInterval), newPool(checkInterval)
+	defer apps.close()
+	defer admins.close()
+	nodes, err := newSupervisor(opts, dir, apps, admins, out)
 	if err != nil {
 		return err
 	}
@@ -128,13 +129,15 @@ func serveDuring(ctx context.Context, opts Options, out *console, use func(Clust
 	}
 	closeServers := serve(sockets, map[int]http.Handler{
 		controlPort:   control(nodes),
-		stickyPort:    newBalancer(p, true),
-		nonstickyPort: newBalancer(p, false),
+		stickyPort:    newBalancer(apps, sticky),
+		nonstickyPort: newBalancer(apps, roundRobin),
+		adminPort:     newBalancer(admins, failover),
 	})
 	defer closeServers()
 	err = use(Cluster{
 		Sticky:    "http://" + loopback(opts.BasePort+stickyPort),
 		Nonsticky: "http://" + loopback(opts.BasePort+nonstickyPort),
+		Admin:     adminURL(opts.BasePort),
 		Nodes:     nodes.nodes(),
 		dir:       dir,
 	})

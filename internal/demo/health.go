@@ -31,7 +31,7 @@ type backend struct {
 	remove context.CancelFunc // stops the health checks of this node
 }
 
-// pool has the nodes for both balancers, and knows which of them are ready. It checks each node regularly. If a node
+// pool has one address of each node, and knows which of them are ready. It checks each node regularly. If a node
 // refuses a connection, the balancer marks the node as not ready at once.
 type pool struct {
 	interval  time.Duration
@@ -70,8 +70,8 @@ func newPool(interval time.Duration) *pool {
 func (p *pool) all() []*backend { return *p.backends.Load() }
 
 // add adds a ready node. It does nothing after close.
-func (p *pool) add(name, app string) error {
-	target, err := url.Parse(app)
+func (p *pool) add(name, base string) error {
+	target, err := url.Parse(base)
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ const fast = 5 * time.Millisecond
 
 func TestANodeThatIsNotReadyIsTakenOutAndBroughtBack(t *testing.T) {
 	p, apps := startBackends(t, fast, 2)
-	url := startBalancer(t, p, true)
+	url := startBalancer(t, p, sticky)
 	apps[0].notReady.Store(true)
 	eventually(t, func() error {
 		if name := askNode(t, url, "id~1.n1"); name != "n2" {

@@ -17,6 +17,7 @@ const (
 	controlPort = iota
 	stickyPort
 	nonstickyPort
+	adminPort
 	ownPorts
 )
 
@@ -29,6 +30,9 @@ func layoutOf(basePort, number int) layout {
 }
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+
+// adminURL returns the address of the console and the admin API that works as long as any node runs.
+func adminURL(basePort int) string { return "http://" + loopback(basePort+adminPort) }
 
 // bind listens on the ports of the control and of the balancers.
 func bind(basePort int) (sockets []net.Listener, err error) {

@@ -10,7 +10,7 @@ func TestARefusedRequestGoesToAnotherNodeWithItsBody(t *testing.T) {
 	for _, method := range []string{http.MethodPost, http.MethodPut, http.MethodDelete, http.MethodGet} {
 		t.Run(method, func(t *testing.T) {
 			p, apps := startBackends(t, never, 2)
-			url := startBalancer(t, p, true)
+			url := startBalancer(t, p, sticky)
 			apps[0].server.Close()
 			body := strings.Repeat("the whole body; ", 10_000)
 			status, text := ask(t, method, url+"/app", "id~1.n1", body)
@@ -27,7 +27,7 @@ func TestARefusedRequestGoesToAnotherNodeWithItsBody(t *testing.T) {
 func TestABrokenRequestIsRepeatedIfItsMethodIsSafe(t *testing.T) {
 	for _, method := range []string{http.MethodGet, http.MethodOptions} {
 		p, apps := startBackends(t, never, 2)
-		url := startBalancer(t, p, true)
+		url := startBalancer(t, p, sticky)
 		apps[0].broken.Store(true)
 		status, text := ask(t, method, url+"/app", "id~1.n1", "")
 		if want := "n2 " + method + " /app "; status != http.StatusOK || text != want {
@@ -41,7 +41,7 @@ func TestABrokenRequestIsNotRepeatedIfTheNodeMayHaveDoneIt(t *testing.T) {
 		{http.MethodPost, "body"}, {http.MethodPost, ""}, {http.MethodPut, ""}, {http.MethodDelete, ""}, {http.MethodPatch, "body"},
 	} {
 		p, apps := startBackends(t, never, 2)
-		url := startBalancer(t, p, true)
+		url := startBalancer(t, p, sticky)
 		// On a connection that was used before, net/http would repeat a broken request. So use the connection once
 		// first.
 		askNode(t, url, "id~1.n1")
@@ -56,7 +56,7 @@ func TestABrokenRequestIsNotRepeatedIfTheNodeMayHaveDoneIt(t *testing.T) {
 
 func TestABodyThatWasReadIsNotSentHalf(t *testing.T) {
 	p, apps := startBackends(t, never, 2)
-	url := startBalancer(t, p, true)
+	url := startBalancer(t, p, sticky)
 	apps[0].broken.Store(true)
 	status, text := ask(t, http.MethodGet, url+"/app", "id~1.n1", "a GET with a body")
 	expectProblem(t, status, text, http.StatusBadGateway, "urn:klatch:error:node-lost")

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,12 +10,12 @@ import (
 	"sync"
 )
 
-// maxNodes limits the nodes that one demo can start.
+// maxNodes limits the nodes that run at the same time.
 const maxNodes = 64
 
 var (
 	errNoSuchNode = errors.New("no such node runs: klatch demo nodes lists them")
-	errNoMore     = fmt.Errorf("a demo starts at most %d nodes: end it and start another", maxNodes)
+	errNoMore     = fmt.Errorf("a demo runs at most %d nodes", maxNodes)
 	errStopping   = errors.New("the demo is stopping")
 )
 
@@ -22,7 +23,8 @@ var (
 type supervisor struct {
 	opts     Options
 	dir      string
-	pool     *pool
+	apps     *pool // the application addresses of the nodes
+	admins   *pool // their admin addresses
 	console  *console
 	lifeline *os.File // read end of a pipe; every child inherits it, and ends when the pipe is closed
 	pulse    *os.File // write end of this pipe; closed when this process ends, even after a crash; see WatchParent
@@ -30,16 +32,20 @@ type supervisor struct {
 
 	mu       sync.Mutex // guards the fields below
 	children []*child
-	last     int // the number of the node that was started last
+	inUse    map[string]bool // the names of the children, and of nodes whose processes are being started
+	joined   map[string]bool // the names of the nodes that have ever been ready
 	stopping bool
 }
 
-func newSupervisor(opts Options, dir string, p *pool, c *console) (*supervisor, error) {
+func newSupervisor(opts Options, dir string, apps, admins *pool, c *console) (*supervisor, error) {
 	lifeline, pulse, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	return &supervisor{opts: opts, dir: dir, pool: p, console: c, lifeline: lifeline, pulse: pulse}, nil
+	return &supervisor{
+		opts: opts, dir: dir, apps: apps, admins: admins, console: c, lifeline: lifeline, pulse: pulse,
+		inUse: map[string]bool{}, joined: map[string]bool{},
+	}, nil
 }
 
 // startFirst starts the first nodes together and waits until all are ready.
@@ -61,14 +67,17 @@ func (s *supervisor) startFirst(ctx context.Context) error {
 		started = append(started, c)
 	}
 	for _, c := range started {
-		if err := s.admit(ctx, c); err != nil {
+		if err := c.waitReady(ctx, s.opts.ReadyWait); err != nil {
+			return err
+		}
+		if err := s.admit(c); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// add starts another node, which joins the running nodes.
+// add restarts a stopped node, or starts a new one if all are running. The node joins the running nodes.
 func (s *supervisor) add(ctx context.Context) (NodeInfo, error) {
 	var seeds []string
 	for _, n := range s.nodes() {
@@ -78,84 +87,135 @@ func (s *supervisor) add(ctx context.Context) (NodeInfo, error) {
 	if err != nil {
 		return NodeInfo{}, err
 	}
-	if err := s.admit(ctx, c); err != nil {
-		return NodeInfo{}, errors.Join(err, c.kill())
+	err = c.waitReady(ctx, s.opts.ReadyWait)
+	if err != nil && s.isRestarting(c) {
+		// With cluster: as the store, the first node to return has no quorum. Killing it would keep the cluster down.
+		err = fmt.Errorf("%s keeps running; if it needs a quorum, restart the next node with: %s\n%w",
+			c.info.Name, s.opts.command("add"), err)
+	} else if err != nil {
+		return NodeInfo{}, errors.Join(err, s.discard(c))
+	}
+	if err := errors.Join(err, s.admit(c)); err != nil {
+		return NodeInfo{}, err
 	}
 	s.console.say("%s has joined: %s\n", c.info.Name, c.info.App)
 	return c.info, nil
 }
 
-// start starts the next node.
-func (s *supervisor) start(seeds []string) (*child, error) {
+// isRestarting reports whether c is running under the name of a node that has been ready before.
+func (s *supervisor) isRestarting(c *child) bool {
 	s.mu.Lock()
-	number := s.last + 1
-	if s.stopping || number > maxNodes {
-		defer s.mu.Unlock()
-		if s.stopping {
-			return nil, errStopping
-		}
-		return nil, errNoMore
-	}
-	s.last = number
-	s.mu.Unlock()
+	defer s.mu.Unlock()
+	return s.joined[c.info.Name] && !c.hasEnded()
+}
 
-	at := layoutOf(s.opts.BasePort, number)
-	if err := at.free(); err != nil {
-		return nil, err
+// reserve takes the lowest node number that is not in use. A stopped node thus gets its name, ports and data back.
+func (s *supervisor) reserve() (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopping {
+		return 0, errStopping
 	}
-	if len(seeds) == 0 {
-		seeds = []string{at.gossip} // no other node runs
+	for number := 1; number <= maxNodes; number++ {
+		if name := nodeName(number); !s.inUse[name] {
+			s.inUse[name] = true
+			return number, nil
+		}
 	}
-	c, err := spawn(s.opts, s.dir, number, at, seeds, s.lifeline)
+	return 0, errNoMore
+}
+
+// start starts the process of the first node that is not running.
+func (s *supervisor) start(seeds []string) (*child, error) {
+	number, err := s.reserve()
 	if err != nil {
 		return nil, err
 	}
-	s.mu.Lock()
-	stopping := s.stopping
-	if !stopping {
-		s.children = append(s.children, c)
-		s.watchers.Go(func() { s.watch(c) })
+	at := layoutOf(s.opts.BasePort, number)
+	if len(seeds) == 0 {
+		seeds = []string{at.gossip} // no other node runs
 	}
-	s.mu.Unlock()
-	if stopping {
-		return nil, errors.Join(errStopping, c.kill())
+	var c *child
+	if err = at.free(); err == nil {
+		c, err = spawn(s.opts, s.dir, number, at, seeds, s.lifeline)
+	}
+	if err == nil {
+		if err = s.adopt(c); err != nil {
+			err = errors.Join(err, c.kill())
+		}
+	}
+	if err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.inUse, nodeName(number))
+		return nil, err
 	}
 	return c, nil
 }
 
-// admit waits until a node is ready and adds it to the pool.
-func (s *supervisor) admit(ctx context.Context, c *child) error {
-	if err := c.waitReady(ctx, s.opts.ReadyWait); err != nil {
+// adopt registers and watches a new process. Its console is useful before the node is ready.
+func (s *supervisor) adopt(c *child) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopping {
+		return errStopping
+	}
+	if err := s.admins.add(c.info.Name, c.info.Admin); err != nil {
 		return err
 	}
-	if err := s.pool.add(c.info.Name, c.info.App); err != nil {
-		return err
-	}
-	select {
-	case <-c.ended: // the node ended before it was in the pool, so watch could not remove it
-		s.pool.remove(c.info.Name)
-	default:
-	}
+	s.children = append(s.children, c)
+	s.watchers.Go(func() { s.watch(c) })
 	return nil
 }
 
-// watch waits until a node ends, and removes it. It prints a note if the node was not told to end, or ended with an error.
+// admit adds a node to the application balancers, unless it has exited.
+func (s *supervisor) admit(c *child) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.Contains(s.children, c) {
+		return nil
+	}
+	s.joined[c.info.Name] = true
+	return s.apps.add(c.info.Name, c.info.App)
+}
+
+// watch waits until a node exits, and removes it. It prints a note if the exit was unexpected or an error.
 func (s *supervisor) watch(c *child) {
 	<-c.ended
-	s.pool.remove(c.info.Name)
 	s.forget(c)
 	switch {
 	case !c.expected.Load():
-		s.console.say("%s has ended by itself (%s); its log is %s\n", c.info.Name, c.howItEnded(), c.logPath)
+		s.console.say("%s has ended by itself (%s); its log is %s\n%s", c.info.Name, c.howItEnded(), c.logPath, s.hint())
 	case c.process.ProcessState.ExitCode() > 0:
 		s.console.say("%s has ended with an error (%s)%s\n", c.info.Name, c.howItEnded(), c.lastWords())
 	}
 }
 
+// hint returns the line that says how to restart a node.
+func (s *supervisor) hint() string { return "  start it again with: " + s.opts.command("add") + "\n" }
+
+// forget removes a node that has exited, and frees its name. A second call does nothing: by then the name may belong to
+// another process.
 func (s *supervisor) forget(c *child) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.children = slices.DeleteFunc(s.children, func(o *child) bool { return o == c })
+	i := slices.Index(s.children, c)
+	if i < 0 {
+		return
+	}
+	s.children = slices.Delete(s.children, i, i+1)
+	s.apps.remove(c.info.Name)
+	s.admins.remove(c.info.Name)
+	delete(s.inUse, c.info.Name)
+}
+
+// discard kills a process. When it returns, the name is free.
+func (s *supervisor) discard(c *child) error {
+	if err := c.kill(); err != nil {
+		return err
+	}
+	s.forget(c)
+	return nil
 }
 
 // kill kills a node, as a crash would.
@@ -164,11 +224,10 @@ func (s *supervisor) kill(name string) error {
 	if err != nil {
 		return err
 	}
-	if err := c.kill(); err != nil {
+	if err := s.discard(c); err != nil {
 		return err
 	}
-	s.forget(c)
-	s.console.say("%s was killed\n", name)
+	s.console.say("%s was killed\n%s", name, s.hint())
 	return nil
 }
 
@@ -183,7 +242,7 @@ func (s *supervisor) find(name string) (*child, error) {
 	return nil, fmt.Errorf("%.40q: %w", name, errNoSuchNode)
 }
 
-// nodes returns the running nodes.
+// nodes returns the running nodes, sorted by number.
 func (s *supervisor) nodes() []NodeInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -191,6 +250,9 @@ func (s *supervisor) nodes() []NodeInfo {
 	for _, c := range s.children {
 		infos = append(infos, c.info)
 	}
+	slices.SortFunc(infos, func(a, b NodeInfo) int { // n2 before n10
+		return cmp.Or(len(a.Name)-len(b.Name), cmp.Compare(a.Name, b.Name))
+	})
 	return infos
 }
 

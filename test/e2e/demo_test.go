@@ -20,8 +20,8 @@ import (
 
 // demoCluster is a running klatch demo. The exported fields are from its JSON output.
 type demoCluster struct {
-	Sticky, Nonsticky string
-	Nodes             []struct {
+	Sticky, Nonsticky, Admin string
+	Nodes                    []struct {
 		Name, API, App, Admin, Gossip string
 		PID                           int
 	}
@@ -93,7 +93,17 @@ func TestTheDemoServesSurvivesAKillGrowsAndLeavesNothingBehind(t *testing.T) {
 	}
 
 	session := send(t, http.MethodPost, d.Nonsticky+"/app?attributes=3", "", []int{http.StatusCreated})
-	d.run(t, "kill", "n2")
+	status := func(want string) { // through the advertised address, which must not depend on n1
+		t.Helper()
+		eventually(t, func() error {
+			got, err := exec.Command(binary, "status", "--admin", d.Admin).CombinedOutput()
+			if err != nil || !strings.Contains(string(got), want) {
+				return fmt.Errorf("klatch status = %q, %v; want %q", got, err, want)
+			}
+			return nil
+		})
+	}
+	d.run(t, "kill", "n1")
 	eventually(t, func() error { // requests may fail until HAProxy has noticed the crash
 		a, err := request(t.Context(), http.MethodPut, d.Nonsticky+"/app?name=a0&value=x", "", "Cookie: klatch="+session.cookie)
 		if err != nil || a.status != http.StatusOK {
@@ -101,18 +111,22 @@ func TestTheDemoServesSurvivesAKillGrowsAndLeavesNothingBehind(t *testing.T) {
 		}
 		return nil
 	})
+	status("n1 has vanished")
+	d.run(t, "add")
+	status("All is well. All 3 nodes are ready")
 	d.run(t, "add")
 	served := map[string]bool{}
 	eventually(t, func() error {
 		a := send(t, http.MethodGet, d.Nonsticky+"/app", "", ok, "Cookie: klatch="+session.cookie)
 		served[a.app.Node] = true
-		if !served["n4"] {
+		if !served["n1"] || !served["n4"] {
 			return fmt.Errorf("requests were served only by %v", served)
 		}
 		return nil
 	})
-	if listed := d.run(t, "nodes"); strings.Contains(listed, "n2") || !strings.Contains(listed, "n4") {
-		t.Errorf("got the nodes\n%s", listed)
+	listed := d.run(t, "nodes", "-o", "json")
+	if err := json.Unmarshal([]byte(listed), &d.Nodes); err != nil || len(d.Nodes) != 4 {
+		t.Errorf("klatch demo nodes = %s, %v; want 4 nodes", listed, err)
 	}
 
 	if err := d.process.Process.Signal(os.Interrupt); err != nil {

@@ -153,5 +153,33 @@ func TestPlayersFinishTheirRoundWhenTheServerThatDealsIsKilled(t *testing.T) {
 	}
 
 	ann.click("#add")
-	ann.waitFor("#outcome", "n4 has joined")
+	ann.waitFor("#outcome", killed+" has joined")
+}
+
+func TestDemoConsoleAdviceCanBeFollowed(t *testing.T) {
+	t.Parallel()
+	d := startDemo(t)
+	t.Cleanup(func() {
+		_ = d.process.Process.Signal(os.Interrupt)
+		_ = d.process.Wait()
+	})
+	visit := openBrowser(t)
+	casino := visit(d.Nonsticky)
+	casino.waitFor("h1", "klatch")
+	casino.waitFor("#console", "console")
+	link, err := chromedp.Run(casino.tab, chromedp.Evaluate[string](`document.querySelector("#console").href`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	console := visit(link)
+	console.waitFor("h1", "All is well")
+	console.waitFor(".here", "n1")
+
+	d.run(t, "kill", "n1")
+	console.waitFor("h1", "n1 has vanished")
+	console.waitFor(".here", "n2")
+	console.waitFor(".troubles", "start it again")
+	casino.click("#add")
+	casino.waitFor("#outcome", "n1 has joined")
+	console.waitFor("h1", "All is well")
 }

@@ -37,7 +37,8 @@ type site struct {
 
 // Handler returns the web site. Every server of the cluster has the same tables.
 //
-// control is the URL of the control port of klatch demo. With it, visitors can kill and start servers. It is nil everywhere else.
+// control is the URL of the control port of klatch demo. With it, visitors can kill and start servers, and open the
+// console. It is nil everywhere else.
 func Handler(node *klatch.Node, control *url.URL) http.Handler {
 	s := site{node, casino.New(node), control != nil}
 	page, err := fs.Sub(files, "page")
@@ -52,6 +53,7 @@ func Handler(node *klatch.Node, control *url.URL) http.Handler {
 	if control != nil {
 		// The control port refuses requests from other sites. So it needs the original Host.
 		proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(control); r.Out.Host = r.In.Host }}
+		mux.Handle("/console", proxy)
 		mux.Handle("/nodes", proxy)
 		mux.Handle("/nodes/", proxy)
 	}

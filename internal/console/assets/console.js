@@ -26,20 +26,18 @@ function children(old, now) {
   before.slice(after.length).forEach(child => child.remove())
 }
 
-// again shows the page anew when the node answers: the login has ended, or the node has started again.
+// again reloads the page once a node responds: the login has expired, or the node has restarted.
 async function again() {
-  try {
-    await fetch(location.href, { method: 'HEAD' })
-    location.reload()
-  } catch {
-    setTimeout(again, 1000)
-  }
+  const response = await fetch(location.href, { method: 'HEAD' }).catch(() => null)
+  if (response && response.status < 500) location.reload() // 5xx is from a load balancer without nodes
+  else setTimeout(again, 1000)
 }
 
 if ('live' in document.body.dataset) {
   const lost = document.getElementById('lost')
   const events = new EventSource(location.href)
-  events.onopen = () => { lost.hidden = true }
+  // Behind a load balancer the new connection may go to another node, and the stream does not update the node's name.
+  events.onopen = () => { if (!lost.hidden) location.reload() }
   events.onmessage = event => {
     const page = new DOMParser().parseFromString('<main>' + JSON.parse(event.data) + '</main>', 'text/html')
     children(document.getElementById('main'), page.querySelector('main'))
