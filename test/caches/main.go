@@ -1,9 +1,12 @@
 // Command caches compares klatch.NewCache with other caches for Go programs. Each cache has two nodes in this process. One node
 // changes values, and the other one reads them. Run it with make compare-caches.
+//
+// The flag -short makes it a smoke test whose figures mean nothing.
 package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"runtime"
@@ -37,19 +40,26 @@ type trial struct {
 	cache
 	source source
 	keys   []string
+	scale  int // divides the durations and counts of the measurements
 }
 
 func main() {
+	short := flag.Bool("short", false, "run a smoke test: a hundredth of each measurement")
+	flag.Parse()
+	scale := 1
+	if *short {
+		scale = 100
+	}
 	fmt.Println("| cache | million hits/s, 1 thread | 2 threads | change seen after | old values in a million reads |\n|---|---:|---:|---:|---:|")
 	for _, c := range contenders {
-		measure(c.name, c.start)
+		measure(c.name, scale, c.start)
 	}
 }
 
-func measure(name string, start func(ctx context.Context, dir string, s source) cache) {
+func measure(name string, scale int, start func(ctx context.Context, dir string, s source) cache) {
 	dir := must(os.MkdirTemp("", "caches"))
 	defer os.RemoveAll(dir)
-	t := trial{source: source{}}
+	t := trial{source: source{}, scale: scale}
 	for i := range keyCount {
 		t.keys = append(t.keys, "key"+strconv.Itoa(i))
 		t.source[t.keys[i]] = new(atomic.Int64)
@@ -70,7 +80,7 @@ func (t trial) hits(threads int) float64 {
 	began := time.Now()
 	for range threads {
 		reading.Go(func() {
-			for time.Since(began) < 2*time.Second {
+			for time.Since(began) < 2*time.Second/time.Duration(t.scale) {
 				for _, key := range t.keys {
 					t.get(key)
 				}
@@ -85,7 +95,7 @@ func (t trial) hits(threads int) float64 {
 // delay returns the median of the time from a change of the source until the other node has read the new value.
 func (t trial) delay() string {
 	var all []time.Duration
-	for _, key := range t.keys[:200] {
+	for _, key := range t.keys[:200/t.scale] {
 		began, version := time.Now(), t.source[key].Add(1)
 		for t.changed(key); t.get(key) < version; runtime.Gosched() {
 			if time.Since(began) > patience {
@@ -100,7 +110,7 @@ func (t trial) delay() string {
 
 // stale counts the reads that return an old value although its change had returned before. Every 200th read follows a change of its key.
 func (t trial) stale() (count int) {
-	for i := range 1_000_000 {
+	for i := range 1_000_000 / t.scale {
 		key := t.keys[i%7]
 		if i%200 == 0 {
 			t.source[key].Add(1)
@@ -110,7 +120,7 @@ func (t trial) stale() (count int) {
 			count++
 		}
 	}
-	return count
+	return count * t.scale
 }
 
 func must[T any](value T, err error) T {

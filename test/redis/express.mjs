@@ -1,15 +1,16 @@
-// The application of main.go on Express: node express.mjs PORT REDIS-PORT MILLISECONDS
+// The application of main.go on Express: node express.mjs PORT REDIS-PORT MILLISECONDS KEY-PREFIX
 import { setTimeout as sleep } from 'node:timers/promises'
 import { RedisStore } from 'connect-redis'
 import express from 'express'
 import session from 'express-session'
 import { createClient } from 'redis'
 
-const [port, redis, thinking] = process.argv.slice(2)
+const [port, redis, thinking, prefix] = process.argv.slice(2)
 const client = await createClient({ url: `redis://127.0.0.1:${redis}` }).connect()
 const app = express()
-app.use(session({ store: new RedisStore({ client }), secret: 'test', resave: false, saveUninitialized: false }))
-const values = request => Object.keys(request.session).filter(name => name !== 'cookie')
+app.use(session({ store: new RedisStore({ client, prefix }), secret: 'test', resave: false, saveUninitialized: false }))
+// express-session adds the member cookie, and klatch adds ~v.
+const values = request => Object.keys(request.session).filter(name => name !== 'cookie' && name !== '~v')
 app.get('/set', async (request, response) => {
   await sleep(Number(thinking))
   request.session[request.query.name] = 'value'

@@ -1,17 +1,20 @@
 // Redis compares sessions on klatch with sessions on Redis, and prints the results. Run it with make compare-redis.
 //
-// It starts the same small application in three versions: Express with connect-redis, Go with alexedwards/scs on Redis,
-// and Go with klatch. Each version runs as two processes, as it would behind a load balancer.
+// It runs the same small application on Express with connect-redis, and in Go, each on Redis and on klatch. Each
+// version runs as two processes, as it would behind a load balancer. It fails if klatch loses a change that it promises
+// to keep.
 //
 // With the argument stores it measures klatch on each of its stores, and scs on Redis. Run this with make compare-stores.
+//
+// The flag -short, before any argument, makes either comparison a smoke test whose speeds mean nothing.
 package main
 
 import (
+	"errors"
+	"flag"
 	"fmt"
-	"io"
 	"log"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
@@ -24,27 +27,38 @@ import (
 
 const (
 	changes    = 20                    // parallel changes of one session
+	trials     = 5                     // sessions that get these changes, for each application
 	thinking   = 30 * time.Millisecond // how long the application works on a change
-	rounds     = 5                     // rounds of the read test; in each round, klatch and scs take turns
-	roundTime  = 2 * time.Second       // duration of the reads of one application in a round
 	startLimit = 20 * time.Second
 )
 
 func main() {
 	log.SetFlags(0)
-	if len(os.Args) == 5 && os.Args[1] == "serve" {
-		log.Fatal(serve(os.Args[2], os.Args[3], os.Args[4]))
+	short := flag.Bool("short", false, "run a smoke test: one brief round of each measurement")
+	flag.Parse()
+	var err error
+	switch args := flag.Args(); {
+	case len(args) == 4 && args[0] == "serve":
+		err = serve(args[1], args[2], args[3])
+	case len(args) == 0 && *short:
+		err = compare(1, time.Second) // the shortest run that wrk accepts
+	case len(args) == 0:
+		err = compare(5, 2*time.Second)
+	case len(args) == 1 && args[0] == "stores" && *short:
+		err = compareStores(1, 100*time.Millisecond)
+	case len(args) == 1 && args[0] == "stores":
+		err = compareStores(3, 2*time.Second)
+	default:
+		err = errors.New("usage: go run . [-short] [stores]")
 	}
-	run := compare
-	if len(os.Args) == 2 && os.Args[1] == "stores" {
-		run = compareStores
-	}
-	if err := run(); err != nil {
+	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-func compare() error {
+// compare counts the parallel changes that each application keeps. Then klatch and scs take turns at reading for
+// roundTime, in each of the rounds.
+func compare(rounds int, roundTime time.Duration) error {
 	dir, err := os.MkdirTemp("", "klatch-redis-")
 	if err != nil {
 		return err
@@ -57,25 +71,35 @@ func compare() error {
 	if err := started.run(redis, "redis-server", "--port", redis, "--bind", "127.0.0.1", "--dir", dir); err != nil {
 		return err
 	}
-	gossip := freePort()
+	gossip, klatchRedis := []string{freePort(), freePort()}, []string{freePort(), freePort()}
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
+	express := func(port, redis, prefix string) []string {
+		return []string{"node", "express.mjs", port, redis, strconv.FormatInt(thinking.Milliseconds(), 10), prefix}
+	}
 	applications := []struct {
-		name    string
-		command func(port string, first bool) []string
+		name     string
+		keepsAll bool
+		command  func(port string, process int) []string
 	}{
-		{"Express, connect-redis, Redis", func(port string, _ bool) []string {
-			return []string{"node", "express.mjs", port, redis, strconv.FormatInt(thinking.Milliseconds(), 10)}
-		}},
-		{"Go, scs, Redis", func(port string, _ bool) []string { return []string{self, "serve", "scs", port, redis} }},
-		{"Go, klatch", func(port string, first bool) []string {
-			address, join := "127.0.0.1:"+gossip, ""
-			if !first {
-				address, join = "127.0.0.1:"+freePort(), address
+		{"Go, scs, Redis", false, func(port string, _ int) []string { return []string{self, "serve", "scs", port, redis} }},
+		{"Go, klatch", true, func(port string, i int) []string {
+			join := ""
+			if i > 0 {
+				join = "127.0.0.1:" + gossip[0]
 			}
-			return []string{self, "serve", "klatch", port, strings.Join([]string{"sqlite:" + dir + "/klatch.db", address, join, dir + "/secret"}, "|")}
+			at := []string{"sqlite:" + dir + "/klatch.db", "127.0.0.1:" + gossip[i], join, dir + "/secret", klatchRedis[i]}
+			return []string{self, "serve", "klatch", port, strings.Join(at, "|")}
+		}},
+		{"Express, Redis", false, func(port string, _ int) []string { return express(port, redis, mergedPrefix) }},
+		// These two use the nodes in the processes of "Go, klatch".
+		{"Express, klatch --redis", false, func(port string, i int) []string {
+			return express(port, klatchRedis[i], "unmerged:")
+		}},
+		{"Express, klatch --redis-sessions", true, func(port string, i int) []string {
+			return express(port, klatchRedis[i], mergedPrefix)
 		}},
 	}
 	fmt.Printf("%d parallel changes of one session, through two processes:\n", changes)
@@ -84,17 +108,20 @@ func compare() error {
 		var urls []string
 		for i := range 2 {
 			port := freePort()
-			if err := started.run(port, app.command(port, i == 0)...); err != nil {
+			if err := started.run(port, app.command(port, i)...); err != nil {
 				return err
 			}
 			urls = append(urls, "http://127.0.0.1:"+port)
 		}
 		servers[app.name] = urls[0]
 		var kept []string
-		for range 3 {
+		for range trials {
 			n, err := countKept(urls)
 			if err != nil {
 				return fmt.Errorf("%s: %w", app.name, err)
+			}
+			if app.keepsAll && n != changes {
+				return fmt.Errorf("%s: kept %d changes, want %d", app.name, n, changes)
 			}
 			kept = append(kept, strconv.Itoa(n))
 		}
@@ -106,7 +133,7 @@ func compare() error {
 	names := []string{"Go, scs, Redis", "Go, klatch"}
 	for range rounds {
 		for _, name := range names {
-			speed, err := readSpeed(servers[name])
+			speed, err := readSpeed(servers[name], roundTime)
 			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
@@ -127,7 +154,7 @@ func compare() error {
 // countKept creates a session and sends parallel requests. Each request sets a different value. countKept returns how
 // many of these values are in the session afterwards.
 func countKept(urls []string) (int, error) {
-	cookie, err := newSession(urls[0])
+	visitor, err := newVisitor(urls[0])
 	if err != nil {
 		return 0, err
 	}
@@ -135,7 +162,7 @@ func countKept(urls []string) (int, error) {
 	failed := make(chan error, changes)
 	for i := range changes {
 		requests.Go(func() {
-			_, _, err := get(fmt.Sprintf("%s/set?name=v%d", urls[i%len(urls)], i), cookie)
+			_, err := visitor.get(fmt.Sprintf("%s/set?name=v%d", urls[i%len(urls)], i))
 			failed <- err
 		})
 	}
@@ -146,50 +173,33 @@ func countKept(urls []string) (int, error) {
 			return 0, err
 		}
 	}
-	body, _, err := get(urls[0]+"/count", cookie)
-	if err != nil {
-		return 0, err
+	// Responses can arrive out of order and leave the browser with an older cookie. For a few milliseconds, only the
+	// process that saved last is then certain to serve the newest version.
+	kept := 0
+	for _, url := range urls {
+		body, err := visitor.get(url + "/count")
+		if err != nil {
+			return 0, err
+		}
+		n, err := strconv.Atoi(body)
+		if err != nil {
+			return 0, err
+		}
+		kept = max(kept, n-1) // do not count the value that newVisitor has set
 	}
-	n, err := strconv.Atoi(body)
-	return n - 1, err // do not count the value that newSession has set
-}
-
-func newSession(url string) (cookie string, err error) {
-	_, cookie, err = get(url+"/set?name=first", "")
-	if err == nil && cookie == "" {
-		err = fmt.Errorf("%s sets no cookie", url)
-	}
-	return cookie, err
-}
-
-func get(url, cookie string) (body, newCookie string, err error) {
-	request, err := http.NewRequest(http.MethodGet, url, nil)
-	if err != nil {
-		return "", "", err
-	}
-	request.Header.Set("Cookie", cookie)
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return "", "", err
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s", url, response.Status)
-	}
-	newCookie, _, _ = strings.Cut(response.Header.Get("Set-Cookie"), ";")
-	return string(text), newCookie, err
+	return kept, nil
 }
 
 var requestsPerSecond = regexp.MustCompile(`Requests/sec:\s+([\d.]+)`)
 
 // readSpeed returns how many reads of a session an application answers in a second.
-func readSpeed(url string) (float64, error) {
-	cookie, err := newSession(url)
+func readSpeed(url string, duration time.Duration) (float64, error) {
+	visitor, err := newVisitor(url)
 	if err != nil {
 		return 0, err
 	}
-	out, err := exec.Command("wrk", "-t1", "-c16", "-d"+roundTime.String(), "-H", "Cookie: "+cookie, url+"/get?name=first").CombinedOutput()
+	wrk := exec.Command("wrk", "-t1", "-c16", "-d"+duration.String(), "-H", "Cookie: "+visitor.cookie(), url+"/get?name=first")
+	out, err := wrk.CombinedOutput()
 	found := requestsPerSecond.FindSubmatch(out)
 	if err != nil || found == nil || strings.Contains(string(out), "Non-2xx") {
 		return 0, fmt.Errorf("wrk: %w\n%s", err, out)

@@ -16,18 +16,24 @@ import (
 	_ "klatch/store/postgres"
 )
 
+// mergedPrefix starts the Redis keys for which klatch merges parallel changes. It is the default of connect-redis.
+const mergedPrefix = "sess:"
+
 // serve runs the application on klatch or on scs. For scs, at is the port of Redis. For klatch, at has the URL of the store, the gossip
-// address, the addresses to join and the file of the secret, with | between them.
+// address, the addresses to join, the file of the secret and optionally the node's Redis port, with | between them.
 func serve(kind, port, at string) error {
 	mux := http.NewServeMux()
 	if kind == "klatch" {
 		parts := strings.Split(at, "|")
-		config := klatch.Config{Store: parts[0], Gossip: parts[1]}
+		config := klatch.Config{Store: parts[0], Gossip: parts[1], Settings: map[string]string{}}
 		if parts[2] != "" {
 			config.Join = strings.Split(parts[2], ",")
 		}
 		if parts[3] != "" {
-			config.Settings = map[string]string{"secret-file": parts[3]}
+			config.Settings["secret-file"] = parts[3]
+		}
+		if len(parts) > 4 {
+			config.Settings["redis"], config.Settings["redis-sessions"] = "127.0.0.1:"+parts[4], mergedPrefix+"*=json"
 		}
 		node, err := klatch.Open(config)
 		if err != nil {

@@ -3,8 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,10 +16,8 @@ import (
 )
 
 const (
-	visitors    = 48              // clients at the same time, each with a session of its own
-	storeRounds = 3               // in each round, every store has each load once
-	loadTime    = 2 * time.Second // duration of one load
-	failOver    = 5 * time.Second // time for the others to notice that a machine is down
+	visitors = 48              // clients at the same time, each with a session of its own
+	failOver = 5 * time.Second // time for the others to notice that a machine is down
 )
 
 // loads are what the visitors do: the share of their requests that saves.
@@ -40,13 +36,14 @@ type system struct {
 	processes processes // stopped at the end
 	close     func()    // stops what is no process of this program; may be nil
 	first     func()    // takes the first machine away; nil: there is no other one
-	cookies   []string  // of the visitors
+	visitors  []visitor
 	speeds    [][]float64
 }
 
 // compareStores measures sessions on the stores of klatch, and with scs on Redis. All systems run at the same time and have the load
-// in turn, so that a change of the machine's speed does not favour one of them.
-func compareStores() (err error) {
+// in turn, so that a change of the machine's speed does not favour one of them. In each of the rounds, every
+// system has each load for loadTime.
+func compareStores(rounds int, loadTime time.Duration) (err error) {
 	dir, err := os.MkdirTemp("", "klatch-stores-")
 	if err != nil {
 		return err
@@ -71,10 +68,10 @@ func compareStores() (err error) {
 		}
 		s.speeds = make([][]float64, len(loads))
 	}
-	for range storeRounds {
+	for range rounds {
 		for i, load := range loads {
 			for _, s := range systems {
-				speed, err := s.measure(load.saves)
+				speed, err := s.measure(load.saves, loadTime)
 				if err != nil {
 					return fmt.Errorf("%s, %s: %w", s.name, load.name, err)
 				}
@@ -87,13 +84,19 @@ func compareStores() (err error) {
 
 // report prints the table. Ratios are medians of the ratios in each round.
 func report(systems []*system) error {
+	survives := make([][2]string, len(systems))
+	var failing sync.WaitGroup
+	for i, s := range systems { // in parallel, because this is mostly waiting
+		failing.Go(func() { survives[i][0], survives[i][1] = s.withoutFirst() })
+	}
+	failing.Wait()
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprint(table, "requests a second (ratio to SQLite)")
 	for _, load := range loads {
 		fmt.Fprintf(table, "\t%s", load.name)
 	}
 	fmt.Fprintln(table, "\twithout machine 1: reads\tsaves")
-	for _, s := range systems {
+	for row, s := range systems {
 		fmt.Fprint(table, s.name)
 		for i := range loads {
 			var ratios []float64
@@ -102,8 +105,7 @@ func report(systems []*system) error {
 			}
 			fmt.Fprintf(table, "\t%.0f (%.2f)", median(s.speeds[i]), median(ratios))
 		}
-		reads, saves := s.withoutFirst()
-		fmt.Fprintf(table, "\t%s\t%s\n", reads, saves)
+		fmt.Fprintf(table, "\t%s\t%s\n", survives[row][0], survives[row][1])
 	}
 	return table.Flush()
 }
@@ -111,40 +113,23 @@ func report(systems []*system) error {
 // greet creates the sessions of all visitors.
 func (s *system) greet() error {
 	for i := range visitors {
-		cookie, err := newSession(s.urls[i%len(s.urls)])
+		v, err := newVisitor(s.urls[i%len(s.urls)])
 		if err != nil {
 			return err
 		}
-		s.cookies = append(s.cookies, cookie)
+		s.visitors = append(s.visitors, v)
 	}
 	return nil
 }
-
-var browser = http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: visitors}}
 
 // visit sends one request of a visitor, always to the same web server.
 func (s *system) visit(visitor int, path string) error {
-	request, err := http.NewRequest(http.MethodGet, s.urls[visitor%len(s.urls)]+path, nil)
-	if err != nil {
-		return err
-	}
-	request.Header.Set("Cookie", s.cookies[visitor])
-	response, err := browser.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if _, err := io.Copy(io.Discard, response.Body); err != nil {
-		return err
-	}
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", path, response.Status)
-	}
-	return nil
+	_, err := s.visitors[visitor].get(s.urls[visitor%len(s.urls)] + path)
+	return err
 }
 
 // measure returns how many requests a second all visitors together get answered.
-func (s *system) measure(saves int) (float64, error) {
+func (s *system) measure(saves int, loadTime time.Duration) (float64, error) {
 	var running sync.WaitGroup
 	var answered atomic.Int64
 	failed := make(chan error, visitors)
