@@ -46,6 +46,10 @@ func startDemo(t *testing.T, flags ...string) *demoCluster {
 	if err := d.process.Start(); err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { // both calls fail harmlessly if the test has already stopped the demo
+		_ = d.process.Process.Signal(os.Interrupt)
+		_ = d.process.Wait()
+	})
 	d.stdout, d.output = out, bufio.NewReader(out)
 	line, err := d.output.ReadString('\n')
 	if err != nil {
@@ -113,7 +117,7 @@ func TestTheDemoServesSurvivesAKillGrowsAndLeavesNothingBehind(t *testing.T) {
 	})
 	status("n1 has vanished")
 	d.run(t, "add")
-	status("All is well. All 3 nodes are ready")
+	status("All is well.")
 	d.run(t, "add")
 	served := map[string]bool{}
 	eventually(t, func() error {

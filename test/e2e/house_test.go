@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -93,10 +92,6 @@ func (p player) chips() int {
 func TestPlayersFinishTheirRoundWhenTheServerThatDealsIsKilled(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t)
-	t.Cleanup(func() {
-		_ = d.process.Process.Signal(os.Interrupt)
-		_ = d.process.Wait()
-	})
 	visit := openBrowser(t)
 	ann, bob := visit(d.Nonsticky), visit(d.Nonsticky)
 	players := []player{ann, bob}
@@ -159,10 +154,6 @@ func TestPlayersFinishTheirRoundWhenTheServerThatDealsIsKilled(t *testing.T) {
 func TestDemoConsoleAdviceCanBeFollowed(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t)
-	t.Cleanup(func() {
-		_ = d.process.Process.Signal(os.Interrupt)
-		_ = d.process.Wait()
-	})
 	visit := openBrowser(t)
 	casino := visit(d.Nonsticky)
 	casino.waitFor("h1", "klatch")
