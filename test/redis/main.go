@@ -84,13 +84,16 @@ func compare(rounds int, roundTime time.Duration) error {
 		keepsAll bool
 		command  func(port string, process int) []string
 	}{
-		{"Go, scs, Redis", false, func(port string, _ int) []string { return []string{self, "serve", "scs", port, redis} }},
+		{"Go, scs, Redis", false, func(port string, _ int) []string {
+			return []string{self, "serve", "scs", port, redis}
+		}},
 		{"Go, klatch", true, func(port string, i int) []string {
 			join := ""
 			if i > 0 {
 				join = "127.0.0.1:" + gossip[0]
 			}
-			at := []string{"sqlite:" + dir + "/klatch.db", "127.0.0.1:" + gossip[i], join, dir + "/secret", klatchRedis[i]}
+			store := "sqlite:" + dir + "/klatch.db"
+			at := []string{store, "127.0.0.1:" + gossip[i], join, dir + "/secret", klatchRedis[i]}
 			return []string{self, "serve", "klatch", port, strings.Join(at, "|")}
 		}},
 		{"Express, Redis", false, func(port string, _ int) []string { return express(port, redis, mergedPrefix) }},
@@ -198,8 +201,8 @@ func readSpeed(url string, duration time.Duration) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	wrk := exec.Command("wrk", "-t1", "-c16", "-d"+duration.String(), "-H", "Cookie: "+visitor.cookie(), url+"/get?name=first")
-	out, err := wrk.CombinedOutput()
+	out, err := exec.Command("wrk", "-t1", "-c16", "-d"+duration.String(),
+		"-H", "Cookie: "+visitor.cookie(), url+"/get?name=first").CombinedOutput()
 	found := requestsPerSecond.FindSubmatch(out)
 	if err != nil || found == nil || strings.Contains(string(out), "Non-2xx") {
 		return 0, fmt.Errorf("wrk: %w\n%s", err, out)
