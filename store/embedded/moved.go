@@ -3,6 +3,8 @@ package embedded
 import (
 	"context"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/storage/backend"
@@ -49,10 +51,16 @@ func (s *Store) announce(ctx context.Context, m *member, answers map[string]stat
 			if p.ID != self || p.Address == s.peering.Address || answer.Member == 0 {
 				continue
 			}
+			address := s.peering.Address
+			if slices.ContainsFunc(answer.Peers, func(other peer) bool { return other.Address == address }) {
+				if address = alias(address); p.Address == address {
+					continue // until the other member has moved
+				}
+			}
 			ctx, cancel := context.WithTimeout(ctx, askTimeout)
 			defer cancel()
 			err := m.do(func() error {
-				_, err := m.client.MemberUpdate(ctx, self, []string{peerURL(s.peering.Address)})
+				_, err := m.client.MemberUpdate(ctx, self, []string{peerURL(address)})
 				return err
 			})
 			if err != nil {
@@ -61,4 +69,12 @@ func (s *Store) announce(ctx context.Context, m *member, answers map[string]stat
 			return
 		}
 	}
+}
+
+// alias returns another spelling of an IP:port, with a leading zero in the port. etcd refuses a peer URL that is listed
+// for another member, so members that have swapped addresses, as containers do, would wait for each other forever.
+// Moving to the alias first frees the old address, and keeps the member reachable.
+func alias(address string) string {
+	port := strings.LastIndexByte(address, ':') + 1
+	return address[:port] + "0" + address[port:]
 }

@@ -1,0 +1,27 @@
+package embedded_test
+
+import (
+	"testing"
+
+	"klatch/internal/testkit"
+)
+
+// Docker gives a container the lowest free address, so nodes often come back with each other's addresses.
+func TestNodesSwapAddresses(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
+	nodes[0].put("a", "1")
+	a, b := nodes[1], nodes[2]
+	a.close()
+	b.close()
+	a.peering.Address, b.peering.Address = b.peering.Address, a.peering.Address
+	a.open()
+	b.open()
+	for _, n := range nodes {
+		n.awaitText(allThree)
+		n.want("a", "1")
+	}
+	nodes[0].close()
+	a.awaitPut("a", "2") // the two must reach each other
+}
