@@ -27,9 +27,12 @@ func parseBind(s string) (netip.AddrPort, error) {
 func advertised(bind netip.AddrPort, advertise string, host func() interfaces) (netip.AddrPort, error) {
 	if advertise != "" {
 		addr, err := netip.ParseAddrPort(advertise)
+		if ip, notIP := netip.ParseAddr(advertise); notIP == nil {
+			addr, err = netip.AddrPortFrom(ip, bind.Port()), nil
+		}
 		switch {
 		case err != nil:
-			return addr, fmt.Errorf("%w: %q is not IP:port; set the IP address at which other nodes reach this node, not a name", ErrAdvertise, advertise)
+			return addr, fmt.Errorf("%w: %q is not IP or IP:port; set the IP address at which other nodes reach this node, not a name", ErrAdvertise, advertise)
 		case addr.Addr().IsUnspecified() || addr.Addr().IsMulticast():
 			return addr, fmt.Errorf("%w: no node can connect to %s; set the IP address at which other nodes reach this node", ErrAdvertise, addr.Addr())
 		}

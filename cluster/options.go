@@ -47,7 +47,8 @@ type Options struct {
 	// Bind is the IP address and port to listen on, with UDP and TCP. Port 0 chooses a free port. Default
 	// 127.0.0.1:7946.
 	Bind string
-	// Advertise is the IP address and port at which other members reach this node. Port 0 means the port of Bind. Default:
+	// Advertise is the IP address and port at which other members reach this node. No port, or port 0, means the
+	// port of Bind. Default:
 	// the address of Bind. If Bind means all interfaces, the default is the address from which this host reaches a seed, else its
 	// private address.
 	Advertise string

@@ -24,7 +24,8 @@ type Peering struct {
 	Seeds []string
 	// Secrets returns the secrets of the cluster, the one to use first. They can change while the store is open.
 	Secrets func() []secret.Secret
-	// Voters is the maximum number of nodes that decide about writes: 1, 3 or 5.
+	// Voters is the maximum number of nodes that decide about writes: 1, 3 or 5. With 0, this node is only a client
+	// of the others, and never becomes a member.
 	Voters int
 	// ReplaceAfter is how long such a node may be away before another one takes its place.
 	ReplaceAfter time.Duration

@@ -67,7 +67,9 @@ func (c *Config) secretFile() secret.File {
 // others returns the nodes to join, without this node. The setting may contain this node, because all nodes may use the same
 // list.
 func (c *Config) others() []string {
-	return slices.DeleteFunc(slices.Clone(c.Join), func(seed string) bool { return seed == c.Gossip || seed == c.Advertise })
+	_, port, _ := net.SplitHostPort(c.Gossip)                                    // Validate has checked the address
+	self := []string{c.Gossip, c.Advertise, net.JoinHostPort(c.Advertise, port)} // Advertise may have no port
+	return slices.DeleteFunc(slices.Clone(c.Join), func(seed string) bool { return slices.Contains(self, seed) })
 }
 
 // makeSecret creates the secret of a new cluster. If another node on this machine has just created the file, makeSecret returns

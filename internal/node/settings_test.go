@@ -101,6 +101,8 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 		feed + "changes.match=(":                     "--changes.match",
 		feed + "changes.urls=shop":                   "--changes.urls",
 		"advertise=0.0.0.0:7946":                     "--advertise",
+		"advertise=fd00::2":                          "",
+		"advertise=::":                               "--advertise",
 		"advertise=web1":                             "--advertise",
 		"advertise=10.0.0.2:7946":                    "",
 		"insecure=true":                              "--insecure=http,api",

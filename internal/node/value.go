@@ -61,9 +61,13 @@ func address(field *string) Value {
 
 // advertised accepts an address that other machines can connect to. An empty text means the address of the gossip listener.
 func advertised(field *string) Value {
-	return valueOf(field, "the IP address and port at which the other nodes reach this one, such as 10.0.0.2:7946", asIs, func(text string) bool {
-		address, err := netip.ParseAddrPort(text)
-		return text == "" || err == nil && !address.Addr().IsUnspecified() && !address.Addr().IsMulticast()
+	const accepts = "the IP address at which the other nodes reach this one, such as 10.0.0.2 or [fd00::2]:7946"
+	return valueOf(field, accepts, asIs, func(text string) bool {
+		ip, err := netip.ParseAddr(text)
+		if address, noPort := netip.ParseAddrPort(text); noPort == nil {
+			ip, err = address.Addr(), nil
+		}
+		return text == "" || err == nil && !ip.IsUnspecified() && !ip.IsMulticast()
 	})
 }
 

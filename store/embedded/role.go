@@ -322,7 +322,8 @@ func (s *Store) find(ctx context.Context) (voters []string, wanted bool) {
 	}
 	s.learn(newest.Peers)
 	voters = addresses(newest.Peers, func(p peer) bool { return !p.Learner && answers[p.Address].Member == p.ID })
-	return voters, s.listener != nil && led && (newest.Vacant || slices.ContainsFunc(newest.Peers, s.wasSelf))
+	eligible := s.listener != nil && s.peering.Voters > 0
+	return voters, eligible && led && (newest.Vacant || slices.ContainsFunc(newest.Peers, s.wasSelf))
 }
 
 // learn takes what this node has found out about the members.

@@ -62,6 +62,10 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 	if !hasMember(dir) && !isMarked(dir) && len(p.Seeds) == 0 {
 		return nil, fmt.Errorf("%w: %s has no cluster: found one with klatch init %[2]s, or join one with --join", store.ErrInvalid, dir)
 	}
+	if p.Voters == 0 && (hasMember(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
+		return nil, fmt.Errorf("%w: store.voters is 0, but %s belongs to a node that holds data: use 1, 3 or 5, "+
+			"or an empty directory", store.ErrInvalid, dir)
+	}
 	if !avoidProxy(p.Address) {
 		opts.Logger.Warn("HTTPS_PROXY is set, and the nodes that hold the data may not reach each other: set NO_PROXY to the addresses of all nodes")
 	}
@@ -94,7 +98,7 @@ func (s *Store) start(ctx context.Context, first *member, patience time.Duration
 // found starts the first member of a new store if klatch init has marked the directory. It returns nil if there is no mark, or if the store
 // exists: this node or another one has a member.
 func (s *Store) found(ctx context.Context) (first *member, err error) {
-	if !isMarked(s.dir) {
+	if !isMarked(s.dir) || s.peering.Voters == 0 {
 		return nil, nil
 	}
 	if voters, _ := s.find(ctx); len(voters) == 0 && !hasMember(s.dir) {
