@@ -1,6 +1,7 @@
 // Package app is a small web application that uses sessions. The demo cluster, the load tools and the tests use it. It has its
 // own port.
 //
+//	GET    /                              counts a visit, and shows the session and the nodes that served it
 //	POST   /app?attributes=N&size=BYTES   creates a session
 //	GET    /app[?name=]                   reads the session, and shows the named attribute
 //	PUT    /app[?name=&value=]            sets an attribute; a missing name or value is chosen at random
@@ -20,7 +21,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
@@ -60,15 +60,9 @@ func New(opts Options) http.Handler {
 		w.Header().Set("Allow", allowed)
 		problem.MethodNotAllowed(r.Method, allowed).Write(w)
 	})
-	mux.HandleFunc("GET /{$}", about)
+	mux.HandleFunc("GET /{$}", a.home)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { problem.NotFound(r.URL.Path).Write(w) })
 	return timed(opts.Middleware(begun(mux)))
-}
-
-// about says what this address is.
-func about(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = io.WriteString(w, `{"title":"Test application of klatch","detail":"POST /app makes a session, PUT changes it, DELETE ends it.","session":"/app"}`+"\n") // fails only if the client is gone
 }
 
 func (a app) create(w http.ResponseWriter, r *http.Request) {

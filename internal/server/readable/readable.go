@@ -82,23 +82,27 @@ func (a *answer) finish(r *http.Request) {
 	if !a.isJSON {
 		return
 	}
-	data := struct {
-		Title, Detail string
-		JSON          template.HTML
-	}{Title: r.URL.Path}
-	_ = json.Unmarshal(a.body.Bytes(), &data) // problem documents have a title
-	data.JSON = link(a.body.Bytes())
-	var text bytes.Buffer
-	if err := page().Execute(&text, data); err != nil {
-		text = a.body // an incomplete page would be worse
-	}
-	header := a.Header()
+	heading := struct{ Title, Detail string }{Title: r.URL.Path}
+	_ = json.Unmarshal(a.body.Bytes(), &heading) // problem documents have a title
+	content := "<pre>" + link(a.body.Bytes()) + "</pre>"
+	Page{Title: heading.Title, Detail: heading.Detail, Content: content}.Write(a.ResponseWriter, a.status)
+}
+
+// Page is an HTML page with the shared layout and style sheet.
+type Page struct {
+	Title, Detail string
+	Content       template.HTML
+}
+
+// Write sends the page as a response that depends on the request's Accept header.
+func (p Page) Write(w http.ResponseWriter, status int) {
+	header := w.Header()
 	header.Del("Content-Length")
 	header.Set("Content-Type", "text/html; charset=utf-8")
 	header.Set("Content-Security-Policy", policy())
 	header.Add("Vary", "Accept")
-	a.ResponseWriter.WriteHeader(a.status)
-	_, _ = a.ResponseWriter.Write(text.Bytes()) // fails only if the client is gone
+	w.WriteHeader(status)
+	_ = page().Execute(w, p) // fails only if the client is gone
 }
 
 // address matches a URL or a path in a text of escaped JSON.
