@@ -65,7 +65,7 @@ func readSettings(flags *pflag.FlagSet, path string, environ []string) (texts ma
 	}
 	for _, entry := range environ {
 		name, text, _ := strings.Cut(entry, "=")
-		if !strings.HasPrefix(name, envPrefix) || notSettings[name] {
+		if !strings.HasPrefix(name, envPrefix) || notSettings[name] || strings.HasPrefix(name, suppliedPrefix) {
 			continue
 		}
 		if variables[name] == "" {

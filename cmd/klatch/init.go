@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 )
 
 func newInit() *cobra.Command {
+	var secretsDir string
 	cmd := &cobra.Command{
 		Use:   "init DIR [OTHER-DIR…]",
 		Short: "Found a cluster that keeps its data itself",
@@ -22,15 +24,34 @@ secret of the cluster in DIR, and prints the commands for the other machines. Th
 With --secret-file the cluster gets the secret in that file. The command makes the file if it does not exist.
 
 A script may run the command at each start. If other nodes run on this machine, give their directories too: if any directory has been in
-use, the cluster exists, and nothing changes. So a node that has lost its data does not found a second cluster.`,
+use, the cluster exists, and nothing changes. So a node that has lost its data does not found a second cluster.
+
+With --secrets-dir, the command first generates the secrets of a container deployment that are missing in that
+directory: cluster_secret, the tokens admin_token, app_token and metrics_token with their hashes in api_tokens, and
+grafana_password, store_password and couchbase_admin_password. To supply a value, set KLATCH_INIT_ and the name in
+capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, the command writes only the secrets.`,
 		Example: "  klatch init /var/lib/klatch\n  klatch init --secret-file /run/secrets/klatch /data/n1 /data/n2 /data/n3",
-		Args:    arguments(1, 64),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if secretsDir != "" {
+				return arguments(0, 64)(cmd, args)
+			}
+			return arguments(1, 64)(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			dir, err := filepath.Abs(args[0])
+			config, _, err := readConfig(cmd.Flags(), "")
 			if err != nil {
 				return err
 			}
-			config, _, err := readConfig(cmd.Flags(), "")
+			if secretsDir != "" {
+				if config.SecretFile != "" {
+					return usageError{errors.New("use either --secrets-dir or --secret-file (KLATCH_SECRET_FILE)")}
+				}
+				config.SecretFile = filepath.Join(secretsDir, clusterSecretName)
+				if err := provisionSecrets(secretsDir, os.Getenv, cmd.OutOrStdout()); err != nil || len(args) == 0 {
+					return err
+				}
+			}
+			dir, err := filepath.Abs(args[0])
 			if err != nil {
 				return err
 			}
@@ -59,5 +80,6 @@ To start a node, on each machine, with the names of all of them:
 		},
 	}
 	addSomeSettings(cmd.Flags(), "secret-file")
+	cmd.Flags().StringVar(&secretsDir, "secrets-dir", "", "`directory` in which to generate missing secrets")
 	return cmd
 }

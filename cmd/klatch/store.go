@@ -38,12 +38,17 @@ func newStoreBackup() *cobra.Command {
 		Long: `Copy all records of the store into a file: sessions, users, documents, tenants and purges. Nodes go on working, and the file has the
 records of one moment. An older backup with this name is replaced when the new one is complete.
 
+If FILE is -, the backup goes to standard output, and is complete only if the exit code is 0.
+
 If records of the store are damaged, the others are copied into FILE.incomplete, an older backup stays, and the exit code is 1.
 
 The file shows all sessions, unless the nodes have a store-key-file. It has nothing to log in with. Couchbase has tools of its own for backups.`,
 		Example: "  klatch store backup klatch.backup\n  klatch store backup --admin http://web1:7071 --token-file ops.token /backup/klatch.backup",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[0] == "-" {
+				return client.streamBackup(cmd.Context(), cmd.OutOrStdout())
+			}
 			return client.backup(cmd.Context(), args[0], cmd.ErrOrStderr())
 		},
 	}
@@ -91,6 +96,34 @@ func (c *nodeClient) backup(ctx context.Context, path string, report io.Writer) 
 	})
 }
 
+// streamBackup copies the store of a node to out, and verifies the copy on the way.
+func (c *nodeClient) streamBackup(ctx context.Context, out io.Writer) error {
+	body, err := c.open(ctx, http.MethodGet, "/v1/store/backup", nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	records, damage, err := backup.Check(io.TeeReader(body, out))
+	if err == nil && damage != "" {
+		return fmt.Errorf("%s: the output has the other %d records, and can be restored", damage, records)
+	}
+	return err
+}
+
+// spool copies a stream into a temporary file, because a restore reads the backup twice. It uses the working
+// directory, which is the only writable one in a container.
+func spool(in io.Reader) (path string, err error) {
+	file, err := os.CreateTemp(".", "klatch.backup.*")
+	if err != nil {
+		return "", err
+	}
+	_, err = io.Copy(file, in)
+	if err = errors.Join(err, file.Close()); err != nil {
+		return "", errors.Join(err, os.Remove(file.Name()))
+	}
+	return file.Name(), nil
+}
+
 func newStoreRestore() *cobra.Command {
 	var target oneStore
 	cmd := &cobra.Command{
@@ -98,6 +131,7 @@ func newStoreRestore() *cobra.Command {
 		Short: "Copy a backup into an empty store",
 		Long: `Copy a backup into an empty store. It finds the store as klatch serve does: by --store, KLATCH_STORE or --config.
 A damaged backup is refused before anything changes. If the command fails later, run it again.
+If FILE is -, the backup comes from standard input, through a temporary file in the working directory.
 
 Nodes that run on this store become ready when everything is back. Sessions are as they were at the time of the backup: users who have
 logged out since then are logged in again, unless the idle time of their sessions has passed.`,
@@ -108,7 +142,14 @@ logged out since then are logged in again, unless the idle time of their session
 			if err != nil {
 				return err
 			}
-			records, err := restore(cmd.Context(), config, args[0], cmd.ErrOrStderr())
+			path := args[0]
+			if path == "-" {
+				if path, err = spool(cmd.InOrStdin()); err != nil {
+					return err
+				}
+				defer os.Remove(path)
+			}
+			records, err := restore(cmd.Context(), config, path, cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}

@@ -41,8 +41,34 @@ func newToken() *cobra.Command {
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newTokenNew())
+	cmd.AddCommand(newTokenNew(), newTokenShow())
 	return cmd
+}
+
+func newTokenShow() *cobra.Command {
+	return &cobra.Command{
+		Use:   "show [FILE]",
+		Short: "Print the token in a file, for containers without a shell",
+		Long:  "Print the token or password in FILE. The default is the file that " + tokenFileEnv + " names.",
+		Example: "  docker compose exec klatch1 /klatch token show\n" +
+			"  docker compose exec klatch1 /klatch token show /run/secrets/app_token",
+		Args: arguments(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			path := os.Getenv(tokenFileEnv)
+			if len(args) > 0 {
+				path = args[0]
+			}
+			if path == "" {
+				return usageError{fmt.Errorf("name a file, or set %s", tokenFileEnv)}
+			}
+			lines, err := secret.ReadLines(path)
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.Join(lines, "\n"))
+			return err
+		},
+	}
 }
 
 func newTokenNew() *cobra.Command {

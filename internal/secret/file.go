@@ -52,7 +52,7 @@ func (f File) Make() (made bool, err error) {
 	if err := ignoreInGit(dir, ignored); err != nil {
 		return false, err
 	}
-	temporary, err := f.writeTemporary(dir, []Secret{New()})
+	temporary, err := writeTemporary(dir, encodeFile([]Secret{New()}), 0o600)
 	if err != nil {
 		return false, err
 	}
@@ -72,8 +72,13 @@ func (f File) Save(secrets []Secret) error {
 	if err != nil {
 		return err
 	}
+	return WriteFile(path, encodeFile(secrets), 0o600)
+}
+
+// WriteFile creates or replaces a file atomically and durably.
+func WriteFile(path string, text []byte, mode fs.FileMode) error {
 	dir := filepath.Dir(path)
-	temporary, err := f.writeTemporary(dir, secrets)
+	temporary, err := writeTemporary(dir, text, mode)
 	if err != nil {
 		return err
 	}
@@ -83,18 +88,24 @@ func (f File) Save(secrets []Secret) error {
 	return syncDir(dir)
 }
 
-// writeTemporary writes the secrets into a new file in dir and returns the path of this file. Only the owner can read
-// the file.
-func (f File) writeTemporary(dir string, secrets []Secret) (path string, err error) {
+func encodeFile(secrets []Secret) []byte {
 	text := bytes.NewBufferString("# Every node of the cluster has this file. The first secret is used, all are accepted.\n")
 	for _, s := range secrets {
 		fmt.Fprintln(text, s.Encode())
 	}
+	return text.Bytes()
+}
+
+// writeTemporary writes text into a new file in dir and returns the path of this file.
+func writeTemporary(dir string, text []byte, mode fs.FileMode) (path string, err error) {
 	file, err := os.CreateTemp(dir, "."+FileName+"-*")
 	if err != nil {
 		return "", err
 	}
-	_, err = file.Write(text.Bytes())
+	_, err = file.Write(text)
+	if err == nil && mode != 0o600 { // the mode of CreateTemp; some file systems refuse chmod
+		err = file.Chmod(mode)
+	}
 	if err == nil {
 		err = file.Sync()
 	}

@@ -134,7 +134,13 @@ func NewToken(name string, scopes ...string) (secret, line string, err error) {
 	random := make([]byte, 32)
 	_, _ = rand.Read(random) // never fails
 	secret = base64.RawURLEncoding.EncodeToString(random)
+	line, err = TokenLine(name, secret, scopes...)
+	return secret, line, err
+}
+
+// TokenLine returns the line of the token file for a token with this secret.
+func TokenLine(name, secret string, scopes ...string) (string, error) {
 	hash, granted := fmt.Sprintf("%x", sha256.Sum256([]byte(secret))), strings.Join(scopes, ",")
-	_, err = parseToken(name, hash, granted)
-	return secret, name + " " + hash + " " + granted, err
+	_, err := parseToken(name, hash, granted)
+	return name + " " + hash + " " + granted, err
 }

@@ -1,0 +1,148 @@
+package main
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+
+	"klatch/internal/secret"
+	"klatch/internal/server/access"
+)
+
+const (
+	// suppliedPrefix starts the environment variables by which users supply their own secrets to klatch init.
+	suppliedPrefix = "KLATCH_INIT_"
+	// minSupplied is the minimum length of a supplied secret. Nodes store tokens as unsalted hashes.
+	minSupplied = 16
+
+	clusterSecretName = "cluster_secret"
+	apiTokensName     = "api_tokens"
+)
+
+// deploymentSecret is a file that klatch init --secrets-dir writes.
+type deploymentSecret struct {
+	name  string
+	mode  fs.FileMode // 0644 if a container with another user reads it
+	scope string      // of an API token; empty for other secrets
+}
+
+var deploymentSecrets = []deploymentSecret{
+	{clusterSecretName, 0o600, ""},
+	{"admin_token", 0o600, "admin"},
+	{"app_token", 0o600, "write"},
+	{"metrics_token", 0o644, "metrics"},
+	{"grafana_password", 0o644, ""},
+	{"store_password", 0o600, ""},
+	{"couchbase_admin_password", 0o600, ""},
+}
+
+func (s deploymentSecret) variable() string { return suppliedPrefix + strings.ToUpper(s.name) }
+
+func (s deploymentSecret) generate() string {
+	if s.name == clusterSecretName {
+		return secret.New().Encode()
+	}
+	return rand.Text()
+}
+
+func (s deploymentSecret) check(value string) error {
+	if s.name == clusterSecretName {
+		_, err := secret.Parse(value)
+		return err
+	}
+	if len(value) < minSupplied || strings.ContainsFunc(value, unicode.IsSpace) || value[0] == '#' {
+		return fmt.Errorf("use at least %d characters, without spaces or a leading #", minSupplied)
+	}
+	return nil
+}
+
+// provisionSecrets writes the supplied secrets to dir, generates the missing ones, and updates the hashes of the tokens
+// in api_tokens. It is idempotent, and writes nothing if a supplied secret is invalid. It reports the names of the
+// files that it writes, never their content.
+func provisionSecrets(dir string, getenv func(string) string, report io.Writer) error {
+	type write struct {
+		name, text, verb string
+		mode             fs.FileMode
+	}
+	var writes []write
+	oldTokens, err := readIfExists(filepath.Join(dir, apiTokensName))
+	if err != nil {
+		return err
+	}
+	tokens := oldTokens
+	owners := map[string]string{} // the name of the token that has each value
+	for _, s := range deploymentSecrets {
+		value, err := readIfExists(filepath.Join(dir, s.name))
+		if err != nil {
+			return err
+		}
+		switch supplied := getenv(s.variable()); {
+		case supplied != "" && supplied != value:
+			if err := s.check(supplied); err != nil {
+				return usageError{fmt.Errorf("%s: %w", s.variable(), err)}
+			}
+			value = supplied
+			writes = append(writes, write{s.name, value, "Supplied", s.mode})
+		case value == "":
+			value = s.generate()
+			writes = append(writes, write{s.name, value, "Generated", s.mode})
+		}
+		if s.scope == "" {
+			continue
+		}
+		if other := owners[value]; other != "" {
+			return usageError{fmt.Errorf("%s and %s are equal: give each token its own value", other, s.name)}
+		}
+		owners[value] = s.name
+		line, err := access.TokenLine(strings.TrimSuffix(s.name, "_token"), value, s.scope)
+		if err != nil {
+			return err
+		}
+		tokens = setTokenLine(tokens, line)
+	}
+	if tokens != oldTokens {
+		writes = append(writes, write{apiTokensName, tokens, "Updated", 0o600})
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	for _, w := range writes {
+		path := filepath.Join(dir, w.name)
+		if err := secret.WriteFile(path, []byte(w.text+"\n"), w.mode); err != nil {
+			return fmt.Errorf("write %s: %w", path, err)
+		}
+		fmt.Fprintln(report, w.verb, path)
+	}
+	return nil
+}
+
+// setTokenLine replaces the line of the same token in the text of a token file, or appends the line.
+func setTokenLine(text, line string) string {
+	name := strings.Fields(line)[0]
+	lines := strings.Split(text, "\n")
+	i := slices.IndexFunc(lines, func(other string) bool {
+		fields := strings.Fields(other)
+		return len(fields) > 0 && fields[0] == name
+	})
+	if i < 0 {
+		return strings.TrimSpace(text + "\n" + line)
+	}
+	lines[i] = line
+	return strings.Join(lines, "\n")
+}
+
+// readIfExists returns the text of a file without surrounding white space. It is empty if there is no such file.
+func readIfExists(path string) (string, error) {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return strings.TrimSpace(string(text)), err
+}
