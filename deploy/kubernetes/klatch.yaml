@@ -1,4 +1,4 @@
-# Made from deploy/helm/klatch by: make kubernetes. docs/kubernetes.md says how to use it.
+# Generated from deploy/helm/klatch by: make kubernetes. See docs/kubernetes.md.
 ---
 # When machines are emptied for an upgrade, klatch loses one node at a time.
 apiVersion: policy/v1
@@ -127,9 +127,8 @@ spec:
           env: # also for commands: kubectl exec klatch-0 -- /klatch status
             - {name: KLATCH_SECRET_FILE, value: /run/secrets/klatch/cluster_secret}
             - {name: KLATCH_TOKEN_FILE, value: /run/secrets/klatch/admin_token}
-            - name: POD_IP
+            - name: KLATCH_ADVERTISE
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: KLATCH_ADVERTISE, value: "$(POD_IP):7946"}
           ports:
             - {name: http, containerPort: 7070}
             - {name: admin, containerPort: 7071}

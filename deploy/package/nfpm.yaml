@@ -27,6 +27,14 @@ scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh
   postremove: deploy/package/postremove.sh
+# What the scripts run. rpmbuild would find these by itself; nfpm does not.
+overrides:
+  deb:
+    depends: [passwd]
+  rpm:
+    depends: [/bin/sh]
 rpm:
+  requires:
+    post: [/bin/sh, /usr/sbin/useradd, /usr/bin/getent, /usr/bin/install]
   buildhost: localhost
   group: System Environment/Daemons

@@ -1,9 +1,11 @@
-# The number of nodes. Three survive the loss of one, five that of two.
-replicas: 3
+# The number of nodes. Three survive the loss of one, five that of two. If it is not set, an installation has three, and
+# an upgrade keeps the current number.
+replicas: null
 
+# Both are required: there is no public image, and a default would replace yours in an upgrade without these values.
 image:
-  repository: klatch
-  tag: "" # default: appVersion of the chart
+  repository: ""
+  tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -20,6 +22,7 @@ secret: ""
 # A Secret of the type kubernetes.io/tls with the certificate of the nodes. Without it, they use HTTP inside the cluster.
 tls: ""
 
+# An upgrade does not change existing volumes. If you raise the size, it prints the commands that grow them.
 storage:
   size: 8Gi # a node has up to 2 GiB of records, and needs room to compact them
   class: "" # default: the one of the cluster
@@ -30,6 +33,19 @@ resources:
     memory: 512Mi
   limits:
     memory: 2Gi # near.max-bytes and cache.max-bytes, twice because of Go's garbage collector, and the store
+
+# Scheduling, as in a pod's spec.
+nodeSelector: {}
+tolerations: []
+affinity: {}
+
+# Added to the container's env and volumeMounts, and to the pod's volumes. For example:
+#   extraEnv: [{name: KLATCH_STORE_KEY_FILE, value: /run/secrets/store/key}]
+#   extraVolumes: [{name: store-key, secret: {secretName: klatch-store-key}}]
+#   extraVolumeMounts: [{name: store-key, mountPath: /run/secrets/store, readOnly: true}]
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
 
 # For the Prometheus operator.
 serviceMonitor: false

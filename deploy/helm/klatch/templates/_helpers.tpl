@@ -3,9 +3,13 @@ app.kubernetes.io/name: klatch
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- define "klatch.tag" -}}
+{{ required "image.tag is not set; in an upgrade, pass all your values again, or use --reset-then-reuse-values" .Values.image.tag }}
+{{- end }}
+
 {{- define "klatch.labels" -}}
 {{ include "klatch.selector" . }}
-app.kubernetes.io/version: {{ .Values.image.tag | default .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "klatch.tag" . | quote }}
 {{- end }}
 
 {{- define "klatch.secret" -}}

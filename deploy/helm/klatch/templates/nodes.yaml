@@ -1,10 +1,20 @@
+{{- /* The installed StatefulSet. It is empty in an installation, and in helm template. */}}
+{{- $installed := (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name).spec | default dict }}
+{{- $replicas := .Values.replicas }}
+{{- if kindIs "invalid" $replicas }}
+{{- $replicas = dig "replicas" 3 $installed }}
+{{- end }}
+{{- $current := int $installed.replicas }}
+{{- if and (gt (int $replicas) 0) (gt (sub $current (int $replicas)) 1) }}
+{{- fail (printf "replicas: going from %d to %d nodes at once can lose the quorum; remove one node at a time, see docs/kubernetes.md" $current (int $replicas)) }}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ .Release.Name }}
   labels: {{- include "klatch.labels" . | nindent 4 }}
 spec:
-  replicas: {{ .Values.replicas }}
+  replicas: {{ int $replicas }}
   serviceName: {{ .Release.Name }}-nodes
   selector:
     matchLabels: {{- include "klatch.selector" . | nindent 6 }}
@@ -21,6 +31,11 @@ spec:
       enableServiceLinks: false # their variables begin with KLATCH_, as settings do
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- range $name := list "nodeSelector" "tolerations" "affinity" }}
+      {{- with get $.Values $name }}
+      {{ $name }}: {{- toYaml . | nindent 8 }}
+      {{- end }}
       {{- end }}
       securityContext:
         runAsNonRoot: true
@@ -39,15 +54,17 @@ spec:
             matchLabels: {{- include "klatch.selector" . | nindent 14 }}
       containers:
         - name: klatch
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: "{{ required "image.repository is not set; in an upgrade, pass all your values again, or use --reset-then-reuse-values" .Values.image.repository }}:{{ include "klatch.tag" . }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve, --config, /etc/klatch/klatch.yaml]
           env: # also for commands: kubectl exec {{ .Release.Name }}-0 -- /klatch status
             - {name: KLATCH_SECRET_FILE, value: /run/secrets/klatch/cluster_secret}
             - {name: KLATCH_TOKEN_FILE, value: /run/secrets/klatch/admin_token}
-            - name: POD_IP
+            - name: KLATCH_ADVERTISE
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: KLATCH_ADVERTISE, value: "$(POD_IP):7946"}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - {name: http, containerPort: 7070}
             - {name: admin, containerPort: 7071}
@@ -80,6 +97,9 @@ spec:
             {{- if .Values.tls }}
             - {name: tls, mountPath: /run/secrets/tls, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: settings
           configMap: {name: {{ .Release.Name }}}
@@ -89,17 +109,27 @@ spec:
         - name: tls
           secret: {secretName: {{ . }}}
         {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  {{- /* Kubernetes rejects any change of the claim templates, so an upgrade keeps the installed size and class. */}}
+  {{- $size := .Values.storage.size }}
+  {{- $class := .Values.storage.class }}
+  {{- range $installed.volumeClaimTemplates }}
+  {{- $size = .spec.resources.requests.storage }}
+  {{- $class = .spec.storageClassName }}
+  {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.class }}
+        {{- with $class }}
         storageClassName: {{ . }}
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.storage.size }}
+            storage: {{ $size }}
 ---
 # When machines are emptied for an upgrade, klatch loses one node at a time.
 apiVersion: policy/v1
