@@ -6,13 +6,18 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=dev
-RUN CGO_ENABLED=0 go build -trimpath -pgo=cmd/klatch/release.pgo -ldflags "-s -w -X main.release=$VERSION" -o /out/klatch ./cmd/klatch \
- && mkdir /out/data
+# Releases use PGO=cmd/klatch/release.pgo. Profile-guided optimization adds minutes to the build.
+ARG PGO=off
+RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -pgo="$PGO" -ldflags "-s -w -X main.release=$VERSION" \
+      -o /out/klatch ./cmd/klatch \
+ && mkdir /out/empty
 
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/klatch /klatch
-COPY --from=build --chown=65532:65532 /out/data /var/lib/klatch
+# A new volume gets the owner of the directory at which it is mounted.
+COPY --from=build --chown=65532:65532 /out/empty /var/lib/klatch
+COPY --from=build --chown=65532:65532 /out/empty /run/secrets
 USER 65532:65532
 WORKDIR /var/lib/klatch
 # 7070 API, 7071 admin API, 7946 gossip (TCP and UDP), 8080 the caching proxy where it is asked for

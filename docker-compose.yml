@@ -1,10 +1,11 @@
-# Three klatch nodes, which keep the data themselves, as caching proxies before your server, behind HAProxy, watched by Prometheus and Grafana.
-# docs/deploy.md explains it. deploy/couchbase/compose.yml adds Couchbase as the store.
+# Three klatch nodes with embedded storage behind HAProxy. See docs/deploy.md; .env.example lists the variables.
 #
-#   make secrets && cp .env.example .env && docker compose up -d --build
+#   docker compose up                                                        a demo page at http://127.0.0.1:8080
+#   ORIGIN=http://host.docker.internal:3000 docker compose up                your server behind the caching proxy
+#   docker compose --profile monitoring up                                   with Prometheus and Grafana
+#   docker compose -f docker-compose.yml -f deploy/couchbase/compose.yml up  with Couchbase as the store
 #
-# Traffic between containers is HTTP without TLS: --insecure=http waives that, and only that; the tokens of the API and the secret of
-# the cluster are set. What is published is published on BIND, the loopback of this machine.
+# Containers use HTTP without TLS. The APIs require tokens, and traffic between nodes is encrypted.
 
 x-service: &service
   restart: unless-stopped
@@ -20,62 +21,74 @@ x-health: &health
   start_period: 60s
   retries: 3
 
-x-klatch: &klatch
+x-image: &image
   <<: *service
   image: klatch:${KLATCH_VERSION:-dev}
-  build:
-    context: .
-    args:
-      VERSION: ${KLATCH_VERSION:-dev}
+  pull_policy: never # klatch-init builds it, before any container is created
+  read_only: true
+
+x-klatch: &klatch
+  <<: *image
   environment: &klatch-environment
     KLATCH_HTTP: 0.0.0.0:7070
     KLATCH_ADMIN: 0.0.0.0:7071
-    KLATCH_PROXY: 0.0.0.0:8080
-    KLATCH_ORIGIN: ${ORIGIN:-http://host.docker.internal:3000}
-    KLATCH_TRUSTED_PROXIES: ${SUBNET:-172.30.7.0/24} # HAProxy, which says who the client is
-    # Bound to all addresses, a node tells its peers the container's private one.
-    KLATCH_GOSSIP: 0.0.0.0:7946
+    KLATCH_REDIS: 0.0.0.0:6380
+    # HAProxy forwards to the demo page, or to the caching proxy if ORIGIN is set.
+    KLATCH_APP: 0.0.0.0:7072
+    KLATCH_PROXY: ${ORIGIN:+0.0.0.0:8080}
+    KLATCH_ORIGIN: ${ORIGIN:-}
+    # Docker chooses the subnet. Only this project's containers and the host can reach the proxy directly.
+    KLATCH_TRUSTED_PROXIES: ${ORIGIN:+10.0.0.0/8,172.16.0.0/12,192.168.0.0/16}
+    KLATCH_GOSSIP: 0.0.0.0:7946 # a node advertises the address of its container
     KLATCH_JOIN: klatch:7946
     KLATCH_STORE: cluster:/var/lib/klatch
-    KLATCH_STORE_VOTERS: 3 # the data is on three nodes; extra ones use it over the network
+    KLATCH_STORE_VOTERS: 3
     KLATCH_API_TOKENS: /run/secrets/api_tokens
-    KLATCH_TOKEN_FILE: /run/secrets/admin_token # for commands that are run beside a node
+    KLATCH_TOKEN_FILE: /run/secrets/admin_token # for docker compose exec klatch1 /klatch status
     KLATCH_SECRET_FILE: /run/secrets/cluster_secret
     KLATCH_INSECURE: http
     KLATCH_DRAIN_GRACE: 3s
-    KLATCH_LOG_FORMAT: json
-  secrets: [api_tokens, admin_token, cluster_secret]
   depends_on:
     klatch-init:
       condition: service_completed_successfully
-  extra_hosts: ["host.docker.internal:host-gateway"] # this machine
+  extra_hosts: ["host.docker.internal:host-gateway"]
   networks:
     default:
-      aliases: [klatch] # the name behind which HAProxy, Prometheus and joining nodes find all of them
+      aliases: [klatch] # resolves to all nodes, for HAProxy, Prometheus and joining nodes
   healthcheck:
     <<: *health
     test: ["CMD", "/klatch", "health"]
-  # More than a drain may take: 3 s until balancers have noticed, 10 s for requests under way, 5 s to leave the cluster.
+  # Longer than a drain: 3 s for load balancers to notice, 10 s for requests in flight, 5 s to leave the cluster.
   stop_grace_period: 30s
   mem_limit: ${NODE_MEMORY:-2g}
-  read_only: true
 
 services:
-  # Founds the cluster at the first "up", and ends. At each later one it finds a volume that has been in use, and changes nothing. So
-  # a node that has lost its volume joins the others.
+  # Generates missing secrets, bootstraps the cluster, and exits. It runs at each "up" and "restart". If any of the
+  # three data volumes has been used, it does not bootstrap, so a node that has lost its volume joins the others.
   klatch-init:
-    <<: *klatch
-    command: [init, /var/lib/klatch, /nodes/2, /nodes/3]
-    environment:
-      KLATCH_SECRET_FILE: /run/secrets/cluster_secret
+    <<: *image
+    build: # only here: builds of one tag by several services conflict
+      context: .
+      args:
+        VERSION: ${KLATCH_VERSION:-dev}
+    command: [init, --secrets-dir, /run/secrets, /var/lib/klatch, /nodes/2, /nodes/3]
+    environment: # your own secrets, if any
+      KLATCH_INIT_CLUSTER_SECRET: ${KLATCH_INIT_CLUSTER_SECRET:-}
+      KLATCH_INIT_ADMIN_TOKEN: ${KLATCH_INIT_ADMIN_TOKEN:-}
+      KLATCH_INIT_APP_TOKEN: ${KLATCH_INIT_APP_TOKEN:-}
+      KLATCH_INIT_METRICS_TOKEN: ${KLATCH_INIT_METRICS_TOKEN:-}
+      KLATCH_INIT_GRAFANA_PASSWORD: ${KLATCH_INIT_GRAFANA_PASSWORD:-}
+      KLATCH_INIT_STORE_PASSWORD: ${KLATCH_INIT_STORE_PASSWORD:-}
+      KLATCH_INIT_COUCHBASE_ADMIN_PASSWORD: ${KLATCH_INIT_COUCHBASE_ADMIN_PASSWORD:-}
     volumes:
+      - secrets:/run/secrets
       - klatch1-data:/var/lib/klatch
       - klatch2-data:/nodes/2:ro
       - klatch3-data:/nodes/3:ro
-    depends_on: []
-    networks: [default]
+    network_mode: none
     healthcheck:
       disable: true
+    mem_limit: 128m
     restart: "no"
 
   klatch1:
@@ -83,56 +96,70 @@ services:
     environment:
       <<: *klatch-environment
       KLATCH_NAME: n1
-    volumes: [klatch1-data:/var/lib/klatch]
+    volumes: ["klatch1-data:/var/lib/klatch", "secrets:/run/secrets:ro"]
 
   klatch2:
     <<: *klatch
     environment:
       <<: *klatch-environment
       KLATCH_NAME: n2
-    volumes: [klatch2-data:/var/lib/klatch]
+    volumes: ["klatch2-data:/var/lib/klatch", "secrets:/run/secrets:ro"]
 
   klatch3:
     <<: *klatch
     environment:
       <<: *klatch-environment
       KLATCH_NAME: n3
-    volumes: [klatch3-data:/var/lib/klatch]
+    volumes: ["klatch3-data:/var/lib/klatch", "secrets:/run/secrets:ro"]
 
-  # Nodes beyond the three, named after their containers: docker compose up -d --scale klatch-extra=2
+  # Additional nodes, named after their containers: docker compose up -d --scale klatch-extra=2
   klatch-extra:
     <<: *klatch
-    volumes: [/var/lib/klatch] # each container has its own
+    environment:
+      <<: *klatch-environment
+      KLATCH_STORE_VOTERS: 0 # never holds data, so removing any number of these containers keeps the quorum
+    volumes: ["secrets:/run/secrets:ro"]
+    tmpfs: ["/var/lib/klatch:uid=65532,gid=65532"]
     scale: ${KLATCH_EXTRA:-0}
 
   haproxy:
     <<: *service
     image: haproxy:2.6.23-alpine
+    command: [sh, /etc/haproxy/start.sh]
     environment:
-      STICKY: ":8081"
-      NONSTICKY: ":8082"
-      NODES: klatch:8080
-      DNS: 127.0.0.11:53 # Docker's, the same in every container
+      ORIGIN: ${ORIGIN:-}
+      # The published ports, for the message in the log.
+      PORT: ${PORT:-8080}
+      STICKY_PORT: ${STICKY_PORT:-8081}
+      CONSOLE_PORT: ${CONSOLE_PORT:-7071}
+      REDIS_PORT: ${REDIS_PORT:-6380}
     volumes:
-      - ./deploy/haproxy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
+      - ./deploy/haproxy:/etc/haproxy:ro
     ports:
-      - ${BIND:-127.0.0.1}:${PORT:-8080}:8082
+      - ${BIND:-127.0.0.1}:${PORT:-8080}:8080
+      - ${BIND:-127.0.0.1}:${STICKY_PORT:-8081}:8081
+      - 127.0.0.1:${CONSOLE_PORT:-7071}:7071
+      - 127.0.0.1:${REDIS_PORT:-6380}:6380
     depends_on: [klatch1, klatch2, klatch3]
     healthcheck: # HAProxy reaches a node that is ready
       <<: *health
-      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8082/readyz"]
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8080/readyz"]
     mem_limit: 256m
     read_only: true
 
   prometheus:
     <<: *service
     image: prom/prometheus:v2.53.3
+    profiles: [monitoring]
     volumes:
       - ./deploy/prometheus:/etc/prometheus:ro
       - prometheus-data:/prometheus
-    secrets: [metrics_token]
+      - secrets:/run/secrets:ro # its user can read only metrics_token and grafana_password
+    depends_on:
+      klatch-init:
+        condition: service_completed_successfully
     ports:
-      - ${BIND:-127.0.0.1}:${PROMETHEUS_PORT:-9090}:9090
+      - 127.0.0.1:${PROMETHEUS_PORT:-9090}:9090
     healthcheck:
       <<: *health
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:9090/-/ready"]
@@ -141,6 +168,7 @@ services:
   grafana:
     <<: *service
     image: grafana/grafana:12.3.3
+    profiles: [monitoring]
     environment:
       GF_SECURITY_ADMIN_PASSWORD__FILE: /run/secrets/grafana_password
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/klatch.json
@@ -151,36 +179,19 @@ services:
       - ./deploy/grafana/dashboards.yml:/etc/grafana/provisioning/dashboards/klatch.yml:ro
       - ./deploy/grafana/klatch.json:/etc/grafana/dashboards/klatch.json:ro
       - grafana-data:/var/lib/grafana
-    secrets: [grafana_password]
+      - secrets:/run/secrets:ro
     ports:
-      - ${BIND:-127.0.0.1}:${GRAFANA_PORT:-3001}:3000 # 3000 of this machine is for your server
+      - 127.0.0.1:${GRAFANA_PORT:-3001}:3000 # 3000 of this machine is for your server
     depends_on: [prometheus]
     healthcheck:
       <<: *health
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:3000/api/health"]
     mem_limit: 768m
 
-networks:
-  default:
-    ipam:
-      config:
-        - subnet: ${SUBNET:-172.30.7.0/24}
-
 volumes:
+  secrets:
   klatch1-data:
   klatch2-data:
   klatch3-data:
   prometheus-data:
   grafana-data:
-
-secrets:
-  api_tokens:
-    file: deploy/secrets/api_tokens
-  admin_token:
-    file: deploy/secrets/admin_token
-  metrics_token:
-    file: deploy/secrets/metrics_token
-  cluster_secret:
-    file: deploy/secrets/cluster_secret
-  grafana_password:
-    file: deploy/secrets/grafana_password

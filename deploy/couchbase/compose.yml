@@ -1,13 +1,12 @@
-# Couchbase as the store of the nodes in docker-compose.yml. docs/deploy.md explains it. Set this in .env:
+# Couchbase as the store of the nodes in docker-compose.yml. See docs/deploy.md.
 #
-#   COMPOSE_FILE=docker-compose.yml:deploy/couchbase/compose.yml
+#   docker compose -f docker-compose.yml -f deploy/couchbase/compose.yml up
 
 x-klatch: &klatch
   environment:
     KLATCH_STORE: couchbase://couchbase/${BUCKET:-klatch}?scope=klatch&collection=records&durability=${DURABILITY:-auto}
     KLATCH_STORE_USER: klatch
     KLATCH_STORE_PASSWORD_FILE: /run/secrets/store_password
-  secrets: [store_password]
   depends_on:
     couchbase-init:
       condition: service_completed_successfully
@@ -23,7 +22,7 @@ services:
     volumes:
       - couchbase-data:/opt/couchbase/var
     ports:
-      - ${BIND:-127.0.0.1}:${COUCHBASE_CONSOLE_PORT:-8091}:8091
+      - 127.0.0.1:${COUCHBASE_CONSOLE_PORT:-8091}:8091
     healthcheck: # this page needs no password, before and after couchbase-init
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8091/ui/index.html"]
       interval: 5s
@@ -41,6 +40,7 @@ services:
   couchbase-init:
     image: curlimages/curl:8.11.1
     entrypoint: ["/bin/sh", "/init.sh"]
+    user: "65532:65532" # the owner of the secrets
     environment:
       COUCHBASE_URL: http://couchbase:8091
       BUCKET: ${BUCKET:-klatch}
@@ -55,9 +55,13 @@ services:
       REPLICAS: ${REPLICAS:-0}
     volumes:
       - ./deploy/couchbase/init.sh:/init.sh:ro
+      - secrets:/run/secrets:ro
     tmpfs: [/tmp]
-    secrets: [couchbase_admin_password, store_password]
-    depends_on: [couchbase]
+    depends_on:
+      couchbase:
+        condition: service_started
+      klatch-init:
+        condition: service_completed_successfully
     mem_limit: 64m
     logging: *logging
     restart: "no"
@@ -67,9 +71,3 @@ services:
 
 volumes:
   couchbase-data:
-
-secrets:
-  couchbase_admin_password:
-    file: deploy/secrets/couchbase_admin_password
-  store_password:
-    file: deploy/secrets/store_password

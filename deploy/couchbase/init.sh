@@ -31,8 +31,8 @@ fail() {
 
 # Passwords go to curl by files and standard input: the list of processes would show its arguments.
 read_secret() { # FILE
-	secret=$(cat "$1") || fail "cannot read $1 (make secrets makes it)"
-	[ -n "$secret" ] || fail "$1 is empty (make secrets makes it)"
+	secret=$(cat "$1") || fail "cannot read $1"
+	[ -n "$secret" ] || fail "$1 is empty"
 	printf '%s' "$secret"
 }
 read_secret "${ADMIN_PASSWORD_FILE:-/run/secrets/couchbase_admin_password}" >"$work/admin"

@@ -1,0 +1,158 @@
+//go:build linux
+
+package deploy
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"klatch/internal/testkit"
+)
+
+// service is a service in the output of docker-compose config.
+type service struct {
+	Image       string
+	Build       *struct{ Args map[string]string }
+	PullPolicy  string `json:"pull_policy"`
+	Entrypoint  []string
+	Command     []string
+	Environment map[string]string
+	User        string
+	ReadOnly    bool `json:"read_only"`
+	Tmpfs       []string
+	Volumes     []struct {
+		Type, Source, Target string
+		ReadOnly             bool `json:"read_only"`
+	}
+	Ports []struct {
+		HostIP    string `json:"host_ip"`
+		Published string
+		Target    int
+	}
+	NetworkMode     string `json:"network_mode"`
+	Networks        map[string]struct{ Aliases []string }
+	ExtraHosts      []string                              `json:"extra_hosts"`
+	DependsOn       map[string]struct{ Condition string } `json:"depends_on"`
+	Healthcheck     struct{ Test []string }
+	Scale           *int
+	Restart         string
+	StopGracePeriod string `json:"stop_grace_period"`
+	MemoryLimit     string `json:"mem_limit"`
+	Logging         struct{ Options map[string]string }
+}
+
+func (s service) isKlatch() bool { return strings.HasPrefix(s.Image, "klatch:") }
+
+func (s service) environ() (env []string) {
+	for key, value := range s.Environment {
+		env = append(env, key+"="+value)
+	}
+	return env
+}
+
+const (
+	withCouchbase  = "COMPOSE_FILE=docker-compose.yml:deploy/couchbase/compose.yml"
+	withMonitoring = "COMPOSE_PROFILES=monitoring"
+	withOrigin     = "ORIGIN=http://host.docker.internal:3000"
+)
+
+// composeConfig returns the services as Compose resolves them with these variables.
+func composeConfig(t *testing.T, envFile string, variables ...string) map[string]service {
+	t.Helper()
+	cmd := exec.Command(testkit.Program(t, "docker-compose"), "--env-file", envFile, "config", "--format", "json")
+	cmd.Dir, cmd.Env = repository, append([]string{"HOME=" + scratch, "PATH=" + os.Getenv("PATH")}, variables...)
+	out, err := output(cmd)
+	check(t, err)
+	var config struct{ Services map[string]service }
+	check(t, json.Unmarshal([]byte(out), &config))
+	return config.Services
+}
+
+func TestComposeConfigCombinations(t *testing.T) {
+	for combination := range 8 {
+		var variables []string
+		want := []string{"haproxy", "klatch-extra", "klatch-init", "klatch1", "klatch2", "klatch3"}
+		couchbase := combination&1 != 0
+		if couchbase {
+			variables, want = append(variables, withCouchbase), append(want, "couchbase", "couchbase-init")
+		}
+		if combination&2 != 0 {
+			variables, want = append(variables, withMonitoring), append(want, "grafana", "prometheus")
+		}
+		if combination&4 != 0 {
+			variables = append(variables, withOrigin)
+		}
+		t.Run(fmt.Sprint(variables), func(t *testing.T) {
+			services := composeConfig(t, os.DevNull, variables...)
+			slices.Sort(want)
+			if got := slices.Sorted(maps.Keys(services)); !slices.Equal(got, want) {
+				t.Errorf("services = %v, want %v", got, want)
+			}
+			if got := composeConfig(t, ".env.example", variables...); !reflect.DeepEqual(got, services) {
+				t.Errorf("with .env.example, services = %+v\nwant the defaults, %+v", got, services)
+			}
+			for name, s := range services {
+				checkService(t, name, s)
+				if !s.isKlatch() || name == "klatch-init" {
+					continue
+				}
+				if got := strings.HasPrefix(s.Environment["KLATCH_STORE"], "couchbase:"); got != couchbase {
+					t.Errorf("%s uses Couchbase = %t, want %t", name, got, couchbase)
+				}
+				cmd := exec.Command(klatchBinary(t), "serve", "--print-config")
+				cmd.Env = s.environ()
+				if _, err := output(cmd); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+			}
+		})
+	}
+}
+
+var pinned = regexp.MustCompile(`:.*\d+\.\d+\.\d+`)
+
+func checkService(t *testing.T, name string, s service) {
+	t.Helper()
+	if got, want := s.Build != nil, name == "klatch-init"; got != want {
+		t.Errorf("%s builds an image = %t, want %t: builds of one tag conflict", name, got, want)
+	}
+	if s.isKlatch() && s.PullPolicy != "never" {
+		t.Errorf("%s: pull_policy = %q, want never: a registry may have another image of that name", name, s.PullPolicy)
+	}
+	if !s.isKlatch() && !pinned.MatchString(s.Image) {
+		t.Errorf("%s: image = %s, want a patch release", name, s.Image)
+	}
+	if s.MemoryLimit == "" || s.Logging.Options["max-size"] == "" {
+		t.Errorf("%s has no limit for its memory or its log", name)
+	}
+	if s.Restart != "no" && len(s.Healthcheck.Test) == 0 {
+		t.Errorf("%s has no health check", name)
+	}
+	for _, v := range s.Volumes {
+		if _, err := os.Stat(v.Source); v.Type == "bind" && err != nil {
+			t.Errorf("%s: bind mount: %v", name, err)
+		}
+	}
+}
+
+func TestComposeBindPublishesOnlyTheSite(t *testing.T) {
+	var got []string
+	for _, s := range composeConfig(t, os.DevNull, withCouchbase, withMonitoring, "BIND=0.0.0.0") {
+		for _, port := range s.Ports {
+			if port.HostIP != "127.0.0.1" {
+				got = append(got, port.Published)
+			}
+		}
+	}
+	if want := []string{"8080", "8081"}; !slices.Equal(got, want) {
+		t.Errorf("ports beyond loopback = %v, want %v", got, want)
+	}
+}

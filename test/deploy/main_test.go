@@ -1,0 +1,86 @@
+//go:build linux
+
+// Package deploy tests the Dockerfile, the Compose files and the Helm chart without a container engine.
+// deploy/check.sh runs it. It is a separate module, so that klatch does not depend on the libraries of Docker and
+// Kubernetes.
+package deploy
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// isolatedEnv is set once the test process has its own namespaces.
+const isolatedEnv = "DEPLOY_TEST_ISOLATED"
+
+var (
+	repository string // absolute path
+	scratch    string // a directory that lives as long as the process
+)
+
+// TestMain runs the tests again in new network, mount and PID namespaces if it may create them. Interfaces, mounts and
+// processes then disappear with the test process, however it ends.
+func TestMain(m *testing.M) {
+	unshare := []string{"--net", "--pid", "--fork", "--kill-child", "--mount-proc"}
+	if os.Getenv(isolatedEnv) == "" && exec.Command("unshare", append(unshare, "true")...).Run() == nil {
+		args := append([]string{"unshare"}, unshare...)
+		args = append(append(args, "sh", "-c", `ip link set lo up; "$@"`, "sh"), os.Args...)
+		path, _ := exec.LookPath("unshare") // it has just run
+		fmt.Println(syscall.Exec(path, args, append(os.Environ(), isolatedEnv+"=1")))
+		os.Exit(1)
+	}
+	var err error
+	if repository, err = filepath.Abs("../.."); err == nil {
+		scratch, err = os.MkdirTemp("", "klatch-deploy-")
+	}
+	if err != nil {
+		fmt.Println(err)
+		os.Exit(1)
+	}
+	defer os.RemoveAll(scratch)
+	m.Run()
+}
+
+// output runs a command and returns its standard output. The error includes its standard error.
+func output(cmd *exec.Cmd) (string, error) {
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("%s: %w\n%s%s", strings.Join(cmd.Args, " "), err, out, &stderr)
+	}
+	return string(out), err
+}
+
+func run(t *testing.T, name string, args ...string) string {
+	t.Helper()
+	out, err := output(exec.Command(name, args...))
+	check(t, err)
+	return out
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// eventually calls try until it returns nil.
+func eventually(t *testing.T, try func() error) {
+	t.Helper()
+	deadline := time.Now().Add(2 * time.Minute)
+	for err := try(); err != nil; err = try() {
+		if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+		time.Sleep(250 * time.Millisecond)
+	}
+}
