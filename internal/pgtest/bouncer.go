@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // Bouncer starts PgBouncer before the server, in the given pool mode, and returns the URL of a database behind it. PgBouncer ends with
@@ -29,7 +31,7 @@ func (s *Server) Bouncer(mode, database string) (string, error) {
 			return "", err
 		}
 	}
-	path, err := find("pgbouncer")
+	path, err := testkit.LookPath("pgbouncer")
 	if err != nil {
 		return "", err
 	}

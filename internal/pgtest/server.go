@@ -4,7 +4,6 @@ package pgtest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -107,22 +106,6 @@ func (s *Server) run(program string, arguments ...string) error {
 		return fmt.Errorf("%s: %w: %s", program, err, output)
 	}
 	return nil
-}
-
-// find returns the path of a program. Debian does not put the programs of the server into the PATH.
-func find(program string) (string, error) {
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + program)
-	if len(found) > 0 {
-		return found[len(found)-1], nil
-	}
-	path, err := exec.LookPath(program)
-	if err != nil {
-		path, err = exec.LookPath("/usr/sbin/" + program)
-	}
-	if err != nil {
-		return "", errors.New("the tests need PostgreSQL and PgBouncer: run make databases, or apt-get install postgresql pgbouncer")
-	}
-	return path, nil
 }
 
 // Restart starts the server and waits until it answers. If it runs, Restart stops it first.

@@ -2,9 +2,11 @@
 package testkit
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -24,32 +26,38 @@ func Unavailable(t testing.TB, reason string) {
 	t.Helper()
 	if os.Getenv("CI") == "true" {
 		t.Fatalf("%s (a failure, because CI=true)", reason)
+	} else {
+		t.Skip("NOT TESTED: " + reason)
 	}
-	t.Skip("NOT TESTED: " + reason)
 }
 
-// Program returns the path of an executable. It searches PATH, then the directories that match the glob patterns in
-// dirs, then the system's sbin directories. If there is none, it ends the test with [Unavailable].
+// Program returns the path of an executable, as [LookPath] finds it. If there is none, it ends the test with
+// [Unavailable].
 func Program(t testing.TB, name string, dirs ...string) string {
 	t.Helper()
-	path, ok := lookPath(name, dirs)
-	if !ok {
-		Unavailable(t, name+" is not installed; add it to PATH, or run make tools")
+	path, err := LookPath(name, dirs...)
+	if err != nil {
+		Unavailable(t, err.Error())
 	}
 	return path
 }
 
-func lookPath(name string, dirs []string) (string, bool) {
-	if path, err := exec.LookPath(name); err == nil {
-		return path, true
+// LookPath returns the path of an executable. It searches PATH, then the directories that match the glob patterns in
+// dirs, then the system's sbin directories. The error says how to install the program.
+func LookPath(name string, dirs ...string) (string, error) {
+	candidates := []string{name}
+	for _, pattern := range slices.Concat(dirs, []string{"/usr/sbin", "/usr/local/sbin", "/sbin"}) {
+		matches, err := filepath.Glob(filepath.Join(pattern, name))
+		if err != nil {
+			return "", fmt.Errorf("search %s for %s: %w", pattern, name, err)
+		}
+		slices.Reverse(matches) // of several versions, prefer the highest
+		candidates = append(candidates, matches...)
 	}
-	for _, pattern := range append(dirs, "/usr/sbin", "/usr/local/sbin", "/sbin") {
-		matches, _ := filepath.Glob(filepath.Join(pattern, name)) // the only error is a malformed pattern
-		for _, match := range matches {
-			if path, err := exec.LookPath(match); err == nil {
-				return path, true
-			}
+	for _, candidate := range candidates {
+		if path, err := exec.LookPath(candidate); err == nil {
+			return path, nil
 		}
 	}
-	return "", false
+	return "", fmt.Errorf("%s is not installed; add it to PATH, or run make tools", name)
 }

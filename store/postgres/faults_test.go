@@ -277,6 +277,7 @@ func cancelTheWaitForTheStandby(t *testing.T, primary, standby *pgtest.Server, u
 // replicated starts a server with a standby, and creates a database.
 func replicated(t *testing.T) (primary, standby *pgtest.Server, user string) {
 	t.Helper()
+	pgtest.Require(t)
 	primary, err := pgtest.Start()
 	if err != nil {
 		t.Fatal(err)

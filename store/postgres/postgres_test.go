@@ -3,28 +3,33 @@ package postgres
 import (
 	"fmt"
 	"os"
+	"sync"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"klatch/internal/pgtest"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/storetest"
 )
 
-// server is for all tests that cause no faults. Each uses a database of its own.
-var server *pgtest.Server
+// server is for all tests that cause no faults. Each uses a database of its own; the first call of database starts it.
+var (
+	server      *pgtest.Server
+	startServer = sync.OnceValue(func() (err error) {
+		server, err = pgtest.Start()
+		return err
+	})
+)
 
 func TestMain(m *testing.M) {
-	var err error
-	if server, err = pgtest.Start(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		server.Close()
+		if server != nil {
+			server.Close()
+		}
 		os.Exit(code)
 	}))
 }
@@ -35,6 +40,10 @@ const slowMachine = "&timeout=20s"
 // database returns the URL of an empty database, and its user.
 func database(t *testing.T) (url, user string) {
 	t.Helper()
+	pgtest.Require(t)
+	if err := startServer(); err != nil {
+		t.Fatal(err)
+	}
 	url, user, err := server.Database()
 	if err != nil {
 		t.Fatal(err)
@@ -88,6 +97,7 @@ func TestSweepingDeletesOnlyWhatHasExpired(t *testing.T) {
 
 func TestBehindPgBouncer(t *testing.T) {
 	t.Parallel()
+	testkit.Program(t, "pgbouncer")
 	_, name := database(t)
 	url, err := server.Bouncer("transaction", name)
 	if err != nil {
