@@ -18,6 +18,7 @@ import (
 
 	"klatch"
 	"klatch/internal/netsim"
+	"klatch/internal/testkit"
 )
 
 type price struct {
@@ -148,6 +149,7 @@ func TestTheClusterLoadsEachValueOnce(t *testing.T) {
 }
 
 func TestNoNodeReturnsAForgottenValue(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	for name, forget := range map[string]func(*klatch.Cache[string, price]) error{
 		"by key": func(c *klatch.Cache[string, price]) error { return c.Forget(t.Context(), "tea", "coffee") },

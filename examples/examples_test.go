@@ -17,9 +17,12 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 func TestExamples(t *testing.T) {
+	testkit.Integration(t)
 	binary, addresses := build(t)
 	for name, use := range map[string]func(*testing.T, string){
 		"counter": useCounter, "login": useLogin, "cart": useCart, "chi": useChi, "scs": useSCS, "gorilla": useGorilla,

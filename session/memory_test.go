@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"klatch/internal/testkit"
 	"klatch/store/memory"
 )
 
@@ -20,6 +21,7 @@ func liveBytes() int {
 }
 
 func TestMemoryOfACachedSession(t *testing.T) {
+	testkit.Integration(t)
 	const sessions, payload = 10_000, 1024
 	for _, attributes := range []int{1, 8, 32} {
 		draft := Draft{Attributes: map[string]Value{}}

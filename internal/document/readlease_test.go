@@ -16,6 +16,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"klatch/internal/near"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -89,6 +90,7 @@ var chaosRuns = flag.Int("chaos.runs", 10, "how many seeds TestChaos tries")
 // TestChaos checks that reads at the level Latest are linearizable. Processes are killed, frozen for longer than a lease, replaced while
 // they still run, and cut off in one direction. Their clocks drift, the store loses answers, and no news arrives.
 func TestChaos(t *testing.T) {
+	testkit.Integration(t)
 	var operations, fromMemory int
 	for seed := range *chaosRuns {
 		s := &simulation{random: rand.New(rand.NewPCG(uint64(seed), 0))}

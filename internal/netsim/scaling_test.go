@@ -14,6 +14,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/netsim"
+	"klatch/internal/testkit"
 	"klatch/proto"
 )
 
@@ -33,6 +34,7 @@ const logoutEvery = 25
 // bytes, the delay of the news, and the staleness that the nodes report (see cluster.Stats). It does not measure processor
 // time.
 func TestScaling(t *testing.T) {
+	testkit.Integration(t)
 	rows := []string{
 		"| nodes | loss | writes/s | datagrams/s per node | KiB/s per node | to a peer: p50 | p99 | by a fence | bound: p50 | highest | no trust |",
 		"|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|",

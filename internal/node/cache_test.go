@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/cachetest"
+	"klatch/internal/testkit"
 )
 
 // cacheRig has three nodes in this process, with one store and one origin.
@@ -20,6 +21,7 @@ type cacheRig struct {
 }
 
 func TestCachingProxies(t *testing.T) {
+	testkit.Integration(t)
 	origin := cachetest.NewOrigin(t)
 	rig := &cacheRig{t: t, nodes: make([]*Node, 3)}
 	file, disk := filepath.Join(t.TempDir(), "klatch.db"), t.TempDir()

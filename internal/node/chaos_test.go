@@ -16,6 +16,7 @@ import (
 	"klatch/internal/history"
 	"klatch/internal/near"
 	"klatch/internal/netsim"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/session"
 )
@@ -37,6 +38,7 @@ const (
 // failure names its seed. Run this seed again with -chaos.seed N -chaos.runs 1. The seed decides the faults, what happens to
 // each packet, and the operations of the clients. It does not decide the order of goroutines that wake up at the same moment.
 func TestChaos(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	operations := 0
 	for seed := *chaosSeed; seed < *chaosSeed+uint64(*chaosRuns); seed++ {

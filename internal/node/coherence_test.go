@@ -11,6 +11,7 @@ import (
 	"klatch/internal/coherence"
 	"klatch/internal/document"
 	"klatch/internal/near"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
@@ -74,6 +75,7 @@ func (r *rig) writeUnheard(id string) {
 }
 
 func TestACheckFindsNothingUnderTraffic(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		ids := make([]string, 20)

@@ -15,11 +15,13 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/server/pace"
+	"klatch/internal/testkit"
 )
 
 // TestABodyThatTricklesInEndsItsConnection sends one byte per second to each listener. The node must close the connection, and
 // also end the request to the origin behind the proxy.
 func TestABodyThatTricklesInEndsItsConnection(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	ended := make(chan error, 1)
 	origin := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

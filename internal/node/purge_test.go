@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/netsim"
+	"klatch/internal/testkit"
 )
 
 // edge is a minimal HTTP cache that uses purge stamps. Each boot of a node has its own objects. All nodes have the same origin.
@@ -108,6 +109,7 @@ func (o *origin) check(t *testing.T, node, scope string, content int, asked time
 
 // TestStampsUnderFaults purges on a cluster with random faults, and checks all answers of the caches with origin.check.
 func TestStampsUnderFaults(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	gets, purges, unconfirmed := 0, 0, 0
 	for seed := *chaosSeed; seed < *chaosSeed+uint64(max(*chaosRuns/2, 1)); seed++ {

@@ -14,6 +14,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/near"
 	"klatch/internal/netsim"
+	"klatch/internal/testkit"
 	"klatch/proto"
 )
 
@@ -115,6 +116,7 @@ func TestALostLastFrameIsFoundWithinTheMarkBound(t *testing.T) {
 }
 
 func TestUnderLossDuplicatesAndReorderingAllCopiesEndEqual(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	inRig(t, 5, func(r *rig) {
 		var ids []string
@@ -286,6 +288,7 @@ func (s *series) look(n *chaosNode) {
 }
 
 func TestAPartitionOf90SecondsShowsNothingOldAndHeals(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	inRig(t, 5, func(r *rig) {
 		two, three := r.nodes[:2], r.nodes[2:]

@@ -21,6 +21,7 @@ import (
 
 	"klatch/internal/health"
 	"klatch/internal/secret"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/embedded"
@@ -186,6 +187,7 @@ func (n *testNode) want(id, value string) {
 const allThree = "The data is on n1, n2 and n3; any one of them may fail."
 
 func TestThreeNodesBecomeThreeVoters(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
@@ -215,6 +217,7 @@ func TestThreeNodesBecomeThreeVoters(t *testing.T) {
 }
 
 func TestNodesStartInAnyOrderAndAtOnce(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	founder, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
@@ -246,6 +249,7 @@ func TestNodesStartInAnyOrderAndAtOnce(t *testing.T) {
 }
 
 func TestNodesThatWaitForAClusterNoticeThatItIsFounded(t *testing.T) {
+	testkit.Integration(t)
 	c := newCluster(t)
 	c.seeds = []string{"127.0.0.1:1"} // so node founds nothing
 	first, second := c.node("n1"), c.node("n2")
@@ -262,6 +266,7 @@ func TestNodesThatWaitForAClusterNoticeThatItIsFounded(t *testing.T) {
 }
 
 func TestNodesRestartAtOtherAddresses(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	nodes := c.start(allThree, "n1", "n2", "n3")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/embedded"
@@ -41,6 +42,7 @@ func (n *testNode) empty(kind proto.Kind, records int) {
 func (n *testNode) measure() (store.Measures, bool) { return n.Conn.(store.Peered).Measure() }
 
 func TestMembersMakeTheirFilesSmallerOneAfterTheOther(t *testing.T) {
+	testkit.Integration(t)
 	embedded.ShrinkLimits(t)
 	c := newCluster(t)
 	nodes := c.start(allThree, "n1", "n2", "n3")
@@ -88,6 +90,7 @@ func TestMembersMakeTheirFilesSmallerOneAfterTheOther(t *testing.T) {
 }
 
 func TestANodeAloneMakesItsFileSmallerAtItsNextStart(t *testing.T) {
+	testkit.Integration(t)
 	embedded.ShrinkLimits(t)
 	n := newCluster(t).start("The data is on n1 only", "n1")[0]
 	const records = 40
@@ -115,6 +118,7 @@ func TestANodeAloneMakesItsFileSmallerAtItsNextStart(t *testing.T) {
 
 // At etcd's own limit even old sessions cannot be saved.
 func TestAStoreAtTheLimitOfEtcdTakesWritesAgainWhenRecordsHaveEnded(t *testing.T) {
+	testkit.Integration(t)
 	embedded.ShrinkLimits(t)
 	c := newCluster(t)
 	nodes := c.start(allThree, "n1", "n2", "n3")

@@ -14,6 +14,7 @@ import (
 	"klatch/internal/disk"
 	"klatch/internal/disk/disktest"
 	"klatch/internal/health"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/embedded"
@@ -69,6 +70,7 @@ func leave(t *testing.T, dir string, free int64) (release func()) {
 }
 
 func TestANodeWithAFullDiskUsesTheOthers(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
 		c := newCluster(t)
@@ -118,6 +120,7 @@ func TestANodeWithAFullDiskUsesTheOthers(t *testing.T) {
 }
 
 func TestANodeThatStartsOnAFullDiskUsesTheOthers(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
 		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
@@ -133,6 +136,7 @@ func TestANodeThatStartsOnAFullDiskUsesTheOthers(t *testing.T) {
 
 // A program may fill the disk before the node has noticed it. etcd would end the process.
 func TestANodeWhoseDiskFailsUsesTheOthers(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
 		c := newCluster(t)
@@ -160,6 +164,7 @@ func TestANodeWhoseDiskFailsUsesTheOthers(t *testing.T) {
 
 // A member that fails never frees its locks.
 func TestCallsThatWaitForAMemberEndWhenItFails(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
 		embedded.ShrinkLimits(t) // so the upkeep calls the member too
@@ -183,6 +188,7 @@ func TestCallsThatWaitForAMemberEndWhenItFails(t *testing.T) {
 
 // Here the goroutine fails that applies the log. Other goroutines of etcd go on giving it work.
 func TestANodeThatCannotSaveASnapshotUsesTheOthers(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
 		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
@@ -222,6 +228,7 @@ func exitIfPassed(t *testing.T) {
 }
 
 func TestANodeAloneWithAFullDiskAnswersReads(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
 		n := newCluster(t).node("n1")

@@ -10,11 +10,14 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"klatch/internal/testkit"
 )
 
 // The test runs again in a process and a network of its own, because net/http never uses a proxy for 127.0.0.1, and reads the
 // environment once.
 func TestMembersReachEachOtherWithoutTheProxyOfTheEnvironment(t *testing.T) {
+	testkit.Integration(t)
 	const inside = "KLATCH_TEST_PROXY"
 	if os.Getenv(inside) == "" {
 		again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=3m")

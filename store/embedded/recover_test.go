@@ -13,6 +13,7 @@ import (
 
 	"klatch/internal/health"
 	"klatch/internal/secret"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/embedded"
@@ -53,6 +54,7 @@ func pair(t *testing.T) (voter, learner *testNode) {
 }
 
 func TestALostVoterJoinsTheStoreThatWasRecovered(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	voter, learner := pair(t)
 	voter.close()
@@ -69,6 +71,7 @@ func TestALostVoterJoinsTheStoreThatWasRecovered(t *testing.T) {
 }
 
 func TestAVoterThatComesBackAloneServes(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	voter, learner := pair(t)
 	voter.close()
@@ -97,6 +100,7 @@ func TestAVoterThatComesBackAloneServes(t *testing.T) {
 
 // The lost voter could not reach the others when it came back, and serves its old data.
 func TestAVoterStopsServingOldDataWhenItMeetsTheNewStore(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	voter, learner := pair(t)
 	voter.close()
@@ -111,6 +115,7 @@ func TestAVoterStopsServingOldDataWhenItMeetsTheNewStore(t *testing.T) {
 }
 
 func TestEmptiedMachinesJoinTheLastOneOfThree(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	all := []*testNode{c.node("n1"), c.node("n2"), c.node("n3")}

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -31,6 +32,7 @@ func (c *testCluster) start(text string, names ...string) []*testNode {
 }
 
 func TestANodeThatLostItsDirectoryJoinsAnew(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	nodes := c.start(allThree, "n1", "n2", "n3")
@@ -59,6 +61,7 @@ func (n *testNode) awaitVoter() {
 
 // An operator copies the whole directory and not only the secret.
 func TestACopyOfTheDataIsNoSecondVoter(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	first, second, third := c.node("n1"), c.node("n2"), c.node("n3")
@@ -81,6 +84,7 @@ func TestACopyOfTheDataIsNoSecondVoter(t *testing.T) {
 }
 
 func TestAClientTakesThePlaceOfALostVoter(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	c.replaceAfter = 3 * time.Second
@@ -107,6 +111,7 @@ func TestAClientTakesThePlaceOfALostVoter(t *testing.T) {
 }
 
 func TestFiveNodesBecomeThreeAndFiveAgainWhileWritesGoOn(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	c.voters, c.replaceAfter = 5, 2*time.Second
@@ -163,6 +168,7 @@ func (n *testNode) keepWriting() (stop func()) {
 }
 
 func TestACommandUsesTheRunningNodes(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	nodes := c.start(allThree, "n1", "n2", "n3")
@@ -194,6 +200,7 @@ func (n *testNode) command() store.Conn {
 }
 
 func TestAForgottenVoterGivesItsPlaceAtOnce(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	nodes := c.start(allThree, "n1", "n2", "n3", "n4")
@@ -210,6 +217,7 @@ func TestAForgottenVoterGivesItsPlaceAtOnce(t *testing.T) {
 }
 
 func TestFewerVotersAreEnoughAfterTheSettingWasLowered(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	c.voters = 5

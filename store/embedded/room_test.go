@@ -8,11 +8,13 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/health"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 )
 
 func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
+	testkit.Integration(t)
 	defer func(old int64) { bound = old }(bound)
 	bound = 4 << 20
 	s := openAlone(t, t.TempDir(), zap.NewNop())

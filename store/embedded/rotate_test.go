@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"klatch/internal/secret"
+	"klatch/internal/testkit"
 )
 
 func TestMembersUseANewSecretWhileWritesGoOn(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	var now atomic.Pointer[[]secret.Secret]

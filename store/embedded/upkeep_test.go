@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/health"
 	"klatch/internal/secret"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -41,6 +42,7 @@ func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
 
 // Sessions that change all the time must not fill the disk, the memory or the time of a restart with their old revisions.
 func TestManySavesOfTheSameSessionsStaySmall(t *testing.T) {
+	testkit.Integration(t)
 	dir := t.TempDir()
 	s := openAlone(t, dir, zap.NewNop())
 	u := upkeep{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
@@ -100,6 +102,7 @@ func saveEach(t *testing.T, s store.Store, sessions, bytes int) {
 }
 
 func TestABackupEndsWhileManySessionsAreSaved(t *testing.T) {
+	testkit.Integration(t)
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
 	u := upkeep{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}

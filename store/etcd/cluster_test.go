@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 	"go.uber.org/zap"
 
+	"klatch/internal/testkit"
 	"klatch/store"
 	"klatch/store/etcd"
 )
@@ -136,6 +137,7 @@ func (c *cluster) leader() *member {
 
 // TestNoIncrementIsLostWhileMembersFail kills the leader, and then all members, while all stores change one counter.
 func TestNoIncrementIsLostWhileMembersFail(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	c := startCluster(t, func(*embed.Config) {})
 	counter := key("counter")

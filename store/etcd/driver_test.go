@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/testcert"
+	"klatch/internal/testkit"
 	"klatch/store"
 	"klatch/store/storetest"
 )
@@ -47,6 +48,7 @@ func connect(t testing.TB, url string, opts store.OpenOptions) (store.Conn, erro
 }
 
 func TestConformanceOverTheNetwork(t *testing.T) {
+	testkit.Integration(t)
 	_, address := serve(t, func(config *embed.Config) { config.MaxRequestBytes = 24 << 20 })
 	clock := newClock() // so the tests run one after the other, and no read waits for the large values of another test
 	storetest.Run(t, storetest.Harness{Advance: clock.Advance, Open: func(t *testing.T) store.Store {
@@ -136,6 +138,7 @@ func TestTLS(t *testing.T) {
 
 // TestAServerThatIsDown checks that the store opens, refuses within its time-out, and works as soon as etcd is there.
 func TestAServerThatIsDown(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	_, address := serve(t, func(*embed.Config) {})
 	put := func(s store.Store) error {

@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/etcd"
@@ -83,6 +84,7 @@ func (s *server) openFaulty(t testing.TB, slow time.Duration) *etcd.Store {
 // TestEveryWriteIsAppliedOnce changes counters on stores whose proposals and answers get lost or late. No increment may be lost, or
 // be applied twice, and no deleted record may come back.
 func TestEveryWriteIsAppliedOnce(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	server := start(t)
 	stores := []*etcd.Store{server.openFaulty(t, 0), server.openFaulty(t, 0), server.openFaulty(t, 0)}
@@ -122,6 +124,7 @@ func TestEveryWriteIsAppliedOnce(t *testing.T) {
 
 // TestASlowServerIsWaitedFor checks writes that take longer than the time after which they are sent again.
 func TestASlowServerIsWaitedFor(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	s := start(t).openFaulty(t, 1500*time.Millisecond)
 	put(t, s, "counter", time.Hour)

@@ -7,6 +7,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/etcd"
@@ -14,6 +15,7 @@ import (
 
 // A backup of a large store takes longer than etcd keeps old revisions.
 func TestASlowSnapshotHasTheRecordsOfOneMoment(t *testing.T) {
+	testkit.Integration(t)
 	server := start(t)
 	s := server.open(t, etcd.Options{Prefix: "p/", SweepInterval: 5 * time.Millisecond, Compact: true})
 	const all = 500 // several pages

@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/history"
 	"klatch/internal/pgtest"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -161,6 +162,7 @@ func eventually(t *testing.T, what string, check func() bool) {
 }
 
 func TestRequestsAndAnswersAreLost(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	url, user := database(t)
 	connect(t, url+slowMachine, user) // create the table before the faults
@@ -181,6 +183,7 @@ func TestRequestsAndAnswersAreLost(t *testing.T) {
 
 // TestServerFails causes faults of a server with a standby, one after the other.
 func TestServerFails(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	primary, standby, user := replicated(t)
 	url := pgtest.URL(user, primary, standby) + faultTimeout

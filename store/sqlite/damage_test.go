@@ -15,6 +15,7 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/sqlite"
@@ -178,6 +179,7 @@ func TestADamagedPageHidesNoOtherRecord(t *testing.T) {
 }
 
 func TestASnapshotHasAllRecordsButTheDamagedOnes(t *testing.T) {
+	testkit.Integration(t)
 	path, values := fill(t, 3000)
 	ruin(t, path, values["session-100"])
 	ruin(t, path, values["session-2999"])

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/store"
 	"klatch/store/couchbase"
 	"klatch/store/storetest"
@@ -13,6 +14,7 @@ import (
 // gocaves is the test server of another project, so it may show mistakes that our own test node shares with the driver.
 // It is slow under load, and it has once issued the same CAS twice.
 func TestConformanceOnTheServerOfAnotherProject(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	url := caves.Start(t)
 	storetest.Run(t, storetest.Harness{

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/couchbase"
@@ -98,6 +99,7 @@ func TestConformance(t *testing.T) {
 }
 
 func TestConformanceByTheWallClock(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	node := startNode(t, cbnode.Options{})
 	storetest.Run(t, storetest.Harness{
@@ -140,6 +142,7 @@ func TestWhatAnOperatorMustMendIsSaidAtOpen(t *testing.T) {
 }
 
 func TestScopeAndCollectionAreCreatedOnceByManyNodes(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	node := startNode(t, cbnode.Options{})
 	var opening sync.WaitGroup

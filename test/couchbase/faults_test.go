@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/near"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/test/couchbase/cbnode"
@@ -35,6 +36,7 @@ const faultURL = "kv-timeout=100ms&durability=none&breaker=2&probe-interval=50ms
 // session while the store causes faults. At the end, the counter must include all acknowledged increments. It may also
 // include increments with an unknown outcome, but no other increments.
 func TestEveryIncrementCounts(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
@@ -68,6 +70,7 @@ func TestEveryIncrementCounts(t *testing.T) {
 }
 
 func TestEveryIncrementCountsWhileTheNode(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name       string

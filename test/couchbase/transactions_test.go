@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/store"
 	"klatch/store/couchbase"
 	"klatch/test/couchbase/cbnode"
@@ -18,6 +19,7 @@ import (
 // TestEachTransferHappensOnce moves amounts between two accounts while the store causes faults. Each transfer also writes a record of
 // its own in the same step. So a client that does not know the outcome can repeat the transfer, and it is never made twice.
 func TestEachTransferHappensOnce(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	const clients, each, opening = 3, 20, 1000
 	for name, fault := range map[string]cbnode.Action{

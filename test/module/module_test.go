@@ -8,11 +8,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
 const address = "example.org/you/sessions"
 
 func TestMakeModuleRenamesEverything(t *testing.T) {
+	testkit.Integration(t)
 	dir := t.TempDir()
 	copySource(t, "../..", dir)
 	run := func(name string, args ...string) string {

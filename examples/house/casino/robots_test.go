@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 var (
@@ -178,6 +180,7 @@ func playRobots(t *testing.T, s *servers, game string, rounds int) (wrong result
 }
 
 func TestRobotsLoseNothingWhenServersDie(t *testing.T) {
+	testkit.Integration(t)
 	if wrong := playRobots(t, startServers(t, "together"), "robot", *rounds); wrong != (result{}) {
 		t.Errorf("%+v", wrong)
 	}
@@ -185,6 +188,7 @@ func TestRobotsLoseNothingWhenServersDie(t *testing.T) {
 
 // If servers do not remember an operation in the same step as its changes, the robots must notice it.
 func TestRobotsNoticeAMemoryThatIsWrittenApart(t *testing.T) {
+	testkit.Integration(t)
 	s := startServers(t, "apart")
 	for game := range 20 {
 		if playRobots(t, s, fmt.Sprint("robot", game), 100).twice > 0 {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"klatch/internal/bench/report"
+	"klatch/internal/testkit"
 )
 
 // TestMain runs the tests, or a server for them.
@@ -54,6 +55,7 @@ func measureShort(t *testing.T, crash bool) Result {
 }
 
 func TestThePartsOfARequestAddUp(t *testing.T) {
+	testkit.Integration(t)
 	result := measureShort(t, false)
 	for _, c := range result.Cells {
 		if c.Failed != 0 {
@@ -72,6 +74,7 @@ func TestThePartsOfARequestAddUp(t *testing.T) {
 }
 
 func TestClientsGoOnWhenAServerIsKilled(t *testing.T) {
+	testkit.Integration(t)
 	result := measureShort(t, true)
 	for _, c := range result.Cells {
 		if c.ChipsOff != 0 {

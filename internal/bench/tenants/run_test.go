@@ -4,9 +4,12 @@ import (
 	"encoding/json"
 	"io"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
 func TestTheReportHasTheFieldsThatAreNamed(t *testing.T) {
+	testkit.Integration(t)
 	result, err := Run(t.Context(), Options{Tenants: []int{1, 20}, Handlers: []int{0, 3}, Threads: []int{2}, Time: turn, Changes: 2}, io.Discard)
 	if err != nil {
 		t.Fatal(err)

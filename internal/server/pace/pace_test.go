@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 const minRate = 500
@@ -129,6 +131,7 @@ func TestConnectionsWhoseClientsDoNotReadBreak(t *testing.T) {
 }
 
 func TestASlowClientIsServedAlthoughTheKernelTakesNothingForLong(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

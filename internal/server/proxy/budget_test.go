@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // pausingClient calls pause before it reads a part of the body.
@@ -35,6 +37,7 @@ func heap() int {
 // Many clients stop reading large bodies. The memory for these bodies must stay limited, and other clients must still get whole
 // answers.
 func TestSlowClientsHoldABoundedMemory(t *testing.T) {
+	testkit.Integration(t)
 	const size, room, clients = 1 << 20, 8 << 20, 80
 	body := make([]byte, size)
 	for name, warm := range map[string]bool{"of bodies that arrive": false, "of bodies that are kept": true} {

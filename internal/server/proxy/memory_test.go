@@ -7,10 +7,13 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
 // The cache can limit its memory only if it computes the size of each object correctly.
 func TestTheSizeOfObjectsIsTheirMemory(t *testing.T) {
+	testkit.Integration(t)
 	for name, c := range map[string]struct{ objects, size int }{"tiny": {4000, 1}, "small": {3000, 1 << 10}, "large": {100, 100 << 10}} {
 		t.Run(name, func(t *testing.T) {
 			body := strings.Repeat("x", c.size)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"klatch/internal/testkit"
 	"klatch/internal/value"
 )
 
@@ -62,6 +63,7 @@ func TestScriptsDoNotReachOtherTenants(t *testing.T) {
 }
 
 func TestShortCommandsCannotTakeMuchMemoryOrTime(t *testing.T) {
+	testkit.Integration(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))
 		c.expect("setrange big 1000000 x", ":1000001")

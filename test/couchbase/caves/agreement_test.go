@@ -10,6 +10,7 @@ import (
 
 	"github.com/couchbase/gocb/v2"
 
+	"klatch/internal/testkit"
 	"klatch/test/couchbase/caves"
 	"klatch/test/couchbase/cbnode"
 )
@@ -19,6 +20,7 @@ const maxWait = 20 * time.Second
 // TestAgreement runs the same script on our node and on gocaves, and compares the results. Our node could have the same
 // wrong assumptions as our driver. A server of another project would show them.
 func TestAgreement(t *testing.T) {
+	testkit.Integration(t)
 	node, err := cbnode.Start(cbnode.Options{})
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	lua "github.com/yuin/gopher-lua"
+
+	"klatch/internal/testkit"
 )
 
 func testPool() *Pool {
@@ -95,6 +97,7 @@ func TestScriptsLeaveNothingBehind(t *testing.T) {
 }
 
 func TestNoScriptNeedsMuchTimeOrMemory(t *testing.T) {
+	testkit.Integration(t)
 	p := testPool()
 	for _, text := range []string{
 		"while true do end",
