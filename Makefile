@@ -1,31 +1,44 @@
-# make alone lists the targets.
-SHELL := /bin/bash
-# What a pipe ends with must not hide that a test has failed.
+# "make" alone lists the targets. Only "make tools" installs anything; the others name what is missing.
+# Each target runs in .ci/run, or CONTRIBUTING.md says why not. A test checks this.
+SHELL := $(or $(shell command -v bash),/bin/sh)
+# The last command of a pipeline must not hide a failure.
 .SHELLFLAGS := -o pipefail -c
 .DEFAULT_GOAL := help
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+PREFIX ?= /usr/local
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.0
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@latest
-HELM := helm.sh/helm/v3/cmd/helm@v3.22.1
+
+export PATH := $(CURDIR)/bin/tools/bin:$(PATH):/usr/sbin:/sbin
+
+# Everything except the race-enabled tests uses the same build settings, so the dependencies are compiled once.
+GOENV := CGO_ENABLED=0 GOFLAGS="$$GOFLAGS -trimpath -buildvcs=false"
+GO := $(GOENV) go
+
+# $(call need,…) stops the target unless the programs are in PATH. An argument with a slash is a path that must exist.
+need = @missing=; for tool in $(1); do \
+		case $$tool in */*) test -e $$tool;; *) command -v $$tool >/dev/null;; esac || missing="$$missing $$tool"; \
+	done; test -z "$$missing" || { echo "make $@ needs:$$missing"; echo "To install them, run: make tools"; exit 1; }
+
+##@ Build and run
 
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: run
-run: build ## build, start three nodes with two balancers, and play blackjack on them in your browser
-	bin/klatch demo
+run: build ## start the demo: three nodes, load balancers, and a casino to play in your browser
+	@bin/klatch demo
 
 .PHONY: build
-build: ## build bin/klatch (PGO=cmd/klatch/release.pgo: optimised as in a release, which takes minutes)
-	CGO_ENABLED=0 go build -trimpath -buildvcs=false -pgo=$(or $(PGO),off) -ldflags "-s -w -X main.release=$(VERSION)" -o $(or $(BINARY),bin/klatch) ./cmd/klatch
+build: ## build bin/klatch (PGO=cmd/klatch/release.pgo optimizes it like a release)
+	@echo "Building $(or $(BINARY),bin/klatch). The first build downloads and compiles all dependencies: about 3 minutes on two cores. Later builds take seconds."
+	@$(GO) build -pgo=$(or $(PGO),off) -ldflags "-s -w -X main.release=$(VERSION)" -o $(or $(BINARY),bin/klatch) ./cmd/klatch
 
-PREFIX ?= /usr/local
-
-# sudo may not find Go, so it installs what the user has built. A configuration file that exists is kept.
+# Under sudo, Go may not be in PATH, so this installs what the user has built. An existing configuration file is kept.
 .PHONY: install
-install: $(if $(SUDO_USER),,build) ## install the program, manual pages, shell completion and systemd unit (PREFIX=/usr/local, DESTDIR=)
+install: $(if $(SUDO_USER),,build) ## install the binary, manual pages, shell completion and systemd unit (PREFIX, DESTDIR)
 	install -D bin/klatch $(DESTDIR)$(PREFIX)/bin/klatch
 	install -d $(addprefix $(DESTDIR)$(PREFIX)/share/,man/man1 bash-completion/completions zsh/site-functions fish/vendor_completions.d)
 	bin/klatch manual $(DESTDIR)$(PREFIX)/share/man/man1
@@ -36,199 +49,187 @@ install: $(if $(SUDO_USER),,build) ## install the program, manual pages, shell c
 	sed 's|/usr/bin/klatch|$(PREFIX)/bin/klatch|' deploy/package/klatch.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/klatch.service
 	test -e $(DESTDIR)/etc/klatch/klatch.yaml || install -D -m 644 deploy/package/klatch.yaml $(DESTDIR)/etc/klatch/klatch.yaml
 
-.PHONY: packages
-packages: ## make a .deb and an .rpm for this processor in bin/packages, list what is in them, and check the systemd unit
-	deploy/package/build.sh bin/packages linux/$(shell go env GOHOSTARCH)
-	dpkg-deb --info bin/packages/*.deb && dpkg-deb --contents bin/packages/*.deb
-	sed 's|/usr/bin/klatch|$(CURDIR)/bin/klatch|' deploy/package/klatch.service > bin/packages/klatch.service
-	systemd-analyze verify --man=no bin/packages/klatch.service
-	systemd-analyze security --offline=true --threshold=20 --no-pager bin/packages/klatch.service | tail -1
-	@rm bin/packages/klatch.service && ls -lh bin/packages
+.PHONY: clean
+clean: ## remove bin, including what make tools put there
+	rm -rf bin coverage.out
 
-.PHONY: release
-release: ## make archives and packages for Linux and macOS on amd64 and arm64 in bin/release, with checksums and bills of materials
-	PGO=cmd/klatch/release.pgo deploy/package/release.sh bin/release
+##@ Test with Go alone
 
-.PHONY: packages-test
-packages-test: ## install the .deb of make packages on a small Debian with systemd, upgrade it, remove it, and show what stays (as root)
-	timeout 10m deploy/package/test.sh bin/packages/*.deb
-
-# Else each process with the race detector, of which some tests start many, would sleep for a second before it exits.
-test: export GORACE = atexit_sleep_ms=0
 .PHONY: test
-test: databases ## run the tests of both modules with the race detector (installs PostgreSQL and PgBouncer by apt-get if missing)
-	go test -race -timeout 20m ./...
-	cd test/couchbase && GORACE="$$GORACE suppressions=$(CURDIR)/test/couchbase/gocb.race" go test -race -timeout 10m -parallel 4 ./...
+test: ## run the fast tests, and list what was skipped
+	@go run ./internal/testkit/runtests
 
-# The tests start these servers themselves, so the installation does not.
-.PHONY: databases
-databases:
-	@ls /usr/lib/postgresql/*/bin/initdb /usr/sbin/pgbouncer >/dev/null 2>&1 || \
-		{ $(call as-root,apt-get update -q) && $(call as-root,RUNLEVEL=1 apt-get install -qy --no-install-recommends postgresql pgbouncer); } || \
-		{ echo "The tests need PostgreSQL and PgBouncer. Run as root: apt-get install postgresql pgbouncer"; exit 1; }
+.PHONY: integration
+integration: ## run the tests that wait on real time, start many processes or write a lot of data
+	@go run ./internal/testkit/runtests -integration
 
-# How many clusters the end-to-end tests run at once. They mostly wait, so it may be more than there are processors.
+.PHONY: lint
+lint: ## run gofmt, go vet and staticcheck, and check that the injected bugs still apply
+	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
+	$(GO) vet ./...
+	$(GO) vet -tags clockoffset,nogossip ./internal/node
+	$(GO) vet -tags e2e,gossipcost,balancers ./test/...
+	$(GO) run $(STATICCHECK) -tags e2e ./...
+	cd test/couchbase && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./...
+	for module in redis caches deploy; do (cd test/$$module && $(GO) vet ./...) || exit 1; done
+	@for fault in internal/node/testdata/faults/*.patch; do git apply --check "$$fault" || \
+		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
+
+# The output is discarded, so it need not be optimized.
+.PHONY: cross
+cross: ## vet everything for macOS, and compile the library for Windows
+	GOOS=darwin GOARCH=arm64 $(GO) vet -gcflags='all=-N -l -dwarf=false' ./...
+	GOOS=windows GOARCH=amd64 $(GO) build -gcflags='all=-N -l -dwarf=false' . ./session/... ./store/... ./adapters/...
+
+.PHONY: fuzz
+fuzz: ## run each fuzz target (FUZZTIME=1m)
+	@for package in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
+		for target in $$(grep -h -o '^func Fuzz[A-Za-z0-9]*' $$package/*_test.go | cut -c6-); do \
+			go test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(or $(FUZZTIME),1m) $$package || exit 1; \
+		done; \
+	done
+
+.PHONY: vuln
+vuln: ## check the dependencies against the Go vulnerability database
+	$(GO) run $(GOVULNCHECK) ./...
+
+##@ Test with other programs (Linux; tests with network namespaces need root)
+
+.PHONY: tools
+tools: ## install what the targets below need, with apt-get, npm and micromamba (ALL=1: for the manual targets too)
+	test/tools.sh $(if $(ALL),all)
+
+# The number of clusters that the end-to-end tests run at once. They mostly wait, so it may exceed the number of CPUs.
 CLUSTERS ?= 4
+E2E = $(GO) test -tags e2e -count=1 -parallel $(CLUSTERS)
+
+# The programs that the end-to-end tests start.
+.PHONY: e2e-build
+e2e-build: build
+	$(GO) build -tags clockoffset -o bin/klatch-clockoffset ./cmd/klatch
+	cd test/couchbase && $(GO) build -o ../../bin/ ./cmd/...
+	mkdir -p bin/redis-apps && cp test/redis/apps/express.mjs bin/redis-apps
+	cd test/redis && $(GO) build -o ../../bin/redis-apps/ ./apps
+
+.PHONY: e2e
+e2e: e2e-build ## test real clusters on SQLite and the Couchbase test server (RUN=TestAttack ARGS=-long: one test, for longer)
+	$(call need,haproxy curl nft ip chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
+ifdef RUN
+	$(E2E) -timeout 60m -run '$(RUN)' -v ./test/e2e -args $(ARGS)
+else
+	$(E2E) -timeout 15m ./test/e2e/...
+	$(E2E) -timeout 15m -run 'S[0-9]+|Agree|HAProxy|Sticky|Operations' -skip TestChaos ./test/e2e -args -couchbase
+endif
+
+# Debian has no Traefik and no Envoy. If they are in PATH, add them: BALANCERS="traefik envoy".
+BALANCERS ?= haproxy nginx caddy
+
+.PHONY: balancers
+balancers: e2e-build ## kill a node behind each load balancer, sticky and non-sticky (BALANCERS="haproxy nginx caddy")
+	$(call need,$(BALANCERS))
+	$(GO) test -tags e2e,balancers -count=1 -timeout 15m -run "^TestBalancers$$/($$(echo $(BALANCERS) | tr ' ' '|'))" -v ./test/e2e
 
 .PHONY: openapi
-openapi: build ## check docs/openapi.yaml, and use a client that is generated from it on a real node (needs Node.js)
-	@test -d bin/openapi/node_modules/openapi-fetch || npm install --silent --no-audit --no-fund --ignore-scripts --prefix bin/openapi \
-		@redocly/cli@2.83.0 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
+openapi: build ## lint docs/openapi.yaml, and run a client generated from it against a node
+	$(call need,node bin/openapi/node_modules)
 	cp test/openapi/client.mts bin/openapi
 	cd bin/openapi/node_modules/.bin && ./redocly lint --format stylish --skip-rule operation-4xx-response $(CURDIR)/docs/openapi.yaml && \
 		./openapi-typescript $(CURDIR)/docs/openapi.yaml -o ../../schema.d.ts && \
 		./tsc --strict --skipLibCheck --module nodenext --target es2022 ../../client.mts
 	node test/openapi/run.mjs bin/klatch bin/openapi/client.mjs
 
-.PHONY: e2e
-e2e: e2e-tools redis-apps-tools redis-suites-tools openapi ## run the end-to-end tests: real processes, HAProxy, Prometheus, curl and Chromium (installed by apt-get if missing)
-	go test -tags e2e -count=1 -timeout 15m -parallel $(CLUSTERS) ./test/e2e/...
-	go test -tags e2e -count=1 -timeout 15m -parallel $(CLUSTERS) -run 'S[0-9]+|Agree|HAProxy|Sticky|Operations' -skip TestChaos ./test/e2e -args -couchbase
-	test/redis/suites.sh string incr hash expire multi phpredis || test $$? = 75 # there is no mirror with sources
+.PHONY: conformance
+conformance: build ## run the public test suite for HTTP caches on one node and on three: docs/conformance.md
+	$(call need,node bin/conformance/node_modules)
+	@for run in 1 '1 --cache.share-cookies --cache.error-ttl 1h' 3; do \
+		node --no-warnings test/conformance/run.mjs bin/conformance/node_modules/http-cache-tests bin/klatch $$run || exit 1; \
+	done
+
+.PHONY: redis-suites
+redis-suites: build ## run the test suites of Redis and its client libraries against a node (SUITES="hash multi"): docs/redis.md
+	$(call need,tclsh php)
+	@test/redis/suites.sh $(SUITES)
+
+.PHONY: redis-diff
+redis-diff: build ## send random commands to klatch and to Redis, and compare the replies (COMMANDS=1000000, SEED)
+	$(call need,redis-server)
+	$(E2E) -timeout 120m -run '^TestKlatchAnswersAsRedis$$' -v ./test/e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
 
 # The release from which make chaos upgrades a cluster.
 OLD ?= $(shell git describe --tags --abbrev=0 2>/dev/null || echo HEAD~50)
 
 .PHONY: chaos
-chaos: e2e-tools ## let faults loose for long (RUNS=1000 seeds): in memory, planted ones, between network namespaces (as root)
-	go test -count=1 -timeout 60m -run '^Test(Chaos|StampsUnderFaults)$$' -v ./internal/node ./internal/document -chaos.runs $(or $(RUNS),1000) | grep -v '^ *\(---\|===\)'
-	internal/node/chaos-faults.sh
-	rm -rf bin/old && mkdir -p bin/old && git archive $(OLD) | tar -x -C bin/old && (cd bin/old && CGO_ENABLED=0 go build -trimpath -o ../klatch-old ./cmd/klatch) && rm -rf bin/old
-	go test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./test/e2e -args -long -old $(CURDIR)/bin/klatch-old
+chaos: e2e-build ## run the chaos tests for long (RUNS=1000 seeds), with injected bugs and an upgrade from an OLD release
+	$(call need,haproxy nft ip)
+	$(GO) test -count=1 -timeout 60m -run '^Test(Chaos|StampsUnderFaults)$$' -v ./internal/node ./internal/document -chaos.runs $(or $(RUNS),1000) | grep -v '^ *\(---\|===\)'
+	$(GOENV) internal/node/chaos-faults.sh
+	rm -rf bin/old && mkdir -p bin/old && git archive $(OLD) | tar -x -C bin/old && (cd bin/old && $(GO) build -o ../klatch-old ./cmd/klatch) && rm -rf bin/old
+	$(GO) test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./test/e2e -args -long -old $(CURDIR)/bin/klatch-old
+
+# Where make soak and make scaling put their charts.
+CHARTS ?= docs
 
 .PHONY: soak
-soak: e2e-tools gnuplot ## let random faults happen to a loaded cluster (SOAK=1h), and draw what it needed: docs/soak.svg (installs gnuplot)
-	go test -tags e2e -count=1 -timeout 180m -run '^TestSoak$$' -v ./test/e2e -args -soak $(or $(SOAK),1h)
-	gnuplot test/e2e/soak.gnuplot
+soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h), and chart its resource use: docs/soak.svg
+	$(call need,haproxy nft ip gnuplot)
+	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./test/e2e -args -soak $(or $(SOAK),1h)
+	gnuplot -e 'chart = "$(CHARTS)/soak.svg"' test/e2e/soak.gnuplot
 
-.PHONY: attack
-attack: e2e-tools ## attack three nodes behind HAProxy from outside, as strangers would, for longer than make e2e does
-	go test -tags e2e -count=1 -timeout 30m -run '^TestAttack$$' -v ./test/e2e -args -long
-
-.PHONY: scaling
-scaling: gnuplot ## simulate clusters of 3 to 100 nodes in virtual time: the table and the curves of docs/scaling.md (a quarter of an hour)
-	@mkdir -p bin
-	go test -count=1 -timeout 180m -run '^TestScaling$$' -v ./internal/netsim -scaling.table $(CURDIR)/bin/scaling.md \
-		-scaling.nodes $(or $(NODES),3$(comma)10$(comma)20$(comma)50$(comma)100) -scaling.rates 0,100,1000,10000
-	gnuplot internal/netsim/scaling.gnuplot
-
-.PHONY: gnuplot
-gnuplot:
-	@command -v gnuplot >/dev/null || { $(call as-root,apt-get update -q) && $(call as-root,apt-get install -qy gnuplot-nox); }
-
-.PHONY: propagation
-propagation: ## measure the news on loopback: delays to 2, 9 and 29 peers with and without loss, processor time
-	go test -count=1 -timeout 30m -run '^$$' -bench 'Propagation|NewsCost' -benchtime 200x ./cluster
-
-.PHONY: gossip-cost
-gossip-cost: e2e-tools ## measure what gossip costs three nodes: pairs of runs with and without it (PAIRS=60)
-	CGO_ENABLED=0 go build -trimpath -tags nogossip -o bin/klatch-nogossip ./cmd/klatch
-	go test -tags e2e,gossipcost -count=1 -timeout 60m -run '^TestGossipCost$$' -v ./test/e2e -pairs $(or $(PAIRS),60)
-
-comma := ,
-
-.PHONY: e2e-tools
-e2e-tools: build pouchdb
-	@for tool in haproxy curl nft ip chromium prometheus; do command -v $$tool >/dev/null || missing=1; done; test -z "$$missing" || \
-		{ $(call as-root,apt-get update -q) && $(call as-root,RUNLEVEL=1 apt-get install -qy haproxy curl nftables iproute2 chromium prometheus); }
-	cd test/couchbase && go build -o ../../bin/ ./cmd/...
-	go build -tags clockoffset -o bin/klatch-clockoffset ./cmd/klatch
-
-# A server with the interface of CouchDB, for Node.js 20.
-.PHONY: pouchdb
-pouchdb:
-	@test -d bin/pouchdb/node_modules/pouchdb-server || \
-		npm install --silent --no-audit --no-fund --ignore-scripts --prefix bin/pouchdb pouchdb-server@4
-
-as-root = $(if $(filter 0,$(shell id -u)),,sudo )env DEBIAN_FRONTEND=noninteractive $(1)
-
-.PHONY: secrets
-secrets: ## make the secrets of docker-compose.yml in deploy/secrets; what is there is kept
-	@deploy/secrets.sh
-
-.PHONY: kubernetes
-kubernetes: ## make deploy/kubernetes/klatch.yaml from the Helm chart, for those who use kubectl alone
-	@mkdir -p deploy/kubernetes
-	{ echo "# Made from deploy/helm/klatch by: make kubernetes. docs/kubernetes.md says how to use it."; \
-		go run $(HELM) template klatch deploy/helm/klatch --set secret=klatch | grep -v '^# Source: '; } > $(or $(MANIFESTS),deploy/kubernetes/klatch.yaml)
-
-.PHONY: deploy-check
-deploy-check: ## check compose file, image, HAProxy, Prometheus, scripts, without Docker (tools by apt-get)
-	deploy/check.sh
-
-# Debian has no Traefik and no Envoy. If they are in your PATH, add them: BALANCERS="traefik envoy".
-BALANCERS ?= haproxy nginx caddy
-
-.PHONY: balancers
-balancers: e2e-tools ## kill a node behind each load balancer, sticky and not (BALANCERS="haproxy nginx caddy", which it installs by apt-get)
-	@PATH=$$PATH:/usr/sbin command -v nginx >/dev/null && command -v caddy >/dev/null || \
-		{ $(call as-root,apt-get update -q) && $(call as-root,RUNLEVEL=1 apt-get install -qy --no-install-recommends nginx-light caddy); }
-	PATH=$$PATH:/usr/sbin go test -tags e2e,balancers -count=1 -timeout 15m -run "^TestBalancers$$/($$(tr ' ' '|' <<<'$(strip $(BALANCERS))'))" -v ./test/e2e
-
-.PHONY: sizes
-sizes: build ## measure memory, disk and network for sessions (STORE=cluster or sqlite, SESSIONS=10000; as root): docs/operations.md
-	@for tool in ab curl nft ip; do command -v $$tool >/dev/null || missing=1; done; test -z "$$missing" || \
-		{ $(call as-root,apt-get update -q) && $(call as-root,apt-get install -qy apache2-utils curl nftables iproute2); }
-	timeout 30m deploy/sizes.sh $(or $(STORE),cluster) $(or $(SESSIONS),10000)
-
-.PHONY: lint
-lint: ## check form, vet, staticcheck, and that the planted faults still fit the code
-	@test -z "$$(gofmt -l .)" || { echo "gofmt would change:"; gofmt -l .; exit 1; }
-	go vet ./...
-	go vet -tags e2e ./test/e2e/...
-	go vet -tags clockoffset,nogossip ./internal/node
-	go vet -tags e2e,gossipcost,balancers ./test/e2e/...
-	go run $(STATICCHECK) -tags e2e ./...
-	cd test/couchbase && go vet ./... && go run $(STATICCHECK) ./...
-	cd test/redis && go vet ./...
-	@for fault in internal/node/testdata/faults/*.patch; do git apply --check "$$fault" || \
-		{ echo "$$fault no longer applies: plant the same fault in the new code, and save it with git diff"; exit 1; }; done
-
-.PHONY: vuln
-vuln: ## look for known vulnerabilities (needs the Go vulnerability database)
-	go run $(GOVULNCHECK) ./...
+##@ Measure (docs/measurements.md has the results)
 
 .PHONY: bench
-bench: ## run the benchmarks
-	go test -run '^$$' -bench . -benchtime 3s ./...
+bench: ## run the Go benchmarks (BENCH=regexp, BENCHTIME=3s)
+	$(GO) test -timeout 60m -run '^$$' -bench '$(or $(BENCH),.)' -benchtime $(or $(BENCHTIME),3s) \
+		$$(grep -rl --include='*_test.go' --exclude-dir=test --exclude-dir=bin '^func Benchmark' . | xargs -n1 dirname | sort -u)
 
 .PHONY: speed
-speed: build speed-tools ## measure hits beside nginx, and reads and saves of sessions (BEFORE=another build to compare with): docs/measurements.md
+speed: build ## measure cache hits against nginx, and session reads and writes (BEFORE=another binary, ROUNDS=15)
+	$(call need,nginx wrk curl)
 	@timeout 20m test/speed.sh $(BEFORE) bin/klatch
 
-# The name is not default.pgo, because then each build and test of the program would compile all libraries once more.
-.PHONY: profile
-profile: build speed-tools ## record cmd/klatch/release.pgo, the profile by which the compiler optimises releases
-	dir=$$(mktemp -d) && cp bin/klatch $$dir && PROFILES=$$dir timeout 20m test/speed.sh $$dir/klatch && \
-		go tool pprof -proto $$dir/*.pprof > cmd/klatch/release.pgo && rm -r $$dir
+.PHONY: compare-redis
+compare-redis: ## compare sessions on klatch and on Redis, from Go and Node.js
+	$(call need,redis-server wrk node test/redis/node_modules)
+	@cd test/redis && $(GO) run . $(ARGS)
 
-.PHONY: speed-tools
-speed-tools:
-	@for tool in nginx wrk curl; do PATH=$$PATH:/usr/sbin command -v $$tool >/dev/null || missing=1; done; test -z "$$missing" || \
-		{ $(call as-root,apt-get update -q) && $(call as-root,RUNLEVEL=1 apt-get install -qy --no-install-recommends nginx-light wrk curl); }
+.PHONY: compare-stores
+compare-stores: ## compare sessions on each store, and with scs on Redis
+	$(call need,redis-server)
+	@cd test/redis && $(GO) run . $(ARGS) stores
+
+.PHONY: compare-caches
+compare-caches: ## compare klatch.NewCache with otter, ristretto, groupcache, Olric and Redis
+	$(call need,redis-server)
+	@cd test/caches && $(GO) run . $(ARGS)
 
 .PHONY: situations
-situations: build ## measure sessions on memory, SQLite and a Couchbase test server : docs/measurements.md
-	cd test/couchbase && go build -o ../../bin/ ./cmd/cbserver
+situations: e2e-build ## measure sessions on memory, SQLite and the Couchbase test server (ARGS for klatch bench sessions)
 	@internal/bench/sessions/situations.sh $(ARGS)
 
-.PHONY: peers
-peers: ## install the caches that klatch bench cache compares with (by apt-get, without starting them)
-	@for program in nginx varnishd traffic_server; do PATH=$$PATH:/usr/sbin command -v $$program >/dev/null || missing=1; done; test -z "$$missing" || \
-		{ $(call as-root,apt-get update -q) && $(call as-root,RUNLEVEL=1 apt-get install -qy --no-install-recommends nginx-light varnish trafficserver); }
+.PHONY: gossip-cost
+gossip-cost: e2e-build ## measure the throughput of three nodes with and without gossip (PAIRS=60)
+	$(GO) build -tags nogossip -o bin/klatch-nogossip ./cmd/klatch
+	$(GO) test -tags e2e,gossipcost -count=1 -timeout 60m -run '^TestGossipCost$$' -v ./test/e2e -pairs $(or $(PAIRS),60)
 
-.PHONY: bench-cache
-bench-cache: build peers ## compare klatch with nginx, Varnish and Traffic Server (ARGS="-o csv"): docs/measurements.md
-	@bin/klatch bench cache $(ARGS)
+NODES ?= 3,10,20,50,100
 
-.PHONY: bench-proxy
-bench-proxy: build pouchdb ## measure proxies that gossip against one alone (ARGS="-o csv"): docs/measurements.md
-	@bin/klatch bench proxy $(ARGS)
+.PHONY: scaling
+scaling: ## simulate clusters in virtual time (NODES=3,10,20,50,100; 15 minutes): docs/scaling.md
+	$(call need,gnuplot)
+	@mkdir -p bin
+	$(GO) test -count=1 -timeout 180m -run '^TestScaling$$' -v ./internal/netsim -scaling.table $(CURDIR)/bin/scaling.md \
+		-scaling.nodes $(NODES) -scaling.rates 0,100,1000,10000
+	gnuplot -e 'chart = "$(CHARTS)/scaling.svg"' internal/netsim/scaling.gnuplot
 
-# Each tool has a limit of time, 47 minutes in all. A tool with errors does not keep the others from running.
+.PHONY: sizes
+sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, SESSIONS=10000; as root): docs/operations.md
+	$(call need,ab curl nft ip)
+	timeout 30m deploy/sizes.sh $(or $(STORE),cluster) $(or $(SESSIONS),10000)
+
+# Each load generator has a time limit, 47 minutes in all. One that fails does not keep the others from running.
 .PHONY: reports
-reports: build peers pouchdb ## measure with all load tools, and write web pages with charts to docs/reports (three quarters of an hour)
-	cd test/couchbase && go build -o ../../bin/ ./cmd/cbserver
+reports: e2e-build ## run all load generators, and write pages with charts to docs/reports (45 minutes; make tools ALL=1)
+	$(call need,nginx varnishd traffic_server bin/pouchdb/node_modules)
 	@mkdir -p docs/reports; failed=0; run() { timeout "$$1" "$${@:3}" --report "docs/reports/$$2.html" >/dev/null || failed=1; }; \
 		run 12m sessions internal/bench/sessions/situations.sh; \
 		run 8m cache bin/klatch bench cache; \
@@ -238,67 +239,46 @@ reports: build peers pouchdb ## measure with all load tools, and write web pages
 		run 9m house-crash bin/klatch bench house --crash; \
 		exit $$failed
 
-.PHONY: compare-redis
-compare-redis: ## compare sessions on klatch with sessions on Redis, in Go and in Node.js (installs Redis and wrk by apt-get)
-	@for tool in redis-server wrk; do command -v $$tool >/dev/null || missing=1; done; test -z "$$missing" || \
-		{ $(call as-root,apt-get update -q) && $(call as-root,apt-get install -qy redis-server wrk); }
-	@npm install --silent --no-audit --no-fund --no-package-lock --ignore-scripts --prefix test/redis
-	@cd test/redis && go run .
+##@ Package and deploy
 
-.PHONY: compare-caches
-compare-caches: ## compare klatch.NewCache with otter, ristretto, groupcache, Olric and Redis: docs/measurements.md (installs Redis by apt-get)
-	@command -v redis-server >/dev/null || { $(call as-root,apt-get update -q) && $(call as-root,apt-get install -qy redis-server); }
-	@cd test/caches && go run .
+.PHONY: deploy-check
+deploy-check: build ## check the image, Compose files, Helm chart and alert rules without a Docker engine
+	$(GOENV) deploy/check.sh
 
-.PHONY: redis-suites
-redis-suites: build redis-suites-tools ## run the tests of Redis, phpredis, Django and Go libraries on one node (SUITES="hash multi"), and print a table: docs/redis.md
-	@test/redis/suites.sh $(SUITES)
+.PHONY: compose-test
+compose-test: ## test docker compose up with a Docker engine; prints NOT TESTED if there is none
+	@deploy/compose-test.sh
 
-.PHONY: redis-suites-tools
-redis-suites-tools:
-	@command -v dpkg-source >/dev/null && command -v tclsh >/dev/null && php -m | grep -q redis && /usr/bin/python3 -c 'import redis, asgiref, sqlparse, pytz' 2>/dev/null || \
-		{ $(call as-root,apt-get update -q) && $(call as-root,apt-get install -qy --no-install-recommends \
-			dpkg-dev tcl php-cli php-redis python3-redis python3-asgiref python3-sqlparse python3-tz); }
+.PHONY: kubernetes
+kubernetes: ## generate deploy/kubernetes/klatch.yaml from the Helm chart
+	$(call need,helm)
+	manifests=$$(deploy/kubernetes/generate.sh) && printf '%s\n' "$$manifests" > deploy/kubernetes/klatch.yaml
 
-.PHONY: redis-diff
-redis-diff: build redis-apps-tools ## send a million random commands to klatch and to Redis, and compare the answers (COMMANDS=1000000)
-	go test -tags e2e -count=1 -timeout 120m -run '^TestKlatchAnswersAsRedis$$' -v ./test/e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $$(date +%s%N)
+.PHONY: packages
+packages: ## build a .deb and an .rpm for this architecture in bin/packages, and check the systemd unit
+	$(call need,dpkg-deb systemd-analyze)
+	$(GOENV) deploy/package/build.sh bin/packages linux/$(shell go env GOHOSTARCH)
+	dpkg-deb --info bin/packages/*.deb && dpkg-deb --contents bin/packages/*.deb
+	sed 's|/usr/bin/klatch|$(CURDIR)/bin/klatch|' deploy/package/klatch.service > bin/packages/klatch.service
+	systemd-analyze verify --man=no bin/packages/klatch.service
+	systemd-analyze security --offline=true --threshold=20 --no-pager bin/packages/klatch.service | tail -1
+	@rm bin/packages/klatch.service && ls -lh bin/packages
 
-.PHONY: compare-stores
-compare-stores: databases ## measure sessions on each store of klatch, and with scs on Redis: docs/measurements.md (installs both by apt-get)
-	@command -v redis-server >/dev/null || { $(call as-root,apt-get update -q) && $(call as-root,apt-get install -qy redis-server); }
-	@cd test/redis && go run . stores
+.PHONY: packages-test
+packages-test: ## install, upgrade and remove the .deb on a minimal Debian with systemd (as root; make tools ALL=1)
+	timeout 10m deploy/package/test.sh bin/packages/*.deb
 
-.PHONY: redis-apps
-redis-apps: e2e-tools redis-apps-tools ## run applications made for Redis on klatch and on Redis, and print what they lost: docs/redis.md
-	go test -tags e2e -count=1 -timeout 10m -run '^TestApplicationsForRedis' -v ./test/e2e -args -long
+.PHONY: release
+release: ## build archives and packages for Linux and macOS in bin/release, with checksums and SBOMs
+	$(call need,jq)
+	PGO=cmd/klatch/release.pgo deploy/package/release.sh bin/release
 
-.PHONY: redis-apps-tools
-redis-apps-tools:
-	@command -v redis-server >/dev/null && php -m | grep -q redis && /usr/bin/python3 -c 'import django_redis, flask_session' 2>/dev/null && \
-		/usr/bin/ruby -r redis-rack -r webrick -e '' 2>/dev/null || \
-		{ $(call as-root,apt-get update -q) && $(call as-root,RUNLEVEL=1 apt-get install -qy --no-install-recommends \
-			redis-server php-cli php-redis python3-django python3-django-redis python3-flask-session ruby ruby-redis-rack ruby-webrick); }
-	@mkdir -p bin/redis-apps
-	cp test/redis/apps/{package.json,express.mjs} bin/redis-apps
-	npm install --silent --no-audit --no-fund --no-package-lock --ignore-scripts --legacy-peer-deps --prefix bin/redis-apps
-	cd test/redis && go build -o ../../bin/redis-apps/ ./apps
-
-.PHONY: conformance
-conformance: build ## run the public tests for HTTP caches on one node and on three (needs Node.js and the npm registry): docs/conformance.md
-	@mkdir -p bin/conformance
-	npm install --silent --no-save --no-audit --no-fund --ignore-scripts --prefix bin/conformance http-cache-tests@0.4.5
-	@for run in 1 '1 --cache.share-cookies --cache.error-ttl 1h' 3; do \
-		node --no-warnings test/conformance/run.mjs bin/conformance/node_modules/http-cache-tests bin/klatch $$run || exit 1; \
-	done
-
-.PHONY: fuzz
-fuzz: ## run each fuzz target for a minute (FUZZTIME=1m)
-	@for package in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
-		for target in $$(grep -h -o '^func Fuzz[A-Za-z0-9]*' $$package/*_test.go | cut -c6-); do \
-			go test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(or $(FUZZTIME),1m) $$package || exit 1; \
-		done; \
-	done
+# The name is not default.pgo, because then each build and test of the binary would compile all dependencies again.
+.PHONY: profile
+profile: build ## record cmd/klatch/release.pgo, the CPU profile that optimizes releases
+	$(call need,nginx wrk curl)
+	dir=$$(mktemp -d) && cp bin/klatch $$dir && PROFILES=$$dir timeout 20m test/speed.sh $$dir/klatch && \
+		go tool pprof -proto $$dir/*.pprof > cmd/klatch/release.pgo && rm -r $$dir
 
 # The argument hides the shell's own PATH. Comments and documents name packages too, so all text files are searched.
 .PHONY: module
@@ -309,7 +289,3 @@ module: ## rename the Go module before you publish it: make module PATH=example.
 		s{^(import |module |require |replace )?(\s*"?)klatch(?="?$$| v0| =>)}{$$1$$2$$ENV{NEW}}; \
 		s{^go mod edit -require=klatch@v0.*}{go get $$ENV{NEW}}; \
 		s{^klatch has no public address yet.*? In an empty folder beside this one:}{In an empty folder:}'
-
-.PHONY: clean
-clean: ## remove what was built
-	rm -rf bin coverage.out

@@ -87,7 +87,7 @@ func newBenchCache() *cobra.Command {
 		Long: `Starts caches on loopback, one after the other, in front of an origin of its own, and measures them with the same
 requests: throughput, response time, hit ratios, processor time, memory and disk. About a minute per cache.
 
-Caches: klatch, nginx, varnish, trafficserver; make peers installs the others.
+Caches: klatch, nginx, varnish, trafficserver; make tools ALL=1 installs the others.
 Workloads: best-effort, html, image, download, mixed; besides, 1k and 64k are answers of one size, to compare hits alone.`,
 		Example: `  klatch bench cache
   klatch bench cache --cache klatch,nginx --workload html,image -o csv
@@ -126,7 +126,7 @@ func newBenchProxy() *cobra.Command {
 		Long: `Starts a database with the interface of CouchDB, one caching proxy and three that gossip, on loopback, and measures what
 they cost a client, how soon a change at the origin reaches three devices of a user, and how they do under load. Some minutes.
 
-make bench-proxy installs the database, which needs Node.js, beside the klatch binary.`,
+make tools installs the database, which needs Node.js, beside the klatch binary.`,
 		Example: "  klatch bench proxy\n  klatch bench proxy --clients 10,100 --requests 1000 -o csv",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -5,7 +5,6 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 export LC_ALL=C
 
-command -v jq >/dev/null || { echo "A release needs jq. Run as root: apt-get install jq" >&2; exit 1; }
 [ -z "$(git status --porcelain)" ] || { echo "Commit your changes first, so that others can build the same release." >&2; exit 1; }
 : "${VERSION:=$(git describe --tags --always)}"
 export VERSION

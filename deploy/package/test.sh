@@ -6,15 +6,7 @@ cd "$(dirname "$0")/../.."
 package=$(realpath "$1")
 base=$PWD/bin/debian
 
-if [ ! -e "$base/done" ]; then
-	command -v debootstrap >/dev/null || { apt-get update -q && apt-get install -qy --no-install-recommends debootstrap; }
-	rm -rf "$base"
-	# shellcheck disable=SC2016 # apt-get replaces it
-	mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | head -1)
-	debootstrap --variant=minbase --include=systemd-sysv bookworm "$base" "$mirror" >/dev/null
-	umount "$base/proc" 2>/dev/null || true
-	touch "$base/done"
-fi
+[ -e "$base/done" ] || { echo "The minimal Debian in bin/debian is missing. To install it, run: make tools ALL=1" >&2; exit 1; }
 
 work=$(mktemp -d)
 system=

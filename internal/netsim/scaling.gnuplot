@@ -1,6 +1,6 @@
 # Draws bin/scaling.md, which TestScaling writes, to docs/scaling.svg. docs/scaling.md explains the processor time.
 set terminal svg size 960,720 background "white" font "sans-serif,13"
-set output "docs/scaling.svg"
+set output chart
 set multiplot layout 2,2
 set xlabel "nodes"
 set xrange [0:*]

@@ -19,8 +19,8 @@ import (
 )
 
 // TestAttack attacks three nodes from outside, through HAProxy with the shipped configuration and directly at the
-// nodes' ports. Each attack succeeded against an earlier version, or is similar to an attack that did. make attack runs
-// only this test, with more repetitions.
+// nodes' ports. Each attack succeeded against an earlier version, or is similar to an attack that did. The flag -long
+// adds repetitions.
 func TestAttack(t *testing.T) {
 	t.Parallel()
 	s := startSite(t)

@@ -1,3 +1,3 @@
 // Package e2e tests whole clusters with real processes: nodes, balancers and clients. Run the tests with make e2e,
-// which first builds the binaries and installs HAProxy.
+// which first builds the binaries. "make tools" installs HAProxy and the other programs.
 package e2e

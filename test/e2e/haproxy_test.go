@@ -55,7 +55,7 @@ func (balancer haproxy) run(t *testing.T, start func(*exec.Cmd) error, env ...st
 	var log bytes.Buffer
 	process.Stdout, process.Stderr = &log, &log
 	if err := start(process); err != nil {
-		t.Fatalf("%v (make e2e installs HAProxy)", err)
+		t.Fatalf("%v (make tools installs HAProxy)", err)
 	}
 	t.Cleanup(func() {
 		_ = process.Process.Signal(syscall.SIGTERM)

@@ -28,7 +28,7 @@ func openBrowser(t *testing.T) (visit func(url string) player) {
 	browser, stop := chromedp.NewContext(t.Context(), options)
 	t.Cleanup(stop)
 	if err := chromedp.Do(browser); err != nil {
-		t.Fatalf("start Chromium, which make e2e-tools installs: %v", err)
+		t.Fatalf("start Chromium, which make tools installs: %v", err)
 	}
 	return func(url string) player {
 		tab, stop := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())

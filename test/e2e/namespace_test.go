@@ -62,7 +62,7 @@ func newNamespace(t *testing.T, suffix string) *namespace {
 	name := fmt.Sprintf("%s%d-%s", namespacePrefix, os.Getpid(), suffix)
 	if out, err := exec.Command("ip", "netns", "add", name).CombinedOutput(); err != nil {
 		if errors.Is(err, exec.ErrNotFound) {
-			t.Fatal("the command ip is missing: make e2e installs it")
+			t.Fatal("the command ip is missing: make tools installs it")
 		}
 		if strings.Contains(string(out), "not permitted") || strings.Contains(string(out), "Permission denied") {
 			testkit.Unavailable(t, "network namespaces are not permitted; run as root")
@@ -121,7 +121,7 @@ func (n *namespace) command(t *testing.T, text, name string, args ...string) str
 		return err
 	})
 	if err != nil {
-		t.Fatalf("%s %s in %s (make e2e installs what is needed): %v\n%s%s", name, strings.Join(args, " "), n.name, err, text, out)
+		t.Fatalf("%s %s in %s (make tools installs what is needed): %v\n%s%s", name, strings.Join(args, " "), n.name, err, text, out)
 	}
 	return string(out)
 }

@@ -41,7 +41,7 @@ func startPrometheus(t *testing.T, targets map[string][]string, flags ...string)
 	t.Helper()
 	program, err := exec.LookPath("prometheus")
 	if err != nil {
-		t.Fatal("run make e2e, which installs Prometheus: ", err)
+		t.Fatal("run make tools, which installs Prometheus: ", err)
 	}
 	rules, err := os.ReadFile("../../deploy/prometheus/alerts.yml")
 	if err != nil {

@@ -79,7 +79,7 @@ func startProgram(t *testing.T, address string, env []string, command ...string)
 	var log bytes.Buffer
 	process.Stdout, process.Stderr = &log, &log
 	if err := process.Start(); err != nil {
-		t.Fatalf("%v (make redis-apps-tools installs it)", err)
+		t.Fatalf("%v (make tools installs it)", err)
 	}
 	t.Cleanup(func() {
 		_ = syscall.Kill(-process.Process.Pid, syscall.SIGKILL)

@@ -1,7 +1,7 @@
 # Draws bin/soak.csv, which TestSoak writes, to docs/soak.svg.
 set datafile separator ","
 set terminal svg size 900,900 background "white" font "sans-serif,13"
-set output "docs/soak.svg"
+set output chart
 set multiplot layout 4,1 title "Three nodes under load, with a random fault every few seconds"
 set key outside right
 set lmargin 9

@@ -1,29 +1,25 @@
 #!/bin/bash
 # Runs the tests of Redis and of libraries for Redis against one klatch node: suites.sh [SUITE...]. It prints a table, and exits 1 if a
-# test fails that is not in suites.txt, or if a test in suites.txt passes. It exits 75 if it cannot fetch the tests.
+# test fails that is not in suites.txt, or if a test in suites.txt passes.
 # Each suite has a limit of time. The logs are in bin/redis-suites.
 set -u
 cd "$(dirname "$0")/../.."
 klatch=$PWD/bin/klatch dir=$PWD/bin/redis-suites list=$PWD/test/redis/suites.txt port=${PORT:-27380}
-mkdir -p "$dir/lists/partial" && cd "$dir" || exit 1
+mkdir -p "$dir" && cd "$dir" || exit 1
 
 redis='string incr hash bitops expire keyspace multi scan protocol scripting quit other'
 modules='github.com/alexedwards/scs/redisstore@v0.0.0-20251002162104-209de6e426de github.com/boj/redistore@v1.4.1 github.com/bsm/redislock@v0.9.4'
 [ $# -gt 0 ] || set -- $redis phpredis django redisstore redistore redislock
 
-# fetch unpacks the source of a Debian package. It uses lists of its own, so the installation stays as it is.
-fetch() { # PACKAGE RELEASE
-	ls -d "$1"/* >/dev/null 2>&1 && return
-	sed "/^\$/,\$d; s/^Types:.*/Types: deb-src/; s/^Suites:.*/Suites: $2/" /etc/apt/sources.list.d/debian.sources >"$2.sources"
-	local options=(-o "Dir::Etc::sourcelist=$dir/$2.sources" -o Dir::Etc::sourceparts=/dev/null -o "Dir::State::lists=$dir/lists")
-	apt-get "${options[@]}" update -q >/dev/null && apt-get "${options[@]}" source -q --download-only "$1" >/dev/null 2>&1 &&
-		dpkg-source -x "$1"_*.dsc "$1" >/dev/null 2>&1 || { echo "These tests did not run: apt-get cannot fetch the source of $1." >&2; exit 75; }
+# require exits unless make tools has unpacked the source of a Debian package here.
+require() { # PACKAGE
+	[ -d "$1" ] || { echo "The source of $1 is missing. To fetch it, run: make tools ALL=1" >&2; exit 1; }
 }
 
 # Each function below runs a suite, and prints a line for each test: ok, err or skip, and its name.
 
 run_redis() { # SUITE
-	fetch redis bookworm
+	require redis
 	# The test program calls FUNCTION FLUSH before each file, and stops if the server does not know it. CONFIG SET mostly chooses how
 	# Redis keeps a value in memory, which makes no difference here.
 	sed -i 's/^    r function flush$/    catch {r function flush}/; s/^\( *\)r config set \$param \$val$/\1catch {r config set $param $val}/' redis/tests/support/server.tcl
@@ -40,7 +36,7 @@ run_redis() { # SUITE
 }
 
 run_phpredis() {
-	fetch php-redis bookworm
+	require php-redis
 	(cd php-redis/redis-5*/tests && sed -i 's/^error_reporting(.*/error_reporting(E_ALL \& ~E_DEPRECATED);/' TestRedis.php &&
 		TEST_PHP_ARGS='-d display_errors=0' timeout 300 php -d error_reporting=0 TestRedis.php --nocolors --class Redis --host 127.0.0.1 --port "$port" --test testSession_) >phpredis.log 2>&1
 	sed -n 's/^\(test[A-Za-z_]*\) *\[PASSED\]/ok \1/p; s/^\(test[A-Za-z_]*\) *\[FAILED\]/err \1/p; s/^\(test[A-Za-z_]*\) *\[SKIPPED\]/skip \1/p' phpredis.log
@@ -48,7 +44,7 @@ run_phpredis() {
 }
 
 run_django() {
-	fetch python-django trixie
+	require python-django
 	cat >klatch_settings.py <<-END
 		from test_sqlite import *
 		CACHES = {"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": "redis://127.0.0.1:$port"}}

@@ -11,8 +11,7 @@ import (
 	"strings"
 )
 
-// pouchdb is the path of pouchdb-server, relative to the directory of the klatch binary. The commands make e2e-tools
-// and make bench-proxy install it there.
+// pouchdb is the path of pouchdb-server, relative to the directory of the klatch binary. "make tools" installs it there.
 const pouchdb = "pouchdb/node_modules/pouchdb-server/bin/pouchdb-server"
 
 // StartDatabase starts pouchdb-server, which has the API of CouchDB, and creates an empty database in memory. Binaries
@@ -20,7 +19,7 @@ const pouchdb = "pouchdb/node_modules/pouchdb-server/bin/pouchdb-server"
 func StartDatabase(ctx context.Context, binaries, name string) (*Cache, error) {
 	program := filepath.Join(binaries, pouchdb)
 	if _, err := os.Stat(program); err != nil {
-		return nil, fmt.Errorf("%w: pouchdb-server; run make e2e-tools", ErrMissing)
+		return nil, fmt.Errorf("%w: pouchdb-server; run make tools", ErrMissing)
 	}
 	node, err := find("node")
 	if err != nil {

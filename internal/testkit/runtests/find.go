@@ -9,10 +9,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// findIntegrationTests returns the directories and names of the tests in a module that call testkit.Integration.
+// markers are the functions that do less under -short: the first skips the test, the second runs fewer rounds.
+var markers = []string{"testkit.Integration", "storetest.Run"}
+
+// findIntegrationTests returns the directories and names of the tests in a module that call one of the markers.
 func findIntegrationTests(module string) (dirs, tests []string, err error) {
 	const format = `{{$dir := .Dir}}{{range .TestGoFiles}}{{$dir}}/{{println .}}{{end}}` +
 		`{{range .XTestGoFiles}}{{$dir}}/{{println .}}{{end}}`
@@ -39,7 +43,7 @@ func findIntegrationTests(module string) (dirs, tests []string, err error) {
 	return dirs, tests, nil
 }
 
-// integrationTests returns the tests in a Go file that call testkit.Integration. It reads the file unless src has its
+// integrationTests returns the tests in a Go file that call one of the markers. It reads the file unless src has its
 // text. A call outside a test function is an error: no target would run the tests that reach it.
 func integrationTests(path string, src any) (tests []string, err error) {
 	file, err := parser.ParseFile(token.NewFileSet(), path, src, parser.SkipObjectResolution)
@@ -48,12 +52,13 @@ func integrationTests(path string, src any) (tests []string, err error) {
 	}
 	for _, declaration := range file.Decls {
 		for node := range ast.Preorder(declaration) {
-			if selector, ok := node.(*ast.SelectorExpr); !ok || types.ExprString(selector) != "testkit.Integration" {
+			selector, ok := node.(*ast.SelectorExpr)
+			if !ok || !slices.Contains(markers, types.ExprString(selector)) {
 				continue
 			}
 			test, ok := declaration.(*ast.FuncDecl)
 			if !ok || test.Recv != nil || !strings.HasPrefix(test.Name.Name, "Test") {
-				return nil, fmt.Errorf("%s: call testkit.Integration in the test function itself, not in a helper", path)
+				return nil, fmt.Errorf("%s: call %s in the test function, not in a helper", path, types.ExprString(selector))
 			}
 			tests = append(tests, test.Name.Name)
 			break

@@ -33,7 +33,7 @@ var modules = []module{
 }
 
 func main() {
-	integration := flag.Bool("integration", false, "run the tests that call testkit.Integration instead of the others")
+	integration := flag.Bool("integration", false, "run the tests that -short skips or shortens")
 	flag.Parse()
 	if err := run(*integration); err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)

@@ -1,0 +1,62 @@
+package module
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// matches returns the first group of each match of a pattern in a file of the repository.
+func matches(t *testing.T, file, pattern string) (found []string) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("../..", file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, match := range regexp.MustCompile("(?m)"+pattern).FindAllSubmatch(text, -1) {
+		found = append(found, string(match[1]))
+	}
+	return found
+}
+
+// A target that nothing runs stops working without anyone noticing.
+func TestMakeTargetsRunInCIOrHaveAReason(t *testing.T) {
+	targets := matches(t, "Makefile", `^([a-z0-9-]+):`)
+	inCI := matches(t, ".ci/run", `^\t?make ([a-z0-9-]+)`)
+	explained := matches(t, "CONTRIBUTING.md", "^\\| `make ([a-z0-9-]+)` \\| \\S")
+	if !slices.Contains(targets, "test") || !slices.Contains(inCI, "test") {
+		t.Fatalf("targets = %v, in CI = %v, want test in both", targets, inCI)
+	}
+	for _, target := range targets {
+		if run, listed := slices.Contains(inCI, target), slices.Contains(explained, target); run == listed {
+			t.Errorf("make %s: in .ci/run = %t, in the table of CONTRIBUTING.md = %t, want exactly one", target, run, listed)
+		}
+	}
+	for _, name := range slices.Concat(inCI, explained) {
+		if !slices.Contains(targets, name) {
+			t.Errorf(".ci/run or CONTRIBUTING.md names make %s, which does not exist", name)
+		}
+	}
+}
+
+func TestMakeToolsIsTheOnlyInstaller(t *testing.T) {
+	const installer = `^([^#\n]*\b(?:sudo|apt-get|debootstrap|npm|npx|pip3?|micromamba) [a-z"$-].*)`
+	if len(matches(t, "test/tools.sh", installer)) == 0 {
+		t.Fatal("the pattern does not match test/tools.sh")
+	}
+	scripts, err := exec.CommandContext(t.Context(), "find", "../../deploy", "../../internal", "../../test",
+		"-name", "node_modules", "-prune", "-o", "-name", "*.sh", "!", "-name", "tools.sh", "-print").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range append(strings.Fields(string(scripts)), "Makefile", ".ci/run") {
+		file := strings.TrimPrefix(path, "../../")
+		for _, line := range matches(t, file, installer) {
+			t.Errorf("%s calls sudo or a package manager; only make tools may: %s", file, strings.TrimSpace(line))
+		}
+	}
+}

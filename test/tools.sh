@@ -1,0 +1,99 @@
+#!/usr/bin/env bash
+# Installs the programs that the make targets need beyond Go: Debian packages system-wide, the rest inside the checkout.
+# This is the only script that calls sudo or a package manager. It skips what is already installed.
+#
+# Usage: tools.sh [all]. With "all", it also installs what only the manual targets need.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+all=${1:-}
+
+packages=(
+	gcc libc6-dev postgresql pgbouncer                                    # make test, make integration
+	haproxy nginx-light caddy prometheus chromium curl nftables iproute2  # make e2e, make balancers
+	redis-server php-cli php-redis ruby ruby-redis-rack ruby-webrick      # Redis applications
+	python3-django python3-django-redis python3-flask-session
+	dpkg-dev tcl python3-redis python3-asgiref python3-sqlparse python3-tz # make redis-suites
+	wrk apache2-utils gnuplot-nox                                         # measurements
+	shellcheck systemd rpm jq wget                                        # packages and deployment
+)
+[ -z "$all" ] || packages+=(varnish trafficserver debootstrap)
+command -v npm >/dev/null || packages+=(nodejs npm)
+
+as_root() {
+	echo "+ $*"
+	if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi
+}
+
+install_debian_packages() {
+	local package missing=()
+	for package in "${packages[@]}"; do
+		[ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
+	done
+	[ ${#missing[@]} -gt 0 ] || return 0
+	as_root apt-get update -q
+	# The tests start their own servers. RUNLEVEL=1 keeps the installation from starting any.
+	as_root env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -qy --no-install-recommends "${missing[@]}"
+}
+
+# fetch_source unpacks the source of a Debian package, for its test suite. It uses package lists of its own.
+fetch_source() ( # PACKAGE RELEASE
+	mkdir -p bin/redis-suites/lists/partial
+	cd bin/redis-suites
+	[ ! -d "$1" ] || return 0
+	sed "/^\$/,\$d; s/^Types:.*/Types: deb-src/; s/^Suites:.*/Suites: $2/" /etc/apt/sources.list.d/debian.sources >"$2.sources"
+	options=(-q -o "Dir::Etc::sourcelist=$PWD/$2.sources" -o Dir::Etc::sourceparts=/dev/null -o "Dir::State::lists=$PWD/lists")
+	apt-get "${options[@]}" update
+	apt-get "${options[@]}" source --download-only "$1"
+	dpkg-source -x "$1"_*.dsc "$1" >/dev/null
+)
+
+bootstrap_debian() {
+	[ ! -e bin/debian/done ] || return 0
+	local mirror
+	# shellcheck disable=SC2016 # apt-get expands it
+	mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | sed -n 1p)
+	as_root rm -rf bin/debian
+	as_root debootstrap --variant=minbase --include=systemd-sysv bookworm bin/debian "$mirror" >/dev/null
+	! mountpoint -q bin/debian/proc || as_root umount bin/debian/proc
+	as_root touch bin/debian/done
+}
+
+npm_install() { # DIRECTORY [ARGUMENT…]
+	echo "+ npm install in $*"
+	mkdir -p "$1"
+	npm install --loglevel=error --no-audit --no-fund --no-package-lock --ignore-scripts --prefix "$@"
+}
+
+status=0
+if command -v apt-get >/dev/null; then
+	install_debian_packages
+else
+	echo "There is no apt-get. Install the equivalents of these Debian packages yourself: ${packages[*]}" >&2
+	status=1
+fi
+
+npm_install bin/openapi @redocly/cli@2.83.0 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
+npm_install bin/pouchdb pouchdb-server@4 # a server with the API of CouchDB
+npm_install bin/conformance http-cache-tests@0.4.5
+install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
+npm_install bin/redis-apps --legacy-peer-deps
+npm_install test/redis
+
+# Debian 12 has no Helm, and only version 1 of Compose.
+if command -v micromamba >/dev/null; then
+	[ -x bin/tools/bin/helm ] || micromamba create -qy -p "$PWD/bin/tools" -c conda-forge docker-compose kubernetes-helm
+elif ! command -v helm >/dev/null || ! command -v docker-compose >/dev/null; then
+	echo "There is no micromamba. For make deploy-check, install helm and docker-compose (2 or later) yourself." >&2
+	status=1
+fi
+
+if [ -e /etc/apt/sources.list.d/debian.sources ]; then
+	fetch_source redis bookworm
+	fetch_source php-redis bookworm
+	[ -z "$all" ] || fetch_source python-django trixie
+	[ -z "$all" ] || bootstrap_debian
+else
+	echo "This is not Debian 12 or later, so make redis-suites and make packages-test cannot run here." >&2
+	status=1
+fi
+exit $status
