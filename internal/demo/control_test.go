@@ -12,9 +12,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
-
-	"klatch/internal/testkit"
 )
 
 func TestNodesAreAddedAndKilledLive(t *testing.T) {
@@ -70,8 +67,7 @@ func TestAdminAddressSurvivesAnyNode(t *testing.T) {
 }
 
 func TestAddKeepsRestartedNodeThatIsNotReady(t *testing.T) {
-	testkit.Integration(t)
-	r := startUp(t, Options{Nodes: 1, ReadyWait: 5 * time.Second})
+	r := startUp(t, Options{Nodes: 1})
 	if err := r.client().Kill(t.Context(), "n1"); err != nil {
 		t.Fatal(err)
 	}
@@ -112,9 +108,9 @@ func TestANodeThatDiesByItselfIsReportedAndNotStartedAgain(t *testing.T) {
 
 func TestANewNodeThatNeverGetsReadyIsTakenAwayAgain(t *testing.T) {
 	t.Setenv(faultEnv, "n2=never ready")
-	r := startUp(t, Options{Nodes: 1, ReadyWait: 2 * time.Second})
+	r := startUp(t, Options{Nodes: 1})
 	_, err := r.client().Add(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "n2 was not ready within 2s") {
+	if err == nil || !strings.Contains(err.Error(), "n2 was not ready within 100ms") {
 		t.Errorf("it says %v", err)
 	}
 	eventually(t, func() error {

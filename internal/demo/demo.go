@@ -30,10 +30,11 @@ type Options struct {
 	Stdout io.Writer // gets the addresses and, without JSON, notes about events; nil: no output
 	Stderr io.Writer // gets the notes if JSON is set; nil: os.Stderr
 
-	ReadyWait time.Duration // how long a node may take to become ready; zero: 30 s
 	// StopWait is how long a node may take to drain. After this time, the demo kills it. Zero: 15 s, which is longer
 	// than a node needs.
 	StopWait time.Duration
+
+	readyWait func(*child) time.Duration // how long a node may take to become ready; nil: 30 s
 }
 
 func (o Options) withDefaults() (Options, error) {
@@ -60,7 +61,9 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Stderr == nil {
 		o.Stderr = os.Stderr
 	}
-	o.ReadyWait = cmp.Or(o.ReadyWait, 30*time.Second)
+	if o.readyWait == nil {
+		o.readyWait = func(*child) time.Duration { return 30 * time.Second }
+	}
 	o.StopWait = cmp.Or(o.StopWait, 15*time.Second)
 	return o, nil
 }

@@ -138,9 +138,9 @@ func TestOptionsOutOfBoundsAreRefused(t *testing.T) {
 
 func TestANodeThatNeverGetsReadyEndsTheStart(t *testing.T) {
 	t.Setenv(faultEnv, "n2=never ready")
-	r := startRun(t, Options{ReadyWait: time.Second})
+	r := startRun(t, Options{})
 	err := r.wait(t)
-	if err == nil || !strings.Contains(err.Error(), "n2 was not ready within 1s") || !strings.Contains(err.Error(), "n2 joins") {
+	if err == nil || !strings.Contains(err.Error(), "n2 was not ready within 100ms") || !strings.Contains(err.Error(), "n2 joins") {
 		t.Errorf("it says %v; want the node, the time and the end of its log", err)
 	}
 	expectFree(t, r.opts.BasePort)

@@ -138,7 +138,7 @@ func startRun(t *testing.T, opts Options) *running {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &running{stop: cancel, done: make(chan struct{})}
-	opts.Stdout, opts.Stderr = &r.stdout, &r.stderr
+	opts.Stdout, opts.Stderr, opts.readyWait = &r.stdout, &r.stderr, readyWait
 	if opts.BasePort == 0 {
 		opts.BasePort = freeBase(t)
 	}
@@ -152,6 +152,18 @@ func startRun(t *testing.T, opts Options) *running {
 	}()
 	t.Cleanup(func() { cancel(); <-r.done })
 	return r
+}
+
+// readyWait lets only a node with the fault "never ready" time out, and only after it has written to its log. So no test
+// depends on how fast a process starts.
+func readyWait(c *child) time.Duration {
+	if os.Getenv(faultEnv) != c.info.Name+"=never ready" {
+		return patience
+	}
+	for end := time.Now().Add(patience); !strings.Contains(c.lastWords(), " joins") && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
+	return 100 * time.Millisecond
 }
 
 // startUp runs a demo and waits until the demo has printed that it is up.

@@ -67,7 +67,7 @@ func (s *supervisor) startFirst(ctx context.Context) error {
 		started = append(started, c)
 	}
 	for _, c := range started {
-		if err := c.waitReady(ctx, s.opts.ReadyWait); err != nil {
+		if err := c.waitReady(ctx, s.opts.readyWait(c)); err != nil {
 			return err
 		}
 		if err := s.admit(c); err != nil {
@@ -87,7 +87,7 @@ func (s *supervisor) add(ctx context.Context) (NodeInfo, error) {
 	if err != nil {
 		return NodeInfo{}, err
 	}
-	err = c.waitReady(ctx, s.opts.ReadyWait)
+	err = c.waitReady(ctx, s.opts.readyWait(c))
 	if err != nil && s.isRestarting(c) {
 		// With cluster: as the store, the first node to return has no quorum. Killing it would keep the cluster down.
 		err = fmt.Errorf("%s keeps running; if it needs a quorum, restart the next node with: %s\n%w",
