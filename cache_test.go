@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,13 +29,8 @@ type price struct {
 func nodes(t testing.TB, count int) []*klatch.Node {
 	t.Helper()
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	gossip := free.Addr().String()
-	free.Close()
-	all := []*klatch.Node{open(t, klatch.Config{Store: store, Gossip: gossip, Name: "n1"})}
+	all := []*klatch.Node{open(t, klatch.Config{Store: store, Gossip: "127.0.0.1:0", Name: "n1"})}
+	gossip := klatch.GossipAddress(all[0])
 	for i := 1; i < count; i++ {
 		all = append(all, open(t, klatch.Config{Store: store, Join: []string{gossip}, Name: fmt.Sprint("n", i+1)}))
 	}

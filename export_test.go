@@ -14,3 +14,6 @@ func OpenOn(transport *netsim.Transport, config Config) (*Node, error) {
 	settings.Transport = transport
 	return start(settings, config.logger())
 }
+
+// GossipAddress returns the address at which other nodes join n.
+func GossipAddress(n *Node) string { return n.node.Address("gossip") }

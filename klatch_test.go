@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
@@ -112,9 +111,8 @@ func TestTwoProgramsInOneDirectoryShareTheirSessions(t *testing.T) {
 
 func TestNodesOfSeveralProgramsAreOneCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
-	gossip := freeAddress(t)
-	first := open(t, klatch.Config{Gossip: gossip})
-	second := open(t, klatch.Config{Join: []string{gossip}})
+	first := open(t, klatch.Config{Gossip: "127.0.0.1:0"})
+	second := open(t, klatch.Config{Join: []string{klatch.GossipAddress(first)}})
 	for deadline := time.Now().Add(30 * time.Second); !first.Ready() || !second.Ready(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("a node does not get ready")
@@ -123,16 +121,6 @@ func TestNodesOfSeveralProgramsAreOneCluster(t *testing.T) {
 	browser := newBrowser(t)
 	expect(t, browser, counter(t, first), "1")
 	expect(t, browser, counter(t, second), "2")
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	return listener.Addr().String()
 }
 
 func TestWhatCannotWorkSaysWhatToDo(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"klatch/internal/netsim"
+	"klatch/internal/testkit"
 	"klatch/proto"
 )
 
@@ -128,7 +129,7 @@ func startNode(t testing.TB, name string, change func(*Options)) *testNode {
 	opts := Options{
 		Name:           name,
 		Boot:           uint64(time.Now().UnixNano()),
-		Bind:           "127.0.0.1:0",
+		Bind:           testkit.ReserveAddress(t), // peers still dial it after Close
 		Handler:        n.recorder,
 		Keys:           [][]byte{testKey},
 		Logger:         zap.New(core),

@@ -4,21 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"sync"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
 func TestDeadSeedIsJoinedWhenItAppears(t *testing.T) {
 	t.Parallel()
-	free, err := net.Listen("tcp", "127.0.0.2:0") // on 127.0.0.1, the node of another test could take the port
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := free.Addr().String()
-	free.Close()
-
+	address := testkit.ReserveAddress(t)
 	a := startNode(t, "a", func(o *Options) { o.Seeds = []string{address} })
 	eventually(t, "a says that its seed is dead", func() bool { return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1 })
 	b := startNode(t, "b", func(o *Options) { o.Bind = address })
@@ -40,9 +35,10 @@ func TestJoinLive(t *testing.T) {
 
 func TestANodeDoesNotJoinItself(t *testing.T) {
 	t.Parallel()
-	a := startNode(t, "a", func(o *Options) { o.Bind, o.Advertise = "0.0.0.0:0", "127.0.0.2:0" })
-	_, port, _ := net.SplitHostPort(a.address())
-	for _, address := range []string{a.address(), "127.0.0.1:" + port} {
+	// As behind NAT, the node is also reachable at an address that it does not advertise.
+	bound, advertised := testkit.ReserveAddress(t), testkit.ReserveAddress(t)
+	a := startNode(t, "a", func(o *Options) { o.Bind, o.Advertise = bound, advertised })
+	for _, address := range []string{advertised, bound} {
 		if n, err := a.Join(t.Context(), address); n != 0 || !errors.Is(err, ErrSelf) {
 			t.Errorf("joined %d at %s, %v; want ErrSelf", n, address, err)
 		}
@@ -88,8 +84,8 @@ func TestDNSSeedIsResolvedAnew(t *testing.T) {
 	})
 	eventually(t, "a says that its seed is unknown", func() bool { return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1 })
 
-	// One of the two addresses is dead. The other one is enough to join.
-	dns.set("klatch.internal", netip.MustParseAddr("127.0.0.2"), at.Addr())
+	// One of the two addresses is dead, with or without IPv6. The other one is enough to join.
+	dns.set("klatch.internal", netip.IPv6Loopback(), at.Addr())
 	introduced(t, a, b)
 }
 

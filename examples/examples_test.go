@@ -162,7 +162,7 @@ func build(t *testing.T) (binary string, addresses map[string]string) {
 	var imports, cases string
 	for _, source := range sources {
 		name := filepath.Dir(source)
-		addresses[name] = freeAddress(t)
+		addresses[name] = testkit.ReserveAddress(t)
 		text, err := os.ReadFile(source)
 		if err != nil {
 			t.Fatal(err)
@@ -194,16 +194,6 @@ func workingDirectory(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return directory
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	return listener.Addr().String()
 }
 
 // start runs an example in its own directory until the test ends.

@@ -7,7 +7,7 @@
 # medians over the rounds. For hits, the server has processor 0 and wrk has processor 1; for sessions they share all processors.
 # With SENDFILE=off, nginx copies each body, which is its default.
 set -euo pipefail
-rounds=${ROUNDS:-15} loads=${LOADS:-hit-1k hit-16k hit-64k read save} port=${PORT:-21600}
+rounds=${ROUNDS:-15} loads=${LOADS:-hit-1k hit-16k hit-64k read save} port=${PORT:-19600}
 dir=$(mktemp -d) && chmod 755 "$dir"
 trap 'kill $(jobs -p) 2>/dev/null; wait; rm -rf "$dir"' EXIT
 declare -A pids ports

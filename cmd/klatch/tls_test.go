@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,23 +15,12 @@ import (
 	"klatch/internal/testcert"
 )
 
-func freePort(t *testing.T) string {
-	t.Helper()
-	socket, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer socket.Close()
-	_, port, _ := net.SplitHostPort(socket.Addr().String())
-	return port
-}
-
-// startNode starts a node with these flags. Its admin API listens on the address admin.
-func startNode(t *testing.T, admin string, args ...string) {
+// startNode starts a node with these flags. It returns the port of its admin API on 127.0.0.1.
+func startNode(t *testing.T, args ...string) (adminPort string) {
 	t.Helper()
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	addSettings(flags, node.Settings())
-	args = append([]string{"--name", "n1", "--http", "127.0.0.1:0", "--admin", admin, "--gossip", "127.0.0.1:0", "--store", "memory:", "--drain-grace", "0s"}, args...)
+	args = append([]string{"--name", "n1", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--store", "memory:", "--drain-grace", "0s"}, args...)
 	if err := flags.Parse(args); err != nil {
 		t.Fatal(err)
 	}
@@ -54,6 +42,7 @@ func startNode(t *testing.T, admin string, args ...string) {
 			t.Error(err)
 		}
 	})
+	return strings.TrimPrefix(n.Address("admin"), "127.0.0.1:")
 }
 
 func TestACommandSaysWhatIsWrongBetweenItAndANodeWithTLS(t *testing.T) {
@@ -74,10 +63,9 @@ func TestACommandSaysWhatIsWrongBetweenItAndANodeWithTLS(t *testing.T) {
 	if err := os.WriteFile(path("wrong"), []byte("wrong"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	port, oldPort, plainPort := freePort(t), freePort(t), freePort(t)
-	startNode(t, "127.0.0.1:"+port, "--tls-cert", path("node"), "--tls-key", path("node.key"), "--tls-client-ca", ours.File, "--api-tokens", path("tokens"))
-	startNode(t, "127.0.0.1:"+oldPort, "--tls-cert", path("old"), "--tls-key", path("old.key"))
-	startNode(t, "127.0.0.1:"+plainPort)
+	port := startNode(t, "--tls-cert", path("node"), "--tls-key", path("node.key"), "--tls-client-ca", ours.File, "--api-tokens", path("tokens"))
+	oldPort := startNode(t, "--tls-cert", path("old"), "--tls-key", path("old.key"))
+	plainPort := startNode(t)
 
 	with := func(name string) []string {
 		return []string{"--cert-file", path(name), "--key-file", path(name + ".key")}

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // never is an interval for the health checks. It is longer than any test, so no check runs.
@@ -32,7 +34,7 @@ func startBackends(t *testing.T, interval time.Duration, n int) (*pool, []*backe
 	for i := range n {
 		app := &backendApp{}
 		name := fmt.Sprintf("n%d", i+1)
-		app.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		app.server = testkit.StoppableServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/readyz" {
 				if app.notReady.Load() {
 					w.WriteHeader(http.StatusServiceUnavailable)
@@ -46,7 +48,6 @@ func startBackends(t *testing.T, interval time.Duration, n int) (*pool, []*backe
 			}
 			fmt.Fprintf(w, "%s %s %s %s", name, r.Method, r.URL, body)
 		}))
-		t.Cleanup(app.server.Close)
 		if err := p.add(name, app.server.URL); err != nil {
 			t.Fatal(err)
 		}

@@ -220,11 +220,3 @@ func TestAClusterMayServeForOneUseAlone(t *testing.T) {
 	}
 	expectFree(t, base)
 }
-
-func TestAFreeBasePortIsFree(t *testing.T) {
-	base, err := FreeBasePort(3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	expectFree(t, base)
-}

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"net"
@@ -13,12 +14,13 @@ import (
 	"os/signal"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
+
+	"klatch/internal/testkit"
 )
 
 // patience limits every wait. It is long, because test machines may be busy.
@@ -215,26 +217,22 @@ func (r *running) names(t *testing.T) string {
 // expectFree fails the test if a port of the demo or of its first nodes stays in use.
 func expectFree(t *testing.T, basePort int) {
 	t.Helper()
-	eventually(t, func() error { return baseIsFree(basePort, nodesPerTest) })
+	eventually(t, func() error {
+		sockets, err := bind(basePort)
+		closeAll(sockets)
+		for number := 1; number <= nodesPerTest; number++ {
+			err = errors.Join(err, layoutOf(basePort, number).free())
+		}
+		return err
+	})
 }
 
 const nodesPerTest = 5
 
-var bases atomic.Int32
-
-// freeBase returns a base port for a demo with a few nodes. All ports of this demo are free. The kernel uses higher
-// ports for outgoing connections, so no such connection can take one of these ports before the demo uses it.
+// freeBase reserves the ports of a demo with up to nodesPerTest nodes, and returns its base port.
 func freeBase(t *testing.T) int {
 	t.Helper()
-	const first, step, count = 10_000, 100, 90
-	for range count {
-		base := first + step*((os.Getpid()+int(bases.Add(1)))%count)
-		if baseIsFree(base, nodesPerTest) == nil {
-			return base
-		}
-	}
-	t.Fatal("no free ports")
-	return 0
+	return testkit.ReservePorts(t, PortCount(nodesPerTest))
 }
 
 // eventually waits until check returns nil. The last error says what is still missing.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strconv"
 	"syscall"
 )
@@ -69,35 +68,8 @@ func (l layout) free() error {
 	return datagrams.Close()
 }
 
-// FreeBasePort returns a base port for a demo with the given number of nodes. All ports of this demo are free now.
-func FreeBasePort(nodes int) (int, error) {
-	// Linux uses higher ports for outgoing connections. So no outgoing connection can take a port of the demo before the
-	// demo uses the port.
-	const first, step, count = 20_000, 10 * (maxNodes + 1), 9
-	var err error
-	for i := range count {
-		base := first + step*((os.Getpid()+i)%count)
-		if err = baseIsFree(base, nodes); err == nil {
-			return base, nil
-		}
-	}
-	return 0, err
-}
-
-// baseIsFree returns an error if a port of the demo is in use. nodes is the number of nodes in the demo.
-func baseIsFree(basePort, nodes int) error {
-	sockets, err := bind(basePort)
-	if err != nil {
-		return err
-	}
-	closeAll(sockets)
-	for number := 1; number <= nodes; number++ {
-		if err := layoutOf(basePort, number).free(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// PortCount returns how many consecutive ports, from the base port, cover a demo with the given number of nodes.
+func PortCount(nodes int) int { return 10 * (nodes + 1) }
 
 func listen(address string) (net.Listener, error) {
 	socket, err := net.Listen("tcp", address)

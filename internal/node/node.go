@@ -339,6 +339,15 @@ func (n *Node) closeWhileDraining(next http.Handler) http.Handler {
 	})
 }
 
+// Address returns the host:port address that the node has bound for a setting: gossip, or an HTTP listener such as
+// admin. If the setting has port 0, it shows the port that the kernel chose. It is empty if there is no such listener.
+func (n *Node) Address(setting string) string {
+	if setting == "gossip" && n.socket != nil {
+		return n.socket.Address()
+	}
+	return n.address(setting)
+}
+
 // address returns the address of a listener. It is empty if there is no such listener.
 func (n *Node) address(key string) string {
 	for _, l := range n.listeners {

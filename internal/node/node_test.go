@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/metrics/prometheus"
+	"klatch/internal/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -112,18 +113,14 @@ func TestAStartThatFailsUndoesWhatItHadDone(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	free.Close()
+	free := testkit.ReserveAddress(t)
 	for name, change := range map[string]func(*Config){
 		"application port": func(c *Config) { c.App = taken.Addr().String() },
 		"gossip port":      func(c *Config) { c.Gossip = taken.Addr().String() },
 		"store":            func(c *Config) { c.Store = "sqlite:" + filepath.Join(os.Args[0], "x") },
 	} {
 		config := valid()
-		config.HTTP = free.Addr().String()
+		config.HTTP = free
 		change(&config)
 		if n, err := Start(t.Context(), config, "test", zap.NewNop()); err == nil {
 			t.Errorf("%s: the node started", name)

@@ -21,6 +21,7 @@ import (
 )
 
 // The pool is the ports from firstPort to firstPort+poolSize-1. The lock of port p is the UDP port p+poolSize.
+// test/conformance/cluster.mjs follows the same protocol.
 const (
 	firstPort = 20_000
 	poolSize  = 6_000
@@ -33,11 +34,10 @@ var (
 	walked atomic.Uint64
 )
 
-// Range is a reservation of consecutive ports on 127.0.0.1. Keep it reachable until you call Release: the garbage
-// collector closes the locks of an unreachable Range.
+// Range is a reservation of consecutive ports on 127.0.0.1. It lasts until Release is called or the process exits.
 type Range struct {
-	First int // the lowest port
-	locks []*net.UDPConn
+	First   int // the lowest port
+	unlocks []func()
 }
 
 // Ports reserves count consecutive ports that are free for both TCP and UDP. It is safe for concurrent use.
@@ -65,36 +65,46 @@ func (r *Range) Address(i int) string { return net.JoinHostPort("127.0.0.1", str
 
 // Release ends the reservation. Stop the servers first.
 func (r *Range) Release() {
-	for _, lock := range r.locks {
-		lock.Close()
+	for _, unlock := range r.unlocks {
+		unlock()
 	}
-	r.locks = nil
+	r.unlocks = nil
 }
 
+// lock locks the ports and checks that no unrelated program uses them.
 func (r *Range) lock(count int) error {
+	// A child process forked during a probe would keep the port bound until its exec, and the server could then fail to
+	// bind it. Holding ForkLock rules out package net, which takes that lock itself on some systems.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	for port := r.First; port < r.First+count; port++ {
-		lock, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port + poolSize})
+		unlock, err := bind(syscall.SOCK_DGRAM, port+poolSize)
 		if err != nil {
 			return err
 		}
-		r.locks = append(r.locks, lock)
-		if err := errors.Join(probe(syscall.SOCK_STREAM, port), probe(syscall.SOCK_DGRAM, port)); err != nil {
-			return fmt.Errorf("port %d: %w", port, err)
+		r.unlocks = append(r.unlocks, unlock)
+		for _, socketType := range []int{syscall.SOCK_STREAM, syscall.SOCK_DGRAM} {
+			closeProbe, err := bind(socketType, port)
+			if err != nil {
+				return err
+			}
+			closeProbe()
 		}
 	}
 	return nil
 }
 
-// probe returns an error if an unrelated program uses the port. It holds ForkLock, because a child process forked
-// meanwhile would keep the socket bound until its exec, and the server could then fail to bind the port. That rules out
-// package net, which takes ForkLock itself on some systems.
-func probe(socketType, port int) error {
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
+// bind binds a new socket to a loopback port. The caller must hold ForkLock.
+func bind(socketType, port int) (closeSocket func(), err error) {
 	socket, err := syscall.Socket(syscall.AF_INET, socketType, 0)
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("create socket: %w", err)
 	}
-	defer syscall.Close(socket)
-	return syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port})
+	syscall.CloseOnExec(socket)
+	closeSocket = func() { _ = syscall.Close(socket) } // an unused socket has no data to lose
+	if err := syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port}); err != nil {
+		closeSocket()
+		return nil, fmt.Errorf("bind port %d: %w", port, err)
+	}
+	return closeSocket, nil
 }

@@ -31,8 +31,8 @@ func TestPortsRefuseConnectionsAndCanBeBoundRepeatedly(t *testing.T) {
 		if _, err := net.Dial("tcp", address); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("Dial(%s) = %v, want ECONNREFUSED", address, err)
 		}
-		for network, bind := range binders {
-			server, err := bind(address)
+		for network, listen := range binders {
+			server, err := listen(address)
 			if err != nil {
 				t.Fatalf("bind %s %s = %v, want no error", network, address, err)
 			}
@@ -50,9 +50,9 @@ func TestPortsSkipsReservedPorts(t *testing.T) {
 }
 
 func TestPortsSkipsPortsOfOtherPrograms(t *testing.T) {
-	for network, bind := range binders {
+	for network, listen := range binders {
 		used := mustReserve(t, 1)
-		server, err := bind(used.Address(0))
+		server, err := listen(used.Address(0))
 		if err != nil {
 			t.Fatal(err)
 		}

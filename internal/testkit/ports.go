@@ -1,6 +1,9 @@
 package testkit
 
 import (
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 
 	"klatch/internal/reserve"
@@ -21,6 +24,20 @@ func ReserveAddress(t testing.TB) string {
 func ReservePorts(t testing.TB, count int) int {
 	t.Helper()
 	return reservePorts(t, count).First
+}
+
+// StoppableServer is like [httptest.NewServer] on a reserved address. If the test closes the server, its URL refuses
+// connections until the test ends. Otherwise the server is closed when the test ends.
+func StoppableServer(t testing.TB, handler http.Handler) *httptest.Server {
+	t.Helper()
+	listener, err := net.Listen("tcp", ReserveAddress(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler}}
+	server.Start()
+	t.Cleanup(server.Close)
+	return server
 }
 
 func reservePorts(t testing.TB, count int) *reserve.Range {

@@ -2,13 +2,11 @@ package embedded_test
 
 import (
 	"errors"
-	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -49,20 +47,17 @@ type testNode struct {
 }
 
 func newCluster(t *testing.T) *testCluster {
-	return &testCluster{t: t, secrets: []secret.Secret{secret.New()}, host: ownHost(), voters: 3, replaceAfter: 10 * time.Minute}
+	return &testCluster{t: t, secrets: []secret.Secret{secret.New()}, host: "127.0.0.1", voters: 3, replaceAfter: 10 * time.Minute}
 }
 
-// ownHost returns a loopback address for one cluster. So no other test takes the port of a node while the node is closed.
-func ownHost() string {
-	if runtime.GOOS != "linux" {
-		return "127.0.0.1" // the only one
-	}
-	return fmt.Sprintf("127.1.%d.%d", rand.N(256), 1+rand.N(254))
+// reserveAddress returns an address that no other test can take, even while its node is closed.
+func (c *testCluster) reserveAddress() string {
+	return net.JoinHostPort(c.host, strconv.Itoa(testkit.ReservePorts(c.t, 1)))
 }
 
 // node adds a node that is not open yet. Only the first one may found the cluster.
 func (c *testCluster) node(name string) *testNode {
-	socket := listen(c.t, c.host+":0")
+	socket := listen(c.t, c.reserveAddress())
 	address := socket.Addr().String()
 	n := &testNode{cluster: c, dir: c.t.TempDir(), peering: store.Peering{
 		Node: name, Listener: socket, Address: address, Secrets: func() []secret.Secret { return c.secrets },
@@ -290,7 +285,7 @@ func TestNodesRestartAtOtherAddresses(t *testing.T) {
 
 // move gives a closed node another address.
 func (n *testNode) move() {
-	n.peering.Listener = listen(n.cluster.t, n.cluster.host+":0")
+	n.peering.Listener = listen(n.cluster.t, n.cluster.reserveAddress())
 	address := n.peering.Listener.Addr().String()
 	n.cluster.seeds = slices.Clone(n.cluster.seeds) // running nodes read the old one
 	n.cluster.seeds[slices.Index(n.cluster.seeds, n.peering.Address)] = address

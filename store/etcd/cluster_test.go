@@ -34,7 +34,7 @@ type member struct {
 	name    string
 	dir     string
 	address string
-	socket  net.Listener // open from the beginning, so that no other test takes its port
+	socket  net.Listener // nil after kill
 	http    *http.Server
 	etcd    *embed.Etcd
 	client  *clientv3.Client
@@ -47,6 +47,7 @@ func startCluster(t testing.TB, change func(*embed.Config)) *cluster {
 	c := &cluster{TB: t, change: change}
 	for i := range c.members {
 		m := &member{name: fmt.Sprint("m", i), dir: t.TempDir(), store: etcd.New(etcd.Options{})}
+		m.address = testkit.ReserveAddress(t)
 		m.listen(t)
 		c.members[i] = m
 		c.peers = append(c.peers, m.name+"=http://"+m.address)
@@ -65,16 +66,10 @@ func startCluster(t testing.TB, change func(*embed.Config)) *cluster {
 
 func (m *member) listen(t testing.TB) {
 	t.Helper()
-	address := m.address
-	if address == "" {
-		address = "127.0.0.1:0"
-	}
 	var err error
-	eventually(t, "the port is free", func() bool {
-		m.socket, err = net.Listen("tcp", address)
-		return err == nil
-	})
-	m.address = m.socket.Addr().String()
+	if m.socket, err = net.Listen("tcp", m.address); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func (c *cluster) startAll() {
@@ -115,6 +110,7 @@ func (m *member) kill() {
 		return
 	}
 	m.http.Close()
+	m.socket.Close() // Serve may not have taken it over yet
 	m.store.Use(nil, nil)
 	m.etcd.Server.HardStop()
 	m.etcd.Close()

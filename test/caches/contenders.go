@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"io"
-	"net"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"klatch"
+	"klatch/internal/reserve"
 )
 
 var contenders = []struct {
@@ -131,11 +131,8 @@ func startRedis(ctx context.Context, dir string, s source) cache {
 
 func loopback(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 
-func freePort() int {
-	listener := must(net.Listen("tcp", loopback(0)))
-	defer listener.Close()
-	return listener.Addr().(*net.TCPAddr).Port
-}
+// freePort reserves a port until the process exits.
+func freePort() int { return must(reserve.Ports(1)).First }
 
 func await(ready func() bool) {
 	for end := time.Now().Add(30 * time.Second); !ready(); time.Sleep(10 * time.Millisecond) {

@@ -1,19 +1,36 @@
 // Starts the origin of the test suite, and klatch nodes in front of it. All listen on loopback.
 import { spawn } from 'node:child_process'
+import { randomInt } from 'node:crypto'
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 const maxWait = 20_000 // milliseconds for a process to answer
 
-/** Returns ports that are free now. */
-export async function freePorts (count) {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
-  await Promise.all(servers.map(server => new Promise(resolve => server.once('listening', resolve))))
-  const ports = servers.map(server => server.address().port)
-  await Promise.all(servers.map(server => new Promise(resolve => server.close(resolve))))
+/** Reserves ports until the process exits. It uses the pool and the locks of the Go package internal/reserve. */
+export async function reservePorts (count) {
+  const firstPort = 20_000
+  const poolSize = 6_000
+  const start = randomInt(poolSize)
+  const ports = []
+  for (let i = 0; i < poolSize && ports.length < count; i++) {
+    const port = firstPort + (start + i) % poolSize
+    const lock = createSocket('udp4').unref()
+    const tcp = createServer()
+    const udp = createSocket('udp4')
+    const free = await listens(lock.bind(port + poolSize, '127.0.0.1')) &&
+      await listens(tcp.listen(port, '127.0.0.1')) && await listens(udp.bind(port, '127.0.0.1'))
+    const unused = free ? [tcp, udp] : [tcp, udp, lock]
+    await Promise.all(unused.map(socket => new Promise(resolve => socket.close(resolve))))
+    if (free) ports.push(port)
+  }
+  if (ports.length < count) throw new Error(`cannot reserve ${count} ports`)
   return ports
 }
+
+const listens = socket => once(socket, 'listening').then(() => true, () => false)
 
 /** Starts an origin and nodes that share one store. Returns their addresses, and a function that ends them. */
 export async function start ({ klatch, suite, nodes, directory, flags }) {
@@ -29,7 +46,7 @@ export async function start ({ klatch, suite, nodes, directory, flags }) {
     await Promise.all(ended)
   }
   try {
-    const [origin, ...ports] = await freePorts(1 + 4 * nodes)
+    const [origin, ...ports] = await reservePorts(1 + 4 * nodes)
     run(process.execPath, ['--require', join(import.meta.dirname, 'loopback.cjs'), 'server/server.mjs'], {
       cwd: suite,
       env: { npm_config_protocol: 'http', npm_config_port: String(origin), npm_config_pidfile: join(directory, 'origin.pid') }

@@ -31,7 +31,6 @@ var (
 	offset   string // klatch with a wrong clock; the environment variable TEST_CLOCK_OFFSET sets the error
 	cbserver string // test server for the Couchbase protocol, written for klatch
 	caves    string // test server for the Couchbase protocol, from another project
-	ownPorts *ports
 
 	secretFile string // file with the cluster secret; tests of the secret use other files
 
@@ -54,11 +53,6 @@ func TestMain(m *testing.M) {
 			fmt.Fprintln(os.Stderr, "run these tests by make e2e, which builds the binaries:", err)
 			os.Exit(1)
 		}
-	}
-	var err error
-	if ownPorts, err = claimPorts(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
 	}
 	dir, err := os.MkdirTemp("", "klatch-e2e-")
 	secretFile = filepath.Join(dir, secret.FileName)

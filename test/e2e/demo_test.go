@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // demoCluster is a running klatch demo. The exported fields are from its JSON output.
@@ -34,7 +36,7 @@ type demoCluster struct {
 
 func startDemo(t *testing.T, flags ...string) *demoCluster {
 	t.Helper()
-	d := &demoCluster{basePort: strconv.Itoa(freePorts(t, 100)), temp: t.TempDir()}
+	d := &demoCluster{basePort: strconv.Itoa(testkit.ReservePorts(t, 100)), temp: t.TempDir()}
 	d.process = exec.Command(binary, append([]string{"demo", "-o", "json", "--base-port", d.basePort}, flags...)...)
 	d.process.Env = append(os.Environ(), "TMPDIR="+d.temp)
 	out, err := d.process.StdoutPipe()

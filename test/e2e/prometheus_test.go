@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"os"
 	"os/exec"
@@ -24,6 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"klatch/internal/testcert"
+	"klatch/internal/testkit"
 )
 
 // prometheus is a server that scrapes nodes twice a second.
@@ -192,11 +192,10 @@ func sendCommand(t *testing.T, address string) {
 // Every query of the dashboard has a result, and every alert fires when its fault is made.
 func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	t.Parallel()
-	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	origin := testkit.StoppableServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
 		fmt.Fprint(w, "a page")
 	}))
-	defer origin.Close()
 	all, store, redis := newNodes(t, 3), newStore(t), freeAddress(t)
 	all[0].start(all[0].gossip, store, "--origin", origin.URL, "--redis", redis)
 	for _, n := range all[1:] {

@@ -23,6 +23,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"klatch/internal/reserve"
 )
 
 const (
@@ -247,11 +249,11 @@ func (p *processes) stop() {
 	}
 }
 
+// freePort reserves a port until the process exits.
 func freePort() string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	ports, err := reserve.Ports(1)
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer listener.Close()
-	return strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
+	return strconv.Itoa(ports.First)
 }

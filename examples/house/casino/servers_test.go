@@ -7,7 +7,6 @@ import (
 	"log"
 	"log/slog"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -19,6 +18,7 @@ import (
 	"time"
 
 	"klatch"
+	"klatch/internal/testkit"
 )
 
 // TestMain runs the tests, or one server for the robots.
@@ -89,8 +89,8 @@ func startServers(t *testing.T, memory string) *servers {
 	s, directory := &servers{}, t.TempDir()
 	var gossip []string
 	for i := range s.addresses {
-		s.addresses[i] = freeAddress(t)
-		gossip = append(gossip, freeAddress(t))
+		s.addresses[i] = testkit.ReserveAddress(t)
+		gossip = append(gossip, testkit.ReserveAddress(t))
 	}
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait) // t.Context has ended then
@@ -138,14 +138,4 @@ func (s *servers) run(ctx context.Context, i int, config []string) error {
 		return err
 	}
 	return nil // it was killed
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	return listener.Addr().String()
 }

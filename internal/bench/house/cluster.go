@@ -6,18 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 
+	"klatch/internal/reserve"
 	"klatch/internal/secret"
 )
 
 // cluster is two servers of one casino.
 type cluster struct {
 	dir       string
+	gossip    *reserve.Range
 	processes []*exec.Cmd
 	addresses [2]string // of HTTP
 }
@@ -31,13 +32,12 @@ func startCluster(ctx context.Context) (c *cluster, err error) {
 	if _, err := secret.File(filepath.Join(c.dir, secret.FileName)).Make(); err != nil {
 		return c, err
 	}
-	gossip, err := freeAddresses()
-	if err != nil {
+	if c.gossip, err = reserve.Ports(len(c.addresses)); err != nil {
 		return c, err
 	}
 	outputs := [2]io.Reader{}
 	for i := range outputs {
-		if outputs[i], err = c.start(ctx, gossip[i], gossip[1-i]); err != nil {
+		if outputs[i], err = c.start(ctx, c.gossip.Address(i), c.gossip.Address(1-i)); err != nil {
 			return c, err
 		}
 	}
@@ -81,18 +81,8 @@ func (c *cluster) stop() error {
 		c.kill(i)
 		_ = process.Wait() // reports that the process was killed
 	}
-	return os.RemoveAll(c.dir)
-}
-
-// freeAddresses returns two addresses that are free now, for TCP and UDP.
-func freeAddresses() (free [2]string, err error) {
-	for i := range free {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return free, err
-		}
-		defer listener.Close()
-		free[i] = listener.Addr().String()
+	if c.gossip != nil {
+		c.gossip.Release()
 	}
-	return free, nil
+	return os.RemoveAll(c.dir)
 }

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"klatch/internal/reserve"
 )
 
 var (
@@ -36,6 +38,7 @@ type Cache struct {
 	Trims time.Duration
 
 	dir       string
+	ports     *reserve.Range
 	processes []*process
 }
 
@@ -80,8 +83,11 @@ func launch(name string, ports int, start func(c *Cache, ports []int) error) (*C
 		return nil, errors.Join(err, os.Remove(dir))
 	}
 	c := &Cache{dir: dir}
-	free, err := freePorts(ports)
-	if err == nil {
+	if c.ports, err = reserve.Ports(ports); err == nil {
+		free := make([]int, ports)
+		for i := range free {
+			free[i] = c.ports.First + i
+		}
 		err = start(c, free)
 	}
 	if err != nil {
@@ -145,6 +151,9 @@ func (c *Cache) Stop() error {
 	for _, p := range slices.Backward(c.processes) {
 		failures = append(failures, p.stop())
 	}
+	if c.ports != nil {
+		c.ports.Release()
+	}
 	return errors.Join(append(failures, os.RemoveAll(c.dir))...)
 }
 
@@ -163,20 +172,6 @@ func (p *process) stop() error {
 	}
 	<-p.ended
 	return nil
-}
-
-// freePorts returns ports on loopback that are free now.
-func freePorts(n int) ([]int, error) {
-	ports := make([]int, n)
-	for i := range ports {
-		socket, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer socket.Close() // close all sockets at the end, so that all ports differ
-		ports[i] = socket.Addr().(*net.TCPAddr).Port
-	}
-	return ports, nil
 }
 
 func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }

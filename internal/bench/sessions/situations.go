@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/demo"
+	"klatch/internal/reserve"
 )
 
 // situation is a kind of cluster to measure.
@@ -95,12 +96,13 @@ func (c clusters) measure(ctx context.Context, opts options, stdout, stderr io.W
 // demoClusters starts nodes and balancers like klatch demo, on free ports.
 func demoClusters(stderr io.Writer) clusters {
 	return func(ctx context.Context, s situation, use func(base *url.URL) error) error {
-		port, err := demo.FreeBasePort(s.nodes)
+		ports, err := reserve.Ports(demo.PortCount(s.nodes))
 		if err != nil {
 			return err
 		}
+		defer ports.Release()
 		opts := demo.Options{
-			Nodes: s.nodes, BasePort: port, Store: s.store, Stderr: stderr,
+			Nodes: s.nodes, BasePort: ports.First, Store: s.store, Stderr: stderr,
 			Settings: append([]string{"--drain-grace", "300ms"}, s.settings...),
 		}
 		return demo.During(ctx, opts, func(c demo.Cluster) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -89,9 +88,6 @@ func measureChanges(ctx context.Context, o Options, say func(string, ...any)) (c
 // buildCluster starts the nodes. After an error, it also returns the nodes that it has started, so that the caller can
 // close them.
 func buildCluster(ctx context.Context, path string, tenants int) (all []*house, gossip string, err error) {
-	if gossip, err = freeAddress(); err != nil {
-		return nil, "", err
-	}
 	for i := range members {
 		n, err := start(ctx, func(c *node.Config) { member(c, i, path, gossip) })
 		if err != nil {
@@ -100,6 +96,7 @@ func buildCluster(ctx context.Context, path string, tenants int) (all []*house, 
 		h := &house{node: n, doors: map[int][]string{}}
 		all = append(all, h)
 		if i == 0 {
+			gossip = n.Address("gossip")
 			err = addMany(ctx, n, tenants)
 		}
 		if err := errors.Join(err, h.open([]int{0})); err != nil {
@@ -119,20 +116,9 @@ func buildCluster(ctx context.Context, path string, tenants int) (all []*house, 
 func member(c *node.Config, i int, path, gossip string) {
 	// No tenant uses the host localhost.
 	c.Name, c.Store, c.Hosts = fmt.Sprintf("bench-%d", i), "sqlite:"+path, tenant.Hosts{"localhost": true}
-	if i == 0 {
-		c.Gossip = gossip
-	} else {
+	if i > 0 {
 		c.Join = []string{gossip}
 	}
-}
-
-// freeAddress returns a loopback address with a free port.
-func freeAddress() (string, error) {
-	socket, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	return socket.Addr().String(), socket.Close()
 }
 
 // meanwhile sends requests while do runs, and returns how long these requests took.

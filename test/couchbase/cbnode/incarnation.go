@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -30,11 +28,11 @@ type incarnation struct {
 }
 
 func start(n *Node) (*incarnation, error) {
-	kv, err := listen(&n.options.KVPort)
+	kv, err := listen(n.options.KVPort)
 	if err != nil {
 		return nil, err
 	}
-	mgmt, err := listen(&n.options.MgmtPort)
+	mgmt, err := listen(n.options.MgmtPort)
 	if err != nil {
 		kv.Close()
 		return nil, err
@@ -136,29 +134,6 @@ func (run *incarnation) pause(d time.Duration) bool {
 	}
 }
 
-// listen listens on a loopback port. If the port is zero, listen chooses one and stores it in port.
-//
-// The kernel uses higher ports for outgoing connections. So no outgoing connection can take the port of the node while the node
-// is stopped. Nodes of one process never get the same port.
-func listen(port *int) (net.Listener, error) {
-	const first, count, attempts = 20_000, 12_000, 100
-	if *port != 0 {
-		return net.Listen("tcp", fmt.Sprintf("%s:%d", loopback, *port))
-	}
-	var taken error
-	for range attempts {
-		chosen := first + int(nextPort.Add(1)%count)
-		listener, err := net.Listen("tcp", fmt.Sprintf("%s:%d", loopback, chosen))
-		if err == nil {
-			*port = chosen
-			return listener, nil
-		}
-		taken = err
-	}
-	return nil, fmt.Errorf("no free port in %d attempts: %w", attempts, taken)
+func listen(port int) (net.Listener, error) {
+	return net.Listen("tcp", fmt.Sprintf("%s:%d", loopback, port))
 }
-
-// nextPort begins at random, because the test programs of several packages run at once.
-var nextPort atomic.Uint32
-
-func init() { nextPort.Store(rand.Uint32N(1 << 30)) }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/couchbase/gocbcore/v10/memd"
+
+	"klatch/internal/reserve"
 )
 
 // loopback is the only address that a node listens on.
@@ -41,6 +43,7 @@ type Options struct {
 // Node is a running or stopped node. It is safe for concurrent use.
 type Node struct {
 	options     Options
+	ports       *reserve.Range // the default ports, reserved until Close
 	documents   *documents
 	manifest    *manifest
 	bucketUUID  string
@@ -70,14 +73,20 @@ func Start(options Options) (*Node, error) {
 	if options.Now == nil {
 		options.Now = time.Now
 	}
+	ports, err := reserve.Ports(2)
+	if err != nil {
+		return nil, fmt.Errorf("cbnode: start: %w", err)
+	}
+	options.KVPort, options.MgmtPort = cmp.Or(options.KVPort, ports.First), cmp.Or(options.MgmtPort, ports.First+1)
 	var id [24]byte
 	rand.Read(id[:])
 	n := &Node{
-		options: options, documents: newDocuments(options.Now), manifest: newManifest(),
+		options: options, ports: ports, documents: newDocuments(options.Now), manifest: newManifest(),
 		bucketUUID: hex.EncodeToString(id[:16]), vbucketUUID: binary.BigEndian.Uint64(id[16:]),
 	}
 	n.SetHook(options.Hook)
 	if err := n.Restart(); err != nil {
+		ports.Release()
 		return nil, err
 	}
 	return n, nil
@@ -118,6 +127,7 @@ func (n *Node) Close() {
 	n.lifecycle.Lock()
 	defer n.lifecycle.Unlock()
 	n.closed = true
+	n.ports.Release()
 }
 
 // Disconnect closes all connections to the document port. Clients may connect again at once.

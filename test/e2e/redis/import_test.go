@@ -16,6 +16,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"klatch/internal/testcert"
+	"klatch/internal/testkit"
 )
 
 // runImport runs klatch redis import and returns what it prints.
@@ -137,7 +138,7 @@ func TestImportWithTLSAndAToken(t *testing.T) {
 	if err := errors.Join(err, os.WriteFile(file("token"), token, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	secure := freeAddress(t)
+	secure := testkit.ReserveAddress(t)
 	_, port, _ := net.SplitHostPort(secure)
 	from := startRedis(t, "--tls-port", port, "--tls-cert-file", file("cert"), "--tls-key-file", file("key"), "--tls-ca-cert-file", authority.File,
 		"--tls-auth-clients", "no", "--user", "app", "on", ">secret", "~*", "+@all")

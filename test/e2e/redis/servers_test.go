@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // maxStart is how long a server may take to start. Test machines may be slow.
@@ -17,7 +19,7 @@ const maxStart = 30 * time.Second
 
 // startRedis starts a Redis server and returns its address.
 func startRedis(t *testing.T, options ...string) string {
-	address := freeAddress(t)
+	address := testkit.ReserveAddress(t)
 	_, port, _ := net.SplitHostPort(address)
 	startServer(t, address, append([]string{"redis-server", "--port", port, "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir()}, options...)...)
 	return address
@@ -25,7 +27,7 @@ func startRedis(t *testing.T, options ...string) string {
 
 // startKlatch starts a node and returns its address for clients of Redis.
 func startKlatch(t *testing.T, options ...string) string {
-	address := freeAddress(t)
+	address := testkit.ReserveAddress(t)
 	startServer(t, address, append([]string{klatch(t), "serve", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
 		"--store", "memory:", "--redis", address}, options...)...)
 	return address
@@ -38,16 +40,6 @@ func klatch(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return path
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // startServer starts a program and waits until it listens. The program ends with the test.
