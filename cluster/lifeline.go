@@ -10,10 +10,10 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/platform"
 	"klatch/internal/task"
 	"klatch/proto"
 )
@@ -216,7 +216,7 @@ func openLifeline(ctx context.Context, guard *guard, to netip.AddrPort, hello gr
 	}
 	dialer := net.Dialer{KeepAlive: -1} // heartbeats show whether the machine is alive
 	conn, err := dialer.DialContext(ctx, "tcp", to.String())
-	if errors.Is(err, syscall.ECONNREFUSED) {
+	if errors.Is(err, platform.ErrConnRefused) {
 		return nil, fmt.Errorf("%w: %w", errEnded, err)
 	}
 	if err != nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net"
+	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -16,7 +17,12 @@ import (
 // listenAsSystemd returns a function that waits for the next message to systemd, and checks it.
 func listenAsSystemd(t *testing.T) (hear func(want string)) {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "notify")
+	dir, err := os.MkdirTemp("", "systemd") // t.TempDir can exceed the 104 bytes that macOS allows for a socket path
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	path := filepath.Join(dir, "notify")
 	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)

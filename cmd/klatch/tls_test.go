@@ -20,7 +20,8 @@ func startNode(t *testing.T, args ...string) (adminPort string) {
 	t.Helper()
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	addSettings(flags, node.Settings())
-	args = append([]string{"--name", "n1", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--store", "memory:", "--drain-grace", "0s"}, args...)
+	args = append([]string{"--name", "n1", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
+		"--store", "memory:", "--drain-grace", "0s"}, args...)
 	if err := flags.Parse(args); err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +64,8 @@ func TestACommandSaysWhatIsWrongBetweenItAndANodeWithTLS(t *testing.T) {
 	if err := os.WriteFile(path("wrong"), []byte("wrong"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	port := startNode(t, "--tls-cert", path("node"), "--tls-key", path("node.key"), "--tls-client-ca", ours.File, "--api-tokens", path("tokens"))
+	port := startNode(t, "--tls-cert", path("node"), "--tls-key", path("node.key"),
+		"--tls-client-ca", ours.File, "--api-tokens", path("tokens"))
 	oldPort := startNode(t, "--tls-cert", path("old"), "--tls-key", path("old.key"))
 	plainPort := startNode(t)
 

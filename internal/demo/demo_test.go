@@ -126,7 +126,7 @@ func TestOptionsOutOfBoundsAreRefused(t *testing.T) {
 		"--base-port -5":      {BasePort: -5},
 		"--base-port 65000":   {BasePort: 65000},
 		"--dir":               {Dir: "/dev/null/demo"},
-		"secret of the nodes": {Dir: "/proc"},
+		"secret of the nodes": {Dir: "/dev/fd"},
 		"starting n1":         {Binary: "/no/such/klatch"},
 	} {
 		err := startRun(t, opts).wait(t)

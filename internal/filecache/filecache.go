@@ -21,9 +21,9 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/golang-lru/simplelru"
-	"golang.org/x/sys/unix"
 
 	"klatch/internal/disk"
+	"klatch/internal/platform"
 )
 
 var (
@@ -75,8 +75,8 @@ func Open(opts Options) (_ *Cache, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		if errors.Is(err, unix.EWOULDBLOCK) {
+	if err := platform.TryLock(lock); err != nil {
+		if errors.Is(err, platform.ErrLocked) {
 			err = ErrInUse
 		}
 		return nil, errors.Join(err, lock.Close())

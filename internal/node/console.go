@@ -8,13 +8,13 @@ import (
 	runtime "runtime/metrics"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"go.uber.org/zap/zapcore"
 
 	"klatch/httpcache"
 	"klatch/internal/console"
+	"klatch/internal/platform"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/traffic"
 	"klatch/internal/vitals"
@@ -66,7 +66,8 @@ func (n *Node) counts() vitals.Counts {
 	near := n.sessions.Stats().Near.With(n.documents.Stats()).With(n.values.Stats())
 	c := vitals.Counts{
 		Reads: near.Hits + near.Misses, Hits: near.Hits,
-		News: n.cluster.Stats().ItemsSent, Processor: processorTime(), Memory: memoryUsed(), Sessions: n.sessionCount.Load(),
+		News: n.cluster.Stats().ItemsSent, Processor: platform.CPUTime(), Memory: memoryUsed(),
+		Sessions: n.sessionCount.Load(),
 	}
 	for _, times := range n.observed.Times() {
 		c.Store = c.Store.With(times)
@@ -86,13 +87,6 @@ func (n *Node) counts() vitals.Counts {
 		}
 	}
 	return c
-}
-
-// processorTime returns how much processor time this process has used.
-func processorTime() time.Duration {
-	var used syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // it cannot fail with these arguments
-	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }
 
 // memoryUsed returns how many bytes of memory the Go runtime uses.

@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/health"
+	"klatch/internal/platform"
 )
 
 const (
@@ -20,18 +21,10 @@ const (
 	moreDescriptors     = "raise the limit by ulimit -n 65536, by LimitNOFILE=65536 in the unit of systemd, or by ulimits in the compose file"
 )
 
-// descriptorLimit returns how many files and connections this process may have open. Go has already raised the soft limit to the
-// hard one.
-func descriptorLimit() (int, error) {
-	var limit syscall.Rlimit
-	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
-	return int(min(uint64(limit.Cur), 1<<30)), err
-}
-
 // checkDescriptors refuses to start a node that could not open its files. The errors of its parts would give wrong advice, such as
 // to change the permissions of the store's file.
 func checkDescriptors() error {
-	if limit, err := descriptorLimit(); err == nil && limit < minDescriptors {
+	if limit, err := platform.DescriptorLimit(); err == nil && limit < minDescriptors {
 		return fmt.Errorf("this process may have only %d files and connections open, and a node needs at least %d: %s", limit, minDescriptors, moreDescriptors)
 	}
 	return nil
@@ -40,7 +33,7 @@ func checkDescriptors() error {
 // watchDescriptors reports a problem while the process has nearly as many files and connections open as it may have.
 func watchDescriptors(ctx context.Context, problems *health.Problems) {
 	for {
-		if limit, err := descriptorLimit(); err == nil {
+		if limit, err := platform.DescriptorLimit(); err == nil {
 			problems.Set(health.FilesLow, descriptorProblem(openDescriptors(limit), limit, problems.Has(health.FilesLow)))
 		}
 		if clock.Sleep(ctx, descriptorsInterval) != nil {

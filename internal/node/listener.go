@@ -11,12 +11,12 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
+	"klatch/internal/platform"
 	"klatch/internal/server/pace"
 	"klatch/internal/server/traffic"
 )
@@ -31,7 +31,7 @@ type listener struct {
 // listen binds an address. It does not serve yet, so that a port in use is reported before other parts start.
 func listen(key, address string, tlsConfig *tls.Config, logger *zap.Logger) (*listener, error) {
 	socket, err := net.Listen("tcp", address)
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if errors.Is(err, platform.ErrAddrInUse) {
 		return nil, addressInUse(key, address)
 	}
 	if err != nil {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"syscall"
 
 	"klatch/cluster"
+	"klatch/internal/platform"
 	"klatch/internal/secret"
 	"klatch/store"
 )
@@ -26,7 +26,7 @@ func (n *Node) openSocket() (err error) {
 	switch {
 	case errors.Is(err, cluster.ErrInvalid) || errors.Is(err, cluster.ErrAdvertise):
 		return fmt.Errorf("%w: %w", ErrConfig, err)
-	case errors.Is(err, syscall.EADDRINUSE):
+	case errors.Is(err, platform.ErrAddrInUse):
 		return addressInUse("gossip", n.config.Gossip)
 	case err != nil:
 		return err

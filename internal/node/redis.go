@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"syscall"
 
 	"klatch/internal/metrics"
+	"klatch/internal/platform"
 	"klatch/internal/server/access"
 	"klatch/internal/server/redis"
 	"klatch/internal/server/traffic"
@@ -28,7 +28,7 @@ func (n *Node) bindRedis() error {
 		return nil
 	}
 	socket, err := net.Listen("tcp", address)
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if errors.Is(err, platform.ErrAddrInUse) {
 		return addressInUse("redis", address)
 	}
 	if err != nil {

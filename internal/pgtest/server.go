@@ -85,11 +85,12 @@ func unprivileged() *syscall.Credential {
 	return &syscall.Credential{Uid: nobody, Gid: nobody}
 }
 
-// command returns a command that runs as the unprivileged user. The process ends with the tests, however these end.
+// command returns a command that runs as the unprivileged user. On Linux, it exits with the tests.
 func (s *Server) command(program string, arguments ...string) *exec.Cmd {
 	cmd := exec.Command(program, arguments...)
 	cmd.Dir = s.dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: unprivileged(), Pdeathsig: syscall.SIGQUIT}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: unprivileged()}
+	quitWithParent(cmd.SysProcAttr)
 	return cmd
 }
 
@@ -162,7 +163,7 @@ func (s *Server) Signal(signal syscall.Signal) error {
 		return nil
 	}
 	pid := s.process.Process.Pid
-	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid))
+	children := childrenOf(pid)
 	err := syscall.Kill(pid, signal)
 	for _, child := range strings.Fields(string(children)) {
 		var id int

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"klatch/internal/platform"
 )
 
 // FileName is the default name of the secret file.
@@ -63,7 +65,7 @@ func (f File) Make() (made bool, err error) {
 	case err != nil:
 		return false, err
 	}
-	return true, syncDir(dir)
+	return true, platform.SyncDir(dir)
 }
 
 // Save replaces the secrets. A process that reads the file at the same time gets either the old secrets or the new ones.
@@ -85,7 +87,7 @@ func WriteFile(path string, text []byte, mode fs.FileMode) error {
 	if err := os.Rename(temporary, path); err != nil {
 		return errors.Join(err, os.Remove(temporary))
 	}
-	return syncDir(dir)
+	return platform.SyncDir(dir)
 }
 
 func encodeFile(secrets []Secret) []byte {
@@ -134,13 +136,4 @@ func ignoreInGit(dir, line string) error {
 	}
 	_, err = file.WriteString(line + "\n")
 	return errors.Join(err, file.Close())
-}
-
-// syncDir makes sure that a new file in a directory is still there after a loss of power.
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -4,11 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 )
 
 // ErrExposed is returned for a secret file that other users of the machine can read.
@@ -34,16 +32,6 @@ func ReadFile(path string) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w (mode %04o): chmod 600 %s", path, ErrExposed, info.Mode().Perm(), path)
 	}
 	return io.ReadAll(file)
-}
-
-// exposed reports whether users other than the owner can read or change a file. The group may read a file that root
-// owns: packages, systemd and Kubernetes use this to give a secret to a service that runs as another user.
-func exposed(info fs.FileInfo) bool {
-	others := info.Mode().Perm() & 0o077
-	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid == 0 && os.Geteuid() != 0 {
-		others &^= 0o040
-	}
-	return others != 0
 }
 
 func mounted(path string) bool {

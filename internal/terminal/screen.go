@@ -6,7 +6,7 @@ import (
 	"os"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 )
 
 // IsScreen reports whether the output is a terminal. Only then may you call FullScreen and Draw.
@@ -15,8 +15,8 @@ func (o Output) IsScreen() bool { return o.screen != nil }
 // Size returns the columns and rows that the terminal has now. If they are unknown, it returns 80 and 24.
 func (o Output) Size() (width, height int) {
 	if o.IsScreen() {
-		if size, err := unix.IoctlGetWinsize(int(o.screen.Fd()), unix.TIOCGWINSZ); err == nil && size.Col > 0 && size.Row > 0 {
-			return int(size.Col), int(size.Row)
+		if width, height, err := term.GetSize(int(o.screen.Fd())); err == nil && width > 0 && height > 0 {
+			return width, height
 		}
 	}
 	return 80, 24
@@ -26,13 +26,11 @@ func (o Output) Size() (width, height int) {
 // process: a read of the keyboard cannot be interrupted, so it may outlast restore.
 func (o Output) FullScreen(keyboard *os.File, quit func()) (restore func()) {
 	fd := int(keyboard.Fd())
-	before, err := unix.IoctlGetTermios(fd, getTermios)
+	// Raw mode also disables Ctrl-Z, which would leave the shell without a cursor. If it fails, Ctrl-C still sends its
+	// signal.
+	before, err := term.MakeRaw(fd)
 	hasKeys := err == nil
 	if hasKeys {
-		keys := *before
-		keys.Lflag &^= unix.ECHO | unix.ICANON | unix.ISIG // with ISIG, Ctrl-Z would leave the shell without a cursor
-		keys.Cc[unix.VMIN], keys.Cc[unix.VTIME] = 1, 0
-		_ = unix.IoctlSetTermios(fd, setTermios, &keys) // if it fails, Ctrl-C still sends its signal
 		go func() {
 			defer quit()
 			const ctrlC = 3
@@ -47,7 +45,7 @@ func (o Output) FullScreen(keyboard *os.File, quit func()) (restore func()) {
 	return func() {
 		fmt.Fprint(o.w, "\x1b[?7h\x1b[?25h\x1b[?1049l")
 		if hasKeys {
-			_ = unix.IoctlSetTermios(fd, setTermios, before) // it fails only if the terminal is gone
+			_ = term.Restore(fd, before) // it fails only if the terminal is gone
 		}
 	}
 }

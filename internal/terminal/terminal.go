@@ -10,7 +10,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 )
 
 // Style is how a line looks. Its value is the parameter of the escape sequence SGR (ECMA-48).
@@ -41,10 +41,8 @@ type Output struct {
 // New returns the output that writes to w. It has colours if w is a terminal, unless NO_COLOR is set (no-color.org).
 func New(w io.Writer) Output {
 	o := Output{w: w}
-	if file, ok := w.(*os.File); ok && os.Getenv("TERM") != "dumb" {
-		if _, err := unix.IoctlGetTermios(int(file.Fd()), getTermios); err == nil {
-			o.screen, o.colours = file, os.Getenv("NO_COLOR") == ""
-		}
+	if file, ok := w.(*os.File); ok && os.Getenv("TERM") != "dumb" && term.IsTerminal(int(file.Fd())) {
+		o.screen, o.colours = file, os.Getenv("NO_COLOR") == ""
 	}
 	return o
 }

@@ -47,7 +47,9 @@ type testNode struct {
 }
 
 func newCluster(t *testing.T) *testCluster {
-	return &testCluster{t: t, secrets: []secret.Secret{secret.New()}, host: "127.0.0.1", voters: 3, replaceAfter: 10 * time.Minute}
+	return &testCluster{
+		t: t, secrets: []secret.Secret{secret.New()}, host: "127.0.0.1", voters: 3, replaceAfter: 10 * time.Minute,
+	}
 }
 
 // reserveAddress returns an address that no other test can take, even while its node is closed.

@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 
+	"klatch/internal/platform"
 	"klatch/internal/secret"
 	"klatch/store"
 )
@@ -84,7 +84,7 @@ func mark(dir string) error {
 	if err != nil {
 		return err
 	}
-	number, err := fileNumber(file)
+	number, err := platform.FileID(file.Name())
 	if err == nil {
 		_, err = file.WriteString(number)
 	}
@@ -96,16 +96,12 @@ func mark(dir string) error {
 
 // isMarked reports whether the first node in a directory founds a cluster.
 func isMarked(dir string) bool {
-	file, err := os.Open(filepath.Join(dir, markName))
+	path := filepath.Join(dir, markName)
+	number, err := platform.FileID(path)
 	if err != nil {
 		return false
 	}
-	defer file.Close()
-	number, err := fileNumber(file)
-	if err != nil {
-		return false
-	}
-	text, err := os.ReadFile(file.Name())
+	text, err := os.ReadFile(path)
 	return err == nil && strings.TrimSpace(string(text)) == number
 }
 
@@ -115,17 +111,4 @@ func unmark(dir string) error {
 		return err
 	}
 	return nil
-}
-
-// fileNumber identifies a file on this machine. A copy has another number.
-func fileNumber(file *os.File) (string, error) {
-	info, err := file.Stat()
-	if err != nil {
-		return "", err
-	}
-	inode, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return "", fmt.Errorf("%s: the file system does not number its files", file.Name())
-	}
-	return fmt.Sprintf("%d/%d", inode.Dev, inode.Ino), nil
 }

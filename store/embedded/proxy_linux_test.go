@@ -1,11 +1,7 @@
 package embedded_test
 
 import (
-	"bytes"
-	"errors"
 	"net/http"
-	"os"
-	"os/exec"
 	"syscall"
 	"testing"
 
@@ -18,22 +14,7 @@ import (
 // environment once.
 func TestMembersReachEachOtherWithoutTheProxyOfTheEnvironment(t *testing.T) {
 	testkit.Integration(t)
-	const inside = "KLATCH_TEST_PROXY"
-	if os.Getenv(inside) == "" {
-		again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=3m")
-		again.Env = append(os.Environ(), inside+"=1", "HTTPS_PROXY=http://127.0.0.1:1", "NO_PROXY=example.org")
-		again.SysProcAttr = &syscall.SysProcAttr{
-			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET,
-			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
-			GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
-		}
-		out, err := again.CombinedOutput()
-		if errors.Is(err, syscall.EPERM) {
-			t.Skip("NOT TESTED: this system does not allow a process to make namespaces")
-		}
-		if err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name())) {
-			t.Errorf("%v\n%s", err, out)
-		}
+	if !testkit.InNamespaces(t, syscall.CLONE_NEWNET, "HTTPS_PROXY=http://127.0.0.1:1", "NO_PROXY=example.org") {
 		return
 	}
 	startInterface(t, [4]byte{192, 0, 2, 1})
@@ -52,7 +33,7 @@ func TestMembersReachEachOtherWithoutTheProxyOfTheEnvironment(t *testing.T) {
 	}
 }
 
-// startInterface gives the only interface of a new network an address.
+// startInterface gives the only interface of a new network a second address.
 func startInterface(t *testing.T, address [4]byte) {
 	t.Helper()
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
@@ -60,7 +41,7 @@ func startInterface(t *testing.T, address [4]byte) {
 		t.Fatal(err)
 	}
 	defer unix.Close(socket)
-	request, err := unix.NewIfreq("lo")
+	request, err := unix.NewIfreq("lo:1") // an alias, so that 127.0.0.1 exists too
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,6 +49,9 @@ func startInterface(t *testing.T, address [4]byte) {
 		t.Fatal(err)
 	}
 	if err := unix.IoctlIfreq(socket, unix.SIOCSIFADDR, request); err != nil {
+		t.Fatal(err)
+	}
+	if request, err = unix.NewIfreq("lo"); err != nil {
 		t.Fatal(err)
 	}
 	request.SetUint16(unix.IFF_UP | unix.IFF_RUNNING)

@@ -7,7 +7,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -16,6 +15,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/health"
+	"klatch/internal/platform"
 )
 
 const (
@@ -67,7 +67,7 @@ func (s *Store) resume(ctx context.Context) *member {
 		return nil
 	}
 	m, err := s.startMember(s.peering.Node+"="+peerURL(s.peering.Address), "", embed.ClusterStateFlagExisting)
-	if errors.Is(err, syscall.ENOSPC) {
+	if errors.Is(err, platform.ErrDiskFull) {
 		s.room.resting.Store(true) // use the other nodes until the disk has room
 	}
 	if err != nil {

@@ -6,12 +6,12 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"go.etcd.io/etcd/server/v3/embed"
 
+	"klatch/internal/platform"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/etcd"
@@ -89,7 +89,7 @@ func fill(b *testing.B, s store.Store) ([]proto.Key, []store.CAS) {
 // each calls do b.N times from a number of goroutines. Each goroutine has its own records.
 func each(b *testing.B, callers int, do func(i int) error) {
 	b.ReportAllocs()
-	before := processorTime()
+	before := platform.CPUTime()
 	var done atomic.Int64
 	var running sync.WaitGroup
 	for w := range callers {
@@ -104,13 +104,5 @@ func each(b *testing.B, callers int, do func(i int) error) {
 	}
 	running.Wait()
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "ops/s")
-	b.ReportMetric(float64((processorTime()-before).Microseconds())/float64(b.N), "cpu-µs/op")
-}
-
-// processorTime returns how long this process has used the processors. It says more than the time that has passed if the machine has
-// other work.
-func processorTime() time.Duration {
-	var used syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used)
-	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
+	b.ReportMetric(float64((platform.CPUTime()-before).Microseconds())/float64(b.N), "cpu-µs/op")
 }

@@ -15,6 +15,9 @@ func init() { store.Register("sqlite", parse) }
 // parse reads sqlite:PATH or sqlite:///PATH.
 func parse(url string) (store.Connector, error) {
 	path := strings.TrimPrefix(strings.TrimPrefix(url, "sqlite:"), "//")
+	if rest, ok := strings.CutPrefix(path, "/"); ok && filepath.VolumeName(rest) != "" {
+		path = rest // sqlite:///C:/data/klatch.db on Windows
+	}
 	if path == "" || strings.ContainsAny(path, "?#") {
 		return nil, fmt.Errorf("%w: use sqlite:PATH without parameters, such as sqlite:klatch-data/klatch.db", store.ErrInvalid)
 	}

@@ -7,7 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
+
+	"klatch/internal/platform"
 )
 
 const (
@@ -81,11 +82,10 @@ func createEmpty(path string) error {
 	if _, err := os.Lstat(path); err == nil {
 		return fs.ErrExist
 	}
-	if dir, err := os.Open(filepath.Dir(path)); err == nil { // it fails if the process may not read the directory
-		defer dir.Close() // this also releases the lock
-		if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX); err != nil {
-			return err
-		}
+	if lock, err := platform.LockDir(filepath.Dir(path)); err == nil {
+		defer lock.Close()
+	} else if !errors.Is(err, fs.ErrPermission) { // the directory may be writable but not readable
+		return err
 	}
 	if _, err := os.Lstat(path); err == nil {
 		return fs.ErrExist
@@ -162,14 +162,10 @@ func protect(path string) error {
 // syncDir makes sure that new files in dir survive a power failure. If the process must not read dir, syncDir does nothing. Then
 // only the journal of the file system protects the new files.
 func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if errors.Is(err, fs.ErrPermission) {
-		return nil
-	}
-	if err != nil {
+	if err := platform.SyncDir(dir); !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	return nil
 }
 
 func noAccess(err error) error {

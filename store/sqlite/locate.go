@@ -3,25 +3,19 @@ package sqlite
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"fmt"
 	"os"
-	"syscall"
 
-	"klatch/store"
+	"klatch/internal/platform"
 )
 
 // Locate implements store.FileConn. After a restart of the machine, the same file has another identity.
 func (s *Store) Locate() (url, itself string, err error) {
 	url = "sqlite:" + s.path
-	info, err := os.Stat(s.path)
+	id, err := platform.FileID(s.path)
 	if err != nil {
 		return url, "", unavailable(err)
 	}
-	inode, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return url, "", fmt.Errorf("%w: the file system does not number its files", store.ErrUnavailable)
-	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s/%d/%d", machine(), inode.Dev, inode.Ino))
+	sum := sha256.Sum256([]byte(machine() + "/" + id))
 	return url, hex.EncodeToString(sum[:8]), nil
 }
 

@@ -177,7 +177,7 @@ func TestOpenRefuses(t *testing.T) {
 		"a newer schema":                {sqlite.Options{Path: path("newer.db")}, store.ErrSchema},
 		"a directory that is a file":    {sqlite.Options{Path: path("text/klatch.db")}, sqlite.ErrNoAccess},
 		"a file that is a directory":    {sqlite.Options{Path: dir}, sqlite.ErrNoAccess},
-		"a place for no files":          {sqlite.Options{Path: "/proc/klatch.db"}, sqlite.ErrNoAccess},
+		"a place for no files":          {sqlite.Options{Path: "/dev/fd/klatch.db"}, sqlite.ErrNoAccess},
 	} {
 		s, err := sqlite.Open(context.Background(), test.opts)
 		if !errors.Is(err, test.want) {

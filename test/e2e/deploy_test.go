@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +23,8 @@ import (
 	"testing"
 
 	"golang.org/x/net/dns/dnsmessage"
+
+	"klatch/internal/testkit"
 )
 
 // names is a DNS server for one host name. Tests change the addresses of this name with set, as Docker does when
@@ -96,6 +99,9 @@ func (n *names) answer(query []byte) []byte {
 // appears in DNS, and lose no request when a node stops.
 func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 	t.Parallel()
+	if runtime.GOOS != "linux" { // A records have no port, so each node needs its own IP address
+		testkit.Unavailable(t, "only Linux has several loopback addresses by default")
+	}
 	dir := t.TempDir()
 	_, port, _ := net.SplitHostPort(freeAddress(t))
 	host := func(i int) string { return fmt.Sprintf("127.0.0.%d", i+1) } // on Linux, all addresses in 127.0.0.0/8 are loopback

@@ -19,9 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"klatch/internal/secret"
+	"klatch/internal/testkit"
 )
 
 // withFiles starts n nodes with the same cluster secret. Each node reads the secret from its own file.
@@ -184,8 +183,9 @@ func TestSIGHUPReadsTheFilesAgainAndEndsNothing(t *testing.T) {
 func TestANodeSaysThatItCanOpenFewMoreFiles(t *testing.T) {
 	t.Parallel()
 	n := startNodes(t, 1)[0]
-	limit := unix.Rlimit{Cur: 150, Max: 150}
-	if err := unix.Prlimit(n.process.Process.Pid, unix.RLIMIT_NOFILE, &limit, nil); err != nil {
+	if err := limitFiles(n.process.Process.Pid, 150); errors.Is(err, errors.ErrUnsupported) {
+		testkit.Unavailable(t, "only Linux can change the limits of a running process")
+	} else if err != nil {
 		t.Fatal(err)
 	}
 	expect := func(low bool) {

@@ -20,7 +20,6 @@ import (
 	"time"
 
 	redigo "github.com/gomodule/redigo/redis"
-	"golang.org/x/sys/unix"
 
 	"klatch/internal/testcert"
 	"klatch/internal/testkit"
@@ -312,12 +311,7 @@ func (f *doomed) fail() {
 	if err != nil {
 		f.t.Error(err)
 	}
-	var limit unix.Rlimit
-	if err := unix.Prlimit(f.process.Process.Pid, unix.RLIMIT_NOFILE, nil, &limit); err != nil {
-		f.t.Error(err)
-	}
-	limit.Cur = uint64(len(open)) + 2
-	if err := unix.Prlimit(f.process.Process.Pid, unix.RLIMIT_NOFILE, &limit, nil); err != nil {
+	if err := limitFiles(f.process.Process.Pid, len(open)+2); err != nil {
 		f.t.Error(err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -46,7 +47,8 @@ func TestEachInstalledCacheAnswersAndRemovesItsFiles(t *testing.T) {
 			if err != nil || string(text) != "hello" {
 				t.Errorf("%s answered %q, %v", name, text, err)
 			}
-			if used, err := c.Usage(); err != nil || used.Memory == 0 {
+			// Usage reads /proc.
+			if used, err := c.Usage(); runtime.GOOS == "linux" && (err != nil || used.Memory == 0) {
 				t.Errorf("%s: %+v, %v", name, used, err)
 			}
 			if err := c.Stop(); err != nil {

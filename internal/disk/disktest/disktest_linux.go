@@ -2,45 +2,30 @@
 package disktest
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
-// Run runs the calling test again in a process of its own, and calls test there with the directory of a new disk of 4 MiB. The
-// process has its own namespaces. So it needs no rights of root, and the disk disappears with the process. If the test hangs,
-// the process ends after three minutes and shows its goroutines.
+// Run calls test with the directory of a new disk of 4 MiB. It uses [testkit.InNamespaces], so it needs no privileges,
+// and the disk disappears with the child process.
 func Run(t *testing.T, test func(t *testing.T, disk string)) {
 	t.Helper()
-	const inside = "KLATCH_TEST_DISK"
-	if disk := os.Getenv(inside); disk != "" {
-		if err := syscall.Mount("none", disk, "tmpfs", 0, "size=4m"); err != nil {
-			t.Fatal(err)
-		}
-		test(t, disk)
+	const variable = "KLATCH_TEST_DISK"
+	if !testkit.InNamespaces(t, syscall.CLONE_NEWNS, variable+"="+t.TempDir()) {
 		return
 	}
-	again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=3m")
-	again.Env = append(os.Environ(), inside+"="+t.TempDir(), "TMPDIR="+t.TempDir()) // the process may end without cleaning up
-	again.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
-		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
-		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
+	disk := os.Getenv(variable)
+	if err := syscall.Mount("none", disk, "tmpfs", 0, "size=4m"); err != nil {
+		t.Fatal(err)
 	}
-	out, err := again.CombinedOutput()
-	if errors.Is(err, syscall.EPERM) {
-		t.Skip("NOT TESTED: this system does not allow a process to make namespaces")
-	}
-	if err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name())) {
-		t.Errorf("%v\n%s", err, out)
-	}
-	t.Logf("%s", out)
+	test(t, disk)
 }
 
 // Fill writes a file until the disk is full. Call release to delete the file.
@@ -72,7 +57,7 @@ func MountRemote(t *testing.T, dir string) {
 	t.Helper()
 	server, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
-		t.Fatal(err)
+		testkit.Unavailable(t, fmt.Sprintf("FUSE is unavailable (%v); load the fuse module and allow access", err))
 	}
 	defer server.Close()
 	options := fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", server.Fd())

@@ -1,0 +1,73 @@
+//go:build unix
+
+package platform
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"syscall"
+	"time"
+)
+
+// The error numbers that the system returns, for use with errors.Is.
+const (
+	ErrAddrInUse   = syscall.EADDRINUSE
+	ErrConnRefused = syscall.ECONNREFUSED
+	ErrDiskFull    = syscall.ENOSPC
+)
+
+// TryLock takes an exclusive lock on a file, or returns ErrLocked. Closing the file releases the lock.
+func TryLock(file *os.File) error {
+	err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return ErrLocked
+	}
+	return os.NewSyscallError("flock", err)
+}
+
+// LockDir waits for an exclusive advisory lock on a directory. Closing the returned file releases the lock.
+func LockDir(dir string) (*os.File, error) {
+	file, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX); err != nil {
+		return nil, errors.Join(&fs.PathError{Op: "lock", Path: dir, Err: err}, file.Close())
+	}
+	return file, nil
+}
+
+// SyncDir makes the entries of a directory durable, such as a file that was just created or renamed.
+func SyncDir(dir string) error {
+	file, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(file.Sync(), file.Close())
+}
+
+// FileID identifies a file on this machine. A renamed file keeps its ID; a copy has a different one.
+func FileID(path string) (string, error) {
+	var stat syscall.Stat_t
+	if err := syscall.Stat(path, &stat); err != nil {
+		return "", &fs.PathError{Op: "stat", Path: path, Err: err}
+	}
+	return fmt.Sprintf("%d/%d", stat.Dev, stat.Ino), nil
+}
+
+// CPUTime returns the user and system CPU time of this process.
+func CPUTime() time.Duration {
+	var used syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // cannot fail with these arguments
+	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
+}
+
+// DescriptorLimit returns how many files and connections this process may have open. The Go runtime has already raised
+// the soft limit to the hard limit.
+func DescriptorLimit() (int, error) {
+	var limit syscall.Rlimit
+	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
+	return int(min(uint64(limit.Cur), 1<<30)), err
+}
