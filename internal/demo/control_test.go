@@ -161,7 +161,7 @@ func TestNoWebPageSteersTheDemo(t *testing.T) {
 }
 
 func TestWithoutADemoTheClientSaysHowToStartOne(t *testing.T) {
-	base := freeBase(t)
+	base := reserveBase(t)
 	err := Client{BasePort: base}.Kill(t.Context(), "n1")
 	if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("no demo runs on port %d: start one with klatch demo", base)) {
 		t.Errorf("it says %v", err)

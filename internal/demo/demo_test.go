@@ -92,7 +92,7 @@ func TestAPortInUseIsFoundBeforeAnythingStarts(t *testing.T) {
 		"control": {"tcp", 0}, "balancer": {"tcp", 2}, "node's API": {"tcp", 20}, "node's gossip by UDP": {"udp", 13},
 	} {
 		t.Run(name, func(t *testing.T) {
-			base := freeBase(t)
+			base := reserveBase(t)
 			port := base + c.offset
 			if c.network == "tcp" {
 				socket, err := net.Listen("tcp", loopback(port))
@@ -198,7 +198,7 @@ func TestANodeThatDrainsBadlyIsReported(t *testing.T) {
 
 func TestAClusterMayServeForOneUseAlone(t *testing.T) {
 	var said printed
-	base := freeBase(t)
+	base := reserveBase(t)
 	dir := t.TempDir()
 	failure := errors.New("the use has failed")
 	opts := Options{Nodes: 2, BasePort: base, Dir: dir, Stderr: &said, Store: "memory:", Settings: []string{"--session.mode", "sticky"}}

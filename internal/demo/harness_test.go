@@ -142,7 +142,7 @@ func startRun(t *testing.T, opts Options) *running {
 	r := &running{stop: cancel, done: make(chan struct{})}
 	opts.Stdout, opts.Stderr, opts.readyWait = &r.stdout, &r.stderr, readyWait
 	if opts.BasePort == 0 {
-		opts.BasePort = freeBase(t)
+		opts.BasePort = reserveBase(t)
 	}
 	if opts.Nodes == 0 {
 		opts.Nodes = 2
@@ -229,8 +229,8 @@ func expectFree(t *testing.T, basePort int) {
 
 const nodesPerTest = 5
 
-// freeBase reserves the ports of a demo with up to nodesPerTest nodes, and returns its base port.
-func freeBase(t *testing.T) int {
+// reserveBase reserves the ports of a demo with up to nodesPerTest nodes, and returns its base port.
+func reserveBase(t *testing.T) int {
 	t.Helper()
 	return testkit.ReservePorts(t, PortCount(nodesPerTest))
 }

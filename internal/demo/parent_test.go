@@ -70,7 +70,7 @@ func TestAnythingButAPipeIsRefused(t *testing.T) {
 
 // A killed demo cannot stop its nodes. So the nodes must notice that the demo has ended, and then end by themselves.
 func TestTheNodesEndWithADemoThatWasKilled(t *testing.T) {
-	opts := Options{Nodes: 3, BasePort: freeBase(t), Dir: t.TempDir(), JSON: true}
+	opts := Options{Nodes: 3, BasePort: reserveBase(t), Dir: t.TempDir(), JSON: true}
 	setting, err := json.Marshal(opts)
 	if err != nil {
 		t.Fatal(err)

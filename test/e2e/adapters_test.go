@@ -20,6 +20,7 @@ import (
 	"klatch/adapters/gorilla"
 	scsstore "klatch/adapters/scs"
 	embedded "klatch/internal/node"
+	"klatch/internal/testkit"
 	"klatch/session"
 )
 
@@ -57,9 +58,9 @@ func TestOtherLibrariesOnThreeNodesBehindHAProxy(t *testing.T) {
 	}
 	for library, program := range programs {
 		t.Run(library, func(t *testing.T) {
-			storeURL, seed := "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), freeAddress(t)
+			storeURL, seed := "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), testkit.ReserveAddress(t)
 			var servers []string
-			for i, gossip := range []string{seed, freeAddress(t), freeAddress(t)} {
+			for i, gossip := range []string{seed, testkit.ReserveAddress(t), testkit.ReserveAddress(t)} {
 				n := runNode(t, fmt.Sprint("n", i+1), storeURL, gossip, seed)
 				mux := http.NewServeMux()
 				mux.HandleFunc("/readyz", func(http.ResponseWriter, *http.Request) {})

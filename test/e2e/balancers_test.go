@@ -18,6 +18,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
 // balancerCommands start each load balancer in a directory that has its files from deploy.
@@ -51,7 +53,7 @@ func TestBalancers(t *testing.T) {
 // of nodes and paths in the configuration.
 func startBalancer(t *testing.T, name string, servers ...string) map[string]string {
 	t.Helper()
-	dir, sticky, nonsticky := t.TempDir(), freeAddress(t), freeAddress(t)
+	dir, sticky, nonsticky := t.TempDir(), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
 	port := func(address string) string { return strings.TrimPrefix(address, "127.0.0.1:") }
 	changes := []string{"8001", port(sticky), "8002", port(nonsticky), "$STICKY", sticky, "$NONSTICKY", nonsticky,
 		"/etc/traefik", dir, "localhost:2019", "off"}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"klatch/internal/cachetest"
+	"klatch/internal/testkit"
 )
 
 // TestCachingProxies runs the cache scenarios C1 to C10 of package cachetest on three node processes. The scenarios
@@ -16,7 +17,7 @@ func TestCachingProxies(t *testing.T) {
 	all := newNodes(t, 3)
 	var where []cachetest.Node
 	for _, n := range all {
-		proxy := freeAddress(t)
+		proxy := testkit.ReserveAddress(t)
 		n.start(all[0].gossip, store, "--proxy", proxy, "--origin", origin.URL, "--cache.disk", disk)
 		where = append(where, cachetest.Node{Name: n.name, Proxy: proxy, Admin: n.admin})
 	}

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // klatch runs a command in dir. It returns its exit code and its output.
@@ -58,9 +60,10 @@ func TestMistakesGetOneClearLineAndTheRightExitCode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	free := freeAddress(t)
+	free := testkit.ReserveAddress(t)
 	serve := func(args ...string) []string {
-		return append([]string{"serve", "--name", "n1", "--http", freeAddress(t), "--admin", freeAddress(t), "--gossip", freeAddress(t), "--store", "memory:"}, args...)
+		return append([]string{"serve", "--name", "n1", "--http", testkit.ReserveAddress(t),
+			"--admin", testkit.ReserveAddress(t), "--gossip", testkit.ReserveAddress(t), "--store", "memory:"}, args...)
 	}
 
 	for name, c := range map[string]struct {
@@ -151,7 +154,7 @@ func TestANodeThatMayOpenTooFewFilesSaysHowToRaiseTheLimit(t *testing.T) {
 
 func TestADeadSeedKeepsNoNodeFromServing(t *testing.T) {
 	t.Parallel()
-	n := startNodes(t, 1, "--join", freeAddress(t))[0]
+	n := startNodes(t, 1, "--join", testkit.ReserveAddress(t))[0]
 	n.create(`{}`)
 	log, err := os.ReadFile(n.log)
 	if err != nil || strings.Count(string(log), "cannot join the seed") != 1 {

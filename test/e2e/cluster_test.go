@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"klatch/internal/secret"
+	"klatch/internal/testkit"
 )
 
 // maxWait is how long a test waits for an event before it fails. The limit is high, because test machines may be slow.
@@ -134,7 +135,8 @@ func newNodes(t *testing.T, n int) (all nodes) {
 	for i := range n {
 		all = append(all, &node{
 			t: t, name: fmt.Sprintf("n%d", i+1),
-			api: freeAddress(t), admin: freeAddress(t), app: freeAddress(t), gossip: freeAddress(t), proxy: freeAddress(t),
+			api: testkit.ReserveAddress(t), admin: testkit.ReserveAddress(t), app: testkit.ReserveAddress(t),
+			gossip: testkit.ReserveAddress(t), proxy: testkit.ReserveAddress(t),
 			log: filepath.Join(dir, fmt.Sprintf("n%d.log", i+1)),
 		})
 	}

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // couchbase is a test server for the Couchbase protocol. A test can make it fail with command.
@@ -24,7 +26,7 @@ type couchbase struct {
 
 func startCouchbase(t *testing.T) *couchbase {
 	t.Helper()
-	port := func() string { return strings.TrimPrefix(freeAddress(t), "127.0.0.1:") }
+	port := func() string { return strings.TrimPrefix(testkit.ReserveAddress(t), "127.0.0.1:") }
 	process := exec.Command(cbserver, "-kv", port(), "-mgmt", port(), "-admin", port())
 	out, err := process.StdoutPipe()
 	if err != nil {

@@ -38,7 +38,7 @@ type names struct {
 
 func startNames(t *testing.T) *names {
 	t.Helper()
-	n := &names{address: freeAddress(t)}
+	n := &names{address: testkit.ReserveAddress(t)}
 	socket, err := net.ListenPacket("udp", n.address)
 	if err != nil {
 		t.Fatal(err)
@@ -103,12 +103,13 @@ func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 		testkit.Unavailable(t, "only Linux has several loopback addresses by default")
 	}
 	dir := t.TempDir()
-	_, port, _ := net.SplitHostPort(freeAddress(t))
+	_, port, _ := net.SplitHostPort(testkit.ReserveAddress(t))
 	host := func(i int) string { return fmt.Sprintf("127.0.0.%d", i+1) } // on Linux, all addresses in 127.0.0.0/8 are loopback
 	newNode := func(i int) *node {
 		return &node{
-			t: t, name: fmt.Sprintf("n%d", i), api: freeAddress(t), admin: freeAddress(t), gossip: freeAddress(t),
-			app: net.JoinHostPort(host(i), port), log: filepath.Join(dir, fmt.Sprintf("n%d.log", i)),
+			t: t, name: fmt.Sprintf("n%d", i), api: testkit.ReserveAddress(t), admin: testkit.ReserveAddress(t),
+			gossip: testkit.ReserveAddress(t),
+			app:    net.JoinHostPort(host(i), port), log: filepath.Join(dir, fmt.Sprintf("n%d.log", i)),
 		}
 	}
 	var cluster nodes
@@ -341,7 +342,8 @@ func TestCommandsBesideANodeUseItsSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := &node{
-		t: t, name: "n1", api: freeAddress(t), admin: freeAddress(t), app: freeAddress(t), gossip: freeAddress(t),
+		t: t, name: "n1", api: testkit.ReserveAddress(t), admin: testkit.ReserveAddress(t),
+		app: testkit.ReserveAddress(t), gossip: testkit.ReserveAddress(t),
 		log: filepath.Join(dir, "n1.log"),
 	}
 	n.start(n.gossip, "memory:", "--api-tokens", tokens)

@@ -20,6 +20,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // haproxy has the addresses and the configuration of an HAProxy process in front of a cluster.
@@ -41,7 +43,7 @@ func startHAProxy(t *testing.T, cluster nodes) haproxy {
 // NODE1=host:port.
 func runHAProxy(t *testing.T, env ...string) haproxy {
 	t.Helper()
-	balancer := haproxy{sticky: freeAddress(t), nonsticky: freeAddress(t)}
+	balancer := haproxy{sticky: testkit.ReserveAddress(t), nonsticky: testkit.ReserveAddress(t)}
 	balancer.run(t, (*exec.Cmd).Start, env...)
 	return balancer
 }
@@ -281,7 +283,8 @@ func TestAWebSocketMayBeSilentThroughHAProxy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	balancer := haproxy{sticky: freeAddress(t), nonsticky: freeAddress(t), config: filepath.Join(t.TempDir(), "haproxy.cfg")}
+	balancer := haproxy{sticky: testkit.ReserveAddress(t), nonsticky: testkit.ReserveAddress(t),
+		config: filepath.Join(t.TempDir(), "haproxy.cfg")}
 	if err := os.WriteFile(balancer.config, bytes.ReplaceAll(shipped, []byte(" 60s"), []byte(" 1s")), 0o600); err != nil {
 		t.Fatal(err)
 	}

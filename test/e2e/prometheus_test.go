@@ -64,7 +64,7 @@ func startPrometheus(t *testing.T, targets map[string][]string, flags ...string)
 			t.Fatal(err)
 		}
 	}
-	p = &prometheus{t, freeAddress(t)}
+	p = &prometheus{t, testkit.ReserveAddress(t)}
 	process := exec.Command(program, append(flags, "--config.file", filepath.Join(dir, "prometheus.yml"),
 		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", p.address)...)
 	log := &strings.Builder{}
@@ -195,7 +195,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 		w.Header().Set("Cache-Control", "max-age=600")
 		fmt.Fprint(w, "a page")
 	}))
-	all, store, redis := newNodes(t, 3), newStore(t), freeAddress(t)
+	all, store, redis := newNodes(t, 3), newStore(t), testkit.ReserveAddress(t)
 	all[0].start(all[0].gossip, store, "--origin", origin.URL, "--redis", redis)
 	for _, n := range all[1:] {
 		n.start(all[0].gossip, store, "--origin", origin.URL)

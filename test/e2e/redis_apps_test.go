@@ -13,6 +13,8 @@ import (
 	"testing"
 	"text/tabwriter"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // redisApp is an application in test/redis/apps. All have the same pages: /login, /count, /look and /logout.
@@ -78,7 +80,7 @@ func TestApplicationsForRedisRunOnKlatch(t *testing.T) {
 			}
 		}
 	}
-	redis := freeAddress(t)
+	redis := testkit.ReserveAddress(t)
 	_, port, _ := strings.Cut(redis, ":")
 	startProgram(t, redis, nil, "redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", t.TempDir())
 	onRedis := runRedisApps(t, redis, lasts, func() {})

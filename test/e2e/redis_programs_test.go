@@ -12,12 +12,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
 // startForRedis starts three nodes for clients of Redis behind HAProxy. Each connection goes to the next node.
 func startForRedis(t *testing.T) (cluster nodes, address string) {
 	t.Helper()
-	cluster, address = newNodes(t, 3), freeAddress(t)
+	cluster, address = newNodes(t, 3), testkit.ReserveAddress(t)
 	store := newStore(t)
 	config := fmt.Sprintf(`defaults
 	mode tcp
@@ -31,7 +33,7 @@ listen redis
 	default-server check inter 200ms fall 1 on-marked-down shutdown-sessions
 `, address)
 	for _, n := range cluster {
-		redis := freeAddress(t)
+		redis := testkit.ReserveAddress(t)
 		n.start(cluster[0].gossip, store, "--redis", redis, "--redis-sessions", "sess:*=json")
 		config += fmt.Sprintf("\tserver %s %s\n", n.name, redis)
 	}
@@ -51,7 +53,7 @@ func startRedisApps(t *testing.T, redis string) (urls map[string]string) {
 	_, redisPort, _ := strings.Cut(redis, ":")
 	urls = map[string]string{}
 	start := func(name string, command func(address, port string) []string) {
-		address := freeAddress(t)
+		address := testkit.ReserveAddress(t)
 		_, port, _ := strings.Cut(address, ":")
 		startProgram(t, address, []string{"REDIS=" + redisPort, "PHP_CLI_SERVER_WORKERS=24"}, command(address, port)...)
 		urls[name] = "http://" + address
