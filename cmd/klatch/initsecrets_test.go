@@ -62,7 +62,9 @@ func TestProvisionSecretsUpdatesOnlyItsOwnTokens(t *testing.T) {
 	after, _ := provision(t, dir, map[string]string{"KLATCH_INIT_ADMIN_TOKEN": admin})
 	var want string
 	for _, token := range [][3]string{
-		{"admin", admin, "admin"}, {"app", before["app_token"], "write"}, {"metrics", after["metrics_token"], "metrics"},
+		{"admin", admin, "admin"},
+		{"app", before["app_token"], "write"},
+		{"metrics", after["metrics_token"], "metrics"},
 	} {
 		line, err := access.TokenLine(token[0], token[1], token[2])
 		if err != nil {
@@ -80,7 +82,9 @@ func TestProvisionSecretsRejectsInvalidValues(t *testing.T) {
 		"KLATCH_INIT_CLUSTER_SECRET": {"KLATCH_INIT_CLUSTER_SECRET": "long-enough-but-not-base64"},
 		"KLATCH_INIT_STORE_PASSWORD": {"KLATCH_INIT_STORE_PASSWORD": "short"},
 		"without spaces":             {"KLATCH_INIT_ADMIN_TOKEN": "0123456789 abcdef"},
-		"are equal":                  {"KLATCH_INIT_ADMIN_TOKEN": "0123456789abcdef", "KLATCH_INIT_APP_TOKEN": "0123456789abcdef"},
+		"are equal": {
+			"KLATCH_INIT_ADMIN_TOKEN": "0123456789abcdef", "KLATCH_INIT_APP_TOKEN": "0123456789abcdef",
+		},
 	} {
 		dir := t.TempDir()
 		err := provisionSecrets(dir, func(name string) string { return env[name] }, io.Discard)

@@ -23,6 +23,8 @@ import (
 	"klatch/internal/testkit"
 )
 
+const ownClusterSecret = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
+
 // welcome is what the log tells the user.
 type welcome struct {
 	roundRobin, sticky, console, redis string
@@ -228,8 +230,8 @@ func TestComposeKeepsSessions(t *testing.T) {
 	p.down()
 	check(t, os.RemoveAll(p.volume("klatch1-data")))
 	p.reversed = false
-	p.up(scaled(0))
-	verify("the loss of the volume of the node that bootstrapped the cluster", 3)
+	p.up(composeConfig(t, os.DevNull, "KLATCH_INIT_CLUSTER_SECRET="+ownClusterSecret))
+	verify("a new cluster secret, and the loss of the volume that bootstrapped the cluster", 3)
 
 	secrets, err := filepath.Glob(p.volume("secrets") + "/*")
 	check(t, err)
@@ -260,7 +262,9 @@ func TestComposeExtraNodesHoldNoData(t *testing.T) {
 	p := newProject(t)
 	services := composeConfig(t, os.DevNull, "KLATCH_EXTRA=2")
 	p.up(map[string]service{
-		"klatch-init": services["klatch-init"], "klatch1": services["klatch1"], "klatch-extra": services["klatch-extra"],
+		"klatch-init":  services["klatch-init"],
+		"klatch1":      services["klatch1"],
+		"klatch-extra": services["klatch-extra"],
 	})
 	p.up(services)
 	p.awaitReplicated()
@@ -307,10 +311,9 @@ func TestComposeOriginMonitoringAndSuppliedSecrets(t *testing.T) {
 	defer origin.Close()
 
 	const admin, grafana, store = "my-own-admin-token", "my-own-grafana-password", "my-own-store-password"
-	const cluster = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
 	variables := []string{
 		withOrigin, withMonitoring, "PORT=18080", "STICKY_PORT=18081", "CONSOLE_PORT=17071", "REDIS_PORT=16380",
-		"KLATCH_INIT_ADMIN_TOKEN=" + admin, "KLATCH_INIT_CLUSTER_SECRET=" + cluster,
+		"KLATCH_INIT_ADMIN_TOKEN=" + admin, "KLATCH_INIT_CLUSTER_SECRET=" + ownClusterSecret,
 		"KLATCH_INIT_GRAFANA_PASSWORD=" + grafana, "KLATCH_INIT_STORE_PASSWORD=" + store,
 	}
 	services := composeConfig(t, os.DevNull, variables...)
@@ -320,8 +323,8 @@ func TestComposeOriginMonitoringAndSuppliedSecrets(t *testing.T) {
 	if w.adminToken != admin {
 		t.Errorf("admin token = %q, want %q", w.adminToken, admin)
 	}
-	if got, err := p.exec("klatch1 /klatch token show /run/secrets/cluster_secret"); got != cluster {
-		t.Errorf("cluster secret = %q, %v; want %q", got, err, cluster)
+	if got, err := p.exec("klatch1 /klatch token show /run/secrets/cluster_secret"); got != ownClusterSecret {
+		t.Errorf("cluster secret = %q, %v; want %q", got, err, ownClusterSecret)
 	}
 	p.checkConsole(w)
 	p.redis(w.redis, "AUTH "+w.appToken, "+OK;")
@@ -338,7 +341,8 @@ func TestComposeOriginMonitoringAndSuppliedSecrets(t *testing.T) {
 	}
 
 	eventually(t, func() error {
-		got, err := body(user.Get("http://127.0.0.1:9090/api/v1/query?query=" + url.QueryEscape(`sum(up{job="klatch"})`)))
+		query := url.QueryEscape(`sum(up{job="klatch"})`)
+		got, err := body(user.Get("http://127.0.0.1:9090/api/v1/query?query=" + query))
 		if err != nil || !strings.Contains(got, `,"3"]`) {
 			return fmt.Errorf("nodes that Prometheus scrapes = %s, %v; want 3", got, err)
 		}

@@ -122,7 +122,8 @@ func (c *container) start() {
 	script = append(script, c.mounts...)
 	var host byte
 	if c.service.NetworkMode != "none" {
-		e := endpoint{names: append([]string{c.name}, c.service.Networks["default"].Aliases...), ports: map[string]int{}}
+		names := append([]string{c.name}, c.service.Networks["default"].Aliases...)
+		e := endpoint{names: names, ports: map[string]int{}}
 		for _, port := range c.service.Ports {
 			e.ports[port.HostIP+":"+port.Published] = port.Target
 		}

@@ -70,7 +70,8 @@ func apiServer(t *testing.T, installed *apps.StatefulSet) string {
 	}))
 	t.Cleanup(server.Close)
 	path := filepath.Join(t.TempDir(), "kubeconfig")
-	check(t, os.WriteFile(path, fmt.Appendf(nil, `{current-context: test, clusters: [{name: test, cluster: {server: %q}}],
+	check(t, os.WriteFile(path, fmt.Appendf(nil, `{current-context: test,
+clusters: [{name: test, cluster: {server: %q}}],
 contexts: [{name: test, context: {cluster: test, namespace: default}}]}`, server.URL), 0o600))
 	return path
 }
@@ -79,9 +80,11 @@ contexts: [{name: test, context: {cluster: test, namespace: default}}]}`, server
 // Kubernetes type as the API server does, so an unknown or duplicate field or a wrong type fails the test.
 func render(t *testing.T, values string, installed *apps.StatefulSet) (r release, err error) {
 	t.Helper()
-	cmd := exec.Command(testkit.Program(t, "helm"), "install", "klatch", filepath.Join(repository, "deploy/helm/klatch"),
+	chart := filepath.Join(repository, "deploy/helm/klatch")
+	cmd := exec.Command(testkit.Program(t, "helm"), "install", "klatch", chart,
 		"--dry-run=server", "--take-ownership", "--disable-openapi-validation", "--values", "-", "--output", "json")
-	cmd.Env, cmd.Stdin = []string{"HOME=" + t.TempDir(), "KUBECONFIG=" + apiServer(t, installed)}, strings.NewReader(values)
+	cmd.Env = []string{"HOME=" + t.TempDir(), "KUBECONFIG=" + apiServer(t, installed)}
+	cmd.Stdin = strings.NewReader(values)
 	out, err := output(cmd)
 	if err != nil {
 		return r, err
@@ -98,7 +101,8 @@ func render(t *testing.T, values string, installed *apps.StatefulSet) (r release
 		var header struct{ Kind string }
 		check(t, json.Unmarshal(text, &header))
 		object := map[string]any{
-			"StatefulSet": &r.nodes, "ConfigMap": &r.settings, "Secret": new(core.Secret), "Service": new(core.Service),
+			"StatefulSet": &r.nodes, "ConfigMap": &r.settings,
+			"Secret": new(core.Secret), "Service": new(core.Service),
 			"PodDisruptionBudget": new(policy.PodDisruptionBudget), "ServiceMonitor": new(map[string]any),
 		}[header.Kind]
 		if problems, err := strict.UnmarshalStrict(text, object); err != nil || problems != nil {
@@ -175,7 +179,7 @@ tolerations: [{key: dedicated, operator: Exists}]
 affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: zone}]}}
 extraEnv: [{name: GOGC, value: "200"}]
 extraVolumes: [{name: key, secret: {secretName: store-key}}]
-extraVolumeMounts: [{name: key, mountPath: /run/secrets/store}]
+extraVolumeMounts: [{name: key, mountPath: /key}]
 `, nil).nodes.Spec.Template.Spec
 	node := pod.Containers[0]
 	for name, present := range map[string]bool{
@@ -184,7 +188,7 @@ extraVolumeMounts: [{name: key, mountPath: /run/secrets/store}]
 		"affinity":          pod.Affinity != nil,
 		"extraEnv":          slices.Contains(node.Env, core.EnvVar{Name: "GOGC", Value: "200"}),
 		"extraVolumes":      slices.ContainsFunc(pod.Volumes, func(v core.Volume) bool { return v.Name == "key" }),
-		"extraVolumeMounts": slices.Contains(node.VolumeMounts, core.VolumeMount{Name: "key", MountPath: "/run/secrets/store"}),
+		"extraVolumeMounts": slices.Contains(node.VolumeMounts, core.VolumeMount{Name: "key", MountPath: "/key"}),
 	} {
 		if !present {
 			t.Errorf("%s is missing in the pod: %v", name, &pod)

@@ -63,7 +63,8 @@ func copyContext(dir string) error {
 			continue
 		}
 		path := filepath.Join(dir, name)
-		if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, text, 0o644)); err != nil {
+		err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, text, 0o644))
+		if err != nil {
 			return err
 		}
 	}
