@@ -228,7 +228,7 @@ sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, S
 
 # Each load generator has a time limit, 47 minutes in all. One that fails does not keep the others from running.
 .PHONY: reports
-reports: e2e-build ## run all load generators, and write pages with charts to docs/reports (45 minutes; make tools ALL=1)
+reports: e2e-build ## run all load generators, and write pages with charts to docs/reports (45 minutes)
 	$(call need,nginx varnishd traffic_server bin/pouchdb/node_modules)
 	@mkdir -p docs/reports; failed=0; run() { timeout "$$1" "$${@:3}" --report "docs/reports/$$2.html" >/dev/null || failed=1; }; \
 		run 12m sessions internal/bench/sessions/situations.sh; \
@@ -284,7 +284,7 @@ profile: build ## record cmd/klatch/release.pgo, the CPU profile that optimizes 
 .PHONY: module
 module: ## rename the Go module before you publish it: make module PATH=example.org/you/klatch
 	@test "$(origin PATH)" = "command line" || { echo "use: make module PATH=example.org/you/klatch"; exit 1; }
-	@export PATH=/usr/local/bin:/usr/bin:/bin; grep -rlI klatch . --exclude-dir=.git --exclude-dir=bin --exclude-dir=klatch-data | NEW='$(PATH)' DIRECTORIES="$$(ls -d */ | tr -d / | paste -sd '|')" xargs perl -pi -e ' \
+	@export PATH=/usr/local/bin:/usr/bin:/bin; grep -rlI klatch . --exclude-dir=.git --exclude-dir=bin --exclude-dir=klatch-data | NEW='$(PATH)' DIRECTORIES="$$(ls -d */ | tr -d / | paste -sd '|' -)" xargs perl -pi -e ' \
 		s{(?<![\w./-])klatch(?=/($$ENV{DIRECTORIES})\b)}{$$ENV{NEW}}g; \
 		s{^(import |module |require |replace )?(\s*"?)klatch(?="?$$| v0| =>)}{$$1$$2$$ENV{NEW}}; \
 		s{^go mod edit -require=klatch@v0.*}{go get $$ENV{NEW}}; \

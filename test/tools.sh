@@ -13,10 +13,10 @@ packages=(
 	redis-server php-cli php-redis ruby ruby-redis-rack ruby-webrick      # Redis applications
 	python3-django python3-django-redis python3-flask-session
 	dpkg-dev tcl python3-redis python3-asgiref python3-sqlparse python3-tz # make redis-suites
-	wrk apache2-utils gnuplot-nox                                         # measurements
+	wrk apache2-utils gnuplot-nox varnish trafficserver                   # measurements
 	shellcheck systemd rpm jq wget                                        # packages and deployment
 )
-[ -z "$all" ] || packages+=(varnish trafficserver debootstrap)
+[ -z "$all" ] || packages+=(debootstrap)
 command -v npm >/dev/null || packages+=(nodejs npm)
 
 as_root() {

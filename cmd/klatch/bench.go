@@ -87,7 +87,7 @@ func newBenchCache() *cobra.Command {
 		Long: `Starts caches on loopback, one after the other, in front of an origin of its own, and measures them with the same
 requests: throughput, response time, hit ratios, processor time, memory and disk. About a minute per cache.
 
-Caches: klatch, nginx, varnish, trafficserver; make tools ALL=1 installs the others.
+Caches: klatch, nginx, varnish, trafficserver; make tools installs the others.
 Workloads: best-effort, html, image, download, mixed; besides, 1k and 64k are answers of one size, to compare hits alone.`,
 		Example: `  klatch bench cache
   klatch bench cache --cache klatch,nginx --workload html,image -o csv

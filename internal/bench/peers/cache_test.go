@@ -30,9 +30,6 @@ func TestEachInstalledCacheAnswersAndRemovesItsFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c, err := Start(t.Context(), name, strings.TrimPrefix(origin.URL, "http://"), 64<<20)
 			if errors.Is(err, ErrMissing) {
-				if name != "nginx" { // only manual benchmarks need the others, so CI does not install them
-					t.Skipf("NOT TESTED: %v", err)
-				}
 				testkit.Unavailable(t, err.Error())
 			}
 			if err != nil {

@@ -93,5 +93,5 @@ func find(program string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("%w: %s; run make tools ALL=1", ErrMissing, strings.TrimSpace(program))
+	return "", fmt.Errorf("%w: %s; run make tools", ErrMissing, strings.TrimSpace(program))
 }
