@@ -1,6 +1,7 @@
 # "make" alone lists the targets. Only "make tools" installs anything; the others name what is missing.
 # Each target runs in .ci/run, or CONTRIBUTING.md says why not. A test checks this.
-SHELL := $(or $(shell command -v bash),/bin/sh)
+# The redirection makes make 4.2 use a shell; it would otherwise look for a program named "command".
+SHELL := $(or $(shell command -v bash 2>/dev/null),/bin/sh)
 # The last command of a pipeline must not hide a failure.
 .SHELLFLAGS := -o pipefail -c
 .DEFAULT_GOAL := help
@@ -65,6 +66,7 @@ integration: ## run the tests that wait on real time, start many processes or wr
 
 .PHONY: lint
 lint: ## run gofmt, go vet and staticcheck, and check that the injected bugs still apply
+	@git rev-parse --git-dir >/dev/null
 	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
 	$(GO) vet ./...
 	$(GO) vet -tags clockoffset,nogossip ./internal/node
@@ -255,14 +257,17 @@ kubernetes: ## generate deploy/kubernetes/klatch.yaml from the Helm chart
 	manifests=$$(deploy/kubernetes/generate.sh) && printf '%s\n' "$$manifests" > deploy/kubernetes/klatch.yaml
 
 .PHONY: packages
-packages: ## build a .deb and an .rpm for this architecture in bin/packages, and check the systemd unit
-	$(call need,dpkg-deb systemd-analyze)
+packages: ## build a .deb and an .rpm for this architecture in bin/packages
 	$(GOENV) deploy/package/build.sh bin/packages linux/$(shell go env GOHOSTARCH)
+	@ls -lh bin/packages
+
+.PHONY: packages-check
+packages-check: packages ## list the contents of the .deb, and check its systemd unit
+	$(call need,dpkg-deb systemd-analyze)
 	dpkg-deb --info bin/packages/*.deb && dpkg-deb --contents bin/packages/*.deb
-	sed 's|/usr/bin/klatch|$(CURDIR)/bin/klatch|' deploy/package/klatch.service > bin/packages/klatch.service
-	systemd-analyze verify --man=no bin/packages/klatch.service
-	systemd-analyze security --offline=true --threshold=20 --no-pager bin/packages/klatch.service | tail -1
-	@rm bin/packages/klatch.service && ls -lh bin/packages
+	sed 's|/usr/bin/klatch|$(CURDIR)/bin/klatch|' deploy/package/klatch.service > bin/klatch.service
+	systemd-analyze verify --man=no bin/klatch.service
+	systemd-analyze security --offline=true --threshold=20 --no-pager bin/klatch.service | tail -1
 
 .PHONY: packages-test
 packages-test: ## install, upgrade and remove the .deb on a minimal Debian with systemd (as root; make tools ALL=1)

@@ -31,8 +31,28 @@ install_debian_packages() {
 	done
 	[ ${#missing[@]} -gt 0 ] || return 0
 	as_root apt-get update -q
-	# The tests start their own servers. RUNLEVEL=1 keeps the installation from starting any.
-	as_root env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -qy --no-install-recommends "${missing[@]}"
+	# The tests start their own servers, so the new ones must neither start now nor at the next boot.
+	local before unit
+	before=$(enabled_units)
+	if [ ! -e /usr/sbin/policy-rc.d ]; then
+		trap 'as_root rm /usr/sbin/policy-rc.d' EXIT
+		as_root sh -c 'printf "#!/bin/sh\nexit 101\n" >/usr/sbin/policy-rc.d && chmod 755 /usr/sbin/policy-rc.d'
+	fi
+	as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends "${missing[@]}"
+	for unit in $(comm -13 <(echo "$before") <(enabled_units)); do
+		as_root systemctl disable "$unit"
+	done
+}
+
+# enabled_units prints the services that start at boot, or nothing if systemd is not running.
+enabled_units() {
+	[ ! -d /run/systemd/system ] || systemctl list-unit-files --type=service --state=enabled --no-legend | cut -d ' ' -f 1 | sort
+}
+
+# mirror prints the URL of the Debian archive that this machine uses.
+mirror() {
+	# shellcheck disable=SC2016 # apt-get expands it
+	apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Label: Debian' | sed -n 1p
 }
 
 # fetch_source unpacks the source of a Debian package, for its test suite. It uses package lists of its own.
@@ -40,8 +60,8 @@ fetch_source() ( # PACKAGE RELEASE
 	mkdir -p bin/redis-suites/lists/partial
 	cd bin/redis-suites
 	[ ! -d "$1" ] || return 0
-	sed "/^\$/,\$d; s/^Types:.*/Types: deb-src/; s/^Suites:.*/Suites: $2/" /etc/apt/sources.list.d/debian.sources >"$2.sources"
-	options=(-q -o "Dir::Etc::sourcelist=$PWD/$2.sources" -o Dir::Etc::sourceparts=/dev/null -o "Dir::State::lists=$PWD/lists")
+	echo "deb-src [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $(mirror) $2 main" >"$2.list"
+	options=(-q -o "Dir::Etc::sourcelist=$PWD/$2.list" -o Dir::Etc::sourceparts=/dev/null -o "Dir::State::lists=$PWD/lists")
 	apt-get "${options[@]}" update
 	apt-get "${options[@]}" source --download-only "$1"
 	dpkg-source -x "$1"_*.dsc "$1" >/dev/null
@@ -49,11 +69,8 @@ fetch_source() ( # PACKAGE RELEASE
 
 bootstrap_debian() {
 	[ ! -e bin/debian/done ] || return 0
-	local mirror
-	# shellcheck disable=SC2016 # apt-get expands it
-	mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | sed -n 1p)
 	as_root rm -rf bin/debian
-	as_root debootstrap --variant=minbase --include=systemd-sysv bookworm bin/debian "$mirror" >/dev/null
+	as_root debootstrap --variant=minbase --include=systemd-sysv bookworm bin/debian "$(mirror)" >/dev/null
 	! mountpoint -q bin/debian/proc || as_root umount bin/debian/proc
 	as_root touch bin/debian/done
 }
@@ -87,13 +104,13 @@ elif ! command -v helm >/dev/null || ! command -v docker-compose >/dev/null; the
 	status=1
 fi
 
-if [ -e /etc/apt/sources.list.d/debian.sources ]; then
+if command -v apt-get >/dev/null && [ -n "$(mirror)" ]; then
 	fetch_source redis bookworm
 	fetch_source php-redis bookworm
 	[ -z "$all" ] || fetch_source python-django trixie
 	[ -z "$all" ] || bootstrap_debian
 else
-	echo "This is not Debian 12 or later, so make redis-suites and make packages-test cannot run here." >&2
+	echo "No Debian package lists were found (run apt-get update). make redis-suites and make packages-test need them." >&2
 	status=1
 fi
 exit $status

@@ -43,7 +43,7 @@ rm -rf "$out"
 mkdir -p "$out"
 
 common=$work/common
-make --no-print-directory install DESTDIR="$common" PREFIX=/usr >/dev/null
+make --no-print-directory install SUDO_USER= DESTDIR="$common" PREFIX=/usr >/dev/null
 doc=$common/usr/share/doc/klatch
 mkdir -p "$doc/docs"
 cp README.md CHANGELOG.md SECURITY.md "$doc"

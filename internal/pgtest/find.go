@@ -37,5 +37,5 @@ func find(program string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("PostgreSQL: %w", err)
 	}
-	return filepath.Join(filepath.Dir(initdb), program), nil
+	return testkit.LookPath(filepath.Join(filepath.Dir(initdb), program)) // client packages may have only initdb
 }

@@ -52,7 +52,11 @@ func run(integration bool) error {
 	case os.Getenv("CI") == "true":
 		return fmt.Errorf("the race detector is required, because CI=true: %s", output)
 	default:
-		report.gaps = append(report.gaps, "data races: the race detector needs a C compiler; install gcc or clang")
+		// A compiler without the C library's headers would otherwise fail on package net.
+		if err := os.Setenv("CGO_ENABLED", "0"); err != nil {
+			return err
+		}
+		report.gaps = append(report.gaps, "data races: the race detector needs a working C compiler; install gcc or clang")
 	}
 
 	var failures []error
