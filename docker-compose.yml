@@ -7,6 +7,8 @@
 #
 # Containers use HTTP without TLS. The APIs require tokens, and traffic between nodes is encrypted.
 
+name: klatch
+
 x-service: &service
   restart: unless-stopped
   cap_drop: [ALL]
@@ -128,6 +130,7 @@ services:
     command: [sh, /etc/haproxy/start.sh]
     environment:
       ORIGIN: ${ORIGIN:-}
+      http_proxy: "" # Docker may set a proxy in all containers, which the health check must not use
       # The published ports, for the message in the log.
       PORT: ${PORT:-8080}
       STICKY_PORT: ${STICKY_PORT:-8081}

@@ -15,7 +15,7 @@ if [ -n "$missing" ]; then
 fi
 
 echo "== shell scripts"
-shellcheck deploy/*.sh deploy/*/*.sh
+shellcheck deploy/*.sh deploy/*/*.sh test/tools.sh .ci/run
 
 echo "== haproxy.cfg with fixed nodes"
 STICKY=:8081 NONSTICKY=:8082 NODE1=127.0.0.1:8011 NODE2=127.0.0.1:8021 NODE3=127.0.0.1:8031 \
@@ -30,4 +30,5 @@ deploy/kubernetes/generate.sh | diff deploy/kubernetes/klatch.yaml - || { echo "
 echo "== image, Compose files, Helm chart and packages"
 cd test/deploy
 go test -count=1 -timeout 10m -parallel 3 -v . | grep -v '^=== '
-echo "All checks passed. No container engine was used: see make compose-test."
+[ "$(id -u)" = 0 ] || echo "NOT TESTED: the Compose services as processes; run this as root"
+echo "NOT TESTED: a real container engine; see make compose-test"

@@ -43,6 +43,7 @@ services:
     user: "65532:65532" # the owner of the secrets
     environment:
       COUCHBASE_URL: http://couchbase:8091
+      no_proxy: couchbase # Docker may set a proxy in all containers
       BUCKET: ${BUCKET:-klatch}
       SCOPE: klatch
       COLLECTION: records

@@ -12,7 +12,6 @@ DNS=$(sed -n 's/^nameserver  *\([0-9.][0-9.]*\) *$/\1:53/p' /etc/resolv.conf | h
 export NODES DNS NONSTICKY=:8080 STICKY=:8081
 
 announce() {
-	unset http_proxy # Docker may set it in all containers
 	until wget -q -O /dev/null http://127.0.0.1:8080/readyz 2>/dev/null; do sleep 1; done
 	sleep 5 # until the startup messages of the other nodes have passed
 	cat <<-END

@@ -71,8 +71,14 @@ func composeConfig(t *testing.T, envFile string, variables ...string) map[string
 	cmd.Dir, cmd.Env = repository, append([]string{"HOME=" + scratch, "PATH=" + os.Getenv("PATH")}, variables...)
 	out, err := output(cmd)
 	check(t, err)
-	var config struct{ Services map[string]service }
+	var config struct {
+		Name     string
+		Services map[string]service
+	}
 	check(t, json.Unmarshal([]byte(out), &config))
+	if config.Name != "klatch" { // the documentation names volumes and containers
+		t.Errorf("project name = %q, want klatch in any directory", config.Name)
+	}
 	return config.Services
 }
 

@@ -122,11 +122,19 @@ func mustRender(t *testing.T, values string, installed *apps.StatefulSet) releas
 func TestHelmRequiresImage(t *testing.T) {
 	for values, want := range map[string]string{
 		"image: {repository: registry.example/klatch}": "image.tag is not set",
+		"image: {repository: klatch, tag: 1.10}":       "image.tag must be quoted",
 		"image: {tag: '1.0'}":                          "image.repository is not set",
 	} {
 		if _, err := render(t, values, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("render(%s) = %v, want an error with %q", values, err, want)
 		}
+	}
+}
+
+func TestHelmVersionLabelOmitsDigest(t *testing.T) {
+	r, err := render(t, "image: {repository: klatch, tag: '1.0@sha256:abcd'}", nil)
+	if got := r.nodes.Labels["app.kubernetes.io/version"]; got != "1.0" || err != nil {
+		t.Errorf("version label = %q, %v, want 1.0", got, err)
 	}
 }
 

@@ -4,12 +4,13 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
 {{- define "klatch.tag" -}}
+{{- if kindIs "float64" .Values.image.tag }}{{ fail "image.tag must be quoted: YAML reads 1.10 as the number 1.1" }}{{ end -}}
 {{ required "image.tag is not set; in an upgrade, pass all your values again, or use --reset-then-reuse-values" .Values.image.tag }}
 {{- end }}
 
 {{- define "klatch.labels" -}}
 {{ include "klatch.selector" . }}
-app.kubernetes.io/version: {{ include "klatch.tag" . | quote }}
+app.kubernetes.io/version: {{ include "klatch.tag" . | splitList "@" | first | quote }}
 {{- end }}
 
 {{- define "klatch.secret" -}}
