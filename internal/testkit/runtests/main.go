@@ -70,6 +70,7 @@ func run(integration bool) error {
 			if len(packages) == 0 {
 				continue
 			}
+			slices.Reverse(packages) // store/… takes longest, so it starts first
 			selection = append([]string{"-run=^(" + strings.Join(tests, "|") + ")$"}, packages...)
 		}
 		failures = append(failures, m.test(report, slices.Concat(flags, m.flags, selection)))
