@@ -23,6 +23,9 @@ import (
 	"klatch/store"
 )
 
+// forged marks the false data. It is long enough not to occur in a random session ID by chance.
+const forged = "fabricated"
+
 // liar creates random news that no correct node sends. Some items are about existing records, and some are about records that do
 // not exist.
 type liar struct {
@@ -49,7 +52,7 @@ func (l liar) value(of reflect.Type) reflect.Value {
 	case string:
 		value = l.names[l.IntN(len(l.names))]
 	case []string:
-		value = []string{l.names[l.IntN(len(l.names))], "/lie"}
+		value = []string{l.names[l.IntN(len(l.names))], "/" + forged}
 	case bool:
 		value = l.IntN(2) == 0
 	case time.Time:
@@ -102,13 +105,13 @@ func lieToNodes(r *rig, seed uint64) {
 		Rand: rand.New(rand.NewPCG(seed, 0)),
 		keys: []proto.Key{
 			{}, proto.NewKey("default", proto.KindSession, free), proto.NewKey("default", proto.KindSession, held), proto.NewKey("default", proto.KindDocument, "doc"),
-			proto.StampsKey("shop"), proto.TenantLogKey("default"), proto.NodeKey("default", "n1"), proto.NewKey("lie", proto.KindSession, free),
-			proto.NewKey("default", proto.KindPrincipal, "lie"), proto.NewKey("default", proto.KindOrigin, "/lie"),
+			proto.StampsKey("shop"), proto.TenantLogKey("default"), proto.NodeKey("default", "n1"), proto.NewKey(forged, proto.KindSession, free),
+			proto.NewKey("default", proto.KindPrincipal, forged), proto.NewKey("default", proto.KindOrigin, "/"+forged),
 		},
-		names: []string{"", "default", "shop", made[0].Space(), "n1", "n2", "tag:red", "lie", strings.Repeat("lie", 100)},
+		names: []string{"", "default", "shop", made[0].Space(), "n1", "n2", "tag:red", forged, strings.Repeat(forged, 30)},
 		boots: []uint64{victim.boot, other.boot},
 	}
-	mad := proto.Origin{Node: "lie", Boot: 666}
+	mad := proto.Origin{Node: forged, Boot: 666}
 	handler := receiver{victim.sessions, victim.documents, victim.values, victim.tenants, victim.stamps, victim.events}
 	for range 20_000 {
 		handler.Apply(mad, l.item())
@@ -152,7 +155,7 @@ func lieToNodes(r *rig, seed uint64) {
 				continue
 			}
 			check(r.store.List(ctx, proto.Key{Tenant: name, Kind: kind}, func(key proto.Key, record store.Record) error {
-				if strings.Contains(key.Wire(), "lie") || strings.Contains(string(record.Value), "lie") {
+				if strings.Contains(key.Wire(), forged) || strings.Contains(string(record.Value), forged) {
 					t.Errorf("the store has what was only said: %s", key.Wire())
 				}
 				return nil
