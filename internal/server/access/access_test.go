@@ -103,9 +103,11 @@ func TestManyRefusalsAtOnceHoldNoMoreThanSoMuch(t *testing.T) {
 			go func() { done <- refuse(t, g, "[2001:db8::1]:1") }()
 		}
 		synctest.Wait()
+		g.mu.Lock() // the timers that end the delays are not ordered after this read
 		if g.delayed != maxDelayed {
 			t.Errorf("%d refusals wait, want %d", g.delayed, maxDelayed)
 		}
+		g.mu.Unlock()
 		for range callers {
 			if took := <-done; took > maxDelay {
 				t.Errorf("a refusal took %s", took)
