@@ -92,7 +92,7 @@ func Register(scheme string, parse func(url string) (Connector, error)) {
 
 // imports has the drivers that a program must import itself. It maps the scheme to the name of the package.
 var imports = map[string]string{
-	"cluster": "embedded", "couchbase": "couchbase", "couchbases": "couchbase", "etcd": "etcd", "etcds": "etcd", "postgres": "postgres", "postgresql": "postgres",
+	"cluster": "cluster", "couchbase": "couchbase", "couchbases": "couchbase", "etcd": "etcd", "etcds": "etcd", "postgres": "postgres", "postgresql": "postgres",
 }
 
 // Parse reads the URL of a store. It returns ErrInvalid if the program has no driver for the scheme, or if the driver refuses the

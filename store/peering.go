@@ -22,6 +22,8 @@ type Peering struct {
 	// Seeds are the addresses of other nodes as host:port, from the setting join. The address of this node may be among them. If the
 	// list is empty, the node is alone.
 	Seeds []string
+	// Gossiped returns the addresses of the other nodes that gossip knows to be alive. It may be nil.
+	Gossiped func() []string
 	// Secrets returns the secrets of the cluster, the one to use first. They can change while the store is open.
 	Secrets func() []secret.Secret
 	// Voters is the maximum number of nodes that decide about writes: 1, 3 or 5. With 0, this node is only a client

@@ -25,7 +25,8 @@ func (c *Config) conflicts() (all []error) {
 		all = append(all, fmt.Errorf("--origin %s is the address of --%s of this node: name the server behind the proxy", c.Origin, l.key))
 	}
 	if c.peered() && c.Gossip == "" {
-		all = append(all, errors.New("--store=cluster:DIR needs --gossip, because the nodes keep the data together"))
+		all = append(all, errors.New("--store=cluster:DIR needs --gossip, because the nodes keep the data together: "+
+			"name the nodes that hold the data in --join"))
 	}
 	if c.Gossip != "" && isLoopback(c.Gossip) && c.Advertise == "" {
 		for _, seed := range c.Join {

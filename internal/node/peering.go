@@ -67,6 +67,7 @@ func (n *Node) peering(secrets []secret.Secret) *store.Peering {
 		Listener: n.socket.TLS(),
 		Address:  n.socket.Address(),
 		Seeds:    n.config.Join,
+		Gossiped: n.gossiped,
 		Secrets: func() []secret.Secret {
 			if rotation := n.rotation.Load(); rotation != nil {
 				return rotation.Secrets()
@@ -77,4 +78,17 @@ func (n *Node) peering(secrets []secret.Secret) *store.Peering {
 		ReplaceAfter: n.config.StoreReplaceAfter,
 		Problems:     n.problems,
 	}
+}
+
+// gossiped returns the gossip addresses of the other live nodes.
+func (n *Node) gossiped() (addresses []string) {
+	if n.rotation.Load() == nil { // the store opens before the engine, and n.cluster is not set yet
+		return nil
+	}
+	for _, member := range n.cluster.Members() {
+		if member.Alive && !member.Self {
+			addresses = append(addresses, member.Address)
+		}
+	}
+	return addresses
 }

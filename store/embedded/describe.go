@@ -18,12 +18,12 @@ func (s *Store) Describe(context.Context) string {
 		text := s.waitsFor()
 		return strings.ToUpper(text[:1]) + text[1:] + "."
 	}
-	return describe(s.knownPeers(), s.peering.Voters)
+	return describe(s.KnownPeers(), s.peering.Voters)
 }
 
 // waitsFor says what this node needs before it can use the store.
 func (s *Store) waitsFor() string {
-	if voters := names(s.knownPeers(), isVoter); len(voters) > 0 {
+	if voters := names(s.KnownPeers(), isVoter); len(voters) > 0 {
 		return fmt.Sprintf("this node waits for more of the nodes that have the data: %s", list(voters))
 	}
 	if s.revision.Load() > 0 {

@@ -9,21 +9,22 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"klatch/store"
+	"klatch/store/internal/remote"
 )
 
 var _ store.Peered = (*Store)(nil)
 
 // Forget implements store.Peered. The leader then finds another node for the place, without waiting for store.replace-after.
 func (s *Store) Forget(ctx context.Context, node string) (bool, error) {
-	peers := s.knownPeers()
-	answers := s.network.ask(ctx, s.others(peers)) // a node that has just crashed is not Away yet
+	peers := s.KnownPeers()
+	answers := s.network.States(ctx, s.Others(peers)) // a node that has just crashed is not Away yet
 	answers[s.peering.Address] = s.state()
 	lives := func(p peer) bool { return answers[p.Address].Member == p.ID }
 	for _, p := range peers {
 		if p.Name != node || lives(p) {
 			continue
 		}
-		client, err := s.network.connect(addresses(peers, func(p peer) bool { return !p.Learner && lives(p) }), quiet(s.logger))
+		client, err := s.network.Connect(addresses(peers, func(p peer) bool { return !p.Learner && lives(p) }), remote.Quiet(s.logger))
 		if err != nil {
 			return false, err
 		}
@@ -47,8 +48,8 @@ const ledTimeout = 500 * time.Millisecond
 func (s *Store) Led(ctx context.Context) (here, elsewhere bool) {
 	ctx, cancel := context.WithTimeout(ctx, ledTimeout)
 	defer cancel()
-	for _, answer := range s.network.ask(ctx, s.others(s.knownPeers())) {
-		elsewhere = elsewhere || answer.leads()
+	for _, answer := range s.network.States(ctx, s.Others(s.KnownPeers())) {
+		elsewhere = elsewhere || answer.Leads()
 	}
 	return s.state().Leader != 0, elsewhere
 }

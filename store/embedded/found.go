@@ -12,11 +12,8 @@ import (
 	"klatch/internal/platform"
 	"klatch/internal/secret"
 	"klatch/store"
+	"klatch/store/internal/remote"
 )
-
-// markName is the file in a directory whose first node founds the store of a new cluster. It contains its own number in the file
-// system, so that a copy of the directory founds nothing.
-const markName = "founds-cluster"
 
 // Found prepares a directory for the first node of a new cluster. It reports false if there is a cluster already: if dir, or one of
 // others, belongs to a node of it. others are directories of other nodes on this machine.
@@ -69,7 +66,7 @@ func isUsed(dir string) (bool, error) {
 	if hasMember(dir) {
 		return true, nil
 	}
-	_, err := os.Stat(filepath.Join(dir, notesName)) // it stays if the data is lost or moved away
+	_, err := os.Stat(filepath.Join(dir, remote.NotesName)) // it stays if the data is lost or moved away
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -80,7 +77,7 @@ func mark(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	file, err := os.OpenFile(filepath.Join(dir, markName), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	file, err := os.OpenFile(filepath.Join(dir, remote.MarkName), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -96,7 +93,7 @@ func mark(dir string) error {
 
 // isMarked reports whether the first node in a directory founds a cluster.
 func isMarked(dir string) bool {
-	path := filepath.Join(dir, markName)
+	path := filepath.Join(dir, remote.MarkName)
 	number, err := platform.FileID(path)
 	if err != nil {
 		return false
@@ -107,7 +104,7 @@ func isMarked(dir string) bool {
 
 // unmark removes the mark. Call it once the directory has the data of the store.
 func unmark(dir string) error {
-	if err := os.Remove(filepath.Join(dir, markName)); !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(filepath.Join(dir, remote.MarkName)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

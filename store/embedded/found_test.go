@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/secret"
 	"klatch/store"
+	"klatch/store/internal/remote"
 )
 
 func TestADirectoryFoundsOneCluster(t *testing.T) {
@@ -72,7 +73,7 @@ func TestASecretThatExistsFoundsOneClusterOnAMachine(t *testing.T) {
 	}
 
 	// The first node has lost its directory, and the second one knows the members.
-	if err := errors.Join(unmark(dirs[0]), os.WriteFile(filepath.Join(dirs[1], notesName), nil, 0o600)); err != nil {
+	if err := errors.Join(unmark(dirs[0]), os.WriteFile(filepath.Join(dirs[1], remote.NotesName), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if founded, err := Found(dirs[0], given, dirs[1]); err != nil || founded || isMarked(dirs[0]) {

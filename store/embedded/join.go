@@ -11,6 +11,8 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/storage/wal"
+
+	"klatch/store/internal/remote"
 )
 
 const (
@@ -70,7 +72,7 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 	})
 	if err != nil && joined != nil {
 		joined.close()
-		s.listener.unserve()
+		s.listener.Unserve()
 		return nil, err
 	}
 	return joined, err
@@ -85,7 +87,7 @@ func (s *Store) removeOldSelf(ctx context.Context, client *clientv3.Client) erro
 	for _, m := range listed.Members {
 		address := strings.TrimPrefix(m.PeerURLs[0], peerURL(""))
 		if address != s.peering.Address {
-			if m.Name != s.peering.Node || s.network.ask(ctx, []string{address})[address].Member == m.ID {
+			if m.Name != s.peering.Node || s.network.States(ctx, []string{address})[address].Member == m.ID {
 				continue // another node
 			}
 		}
@@ -96,7 +98,7 @@ func (s *Store) removeOldSelf(ctx context.Context, client *clientv3.Client) erro
 	return nil
 }
 
-func memberDir(dir string) string { return filepath.Join(dir, "etcd") }
+func memberDir(dir string) string { return filepath.Join(dir, remote.MemberName) }
 
 // hasMember reports whether the directory has the data of a member. The log is written last when a member starts for the first time.
 func hasMember(dir string) bool { return hasData(memberDir(dir)) }

@@ -8,11 +8,13 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+
+	"klatch/store/internal/remote"
 )
 
 func TestTheLogOfEtcdIsQuiet(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
-	logger := quiet(zap.New(core, zap.AddStacktrace(zap.ErrorLevel)))
+	logger := remote.Quiet(zap.New(core, zap.AddStacktrace(zap.ErrorLevel)))
 	logger.Debug("a detail")
 	logger.Info("a fact")
 	logger.Warn("a complaint")
@@ -36,7 +38,7 @@ func TestTheLogOfEtcdIsQuiet(t *testing.T) {
 func TestAFatalErrorOfEtcdDoesNotEndTheProcess(t *testing.T) {
 	core, logs := observer.New(zap.WarnLevel)
 	reasons := make(chan string, 1)
-	logger := survive(quiet(zap.New(core)), func(reason string) {
+	logger := survive(remote.Quiet(zap.New(core)), func(reason string) {
 		reasons <- reason
 		runtime.Goexit() // else the goroutine would stay for ever
 	})

@@ -11,18 +11,18 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/etcdhttp"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
 
 	"klatch/internal/clock"
 	"klatch/internal/health"
 	"klatch/store"
+	"klatch/store/internal/remote"
 )
 
 // maxLearners must be the same on all nodes, for ever: each member checks it when it applies a change.
 const maxLearners = 8
-
-// maxRequestBytes is enough for store.MaxValueBytes and the overhead of a batch.
-const maxRequestBytes = 24 << 20
 
 // member is a member of the etcd cluster that runs in this process.
 type member struct {
@@ -54,7 +54,7 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	config.InitialCluster, config.InitialClusterToken, config.ClusterState = peers, token, state
 	config.StrictReconfigCheck = false // plan is safe, and can replace a dead member sooner
 	config.MaxLearners = maxLearners
-	config.MaxRequestBytes = maxRequestBytes
+	config.MaxRequestBytes = remote.MaxRequestBytes
 	config.MaxTxnOps += 2 * store.MaxChanges // the driver needs two operations for a change
 	// etcd keeps this many proposals in memory, even if they are large.
 	config.SnapshotCount, config.SnapshotCatchUpEntries = 1000, 200
@@ -65,7 +65,7 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that quiet drops
 	failed := make(chan struct{})
 	fail := sync.OnceFunc(func() { close(failed) })
-	logger := survive(quiet(s.logger), func(reason string) {
+	logger := survive(remote.Quiet(s.logger), func(reason string) {
 		s.room.lost.Store(true)
 		s.peering.Problems.Set(health.MemberFailed, "the part of this node in the store has failed: start the node again when its disk works and has room ("+reason+")")
 		fail()
@@ -80,7 +80,7 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 		}()
 		if m.etcd, err = embed.StartEtcd(config); err == nil {
 			m.client = m.newClient()
-			s.listener.serve(m.etcd.Server, logger)
+			s.listener.Serve(etcdhttp.NewPeerHandler(logger, m.etcd.Server), v3rpc.Server(m.etcd.Server, nil, nil))
 		}
 		return err
 	})

@@ -10,13 +10,15 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.uber.org/zap"
+
+	"klatch/store/internal/remote"
 )
 
 // moved returns the new addresses of members whose nodes have other ones now. The list of members cannot say them before the store
 // has a leader, and it gets no leader if the members do not find each other.
 func (s *Store) moved(ctx context.Context, m *member) map[uint64]string {
 	current := map[string]string{s.peering.Node: s.peering.Address}
-	for _, answer := range s.network.ask(ctx, resolve(ctx, s.peering.Seeds, s.peering.Address)) {
+	for _, answer := range s.network.States(ctx, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)) {
 		current[answer.Node] = answer.Address
 	}
 	moved := map[uint64]string{}
@@ -57,7 +59,7 @@ func (s *Store) announce(ctx context.Context, m *member, answers map[string]stat
 					continue // until the other member has moved
 				}
 			}
-			ctx, cancel := context.WithTimeout(ctx, askTimeout)
+			ctx, cancel := context.WithTimeout(ctx, remote.StateTimeout)
 			defer cancel()
 			err := m.do(func() error {
 				_, err := m.client.MemberUpdate(ctx, self, []string{peerURL(address)})

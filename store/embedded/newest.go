@@ -10,11 +10,8 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/health"
+	"klatch/store/internal/remote"
 )
-
-// recoveryStep tells stores apart. Each recovery raises the revision by a random multiple of it, and no number of writes does. So if
-// the revisions of two nodes are further apart than half a step, they have different stores, and the higher one is newer.
-const recoveryStep = 1 << 40
 
 const (
 	askInterval = 250 * time.Millisecond
@@ -23,9 +20,6 @@ const (
 	// restAfter is how long it waits for the others after the first answer from the same store.
 	restAfter = time.Second
 )
-
-// newerThan reports whether a node has data of a newer store than another one.
-func (s state) newerThan(other state) bool { return s.Revision-other.Revision > recoveryStep/2 }
 
 // awaitOthers waits until this node may use the data that it has from before. If the others have a newer store, awaitOthers moves the data
 // away.
@@ -45,12 +39,12 @@ func (s *Store) awaitOthers(ctx context.Context) error {
 	s.saved.Store(id)
 	s.revision.Store(found.revision)
 	known := found.peers(s.peering.Node)
-	if len(s.knownPeers()) == 0 {
-		s.peers.Store(&known)
+	if len(s.KnownPeers()) == 0 {
+		s.SetPeers(known)
 	}
 	for begun, limit := time.Now(), aloneAfter; ctx.Err() == nil; _ = clock.Sleep(ctx, askInterval) {
-		others := resolve(ctx, append(s.others(known), s.peering.Seeds...), s.peering.Address)
-		answers := s.network.ask(ctx, others)
+		others := remote.Resolve(ctx, append(s.Others(known), s.peering.Seeds...), s.peering.Address)
+		answers := s.network.States(ctx, others)
 		if newer := s.findNewer(answers); newer != "" {
 			return s.dropMember(newer)
 		}
@@ -77,7 +71,7 @@ func (s *Store) awaitOthers(ctx context.Context) error {
 func (s *Store) findNewer(answers map[string]state) string {
 	own := s.state()
 	for address, other := range answers {
-		if own.Revision > 0 && other.newerThan(own) {
+		if own.Revision > 0 && other.NewerThan(own) {
 			return fmt.Sprintf("%s at %s has a newer store, from klatch store recover", other.Node, address)
 		}
 	}
@@ -107,7 +101,7 @@ func (s *Store) findOriginal(self *membership.Member, answers map[string]state) 
 func (s *Store) findSame(answers map[string]state) (same, serving bool) {
 	own := s.state()
 	for _, other := range answers {
-		if other.Node != own.Node && other.Revision > 0 && !own.newerThan(other) && !other.newerThan(own) {
+		if other.Node != own.Node && other.Revision > 0 && !own.NewerThan(other) && !other.NewerThan(own) {
 			same, serving = true, serving || other.Member != 0
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"klatch/internal/secret"
 	"klatch/proto"
+	"klatch/store/internal/remote"
 )
 
 // Recovery goes on from the data of one node after most of the voters were lost. Create it with [PlanRecovery].
@@ -69,14 +70,14 @@ func checkLost(ctx context.Context, file secret.File, found saved, self types.ID
 	if err != nil {
 		return fmt.Errorf("read the secret of the cluster: %w", err)
 	}
-	network := newNetwork(func() []secret.Secret { return secrets })
-	defer network.close()
-	answers, own := network.askWithin(ctx, lostAfter, addresses(found.peers(""), func(peer) bool { return true })), state{Revision: found.revision}
+	network := remote.NewNetwork(func() []secret.Secret { return secrets })
+	defer network.Close()
+	answers, own := network.StatesWithin(ctx, lostAfter, addresses(found.peers(""), func(peer) bool { return true })), state{Revision: found.revision}
 	for _, m := range found.members {
 		answer := answers[addressOf(m)]
 		switch {
 		case m.ID == self || answer.Revision == 0:
-		case answer.newerThan(own):
+		case answer.NewerThan(own):
 			return fmt.Errorf("%s has a newer store: start klatch here, and it joins that store", answer.Node)
 		case !m.IsLearner:
 			return fmt.Errorf("%s still runs, and may have changes that this machine does not have: let the machines reach each other; only if that cannot be, stop klatch there too", answer.Node)

@@ -27,6 +27,7 @@ import (
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/etcd"
+	"klatch/store/internal/remote"
 )
 
 // maxRecoverySteps limits one recovery, so that more than a thousand of them are possible. Two nodes that are recovered separately
@@ -57,7 +58,7 @@ func recoverData(ctx context.Context, from, to string, logger *zap.Logger) error
 	return snapshot.NewV3(logger).Restore(snapshot.RestoreConfig{
 		SnapshotPath: recordsFile(from), SkipHashCheck: true, OutputDataDir: to,
 		Name: self.Name, PeerURLs: self.PeerURLs, InitialCluster: self.Name + "=" + self.PeerURLs[0], InitialClusterToken: fmt.Sprint(rand.Uint64()),
-		RevisionBump: (1 + rand.Uint64N(maxRecoverySteps)) * recoveryStep, MarkCompacted: true,
+		RevisionBump: (1 + rand.Uint64N(maxRecoverySteps)) * remote.RecoveryStep, MarkCompacted: true,
 	})
 }
 

@@ -5,16 +5,8 @@ import (
 	"fmt"
 
 	"klatch/internal/disk"
-	"klatch/store"
+	"klatch/store/internal/remote"
 )
-
-// diskReserve is how many bytes must stay free on the disk of a member. etcd takes 64 MiB at a time, and cannot go on without them.
-const diskReserve = 192 << 20
-
-var errNoDisk = &store.RefusedError{
-	Reason: "the disk of the store is full: make room on it",
-	Cause:  fmt.Errorf("less than %d MiB are free", diskReserve>>20),
-}
 
 // rest stops the member of this node for a while if the other members can go on without it. The node then uses these. If all is set,
 // the member stops only while all other voters answer. rest reports whether the member must stop.
@@ -39,7 +31,7 @@ func (s *Store) rest(ctx context.Context, m *member, all bool, why string) bool 
 // spared reports whether the other members are enough for the store, and whether all voters among them answer, if that is asked.
 func (s *Store) spared(ctx context.Context, m *member, all bool) bool {
 	peers := m.peers(nil)
-	return spared(peers, uint64(m.etcd.Server.MemberID()), s.network.ask(ctx, s.others(peers)), all)
+	return spared(peers, uint64(m.etcd.Server.MemberID()), s.network.States(ctx, s.Others(peers)), all)
 }
 
 func spared(peers []peer, self uint64, answers map[string]state, all bool) bool {
@@ -66,7 +58,7 @@ func (s *Store) wake(ctx context.Context) *member {
 	if s.room.lost.Load() {
 		return nil
 	}
-	if space, err := disk.SpaceAt(s.dir); err != nil || space.Free < 2*diskReserve {
+	if space, err := disk.SpaceAt(s.dir); err != nil || space.Free < 2*remote.DiskReserve {
 		return nil
 	}
 	m := s.resume(ctx)
@@ -85,12 +77,12 @@ func (s *Store) lacksDisk(ctx context.Context, m *member) bool {
 	if err != nil {
 		return false
 	}
-	short := space.Free < diskReserve || s.room.noDisk.Load() && space.Free < 2*diskReserve
+	short := space.Free < remote.DiskReserve || s.room.noDisk.Load() && space.Free < 2*remote.DiskReserve
 	if short && s.rest(ctx, m, false, fmt.Sprintf("the disk of %s is full: make room on it", s.dir)) {
 		return true
 	}
 	if short {
-		s.room.refuses.Store(true) // the other nodes hear it within a second
+		s.RefuseWrites() // the other nodes hear it within a second
 	}
 	s.room.noDisk.Store(short)
 	return false

@@ -3,19 +3,18 @@ package embedded
 import (
 	"context"
 	"errors"
-	"maps"
 	"os"
 	"slices"
 	"sync"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
 	"klatch/internal/health"
 	"klatch/internal/platform"
+	"klatch/store/internal/remote"
 )
 
 const (
@@ -25,14 +24,12 @@ const (
 	nearLog = 1000
 	// joinPatience is how much longer a learner may be silent before its first answer. A start on a busy machine takes some seconds.
 	joinPatience = 30 * time.Second
-	// findPatience is how long a node looks for its cluster before operators are told. Nodes that start together need less.
-	findPatience = 3 * time.Second
 )
 
 // run plays the roles of this node, one after the other, until ctx ends. m is its member, if it has one. there is called when the
 // store can be used.
 func (s *Store) run(ctx context.Context, m *member, there func()) {
-	defer s.disconnect()
+	defer s.Disconnect()
 	for ctx.Err() == nil {
 		if m == nil && s.listener != nil && hasMember(s.dir) && !s.room.memberOff() { // a command must not touch the data of the node
 			m = s.resume(ctx)
@@ -104,13 +101,13 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		case <-ctx.Done():
 		}
 	})
-	defer s.listener.unserve()
+	defer s.listener.Unserve()
 	defer m.close()
 	var moved map[uint64]string
 	var newer string // says which node has a newer store
 	if m.await(ctx, func() {
 		s.reportWaiting()
-		newer = s.findNewer(s.network.ask(ctx, s.others(m.peers(nil))))
+		newer = s.findNewer(s.network.States(ctx, s.Others(m.peers(nil))))
 		if moved = s.moved(ctx, m); len(moved) > 0 || newer != "" {
 			cancel()
 		}
@@ -118,9 +115,9 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		s.revision.Store(m.revision(s.revision.Load()))
 		s.member.Store(m)
 		defer s.member.Store(nil)
-		s.use(m.client, m.etcd.Server.LeaderChangedNotify)
+		s.Attach(m.client, m.etcd.Server.LeaderChangedNotify)
 		defer s.Use(nil, nil)
-		s.disconnect()
+		s.Disconnect()
 		there()
 		var upkeep sync.WaitGroup
 		upkeep.Go(func() {
@@ -150,12 +147,6 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 	}
 }
 
-// use makes the store continue with this client.
-func (s *Store) use(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
-	s.Use(client, leaderChanged)
-	s.peering.Problems.Set(health.StoreWaiting, "")
-}
-
 // reportWaiting tells operators what this node waits for.
 func (s *Store) reportWaiting() { s.peering.Problems.Set(health.StoreWaiting, s.waitsFor()) }
 
@@ -172,7 +163,7 @@ func (s *Store) lead(ctx context.Context, m *member) (newer string) {
 		if len(addresses(peers, isVoter))%2 == 1 {
 			odd = time.Now()
 		}
-		if s.state().leads() {
+		if s.state().Leads() {
 			next := plan(peers, uint64(m.etcd.Server.MemberID()), s.peering, time.Since(odd))
 			if next != (step{}) {
 				if err := m.do(func() error { return m.change(ctx, next) }); err == nil {
@@ -193,13 +184,13 @@ func (s *Store) look(ctx context.Context, m *member, heard map[uint64]time.Time)
 	peers = m.peers(nil)
 	others := addresses(peers, func(p peer) bool { return p.ID != self })
 	if s.alone {
-		others = append(others, resolve(ctx, s.peering.Seeds, s.peering.Address)...)
+		others = append(others, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)...)
 	}
-	answers := s.network.ask(ctx, others)
+	answers := s.network.States(ctx, others)
 	newer = s.findNewer(answers)
 	s.reportAlone(answers)
 	answers[s.peering.Address] = s.state()
-	s.notice(answers)
+	s.Notice(answers)
 	s.announce(ctx, m, answers)
 	applied, now := m.etcd.Server.AppliedIndex(), time.Now()
 	for i := range peers {
@@ -242,7 +233,7 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 	for ctx.Err() == nil {
 		voters, wanted := s.find(ctx)
 		if len(voters) > 0 {
-			if err := s.connect(voters); err != nil {
+			if err := s.Connect(voters); err != nil {
 				s.logger.Error("cannot connect to the store", zap.Error(err))
 			} else {
 				there()
@@ -252,8 +243,8 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 			if m := s.wake(ctx); m != nil {
 				return m
 			}
-		} else if wanted && s.client != nil {
-			joined, err := s.join(ctx, s.client)
+		} else if wanted && s.Remote() != nil {
+			joined, err := s.join(ctx, s.Remote())
 			if joined != nil {
 				return joined
 			}
@@ -261,7 +252,7 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 				s.logger.Info("cannot join the store yet", zap.Error(err))
 			}
 		}
-		if s.client == nil && s.listener != nil { // klatch init may come after the start
+		if s.Remote() == nil && s.listener != nil { // klatch init may come after the start
 			first, err := s.found(ctx)
 			if first != nil {
 				return first
@@ -270,7 +261,7 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 				s.logger.Error("cannot found the store", zap.Error(err))
 			}
 		}
-		if s.client == nil && time.Since(began) > findPatience {
+		if s.Remote() == nil && time.Since(began) > remote.FindTimeout {
 			s.reportWaiting()
 		}
 		_ = clock.Sleep(ctx, lookInterval)
@@ -278,82 +269,21 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 	return nil
 }
 
-// connect makes the store use these voters.
-func (s *Store) connect(voters []string) (err error) {
-	if s.client != nil {
-		if !slices.Equal(s.client.Endpoints(), voters) {
-			s.client.SetEndpoints(voters...)
-		}
-		return nil
-	}
-	if s.client, err = s.network.connect(voters, quiet(s.logger)); err == nil {
-		s.use(s.client, nil)
-	}
-	return err
-}
-
-// disconnect closes the client of other nodes.
-func (s *Store) disconnect() {
-	if s.client != nil {
-		s.client.Close()
-		s.client = nil
-	}
-}
-
 // find looks for the members. It returns the voters that answer, and whether this node must become a member.
 func (s *Store) find(ctx context.Context) (voters []string, wanted bool) {
-	answers := s.network.ask(ctx, s.others(s.knownPeers()))
-	if _, led := best(answers); !led {
-		maps.Copy(answers, s.network.ask(ctx, resolve(ctx, s.peering.Seeds, s.peering.Address)))
-		var more []string // members that are not among the seeds
-		for _, answer := range answers {
-			for _, address := range s.others(answer.Peers) {
-				if _, asked := answers[address]; !asked && !slices.Contains(more, address) {
-					more = append(more, address)
-				}
-			}
-		}
-		maps.Copy(answers, s.network.ask(ctx, more))
-	}
-	s.notice(answers)
-	newest, led := best(answers)
+	voters, newest := s.Find(ctx)
 	if newest.Member == 0 {
 		return nil, false
 	}
 	s.learn(newest.Peers)
-	voters = addresses(newest.Peers, func(p peer) bool { return !p.Learner && answers[p.Address].Member == p.ID })
 	eligible := s.listener != nil && s.peering.Voters > 0
-	return voters, eligible && led && (newest.Vacant || slices.ContainsFunc(newest.Peers, s.wasSelf))
+	return voters, eligible && newest.Leads() && (newest.Vacant || slices.ContainsFunc(newest.Peers, s.wasSelf))
 }
 
 // learn takes what this node has found out about the members.
 func (s *Store) learn(peers []peer) {
-	s.peers.Store(&peers)
+	s.Learn(peers)
 	s.peering.Problems.Set(health.MemberAway, missing(peers))
-	if s.listener == nil {
-		return
-	}
-	if err := s.note(peers); err != nil {
-		s.logger.Warn("cannot note the addresses of the members: commands on this machine may not find the store", zap.Error(err))
-	}
-}
-
-// others returns the addresses of all peers except this node.
-func (s *Store) others(peers []peer) []string {
-	return addresses(peers, func(p peer) bool { return p.Address != s.peering.Address })
-}
-
-// best returns the answer that knows most. led reports whether it comes from the leader.
-func best(answers map[string]state) (newest state, led bool) {
-	for _, answer := range answers {
-		if newest.newerThan(answer) {
-			continue
-		}
-		if answer.newerThan(newest) || answer.leads() && !newest.leads() || answer.leads() == newest.leads() && answer.Applied > newest.Applied {
-			newest = answer
-		}
-	}
-	return newest, newest.leads()
 }
 
 // wasSelf reports whether the member is what this node was before it lost its directory.

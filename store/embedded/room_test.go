@@ -11,12 +11,13 @@ import (
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/remote"
 )
 
 func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 	testkit.Integration(t)
-	defer func(old int64) { bound = old }(bound)
-	bound = 4 << 20
+	defer func(old int64) { remote.Capacity = old }(remote.Capacity)
+	remote.Capacity = 4 << 20
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
 	u := upkeep{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
@@ -31,7 +32,7 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 	await := func(full bool) {
 		t.Helper()
 		for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-			if s.room.full.Load() == full && s.peering.Problems.Has(health.StoreFull) == full {
+			if s.Full() == full && s.peering.Problems.Has(health.StoreFull) == full {
 				break
 			}
 			if time.Since(began) > 20*time.Second {
@@ -87,13 +88,14 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 }
 
 func TestAStoreSaysSoBeforeItIsFull(t *testing.T) {
-	s := &Store{peering: &store.Peering{Problems: health.New(zap.NewNop())}}
+	s := newStore(t.TempDir(), &store.Peering{Problems: health.New(zap.NewNop())}, store.OpenOptions{})
+	defer s.Store.Close()
 	for _, step := range []struct {
 		percent       int64
 		problem, full bool
 	}{{79, false, false}, {80, true, false}, {99, true, false}, {100, true, true}, {96, true, true}, {94, true, false}, {99, true, false}, {10, false, false}} {
-		s.notice(map[string]state{"n1": {Member: 1, Leader: 1, Used: bound/100*step.percent + 100}, "n2": {Member: 2, Leader: 1}})
-		if full, problem := s.room.full.Load(), s.peering.Problems.Has(health.StoreFull); full != step.full || problem != step.problem {
+		s.Notice(map[string]state{"n1": {Member: 1, Leader: 1, Used: remote.Capacity/100*step.percent + 100}, "n2": {Member: 2, Leader: 1}})
+		if full, problem := s.Full(), s.peering.Problems.Has(health.StoreFull); full != step.full || problem != step.problem {
 			t.Errorf("at %d%%: full %t, problem %t", step.percent, full, problem)
 		}
 	}

@@ -12,43 +12,34 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
 	"klatch/store"
-	"klatch/store/etcd"
+	"klatch/store/internal/remote"
 )
-
-// openPatience limits how long Open waits for the store. Later the calls return store.ErrUnavailable until the store is there.
-const openPatience = 2 * time.Second
 
 // Store is the store of one node.
 type Store struct {
-	*etcd.Store
+	*remote.Client
 	dir      string
 	peering  *store.Peering
 	logger   *zap.Logger
-	listener *listener // nil if a command has opened the store
-	network  *network
+	listener *remote.Listener // nil if a command has opened the store
+	network  *remote.Network
 	member   atomic.Pointer[member] // nil while this node has none that is in step
-	peers    atomic.Pointer[[]peer] // the members, as this node saw them last
 	room     room
-	client   *clientv3.Client // of members on other nodes; nil: none is needed. Only the goroutine of run uses it
-	noted    []byte           // what the file for commands has; only the goroutine of run uses it
-	saved    atomic.Uint64    // the id of the member that has written the data of this node; 0: it has none
-	revision atomic.Int64     // of the data of this node while its member does not serve; 0: it has none
-	alone    bool             // no other node has the same store since the start; only the goroutine of run uses it
+	saved    atomic.Uint64 // the id of the member that has written the data of this node; 0: it has none
+	revision atomic.Int64  // of the data of this node while its member does not serve; 0: it has none
+	alone    bool          // no other node has the same store since the start; only the goroutine of run uses it
 	stop     context.CancelFunc
 	running  sync.WaitGroup
 }
 
 func newStore(dir string, peering *store.Peering, opts store.OpenOptions) *Store {
-	return &Store{
-		Store: etcd.New(etcd.Options{Now: opts.Now, Logger: opts.Logger}),
-		dir:   dir, peering: peering, logger: opts.Logger, network: newNetwork(peering.Secrets),
-	}
+	client := remote.NewClient(dir, peering, opts)
+	return &Store{Client: client, dir: dir, peering: peering, logger: opts.Logger, network: client.Network}
 }
 
 func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, error) {
@@ -70,13 +61,13 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		opts.Logger.Warn("HTTPS_PROXY is set, and the nodes that hold the data may not reach each other: set NO_PROXY to the addresses of all nodes")
 	}
 	s := newStore(dir, p, opts)
-	s.listener = listen(p.Listener, p.Secrets, s.serveState)
+	s.listener = remote.Listen(p.Listener, p.Secrets, s.state)
 	first, err := s.found(ctx)
 	if err != nil {
-		s.listener.close()
+		s.listener.Close()
 		return nil, err
 	}
-	s.start(ctx, first, openPatience)
+	s.start(ctx, first, remote.OpenTimeout)
 	return s, nil
 }
 
@@ -145,8 +136,8 @@ func (s *Store) Close() error {
 	s.stop()
 	s.running.Wait()
 	if s.listener != nil {
-		s.listener.close()
+		s.listener.Close()
 	}
-	s.network.close()
+	s.network.Close()
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"klatch/internal/clock"
 	"klatch/store"
 	"klatch/store/etcd"
+	"klatch/store/internal/remote"
 )
 
 const (
@@ -109,7 +110,7 @@ func (u *upkeep) work(ctx context.Context) error {
 	}
 	u.rested++
 	// If the store is nearly full, old revisions must not count as records.
-	nearlyFull := status.DbSizeInUse >= bound*3/4
+	nearlyFull := status.DbSizeInUse >= remote.Capacity*3/4
 	if status.DbSizeInUse < u.compacted+max(u.minGrowth, u.compacted/2) && !(nearlyFull && u.rested >= measureIntervals) {
 		if !nearlyFull {
 			u.room.used.Store(status.DbSizeInUse)

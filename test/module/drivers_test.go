@@ -29,3 +29,15 @@ func TestOnlyDriversBringTheirLibraries(t *testing.T) {
 		}
 	}
 }
+
+func TestClusterClientLinksNoEtcdServer(t *testing.T) {
+	deps, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "klatch", "klatch/store/cluster").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, server := range []string{"go.etcd.io/etcd/server", "go.etcd.io/raft", "go.etcd.io/bbolt"} {
+		if strings.Contains(string(deps), "\n"+server) {
+			t.Errorf("klatch/store/cluster imports %s, want only klatch/store/embedded to", server)
+		}
+	}
+}

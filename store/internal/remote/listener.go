@@ -1,18 +1,15 @@
-package embedded
+package remote
 
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/etcd/server/v3/etcdserver"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/etcdhttp"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
 	"klatch/internal/connqueue"
@@ -22,8 +19,8 @@ import (
 // handshakeTimeout limits the TLS handshake of a connection from another node.
 const handshakeTimeout = 3 * time.Second
 
-// listener serves the connections of other nodes: members of etcd speak HTTP/1.1, and clients of etcd speak gRPC on HTTP/2.
-type listener struct {
+// Listener serves the connections of other nodes: members of etcd speak HTTP/1.1, and clients of etcd speak gRPC on HTTP/2.
+type Listener struct {
 	from    net.Listener
 	secrets func() []secret.Secret
 	peers   *connqueue.Listener
@@ -32,14 +29,15 @@ type listener struct {
 	serving sync.WaitGroup
 }
 
-// served is what a member answers.
+// served is the servers of a member.
 type served struct {
 	peers   http.Handler
 	grpc    *grpc.Server
 	clients *connqueue.Listener
 }
 
-// servePeer answers another member. etcd panics if its server has just stopped. The other member then only needs a closed connection.
+// servePeer serves another member. etcd panics if its server has just stopped. The other member then only needs a
+// closed connection.
 func (s *served) servePeer(w http.ResponseWriter, r *http.Request) {
 	defer func() {
 		if recover() != nil {
@@ -49,11 +47,15 @@ func (s *served) servePeer(w http.ResponseWriter, r *http.Request) {
 	s.peers.ServeHTTP(w, r)
 }
 
-// listen begins to accept connections. Requests for state get their answers from it.
-func listen(from net.Listener, secrets func() []secret.Secret, state http.HandlerFunc) *listener {
-	l := &listener{from: from, secrets: secrets, peers: connqueue.New(from.Addr())}
+// Listen accepts connections until Close. Nodes without a member serve their state too, so that a new node that
+// knows only them finds the members.
+func Listen(from net.Listener, secrets func() []secret.Secret, state func() State) *Listener {
+	l := &Listener{from: from, secrets: secrets, peers: connqueue.New(from.Addr())}
 	mux := http.NewServeMux()
-	mux.HandleFunc(statePath, state)
+	mux.HandleFunc(statePath, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(state()) // fails only if the other node is gone
+	})
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if member := l.member.Load(); member != nil {
 			member.servePeer(w, r)
@@ -63,25 +65,25 @@ func listen(from net.Listener, secrets func() []secret.Secret, state http.Handle
 	})
 	l.http.Handler = mux
 	l.serving.Go(l.accept)
-	l.serving.Go(func() { _ = l.http.Serve(l.peers) }) // returns after close
+	l.serving.Go(func() { _ = l.http.Serve(l.peers) }) // returns after Close
 	return l
 }
 
-// serve answers other nodes with this member, until unserve is called.
-func (l *listener) serve(server *etcdserver.EtcdServer, logger *zap.Logger) {
-	member := &served{peers: etcdhttp.NewPeerHandler(logger, server), grpc: v3rpc.Server(server, nil, nil), clients: connqueue.New(l.from.Addr())}
-	l.serving.Go(func() { _ = member.grpc.Serve(member.clients) }) // returns after unserve
+// Serve passes the requests of other members to peers, and the connections of clients to clients, until Unserve.
+func (l *Listener) Serve(peers http.Handler, clients *grpc.Server) {
+	member := &served{peers: peers, grpc: clients, clients: connqueue.New(l.from.Addr())}
+	l.serving.Go(func() { _ = member.grpc.Serve(member.clients) }) // returns after Unserve
 	l.member.Store(member)
 }
 
-// unserve closes the connections of clients to the member.
-func (l *listener) unserve() {
+// Unserve closes the connections of clients to the member.
+func (l *Listener) Unserve() {
 	if member := l.member.Swap(nil); member != nil {
 		member.grpc.Stop()
 	}
 }
 
-func (l *listener) accept() {
+func (l *Listener) accept() {
 	for {
 		conn, err := l.from.Accept()
 		if err != nil {
@@ -92,7 +94,7 @@ func (l *listener) accept() {
 }
 
 // route checks the certificate of the other node and gives the connection to the server that speaks its protocol.
-func (l *listener) route(conn net.Conn) {
+func (l *Listener) route(conn net.Conn) {
 	config, err := secret.TLS(l.secrets())
 	if err != nil {
 		conn.Close()
@@ -118,9 +120,10 @@ func (l *listener) route(conn net.Conn) {
 	}
 }
 
-func (l *listener) close() {
+// Close closes the listener and all its connections.
+func (l *Listener) Close() {
 	l.from.Close()
-	l.unserve()
+	l.Unserve()
 	l.http.Close()
 	l.peers.Close()
 	l.serving.Wait()

@@ -1,0 +1,40 @@
+package embedded_test
+
+import (
+	"testing"
+
+	"klatch/internal/testkit"
+	"klatch/store"
+	"klatch/store/internal/remote"
+)
+
+// openClient opens the node as a program does that imports only klatch/store/cluster.
+func (n *testNode) openClient(seeds ...string) {
+	t := n.cluster.t
+	t.Helper()
+	peering := n.peering
+	peering.Seeds = seeds
+	var err error
+	n.Conn, err = remote.OpenClient(t.Context(), n.dir, store.OpenOptions{Logger: logger(t, peering.Node), Peering: &peering})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(n.close)
+}
+
+func TestClientUsesTheStoreWithoutJoiningIt(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	c := newCluster(t)
+	n1, app := c.node("n1"), c.node("app")
+	n1.open()
+	app.openClient(n1.peering.Address)
+	app.awaitPut("a", "1")
+
+	t.Log("a server that knows only the client finds the store, and takes the place that the client left vacant")
+	n2 := c.node("n2")
+	c.seeds = []string{app.peering.Address}
+	n2.open()
+	n2.want("a", "1")
+	app.awaitText("The data is on n1, n2. This node is a client.")
+}

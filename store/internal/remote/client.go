@@ -1,0 +1,188 @@
+// Package remote is the client half of the store cluster:DIR. It finds the etcd members that run in other nodes and
+// follows them as they change. It also has what clients and members share: the state protocol, and TLS on the gossip
+// port. It must not import the etcd server, which package embedded adds.
+package remote
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"klatch/internal/health"
+	"klatch/store"
+	"klatch/store/etcd"
+)
+
+// The entries of a node's directory that both clients and members know.
+const (
+	// MemberName is the directory with the data of a member.
+	MemberName = "etcd"
+	// MarkName is the file that makes a node bootstrap a new cluster. It contains its own inode number, so that a
+	// copy of the directory bootstraps nothing.
+	MarkName = "founds-cluster"
+	// NotesName is the file with the last known addresses of the members, for commands and for the next start.
+	NotesName = "members"
+)
+
+const (
+	// OpenTimeout limits how long Open waits for the store. Calls then return store.ErrUnavailable until it is found.
+	OpenTimeout = 2 * time.Second
+	// FindTimeout is how long a node looks for its cluster before it reports a problem.
+	FindTimeout = 3 * time.Second
+	// maxGossiped limits how many gossip members one search contacts. During an outage, all nodes search every second.
+	maxGossiped = 8
+)
+
+// Client uses the members on other nodes. Its owner calls Find and Connect periodically. Find, Learn, Connect, Remote
+// and Disconnect belong to that one goroutine; the other methods are safe for concurrent use.
+type Client struct {
+	*etcd.Store
+	Network *Network
+
+	dir     string
+	peering *store.Peering
+	logger  *zap.Logger
+	peers   atomic.Pointer[[]Peer] // the members, as this node saw them last
+	full    atomic.Bool            // there is no room for new sessions and documents
+	refuses atomic.Bool            // the disk of a member that the store needs is full
+	remote  *clientv3.Client       // nil while disconnected
+	noted   []string               // the addresses in the file NotesName
+	unsaved bool                   // the last attempt to write that file failed
+}
+
+// NewClient returns a client that is not connected yet. Close its Store and its Network after use.
+func NewClient(dir string, peering *store.Peering, opts store.OpenOptions) *Client {
+	noted, _ := os.ReadFile(filepath.Join(dir, NotesName)) // only a hint, and Learn writes it again
+	return &Client{
+		Store: etcd.New(etcd.Options{Now: opts.Now, Logger: opts.Logger}), Network: NewNetwork(peering.Secrets),
+		dir: dir, peering: peering, logger: opts.Logger, noted: strings.Fields(string(noted)),
+	}
+}
+
+// Find looks for the members. It returns the addresses of the voters that reply, and the most up-to-date state, whose
+// Member is 0 if no member replies.
+func (c *Client) Find(ctx context.Context) (voters []string, newest State) {
+	states := c.Network.States(ctx, c.Others(c.KnownPeers()))
+	if _, led := Best(states); !led {
+		maps.Copy(states, c.Network.States(ctx, c.candidates(ctx)))
+		var more []string // members that are not among the candidates
+		for _, state := range states {
+			for _, address := range c.Others(state.Peers) {
+				if _, replied := states[address]; !replied && !slices.Contains(more, address) {
+					more = append(more, address)
+				}
+			}
+		}
+		maps.Copy(states, c.Network.States(ctx, more))
+	}
+	c.Notice(states)
+	newest, _ = Best(states)
+	for _, p := range newest.Peers {
+		if !p.Learner && states[p.Address].Member == p.ID {
+			voters = append(voters, p.Address)
+		}
+	}
+	slices.Sort(voters)
+	return voters, newest
+}
+
+// candidates returns the addresses of nodes that may know the members. The seeds are not enough: after a blue/green
+// deployment they may name only nodes that have left.
+func (c *Client) candidates(ctx context.Context) []string {
+	var gossiped []string
+	if c.peering.Gossiped != nil {
+		gossiped = slices.Clone(c.peering.Gossiped())
+		rand.Shuffle(len(gossiped), func(i, j int) { gossiped[i], gossiped[j] = gossiped[j], gossiped[i] })
+		gossiped = gossiped[:min(len(gossiped), maxGossiped)]
+	}
+	// The seeds are last, because the name of a node that has left may take the whole timeout to resolve.
+	return Resolve(ctx, slices.Concat(gossiped, c.noted, c.peering.Seeds), c.peering.Address)
+}
+
+// KnownPeers returns the members as this node saw them last. The caller must not change them.
+func (c *Client) KnownPeers() []Peer {
+	if known := c.peers.Load(); known != nil {
+		return *known
+	}
+	return nil
+}
+
+// SetPeers sets the result of KnownPeers.
+func (c *Client) SetPeers(peers []Peer) { c.peers.Store(&peers) }
+
+// Learn is like SetPeers. In a node, it also saves the addresses to the file NotesName if they have changed.
+func (c *Client) Learn(peers []Peer) {
+	c.SetPeers(peers)
+	var addresses []string
+	for _, p := range peers {
+		addresses = append(addresses, p.Address)
+	}
+	slices.Sort(addresses)
+	if c.peering.Listener == nil || len(peers) == 0 || slices.Equal(addresses, c.noted) && !c.unsaved {
+		return
+	}
+	c.noted = addresses
+	path, text := filepath.Join(c.dir, NotesName), []byte(strings.Join(addresses, "\n")+"\n")
+	err := errors.Join(os.MkdirAll(c.dir, 0o700), os.WriteFile(path+".new", text, 0o600))
+	if err == nil {
+		err = os.Rename(path+".new", path)
+	}
+	if err != nil && !c.unsaved {
+		c.logger.Warn("cannot save the addresses of the members: commands on this machine may not find the store",
+			zap.Error(err))
+	}
+	c.unsaved = err != nil
+}
+
+// Others returns the sorted addresses of all peers except this node.
+func (c *Client) Others(peers []Peer) []string {
+	var others []string
+	for _, p := range peers {
+		if p.Address != c.peering.Address {
+			others = append(others, p.Address)
+		}
+	}
+	slices.Sort(others)
+	return others
+}
+
+// Connect makes the store use these voters.
+func (c *Client) Connect(voters []string) (err error) {
+	if c.remote != nil {
+		if !slices.Equal(c.remote.Endpoints(), voters) {
+			c.remote.SetEndpoints(voters...)
+		}
+		return nil
+	}
+	if c.remote, err = c.Network.Connect(voters, Quiet(c.logger)); err == nil {
+		c.Attach(c.remote, nil)
+	}
+	return err
+}
+
+// Attach is like Use of the etcd store, and clears the problem that this node waits for the store.
+func (c *Client) Attach(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
+	c.Use(client, leaderChanged)
+	c.peering.Problems.Set(health.StoreWaiting, "")
+}
+
+// Remote returns the etcd client that Connect has created, or nil.
+func (c *Client) Remote() *clientv3.Client { return c.remote }
+
+// Disconnect closes the etcd client that Connect has created.
+func (c *Client) Disconnect() {
+	if c.remote != nil {
+		c.remote.Close()
+		c.remote = nil
+	}
+}

@@ -1,0 +1,136 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/clock"
+	"klatch/internal/health"
+	"klatch/store"
+)
+
+const (
+	// followInterval is how often a client checks which nodes are the voters.
+	followInterval = time.Second
+	// ledTimeout is short, because load balancers wait for the response.
+	ledTimeout = 500 * time.Millisecond
+)
+
+// conn is the store of a node that never holds data.
+type conn struct {
+	*Client
+	listener  *Listener
+	stop      context.CancelFunc
+	following sync.WaitGroup
+}
+
+var (
+	_ store.Describer = (*conn)(nil)
+	_ store.Peered    = (*conn)(nil)
+)
+
+// optIn tells the author of a program how to hold data.
+const optIn = `to hold data in this program, add import _ "klatch/store/embedded"`
+
+// OpenClient is the Opener of a program without package embedded. It returns store.ErrInvalid if dir belongs to a
+// member, or if there are no seeds.
+func OpenClient(ctx context.Context, dir string, opts store.OpenOptions) (store.Conn, error) {
+	for _, name := range []string{MemberName, MemberName + ".recovering", MarkName} {
+		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
+			return nil, fmt.Errorf("%w: this program is a client of the store, but %s belongs to a node that holds data "+
+				"(it contains %s): use a directory with only the file secret; %s", store.ErrInvalid, dir, name, optIn)
+		}
+	}
+	if opts.Peering == nil || len(opts.Peering.Seeds) == 0 {
+		return nil, fmt.Errorf("%w: this program is a client of the store: name the nodes that hold the data in --join; %s",
+			store.ErrInvalid, optIn)
+	}
+	c := &conn{Client: NewClient(dir, opts.Peering, opts)}
+	c.listener = Listen(c.peering.Listener, c.peering.Secrets, func() State {
+		return State{Node: c.peering.Node, Address: c.peering.Address, Peers: c.KnownPeers()}
+	})
+	following, stop := context.WithCancel(context.Background())
+	c.stop = stop
+	found := make(chan struct{})
+	c.following.Go(func() { c.follow(following, sync.OnceFunc(func() { close(found) })) })
+	select {
+	case <-found:
+	case <-time.After(OpenTimeout):
+	case <-ctx.Done():
+	}
+	return c, nil
+}
+
+// follow keeps the client connected to the current voters until ctx ends. It calls found whenever it is connected.
+func (c *conn) follow(ctx context.Context, found func()) {
+	defer c.Disconnect()
+	for began := time.Now(); ctx.Err() == nil; _ = clock.Sleep(ctx, followInterval) {
+		voters, newest := c.Find(ctx)
+		if newest.Member != 0 {
+			c.Learn(newest.Peers)
+		}
+		if len(voters) > 0 {
+			if err := c.Connect(voters); err != nil {
+				c.logger.Error("cannot connect to the store", zap.Error(err))
+			} else {
+				found()
+			}
+		}
+		if !c.Connected() && time.Since(began) > FindTimeout {
+			c.peering.Problems.Set(health.StoreWaiting, "this node "+c.waitsFor())
+		}
+	}
+}
+
+func (c *conn) waitsFor() string {
+	return "is a client and waits for the nodes that hold the data: " + strings.Join(c.peering.Seeds, ", ")
+}
+
+// Describe implements store.Describer. The members report which failures the store survives.
+func (c *conn) Describe(context.Context) string {
+	if !c.Connected() {
+		return "This node " + c.waitsFor() + "."
+	}
+	var names []string
+	for _, p := range c.KnownPeers() {
+		names = append(names, cmp.Or(p.Name, p.Address))
+	}
+	slices.Sort(names)
+	return "The data is on " + strings.Join(names, ", ") + ". This node is a client."
+}
+
+// Forget implements store.Peered. A client cannot change the members.
+func (c *conn) Forget(_ context.Context, node string) (bool, error) {
+	if slices.ContainsFunc(c.KnownPeers(), func(p Peer) bool { return p.Name == node }) {
+		return false, fmt.Errorf("%s holds data, and this node is a client: run klatch forget %[1]s on a server", node)
+	}
+	return false, nil
+}
+
+// Led implements store.Peered.
+func (c *conn) Led(ctx context.Context) (here, elsewhere bool) {
+	_, elsewhere = Best(c.Network.StatesWithin(ctx, ledTimeout, c.Others(c.KnownPeers())))
+	return false, elsewhere
+}
+
+// Measure implements store.Peered.
+func (c *conn) Measure() (store.Measures, bool) { return store.Measures{}, false }
+
+// Close implements store.Conn.
+func (c *conn) Close() error {
+	err := c.Store.Close()
+	c.stop()
+	c.following.Wait()
+	c.listener.Close()
+	c.Network.Close()
+	return err
+}

@@ -1,0 +1,74 @@
+package remote
+
+import (
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/secret"
+	"klatch/store"
+)
+
+func TestOpenClientRefusesMisconfiguration(t *testing.T) {
+	for entry, want := range map[string]string{
+		"etcd": "holds data", "etcd.recovering": "holds data", "founds-cluster": "holds data", "other": "--join",
+	} {
+		dir := t.TempDir()
+		if err := os.Mkdir(filepath.Join(dir, entry), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		_, err := OpenClient(t.Context(), dir, store.OpenOptions{Peering: &store.Peering{}})
+		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), optIn) {
+			t.Errorf("directory with %s: got %v, want ErrInvalid with %q and %q", entry, err, want, optIn)
+		}
+	}
+}
+
+// The seeds name only the first server. It is replaced between two searches, so it never names its successor.
+func TestClientFindsReplacedServers(t *testing.T) {
+	secrets := []secret.Secret{secret.New()}
+	serve := func(id uint64) (address string, stop func()) {
+		socket, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		address = socket.Addr().String()
+		return address, Listen(socket, func() []secret.Secret { return secrets }, func() State {
+			return State{Member: id, Leader: id, Peers: []Peer{{ID: id, Address: address}}}
+		}).Close
+	}
+	blue, stopBlue := serve(1)
+	green, stopGreen := serve(2)
+	defer stopGreen()
+	var gossiped []string
+	dir, peering := t.TempDir(), &store.Peering{
+		Listener: &net.TCPListener{}, Seeds: []string{blue},
+		Secrets: func() []secret.Secret { return secrets }, Gossiped: func() []string { return gossiped },
+	}
+	start := func() *Client {
+		c := NewClient(dir, peering, store.OpenOptions{Logger: zap.NewNop()})
+		t.Cleanup(func() { c.Network.Close(); c.Close() })
+		return c
+	}
+	find := func(c *Client, when, want string) {
+		t.Helper()
+		voters, newest := c.Find(t.Context())
+		if !slices.Equal(voters, []string{want}) {
+			t.Fatalf("%s: voters = %v, want %s", when, voters, want)
+		}
+		c.Learn(newest.Peers)
+	}
+	client := start()
+	find(client, "at the start", blue)
+	stopBlue()
+	gossiped = []string{green}
+	find(client, "after the replacement", green)
+	gossiped = nil
+	find(start(), "after a restart", green)
+}

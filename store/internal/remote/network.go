@@ -1,0 +1,139 @@
+package remote
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+
+	"klatch/internal/secret"
+	"klatch/store/etcd"
+)
+
+// StateTimeout limits how long a node waits for the state of another one.
+const StateTimeout = time.Second
+
+// MaxRequestBytes is enough for store.MaxValueBytes and the overhead of a batch.
+const MaxRequestBytes = 24 << 20
+
+// Network opens connections to other nodes. Each one uses the secrets that the cluster has at that time.
+type Network struct {
+	secrets func() []secret.Secret
+	http    http.Client
+}
+
+// NewNetwork returns a Network that authenticates with the current result of secrets. Call Close after use.
+func NewNetwork(secrets func() []secret.Secret) *Network {
+	n := &Network{secrets: secrets}
+	n.http.Transport = &http.Transport{
+		DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			return n.dial(ctx, address, "http/1.1")
+		},
+	}
+	return n
+}
+
+func (n *Network) dial(ctx context.Context, address, protocol string) (net.Conn, error) {
+	config, err := secret.TLS(n.secrets())
+	if err != nil {
+		return nil, err
+	}
+	config.NextProtos = []string{protocol}
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
+}
+
+// Connect returns an etcd client of the members at these addresses. It does not wait for a connection.
+func (n *Network) Connect(addresses []string, logger *zap.Logger) (*clientv3.Client, error) {
+	dialer := grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+		return n.dial(ctx, address, "h2")
+	})
+	return clientv3.New(clientv3.Config{
+		Endpoints:          addresses,
+		Logger:             logger,
+		MaxCallSendMsgSize: MaxRequestBytes,
+		// With gRPC's default backoff, a client would reconnect up to two minutes after a long outage has ended.
+		DialOptions: etcd.ClientConfig(addresses, logger, dialer).DialOptions,
+	})
+}
+
+// States requests the state of the nodes at these addresses concurrently. The result omits those that do not reply
+// within StateTimeout.
+func (n *Network) States(ctx context.Context, addresses []string) map[string]State {
+	return n.StatesWithin(ctx, StateTimeout, addresses)
+}
+
+// StatesWithin is like States with another timeout.
+func (n *Network) StatesWithin(ctx context.Context, limit time.Duration, addresses []string) map[string]State {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var (
+		asking  sync.WaitGroup
+		mu      sync.Mutex // guards answers
+		answers = make(map[string]State, len(addresses))
+	)
+	for _, address := range addresses {
+		asking.Go(func() {
+			if answer, err := n.state(ctx, address); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				answers[address] = answer
+			}
+		})
+	}
+	asking.Wait()
+	return answers
+}
+
+func (n *Network) state(ctx context.Context, address string) (answer State, err error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+address+statePath, nil)
+	if err != nil {
+		return answer, err
+	}
+	response, err := n.http.Do(request)
+	if err != nil {
+		return answer, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return answer, fmt.Errorf("%s answers %s", address, response.Status)
+	}
+	return answer, json.NewDecoder(response.Body).Decode(&answer)
+}
+
+// Resolve replaces each DNS name by all its addresses. It leaves out names that are not known, and the address of this node.
+func Resolve(ctx context.Context, addresses []string, self string) []string {
+	ctx, cancel := context.WithTimeout(ctx, StateTimeout)
+	defer cancel()
+	known := map[string]bool{self: true}
+	var resolved []string
+	for _, address := range addresses {
+		host, port, err := net.SplitHostPort(address)
+		if err != nil {
+			continue
+		}
+		ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+		if err != nil {
+			continue
+		}
+		for _, ip := range ips {
+			if at := net.JoinHostPort(ip.Unmap().String(), port); !known[at] {
+				known[at] = true
+				resolved = append(resolved, at)
+			}
+		}
+	}
+	return resolved
+}
+
+// Close closes the idle connections.
+func (n *Network) Close() { n.http.CloseIdleConnections() }

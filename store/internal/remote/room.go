@@ -1,0 +1,98 @@
+package remote
+
+import (
+	"context"
+	"fmt"
+
+	"klatch/internal/health"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Capacity is how many bytes of records the store takes. It is far below etcd's quota, so that existing sessions can
+// always be saved. It is a variable for tests.
+var Capacity int64 = 2 << 30
+
+// DiskReserve is how many bytes must stay free on the disk of a member. etcd takes 64 MiB at a time, and cannot go on without them.
+const DiskReserve = 192 << 20
+
+var errNoDisk = &store.RefusedError{
+	Reason: "the disk of the store is full: make room on it",
+	Cause:  fmt.Errorf("less than %d MiB are free", DiskReserve>>20),
+}
+
+var errFull = &store.RefusedError{
+	Reason: "the store is full, so it takes no new sessions and documents until others have ended: shorten their limits of time, or use a larger store",
+	Cause:  store.ErrFull,
+}
+
+// Notice takes what the nodes say about the room in the store.
+func (c *Client) Notice(answers map[string]State) {
+	refuses := false
+	for _, answer := range answers {
+		refuses = refuses || answer.NoDisk
+	}
+	c.refuses.Store(refuses)
+	leader, led := Best(answers)
+	if !led || leader.Used == 0 {
+		return
+	}
+	percent, text := leader.Used*100/Capacity, ""
+	full := percent >= 100 || percent >= 95 && c.full.Load()
+	c.full.Store(full)
+	if full {
+		text = errFull.Reason
+	} else if percent >= 80 {
+		text = fmt.Sprintf("the store is %d%% full, and will then take no new sessions and documents: shorten their limits of time, or use a larger store", percent)
+	}
+	c.peering.Problems.Set(health.StoreFull, text)
+}
+
+// Full reports whether the store has no room for new sessions and documents.
+func (c *Client) Full() bool { return c.full.Load() }
+
+// RefuseWrites makes this node refuse writes because of a full disk, until the next Notice says otherwise.
+func (c *Client) RefuseWrites() { c.refuses.Store(true) }
+
+// check returns an error if the disk of a node is full, or if the changes add a session or a document and the store is full. Records of other kinds are few, and the
+// end of a session needs some of them. A session that gets a new id replaces one, so it needs no more room than before.
+func (c *Client) check(changes ...store.Change) error {
+	if c.refuses.Load() {
+		return errNoDisk
+	}
+	if !c.full.Load() {
+		return nil
+	}
+	added, replaced := 0, 0
+	for _, change := range changes {
+		switch {
+		case change.Verb == store.Check || change.Key.Kind != proto.KindSession && change.Key.Kind != proto.KindDocument:
+		case change.CAS == store.Absent:
+			added++
+		default:
+			replaced++
+		}
+	}
+	if added > replaced {
+		return errFull
+	}
+	return nil
+}
+
+// Put implements store.Store.
+func (c *Client) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	if c.full.Load() || c.refuses.Load() {
+		if err := c.check(store.Change{Verb: store.Put, Key: key, PutOptions: opts}); err != nil {
+			return 0, fmt.Errorf("put %s: %w", key, err)
+		}
+	}
+	return c.Store.Put(ctx, key, value, opts)
+}
+
+// Transact implements store.Store.
+func (c *Client) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
+	if err := c.check(changes...); err != nil {
+		return nil, fmt.Errorf("change %d records: %w", len(changes), err)
+	}
+	return c.Store.Transact(ctx, changes)
+}

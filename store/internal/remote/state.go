@@ -1,0 +1,59 @@
+package remote
+
+import (
+	"time"
+)
+
+// statePath is where each node tells the others its state.
+const statePath = "/klatch/state"
+
+// State is what a node tells other nodes about its part in the store. Older releases ignore fields that they do not know.
+type State struct {
+	Node    string
+	Address string
+	Member  uint64 // the id of its member; 0: it has none that serves
+	Leader  uint64 // the member that leads; 0: unknown
+	Applied uint64 // the last entry of the log that the member has applied
+	Vacant  bool   // the leader wants one more member
+	Used    int64  // the leader says how many bytes of records the store has; 0: not known
+	NoDisk  bool   // the store needs the member of this node, but its disk is full
+	Peers   []Peer // all members that the node knows
+	// Revision is the revision of the data of this node, or 0 if it has none. It shows which store the data belongs to, see RecoveryStep.
+	Revision int64
+	// Saved is the id of the member that has written the data of this node. Only a copy of its directory has the same one.
+	Saved uint64
+}
+
+// Peer is a member of the store.
+type Peer struct {
+	ID      uint64
+	Name    string // of its node; empty: it has never started
+	Address string
+	Learner bool
+	Away    time.Duration // since its last answer; 0: it answers
+	InStep  bool          // it has nearly all that the asking member has
+}
+
+// Leads reports whether the node is the leader of the store.
+func (s State) Leads() bool { return s.Member != 0 && s.Member == s.Leader }
+
+// RecoveryStep tells stores apart. Each recovery raises the revision by a random multiple of it, and no number of writes does. So if
+// the revisions of two nodes are further apart than half a step, they have different stores, and the higher one is newer.
+const RecoveryStep = 1 << 40
+
+// NewerThan reports whether a node has data of a newer store than another one.
+func (s State) NewerThan(other State) bool { return s.Revision-other.Revision > RecoveryStep/2 }
+
+// Best returns the most up-to-date state. led reports whether it comes from the leader.
+func Best(answers map[string]State) (newest State, led bool) {
+	for _, answer := range answers {
+		if newest.NewerThan(answer) {
+			continue
+		}
+		if answer.NewerThan(newest) || answer.Leads() && !newest.Leads() ||
+			answer.Leads() == newest.Leads() && answer.Applied > newest.Applied {
+			newest = answer
+		}
+	}
+	return newest, newest.Leads()
+}
