@@ -10,6 +10,7 @@ import (
 )
 
 // Snapshotter is implemented by stores that can show all records as they are at one moment. Call it through [Snapshot].
+// Such a store must also enforce the [Pin] of a write.
 type Snapshotter interface {
 	// Snapshot calls visit for every live record of all tenants. Writes that happen during the call do not show. A zero time means
 	// that the record never expires. visit may keep the value. If visit returns an error, Snapshot stops and returns this error. If

@@ -49,7 +49,8 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 	if err := store.CheckPut(key, value, opts); err != nil {
 		return 0, err
 	}
-	revision, err := s.submit(ctx, s.newWrite(true, store.Change{Verb: store.Put, Key: key, Value: value, PutOptions: opts}))
+	change := store.Change{Verb: store.Put, Key: key, Value: value, PutOptions: opts}
+	revision, err := s.submit(ctx, s.newWrite(ctx, true, change))
 	if err != nil {
 		return 0, fmt.Errorf("put %s: %w", key, err)
 	}
@@ -62,7 +63,7 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 		return err
 	}
 	change := store.Change{Verb: store.Delete, Key: key, PutOptions: store.PutOptions{CAS: cas}}
-	if _, err := s.submit(ctx, s.newWrite(true, change)); err != nil {
+	if _, err := s.submit(ctx, s.newWrite(ctx, true, change)); err != nil {
 		return fmt.Errorf("delete %s: %w", key, err)
 	}
 	return nil
@@ -73,7 +74,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 	if err := store.CheckTransaction(changes); err != nil {
 		return nil, err
 	}
-	revision, err := s.submit(ctx, s.newWrite(false, changes...))
+	revision, err := s.submit(ctx, s.newWrite(ctx, false, changes...))
 	if errors.Is(err, store.ErrNotFound) {
 		err = store.ErrConflict
 	}

@@ -1,6 +1,8 @@
 package etcd
 
 import (
+	"bytes"
+	"context"
 	"encoding/binary"
 	"slices"
 	"sync/atomic"
@@ -15,8 +17,10 @@ import (
 // write changes one record, or several in one step. It is a transaction inside the proposal of its batch.
 type write struct {
 	changes []change
-	now     int64 // the time by which records are live or expired
-	bytes   int   // of all values
+	now     int64  // the time by which records are live or expired
+	bytes   int    // of all values
+	pinKey  string // key of the store's ID; empty if the write has no pin
+	pinned  []byte // stored form of the ID that the write requires
 	op      clientv3.Op
 	ops     int // how many operations etcd counts in op
 
@@ -64,7 +68,7 @@ type change struct {
 }
 
 // newWrite returns a write of these changes. must says that a Delete without a CAS fails when there is no record.
-func (s *Store) newWrite(must bool, changes ...store.Change) *write {
+func (s *Store) newWrite(ctx context.Context, must bool, changes ...store.Change) *write {
 	now := s.opts.Now()
 	w := &write{changes: make([]change, len(changes)), now: now.UnixMilli(), done: make(chan struct{}, 1)}
 	for i, c := range changes {
@@ -83,15 +87,22 @@ func (s *Store) newWrite(must bool, changes ...store.Change) *write {
 			w.bytes += len(to.value)
 		}
 	}
+	if pin := store.PinOf(ctx); pin != (store.Pin{}) {
+		w.pinKey, w.pinned = s.opts.Prefix+records+pin.Key().Wire(), encode([]byte(pin.ID), never)
+	}
 	w.prepare()
 	return w
 }
 
 // prepare makes the operation that is sent to etcd.
 func (w *write) prepare() {
-	conditions := make([]clientv3.Cmp, 0, 2*len(w.changes))
+	conditions := make([]clientv3.Cmp, 0, 2*len(w.changes)+1)
 	changes := make([]clientv3.Op, 0, 2*len(w.changes))
 	var reads []clientv3.Op // what is there instead, if a condition is not met
+	if w.pinKey != "" {
+		conditions = append(conditions, clientv3.Compare(clientv3.Value(w.pinKey), "=", string(w.pinned)))
+		reads = append(reads, clientv3.OpGet(w.pinKey))
+	}
 	for i := range w.changes {
 		c := &w.changes[i]
 		if c.conditional() {
@@ -163,6 +174,12 @@ func (c *change) check(found *mvccpb.KeyValue, now int64) error {
 func (w *write) check(found func(n int, key string) *mvccpb.KeyValue) error {
 	var result error
 	n := 0
+	if w.pinKey != "" {
+		if id := found(n, w.pinKey); id == nil || !bytes.Equal(id.Value, w.pinned) {
+			return store.ErrReplaced
+		}
+		n++
+	}
 	for i := range w.changes {
 		c := &w.changes[i]
 		if !c.conditional() {

@@ -87,7 +87,7 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.usable(ctx); err != nil {
+	if err := s.writable(ctx); err != nil {
 		return 0, fmt.Errorf("put %s: %w", key, err)
 	}
 	now := s.now()
@@ -132,7 +132,7 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.usable(ctx); err != nil {
+	if err := s.writable(ctx); err != nil {
 		return fmt.Errorf("delete %s: %w", key, err)
 	}
 	s.collect(s.now())
@@ -193,6 +193,19 @@ func (s *Store) usable(ctx context.Context) error {
 	}
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+	}
+	return nil
+}
+
+// writable is like usable, and also checks the pin of a write.
+func (s *Store) writable(ctx context.Context) error {
+	if err := s.usable(ctx); err != nil {
+		return err
+	}
+	if pin := store.PinOf(ctx); pin != (store.Pin{}) {
+		if e := s.find(pin.Key()); e == nil || string(e.value) != pin.ID {
+			return store.ErrReplaced
+		}
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.usable(ctx); err != nil {
+	if err := s.writable(ctx); err != nil {
 		return nil, fmt.Errorf("transact: %w", err)
 	}
 	for _, c := range changes {

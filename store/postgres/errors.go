@@ -50,7 +50,7 @@ func code(err error) string {
 // writeFailed turns the error of a batch that was sent into an error of package store.
 func writeFailed(err error) error {
 	switch {
-	case errors.Is(err, errUnconfirmed):
+	case errors.Is(err, errUnconfirmed), errors.Is(err, store.ErrReplaced):
 		return err
 	case code(err) == codeDiskFull:
 		return &store.RefusedError{Reason: "the disk of the database is full", Cause: err}

@@ -22,6 +22,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 		if c.Verb == store.Put {
 			tokens[i] = steps[0].token
 		}
+		steps[0].pin = store.PinOf(ctx)
 		size += len(c.Value)
 		writes = append(writes, steps...)
 	}

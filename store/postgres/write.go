@@ -20,6 +20,9 @@ type write struct {
 	lost    error     // the result if no record was changed; nil if only another read can tell
 	durable bool
 
+	pin       store.Pin
+	changesID bool // the record is the ID of a store
+
 	state atomic.Int32
 	done  chan error // receives the result
 }
@@ -37,6 +40,7 @@ func (w *write) withdraw() bool { return w.state.CompareAndSwap(queued, withdraw
 
 func newPut(key proto.Key, value []byte, opts store.PutOptions) *write {
 	w := &write{key: []byte(key.Wire()), size: len(value), token: newCAS(), durable: opts.Durable, done: make(chan error, 1)}
+	w.changesID = key == proto.StoreIDKey(key.Tenant)
 	value = append([]byte{}, value...) // never nil, which would be NULL
 	w.args = []any{w.key, int64(w.token), value, microseconds(opts.TTL)}
 	switch opts.CAS {

@@ -50,6 +50,10 @@ func (s *Store) writeBatch(first *write) {
 	ctx, cancel := s.limit(context.Background(), size)
 	defer cancel()
 	changed, err := s.commit(ctx, conn, batch)
+	for refused := (pinError{}); errors.As(err, &refused); {
+		batch = refusePinned(batch, refused.pin)
+		changed, err = s.commit(ctx, conn, batch)
+	}
 	if err != nil {
 		answer(batch, err)
 		return
@@ -109,6 +113,7 @@ func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write) (
 	server := sessionOf(conn.Conn().PgConn())
 	batch := &pgx.Batch{}
 	begin(ctx, batch, server, slices.ContainsFunc(writes, func(w *write) bool { return w.durable }))
+	pins := queuePins(batch, writes)
 	for _, w := range writes {
 		batch.Queue(w.sql, w.args...)
 	}
@@ -116,6 +121,8 @@ func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write) (
 	results := conn.SendBatch(ctx, batch)
 	if _, err = results.Exec(); code(err) == codeDivisionByZero {
 		err = fmt.Errorf("%w: %w", errLate, err)
+	} else if err == nil {
+		err = readPins(results, pins)
 	}
 	for range writes {
 		if err != nil {
@@ -207,6 +214,7 @@ func (s *Store) submit(ctx context.Context, w *write) error {
 	if err := s.usable(ctx); err != nil {
 		return err
 	}
+	w.pin = store.PinOf(ctx)
 	select {
 	case s.queue <- w:
 	case <-ctx.Done():

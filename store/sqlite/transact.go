@@ -50,7 +50,7 @@ func (tx *transaction) transact(w *write) error {
 		if part.verb == verbCheck {
 			continue
 		}
-		if err := tx.apply(part); err != nil {
+		if err := tx.change(part); err != nil {
 			return err
 		}
 	}

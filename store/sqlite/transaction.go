@@ -19,12 +19,13 @@ type transaction struct {
 	readLast, writeLast      *sqlite3.Stmt
 	replace, upsert, insert  *sqlite3.Stmt // one for each condition of a put: an exact CAS, Any, Absent
 	remove, removeAny, sweep *sqlite3.Stmt
-	current                  *sqlite3.Stmt
+	current, matches         *sqlite3.Stmt
 
 	now      time.Time
 	last     int64 // the CAS of the last write
 	changed  bool
-	volatile bool // commits do not wait for the disk
+	pin      store.Pin // the last write of this transaction had this pin, and it matched
+	volatile bool      // commits do not wait for the disk
 }
 
 // Parameters: ?1 key, ?2 now, ?3 required CAS, ?4 new CAS, ?5 expires, ?6 value, ?7 sum.
@@ -38,6 +39,7 @@ const (
 	sqlRemove       = `DELETE FROM records WHERE key = ?1 AND cas = ?3 AND ` + live
 	sqlRemoveAny    = `DELETE FROM records WHERE key = ?1 AND ` + live
 	sqlCurrent      = `SELECT cas FROM records WHERE key = ?1 AND ` + live
+	sqlMatches      = `SELECT 1 FROM records WHERE key = ?1 AND value = ?2`
 	sqlSweep        = `DELETE FROM records WHERE rowid = ?1 AND expires <= ?2`
 	sqlReadLast     = `SELECT last FROM sequence`
 	sqlWriteLast    = `UPDATE sequence SET last = ?1`
@@ -60,7 +62,7 @@ func newTransaction(ctx context.Context, d *dialer) (*transaction, error) {
 		&tx.readLast: sqlReadLast, &tx.writeLast: sqlWriteLast,
 		&tx.replace: sqlReplace, &tx.upsert: sqlInsert, &tx.insert: sqlInsertAbsent,
 		&tx.remove: sqlRemove, &tx.removeAny: sqlRemoveAny, &tx.sweep: sqlSweep,
-		&tx.current: sqlCurrent,
+		&tx.current: sqlCurrent, &tx.matches: sqlMatches,
 	})
 	if err != nil {
 		return nil, errors.Join(err, hangUp(conn))
@@ -84,7 +86,7 @@ func (tx *transaction) start(volatile bool) error {
 	if err := tx.begin.Exec(); err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}
-	tx.changed = false
+	tx.changed, tx.pin = false, store.Pin{}
 	if tx.readLast.Step() {
 		tx.last = tx.readLast.ColumnInt64(0)
 	}
@@ -117,6 +119,40 @@ func (tx *transaction) abandon() error {
 // apply does one write. If the condition of the write is not met, apply sets w.err, and the transaction continues. If apply
 // returns an error, the whole transaction has failed.
 func (tx *transaction) apply(w *write) error {
+	if err := tx.checkPin(w); err != nil || w.err != nil {
+		return err
+	}
+	return tx.change(w)
+}
+
+// checkPin sets w.err if the pin of w does not match. Consecutive writes with the same pin share one read.
+func (tx *transaction) checkPin(w *write) error {
+	known := tx.pin
+	tx.pin = store.Pin{}
+	if w.pin == (store.Pin{}) {
+		return nil
+	}
+	key := w.pin.Key().Wire()
+	if w.pin != known {
+		if err := errors.Join(tx.matches.BindText(1, key), tx.matches.BindBlob(2, []byte(w.pin.ID))); err != nil {
+			return err
+		}
+		found := tx.matches.Step()
+		if err := tx.matches.Reset(); err != nil {
+			return err
+		}
+		if !found {
+			w.err = store.ErrReplaced
+			return nil
+		}
+	}
+	if w.verb != verbTransact && string(w.key) != key { // otherwise w may change the ID
+		tx.pin = w.pin
+	}
+	return nil
+}
+
+func (tx *transaction) change(w *write) error {
 	switch w.verb {
 	case verbPut:
 		return tx.put(w)

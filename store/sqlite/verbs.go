@@ -200,6 +200,7 @@ func (s *Store) submit(ctx context.Context, w *write) (store.CAS, error) {
 	if err := s.usable(ctx); err != nil {
 		return 0, err
 	}
+	w.pin = store.PinOf(ctx)
 	select {
 	case s.queue <- w:
 	case <-ctx.Done():

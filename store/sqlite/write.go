@@ -25,6 +25,7 @@ type write struct {
 	value []byte // never nil, because SQLite would store nil as NULL
 	sum   int64  // the checksum
 	cas   store.CAS
+	pin   store.Pin
 	ttl   time.Duration
 	// volatile writes need not wait for the disk.
 	volatile bool
@@ -57,7 +58,7 @@ func newWrite() *write {
 // prepare resets w for a new write. It keeps the buffers.
 func (w *write) prepare(verb verb, cas store.CAS) {
 	w.verb, w.cas, w.ttl, w.rows, w.volatile = verb, cas, 0, nil, false
-	w.key, w.value = w.key[:0], w.value[:0]
+	w.key, w.value, w.pin = w.key[:0], w.value[:0], store.Pin{}
 	w.reset()
 	w.state.Store(queued)
 }

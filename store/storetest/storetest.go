@@ -78,7 +78,8 @@ func Run(t *testing.T, h Harness) {
 		parts = append(parts, part{"List", (*suite).list}, part{"ListWhileWriting", (*suite).listWhileWriting})
 	}
 	if _, shows := h.Open(t).(store.Snapshotter); shows {
-		parts = append(parts, part{"Snapshot", (*suite).snapshot})
+		parts = append(parts, part{"Snapshot", (*suite).snapshot},
+			part{"Pins", (*suite).pins}, part{"PinsUnderLoad", (*suite).pinsUnderLoad})
 	}
 	for _, part := range parts {
 		t.Run(part.name, func(t *testing.T) {

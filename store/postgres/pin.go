@@ -1,0 +1,68 @@
+package postgres
+
+import (
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"klatch/store"
+)
+
+// A pinned transaction holds a shared advisory lock from its check until its commit, and a write of a store's ID takes
+// the lock exclusively. Unlike FOR SHARE, this writes nothing to a row that all transactions use. The check is a
+// statement of its own, because a statement does not see what was committed while it waited for a lock.
+const (
+	lockIDShared    = `SELECT pg_advisory_xact_lock_shared(` + lockNumber + `, 1)`
+	lockIDExclusive = `SELECT pg_advisory_xact_lock(` + lockNumber + `, 1)`
+	checkPin        = `SELECT 1 / count(*) FROM klatch.records WHERE key = $1 AND value = $2`
+)
+
+// pinError is the error of a transaction that was rolled back because of one pin.
+type pinError struct{ pin store.Pin }
+
+func (pinError) Error() string { return store.ErrReplaced.Error() }
+func (pinError) Unwrap() error { return store.ErrReplaced }
+
+// queuePins queues the statements that enforce the pins of the writes. It returns the pin that each statement checks,
+// which is zero for the lock.
+func queuePins(batch *pgx.Batch, writes []*write) (checks []store.Pin) {
+	switch {
+	case slices.ContainsFunc(writes, func(w *write) bool { return w.changesID }):
+		batch.Queue(lockIDExclusive)
+	case slices.ContainsFunc(writes, func(w *write) bool { return w.pin != store.Pin{} }):
+		batch.Queue(lockIDShared)
+	default:
+		return nil
+	}
+	checks = []store.Pin{{}}
+	for _, w := range writes {
+		if !slices.Contains(checks, w.pin) {
+			checks = append(checks, w.pin)
+			batch.Queue(checkPin, []byte(w.pin.Key().Wire()), []byte(w.pin.ID))
+		}
+	}
+	return checks
+}
+
+// readPins reads the results of the statements of queuePins.
+func readPins(results pgx.BatchResults, checks []store.Pin) error {
+	for _, pin := range checks {
+		if _, err := results.Exec(); code(err) == codeDivisionByZero {
+			return pinError{pin}
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// refusePinned fails the writes that have a pin, and returns the others.
+func refusePinned(writes []*write, pin store.Pin) []*write {
+	return slices.DeleteFunc(writes, func(w *write) bool {
+		if w.pin != pin {
+			return false
+		}
+		w.done <- store.ErrReplaced
+		return true
+	})
+}
