@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/casput"
+
 	"klatch/proto"
 )
 
@@ -144,7 +146,15 @@ func (c *Current) Login(ctx context.Context, user string) error {
 // Logout deletes the session on all nodes, and the cookie. If the browser has sent several session cookies, Logout deletes all of
 // these sessions. Values that are set afterwards begin a new session.
 func (c *Current) Logout(ctx context.Context) error {
-	if err := c.beforeAnswer(c.end); err != nil {
+	gone := false
+	err := c.beforeAnswer(func() {
+		gone = c.manager != nil && c.visited == nil && len(c.opts.tokens(nil, c.request)) > 0
+		c.end()
+	})
+	if err == nil && gone { // an earlier logout may have deleted the session without becoming durable
+		err = casput.Confirm(ctx, c.manager.near.Barrier())
+	}
+	if err != nil {
 		return err
 	}
 	return c.Save(ctx)

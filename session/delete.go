@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,8 +73,11 @@ func (m *Manager) delete(ctx context.Context, id string, check func(newest *prot
 		err = nil
 		if check != nil {
 			var newest *near.Copy[*revision]
+			barrier := m.near.Barrier()
 			if newest, err = m.get(ctx, key, m.latest()); err == nil {
 				known, cas, err = newest.Value, newest.CAS, check(newest.Value.record)
+			} else if errors.Is(err, ErrNotFound) {
+				err = cmp.Or(barrier.Wait(ctx), err)
 			}
 		}
 		var news proto.Item = proto.Invalidate{Key: key, Dead: true}

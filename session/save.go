@@ -140,6 +140,7 @@ func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, muta
 	base, key := s.base, s.key(m)
 	reload := base != nil && (base.Value.superseded || s.record.Successor != nil)
 	keptOldID := false
+	barrier := m.near.Barrier()
 	for attempt := 0; ; attempt++ {
 		if reload {
 			if base, err = m.newest(ctx, key); err != nil {
@@ -169,6 +170,9 @@ func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, muta
 		case err != nil:
 			return nil, err
 		default:
+			if err := casput.Confirm(ctx, barrier); err != nil {
+				return nil, err
+			}
 			return base, nil
 		}
 		reload = true

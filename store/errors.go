@@ -24,8 +24,8 @@ var (
 	ErrUnavailable = errors.New("store unavailable")
 
 	// ErrAmbiguous is returned by a write if it is unknown whether the write was applied. For example, the answer was lost, or
-	// the context ended during the write. Read the record to find out. Drivers return this error for every failed write, unless
-	// they know that the write was not applied.
+	// the context ended during the write. Read the record to find out, and confirm the read with a [Barrier].
+	// Drivers return this error for every failed write, unless they know that the write was not applied.
 	ErrAmbiguous = errors.New("write outcome unknown")
 
 	// ErrDamaged is returned when the stored bytes are not the ones that were written. Get returns it with the record's CAS and the
@@ -35,6 +35,9 @@ var (
 	// ErrFull is returned by a write that would add a record, if the store has no room for more. Existing records can still be changed
 	// and deleted. The error also wraps ErrUnavailable.
 	ErrFull = errors.New("the store takes no new records")
+
+	// ErrNoStandby is the cause of a [RefusedError] if a write needs the confirmation of a standby, and none responds.
+	ErrNoStandby = errors.New("no synchronous standby")
 
 	// ErrSchema is returned when a newer release has written the store, in a format that this release cannot read. Upgrade this
 	// node.

@@ -89,6 +89,7 @@ func Put[V any](ctx context.Context, records Records[V], w Write[V]) (copy *near
 	// After a lost answer, Put may send the write again. The error of the second attempt does not show whether the first was
 	// applied. So Put reads the record after each attempt.
 	var lost error // the error of the first attempt whose answer was lost
+	sinceSent := records.Barrier()
 	for unseen := 0; ; {
 		if lost == nil || w.repeatable() {
 			copy, err := records.Put(ctx, w.Key, w.Value, w.Encoded, w.options(), w.News...)
@@ -102,7 +103,7 @@ func Put[V any](ctx context.Context, records Records[V], w Write[V]) (copy *near
 				return nil, false, err
 			}
 		}
-		copy, outcome, err := readBack(ctx, records, &w)
+		copy, outcome, err := readBack(ctx, records, &w, sinceSent)
 		if outcome == applied || outcome == overtaken {
 			records.Tell(w.News...)
 		}
@@ -140,8 +141,24 @@ const (
 	failed                   // not applied, or there is no way to find out
 )
 
-// readBack reads the record to find out whether a write was applied.
-func readBack[V any](ctx context.Context, records Records[V], w *Write[V]) (*near.Copy[V], outcome, error) {
+// readBack reads the record to find out whether a write was applied. A write that is visible counts as applied only when its
+// durability is confirmed. sinceSent is a barrier from before the first attempt.
+func readBack[V any](ctx context.Context, records Records[V], w *Write[V], sinceSent store.Barrier) (*near.Copy[V], outcome, error) {
+	barrier := records.Barrier()
+	copy, found, err := findWrite(ctx, records, w)
+	if found == overtaken {
+		barrier = sinceSent // the evidence may be an earlier read, by another write of this node
+	}
+	if found == applied || found == overtaken {
+		if err := barrier.Wait(ctx); err != nil {
+			return nil, open, fmt.Errorf("%w: %v", store.ErrUnavailable, err)
+		}
+	}
+	return copy, found, err
+}
+
+// findWrite reads the record and looks for a write in it.
+func findWrite[V any](ctx context.Context, records Records[V], w *Write[V]) (*near.Copy[V], outcome, error) {
 	current, err := records.Get(ctx, w.Key, near.Want{Level: near.Latest})
 	switch {
 	case errors.Is(err, store.ErrNotFound) && w.Base == nil:

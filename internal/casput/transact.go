@@ -41,6 +41,7 @@ func Transact[V Value](ctx context.Context, records *near.Cache[V], writes []Wri
 	// All writes are applied or none, so one record shows the outcome. It must list a new write.
 	shown := max(0, slices.IndexFunc(writes, func(w Write[V]) bool { return w.Base == nil || last(w.Base.Value) != last(w.Value) }))
 	var lost error // the error of the first attempt whose answer was lost
+	sinceSent := records.Barrier()
 	for {
 		sent := records.Transact(ctx, changes, values, news...)
 		switch {
@@ -52,7 +53,7 @@ func Transact[V Value](ctx context.Context, records *near.Cache[V], writes []Wri
 		default:
 			return sent
 		}
-		_, outcome, err := readBack(ctx, records, &writes[shown])
+		_, outcome, err := readBack(ctx, records, &writes[shown], sinceSent)
 		switch {
 		case outcome == applied, outcome == overtaken:
 			records.Tell(news...)

@@ -49,3 +49,6 @@ func (u Uncached[V]) Tell(...proto.Item) {}
 
 // Pending returns nil, because uncached records do not list their writes.
 func (u Uncached[V]) Pending() *near.Pending { return nil }
+
+// Barrier returns the durability barrier of the store.
+func (u Uncached[V]) Barrier() store.Barrier { return store.NewBarrier(u.Store) }

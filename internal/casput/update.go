@@ -1,6 +1,7 @@
 package casput
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,12 +22,15 @@ type Records[V any] interface {
 	Tell(news ...proto.Item)
 	// Pending returns the writes of this node whose outcome is not known yet. It is only needed if V is a [Value].
 	Pending() *near.Pending
+	// Barrier returns a durability barrier for the reads that begin after the call.
+	Barrier() store.Barrier
 }
 
 // Update changes a record and returns the value that it wrote. It calls change with the current value, or with the zero value if
 // there is no record. change must not modify old. It returns one of these:
 //   - the new record, without Key and Base,
-//   - nil to leave the record as it is; Update then returns old,
+//   - nil to leave the record as it is; Update then returns old. If V is a [Value], or an earlier attempt was ambiguous, it first
+//     confirms that old is durable,
 //   - an error, which Update returns.
 //
 // Update may call change several times:
@@ -41,6 +45,7 @@ func Update[V any](ctx context.Context, records Records[V], key proto.Key, chang
 	var want near.Want
 	var lost error // error of the last write that may have been applied
 	for attempt := 0; ; {
+		barrier := records.Barrier()
 		base, err := records.Get(ctx, key, want)
 		old := none
 		switch {
@@ -51,11 +56,14 @@ func Update[V any](ctx context.Context, records Records[V], key proto.Key, chang
 		}
 		write, err := change(old)
 		if err != nil || write == nil {
-			if want.Level == near.Latest {
-				return old, err
+			if want.Level != near.Latest {
+				want.Level = near.Latest
+				continue
 			}
-			want.Level = near.Latest
-			continue
+			if lost != nil || listsWrites(old) {
+				err = cmp.Or(Confirm(ctx, barrier), err)
+			}
+			return old, err
 		}
 		write.Key, write.Base = key, base
 		copy, _, err := Put(ctx, records, *write)
@@ -76,6 +84,12 @@ func Update[V any](ctx context.Context, records Records[V], key proto.Key, chang
 		attempt++
 		want.Level = near.Latest
 	}
+}
+
+// Confirm waits until what was read since the creation of the barrier is durable. Call it before acknowledging a write that found
+// nothing to do: an unconfirmed earlier attempt may have done the work. It returns ErrUnknown if durability is not confirmed.
+func Confirm(ctx context.Context, barrier store.Barrier) error {
+	return unknownAfter(barrier.Wait(ctx), nil)
 }
 
 // unknownAfter returns err, or ErrUnknown if an earlier write may have been applied.

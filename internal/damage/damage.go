@@ -97,6 +97,9 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 	return store.List(ctx, s.Store, prefix, visit)
 }
 
+// Barrier implements store.Confirmer.
+func (s *Store) Barrier() store.Barrier { return store.NewBarrier(s.Store) }
+
 func (s *Store) check(key proto.Key, value []byte, err error) {
 	if err != nil && errors.Is(err, store.ErrDamaged) {
 		s.report(record{key, value, err})

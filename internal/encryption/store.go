@@ -64,3 +64,6 @@ func (s Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key,
 		return visit(key, store.Record{Value: value, CAS: record.CAS})
 	})
 }
+
+// Barrier implements store.Confirmer.
+func (s Store) Barrier() store.Barrier { return store.NewBarrier(s.Store) }

@@ -43,13 +43,15 @@ var (
 	MemberAway       = Kind{"member-away", false}       // the nodes hold the data, and too few of them have it now
 	StoreUnconfirmed = Kind{"store-unconfirmed", false} // no other node has confirmed that the data of this node is the newest
 
+	StandbyMissing = Kind{"standby-missing", false} // no synchronous standby of the store confirms writes
+
 	StoreRestoring = Kind{"store-restoring", true} // a backup or another store is being copied into the store
 	StoreMoved     = Kind{"store-moved", true}     // the records of the store are in another one now
 	StoreKey       = Kind{"store-key", true}       // records are encrypted with a key that this node does not have
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreBehind, StoreDown, StoreUnconfirmed, MemberAway, StoreReadOnly, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
+var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreBehind, StoreDown, StoreUnconfirmed, MemberAway, StoreReadOnly, StandbyMissing, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
 
 // Problem is a problem that a node has now.
 type Problem struct {

@@ -176,6 +176,9 @@ const tokenPause = time.Second
 // Pending returns the writes of this node whose outcome is not known yet.
 func (c *Cache[V]) Pending() *Pending { return &c.writes }
 
+// Barrier returns a durability barrier for the reads that begin after the call.
+func (c *Cache[V]) Barrier() store.Barrier { return store.NewBarrier(c.opts.Store) }
+
 // Peek returns the copy in memory, even if it is not usable.
 func (c *Cache[V]) Peek(key proto.Key) (*Copy[V], bool) { return c.copies.get(key) }
 

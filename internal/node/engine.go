@@ -189,7 +189,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Boot:      e.opts.boot,
 		Meta:      e.opts.meta,
 		Records:   true,
-		Handler:   receiver{e.sessions, e.documents, e.values, e.tenants, e.stamps, e.events},
+		Handler:   e.receiver(),
 		Recent:    func() []proto.Item { return append(e.events.Cursors(), e.stamps.Recent()...) },
 		Answer:    e.answer,
 		Transport: transport,

@@ -119,6 +119,10 @@ type receiver struct {
 
 var _ cluster.Handler = receiver{}
 
+func (e *engine) receiver() receiver {
+	return receiver{e.sessions, e.documents, e.values, e.tenants, e.stamps, e.events}
+}
+
 // Apply implements cluster.Handler.
 func (r receiver) Apply(from proto.Origin, item proto.Item) {
 	r.sessions.Apply(from, item)

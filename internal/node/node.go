@@ -186,6 +186,7 @@ func (n *Node) becomeReady() {
 	n.serving.Go(func() { n.files.run(ctx, n.reload, n.logger) })
 	n.serving.Go(func() { watchDescriptors(ctx, n.problems) })
 	n.serving.Go(func() { n.vitals.Run(ctx) })
+	n.serving.Go(func() { n.watchDurability(ctx) })
 	n.serving.Go(func() { n.countSessions(ctx) })
 	n.serving.Go(func() { n.disk.watch(ctx, &n.config, n.problems) })
 	n.serving.Go(func() { n.watchStore(ctx) })

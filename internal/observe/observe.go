@@ -157,6 +157,23 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) (written [
 	return written, err
 }
 
+// Barrier implements store.Confirmer. The barrier fails at once while writes do.
+func (s *Store) Barrier() store.Barrier {
+	barrier := store.NewBarrier(s.opts.Store)
+	if barrier == nil {
+		return nil
+	}
+	return func(ctx context.Context) error {
+		defer tracing.WaitFor(ctx, tracing.Store).End()
+		began, err := s.writes.enter()
+		if err == nil {
+			err = barrier(ctx)
+			s.writes.leave(ctx, began, outcomeOf(err), err)
+		}
+		return err
+	}
+}
+
 // List implements store.Lister. It returns errors.ErrUnsupported if the other store has no List.
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
 	if refusal := s.reads.refusal.Load(); refusal != nil {

@@ -61,11 +61,16 @@ func CheckKey(key string) error {
 	return nil
 }
 
-// Find returns the memory of the operation, or nil if it was not applied yet.
+// Find returns the memory of the operation, or nil if it was not applied yet. It returns store.ErrAmbiguous if the record is
+// visible, but its durability is not confirmed.
 func (o *Operation) Find(ctx context.Context) (*proto.Operation, error) {
+	barrier := store.NewBarrier(o.store)
 	record, err := o.store.Get(ctx, o.key)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
+	}
+	if err == nil {
+		err = barrier.Wait(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("looking up the operation: %w", err)

@@ -237,3 +237,17 @@ func (s *Server) Database() (url, name string, err error) {
 	_, err = s.Exec("postgres", fmt.Sprintf("CREATE DATABASE %s OWNER %[1]s", name))
 	return s.URL(name), name, err
 }
+
+// Synchronous makes commits wait for any standby, and returns when one confirms them.
+func (s *Server) Synchronous() error {
+	if _, err := s.Exec("postgres", "ALTER SYSTEM SET synchronous_standby_names = '*'"); err != nil {
+		return err
+	}
+	for began := time.Now(); time.Since(began) < startTimeout; time.Sleep(10 * time.Millisecond) {
+		state, err := s.Exec("postgres", "SELECT sync_state FROM pg_reload_conf(), pg_stat_replication")
+		if err != nil || state == "sync" {
+			return err
+		}
+	}
+	return fmt.Errorf("no synchronous standby after %s", startTimeout)
+}

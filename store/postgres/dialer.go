@@ -17,7 +17,8 @@ type dialer struct {
 	config *pgx.ConnConfig
 	// pooler is true if a connection pooler such as PgBouncer is between klatch and PostgreSQL. In its transaction mode, prepared
 	// statements may be on another server connection.
-	pooler atomic.Bool
+	pooler  atomic.Bool
+	lineage lineage
 }
 
 // configure makes a pool use d.
@@ -40,8 +41,9 @@ type session struct {
 	hangUp context.CancelFunc
 	// ahead is how far the clock of the server is ahead of the clock of this machine.
 	ahead time.Duration
-	// relaxed is true if commits do not wait for the disk or for standbys, as far as these are set up.
-	relaxed bool
+	// writing is true from the start of a transaction until it has ended without a broken connection. pgx cannot send a cancel
+	// request meanwhile, which would make a commit visible that no standby has. lock_timeout ends all other waits.
+	writing atomic.Bool
 	// unconfirmed is set when the server says that a commit has not waited for a standby as it should.
 	unconfirmed bool
 }
@@ -52,8 +54,12 @@ func (d *dialer) newSession(_ context.Context, config *pgx.ConnConfig) error {
 		config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
 	}
 	life, hangUp := context.WithCancel(context.Background())
+	server := &session{hangUp: hangUp}
 	dial := config.DialFunc
 	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if server.writing.Load() {
+			return nil, errors.New("a write is never cancelled")
+		}
 		conn, err := dial(ctx, network, address)
 		if err == nil {
 			context.AfterFunc(life, func() { _ = conn.Close() })
@@ -61,7 +67,7 @@ func (d *dialer) newSession(_ context.Context, config *pgx.ConnConfig) error {
 		return conn, err
 	}
 	config.AfterConnect = func(_ context.Context, conn *pgconn.PgConn) error {
-		conn.CustomData()[sessionKey] = &session{hangUp: hangUp}
+		conn.CustomData()[sessionKey] = server
 		return nil
 	}
 	return nil
@@ -77,7 +83,7 @@ func sessionOf(conn *pgconn.PgConn) *session {
 // errPooler is the error of the first connection through a pooler. Further connections get along with it.
 var errPooler = errors.New("a connection pooler was found")
 
-const inspect = `SELECT pg_backend_pid(), clock_timestamp(), current_setting('synchronous_commit'),
+const inspect = `SELECT pg_backend_pid(), clock_timestamp(), pg_postmaster_start_time(),
 	has_table_privilege(t, 'SELECT') AND has_table_privilege(t, 'INSERT') AND has_table_privilege(t, 'UPDATE') AND has_table_privilege(t, 'DELETE')
 	FROM to_regclass('klatch.records') t`
 
@@ -86,17 +92,17 @@ func (d *dialer) prepare(ctx context.Context, conn *pgx.Conn) error {
 	var (
 		pid     uint32
 		clock   time.Time
-		commit  string
+		started time.Time
 		allowed *bool // nil if the table does not exist
 	)
-	if err := conn.QueryRow(ctx, inspect, pgx.QueryExecModeExec).Scan(&pid, &clock, &commit, &allowed); err != nil {
+	if err := conn.QueryRow(ctx, inspect, pgx.QueryExecModeExec).Scan(&pid, &clock, &started, &allowed); err != nil {
 		return err
 	}
 	if pid != conn.PgConn().PID() && !d.pooler.Swap(true) {
 		return errPooler
 	}
-	server := sessionOf(conn.PgConn())
-	server.ahead, server.relaxed = time.Until(clock), commit == "off" || commit == "local"
+	sessionOf(conn.PgConn()).ahead = time.Until(clock)
+	d.lineage.observe(started)
 	switch {
 	case allowed == nil:
 		return createTable(ctx, conn)

@@ -34,6 +34,11 @@ var (
 	errLate = errors.New("the server has received the write too late, or its clock has changed")
 	// errUnconfirmed is the error of a commit that is on the primary alone, although it should also be on a standby.
 	errUnconfirmed = fmt.Errorf("%w: the wait for a standby was cancelled", store.ErrAmbiguous)
+	errNoStandby   = &store.RefusedError{
+		Reason: "no synchronous standby of PostgreSQL confirms commits: start or reconnect the standby, " +
+			"or accept writes without one by clearing synchronous_standby_names",
+		Cause: store.ErrNoStandby,
+	}
 )
 
 func unavailable(err error) error { return fmt.Errorf("%w: %w", store.ErrUnavailable, err) }

@@ -14,9 +14,9 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"go.uber.org/zap"
 
@@ -41,6 +41,8 @@ type Store struct {
 	dialer  *dialer
 	reads   *pgxpool.Pool // for everything except the writer
 	writes  *pgxpool.Pool // one connection, so that the writer never waits for reads
+
+	maybeStalled atomic.Bool // a write was ambiguous, so its commit may still wait for a standby
 
 	queue      chan *write
 	closing    chan struct{} // closed when Close begins
@@ -127,18 +129,4 @@ func (s *Store) shutDown() {
 // limit returns the context of an operation that transfers the given number of bytes.
 func (s *Store) limit(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, s.timeout+time.Duration(bytes)*time.Second/bytesPerSecond)
-}
-
-// Describe implements store.Describer.
-func (s *Store) Describe(ctx context.Context) string {
-	standbys := ""
-	err := s.query(ctx, 0, func(rows pgx.Rows) error { return rows.Scan(&standbys) }, `SELECT current_setting('synchronous_standby_names')`)
-	where := fmt.Sprintf("The data is in the PostgreSQL database %s.", s.dialer.config.Database)
-	switch {
-	case err != nil:
-		return where + " It does not answer."
-	case standbys == "":
-		return where + " No standby confirms changes (synchronous_standby_names is empty), so the loss of its server can lose the last ones."
-	}
-	return where + " Changes are confirmed by a standby, so one server may fail."
 }

@@ -13,7 +13,7 @@ import (
 // writer has finished.
 type write struct {
 	key     []byte
-	sql     string
+	sql     string // empty for a barrier
 	args    []any
 	size    int       // the size of the value
 	token   store.CAS // the new CAS of a put

@@ -94,8 +94,12 @@ func (s *Store) commit(ctx context.Context, conn *pgxpool.Conn, writes []*write)
 	}
 	// Transactions that lock records in the same order never wait for each other in a circle.
 	slices.SortStableFunc(writes, func(a, b *write) int { return bytes.Compare(a.key, b.key) })
+	durable := slices.ContainsFunc(writes, func(w *write) bool { return w.durable })
+	if err := s.checkStandby(ctx, conn, durable); err != nil {
+		return nil, err
+	}
 	for again := true; again; again = repeatable(err) && ctx.Err() == nil {
-		changed, err = s.send(ctx, conn, writes)
+		changed, err = s.send(ctx, conn, writes, durable)
 	}
 	if err == nil {
 		return changed, nil
@@ -105,32 +109,43 @@ func (s *Store) commit(ctx context.Context, conn *pgxpool.Conn, writes []*write)
 		s.writes.Reset()
 		s.reads.Reset()
 	}
-	return nil, writeFailed(err)
+	if err = writeFailed(err); errors.Is(err, store.ErrAmbiguous) {
+		s.maybeStalled.Store(true)
+	}
+	return nil, err
 }
 
 // send sends the writes of one transaction.
-func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write) (changed []bool, err error) {
+func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write, durable bool) (changed []bool, err error) {
 	server := sessionOf(conn.Conn().PgConn())
 	batch := &pgx.Batch{}
-	begin(ctx, batch, server, slices.ContainsFunc(writes, func(w *write) bool { return w.durable }))
+	begin(ctx, batch, server, durable)
 	pins := queuePins(batch, writes)
 	for _, w := range writes {
-		batch.Queue(w.sql, w.args...)
+		if w.sql != "" {
+			batch.Queue(w.sql, w.args...)
+		}
 	}
+	batch.Queue(confirm)
 	server.unconfirmed = false
+	server.writing.Store(true)
+	defer func() { server.writing.Store(conn.Conn().IsClosed()) }()
 	results := conn.SendBatch(ctx, batch)
 	if _, err = results.Exec(); code(err) == codeDivisionByZero {
 		err = fmt.Errorf("%w: %w", errLate, err)
 	} else if err == nil {
 		err = readPins(results, pins)
 	}
-	for range writes {
-		if err != nil {
-			break
-		}
+	for _, w := range writes {
 		var tag pgconn.CommandTag
-		tag, err = results.Exec()
-		changed = append(changed, tag.RowsAffected() > 0)
+		if err == nil && w.sql != "" {
+			tag, err = results.Exec()
+		}
+		changed = append(changed, w.sql == "" || tag.RowsAffected() > 0)
+	}
+	var started time.Time
+	if err == nil {
+		err = results.QueryRow().Scan(&started, nil)
 	}
 	if closed := results.Close(); err == nil { // the transaction is committed only now
 		err = closed
@@ -138,20 +153,25 @@ func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write) (
 	if err == nil && server.unconfirmed {
 		err = errUnconfirmed
 	}
+	if err == nil {
+		s.dialer.lineage.observe(started)
+	}
 	return changed, err
 }
 
 const (
 	// checkTime refuses a transaction that comes too late. A server that was frozen would otherwise apply writes that klatch has
 	// given up. A statement that waits for a lock fails before the transaction is given up, so it is certain that it did nothing.
-	checkTime    = `SELECT 1 / (clock_timestamp() < $1)::int, set_config('lock_timeout', $2, true)`
-	checkDurably = checkTime + `, set_config('synchronous_commit', 'on', true)`
+	// A warning is the only sign of a cancelled wait for a standby, so the settings of the role must not suppress it.
+	checkTime = `SELECT 1 / (clock_timestamp() < $1)::int, set_config('lock_timeout', $2, true),
+		set_config('client_min_messages', 'warning', true)`
+	checkDurably = checkTime + `, CASE WHEN ` + isRelaxed + ` THEN set_config('synchronous_commit', 'on', true) END`
 )
 
 // begin queues the first statement of a transaction.
 func begin(ctx context.Context, batch *pgx.Batch, server *session, durable bool) {
 	sql := checkTime
-	if durable && server.relaxed {
+	if durable {
 		sql = checkDurably
 	}
 	deadline, _ := ctx.Deadline()

@@ -77,7 +77,11 @@ func (a tenantAPI) applyOnce(w http.ResponseWriter, r *http.Request, handle ofTe
 	handle(a, answer, r)
 	if answer.status >= http.StatusBadRequest || errors.Is(a.operation.Keep(r.Context(), answer.memory(content)), once.ErrApplied) {
 		// Another node may have applied the request at the same time, or the store's answer was lost.
-		if done, err := a.operation.Find(r.Context()); err == nil && done != nil {
+		switch done, err := a.operation.Find(r.Context()); {
+		case errors.Is(err, store.ErrAmbiguous):
+			problem.Of(err).Write(w)
+			return
+		case err == nil && done != nil:
 			a.answerAgain(w, r, done, content, handle)
 			return
 		}

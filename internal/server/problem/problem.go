@@ -185,7 +185,7 @@ func Of(err error) Problem {
 		p.Detail = err.Error()
 	case errors.Is(err, session.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		p.Name, p.Title, p.RetryAfter = "outcome-unknown", "It is unknown whether the change was made", 1
-		p.Detail = "The store's answer was lost. Read the resource again to see whether the change was made."
+		p.Detail = "The store has not confirmed the change. Send the request again with the same Idempotency-Key, or read the resource to see whether the change was made."
 	case errors.Is(err, proto.ErrSchema):
 		p.Name, p.Title = "newer-schema", "Written by a newer release"
 		p.Detail = "A newer release of klatch wrote this record. Upgrade this node."

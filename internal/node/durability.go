@@ -1,0 +1,34 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"klatch/internal/clock"
+	"klatch/internal/health"
+	"klatch/store"
+)
+
+// durabilityInterval is how often a node checks that its store can make writes durable.
+const durabilityInterval = 2 * time.Second
+
+// watchDurability reports a missing synchronous standby until ctx ends. It returns at once for a store that needs no barrier.
+func (n *Node) watchDurability(ctx context.Context) {
+	for stalled := false; store.NewBarrier(n.store) != nil && clock.Sleep(ctx, durabilityInterval) == nil; {
+		err := store.NewBarrier(n.store)(ctx)
+		text := ""
+		if refused := new(store.RefusedError); errors.Is(err, store.ErrNoStandby) && errors.As(err, &refused) {
+			text = refused.Reason
+		}
+		n.problems.Set(health.StandbyMissing, text)
+		switch {
+		case errors.Is(err, store.ErrNoStandby), errors.Is(err, store.ErrAmbiguous):
+			stalled = true
+		case err == nil && stalled:
+			// The commits that waited for the standby have become visible now, long after their invalidations.
+			stalled = false
+			n.receiver().Fence("standby")
+		}
+	}
+}

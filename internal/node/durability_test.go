@@ -1,0 +1,162 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/document"
+	"klatch/internal/health"
+	"klatch/internal/pgtest"
+	"klatch/internal/secret"
+	"klatch/internal/tenant"
+	"klatch/internal/testkit"
+	"klatch/session"
+	_ "klatch/store/postgres"
+)
+
+// replicatedPostgres is a primary with a standby, and two nodes that use them.
+type replicatedPostgres struct {
+	primary, standby *pgtest.Server
+	nodes            []*Node
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func startReplicatedPostgres(t *testing.T) (p replicatedPostgres) {
+	t.Helper()
+	pgtest.Require(t)
+	var err error
+	p.primary, err = pgtest.Start()
+	noError(t, err)
+	t.Cleanup(p.primary.Close)
+	_, user, err := p.primary.Database()
+	noError(t, err)
+	p.standby, err = p.primary.Standby()
+	noError(t, err)
+	t.Cleanup(p.standby.Close)
+	config := valid()
+	config.Store, config.StoreUser = pgtest.URL(user, p.primary, p.standby), user
+	config.SecretFile = filepath.Join(t.TempDir(), "secret")
+	_, err = secret.File(config.SecretFile).Make()
+	noError(t, err)
+	p.nodes = startPair(t, config)
+	return p
+}
+
+// startPair starts a cluster of two nodes, and waits until they are ready.
+func startPair(t *testing.T, config Config) (nodes []*Node) {
+	t.Helper()
+	for _, config.Name = range []string{"n1", "n2"} {
+		n, err := Start(t.Context(), config, "test", zap.NewNop())
+		noError(t, err)
+		t.Cleanup(func() { _ = n.stop(t.Context()) })
+		awaitState(t, n, "ready")
+		nodes, config.Join = append(nodes, n), []string{n.cluster.Address()}
+	}
+	return nodes
+}
+
+func setCart(ctx context.Context, n *Node, id, value string) error {
+	_, err := n.Sessions().Update(ctx, id, session.LoadOptions{}, session.CommitOptions{}, func(s *session.Session) error {
+		s.Set("cart", session.Value{Data: []byte(value)})
+		return nil
+	})
+	return err
+}
+
+// TestNodeAcknowledgesNothingWithoutStandby cancels every wait for a stopped standby, so that writes become visible. It sends each kind
+// of write to one node, and repeats it at once on the other.
+func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	p := startReplicatedPostgres(t)
+	create := func() *session.Session {
+		s, err := p.nodes[0].Sessions().Create(t.Context(), session.Draft{})
+		noError(t, err)
+		return s
+	}
+	saved, deleted, locked := create(), create(), create()
+	writes := map[string]func(ctx context.Context, n *Node) error{
+		"save": func(ctx context.Context, n *Node) error { return setCart(ctx, n, saved.ID(), "new") },
+		"logout": func(ctx context.Context, n *Node) error {
+			_, err := n.Sessions().Delete(ctx, deleted.ID())
+			return err
+		},
+		"lock": func(ctx context.Context, n *Node) error {
+			_, err := n.Sessions().Acquire(ctx, locked.ID(), session.LeaseOptions{})
+			return err
+		},
+		"document": func(ctx context.Context, n *Node) error {
+			_, _, err := n.Documents().Put(ctx, "d", document.Draft{}, document.Condition{})
+			return err
+		},
+		"tenant": func(ctx context.Context, n *Node) error {
+			_, err := n.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop"})
+			return err
+		},
+		"purge": func(ctx context.Context, n *Node) error {
+			_, err := n.Stamps().Raise(ctx, session.DefaultTenant, "tag")
+			return err
+		},
+		"Idempotency-Key": func(ctx context.Context, n *Node) error {
+			r, w := httptest.NewRequestWithContext(ctx, http.MethodPut, "http://localhost/v1/documents/once", strings.NewReader("1")), httptest.NewRecorder()
+			r.Header.Set("Idempotency-Key", `"k"`)
+			if n.api.Public().ServeHTTP(w, r); w.Code >= http.StatusBadRequest {
+				return errors.New(w.Body.String())
+			}
+			return nil
+		},
+	}
+	noError(t, p.primary.Synchronous())
+	p.standby.Stop()
+
+	var clients, administrator sync.WaitGroup
+	cancelling, stop := context.WithCancel(t.Context())
+	administrator.Go(func() {
+		for cancelling.Err() == nil {
+			_, _ = p.primary.Exec("postgres", "SELECT pg_sleep(0.05); SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
+		}
+	})
+	for name, write := range writes {
+		clients.Go(func() {
+			for _, n := range p.nodes {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				if err := write(ctx, n); err == nil {
+					t.Errorf("%s on %s = nil, want an error while no standby has it", name, n.Name())
+				}
+				cancel()
+			}
+		})
+	}
+	clients.Wait()
+	stop()
+	administrator.Wait()
+	awaitProblem(t, p.nodes[0], health.StandbyMissing, true)
+
+	noError(t, p.standby.Restart())
+	awaitProblem(t, p.nodes[0], health.StandbyMissing, false)
+	delete(writes, "lock") // the other node may hold it
+	for name, write := range writes {
+		for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+			if err := write(t.Context(), p.nodes[0]); err == nil {
+				break
+			} else if time.Now().After(deadline) {
+				t.Fatalf("%s with the standby = %v, want nil", name, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,40 @@
+package store
+
+import (
+	"context"
+	"fmt"
+)
+
+// Confirmer is implemented by stores in which a write can be visible before it is durable, and by all wrappers of a store. Call it
+// through [NewBarrier].
+type Confirmer interface {
+	// Barrier returns a barrier for the reads that begin after the call. It does no I/O.
+	Barrier() Barrier
+}
+
+// Barrier confirms that what was read between its creation and the call of Wait is durable. Code that acknowledges a write because of
+// a read needs it: after it has read back an ambiguous write, found an idempotency record, or found nothing to change. The results
+// of Put, Delete and Transact need none.
+//
+// It is nil for a store whose reads return only durable writes.
+type Barrier func(ctx context.Context) error
+
+// NewBarrier returns the barrier of s. Create it before the reads, so that it fails if the store fails over after them.
+func NewBarrier(s Store) Barrier {
+	if confirmer, ok := s.(Confirmer); ok {
+		return confirmer.Barrier()
+	}
+	return nil
+}
+
+// Wait returns nil if what was read is durable. Otherwise it returns ErrAmbiguous, never ErrUnavailable: a failover may still undo
+// the writes that the reads have seen.
+func (b Barrier) Wait(ctx context.Context) error {
+	if b == nil {
+		return nil
+	}
+	if err := b(ctx); err != nil {
+		return fmt.Errorf("%w: durability was not confirmed: %v", ErrAmbiguous, err)
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"klatch/store"
+)
+
+// PostgreSQL commits locally and then waits for its synchronous standbys. The transaction is invisible during the wait. If the wait
+// is cancelled, the backend is terminated or the server restarts, it becomes visible although no standby has it. So:
+//
+//   - The driver never cancels a write (see session.writing), so its own timeouts expose no such data.
+//   - Every transaction waits for the standbys, even if it changes nothing (see confirm). WAL is replicated in order, so this
+//     confirms all that was visible before.
+//   - While an abandoned commit still waits, writes are refused (see checkStandby). Otherwise they would use up the connections.
+
+var _ store.Confirmer = (*Store)(nil)
+
+// confirm is the last statement of every transaction. A commit waits for standbys only if the transaction has written WAL, which the
+// message does without touching a table.
+const confirm = `SELECT pg_postmaster_start_time(),
+	CASE WHEN current_setting('synchronous_standby_names') <> '' THEN pg_logical_emit_message(true, 'klatch', '') END IS NULL`
+
+// isRelaxed is true if commits do not wait for standbys by default. The server, the database or the role may set this at any time.
+const isRelaxed = `current_setting('synchronous_commit') IN ('off', 'local')`
+
+// Barrier implements store.Confirmer. The barrier is a durable write without a statement. Concurrent barriers share one commit.
+func (s *Store) Barrier() store.Barrier {
+	before := s.dialer.lineage.changes()
+	return func(ctx context.Context) error {
+		if err := s.submit(ctx, &write{durable: true, done: make(chan error, 1)}); err != nil {
+			return err
+		}
+		if s.dialer.lineage.changes() != before {
+			return errors.New("the server has restarted or failed over since the read")
+		}
+		return nil
+	}
+}
+
+// isStalled is true if a commit of this role has waited for a standby for more than $1 microseconds. A role needs no privilege to see
+// its own backends.
+const isStalled = `EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND usename = session_user
+	AND coalesce(query_start < clock_timestamp() - $1::bigint * interval '1 microsecond', true))`
+
+// checkStandby returns an error if a transaction must not be sent, because it would wait for a standby that does not respond. It
+// queries the server only after an ambiguous write.
+func (s *Store) checkStandby(ctx context.Context, conn *pgxpool.Conn, durable bool) error {
+	if !s.maybeStalled.Load() {
+		return nil
+	}
+	var stalled, relaxed bool
+	row := conn.QueryRow(ctx, `SELECT `+isStalled+`, `+isRelaxed, microseconds(s.timeout/2))
+	if err := row.Scan(&stalled, &relaxed); err != nil {
+		return unavailable(err)
+	}
+	if !stalled {
+		s.maybeStalled.Store(false)
+	} else if durable || !relaxed {
+		return errNoStandby
+	}
+	return nil
+}
+
+// selectStandbys needs no privilege. Without pg_read_all_stats, pg_stat_replication has its rows, but sync_state is NULL. A
+// partitioned standby stays there until wal_sender_timeout, so only a waiting commit shows that it is missing.
+const selectStandbys = `SELECT current_setting('synchronous_standby_names'), ` + isRelaxed + `, ` + isStalled + `,
+	(SELECT count(*) FROM pg_stat_replication WHERE coalesce(sync_state IN ('sync', 'quorum'), true))`
+
+// Describe implements store.Describer.
+func (s *Store) Describe(ctx context.Context) string {
+	var (
+		names            string
+		relaxed, stalled bool
+		connected        int
+	)
+	read := func(rows pgx.Rows) error { return rows.Scan(&names, &relaxed, &stalled, &connected) }
+	err := s.query(ctx, 0, read, selectStandbys, microseconds(s.timeout/2))
+	where := fmt.Sprintf("The data is in the PostgreSQL database %s. ", s.dialer.config.Database)
+	switch {
+	case err != nil:
+		return where + "It does not respond."
+	case names == "":
+		return where + "No standby confirms changes (synchronous_standby_names is empty), " +
+			"so the loss of its server can lose the last ones."
+	case stalled, connected == 0:
+		return where + "No synchronous standby confirms changes now, so writes that need one fail."
+	case relaxed:
+		return where + "A standby confirms only logins, logouts, deletes and locks (synchronous_commit is off or local), " +
+			"so the loss of the server can lose other changes."
+	}
+	return where + "Changes are confirmed by a standby, so one server may fail."
+}

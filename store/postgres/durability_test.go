@@ -1,0 +1,127 @@
+package postgres
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"klatch/internal/pgtest"
+	"klatch/internal/testkit"
+	"klatch/store"
+)
+
+func must(t *testing.T, s *pgtest.Server, database, sql string) string {
+	t.Helper()
+	result, err := s.Exec(database, sql)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
+// TestStoreConfirmsNothingWithoutStandby ends the wait of a commit in each possible way, for each way to connect. The delete, its
+// repetition and a barrier must all fail until the standby is back.
+func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.Program(t, "pgbouncer")
+	primary, standby, user := replicated(t)
+	bouncer, err := primary.Bouncer("transaction", user)
+	if err != nil {
+		t.Fatal(err)
+	}
+	must(t, primary, user, "ALTER ROLE "+user+" SET client_min_messages = error") // hides the warning of a cancelled wait
+	must(t, primary, user, "ALTER ROLE "+user+" SET synchronous_commit = local")
+	urls := map[string]string{"role with overrides": primary.URL(user), "PgBouncer": bouncer}
+	const waiting = " FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+	ends := []string{"pg_cancel_backend", "pg_terminate_backend", "restart"}
+	setup := connect(t, primary.URL(user)+slowMachine, user)
+	for name := range urls {
+		for _, end := range ends {
+			if _, err := setup.Put(t.Context(), key(name+end), nil, hourly(store.Any)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if err := primary.Synchronous(); err != nil {
+		t.Fatal(err)
+	}
+	if got := setup.Describe(t.Context()); !strings.Contains(got, "confirms only logins") {
+		t.Errorf("Describe() = %q, want the effect of synchronous_commit", got)
+	}
+	standby.Stop()
+
+	for _, end := range ends {
+		for name, url := range urls {
+			if end == "restart" && name == "PgBouncer" {
+				continue // it waits 15 s before it connects again
+			}
+			k := key(name + end)
+			// interrupted runs a write, and ends its wait for the standby.
+			interrupted := func(what, end string, write func(*Store) error) {
+				s, result := connect(t, url+slowMachine, user), make(chan error, 1)
+				defer s.Close()
+				go func() { result <- write(s) }()
+				eventually(t, "a waiting commit", func() bool { return len(result) > 0 || must(t, primary, user, "SELECT count(*)"+waiting) != "0" })
+				if end != "restart" {
+					must(t, primary, user, fmt.Sprintf("SELECT %s(pid)", end)+waiting)
+				} else if err := primary.Restart(); err != nil {
+					t.Fatal(err)
+				}
+				if err := <-result; !errors.Is(err, store.ErrAmbiguous) {
+					t.Errorf("%s, %s: %s = %v, want ErrAmbiguous", name, end, what, err)
+				}
+			}
+			remove := func(s *Store) error { return s.Delete(t.Context(), k, store.Any) }
+			interrupted("Delete", end, remove)
+			eventually(t, "a visible delete", func() bool {
+				_, err := setup.Get(t.Context(), k)
+				return errors.Is(err, store.ErrNotFound)
+			})
+			interrupted("repeated Delete", ends[0], remove)
+			interrupted("Barrier", ends[0], func(s *Store) error { return s.Barrier().Wait(t.Context()) })
+		}
+	}
+
+	// The timeout of the driver exposes nothing, and further writes are refused.
+	s := connect(t, primary.URL(user)+"&timeout=1s", user)
+	durable := hourly(store.Any)
+	durable.Durable = true
+	eventually(t, "refused writes", func() bool {
+		_, err := s.Put(t.Context(), key("timed out"), nil, durable)
+		if err == nil {
+			t.Fatal("Put() = nil, want an error")
+		}
+		return errors.Is(err, store.ErrNoStandby)
+	})
+	if _, err := setup.Get(t.Context(), key("timed out")); !errors.Is(err, store.ErrNotFound) {
+		t.Errorf("Get() of an unconfirmed write = %v, want ErrNotFound", err)
+	}
+	eventually(t, "a write that needs no standby", func() bool {
+		_, err := s.Put(t.Context(), key("relaxed"), nil, hourly(store.Any))
+		return err == nil
+	})
+	if got := setup.Describe(t.Context()); !strings.Contains(got, "No synchronous standby") {
+		t.Errorf("Describe() = %q, want the missing standby", got)
+	}
+
+	// The advice of errNoStandby.
+	must(t, primary, user, "ALTER SYSTEM SET synchronous_standby_names = ''")
+	must(t, primary, user, "SELECT pg_reload_conf()")
+	eventually(t, "a barrier", func() bool { return s.Barrier().Wait(t.Context()) == nil })
+}
+
+func TestBarrierFailsAfterFailover(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	primary, standby, user := replicated(t)
+	s := connect(t, pgtest.URL(user, primary, standby)+slowMachine, user)
+	before := s.Barrier()
+	primary.Stop()
+	must(t, standby, user, "SELECT pg_promote()")
+	eventually(t, "a new barrier", func() bool { return s.Barrier().Wait(t.Context()) == nil })
+	if err := before.Wait(t.Context()); !errors.Is(err, store.ErrAmbiguous) {
+		t.Errorf("Wait() of a barrier from before the failover = %v, want ErrAmbiguous", err)
+	}
+}
