@@ -203,6 +203,12 @@ func (m *Engine) Fence() {
 	m.principals.Fence()
 }
 
+// Reset drops all cached sessions and users, and with them the locks that this node holds between requests.
+func (m *Engine) Reset() {
+	m.near.Reset()
+	m.principals.Reset()
+}
+
 // Tenant returns the manager of another tenant. To change the settings of a tenant, call Tenant again. The new manager shares
 // memory and background tasks with m, and ends when m is closed. A manager takes a few hundred bytes, so a node can have many
 // thousands.

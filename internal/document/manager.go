@@ -132,6 +132,9 @@ func (m *Manager) Apply(item proto.Item) {
 // Fence makes this node compare each copy with the store before it uses the copy again.
 func (m *Manager) Fence() { m.near.Fence() }
 
+// Reset drops all cached documents, and with them the read leases of this node.
+func (m *Manager) Reset() { m.near.Reset() }
+
 func (m *Manager) key(id string) proto.Key {
 	return proto.NewKey(m.opts.Tenant, proto.KindDocument, id)
 }

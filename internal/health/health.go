@@ -43,7 +43,8 @@ var (
 	MemberAway       = Kind{"member-away", false}       // the nodes hold the data, and too few of them have it now
 	StoreUnconfirmed = Kind{"store-unconfirmed", false} // no other node has confirmed that the data of this node is the newest
 
-	StandbyMissing = Kind{"standby-missing", false} // no synchronous standby of the store confirms writes
+	StoreRolledBack = Kind{"store-rolled-back", false} // the store has lost acknowledged writes a short time ago
+	StandbyMissing  = Kind{"standby-missing", false}   // no synchronous standby of the store confirms writes
 
 	StoreRestoring = Kind{"store-restoring", true} // a backup or another store is being copied into the store
 	StoreMoved     = Kind{"store-moved", true}     // the records of the store are in another one now
@@ -51,7 +52,7 @@ var (
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreBehind, StoreDown, StoreUnconfirmed, MemberAway, StoreReadOnly, StandbyMissing, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
+var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreBehind, StoreDown, StoreUnconfirmed, MemberAway, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
 
 // Problem is a problem that a node has now.
 type Problem struct {

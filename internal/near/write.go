@@ -180,3 +180,19 @@ func (c *Cache[V]) Fence() {
 	}
 	c.stats.fences.Add(1)
 }
+
+// Reset drops all entries, and keeps operations in flight from adding theirs. Call it when the store may have gone back in time. A
+// fence is not enough then: the entries would be served during an outage, and would win against the lower versions in the store.
+func (c *Cache[V]) Reset() {
+	for i := range c.fills.shards {
+		shard := &c.fills.shards[i]
+		shard.mu.Lock()
+		for key := range shard.open {
+			shard.note(key, 0, true, nil)
+		}
+		shard.mu.Unlock()
+	}
+	for p := range c.copies.parts() {
+		p.InvalidateAll()
+	}
+}

@@ -20,6 +20,7 @@ var (
 	storeOperations = metrics.New("klatch_store_operations_total", "Operations on the store, by kind of record, verb and outcome.", "kind", "verb", "outcome")
 	storeSeconds    = metrics.New("klatch_store_operation_duration_seconds", "Time that operations took which have reached the store.", "verb")
 	storeDamaged    = metrics.New("klatch_store_damaged_total", "Operations that met a damaged record, by kind of record.", "kind")
+	storeRollbacks  = metrics.New("klatch_store_rollbacks_total", "Times that the store was found to have lost acknowledged writes.")
 	storeUp         = metrics.New("klatch_store_up", "Whether the store answers: 1 or 0.")
 	problemNow      = metrics.New("klatch_problem", "Whether the node has this problem now: 1 or 0. /readyz says what to do about it.", "problem")
 	storeBytes      = metrics.New("klatch_store_bytes", "Size of the data that this node keeps for the cluster: of the file, and of its part in use.", "part")
@@ -80,6 +81,7 @@ func (n *Node) writeMetrics(out metrics.Writer) {
 	for kind, count := range n.damaged.Counts() {
 		counter(storeDamaged, count, kind.String())
 	}
+	counter(storeRollbacks, n.rollbacks.count.Load())
 	gauge(storeUp, oneIf(!n.observed.Down()))
 	for _, kind := range health.Kinds {
 		gauge(problemNow, oneIf(n.problems.Has(kind)), kind.Name)

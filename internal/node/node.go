@@ -57,6 +57,7 @@ type Node struct {
 	damaged    *damage.Store // encrypts values, and passes all operations to observed
 	disk       storeDisk
 	storeWatch storeWatch
+	rollbacks  rollbacks
 	engine
 	listeners []*listener
 	redis     redisListener
@@ -172,6 +173,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 		return err
 	}
 	n.rotation.Store(n.keys)
+	n.rollbacks.Monitor = n.newRollbackMonitor()
 	n.serve()
 	n.becomeReady()
 	return nil
@@ -187,6 +189,8 @@ func (n *Node) becomeReady() {
 	n.serving.Go(func() { watchDescriptors(ctx, n.problems) })
 	n.serving.Go(func() { n.vitals.Run(ctx) })
 	n.serving.Go(func() { n.watchDurability(ctx) })
+	n.serving.Go(func() { n.rollbacks.Run(ctx) })
+	n.serving.Go(func() { n.expireRollbackWarning(ctx) })
 	n.serving.Go(func() { n.countSessions(ctx) })
 	n.serving.Go(func() { n.disk.watch(ctx, &n.config, n.problems) })
 	n.serving.Go(func() { n.watchStore(ctx) })

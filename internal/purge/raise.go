@@ -180,10 +180,10 @@ func (r remembered) Put(ctx context.Context, key proto.Key, value proto.StampRec
 
 // stamped returns the next record: the scopes get new stamps, and stamps that no object needs any more are removed.
 func (r *Register) stamped(record proto.StampRecord, t *tenant, scopes []string) proto.StampRecord {
-	known := t.known()
-	next := proto.StampRecord{Epoch: max(record.Epoch, known) + 1, Floor: record.Floor}
+	known, floor := t.known(), r.floor.Load()
+	next := proto.StampRecord{Epoch: max(record.Epoch, known, floor) + 1, Floor: record.Floor}
 	_, all := slices.BinarySearch(scopes, whole)
-	if all || record.Epoch < known { // if the epoch went down, the store has lost stamps: purge the whole tenant
+	if all || record.Epoch < known || record.Floor < floor { // the last two mean that the store has lost stamps
 		next.Floor = next.Epoch
 		return next
 	}

@@ -69,6 +69,7 @@ type Register struct {
 	opts    Options
 	records casput.Uncached[proto.StampRecord]
 	fence   atomic.Pointer[time.Time]
+	floor   atomic.Uint64 // see PurgeBefore
 	stats   counters
 
 	life   context.Context // ends with Close
@@ -225,6 +226,20 @@ func (r *Register) Fence() {
 	}
 }
 
+// PurgeBefore invalidates all objects of all tenants, also those on disk. Call it on every node with the time at which the store was
+// found to have lost writes, because it is unknown which purges are missing and which epochs will be used again.
+//
+// The first node that reads the record of a tenant purges the tenant, with the time as its epoch; see Options.all. Until that has
+// succeeded, no object of the tenant is used.
+func (r *Register) PurgeBefore(lost time.Time) {
+	r.floor.Store(uint64(lost.UnixMilli()))
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	for _, t := range r.tenants {
+		t.forgetRead()
+	}
+}
+
 // Recent returns the last stamps that this node itself has raised. Nodes send these stamps to each other when they exchange their
 // state.
 func (r *Register) Recent() []proto.Item { return r.recent.items() }
@@ -285,6 +300,11 @@ func (r *Register) read(t *tenant, l *look) error {
 	r.stats.reads.Add(1)
 	known := t.known()
 	record, err := r.load(ctx, t.name)
+	if err == nil && record.Floor < r.floor.Load() {
+		if _, err = r.Raise(ctx, t.name, whole); err == nil {
+			record, err = r.load(ctx, t.name)
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -113,6 +113,15 @@ func (t *tenant) apply(maxStamps int, stamp proto.Stamp) bool {
 	return true
 }
 
+// forgetRead makes the next use read the store. Reads in flight do not count.
+func (t *tenant) forgetRead() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.news++
+	t.blind, t.looked = t.news, time.Time{}
+	t.changed()
+}
+
 // behind reports whether this node should read the store now. This is so if news has brought at least many stamps that were not
 // found in the store yet. behind returns true only once for each epoch of the store, so false stamps cannot cause many reads.
 func (t *tenant) behind(many int) bool {

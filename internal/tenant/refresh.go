@@ -24,6 +24,12 @@ func (r *Registry[T]) refresh(ctx context.Context) (newest *state[T], err error)
 			r.removals.confirm(read)
 		}
 	}()
+	if resets := r.resets.Load(); resets != r.reloaded.Load() {
+		if newest, err = r.reload(ctx); err == nil {
+			r.reloaded.Store(resets)
+		}
+		return newest, err
+	}
 	before := r.current.Load()
 	copy, err := r.read(ctx)
 	if err != nil {

@@ -66,6 +66,8 @@ type Registry[T any] struct {
 	current  atomic.Pointer[state[T]] // never nil
 	mu       sync.Mutex               // held while current is replaced
 	removals removals
+	// resets counts the calls of Reset. reloaded is its value at the start of the last reload that followed one.
+	resets, reloaded atomic.Uint64
 
 	loaded chan struct{} // closed after the first successful read of the tenants
 	wake   chan struct{} // a value in this channel makes run read the log at once
@@ -203,6 +205,14 @@ func (r *Registry[T]) Removal(site *Site[T]) <-chan struct{} { return r.removals
 
 // Fence makes the registry read the log soon. Call it when this node may have missed news.
 func (r *Registry[T]) Fence() { r.refreshSoon() }
+
+// Reset makes the registry read all tenants again soon. Call it when the store may have gone back in time: the log may then be newer
+// than the known one without containing it.
+func (r *Registry[T]) Reset() {
+	r.logs.Reset()
+	r.resets.Add(1)
+	r.refreshSoon()
+}
 
 func (r *Registry[T]) refreshSoon() {
 	select {

@@ -119,6 +119,9 @@ func (m *Manager) Fence() {
 	m.watchers.tellAll()
 }
 
+// Reset drops all cached values.
+func (m *Manager) Reset() { m.near.Reset() }
+
 // decode also turns a damaged record into a tombstone, because a client cannot repair it, but can set the key again.
 func (m *Manager) decode(key proto.Key, value []byte) (*revision, error) {
 	record, err := proto.DecodeValue(value)

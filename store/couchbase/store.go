@@ -32,6 +32,7 @@ type Store struct {
 	logger  *zap.Logger
 	breaker *breaker
 	link    link
+	lineage lineage
 
 	// collection is set by the first successful probe, before the breaker lets an operation pass. Later probes set it again.
 	collection atomic.Pointer[gocb.Collection]

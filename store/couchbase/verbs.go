@@ -111,5 +111,8 @@ func (s *Store) write(ctx context.Context, durable bool, do mutation) (store.CAS
 	case err != nil:
 		return 0, writeFailed(err)
 	}
+	if token := result.MutationToken(); token != nil {
+		s.lineage.observe(token.PartitionID(), token.PartitionUUID(), token.SequenceNumber())
+	}
 	return store.CAS(result.Cas()), nil
 }

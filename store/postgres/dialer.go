@@ -41,6 +41,8 @@ type session struct {
 	hangUp context.CancelFunc
 	// ahead is how far the clock of the server is ahead of the clock of this machine.
 	ahead time.Duration
+	// end is the last statement of every transaction. It returns a position and confirm.
+	end string
 	// writing is true from the start of a transaction until it has ended without a broken connection. pgx cannot send a cancel
 	// request meanwhile, which would make a commit visible that no standby has. lock_timeout ends all other waits.
 	writing atomic.Bool
@@ -83,7 +85,7 @@ func sessionOf(conn *pgconn.PgConn) *session {
 // errPooler is the error of the first connection through a pooler. Further connections get along with it.
 var errPooler = errors.New("a connection pooler was found")
 
-const inspect = `SELECT pg_backend_pid(), clock_timestamp(), pg_postmaster_start_time(),
+const inspect = `SELECT pg_backend_pid(), clock_timestamp(),
 	has_table_privilege(t, 'SELECT') AND has_table_privilege(t, 'INSERT') AND has_table_privilege(t, 'UPDATE') AND has_table_privilege(t, 'DELETE')
 	FROM to_regclass('klatch.records') t`
 
@@ -92,17 +94,21 @@ func (d *dialer) prepare(ctx context.Context, conn *pgx.Conn) error {
 	var (
 		pid     uint32
 		clock   time.Time
-		started time.Time
 		allowed *bool // nil if the table does not exist
 	)
-	if err := conn.QueryRow(ctx, inspect, pgx.QueryExecModeExec).Scan(&pid, &clock, &started, &allowed); err != nil {
+	if err := conn.QueryRow(ctx, inspect, pgx.QueryExecModeExec).Scan(&pid, &clock, &allowed); err != nil {
 		return err
 	}
 	if pid != conn.PgConn().PID() && !d.pooler.Swap(true) {
 		return errPooler
 	}
-	sessionOf(conn.PgConn()).ahead = time.Until(clock)
-	d.lineage.observe(started)
+	server := sessionOf(conn.PgConn())
+	server.ahead = time.Until(clock)
+	columns, err := d.lineage.locate(ctx, conn)
+	if err != nil {
+		return err
+	}
+	server.end = `SELECT ` + columns + `, ` + confirm
 	switch {
 	case allowed == nil:
 		return createTable(ctx, conn)

@@ -21,22 +21,21 @@ import (
 
 var _ store.Confirmer = (*Store)(nil)
 
-// confirm is the last statement of every transaction. A commit waits for standbys only if the transaction has written WAL, which the
+// confirm ends every transaction. A commit waits for standbys only if the transaction has written WAL, which the
 // message does without touching a table.
-const confirm = `SELECT pg_postmaster_start_time(),
-	CASE WHEN current_setting('synchronous_standby_names') <> '' THEN pg_logical_emit_message(true, 'klatch', '') END IS NULL`
+const confirm = `CASE WHEN current_setting('synchronous_standby_names') <> '' THEN pg_logical_emit_message(true, 'klatch', '') END IS NULL`
 
 // isRelaxed is true if commits do not wait for standbys by default. The server, the database or the role may set this at any time.
 const isRelaxed = `current_setting('synchronous_commit') IN ('off', 'local')`
 
 // Barrier implements store.Confirmer. The barrier is a durable write without a statement. Concurrent barriers share one commit.
 func (s *Store) Barrier() store.Barrier {
-	before := s.dialer.lineage.changes()
+	before := s.dialer.lineage.get()
 	return func(ctx context.Context) error {
 		if err := s.submit(ctx, &write{durable: true, done: make(chan error, 1)}); err != nil {
 			return err
 		}
-		if s.dialer.lineage.changes() != before {
+		if s.dialer.lineage.get() != before {
 			return errors.New("the server has restarted or failed over since the read")
 		}
 		return nil

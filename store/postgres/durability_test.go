@@ -125,3 +125,34 @@ func TestBarrierFailsAfterFailover(t *testing.T) {
 		t.Errorf("Wait() of a barrier from before the failover = %v, want ErrAmbiguous", err)
 	}
 }
+
+func TestLineageProvesTheLossOfOneWrite(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	primary, standby, user := replicated(t)
+	url := pgtest.URL(user, primary, standby) + slowMachine
+	if err := primary.Synchronous(); err != nil {
+		t.Fatal(err)
+	}
+	replicatedWriter, lostWriter := connect(t, url, user), connect(t, url, user)
+	if _, err := replicatedWriter.Put(t.Context(), key("kept"), nil, hourly(store.Any)); err != nil {
+		t.Fatal(err)
+	}
+	standby.Stop()
+	must(t, primary, user, "ALTER SYSTEM SET synchronous_standby_names = ''")
+	must(t, primary, user, "SELECT pg_reload_conf()")
+	if _, err := lostWriter.Put(t.Context(), key("lost"), nil, hourly(store.Any)); err != nil {
+		t.Fatal(err)
+	}
+	primary.Stop()
+	if err := standby.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	must(t, standby, user, "SELECT pg_promote()")
+	for s, want := range map[*Store]store.Lineage{replicatedWriter: {Failovers: 1}, lostWriter: {Failovers: 1, Losses: 1}} {
+		eventually(t, "the new primary", func() bool { _, err := s.Get(t.Context(), key("kept")); return err == nil })
+		if got := s.Lineage(); got != want {
+			t.Errorf("Lineage() = %+v, want %+v", got, want)
+		}
+	}
+}

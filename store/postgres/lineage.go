@@ -1,40 +1,93 @@
 package postgres
 
 import (
+	"context"
 	"sync"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"klatch/store"
 )
+
+var _ store.LineageReporter = (*Store)(nil)
+
+// Lineage implements store.LineageReporter.
+func (s *Store) Lineage() store.Lineage { return s.dialer.lineage.get() }
+
+// These are the columns of a position. Some managed services, such as Aurora, refuse the functions for the WAL.
+const (
+	positionColumns = `pg_postmaster_start_time(), coalesce(pg_last_wal_replay_lsn() - '0/0', 0)::bigint,
+		(pg_current_wal_insert_lsn() - '0/0')::bigint`
+	positionColumnsWithoutWAL = `pg_postmaster_start_time(), 0::bigint, 0::bigint`
+)
+
+// position is a point in the history of a primary.
+type position struct {
+	incarnation
+	lsn int64 // end of the WAL
+}
 
 // incarnation identifies one run of a primary.
 type incarnation struct {
-	started int64 // Unix microseconds
+	started   int64 // Unix microseconds
+	recovered int64 // LSN at which promotion or crash recovery ended; 0 after a clean start
+}
+
+// scan reads the columns of a position, and ignores the given number of further ones.
+func (p *position) scan(row pgx.Row, further int) error {
+	var started time.Time
+	err := row.Scan(append([]any{&started, &p.recovered, &p.lsn}, make([]any, further)...)...)
+	p.started = started.UnixMicro()
+	return err
+}
+
+// locate records the position of a new connection, and returns the columns that its server supports.
+func (l *lineage) locate(ctx context.Context, conn *pgx.Conn) (columns string, err error) {
+	for _, columns = range []string{positionColumns, positionColumnsWithoutWAL} {
+		var at position
+		if err = at.scan(conn.QueryRow(ctx, `SELECT `+columns, pgx.QueryExecModeExec), 0); err == nil {
+			l.observe(at, false)
+		}
+		if code(err) == "" {
+			break
+		}
+	}
+	return columns, err
 }
 
 // lineage notices when the primary restarts or fails over. Connections do not show this, because a pooler keeps them open. So every
-// transaction reports the incarnation that it ran on. It is safe for concurrent use.
+// transaction reports its position. It is safe for concurrent use.
 type lineage struct {
 	mu                sync.Mutex // guards all below
 	current, previous incarnation
-	failovers         uint64
+	acknowledged      int64 // the WAL of current must reach this LSN to have all acknowledged writes
+	counts            store.Lineage
 }
 
-// observe records a response of the server.
-func (h *lineage) observe(started time.Time) {
-	seen := incarnation{started.UnixMicro()}
-	h.mu.Lock()
-	defer h.mu.Unlock()
+// observe records a response of the server. committed is true if the position is the end of an acknowledged write.
+func (l *lineage) observe(at position, committed bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	switch {
-	case h.current == incarnation{}:
-		h.current = seen
-	case seen != h.current && seen != h.previous: // a response of the previous primary may arrive late
-		h.current, h.previous = seen, h.current
-		h.failovers++
+	case at.incarnation == l.previous: // a late response
+		return
+	case l.current == incarnation{}:
+		l.current = at.incarnation
+	case at.incarnation != l.current:
+		l.counts.Failovers++
+		if at.recovered != 0 && at.recovered < l.acknowledged {
+			l.counts.Losses++
+		}
+		l.current, l.previous, l.acknowledged = at.incarnation, l.current, 0
+	}
+	if committed {
+		l.acknowledged = max(l.acknowledged, at.lsn)
 	}
 }
 
-// changes returns how often the incarnation has changed.
-func (h *lineage) changes() uint64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.failovers
+func (l *lineage) get() store.Lineage {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.counts
 }

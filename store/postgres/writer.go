@@ -126,7 +126,7 @@ func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write, d
 			batch.Queue(w.sql, w.args...)
 		}
 	}
-	batch.Queue(confirm)
+	batch.Queue(server.end)
 	server.unconfirmed = false
 	server.writing.Store(true)
 	defer func() { server.writing.Store(conn.Conn().IsClosed()) }()
@@ -136,16 +136,18 @@ func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write, d
 	} else if err == nil {
 		err = readPins(results, pins)
 	}
+	wrote := false
 	for _, w := range writes {
 		var tag pgconn.CommandTag
 		if err == nil && w.sql != "" {
 			tag, err = results.Exec()
 		}
 		changed = append(changed, w.sql == "" || tag.RowsAffected() > 0)
+		wrote = wrote || tag.RowsAffected() > 0
 	}
-	var started time.Time
+	var at position
 	if err == nil {
-		err = results.QueryRow().Scan(&started, nil)
+		err = at.scan(results.QueryRow(), 1)
 	}
 	if closed := results.Close(); err == nil { // the transaction is committed only now
 		err = closed
@@ -154,7 +156,7 @@ func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write, d
 		err = errUnconfirmed
 	}
 	if err == nil {
-		s.dialer.lineage.observe(started)
+		s.dialer.lineage.observe(at, wrote)
 	}
 	return changed, err
 }

@@ -1,0 +1,67 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/clock"
+	"klatch/internal/health"
+	"klatch/internal/rollback"
+	"klatch/session"
+)
+
+// rollbackWarning is how long a node reports a rollback of its store as a problem.
+const rollbackWarning = 15 * time.Minute
+
+// rollbacks is what a node knows about rollbacks of its store.
+type rollbacks struct {
+	*rollback.Monitor
+	count atomic.Uint64
+	last  atomic.Pointer[time.Time] // when this node handled the last one
+}
+
+func (n *Node) newRollbackMonitor() *rollback.Monitor {
+	return rollback.New(rollback.Options{
+		Store: n.store, Tenant: session.DefaultTenant, Boot: n.opts.boot, Now: now, Paused: n.observed.Refuses, Handle: n.handleRollback,
+	})
+}
+
+// resetCachedState drops everything that this node has cached from its store, before it returns, and warns that the store has gone
+// back in time. The other nodes follow within two seconds. Call it when the contents of the store were replaced.
+func (n *Node) resetCachedState() { n.rollbacks.Report() }
+
+func (n *Node) handleRollback(event rollback.Event) {
+	if !event.Lost.IsZero() {
+		// The Go caches and the proxy's memory and disk are valid only with the purge generations.
+		n.stamps.PurgeBefore(event.Lost)
+	}
+	if event.Past {
+		return
+	}
+	n.sessions.Reset()
+	n.documents.Reset()
+	n.values.Reset()
+	n.tenants.Reset()
+	n.receiver().Fence("rollback") // also tells subscribers and clients that cache Redis keys
+	if event.Lost.IsZero() {
+		n.logger.Info("the store has restarted or failed over; dropped the cached records")
+		return
+	}
+	n.rollbacks.count.Add(1)
+	n.rollbacks.last.Store(new(now()))
+	n.problems.Set(health.StoreRolledBack, fmt.Sprintf(
+		"the store went back in time (detected at %s), by a failover to a lagging replica or a restore: acknowledged writes are lost, "+
+			"and sessions that were logged out may be valid again. All cached state was dropped. This warning ends after %.0f minutes",
+		event.Lost.UTC().Format(time.RFC3339), rollbackWarning.Minutes()))
+}
+
+// expireRollbackWarning ends the problem of each rollback after rollbackWarning, until ctx ends.
+func (n *Node) expireRollbackWarning(ctx context.Context) {
+	for clock.Sleep(ctx, time.Minute) == nil {
+		if last := n.rollbacks.last.Load(); last != nil && clock.Elapsed(*last, now()) >= rollbackWarning {
+			n.problems.Set(health.StoreRolledBack, "")
+		}
+	}
+}

@@ -1,0 +1,124 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"klatch/internal/document"
+	"klatch/internal/health"
+	"klatch/internal/tenant"
+	"klatch/internal/testkit"
+	"klatch/session"
+)
+
+// until waits for a check to return nil.
+func until(t *testing.T, check func() error) {
+	t.Helper()
+	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+		if err := check(); err == nil {
+			return
+		} else if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	p := startReplicatedPostgres(t)
+	writer, ctx := p.nodes[0], t.Context()
+	kept, err := writer.Sessions().Create(ctx, session.Draft{})
+	noError(t, err)
+	noError(t, setCart(ctx, writer, kept.ID(), "old"))
+	lsn, err := p.primary.Exec("postgres", "SELECT pg_current_wal_lsn()")
+	noError(t, err)
+	until(t, func() error {
+		_, err := p.standby.Exec("postgres", fmt.Sprintf("SELECT 1 / (pg_last_wal_replay_lsn() >= '%s')::int", lsn))
+		return err
+	})
+	p.standby.Stop()
+
+	noError(t, setCart(ctx, writer, kept.ID(), "lost"))
+	_, _, err = writer.Documents().Put(ctx, "lost", document.Draft{}, document.Condition{})
+	noError(t, err)
+	_, err = writer.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "lost"})
+	noError(t, err)
+	var epoch uint64
+	for _, n := range p.nodes {
+		_, err = n.Sessions().Load(ctx, kept.ID(), session.LoadOptions{Level: session.Latest})
+		noError(t, err)
+		_, err = n.Documents().Get(ctx, "lost", document.ReadOptions{})
+		noError(t, err)
+		_, err = n.tenants.Get(ctx, "lost")
+		noError(t, err)
+		epoch, err = n.Stamps().Current(ctx, session.DefaultTenant)
+		noError(t, err)
+	}
+	p.primary.Stop()
+	noError(t, p.standby.Restart())
+	_, err = p.standby.Exec("postgres", "SELECT pg_promote()")
+	noError(t, err)
+
+	promoted := time.Now()
+	for _, n := range p.nodes {
+		awaitProblem(t, n, health.StoreRolledBack, true)
+	}
+	t.Logf("all nodes warned %s after the promotion", time.Since(promoted))
+	for _, n := range p.nodes {
+		awaitProblem(t, n, health.StoreDown, false)
+		s, err := n.Sessions().Load(ctx, kept.ID(), session.LoadOptions{Level: session.Local})
+		noError(t, err)
+		if cart, _ := s.Get("cart"); string(cart.Data) != "old" {
+			t.Errorf("%s: cart = %q, want old", n.Name(), cart.Data)
+		}
+		if _, err := n.Documents().Get(ctx, "lost", document.ReadOptions{}); !errors.Is(err, document.ErrNotFound) {
+			t.Errorf("%s: Get(lost document) = %v, want ErrNotFound", n.Name(), err)
+		}
+		until(t, func() error {
+			if n.tenants.Named("lost") != nil {
+				return errors.New("the lost tenant is still served")
+			}
+			_, err := n.Stamps().Heard(ctx, session.DefaultTenant)
+			return err
+		})
+		if n.Stamps().Alive(session.DefaultTenant, epoch) {
+			t.Errorf("%s: an object from before the rollback is valid, want it purged", n.Name())
+		}
+	}
+}
+
+func TestNodesDoNotWarnAfterSynchronousFailover(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	p := startReplicatedPostgres(t)
+	noError(t, p.primary.Synchronous())
+	write := func(n *Node) error {
+		_, _, err := n.Documents().Put(t.Context(), "d", document.Draft{}, document.Condition{})
+		return err
+	}
+	var fences []uint64
+	for _, n := range p.nodes {
+		noError(t, write(n))
+		fences = append(fences, n.documents.Stats().Fences)
+	}
+	p.primary.Stop()
+	_, err := p.standby.Exec("postgres", "SELECT pg_promote()")
+	noError(t, err)
+	for i, n := range p.nodes {
+		until(t, func() error {
+			if stats := n.documents.Stats(); stats.Fences == fences[i] || stats.Copies > 0 {
+				return fmt.Errorf("%s: cache = %+v, want it reset", n.Name(), stats)
+			}
+			return nil
+		})
+	}
+	for _, n := range p.nodes {
+		until(t, func() error { return write(n) })
+		if got := n.rollbacks.count.Load(); got != 0 {
+			t.Errorf("%s: %d rollbacks, want 0", n.Name(), got)
+		}
+	}
+}

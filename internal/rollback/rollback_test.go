@@ -1,0 +1,96 @@
+package rollback
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+// flaky is the connection of one node. It loses requests and responses at random.
+type flaky struct {
+	store.Store
+	failing   atomic.Bool
+	failovers atomic.Uint64
+	random    *rand.Rand
+
+	lost, failedOver atomic.Int64 // events of the node
+}
+
+func (f *flaky) Lineage() store.Lineage { return store.Lineage{Failovers: f.failovers.Load()} }
+
+func (f *flaky) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	if !f.failing.Load() {
+		return f.Store.Put(ctx, key, value, opts)
+	}
+	if f.random.IntN(2) == 0 {
+		_, _ = f.Store.Put(ctx, key, value, opts)
+	}
+	return 0, store.ErrAmbiguous
+}
+
+// TestMonitorTellsAllNodes generates histories of write outages, failovers that one node sees, and rollbacks of the marker of one node.
+func TestMonitorTellsAllNodes(t *testing.T) {
+	for seed := range uint64(50) {
+		synctest.Test(t, func(t *testing.T) {
+			random, shared := rand.New(rand.NewPCG(seed, 0)), memory.New(memory.Options{})
+			ctx, stop := context.WithCancel(t.Context())
+			var running sync.WaitGroup
+			defer running.Wait()
+			defer stop()
+			var nodes []*flaky
+			var monitors []*Monitor
+			join := func() {
+				n := &flaky{Store: shared, random: rand.New(rand.NewPCG(seed, 1))}
+				m := New(Options{Store: n, Tenant: "t", Boot: random.Uint64(), Now: time.Now, Paused: func() bool { return false }, Handle: func(e Event) {
+					if e.Lost.IsZero() {
+						n.failedOver.Add(1)
+					} else if !e.Past {
+						n.lost.Add(1)
+					}
+				}})
+				nodes, monitors = append(nodes, n), append(monitors, m)
+				running.Go(func() { m.Run(ctx) })
+				time.Sleep(time.Duration(1 + random.IntN(1e9)))
+			}
+			for step := range 12 {
+				if step < 2 || random.IntN(4) == 0 {
+					join()
+				}
+				var wantLost, wantFailedOver int64
+				switch i := random.IntN(len(nodes)); random.IntN(4) {
+				case 0:
+					nodes[i].failing.Store(true)
+					time.Sleep(time.Minute)
+					nodes[i].failing.Store(false)
+				case 1:
+					nodes[i].failovers.Add(1)
+					wantFailedOver = 1
+				case 2:
+					old, _ := shared.Get(ctx, monitors[i].markerKey)
+					time.Sleep(interval)
+					synctest.Wait()
+					_, _ = shared.Put(ctx, monitors[i].markerKey, old.Value, store.PutOptions{TTL: markerTTL})
+					wantLost = 1
+				case 3:
+					monitors[i].Report()
+					wantLost = 1
+				}
+				time.Sleep(2 * interval)
+				synctest.Wait()
+				for i, n := range nodes {
+					if lost, failedOver := n.lost.Swap(0), n.failedOver.Swap(0); lost != wantLost || failedOver != wantFailedOver {
+						t.Fatalf("seed %d, step %d, node %d: %d losses and %d failovers, want %d and %d", seed, step, i, lost, failedOver, wantLost, wantFailedOver)
+					}
+				}
+			}
+		})
+	}
+}
