@@ -102,10 +102,23 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 		t.Errorf("a session in an incomplete store: %v", err)
 	}
 	setID("new")
-	select {
-	case <-n.StoreReplaced():
-	case <-time.After(10 * time.Second):
-		t.Error("the node does not notice the end of the restore")
+	awaitState(t, n, "ready")
+	made, err := n.Sessions().Create(t.Context(), session.Draft{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n.problems.Has(health.StoreRolledBack) {
+		t.Error("the node warns of a rollback, want none before it has served")
+	}
+
+	// A second restore removes a session that the running node has cached.
+	if err := s.Delete(t.Context(), proto.NewKey(session.DefaultTenant, proto.KindSession, made.ID()), store.Any); err != nil {
+		t.Fatal(err)
+	}
+	setID("newer")
+	awaitProblem(t, n, health.StoreRolledBack, true)
+	if _, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err, session.ErrNotFound) {
+		t.Errorf("Load() after the restore = %v, want ErrNotFound", err)
 	}
 }
 
@@ -149,11 +162,6 @@ func TestNodesChangeOverToACopyOfTheirStore(t *testing.T) {
 	if err := <-finished; err != nil {
 		t.Fatal(err)
 	}
-	<-waiting.StoreReplaced()
-	if err := waiting.stop(t.Context()); err != nil {
-		t.Error(err)
-	}
-	waiting = startWithStore(t, secretFile, "n2", filepath.Join(dir, "new.db"))
 	awaitState(t, waiting, "ready")
 	if _, err := waiting.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); err != nil {
 		t.Error(err)

@@ -40,11 +40,7 @@ func (n *Node) handleRollback(event rollback.Event) {
 	if event.Past {
 		return
 	}
-	n.sessions.Reset()
-	n.documents.Reset()
-	n.values.Reset()
-	n.tenants.Reset()
-	n.receiver().Fence("rollback") // also tells subscribers and clients that cache Redis keys
+	n.dropCachedRecords()
 	if event.Lost.IsZero() {
 		n.logger.Info("the store has restarted or failed over; dropped the cached records")
 		return
@@ -55,6 +51,14 @@ func (n *Node) handleRollback(event rollback.Event) {
 		"the store went back in time (detected at %s), by a failover to a lagging replica or a restore: acknowledged writes are lost, "+
 			"and sessions that were logged out may be valid again. All cached state was dropped. This warning ends after %.0f minutes",
 		event.Lost.UTC().Format(time.RFC3339), rollbackWarning.Minutes()))
+}
+
+func (n *Node) dropCachedRecords() {
+	n.sessions.Reset()
+	n.documents.Reset()
+	n.values.Reset()
+	n.tenants.Reset()
+	n.receiver().Fence("rollback") // also tells subscribers and clients that cache Redis keys
 }
 
 // expireRollbackWarning ends the problem of each rollback after rollbackWarning, until ctx ends.

@@ -41,6 +41,12 @@ type identity struct {
 // fileMark separates the id of a store from the identity of its file. A store in memory has an id that ends with fileMark.
 const fileMark = "@"
 
+// file returns the part of the ID that identifies the file of the store. It is empty if there is none.
+func (i identity) file() string {
+	_, file, _ := strings.Cut(i.id, fileMark)
+	return file
+}
+
 // identify returns the identity of an open store. A copy of a file has the same random id as the original. So for a file, the
 // identity includes the file itself.
 func identify(ctx context.Context, config *Config, s store.Conn) (identity, error) {

@@ -72,7 +72,10 @@ func (n *Node) checkStore(ctx context.Context) (replaced bool) {
 		w.known = found
 		n.cluster.SetStore(found.id, found.url)
 	case w.known.id != found.id && !backup.Restoring(found.id): // else the store gets another id soon
-		return n.checkReplacement(ctx)
+		if backup.Moved(found.id) || found.file() != w.known.file() {
+			return n.checkReplacement(ctx)
+		}
+		n.adoptRestoredStore(found)
 	}
 	if n.checkUsable(ctx, found.id) != nil {
 		return false // the node waits for a new id of the store, or for a new key file
@@ -87,6 +90,17 @@ func (n *Node) checkStore(ctx context.Context) (replaced bool) {
 		}
 	}
 	return false
+}
+
+// adoptRestoredStore changes over to a store that has a new ID behind the same connection, without a restart.
+func (n *Node) adoptRestoredStore(found identity) {
+	if known := n.storeWatch.known.id; backup.Restoring(known) || backup.Moved(known) {
+		n.dropCachedRecords() // this node has served nothing, so it has seen no write get lost
+	} else {
+		n.resetCachedState()
+	}
+	n.storeWatch.known = found
+	n.cluster.SetStore(found.id, found.url)
 }
 
 // checkUsable returns an error if this node must not use a store with this id. Then all its operations fail. Being not ready is not
