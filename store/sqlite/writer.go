@@ -123,6 +123,8 @@ func (w *writer) begin(volatile bool) error {
 func (w *writer) apply() error {
 	// Read the clock after the writes were requested. With an earlier time, records would live for less than their TTL.
 	w.tx.now = w.now()
+	// The counter follows the clock, so that no CAS repeats if the file is rolled back while nodes have cached newer records.
+	w.tx.last = max(w.tx.last, firstCAS(w.tx.now))
 	for i, write := range w.batch {
 		if err := w.tx.apply(write); err != nil {
 			w.fail(err)
