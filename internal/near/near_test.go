@@ -482,3 +482,21 @@ func TestOldCopiesInTheCommonMemoryAreNotUsedAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestResetKeepsNothingFromBeforeARollback(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.storeWrite(at(3, "lost"))
+		f.get(Want{})
+		release := f.store.holdReads()
+		waiting := f.goGet(Want{Level: Latest})
+		time.Sleep(time.Millisecond)
+		f.storeWrite(at(2, "restored"))
+		f.cache.Reset()
+		f.store.readsPass()
+		release()
+		f.expect("the read in flight", <-waiting, "lost")
+		f.expect("a later read", f.get(Want{}), "restored")
+		f.expect("a cached read", f.get(Want{}), "restored")
+		f.expectReads(3)
+	})
+}

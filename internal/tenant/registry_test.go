@@ -238,3 +238,30 @@ func TestASpaceFindsItsTenantWithoutAllocation(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+func TestResetDropsTenantsOfADivergedLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newNodes(t, 1)
+		r := all.all[0]
+		put(t, r, "kept")
+		key := proto.TenantLogKey(r.opts.Home)
+		older, err := r.opts.Store.Get(t.Context(), key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		put(t, r, "lost")
+		synctest.Wait()
+		if _, err := r.opts.Store.Put(t.Context(), key, older.Value, store.PutOptions{TTL: store.Forever}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		put(t, all.start(t), "new") // the log now has a higher version than the lost one
+		r.Reset()
+		synctest.Wait()
+		for name, want := range map[string]bool{"kept": true, "lost": false, "new": true} {
+			if got := r.Named(name) != nil; got != want {
+				t.Errorf("tenant %s exists = %v, want %v", name, got, want)
+			}
+		}
+	})
+}

@@ -218,3 +218,24 @@ func TestHostThatNeverAnswers(t *testing.T) {
 		t.Errorf("ready: %v", err)
 	}
 }
+
+func TestLineageReportsFailovers(t *testing.T) {
+	t.Parallel()
+	node := startNode(t, cbnode.Options{})
+	s := open(t, options(t, node, slowMachine))
+	write := func() {
+		eventually(t, "a write", func() bool { _, err := s.Put(t.Context(), key("a"), nil, hourly(store.Any)); return err == nil })
+	}
+	for lostWrites, want := range []store.Lineage{{Failovers: 1}, {Failovers: 2, Losses: 1}} {
+		write()
+		failOver := node.Replicate()
+		for range 10 * lostWrites {
+			write()
+		}
+		failOver()
+		write()
+		if got := s.Lineage(); got != want {
+			t.Errorf("Lineage() = %+v, want %+v", got, want)
+		}
+	}
+}

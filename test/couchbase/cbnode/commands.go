@@ -121,7 +121,7 @@ func (n *Node) touch(key documentKey, p *memd.Packet) reply {
 func (n *Node) mutation(doc document, code memd.StatusCode, withTokens bool) reply {
 	r := reply{status: code, cas: doc.cas}
 	if withTokens && code == memd.StatusSuccess {
-		r.extras = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.vbucketUUID), doc.sequence)
+		r.extras = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.vbucketUUID.Load()), doc.sequence)
 	}
 	return r
 }

@@ -47,7 +47,7 @@ type Node struct {
 	documents   *documents
 	manifest    *manifest
 	bucketUUID  string
-	vbucketUUID uint64
+	vbucketUUID atomic.Uint64
 
 	connections atomic.Uint64
 	requests    atomic.Uint64
@@ -82,8 +82,9 @@ func Start(options Options) (*Node, error) {
 	rand.Read(id[:])
 	n := &Node{
 		options: options, ports: ports, documents: newDocuments(options.Now), manifest: newManifest(),
-		bucketUUID: hex.EncodeToString(id[:16]), vbucketUUID: binary.BigEndian.Uint64(id[16:]),
+		bucketUUID: hex.EncodeToString(id[:16]),
 	}
+	n.vbucketUUID.Store(binary.BigEndian.Uint64(id[16:]))
 	n.SetHook(options.Hook)
 	if err := n.Restart(); err != nil {
 		ports.Release()
