@@ -237,13 +237,14 @@ func (c *Cluster) Confirm(ctx context.Context, items ...proto.Item) (unconfirmed
 
 // Trusted reports whether copies in memory may be used without checking the store. If Trusted returns false, check every
 // read against the store. Trusted returns true while this node has all news that the other nodes published more than three
-// seconds ago. The call takes a few nanoseconds.
+// seconds ago. With [Options.Records], it must also know who the other nodes are: see [Cluster.StoreDown]. The call takes
+// a few nanoseconds.
 func (c *Cluster) Trusted(now time.Time) bool { return c.health.trusted(now) }
 
 // Present tells the cluster which nodes have a record in the store that has not expired. The parameter at is the time when
 // the caller began to read the records. If [Options.Records] is set, Trusted is false until the first call of Present.
 func (c *Cluster) Present(at time.Time, alive []proto.Origin) {
-	c.receiver.enqueue(arrival{records: &records{at, alive}})
+	c.receiver.enqueue(arrival{records: &records{at: at, alive: alive}})
 }
 
 // Seek makes this node look for the members at these addresses, each IP:port, until the next call of Seek. They are the addresses of

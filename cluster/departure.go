@@ -72,6 +72,11 @@ func (r *receiver) compareRecords(seen records) {
 	if r.health.lapsed(seen) {
 		r.fence(FenceVanished)
 	}
+	for _, o := range seen.alive {
+		if r.origins.left(o) {
+			seen.left = append(seen.left, o)
+		}
+	}
 	r.health.present(seen, func(o proto.Origin) bool {
 		// If a node has left since the search began, ignore its record: the node deletes the record before it sends
 		// proto.Leave. But if a search that began after proto.Leave still finds a record, the node is alive.

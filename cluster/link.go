@@ -60,6 +60,9 @@ type link struct {
 	heardAt    time.Time
 	incomplete []incompleteHeartbeat
 
+	// storeDownAt is like knownUntil for the peer's confirmation that it cannot read the store; zero if there is none.
+	storeDownAt time.Time
+
 	acked  uint64        // the peer has received all batches of this node up to this number
 	rtt    time.Duration // round-trip time of the last answered heartbeat; zero if there is none
 	offset time.Duration // how far the peer's clock is ahead of this node's clock

@@ -156,6 +156,18 @@ func (o *origins) departed(of proto.Origin) bool {
 	return o.is(of, func(or *origin) bool { return or.departed })
 }
 
+// replacesFailed reports whether another incarnation of the same node has ended without announcing its departure.
+func (o *origins) replacesFailed(from proto.Origin) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for other, or := range o.known {
+		if other.Node == from.Node && other != from && !or.saidLeave {
+			return true
+		}
+	}
+	return false
+}
+
 // depart notes that an origin has ended. The origin can no longer send missing batches again. So if batches are still
 // missing after the grace, due reports giveUp.
 func (o *origins) depart(from proto.Origin) {

@@ -29,6 +29,7 @@ type peerHealth struct {
 	// and nodes that have a live record in the store but are not members.
 	unheard map[proto.Origin]unheard
 	looked  time.Time // when the last search for node records began
+	outage  outage
 	waiters []*waiter
 
 	accounted   time.Time         // when account last updated bypassed
@@ -41,7 +42,8 @@ type unheard struct {
 	knownUntil time.Time // of the link to a vanished member; zero if there was none
 }
 
-// trust holds the lowest knownUntil of all links, including the links to vanished members. A node without peers can always trust its copies.
+// trust holds the lowest knownUntil of all links, including the links to vanished members. With node records, it is also
+// limited by the time up to which the set of nodes is known; see outage. alone is set only without node records.
 type trust struct {
 	knownUntil time.Time
 	alone      bool
@@ -77,13 +79,16 @@ func (h *peerHealth) refresh() {
 		return
 	}
 	limits := make([]time.Time, 0, len(h.known)+len(h.unheard))
-	for _, link := range h.known {
-		if link.replaced.IsZero() {
+	for origin, link := range h.known {
+		if link.replaced.IsZero() && !h.joinedInOutage(origin, link) {
 			limits = append(limits, link.knownUntil)
 		}
 	}
 	for _, node := range h.unheard {
 		limits = append(limits, node.knownUntil)
+	}
+	if h.records {
+		limits = append(limits, h.nodesKnownUntil())
 	}
 	if len(limits) == 0 {
 		h.trust.Store(&trust{alone: true})
@@ -94,7 +99,7 @@ func (h *peerHealth) refresh() {
 		h.trust.Store(nil)
 		return
 	}
-	h.trust.Store(&trust{knownUntil: lowest})
+	h.trust.Store(&trust{knownUntil: h.extendByQuorum(lowest)})
 }
 
 // follow updates the links after a change in members. Copies are not trusted until each new peer has answered a heartbeat.
@@ -141,6 +146,9 @@ func (h *peerHealth) depart(peer proto.Origin, left bool, now time.Time) (vanish
 	}
 	if !vanished {
 		h.stopWaitingFor(peer)
+	}
+	if left {
+		delete(h.outage.registered, peer)
 	}
 	h.reviveName(peer.Node)
 	h.refresh()
@@ -229,7 +237,7 @@ func (h *peerHealth) answer(m proto.Heartbeat, at time.Time) (first bool) {
 		link.silent, first = time.Time{}, true
 	}
 	measured := link.answer(m, at)
-	if first {
+	if confirms := h.noteStore(link, m, at); first || confirms {
 		h.refresh()
 	}
 	if len(link.incomplete) > 0 {
@@ -280,6 +288,7 @@ func (h *peerHealth) progress(contiguous func(proto.Origin) uint64) {
 type records struct {
 	at    time.Time // when the search began
 	alive []proto.Origin
+	left  []proto.Origin // the nodes in alive that have announced their departure
 }
 
 // lapsed reports whether the record of an unheard node has expired. The caller must then raise the fence before it calls
@@ -311,6 +320,7 @@ func (h *peerHealth) present(r records, ignore func(proto.Origin) bool) {
 		}
 	}
 	h.looked = r.at
+	h.outage.register(r, h.self)
 	h.refresh()
 }
 
@@ -342,7 +352,7 @@ func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 	if link == nil {
 		return false
 	}
-	out.heartbeat.Sent = link.send(now)
+	out.heartbeat.Sent, out.heartbeat.StoreDownFor = link.send(now), h.storeDownFor(now)
 	if out.heartbeat.Echo != 0 {
 		out.heartbeat.Held = now.Sub(out.heardAt)
 	}

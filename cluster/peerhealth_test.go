@@ -189,7 +189,9 @@ func TestPeerThatIsNotHeardIsAsked(t *testing.T) {
 }
 
 func TestUnheardNodesTakeTrustAway(t *testing.T) {
-	look := func(after time.Duration, alive ...proto.Origin) records { return records{start.Add(after), alive} }
+	look := func(after time.Duration, alive ...proto.Origin) records {
+		return records{at: start.Add(after), alive: alive}
+	}
 	onlySelf := func(o proto.Origin) bool { return o == self }
 	tests := []struct {
 		name    string
@@ -309,7 +311,7 @@ func TestSilentPeerIsNotWaitedForButNamed(t *testing.T) {
 func TestTimeWithoutTrustIsCounted(t *testing.T) {
 	l := newPeerHealth(self, true, start)
 	l.account(start.Add(2 * time.Second))
-	l.present(records{start, nil}, nil)
+	l.present(records{at: start.Add(4 * time.Second)}, nil)
 	l.account(start.Add(5 * time.Second))
 	if bypassed, _ := l.measured(); bypassed != 2*time.Second {
 		t.Errorf("%v, want 2s", bypassed)

@@ -196,6 +196,14 @@ func (r *receiver) fenceIfNew(first bool) {
 	}
 }
 
+// setHighWater notes the last batch number of an origin. During a store outage, a fence makes the cache unusable until the
+// outage ends. So a node that starts then raises none if it has published nothing and replaces no failed incarnation.
+func (r *receiver) setHighWater(from proto.Origin, last uint64, at time.Time) {
+	if r.origins.setHighWater(from, last, at) && (last > 0 || !r.health.inOutage() || r.origins.replacesFailed(from)) {
+		r.fence(FenceFirstContact)
+	}
+}
+
 func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 	if m.Origin == r.self {
 		return
@@ -205,7 +213,7 @@ func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 		r.stats.add(&r.stats.DecodeErrors, 1)
 		return
 	}
-	r.fenceIfNew(r.origins.setHighWater(m.Origin, m.Last, at))
+	r.setHighWater(m.Origin, m.Last, at)
 	if m.To != r.self.Boot {
 		return
 	}
@@ -231,5 +239,5 @@ func (r *receiver) receiveState(m proto.State, at time.Time) {
 	for _, item := range m.Items {
 		r.handler.Apply(m.Point.Origin, item)
 	}
-	r.fenceIfNew(r.origins.setHighWater(m.Point.Origin, m.Point.Last, at))
+	r.setHighWater(m.Point.Origin, m.Point.Last, at)
 }

@@ -98,6 +98,8 @@ type decoder struct {
 	dec   msgpack.Decoder
 	err   error
 	extra int // how many elements a later release has added to the record
+	// absent counts the fields at the end of a message that an earlier release did not send. See optionalUint.
+	absent int
 }
 
 func newDecoder(p []byte) *decoder {
@@ -142,6 +144,15 @@ func (d *decoder) strings() []string {
 	return all
 }
 func (d *decoder) bool() bool { return read(d, d.dec.DecodeBool) }
+
+// optionalUint reads a field that was appended to a message. It returns zero if the message ends before the field.
+func (d *decoder) optionalUint() uint64 {
+	if d.src.Len() == 0 {
+		d.absent++
+		return 0
+	}
+	return d.uint()
+}
 
 // view reads a string or a byte slice. The result shares memory with the input.
 func (d *decoder) view() []byte {

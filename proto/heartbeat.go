@@ -21,12 +21,15 @@ type Heartbeat struct {
 	// some were lost, the sender has raised its fence instead.
 	Applied uint64
 	Reply   ReplyPath
+	// StoreDownFor is zero while the sender can read the store. Otherwise it is the time since its last successful read
+	// began. It is encoded in microseconds.
+	StoreDownFor time.Duration
 }
 
 // maxMicros limits decoded durations, so that time.Duration does not overflow.
 const maxMicros = 9e15
 
-func (Heartbeat) kind() (number, fields int) { return 2, 9 }
+func (Heartbeat) kind() (number, fields int) { return 2, 10 }
 
 func (h Heartbeat) encode(e *encoder) {
 	e.origin(h.Origin)
@@ -37,6 +40,7 @@ func (h Heartbeat) encode(e *encoder) {
 	e.uint(uint64(max(h.Held, 0) / time.Microsecond))
 	e.uint(h.Applied)
 	e.uint(uint64(h.Reply))
+	e.uint(uint64(max(h.StoreDownFor, 0) / time.Microsecond))
 }
 
 func (Heartbeat) decode(d *decoder) Message {
@@ -44,6 +48,7 @@ func (Heartbeat) decode(d *decoder) Message {
 		Origin: d.origin(), Last: d.uint(), To: d.uint(), Sent: d.uint(), Echo: d.uint(),
 		Held:    time.Duration(min(d.uint(), maxMicros)) * time.Microsecond,
 		Applied: d.uint(), Reply: d.replyPath(),
+		StoreDownFor: time.Duration(min(d.optionalUint(), maxMicros)) * time.Microsecond,
 	}
 }
 

@@ -62,7 +62,7 @@ func DecodeMessage(p []byte) (Message, error) {
 	for _, t := range messageTypes {
 		if number, fields := t.kind(); uint64(number) == received {
 			m := t.decode(d)
-			d.skipNewer(elements, 1+fields)
+			d.skipNewer(elements, 1+fields-d.absent)
 			if err := d.expectEnd(); err != nil {
 				return nil, fmt.Errorf("message: %w", err)
 			}

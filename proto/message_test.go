@@ -191,6 +191,21 @@ func TestMessagesOfALaterReleaseAreKnownAsSuch(t *testing.T) {
 	}
 }
 
+func TestHeartbeatDecodesWithoutOptionalFields(t *testing.T) {
+	const required = 9
+	want := Heartbeat{Origin: origin, Last: 7, Reply: ReplyStream}
+	_, fields := want.kind()
+	encoded := EncodeMessage(want)
+	encoded = encoded[:len(encoded)-(fields-required)] // a zero takes one byte
+	if _, err := DecodeMessage(encoded); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("decoding a truncated heartbeat: got %v, want ErrCorrupt", err)
+	}
+	encoded[1] -= byte(fields - required) // the length of the array
+	if got, err := DecodeMessage(encoded); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v, want %+v", got, err, want)
+	}
+}
+
 func FuzzDecodeMessage(f *testing.F) {
 	for _, message := range allMessages(f) {
 		f.Add(EncodeMessage(message))

@@ -37,11 +37,11 @@ type Options struct {
 	// counts as gone, and its leases end by their time to live.
 	Gone func(proto.Origin) bool
 
-	NearBytes uint64        // memory for copies of sessions, in bytes. Default 256 MiB
-	MaxAge    time.Duration // this and the next three fields are as in near.Options
-	Outage    time.Duration
-	Trusted   func(now time.Time) bool
-	Down      func() bool
+	NearBytes  uint64        // memory for copies of sessions, in bytes. Default 256 MiB
+	MaxAge     time.Duration // this and the next three fields are as in near.Options
+	Outage     time.Duration
+	Trusted    func(now time.Time) bool
+	ServeStale func() bool
 
 	Clock *proto.Clock     // makes the versions of all records of the node. Default: a new clock over Now
 	Now   func() time.Time // default time.Now
@@ -117,15 +117,15 @@ const principalsShare = 8
 
 func newCache[V near.Value](opts *Options, maxBytes uint64, decode func(proto.Key, []byte) (V, error)) (*near.Cache[V], error) {
 	return near.New(near.Options[V]{
-		Store:    opts.Store,
-		Decode:   decode,
-		News:     opts.News,
-		MaxBytes: maxBytes,
-		MaxAge:   opts.MaxAge,
-		Outage:   opts.Outage,
-		Trusted:  opts.Trusted,
-		Down:     opts.Down,
-		Now:      opts.Now,
+		Store:      opts.Store,
+		Decode:     decode,
+		News:       opts.News,
+		MaxBytes:   maxBytes,
+		MaxAge:     opts.MaxAge,
+		Outage:     opts.Outage,
+		Trusted:    opts.Trusted,
+		ServeStale: opts.ServeStale,
+		Now:        opts.Now,
 	})
 }
 

@@ -53,12 +53,12 @@ func (c *Console) tenants(r *http.Request) (any, error) {
 		one, err := c.describeTenant(r.Context(), name)
 		return tenantsPage{One: one}, err
 	}
-	list, more := c.Registry.List(r.Context(), query.Get("after"), tenantsPerPage)
+	list, more, err := c.Registry.List(r.Context(), query.Get("after"), tenantsPerPage)
 	data := tenantsPage{List: list, After: query.Get("after")}
 	if more {
 		data.Next = list[len(list)-1].Name
 	}
-	return data, nil
+	return data, err
 }
 
 func (c *Console) describeTenant(ctx context.Context, name string) (_ *tenantDetails, err error) {

@@ -27,12 +27,12 @@ type Options struct {
 	// Ask sends a request to [Manager.Answer] of a node, which may be this one. Default: only this node answers.
 	Ask func(ctx context.Context, node, method string, body []byte) ([]byte, error)
 
-	MaxBytes  int                      // size limit of one body. Default 1 MiB
-	NearBytes uint64                   // memory for all copies. Default as in near.Options
-	MaxAge    time.Duration            // maximum age of a copy. Default as in near.Options
-	Outage    time.Duration            // see near.Options
-	Trusted   func(now time.Time) bool // see near.Options. Default: always
-	Down      func() bool              // see near.Options. Default: never
+	MaxBytes   int                      // size limit of one body. Default 1 MiB
+	NearBytes  uint64                   // memory for all copies. Default as in near.Options
+	MaxAge     time.Duration            // maximum age of a copy. Default as in near.Options
+	Outage     time.Duration            // see near.Options
+	Trusted    func(now time.Time) bool // see near.Options. Default: always
+	ServeStale func() bool              // see near.Options. Default: never
 
 	Clock *proto.Clock     // makes the versions of this node. Default: a new clock that reads Now
 	Now   func() time.Time // default time.Now
@@ -80,7 +80,8 @@ func New(opts Options) (*Manager, error) {
 	var err error
 	m.near, err = near.New(near.Options[*revision]{
 		Store: opts.Store, Decode: m.decode, News: opts.News,
-		MaxBytes: opts.NearBytes, MaxAge: opts.MaxAge, Outage: opts.Outage, Trusted: opts.Trusted, Down: opts.Down, Now: opts.Now,
+		MaxBytes: opts.NearBytes, MaxAge: opts.MaxAge, Outage: opts.Outage, Trusted: opts.Trusted,
+		ServeStale: opts.ServeStale, Now: opts.Now,
 	})
 	if err != nil {
 		return nil, err

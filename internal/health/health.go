@@ -29,6 +29,7 @@ var (
 	ClocksDiffer  = Kind{"clocks-differ", false}   // the clocks of two nodes differ, and it is not clear which one is wrong
 	NodeUnheard   = Kind{"node-unheard", false}    // another node uses the store, but does not answer this node
 	Unreachable   = Kind{"unreachable", true}      // the other nodes cannot connect to the address that this node announces
+	Isolated      = Kind{"isolated", true}         // the store is unavailable here, and other nodes may still write to it
 	StoreDown     = Kind{"store-down", false}      // the store does not answer
 	DiskLow       = Kind{"disk-low", false}        // the disk of the store is nearly full
 	MemberFailed  = Kind{"member-failed", false}   // the part of this node in the nodes' own store works again only after a new start
@@ -52,7 +53,7 @@ var (
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreBehind, StoreDown, StoreUnconfirmed, MemberAway, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
+var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreBehind, Isolated, StoreDown, StoreUnconfirmed, MemberAway, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
 
 // Problem is a problem that a node has now.
 type Problem struct {

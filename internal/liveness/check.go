@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -16,8 +17,7 @@ import (
 
 // check finds out which nodes are alive, and passes them to Options.Report. A node is alive if gossip hears it. For all other
 // nodes, check reads their records in the store.
-func (p *Monitor) check() error {
-	began := p.opts.Now()
+func (p *Monitor) check(began time.Time) error {
 	names, err := p.names()
 	if err != nil {
 		return err
@@ -48,10 +48,10 @@ func (p *Monitor) check() error {
 	}
 	p.opts.Report(began, alive)
 	p.opts.Unheard(unheard)
-	if slices.Contains(names, p.opts.Self.Node) && len(stale) == 0 {
-		return nil
-	}
-	return p.list(stale)
+	maps.DeleteFunc(p.seen, func(name string, _ *observed) bool { return !slices.Contains(names, name) })
+	p.unlisted.Store(!slices.Contains(names, p.opts.Self.Node))
+	p.stale.Store(&stale)
+	return nil
 }
 
 // observed is the record of a node that gossip does not hear.
@@ -88,9 +88,16 @@ func (p *Monitor) read(name string) (record store.Record, age time.Duration, err
 }
 
 // list adds this node to the index of all nodes, and removes the stale names from the index.
-func (p *Monitor) list(stale []string) error {
+func (p *Monitor) list() error {
 	defer p.exclusively()()
-	if p.gone {
+	var stale []string
+	if found := p.stale.Swap(nil); found != nil {
+		stale = *found
+	}
+	if p.unlisted.Swap(false) {
+		p.listed = false
+	}
+	if p.gone || p.listed && len(stale) == 0 {
 		return nil
 	}
 	err := p.edit(p.ctx, func(names []string) []string {
@@ -99,13 +106,8 @@ func (p *Monitor) list(stale []string) error {
 		}
 		return append(without(names, p.opts.Self.Node), p.opts.Self.Node)
 	})
-	if err != nil {
-		return err
-	}
-	for _, name := range stale {
-		delete(p.seen, name)
-	}
-	return nil
+	p.listed = p.listed || err == nil
+	return err
 }
 
 // index reads and writes the list of all nodes.

@@ -7,11 +7,11 @@
 package liveness
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -30,6 +30,9 @@ const (
 	checkEvery = time.Second
 	// forgetAfter is how long the index keeps the name of a node after its record has expired.
 	forgetAfter = time.Minute
+	// stallAfter is how long a check may take before the store counts as down. It is short enough that the nodes have
+	// confirmed an outage to each other before their last successful checks are three seconds old.
+	stallAfter = 500 * time.Millisecond
 	// storeTimeout is the time limit for one operation on the store.
 	storeTimeout = 2 * time.Second
 )
@@ -45,6 +48,9 @@ type Options struct {
 	Heard func(name string) (boot uint64, ok bool)
 	// Report is called after each successful check. It gets the time when the check began, and the nodes that are alive.
 	Report func(at time.Time, alive []proto.Origin)
+	// Down is called for each check that fails or stalls, with the time when the check began. A stalled check may still
+	// succeed. Default: not called.
+	Down func(at time.Time)
 	// Unheard is called after each successful check. It gets the nodes that have a live record but that gossip does not hear.
 	// Default: not called.
 	Unheard func([]Node)
@@ -78,18 +84,25 @@ type Monitor struct {
 	writing chan struct{}
 	gone    bool
 
-	// Only the goroutine of run uses these.
-	renewed  time.Time            // when this node last wrote its record
-	cas      store.CAS            // of the record that this node wrote last
-	replaced uint64               // the boot whose record this node has replaced at its start
-	seen     map[string]*observed // nodes that gossip does not hear
-	failing  bool                 // whether the last check failed; only changes are logged
+	// writing guards these too.
+	renewed  time.Time // when this node last wrote its record
+	cas      store.CAS // of the record that this node wrote last
+	replaced uint64    // the boot whose record this node has replaced at its start
+	listed   bool      // the index has the name of this node
+
+	unlisted atomic.Bool              // a check has not found this node in the index
+	stale    atomic.Pointer[[]string] // names that a check wants removed from the index
+
+	seen map[string]*observed // nodes that gossip does not hear; only the goroutine of watch uses it
 }
 
 // Start starts to renew the record of this node and to check the other nodes. It does not wait for the store.
 func Start(opts Options) (*Monitor, error) {
 	if opts.Store == nil || opts.Tenant == "" || opts.Self.Node == "" || opts.Self.Boot == 0 || opts.Heard == nil || opts.Report == nil {
 		return nil, errors.New("liveness: Store, Tenant, Self, Heard and Report are required")
+	}
+	if opts.Down == nil {
+		opts.Down = func(time.Time) {}
 	}
 	if opts.Unheard == nil {
 		opts.Unheard = func([]Node) {}
@@ -168,19 +181,47 @@ func (p *Monitor) Close() {
 	p.tasks.Close()
 }
 
+// run writes the record of this node and the index. The checks have their own goroutine, so that slow writes do not delay
+// them. They begin when this node is registered.
 func (p *Monitor) run() {
-	first := true
+	watching, failing := false, false
 	for {
+		began := p.opts.Now()
 		err := p.renew()
-		if err == nil || refused(err) {
-			err = cmp.Or(p.check(), err)
+		if err == nil {
+			err = p.list()
 		}
-		p.report(err)
-		if first && (err == nil || refused(err)) {
+		p.report(&failing, "write", err)
+		switch {
+		case watching:
+		case err == nil || refused(err):
+			watching = true
+			p.tasks.Go(p.watch)
+		default:
+			p.opts.Down(began)
+		}
+		if clock.Sleep(p.ctx, checkEvery) != nil {
+			return
+		}
+	}
+}
+
+// watch begins a check every checkEvery.
+func (p *Monitor) watch() {
+	first, failing := true, false
+	for {
+		began, next := p.opts.Now(), time.Now().Add(checkEvery)
+		stalled := time.AfterFunc(stallAfter, func() { p.opts.Down(began) })
+		err := p.check(began)
+		if stalled.Stop() && err != nil {
+			p.opts.Down(began)
+		}
+		p.report(&failing, "read", err)
+		if first && err == nil {
 			first = false
 			close(p.ready)
 		}
-		if clock.Sleep(p.ctx, checkEvery) != nil {
+		if clock.Sleep(p.ctx, time.Until(next)) != nil {
 			return
 		}
 	}
@@ -192,18 +233,18 @@ func refused(err error) bool {
 	return errors.As(err, &refusal)
 }
 
-// report logs the first of several failures, and the next success.
-func (p *Monitor) report(err error) {
+// report logs the first of several failures, and the next success. failing is whether the previous attempt failed.
+func (p *Monitor) report(failing *bool, verb string, err error) {
 	if p.ctx.Err() != nil {
 		return
 	}
-	switch failing := err != nil; {
-	case failing && !p.failing:
-		p.opts.Logger.Warn("cannot read or write the node records in the store; until that works again, nodes that gossip has lost count as alive", zap.Error(err))
-	case !failing && p.failing:
-		p.opts.Logger.Info("the node records in the store can be read and written again")
+	switch {
+	case err != nil && !*failing:
+		p.opts.Logger.Warn("cannot "+verb+" the node records in the store", zap.Error(err))
+	case err == nil && *failing:
+		p.opts.Logger.Info("can " + verb + " the node records in the store again")
 	}
-	p.failing = err != nil
+	*failing = err != nil
 }
 
 // renew writes this node's record if it is due.

@@ -45,9 +45,9 @@ type Options[V Value] struct {
 	// Trusted reports whether this node has received all news from its peers. While Trusted returns false, every read goes to the
 	// store. Get calls it for every read, so it must be fast. Default: always true.
 	Trusted func(now time.Time) bool
-	// Down reports whether the store is known to be unreachable. While Down returns true, Get also returns copies for which news
-	// may be missing. The caller of Get must then tell its client that the data may be old. Default: always false.
-	Down func() bool
+	// ServeStale reports whether Get may return entries that may have missed an invalidation, if it cannot read the store.
+	// The caller of Get must then tell its client that the data may be stale. Default: always false.
+	ServeStale func() bool
 	// Now is the clock. Default time.Now.
 	Now func() time.Time
 }
@@ -80,8 +80,8 @@ func New[V Value](opts Options[V]) (*Cache[V], error) {
 	if opts.Trusted == nil {
 		opts.Trusted = func(time.Time) bool { return true }
 	}
-	if opts.Down == nil {
-		opts.Down = func() bool { return false }
+	if opts.ServeStale == nil {
+		opts.ServeStale = func() bool { return false }
 	}
 	common, err := newPart[V](opts.MaxBytes)
 	if err != nil {
@@ -123,8 +123,8 @@ func (c *Cache[V]) Get(ctx context.Context, key proto.Key, want Want) (*Copy[V],
 		}
 	}
 	c.stats.misses.Add(1)
-	// Callers of Get tell their clients about an outage that was known when the request arrived. So call Down before the read.
-	down := c.opts.Down()
+	// Callers of Get tell their clients about an outage that was known when the request arrived. So decide before the read.
+	stale := c.opts.ServeStale()
 
 	f, joined := c.read(ctx, key, want.Level, began, since)
 	if err := f.await(ctx); err != nil {
@@ -144,7 +144,7 @@ func (c *Cache[V]) Get(ctx context.Context, key proto.Key, want Want) (*Copy[V],
 	if errors.Is(f.err, store.ErrUnavailable) && want.Level != Latest {
 		now := c.opts.Now()
 		copy, ok := c.copies.get(key)
-		if ok && (down || c.informed(copy, now)) && c.within(copy, want, now, c.opts.MaxAge+c.opts.Outage) {
+		if ok && (stale || c.informed(copy, now)) && c.within(copy, want, now, c.opts.MaxAge+c.opts.Outage) {
 			return copy.found()
 		}
 	}

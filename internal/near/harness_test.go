@@ -151,8 +151,8 @@ func run(t *testing.T, test func(f *fixture)) {
 		var err error
 		f.cache, err = New(Options[*note]{
 			Store: f.store, Decode: decodeNote, News: f.news,
-			Trusted: func(time.Time) bool { return !f.distrusted.Load() },
-			Down:    f.down.Load,
+			Trusted:    func(time.Time) bool { return !f.distrusted.Load() },
+			ServeStale: f.down.Load,
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/health"
 	"klatch/internal/keyring"
 	"klatch/internal/near"
 	"klatch/internal/netsim"
@@ -31,6 +32,9 @@ type rig struct {
 	boots   atomic.Uint64
 	ending  sync.WaitGroup // engines that are closing, and writes that have not reached the store yet
 	sticky  bool           // true: nodes keep the leases of their sessions after a request
+
+	configure func(*Config)   // changes the configuration of each node; may be nil
+	voters    func() []string // see engineOptions
 }
 
 // chaosNode is one node of a rig. A test can crash it and start it again.
@@ -106,6 +110,9 @@ func (c *chaosNode) start() {
 	for _, other := range c.rig.nodes {
 		config.Join = append(config.Join, other.addr.String())
 	}
+	if c.rig.configure != nil {
+		c.rig.configure(&config)
+	}
 	clock := c.clock // a test may change c.clock before the next boot
 	e := &chaosEngine{store: &faultyStore{store: c.rig.store, node: c}, boot: c.rig.boots.Add(1)}
 	err = e.start(context.Background(), engineOptions{
@@ -117,6 +124,8 @@ func (c *chaosNode) start() {
 		store:     e.store,
 		records:   e.store,
 		down:      c.down,
+		voters:    c.rig.voters,
+		problems:  health.New(zap.NewNop()),
 		transport: transport,
 		now:       func() time.Time { return time.Now().Add(clock) },
 		logger:    zap.NewNop(),

@@ -22,6 +22,7 @@ type storeFaults struct {
 	slow  time.Duration            // the longest delay of a request, and of its answer
 	lose  float64                  // the probability that a write gets no answer; such a write may also reach the store late
 	down  bool                     // true: no operation reaches the store
+	hang  bool                     // while down, operations fail only when their context ends
 	count map[proto.Key]int        // the number of operations so far
 	hold  map[string]chan struct{} // by id; a read returns the store's answer only after this channel is closed
 	reads map[string]int           // the number of reads, by id
@@ -29,9 +30,9 @@ type storeFaults struct {
 
 // fate describes the faults of one operation.
 type fate struct {
-	there, back time.Duration
-	lost, down  bool
-	late        time.Duration // if not zero, the write arrives this long after its sender has given up
+	there, back      time.Duration
+	lost, down, hang bool
+	late             time.Duration // if not zero, the write arrives this long after its sender has given up
 }
 
 // fate returns the faults of the next operation on a key. The faults depend on the seed, the node, the kind of the key and the
@@ -46,7 +47,7 @@ func (f *storeFaults) fate(key proto.Key, node string) fate {
 	h := fnv.New64a()
 	fmt.Fprint(h, node, key.Kind, f.count[key])
 	random := rand.New(rand.NewPCG(f.seed, h.Sum64()))
-	is := fate{lost: random.Float64() < f.lose, down: f.down}
+	is := fate{lost: random.Float64() < f.lose, down: f.down, hang: f.hang}
 	if f.slow > 0 {
 		is.there, is.back = time.Duration(random.Int64N(int64(f.slow))), time.Duration(random.Int64N(int64(f.slow)))
 	}
@@ -62,6 +63,19 @@ func (f *storeFaults) set(slow time.Duration, lose float64, down bool) {
 	f.slow, f.lose, f.down = slow, lose, down
 }
 
+// disconnect makes all operations fail, at once or after their timeout.
+func (f *storeFaults) disconnect(hang bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.down, f.hang = true, hang
+}
+
+func (f *storeFaults) isDown() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.down
+}
+
 // faultyStore is the store as one boot of a node sees it, with the simulated faults.
 type faultyStore struct {
 	store store.Store
@@ -70,8 +84,11 @@ type faultyStore struct {
 }
 
 // refused returns an error if the simulated network drops the operation.
-func (s *faultyStore) refused(down bool) error {
-	if down || s.dead.Load() {
+func (s *faultyStore) refused(ctx context.Context, is fate) error {
+	if is.down && is.hang {
+		_ = clock.Sleep(ctx, 10*time.Second)
+	}
+	if is.down || s.dead.Load() {
 		return fmt.Errorf("%w: the way to it is cut", store.ErrUnavailable)
 	}
 	return nil
@@ -80,7 +97,7 @@ func (s *faultyStore) refused(down bool) error {
 // Get implements store.Store.
 func (s *faultyStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	is := s.node.faults.fate(key, s.node.name)
-	if err := s.refused(is.down); err != nil {
+	if err := s.refused(ctx, is); err != nil {
 		return store.Record{}, err
 	}
 	if err := clock.Sleep(ctx, is.there); err != nil {
@@ -121,7 +138,7 @@ func (s *faultyStore) Transact(ctx context.Context, changes []store.Change) ([]s
 func change[T any](ctx context.Context, s *faultyStore, key proto.Key, do func(context.Context) (T, error)) (T, error) {
 	var none T
 	is := s.node.faults.fate(key, s.node.name)
-	if err := s.refused(is.down); err != nil {
+	if err := s.refused(ctx, is); err != nil {
 		return none, err
 	}
 	time.Sleep(is.there)

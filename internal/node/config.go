@@ -130,6 +130,8 @@ type NearConfig struct {
 	MaxAge   time.Duration // see near.Options
 	Outage   time.Duration // see near.Options
 	Share    uint64        // bytes that each tenant has for itself, in addition to MaxBytes
+	// PreferAvailability serves cache entries during a store outage even if other nodes may still write to the store.
+	PreferAvailability bool
 }
 
 // Validate returns an error that names all wrong settings and says how to correct them.

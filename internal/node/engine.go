@@ -69,6 +69,7 @@ type engineOptions struct {
 	store     store.Store          // for sessions, documents and purge stamps
 	records   store.Store          // for the records of nodes; may be the same as store
 	down      func() bool          // reports whether the store is down; nil: the store is never down
+	voters    func() []string      // names the nodes that vote on writes; nil: the nodes do not hold the store
 	socket    *cluster.Socket      // nil: the node has no network, or transport replaces it
 	transport memberlist.Transport // nil: the network of socket
 	paused    func() bool          // reports whether this node must not use the store now; nil: never
@@ -127,20 +128,20 @@ func (c *Config) valuesBytes() uint64 {
 func (e *engine) startSessions(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.sessions, err = session.New(session.Options{
-		Store:     e.opts.store,
-		News:      e.news,
-		Node:      e.opts.config.Name,
-		Writer:    e.opts.boot,
-		Settings:  e.opts.config.Session.Settings,
-		NearBytes: near.MaxBytes - near.MaxBytes/documentsShare - e.opts.config.valuesBytes(),
-		MaxAge:    near.MaxAge,
-		Outage:    near.Outage,
-		Trusted:   e.news.Trusted,
-		Down:      e.opts.down,
-		Clock:     e.versions,
-		Now:       e.opts.now,
-		Gone:      e.news.Gone,
-		Serving:   e.news.Serving,
+		Store:      e.opts.store,
+		News:       e.news,
+		Node:       e.opts.config.Name,
+		Writer:     e.opts.boot,
+		Settings:   e.opts.config.Session.Settings,
+		NearBytes:  near.MaxBytes - near.MaxBytes/documentsShare - e.opts.config.valuesBytes(),
+		MaxAge:     near.MaxAge,
+		Outage:     near.Outage,
+		Trusted:    e.news.Trusted,
+		ServeStale: e.serveStale,
+		Clock:      e.versions,
+		Now:        e.opts.now,
+		Gone:       e.news.Gone,
+		Serving:    e.news.Serving,
 	})
 	return err
 }
@@ -150,7 +151,7 @@ func (e *engine) startDocuments(context.Context) (err error) {
 	e.documents, err = document.New(document.Options{
 		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.boot, MaxBytes: e.opts.config.Session.MaxBytes,
 		Node: e.opts.config.Name, Ask: e.news.Ask, NearBytes: near.MaxBytes / documentsShare, MaxAge: near.MaxAge, Outage: near.Outage,
-		News: e.news, Trusted: e.news.Trusted, Down: e.opts.down, Clock: e.versions, Now: e.opts.now,
+		News: e.news, Trusted: e.news.Trusted, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
 	return err
 }
@@ -160,7 +161,7 @@ func (e *engine) startValues(context.Context) (err error) {
 	e.values, err = value.New(value.Options{
 		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.boot, MaxBytes: e.opts.config.Session.MaxBytes,
 		Rules: e.opts.config.RedisConsistency, NearBytes: e.opts.config.valuesBytes(), MaxAge: near.MaxAge, Outage: near.Outage,
-		News: e.news, Trusted: e.news.Trusted, Down: e.opts.down, Clock: e.versions, Now: e.opts.now,
+		News: e.news, Trusted: e.news.Trusted, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
 	return err
 }
@@ -169,7 +170,7 @@ func (e *engine) startPurging(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.stamps, err = purge.New(purge.Options{
 		Store: e.opts.store, MaxAge: near.MaxAge, Outage: near.Outage, Renew: e.raiseEpochs,
-		News: e.news, Trusted: e.news.Trusted, Down: e.opts.down, Now: e.opts.now,
+		News: e.news, Trusted: e.news.Trusted, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
 	})
 	return err
 }
@@ -226,6 +227,7 @@ func (e *engine) startLiveness(context.Context) (err error) {
 		Address: e.cluster.Address(),
 		Heard:   e.cluster.Heard,
 		Report:  e.cluster.Present,
+		Down:    e.storeDown,
 		Unheard: e.seekUnheard,
 		Paused:  e.opts.paused,
 		Taken: func(by proto.NodeRecord) {

@@ -160,6 +160,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 		store:     n.damaged,
 		records:   n.store,
 		down:      n.observed.Down,
+		voters:    n.voters,
 		socket:    n.socket,
 		transport: n.config.Transport,
 		paused:    n.observed.Refuses,

@@ -1,41 +1,296 @@
 package node
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/near"
+	"klatch/cluster"
+	"klatch/internal/document"
+	"klatch/internal/health"
 	"klatch/internal/netsim"
+	"klatch/internal/tenant"
+	"klatch/internal/value"
+	"klatch/proto"
+	"klatch/session"
 )
 
-func TestWarmSessionsAreReadInAnOutageWhoeverComesOrGoes(t *testing.T) {
-	t.Parallel()
-	for name, happens := range map[string]func(n *chaosNode){
-		"a node dies":             func(n *chaosNode) { n.crash() },
-		"a node dies and returns": func(n *chaosNode) { n.crash(); time.Sleep(time.Second); n.start() },
-	} {
-		t.Run(name, func(t *testing.T) {
+// cachedKind is one record of a kind that nodes serve from memory.
+type cachedKind struct {
+	name   string
+	read   func(*chaosEngine) error // returns nil if the node serves the record
+	remove func(*chaosEngine) error
+}
+
+var errRemoved = errors.New("removed")
+
+// cacheEachKind creates one record of each kind, and lets every running node cache it.
+func (r *rig) cacheEachKind() []cachedKind {
+	r.t.Helper()
+	ctx, first := context.Background(), r.nodes[0].running()
+	login, err := first.sessions.Create(ctx, session.Draft{Principal: "alice"})
+	id, key := r.nodes[0].create("v"), []byte("key")
+	set := func(e *chaosEngine, v *value.Value) error {
+		return e.values.Do(ctx, func(u *value.Unit) error { return u.Set(0, key, v) })
+	}
+	load := func(id string) func(*chaosEngine) error {
+		return func(e *chaosEngine) error {
+			return second(e.sessions.Load(ctx, id, session.LoadOptions{Passive: true}))
+		}
+	}
+	_, _, put := first.documents.Put(ctx, "doc", document.Draft{}, document.Condition{})
+	if err := errors.Join(err, put, set(first, &value.Value{Type: proto.StringValue, Members: [][]byte{key}}),
+		second(first.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop"}))); err != nil {
+		r.t.Fatal(err)
+	}
+	kinds := []cachedKind{
+		{"session", load(id), func(e *chaosEngine) error { return second(e.sessions.Delete(ctx, id)) }},
+		{"user", load(login.ID()), func(e *chaosEngine) error { return second(e.sessions.RevokeAll(ctx, "alice")) }},
+		{"document", func(e *chaosEngine) error {
+			return second(e.documents.Get(ctx, "doc", document.ReadOptions{}))
+		}, func(e *chaosEngine) error {
+			_, _, err := e.documents.Delete(ctx, "doc", document.Condition{})
+			return err
+		}},
+		{"Redis key", func(e *chaosEngine) error {
+			if v, err := e.values.Get(ctx, 0, key); v != nil || err != nil {
+				return err
+			}
+			return errRemoved
+		}, func(e *chaosEngine) error { return set(e, nil) }},
+		{"cached response", func(e *chaosEngine) error {
+			if _, err := e.stamps.Heard(ctx, "t"); err != nil || e.stamps.Alive("t", 0, "tag") {
+				return err
+			}
+			return errRemoved
+		}, func(e *chaosEngine) error { return second(e.stamps.Raise(ctx, "t", "tag")) }},
+		{"tenant", func(e *chaosEngine) error {
+			return second(e.tenants.Get(ctx, "shop"))
+		}, func(e *chaosEngine) error { return second(e.tenants.Remove(ctx, "shop", tenant.Condition{})) }},
+	}
+	time.Sleep(time.Second)
+	for _, n := range r.nodes {
+		if n.running() != nil {
+			n.wantServed(kinds, true)
+		}
+	}
+	return kinds
+}
+
+func second[T any](_ T, err error) error { return err }
+
+// forEachKind runs do for all kinds at the same time.
+func forEachKind(kinds []cachedKind, do func(cachedKind)) {
+	var running sync.WaitGroup
+	for _, kind := range kinds {
+		running.Go(func() { do(kind) })
+	}
+	running.Wait()
+}
+
+func (c *chaosNode) wantServed(kinds []cachedKind, want bool) {
+	forEachKind(kinds, func(kind cachedKind) {
+		if err := kind.read(c.running()); (err == nil) != want {
+			c.rig.t.Errorf("reading the %s on %s: got error %v, want served = %v", kind.name, c.name, err, want)
+		}
+	})
+}
+
+// removeAll removes the records, and returns when the staleness bound has passed.
+func (c *chaosNode) removeAll(kinds []cachedKind) {
+	bound := time.Now().Add(cluster.MaxLag)
+	forEachKind(kinds, func(kind cachedKind) {
+		if err := kind.remove(c.running()); err != nil {
+			c.rig.t.Errorf("removing the %s on %s: %v", kind.name, c.name, err)
+		}
+	})
+	time.Sleep(time.Until(bound))
+}
+
+func (c *chaosNode) wantIsolated(want bool) {
+	c.rig.t.Helper()
+	e := c.running()
+	if e.checkIsolation(); e.opts.problems.Has(health.Isolated) != want {
+		c.rig.t.Errorf("problems of %s: got %v, want isolated = %v", c.name, e.opts.problems.Now(), want)
+	}
+}
+
+// outageRig has three running nodes with warm caches, and a fourth node that has not started.
+type outageRig struct {
+	*rig
+	n1, n2, n3, n4 *chaosNode
+	kinds          []cachedKind
+	hang           bool
+}
+
+// disconnect makes the store unavailable to the nodes.
+func (r *outageRig) disconnect(nodes ...*chaosNode) {
+	for _, n := range nodes {
+		n.faults.disconnect(r.hang)
+	}
+}
+
+// isolate partitions n3 from the other nodes and from the store.
+func (r *outageRig) isolate() {
+	r.network.Partition(addrs(r.n1, r.n2, r.n4), addrs(r.n3))
+	r.disconnect(r.n3)
+}
+
+// inOutageRigs runs a test with a store that refuses connections and with one that hangs, each at another offset from the
+// periodic checks. With embedded, the first three nodes are the voters of the store.
+func inOutageRigs(t *testing.T, name string, embedded, available bool, test func(*outageRig)) {
+	for hang, offset := range map[bool]time.Duration{false: 300 * time.Millisecond, true: 950 * time.Millisecond} {
+		t.Run(fmt.Sprintf("%s/embedded=%v/hang=%v", name, embedded, hang), func(t *testing.T) {
+			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				r := makeRig(t, 3, netsim.Options{Seed: anySeed})
-				down := false
-				for _, n := range r.nodes {
-					n.down = func() bool { return down }
+				r := makeRig(t, 4, netsim.Options{Seed: anySeed})
+				r.configure = func(c *Config) { c.Redis, c.Near.PreferAvailability = "127.0.0.1:0", available }
+				if embedded {
+					r.voters = func() []string { return []string{"n1", "n2", "n3"} }
 				}
+				nodes := r.nodes
+				for _, n := range nodes {
+					n.down = n.faults.isDown
+				}
+				r.nodes = nodes[:3]
 				r.start()
-				id := r.copies("warm")
-				down = true
-				for _, n := range r.nodes {
-					n.faults.set(0, 0, true)
-				}
-				happens(r.nodes[2])
-				for range 60 {
-					time.Sleep(time.Second)
-					if got := r.nodes[0].read(id, near.Session); got != "warm" {
-						t.Errorf("read %q", got)
-					}
-				}
+				r.nodes = nodes
+				kinds := r.cacheEachKind()
+				time.Sleep(offset)
+				test(&outageRig{r, nodes[0], nodes[1], nodes[2], nodes[3], kinds, hang})
 			})
 		})
 	}
+}
+
+func TestOutageFailsClosedWhileAnotherNodeCanWrite(t *testing.T) {
+	t.Parallel()
+	for name, happens := range map[string]func(r *outageRig){
+		"partition":           func(r *outageRig) { r.isolate(); r.n1.removeAll(r.kinds) },
+		"only the store link": func(r *outageRig) { r.disconnect(r.n3); r.n1.removeAll(r.kinds) },
+		"writer joins after the partition": func(r *outageRig) {
+			r.disconnect(r.n3)
+			r.network.Cut(r.n4.addr, r.n3.addr)
+			r.network.Cut(r.n3.addr, r.n4.addr)
+			r.n4.start()
+			time.Sleep(100 * time.Millisecond)
+			r.n4.removeAll(r.kinds)
+		},
+		"writer restarts": func(r *outageRig) {
+			r.isolate()
+			r.n1.removeAll(r.kinds)
+			r.n1.crash()
+			r.disconnect(r.n1, r.n2)
+			r.n1.start()
+			r.network.Heal()
+			time.Sleep(cluster.MaxLag)
+		},
+		"writer dies, then the store fails and the partition heals": func(r *outageRig) {
+			r.isolate()
+			r.n1.removeAll(r.kinds)
+			r.n1.crash()
+			r.disconnect(r.n2)
+			r.network.Heal()
+		},
+		"writer comes and goes during the partition": func(r *outageRig) {
+			r.isolate()
+			r.n4.start()
+			time.Sleep(100 * time.Millisecond)
+			r.n4.removeAll(r.kinds)
+			r.n4.leave()
+			time.Sleep(time.Second)
+			r.disconnect(r.n1, r.n2)
+			r.network.Heal()
+		},
+	} {
+		for _, embedded := range []bool{false, true} {
+			inOutageRigs(t, name, embedded, false, func(r *outageRig) {
+				happens(r)
+				for range 4 {
+					r.n3.wantServed(r.kinds, false)
+					r.n3.wantIsolated(true)
+					time.Sleep(5 * time.Second)
+				}
+			})
+		}
+	}
+}
+
+// wantServing checks that n3 serves from memory without a pause, until after the entries have exceeded near.max-age.
+func (r *outageRig) wantServing(happens func()) {
+	var acting sync.WaitGroup
+	defer acting.Wait()
+	acting.Go(happens)
+	for began := time.Now(); time.Since(began) < 20*time.Second && !r.t.Failed(); time.Sleep(50 * time.Millisecond) {
+		r.n3.wantServed(r.kinds[:len(r.kinds)-1], true) // reading a tenant waits for the store
+		r.n3.wantIsolated(false)
+	}
+	time.Sleep(time.Minute)
+	r.n3.wantServed(r.kinds, true)
+}
+
+func TestOutageServesFromMemoryWhileNoNodeCanWrite(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		embedded bool
+		happens  func(r *outageRig)
+	}{
+		"all nodes stay": {false, func(*outageRig) {}},
+		"a node leaves":  {false, func(r *outageRig) { r.n1.leave() }},
+		"a node joins":   {false, func(r *outageRig) { time.Sleep(5 * time.Second); r.n4.start() }},
+		"a node restarts gracefully": {false, func(r *outageRig) {
+			time.Sleep(5 * time.Second)
+			r.n1.leave()
+			r.n1.start()
+		}},
+		"one of three voters dies": {true, func(r *outageRig) { r.n1.crash() }},
+	} {
+		inOutageRigs(t, name, c.embedded, false, func(r *outageRig) {
+			r.disconnect(r.nodes...)
+			r.wantServing(func() { c.happens(r) })
+		})
+	}
+}
+
+func TestOutageResumesServingWhenAllNodesConfirmAgain(t *testing.T) {
+	t.Parallel()
+	inOutageRigs(t, "partition", false, false, func(r *outageRig) {
+		r.disconnect(r.nodes...)
+		r.isolate()
+		time.Sleep(cluster.MaxLag)
+		r.n3.wantIsolated(true)
+		r.n3.wantServed(r.kinds[:1], false)
+		r.network.Heal()
+		r.await(30*time.Second, "n3 uses its cache", r.n3.trusts)
+		r.n3.wantServed(r.kinds, true)
+		r.n3.wantIsolated(false)
+	})
+}
+
+func TestOutagePrefersAvailabilityIfConfigured(t *testing.T) {
+	t.Parallel()
+	inOutageRigs(t, "a node dies and returns", false, true, func(r *outageRig) {
+		r.disconnect(r.nodes...)
+		r.wantServing(func() {
+			r.n1.crash()
+			time.Sleep(5 * time.Second)
+			r.n1.start()
+		})
+	})
+}
+
+func TestTenantRemovalArrivesThroughTheStoreDuringAPartition(t *testing.T) {
+	t.Parallel()
+	inOutageRigs(t, "gossip only", false, false, func(r *outageRig) {
+		r.network.Partition(addrs(r.n1, r.n2), addrs(r.n3))
+		r.n1.removeAll(r.kinds)
+		if site := r.n3.running().tenants.Named("shop"); site != nil {
+			r.t.Errorf("n3 routes requests to %s, want no such tenant", site.Name)
+		}
+		r.n3.wantServed(r.kinds, false)
+	})
 }

@@ -26,6 +26,7 @@ func (n *Node) Ready() (ready bool, state string) {
 	n.checkName()
 	n.checkClock()
 	n.checkAddress()
+	n.checkIsolation()
 	n.checkPeers()
 	for _, problem := range n.problems.Now() {
 		if problem.Kind.NotReady {

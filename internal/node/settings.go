@@ -208,6 +208,10 @@ func (c *Config) groups() []group {
 				Help: "`age` above which a copy is checked against the store before its next use"},
 			{Key: "near.outage", Default: "5m", Value: duration(&copies.Outage, 0, 24*time.Hour),
 				Help: "`time` beyond that age for which copies still answer while the store does not"},
+			{Key: "near.prefer", Default: "consistency", Value: choice(&copies.PreferAvailability, map[string]bool{
+				"consistency": false, "availability": true}),
+				Help: "`priority` in a store outage if other nodes may still write: consistency (fail with 503) or " +
+					"availability (serve from memory, even sessions that were logged out)"},
 			{Key: "coherence.rate", Default: "0", Value: number(&c.CoherenceRate, 0, 1000),
 				Help: "`number` of copies that are compared with the store each second; see klatch check"},
 		}},

@@ -171,7 +171,8 @@ func (e *engine) startTenants(context.Context) (err error) {
 	e.tenants.Registry, err = tenant.New(tenant.Options[localTenant]{
 		Store: e.opts.store, Lister: lister, News: e.news, Home: session.DefaultTenant, Writer: e.opts.boot,
 		Make: e.newTenant, Ended: e.closeTenant, Check: config.checkTenant,
-		Trusted: e.news.Trusted, Clock: e.versions, Now: e.opts.now, Logger: logger.Named("tenants"),
+		Trusted: e.news.Trusted, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
+		Logger: logger.Named("tenants"),
 	})
 	return err
 }

@@ -48,6 +48,8 @@ type Options struct {
 	// Down reports whether the store is known to be unreachable. While Down returns true, requests use the older stamps that
 	// Outage allows, and do not wait for the store. Default: always false.
 	Down func() bool
+	// ServeStale reports whether these older stamps may be used even if invalidations may be missing. Default: always false.
+	ServeStale func() bool
 	// Now is the clock. Default time.Now.
 	Now func() time.Time
 }
@@ -96,6 +98,9 @@ func New(opts Options) (*Register, error) {
 	if opts.Down == nil {
 		opts.Down = func() bool { return false }
 	}
+	if opts.ServeStale == nil {
+		opts.ServeStale = func() bool { return false }
+	}
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
@@ -118,7 +123,7 @@ func (r *Register) Close() {
 // this epoch is alive. For others, call Alive: stamps may arrive in any order, so the epoch can stay the same although one has arrived.
 //
 // Heard reads the store only if the last read is too old or if news may have been missed. While the store is down, Heard accepts
-// an older read, because otherwise all requests would go to the origins.
+// an older read if no invalidation can be missing, because otherwise all requests would go to the origins.
 func (r *Register) Heard(ctx context.Context, tenant string) (epoch uint64, err error) {
 	view, err := r.View(ctx, tenant)
 	if err != nil {
@@ -172,6 +177,9 @@ func (r *Register) inform(ctx context.Context, t *tenant) error {
 	now := r.opts.Now()
 	looked := t.view.Load().looked
 	if r.usable(looked, now, r.opts.MaxAge) || r.opts.Down() && r.usable(looked, now, r.opts.MaxAge+r.opts.Outage) {
+		return nil
+	}
+	if r.opts.ServeStale() && clock.Elapsed(looked, now) <= r.opts.MaxAge+r.opts.Outage {
 		return nil
 	}
 	return r.look(ctx, t, now)

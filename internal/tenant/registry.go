@@ -26,6 +26,8 @@ const (
 	// have missed news, the pause is also retryEvery.
 	refreshEvery = time.Minute
 	retryEvery   = time.Second
+	// trustCheckEvery is how often the registry checks during a pause whether invalidations may be missing.
+	trustCheckEvery = 250 * time.Millisecond
 	// refreshTimeout is the time limit for one read of the log. This includes the shards, if they must be read too.
 	refreshTimeout = 10 * time.Second
 	// logCopies is the memory limit for copies of the log, in bytes.
@@ -52,6 +54,9 @@ type Options[T any] struct {
 	Check func(settings, known map[string]string) error
 	// Trusted reports whether this node has received all news that the other nodes have sent so far. Default: always true.
 	Trusted func(now time.Time) bool
+	// ServeStale reports whether Get and List may return the known tenants although the store is unavailable and Trusted
+	// returns false. Default: always false.
+	ServeStale func() bool
 
 	Clock  *proto.Clock     // makes the versions that this node writes. Default: a new clock that reads Now
 	Now    func() time.Time // default time.Now
@@ -91,6 +96,9 @@ func New[T any](opts Options[T]) (*Registry[T], error) {
 	}
 	if opts.Trusted == nil {
 		opts.Trusted = func(time.Time) bool { return true }
+	}
+	if opts.ServeStale == nil {
+		opts.ServeStale = func() bool { return false }
 	}
 	if opts.Now == nil {
 		opts.Now = time.Now
@@ -145,9 +153,13 @@ func (r *Registry[T]) Len() int { return r.current.Load().names.len() }
 func (r *Registry[T]) All() iter.Seq2[string, *Site[T]] { return r.current.Load().names.all() }
 
 // Get returns the newest definition of a tenant, or ErrNotFound. While the store does not answer, it returns the definition that
-// this node knows.
+// this node knows, or the error of the store if that may be stale.
 func (r *Registry[T]) Get(ctx context.Context, name string) (*proto.Tenant, error) {
-	site := r.newest(ctx).names.get(name)
+	known, err := r.newest(ctx)
+	if err != nil {
+		return nil, err
+	}
+	site := known.names.get(name)
 	if site == nil {
 		return nil, fmt.Errorf("%w: %.80q", ErrNotFound, name)
 	}
@@ -156,9 +168,12 @@ func (r *Registry[T]) Get(ctx context.Context, name string) (*proto.Tenant, erro
 
 // List returns one page of tenants, sorted by name. most is the size limit of the page. after is the last name of the previous
 // page, or empty. more is true if there are further tenants. While the store does not answer, List returns the tenants that this
-// node knows.
-func (r *Registry[T]) List(ctx context.Context, after string, most int) (page []*proto.Tenant, more bool) {
-	known := r.newest(ctx)
+// node knows, like Get.
+func (r *Registry[T]) List(ctx context.Context, after string, most int) (page []*proto.Tenant, more bool, err error) {
+	known, err := r.newest(ctx)
+	if err != nil {
+		return nil, false, err
+	}
 	names := make([]string, 0, known.names.len())
 	for name := range known.names.all() {
 		names = append(names, name)
@@ -172,14 +187,15 @@ func (r *Registry[T]) List(ctx context.Context, after string, most int) (page []
 	for _, name := range names[:min(most, len(names))] {
 		page = append(page, known.names.get(name).Tenant)
 	}
-	return page, len(names) > most
+	return page, len(names) > most, nil
 }
 
-func (r *Registry[T]) newest(ctx context.Context) *state[T] {
-	if known, err := r.refresh(ctx); err == nil {
-		return known
+func (r *Registry[T]) newest(ctx context.Context) (*state[T], error) {
+	known, err := r.refresh(ctx)
+	if err != nil && (r.opts.Trusted(r.opts.Now()) || r.opts.ServeStale()) {
+		return r.current.Load(), nil
 	}
-	return r.current.Load()
+	return known, err
 }
 
 // Apply processes news from another node. It ignores news that is not about tenants. If the news says that a tenant was removed,
@@ -248,18 +264,26 @@ func (r *Registry[T]) run() {
 			close(r.loaded)
 		}
 		r.sweepOld()
-		pause := refreshEvery
-		if failing || !r.opts.Trusted(r.opts.Now()) {
-			pause = retryEvery
-		}
-		timer := time.NewTimer(pause)
+		r.pause(failing)
+	}
+}
+
+// pause waits until the next read of the log is due, or until the registry is closed.
+func (r *Registry[T]) pause(failing bool) {
+	ticker := time.NewTicker(trustCheckEvery)
+	defer ticker.Stop()
+	for waited := trustCheckEvery; ; waited += trustCheckEvery {
 		select {
 		case <-r.life.Done():
-			timer.Stop()
 			return
 		case <-r.wake:
-			timer.Stop()
-		case <-timer.C:
+			return
+		case <-ticker.C:
+		}
+		// Look one tick ahead, so that the read begins before the staleness bound is exceeded.
+		unsure := failing || !r.opts.Trusted(r.opts.Now().Add(trustCheckEvery))
+		if waited >= refreshEvery || unsure && waited >= retryEvery {
+			return
 		}
 	}
 }

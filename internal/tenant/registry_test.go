@@ -214,7 +214,7 @@ func TestListGoesByPages(t *testing.T) {
 	var got string
 	for after, more := "", true; more; {
 		var page []*proto.Tenant
-		page, more = r.List(t.Context(), after, 3)
+		page, more, _ = r.List(t.Context(), after, 3)
 		for _, known := range page {
 			got, after = got+known.Name, known.Name
 		}

@@ -28,12 +28,12 @@ type Options struct {
 	Tenant string
 	Writer uint64 // identifies this run of the node: a new number at each start
 
-	MaxBytes  int                      // size limit of one value. Default 1 MiB
-	NearBytes uint64                   // memory for all copies. Default as in near.Options
-	MaxAge    time.Duration            // maximum age of a copy. Default as in near.Options
-	Outage    time.Duration            // see near.Options
-	Trusted   func(now time.Time) bool // see near.Options. Default: always
-	Down      func() bool              // see near.Options. Default: never
+	MaxBytes   int                      // size limit of one value. Default 1 MiB
+	NearBytes  uint64                   // memory for all copies. Default as in near.Options
+	MaxAge     time.Duration            // maximum age of a copy. Default as in near.Options
+	Outage     time.Duration            // see near.Options
+	Trusted    func(now time.Time) bool // see near.Options. Default: always
+	ServeStale func() bool              // see near.Options. Default: never
 
 	Rules []Rule // see Mode
 
@@ -70,7 +70,8 @@ func New(opts Options) (*Manager, error) {
 	var err error
 	m.near, err = near.New(near.Options[*revision]{
 		Store: opts.Store, Decode: m.decode, Missing: func() *revision { return &revision{record: &Value{}} }, News: opts.News,
-		MaxBytes: opts.NearBytes, MaxAge: opts.MaxAge, Outage: opts.Outage, Trusted: opts.Trusted, Down: opts.Down, Now: opts.Now,
+		MaxBytes: opts.NearBytes, MaxAge: opts.MaxAge, Outage: opts.Outage, Trusted: opts.Trusted,
+		ServeStale: opts.ServeStale, Now: opts.Now,
 	})
 	if err != nil {
 		return nil, err

@@ -322,15 +322,26 @@ func TestAMachineThatWasCutOffIsReadyWhenItsStoreWorks(t *testing.T) {
 			others = append(others, n)
 		}
 	}
+	path, _ := victim.create(`{"x":1}`)
 	split([]*netNode{victim}, others)
+	eventually(t, func() error {
+		got, err := request(t.Context(), http.MethodDelete, "http://"+others[0].api+path, "")
+		if err != nil || got.status >= http.StatusInternalServerError {
+			return fmt.Errorf("logout on the majority side: got %d, %v, want success", got.status, err)
+		}
+		return nil
+	})
+	time.Sleep(3 * time.Second) // the staleness bound
+	victim.do(http.MethodGet, path, "", []int{http.StatusServiceUnavailable})
 	eventually(t, func() error {
 		if got, err := request(t.Context(), http.MethodPost, "http://"+victim.app+"/app", ""); err != nil || got.status != http.StatusServiceUnavailable {
 			return fmt.Errorf("the node still saves sessions: %d, %v", got.status, err)
 		}
 		return nil
 	})
-	if got, err := request(t.Context(), http.MethodGet, "http://"+victim.app+"/readyz", ""); err != nil || got.status != http.StatusOK {
-		t.Errorf("while the node reaches no other one, /readyz answers %d, %v", got.status, err)
+	eventually(t, func() error { return victim.says("isolated") })
+	if status, _ := victim.readiness(); status != http.StatusServiceUnavailable {
+		t.Errorf("/readyz of the partitioned node: got %d, want 503", status)
 	}
 	r.heal()
 	refused := 0

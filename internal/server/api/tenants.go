@@ -19,7 +19,7 @@ import (
 // Registry reads and changes tenants.
 type Registry interface {
 	Get(ctx context.Context, name string) (*proto.Tenant, error)
-	List(ctx context.Context, after string, most int) (page []*proto.Tenant, more bool)
+	List(ctx context.Context, after string, most int) (page []*proto.Tenant, more bool, err error)
 	Put(ctx context.Context, condition tenant.Condition, drafts ...tenant.Draft) ([]*proto.Tenant, error)
 	Remove(ctx context.Context, name string, condition tenant.Condition) (unconfirmed []string, err error)
 }
@@ -91,7 +91,11 @@ func (a *API) getTenants(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	page, more := a.Registry.List(r.Context(), query.Get("after"), limit)
+	page, more, err := a.Registry.List(r.Context(), query.Get("after"), limit)
+	if err != nil {
+		problem.OfTenant(err).Write(w)
+		return
+	}
 	answer := map[string]any{"tenants": bodiesOf(page)}
 	if more {
 		answer["next"] = page[len(page)-1].Name

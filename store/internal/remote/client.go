@@ -117,6 +117,16 @@ func (c *Client) KnownPeers() []Peer {
 	return nil
 }
 
+// Voters implements store.Peered.
+func (c *Client) Voters() (names []string) {
+	for _, p := range c.KnownPeers() {
+		if !p.Learner {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
 // SetPeers sets the result of KnownPeers.
 func (c *Client) SetPeers(peers []Peer) { c.peers.Store(&peers) }
 

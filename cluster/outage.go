@@ -1,0 +1,186 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"klatch/internal/clock"
+	"klatch/proto"
+)
+
+// outage decides how long cache entries stay usable after the node records in the store became unreadable.
+//
+// The records are the only complete list of the nodes that can write, so a successful read vouches for the cache for MaxLag
+// at most. A failed read proves nothing: this node may be the only one that cannot reach the store. It therefore needs a
+// confirmation, no older than MaxLag, that the store is down for the others too. Either of these suffices:
+//
+//   - Every member, and every node that was registered at the last successful read and has not left, confirms.
+//   - The nodes hold the store themselves, and a majority of its voters confirm. No write can then reach a quorum.
+//
+// The lock of peerHealth guards all fields.
+type outage struct {
+	registered map[proto.Origin]bool // the other nodes at the last successful read, without those that have left
+	failed     time.Time             // when the last failed read began
+	voters     []string              // of the store; nil if the nodes do not hold it
+	// A majority of the voters has confirmed the outage without interruption between these times. Zero if it has not.
+	noQuorumFrom, noQuorumUntil time.Time
+}
+
+// StoreDown tells the cluster that a read of the node records has failed or stalled. The parameter at is the time when the
+// read began. voters names the nodes that vote on writes if the nodes hold the store themselves; otherwise it is nil.
+//
+// Until the next call of [Cluster.Present], this node confirms the outage to its peers, and [Cluster.Trusted] depends on
+// their confirmations. Call StoreDown for each such read, because its effect expires after [MaxLag].
+func (c *Cluster) StoreDown(at time.Time, voters []string) {
+	if began := c.health.storeDown(at, voters); began {
+		for _, peer := range c.members.live() {
+			c.sender.queueHeartbeat(peer.origin, proto.ReplyDatagram)
+		}
+	}
+}
+
+// PossibleWriters returns the sorted names of the nodes that keep this node from using its cache during a store outage,
+// because they have not confirmed the outage. It returns nil if Trusted is true, or if the last successful read of the node
+// records began less than [MaxLag] ago.
+func (c *Cluster) PossibleWriters() []string { return c.health.possibleWriters(c.now()) }
+
+// register notes a successful read of the node records.
+func (o *outage) register(r records, self proto.Origin) {
+	*o = outage{registered: map[proto.Origin]bool{}, failed: o.failed}
+	for _, origin := range r.alive {
+		if origin.Node != self.Node && !slices.Contains(r.left, origin) {
+			o.registered[origin] = true
+		}
+	}
+}
+
+// storeDown notes a failed read, and reports whether an outage begins with it.
+func (h *peerHealth) storeDown(at time.Time, voters []string) (began bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	before := h.down()
+	h.outage.failed, h.outage.voters = later(h.outage.failed, at), voters
+	h.refresh()
+	return !before && h.down()
+}
+
+// down reports whether the latest read of the node records has failed or stalled. The caller holds the lock.
+func (h *peerHealth) down() bool { return h.outage.failed.After(h.looked) }
+
+// inOutage is like down for a caller that does not hold the lock.
+func (h *peerHealth) inOutage() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.down()
+}
+
+// storeDownFor returns proto.Heartbeat.StoreDownFor. The caller holds the lock.
+func (h *peerHealth) storeDownFor(now time.Time) time.Duration {
+	if !h.down() {
+		return 0
+	}
+	return max(now.Sub(h.looked), time.Microsecond) // very long if no read has succeeded yet
+}
+
+// noteStore reports whether a heartbeat confirms the outage. It does not if the peer could read the store for longer than
+// this node: nodes may have registered and written in that time. The caller holds the lock.
+func (h *peerHealth) noteStore(l *link, m proto.Heartbeat, at time.Time) (confirms bool) {
+	sent, ok := l.sentAt(m.Echo)
+	if !ok || m.StoreDownFor == 0 || at.Sub(h.looked)-m.StoreDownFor >= MaxLag {
+		return false
+	}
+	l.storeDownAt = later(l.storeDownAt, sent)
+	return true
+}
+
+// joinedInOutage reports whether a peer has just joined during an outage. Such a peer has MaxLag for its first heartbeat,
+// like any other peer for its next one. The caller holds the lock.
+func (h *peerHealth) joinedInOutage(peer proto.Origin, l *link) bool {
+	return h.down() && l.knownUntil.IsZero() && !h.outage.registered[peer]
+}
+
+// confirmations calls visit for each node whose confirmation is needed, with the time of its last one. The caller holds
+// the lock.
+func (h *peerHealth) confirmations(visit func(node proto.Origin, at time.Time)) {
+	for origin, l := range h.known {
+		switch {
+		case h.outage.registered[origin]:
+			visit(origin, l.storeDownAt)
+		case l.replaced.IsZero():
+			visit(origin, later(l.storeDownAt, l.since))
+		}
+	}
+	for origin := range h.outage.registered {
+		if h.known[origin] == nil {
+			visit(origin, time.Time{})
+		}
+	}
+}
+
+// nodesKnownUntil returns the time up to which no node unknown to this one can have written. The caller holds the lock.
+func (h *peerHealth) nodesKnownUntil() time.Time {
+	confirmed := h.outage.failed
+	if h.down() {
+		h.confirmations(func(_ proto.Origin, at time.Time) {
+			if at.Before(confirmed) {
+				confirmed = at
+			}
+		})
+	}
+	return later(h.looked, confirmed)
+}
+
+// extendByQuorum moves knownUntil forward by the time in which the store had no quorum. This time must have begun while the
+// cache was still usable. Otherwise invalidations from before it may be missing. The caller holds the lock.
+func (h *peerHealth) extendByQuorum(knownUntil time.Time) time.Time {
+	o := &h.outage
+	if !h.down() || len(o.voters) == 0 {
+		return knownUntil
+	}
+	confirmed := make([]time.Time, len(o.voters))
+	if i := slices.Index(o.voters, h.self.Node); i >= 0 {
+		confirmed[i] = o.failed
+	}
+	for origin, l := range h.known {
+		if i := slices.Index(o.voters, origin.Node); i >= 0 {
+			confirmed[i] = later(confirmed[i], l.storeDownAt)
+		}
+	}
+	slices.SortFunc(confirmed, func(a, b time.Time) int { return b.Compare(a) })
+	// Half of an even number of voters would deny a quorum too, but not if a voter was added that this node does not know yet.
+	if at := confirmed[len(confirmed)/2]; at.After(o.noQuorumUntil) {
+		if at.Sub(o.noQuorumUntil) >= MaxLag {
+			o.noQuorumFrom = at
+		}
+		o.noQuorumUntil = at
+	}
+	if o.noQuorumFrom.Sub(knownUntil) >= MaxLag {
+		return knownUntil
+	}
+	return later(knownUntil, o.noQuorumUntil)
+}
+
+func (h *peerHealth) possibleWriters(now time.Time) (names []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.trusted(now) || h.looked.IsZero() || clock.Elapsed(h.looked, now) < MaxLag {
+		return nil
+	}
+	h.confirmations(func(node proto.Origin, at time.Time) {
+		if clock.Elapsed(at, now) >= MaxLag {
+			names = append(names, node.Node)
+		}
+	})
+	for node := range h.unheard {
+		names = append(names, node.Node)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
