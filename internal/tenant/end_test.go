@@ -18,8 +18,11 @@ type slowReads struct {
 func (s *slowReads) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	record, err := s.Store.Get(ctx, key)
 	if s.read != nil && key == proto.TenantLogKey("default") {
-		s.read <- struct{}{}
-		<-s.arrive
+		select {
+		case s.read <- struct{}{}:
+			<-s.arrive
+		case <-ctx.Done(): // the sweep of a removed tenant can cause a read that the test does not wait for
+		}
 	}
 	return record, err
 }
