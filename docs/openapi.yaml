@@ -664,7 +664,7 @@ paths:
       security: [{ token: [admin] }]
       summary: Copy all records of the store, as they are at one moment
       description: >-
-        `klatch store restore` puts the copy into an empty store. Each line is a JSON object. The last line has the number of records and a checksum of the
+        `klatch store restore` puts the copy into a store. Each line is a JSON object. The last line has the number of records and a checksum of the
         lines before it. If it is missing, the copy is incomplete.
       responses:
         "200": { description: The records., content: { application/x-ndjson: { schema: { type: string } } } }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"klatch/internal/near"
@@ -66,6 +67,7 @@ type batch struct {
 	extends bool          // a commit was not passive, so the save extends the life of the session
 	done    chan struct{} // closed when the changes are saved or lost
 	version proto.Version // the version of the session with these changes; set before done is closed
+	dropped atomic.Bool   // the changes must be neither saved nor shown
 }
 
 func newBatch() *batch { return &batch{changes: changes{}, done: make(chan struct{})} }
@@ -85,7 +87,7 @@ func (b *batch) settledIn(version proto.Version) bool {
 	case <-b.done:
 		return b.version <= version
 	default:
-		return false
+		return b.dropped.Load()
 	}
 }
 
@@ -168,7 +170,7 @@ func (m *Manager) saveBacklog(key proto.Key, b *backlog) {
 		if made == nil {
 			return
 		}
-		version, err := m.saveChanges(key, made.changes, !made.extends)
+		version, err := m.saveChanges(key, made)
 		if err != nil && !errors.Is(err, ErrGone) && !errors.Is(err, ErrNotFound) {
 			m.writeBehind.lose(key)
 		}
@@ -187,6 +189,23 @@ func (w *writeBehind) next(key proto.Key, b *backlog) *batch {
 	}
 	b.saving, b.waiting = b.waiting, newBatch()
 	return b.saving
+}
+
+// DiscardUnsaved drops the changes of Async commits that the store does not have yet, for all tenants. Call it after a
+// restore: the changes belong to the replaced records.
+func (m *Engine) DiscardUnsaved() {
+	w := &m.writeBehind
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, b := range w.sessions {
+		if b.saving != nil {
+			b.saving.dropped.Store(true)
+		} else {
+			b.saving = b.waiting // for last
+		}
+		close(b.waiting.done)
+		b.waiting = newBatch()
+	}
 }
 
 // lose notes that changes of a session could not be saved.
@@ -246,21 +265,24 @@ func (w *writeBehind) count() (waiting, lost int) {
 
 // saveChanges merges queued changes into the newest revision. If the store does not answer or another request has locked the
 // session, it tries again.
-func (m *Manager) saveChanges(key proto.Key, made changes, passive bool) (saved proto.Version, err error) {
+func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, err error) {
 	var attempt *proto.Session // the record of the latest attempt
 	var base proto.Version     // the version of that record before the write
 	var lost []proto.Write     // writes whose answers were lost
 	mutate := func(next *proto.Session) (bool, error) {
+		if made.dropped.Load() {
+			return false, ErrGone
+		}
 		for _, write := range lost {
 			if slices.Contains(next.Writes, write) {
 				return false, nil // an earlier attempt was applied: an addition must not count twice
 			}
 		}
 		attempt, base = next, next.Version
-		return made.applyTo(next), nil
+		return made.changes.applyTo(next), nil
 	}
-	for evenLocked := false; ; {
-		saved, err := m.saveOnce(key, passive, evenLocked, mutate)
+	for evenLocked, repinned := false, false; ; {
+		saved, err := m.saveOnce(key, !made.extends, evenLocked, mutate)
 		if errors.Is(err, ErrOutcomeUnknown) && attempt != nil && attempt.Version != base {
 			lost = append(lost, proto.Write{Version: attempt.Version, Writer: attempt.Writer})
 		}
@@ -272,6 +294,10 @@ func (m *Manager) saveChanges(key proto.Key, made changes, passive bool) (saved 
 		}
 		select {
 		case <-m.writeBehind.closing:
+			if errors.Is(err, store.ErrReplaced) && !repinned {
+				repinned = true // a node that leaves a moved store may write again by now
+				continue
+			}
 			if evenLocked || !errors.Is(err, ErrLocked) {
 				return 0, err
 			}

@@ -26,3 +26,9 @@ func Snapshot(ctx context.Context, s Store, visit func(key proto.Key, value []by
 	}
 	return snapshotter.Snapshot(ctx, visit)
 }
+
+// Bounded is implemented by stores that know how much they can hold.
+type Bounded interface {
+	// Capacity returns about how many bytes of keys and values the store can hold in place of its present records.
+	Capacity(ctx context.Context) (int64, error)
+}

@@ -8,13 +8,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/backup"
+	"klatch/internal/encryption"
 	"klatch/internal/node"
 	"klatch/store"
 )
 
 func newStoreCopy() *cobra.Command {
 	var stores twoStores
-	var finish bool
+	var finish, skipCorrupt bool
 	cmd := &cobra.Command{
 		Use:   "copy FROM TO",
 		Short: "Move to another store while nodes run",
@@ -32,12 +33,24 @@ klatch serve --store takes them. To move to another store:
 Without step 2, clients get 503 until step 4. Nothing that was answered is lost. If --finish fails or you interrupt it, nodes use the
 old store again. To go back later, copy the other way: the old store may then have records, which are replaced.
 
+With --store-key-file, encrypted records are authenticated before they are copied.
+
 Programs that have a node inside must be started again by you during step 3, with the new store. The command names them.`,
 		Example: `  klatch store copy sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch --to-password-file db.password
   klatch store copy --finish sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch --to-password-file db.password`,
 		Args: arguments(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			ctx := cmd.Context()
+			config, err := stores.config(cmd.Flags())
+			if err != nil {
+				return err
+			}
+			var keys encryption.Keys
+			if config.StoreKeyFile != "" {
+				if keys, err = config.StoreKeys(); err != nil {
+					return err
+				}
+			}
 			from, to, err := stores.open(cmd, args, node.OpenStore)
 			if err != nil {
 				return err
@@ -45,7 +58,7 @@ Programs that have a node inside must be started again by you during step 3, wit
 			defer func() { err = errors.Join(err, from.Close(), to.Close()) }()
 			read := newProgress(cmd.ErrOrStderr(), "records read", 1)
 			c := backup.Copier{
-				From: from, To: to, Now: time.Now,
+				From: from, To: to, Now: time.Now, Keys: keys, SkipCorrupt: skipCorrupt,
 				Read: func() { read.add(1) },
 				Say:  func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), text) },
 			}
@@ -65,5 +78,6 @@ Programs that have a node inside must be started again by you during step 3, wit
 	}
 	stores.addFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&finish, "finish", false, "make all nodes leave the old store, and copy the last changes")
+	cmd.Flags().BoolVar(&skipCorrupt, "skip-corrupt", false, skipCorruptHelp)
 	return cmd
 }

@@ -47,7 +47,7 @@ func get(t *testing.T, s store.Store, key proto.Key) []byte {
 func taken(t *testing.T, s store.Store) []byte {
 	t.Helper()
 	var file bytes.Buffer
-	if err := backup.Write(t.Context(), s, time.Now(), &file); err != nil {
+	if _, err := backup.Write(t.Context(), s, time.Now(), &file); err != nil {
 		t.Fatal(err)
 	}
 	return file.Bytes()
@@ -64,7 +64,7 @@ func (k kept) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.T
 
 func restore(ctx context.Context, s store.Conn, file []byte) (int, error) {
 	open := func(context.Context) (store.Conn, error) { return kept{s}, nil }
-	return backup.Restore(ctx, open, encryption.Off(), bytes.NewReader(file), time.Now, func() {})
+	return (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(ctx, bytes.NewReader(file))
 }
 
 var (
@@ -120,6 +120,7 @@ func TestADamagedBackupChangesNothing(t *testing.T) {
 		"cut off":     whole[:len(whole)/2],
 		"no end":      whole[:bytes.LastIndexByte(whole[:len(whole)-1], '\n')+1],
 		"one changed": bytes.Replace(whole, []byte("default/d/7"), []byte("default/d/8"), 1),
+		"two backups": bytes.Repeat(whole, 2),
 		"newer":       bytes.Replace(whole, []byte(`"klatchBackup":1`), []byte(`"klatchBackup":2`), 1),
 	} {
 		to := memory.New(memory.Options{})
@@ -138,7 +139,7 @@ func TestADamagedBackupOpensNoStore(t *testing.T) {
 		t.Error("the store was opened before the backup was checked")
 		return nil, store.ErrUnavailable
 	}
-	if _, err := backup.Restore(t.Context(), open, encryption.Off(), strings.NewReader("{}\n"), time.Now, func() {}); !errors.Is(err, backup.ErrDamaged) {
+	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, backup.ErrDamaged) {
 		t.Error(err)
 	}
 }
@@ -153,39 +154,9 @@ func TestOnlyAnEmptyStoreIsRestored(t *testing.T) {
 		t.Errorf("a refused restore has marked the store: %v", err)
 	}
 	running := openFile(t)
-	put(t, running, ofNode, []byte("alive"), time.Hour)
+	put(t, running, proto.NodeIndexKey("default"), proto.NodeIndex{}.Encode(), time.Hour)
 	if _, err := restore(t.Context(), running, taken(t, s)); err != nil {
 		t.Errorf("a store that only has records of nodes: %v", err)
-	}
-}
-
-// failing refuses all writes after a number of them.
-type failing struct {
-	store.Conn
-	left int
-}
-
-func (f *failing) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	if f.left--; f.left < 0 {
-		return 0, store.ErrUnavailable
-	}
-	return f.Conn.Put(ctx, key, value, opts)
-}
-
-func TestARestoreThatFailedIsRepeated(t *testing.T) {
-	from, to := openFile(t), openFile(t)
-	put(t, from, ofUser, []byte("a"), store.Forever)
-	file := taken(t, from)
-	for _, after := range []string{"the id", "the record"} { // each attempt can do one write
-		if _, err := restore(t.Context(), &failing{to, 1}, file); !errors.Is(err, store.ErrUnavailable) {
-			t.Errorf("after %s: %v", after, err)
-		}
-		if id := string(get(t, to, proto.StoreIDKey("default"))); !backup.Restoring(id) {
-			t.Errorf("an incomplete store has the id %q", id)
-		}
-	}
-	if _, err := restore(t.Context(), to, file); err != nil {
-		t.Error(err)
 	}
 }
 
@@ -217,8 +188,8 @@ func TestABackupOfADamagedStoreHasTheOtherRecordsAndSaysSo(t *testing.T) {
 	from, to := openFile(t), memory.New(memory.Options{})
 	put(t, from, ofUser, []byte("whole"), store.Forever)
 	file := taken(t, damaged{kept{from}})
-	if records, damage, err := backup.Check(bytes.NewReader(file)); records != 1 || damage == "" || err != nil {
-		t.Errorf("%d records, damage %q, %v", records, damage, err)
+	if got, err := backup.Check(bytes.NewReader(file)); got.Records != 1 || got.Damage == "" || err != nil {
+		t.Errorf("Check = %+v, %v, want 1 record and a note of the damage", got, err)
 	}
 	if _, err := restore(t.Context(), to, file); err != nil || string(get(t, to, ofUser)) != "whole" {
 		t.Error(err)

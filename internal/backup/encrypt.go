@@ -17,7 +17,9 @@ import (
 const encryptPasses = 3
 
 // Encrypt writes all records again that do not have the first key, while nodes use the store. Afterwards nodes need no other key.
-// Encrypt calls read for each record, and returns how many it has written. Damaged records stay as they are.
+// Encrypt calls read for each record, and returns how many it has written. Corrupt records stay as they
+// are. If one of them has another key, Encrypt returns [ErrCorrupt], because nodes still need that key to see that it is
+// corrupt.
 func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func() time.Time, read func()) (written int, err error) {
 	if err := keys.CheckNodes(ctx, s); err != nil {
 		return 0, err
@@ -28,6 +30,7 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func(
 	var count atomic.Int64
 	for range encryptPasses {
 		w, found := newWriters(ctx), false
+		var corrupt corruption
 		_, err := split(store.Snapshot(ctx, s, func(key proto.Key, stored []byte, expires time.Time) error {
 			read()
 			if keys.Current(key, stored) {
@@ -35,6 +38,7 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func(
 			}
 			value, err := keys.Decrypt(key, stored)
 			if errors.Is(err, store.ErrDamaged) {
+				corrupt.add(key)
 				return nil
 			} else if err != nil {
 				return fmt.Errorf("%s: %w", key, err)
@@ -51,6 +55,11 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func(
 		}))
 		if err := errors.Join(err, w.wait(), keys.CheckNodes(ctx, s)); err != nil {
 			return 0, err
+		}
+		if !found && corrupt.records > 0 {
+			return int(count.Load()), fmt.Errorf("%w: keep the old key, and run this command again when they are deleted "+
+				"or have expired; or remove them with klatch store backup and klatch store restore --replace --skip-corrupt",
+				corrupt.err())
 		}
 		if !found {
 			return int(count.Load()), keys.RetireOthers(ctx, s)

@@ -3,112 +3,208 @@ package backup
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/encryption"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// Restore copies the records of a backup into an empty store, and gives the store a new id. Running nodes notice the new id and
-// start again, so that no copy in their memory survives. The input is read twice, so that a damaged backup changes nothing. Restore
-// calls written for each record, and returns their number. It needs the keys of the backup, and writes all records with the first one.
+// ErrUnfinished is wrapped by the error of a restore that has left the store marked. No node uses the store until a
+// restore has succeeded.
+var ErrUnfinished = errors.New("the restore is not finished, so no node uses the store")
+
+// NoticeTime is how long a node may serve from memory without checking the ID of its store. A restore lasts at least
+// this long, so that no node serves replaced data afterwards.
+const NoticeTime = 4 * time.Second
+
+// Restorer writes the records of a backup into a store, while nodes may use the store. Open and Keys are required.
+type Restorer struct {
+	// Open is called after the backup has been validated, because opening a store can create it.
+	Open func(context.Context) (store.Conn, error)
+	// Keys must include the keys of the backup. All records are written with the first one.
+	Keys encryption.Keys
+	// Replace allows a store that is not empty. Its records are saved first, as a backup in the new file SaveTo.
+	Replace bool
+	SaveTo  string
+	// SkipCorrupt leaves out records that fail authentication. Otherwise they make the restore fail.
+	SkipCorrupt bool
+
+	Written func()            // called for each record; may be nil
+	Say     func(text string) // called with notices for the operator; may be nil
+}
+
+// Restore makes the store hold exactly the records of a backup, with new versions, and gives it a new ID. It returns
+// the number of records. The input is read twice: a backup that is invalid or does not fit changes nothing.
 //
-// Restore opens the store after it has checked the backup, and marks it at once. Opening a store can create it, and nodes would
-// become ready with an empty store that is not marked.
-//
-// If Restore fails, call it again: it goes on with a store that was restored in part.
-func Restore(ctx context.Context, open func(context.Context) (store.Conn, error), keys encryption.Keys, in io.ReadSeeker, now func() time.Time, written func()) (records int, err error) {
-	var missing error // counts only if the backup is not damaged
-	_, _, err = read(in, func(one record) error {
-		if _, err := keys.Decrypt(one.key, one.value); errors.Is(err, encryption.ErrNoKey) {
-			missing = err
-		}
-		return nil
-	})
+// If the error wraps [ErrUnfinished], call Restore again, with this or another backup.
+func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (records int, err error) {
+	if r.Written == nil {
+		r.Written = func() {}
+	}
+	if r.Say == nil {
+		r.Say = func(string) {}
+	}
+	content, err := r.validate(in)
 	if err != nil {
 		return 0, err
 	}
-	if missing != nil {
-		return 0, missing
-	}
-	if _, err := in.Seek(0, io.SeekStart); err != nil {
-		return 0, err
-	}
-	s, err := open(ctx)
+	s, err := r.Open(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	if err := claim(ctx, s, Restoring); err != nil {
+	to, err := newTarget(ctx, s)
+	if err != nil {
 		return 0, err
 	}
-	r := restorer{store: s, keys: keys, now: now, versions: proto.NewClock(now), writer: random() | 1}
-	records, err = r.putAll(ctx, in, written)
-	if err != nil {
-		return records, fmt.Errorf("%w: the store is incomplete, so no node uses it: repair the cause and restore again", err)
+	if err := r.checkTarget(ctx, to, content); err != nil {
+		return 0, err
 	}
-	if err := keys.RetireOthers(ctx, s); err != nil {
-		return records, err
+	if err := r.replace(ctx, to, content, in); err != nil {
+		if errors.Is(err, store.ErrReplaced) {
+			return 0, fmt.Errorf("another restore or copy has taken over the store: %w", err)
+		}
+		if Restoring(to.id) || errors.Is(err, store.ErrAmbiguous) {
+			err = fmt.Errorf("%w: %w", ErrUnfinished, err)
+		}
+		return 0, err
 	}
-	return records, setID(ctx, s, rand.Text())
+	return len(content.keys), nil
 }
 
-// restorer writes the records of a backup.
-type restorer struct {
-	store    store.Store
-	keys     encryption.Keys
-	now      func() time.Time
-	versions *proto.Clock
-	writer   uint64
+// replace does all steps that change the store.
+func (r Restorer) replace(ctx context.Context, to *target, content contents, in io.ReadSeeker) error {
+	watched := Restoring(to.id) // nodes do not renew their liveness records while the store is marked
+	if nodes, _ := liveNodes(ctx, to.Store); len(nodes) > 0 {
+		watched = true
+	}
+	marked, err := r.claim(ctx, to, content)
+	if err != nil {
+		return err
+	}
+	versions := newVersions(r.Keys)
+	if err := r.deleteOthers(ctx, to, content, versions); err != nil {
+		return err
+	}
+	if err := r.putAll(ctx, to, in, versions); err != nil {
+		return err
+	}
+	if err := retry(ctx, func() error { return r.Keys.RetireOthers(to.pinned(ctx), to) }); err != nil {
+		return err
+	}
+	if watched {
+		if err := clock.Sleep(ctx, NoticeTime-time.Since(marked)); err != nil {
+			return err
+		}
+	}
+	return to.mark(ctx, restored)
+}
+
+// savedKey names the record in which a restore notes where it has saved the replaced records.
+var savedKey = proto.NodeKey(idKey.Tenant, "#replaced")
+
+// claim stops the writes of all nodes, and saves the records that will be replaced. It returns a time after the writes
+// were stopped.
+func (r Restorer) claim(ctx context.Context, to *target, content contents) (marked time.Time, err error) {
+	if partial(to.id) {
+		if saved, err := to.Get(ctx, savedKey); err == nil {
+			r.Say(fmt.Sprintf("finishing an interrupted restore; the last replaced records are saved in %s", saved.Value))
+		}
+	}
+	if !r.Replace {
+		err = to.claimEmpty(ctx)
+		return time.Now(), err
+	}
+	err = to.claim(ctx, func() error {
+		marked = time.Now()
+		if err := r.save(ctx, to); err != nil {
+			return fmt.Errorf("save the records of the store before they are replaced: %w; --save-to names another file", err)
+		}
+		return checkRoom(ctx, to.Store, content) // the saved records may be on the disk of the store
+	})
+	return cmp.Or(marked, time.Now()), err
+}
+
+func (r Restorer) save(ctx context.Context, to *target) error {
+	path, saved, err := Save(r.SaveTo, func(out io.Writer) error {
+		_, err := Write(ctx, to.Store, time.Now(), out)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	r.Say(fmt.Sprintf("the %d records that are replaced are saved in %s", saved.Records, path))
+	for _, text := range []string{saved.Damage, saved.Warning} {
+		if text != "" {
+			r.Say(fmt.Sprintf("warning: %s: %s", path, text))
+		}
+	}
+	if host, err := os.Hostname(); err == nil {
+		path += " on " + host
+	}
+	ctx = context.WithoutCancel(ctx) // the operator has been told that the records are saved
+	note := record{key: savedKey, value: []byte(path)}
+	return retry(ctx, func() error { return put(to.pinned(ctx), to, note, store.Any, time.Now()) })
+}
+
+// deleteOthers deletes the records that the backup does not have, which makes room for the backup. It passes all records
+// of the store to versions.
+func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents, versions *versions) error {
+	var others []proto.Key
+	err := retry(ctx, func() error {
+		others = nil
+		_, err := split(store.Snapshot(ctx, to.Store, func(key proto.Key, value []byte, _ time.Time) error {
+			if _, kept := content.keys[key]; key.Kind != proto.KindNode {
+				versions.observe(key, value)
+				if !kept {
+					others = append(others, key)
+				}
+			}
+			return nil
+		}))
+		return err
+	})
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	w := newWriters(to.pinned(ctx))
+	for _, key := range others {
+		write := func(ctx context.Context) error { return remove(ctx, to, key, store.Any) }
+		if stamps, ok := versions.purgeAll(key); ok { // a purge generation never goes back
+			one := record{key: key, value: r.Keys.Encrypt(key, stamps)}
+			write = func(ctx context.Context) error { return put(ctx, to, one, store.Any, time.Now()) }
+		}
+		if w.run(func(ctx context.Context) error { return retry(ctx, func() error { return write(ctx) }) }) != nil {
+			break
+		}
+	}
+	return w.wait()
 }
 
 // putAll writes all records of a backup. After a failure it stops.
-func (r *restorer) putAll(ctx context.Context, in io.Reader, written func()) (records int, err error) {
-	w := newWriters(ctx)
-	records, _, err = read(in, func(one record) error {
-		written()
-		return w.run(func(ctx context.Context) error { return r.put(ctx, one) })
+func (r Restorer) putAll(ctx context.Context, to *target, in io.ReadSeeker, versions *versions) error {
+	if _, err := in.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	w := newWriters(to.pinned(ctx))
+	_, err := read(in, func(one record) error {
+		value, err := r.Keys.Decrypt(one.key, one.value)
+		if errors.Is(err, store.ErrDamaged) && r.SkipCorrupt {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("%s: %w", one.key, err)
+		}
+		r.Written()
+		return w.run(func(ctx context.Context) error {
+			one.value = r.Keys.Encrypt(one.key, versions.renew(one.key, value))
+			return retry(ctx, func() error { return put(ctx, to, one, store.Any, time.Now()) })
+		})
 	})
-	return records, cmp.Or(err, w.wait())
-}
-
-// put writes one record, unless it has expired.
-func (r *restorer) put(ctx context.Context, one record) error {
-	if value, err := r.keys.Decrypt(one.key, one.value); err == nil { // else a node finds the damage later
-		one.value = value
-	}
-	one.value = r.keys.Encrypt(one.key, r.renewed(one))
-	return put(ctx, r.store, one, store.Any, r.now())
-}
-
-// renewed gives sessions and documents a new version. Clients may have seen versions that are newer than the backup. Without a new
-// version, a node would search the store for what these clients have seen, again and again. A lock is not restored, because its
-// holder has lost it.
-func (r *restorer) renewed(one record) []byte {
-	switch one.key.Kind {
-	case proto.KindSession:
-		if s, err := proto.DecodeSession(one.value); err == nil {
-			s.Stamp(r.versions.Next(s.Version), r.writer)
-			s.Changed, s.Lease = s.Version, nil
-			return s.Encode()
-		}
-	case proto.KindDocument:
-		if d, err := proto.DecodeDocument(one.value); err == nil {
-			d.Stamp(r.versions.Next(d.Version), r.writer)
-			return d.Encode()
-		}
-	}
-	return one.value // nodes set damaged records aside when they read them
-}
-
-func random() uint64 {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails
-	return binary.LittleEndian.Uint64(b[:])
+	return cmp.Or(w.wait(), err)
 }

@@ -2,9 +2,11 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -48,14 +50,22 @@ func (w *writers) wait() error {
 	return context.Cause(w.ctx)
 }
 
-// put writes one record with its deadline, unless it has expired.
+// put writes one record with its deadline. If it has expired, put deletes the record that the store has.
 func put(ctx context.Context, s store.Store, one record, cas store.CAS, now time.Time) error {
 	ttl := store.Forever
 	if !one.expires.IsZero() {
 		if ttl = one.expires.Sub(now); ttl <= 0 {
-			return nil
+			return remove(ctx, s, one.key, cas)
 		}
 	}
 	_, err := s.Put(ctx, one.key, one.value, store.PutOptions{CAS: cas, TTL: ttl, Durable: true})
 	return err
+}
+
+// remove deletes a record, if there is one.
+func remove(ctx context.Context, s store.Store, key proto.Key, cas store.CAS) error {
+	if err := s.Delete(ctx, key, cas); !errors.Is(err, store.ErrNotFound) {
+		return err
+	}
+	return nil
 }

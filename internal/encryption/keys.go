@@ -90,6 +90,9 @@ func (k Keys) Decrypt(record proto.Key, stored []byte) ([]byte, error) {
 	if exempt(record) {
 		return stored, nil
 	}
+	if Encrypted(stored) && len(stored) < headerBytes {
+		return nil, fmt.Errorf("%w: it is truncated", store.ErrDamaged)
+	}
 	found, err := k.find(keyID(stored))
 	if err != nil {
 		return nil, err
@@ -120,8 +123,11 @@ func (k Keys) find(id string) (key, error) {
 	}
 }
 
+// Encrypted reports whether a stored value has the marker of encrypted values.
+func Encrypted(stored []byte) bool { return bytes.HasPrefix(stored, []byte(marker)) }
+
 func keyID(stored []byte) string {
-	if len(stored) < headerBytes || !bytes.HasPrefix(stored, []byte(marker)) {
+	if len(stored) < headerBytes || !Encrypted(stored) {
 		return none
 	}
 	return string(stored[len(marker):nonceAt])

@@ -73,6 +73,7 @@ type engineOptions struct {
 	socket    *cluster.Socket      // nil: the node has no network, or transport replaces it
 	transport memberlist.Transport // nil: the network of socket
 	paused    func() bool          // reports whether this node must not use the store now; nil: never
+	sameStore func(time.Time) bool // reports whether cached state belongs to the records of the store; nil: always
 	now       func() time.Time
 	logger    *zap.Logger
 	problems  *health.Problems // nil: the node keeps no list
@@ -88,7 +89,7 @@ func (e *engine) start(ctx context.Context, opts engineOptions) error {
 	e.answering = make(chan struct{})
 	e.versions = proto.NewClock(opts.now)
 	e.events = events.New(e.self(), opts.now)
-	e.news = &news{events: e.events, records: opts.records}
+	e.news = &news{events: e.events, records: opts.records, sameStore: opts.sameStore}
 	for _, start := range []func(context.Context) error{
 		e.startSessions,
 		e.startDocuments,

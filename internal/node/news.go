@@ -24,6 +24,8 @@ type news struct {
 	records store.Store // the store with the records of the nodes
 	cluster atomic.Pointer[cluster.Cluster]
 	ended   sync.Map // the boots for which Gone has returned true
+
+	sameStore func(time.Time) bool // see engineOptions
 }
 
 // Publish implements near.Publisher. The event log first gives each event a number and passes it to the followers on this node.
@@ -62,6 +64,9 @@ func (n *news) Confirm(ctx context.Context, items ...proto.Item) (unconfirmed []
 
 // Trusted reports whether copies may be used without checking them with the store.
 func (n *news) Trusted(now time.Time) bool {
+	if n.sameStore != nil && !n.sameStore(now) {
+		return false
+	}
 	c := n.cluster.Load()
 	return !gossip || c != nil && c.Trusted(now)
 }

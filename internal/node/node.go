@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"sync"
@@ -14,7 +13,6 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/backup"
 	"klatch/internal/console"
 	"klatch/internal/damage"
 	"klatch/internal/encryption"
@@ -58,6 +56,7 @@ type Node struct {
 	disk       storeDisk
 	storeWatch storeWatch
 	rollbacks  rollbacks
+	storePin   storePin
 	engine
 	listeners []*listener
 	redis     redisListener
@@ -137,6 +136,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 	n.observed = observe.New(observe.Options{
 		Store:    n.store,
 		Probe:    proto.NewKey(session.DefaultTenant, proto.KindNode, "#probe-"+n.config.Name),
+		Pin:      n.pin,
 		Now:      now,
 		Problems: n.problems,
 	})
@@ -144,6 +144,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 	n.damaged = damage.New(damage.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
 	if found, err := n.identifyStore(ctx); err == nil { // else watchStore does it when the store answers
 		n.storeWatch.known = found
+		n.storePin.set(found)
 		if err := n.checkUsable(ctx, found.id); errors.Is(err, encryption.ErrNoKey) {
 			return fmt.Errorf("%w: %w", ErrConfig, err)
 		}
@@ -164,6 +165,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 		socket:    n.socket,
 		transport: n.config.Transport,
 		paused:    n.observed.Refuses,
+		sameStore: n.storePin.holds,
 		now:       now,
 		problems:  n.problems,
 		refuse:    n.refuse,
@@ -277,7 +279,7 @@ func (n *Node) serve() {
 		Events: n.events, Stamps: n.stamps, Keys: n.keys, Checker: n.checker,
 		PublicHosts: n.namedHosts("http", n.tenants.has), AdminHosts: n.namedHosts("admin", n.tenants.hosts.Has),
 		Overview: func(ctx context.Context) any { return n.console.Summary(ctx) }, Logs: n.cluster,
-		Backup:   func(ctx context.Context, out io.Writer) error { return backup.Write(ctx, n.store, now(), out) },
+		Backup:   n.writeBackup,
 		Announce: n.announce, Node: n, Problems: n.problems, Membership: membership{n.cluster, n.store}, Metrics: n.metrics(), Logger: n.logger,
 	})
 	pages := console.Options{

@@ -41,7 +41,7 @@ func TestNoCopyAndNoTokenWinsOverARestoredStore(t *testing.T) {
 	}
 	set(n, "in the backup")
 	var taken bytes.Buffer
-	if err := backup.Write(t.Context(), n.store, time.Now(), &taken); err != nil {
+	if _, err := backup.Write(t.Context(), n.store, time.Now(), &taken); err != nil {
 		t.Fatal(err)
 	}
 	seen := set(n, "after the backup").Version()
@@ -55,7 +55,7 @@ func TestNoCopyAndNoTokenWinsOverARestoredStore(t *testing.T) {
 		awaitProblem(t, n, health.StoreReplaced, true)
 		return empty, err
 	}
-	if _, err := backup.Restore(t.Context(), open, encryption.Off(), bytes.NewReader(taken.Bytes()), time.Now, func() {}); err != nil {
+	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), bytes.NewReader(taken.Bytes())); err != nil {
 		t.Fatal(err)
 	}
 	<-n.StoreReplaced()
@@ -101,7 +101,7 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	if _, err := n.Sessions().Create(t.Context(), session.Draft{}); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("a session in an incomplete store: %v", err)
 	}
-	setID("new")
+	setID("restored-1")
 	awaitState(t, n, "ready")
 	made, err := n.Sessions().Create(t.Context(), session.Draft{})
 	if err != nil {
@@ -115,7 +115,7 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	if err := s.Delete(t.Context(), proto.NewKey(session.DefaultTenant, proto.KindSession, made.ID()), store.Any); err != nil {
 		t.Fatal(err)
 	}
-	setID("newer")
+	setID("restored-2")
 	awaitProblem(t, n, health.StoreRolledBack, true)
 	if _, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err, session.ErrNotFound) {
 		t.Errorf("Load() after the restore = %v, want ErrNotFound", err)
@@ -165,5 +165,67 @@ func TestNodesChangeOverToACopyOfTheirStore(t *testing.T) {
 	awaitState(t, waiting, "ready")
 	if _, err := waiting.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); err != nil {
 		t.Error(err)
+	}
+}
+
+// The restore is over before the node can notice it, as for a node that was paused.
+func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
+	config := valid()
+	config.Store, config.Session.Saving = "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), session.Async
+	config.SecretFile = filepath.Join(t.TempDir(), "secret")
+	n, err := Start(t.Context(), config, "test", zap.NewNop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = n.stop(t.Context()) })
+	awaitState(t, n, "ready")
+	made, err := n.Sessions().Create(t.Context(), session.Draft{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	request, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	setID := func(id string) {
+		opts := store.PutOptions{TTL: store.Forever}
+		if _, err := n.store.Put(t.Context(), proto.StoreIDKey(session.DefaultTenant), []byte(id), opts); err != nil {
+			t.Fatal(err)
+		}
+	}
+	setID("restoring-1")
+	if _, err := n.Sessions().Create(t.Context(), session.Draft{}); !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("Create() before the node has noticed = %v, want %v", err, store.ErrUnavailable)
+	}
+	request.Set("cart", session.Value{Data: []byte("write-behind")})
+	if err := n.Sessions().Commit(t.Context(), request, session.CommitOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	setID("restored-1")
+	awaitProblem(t, n, health.StoreRolledBack, true)
+	awaitState(t, n, "ready")
+	// A conditional commit waits until the queued changes are settled.
+	_, err = n.Sessions().Update(t.Context(), made.ID(), session.LoadOptions{}, session.CommitOptions{Conflict: session.Strict},
+		func(s *session.Session) error {
+			s.Set("later", session.Value{Data: []byte("1")})
+			return nil
+		})
+	if err != nil {
+		t.Error(err)
+	}
+	record, err := n.store.Get(t.Context(), proto.NewKey(session.DefaultTenant, proto.KindSession, made.ID()))
+	if err != nil || bytes.Contains(record.Value, []byte("write-behind")) {
+		t.Errorf("restored session = %q, %v, want none of the earlier changes", record.Value, err)
+	}
+}
+
+func TestStorePinStopsServingAfterAPause(t *testing.T) {
+	var pin storePin
+	checked := time.Now()
+	pin.checked.Store(&checked)
+	for pause, want := range map[time.Duration]bool{storeWatchInterval + identifyTimeout: true, backup.NoticeTime: false} {
+		if got := pin.holds(checked.Add(pause)); got != want {
+			t.Errorf("holds() after %v = %v, want %v", pause, got, want)
+		}
 	}
 }

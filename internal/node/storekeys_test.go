@@ -151,12 +151,12 @@ func TestABackupNeedsItsKey(t *testing.T) {
 	key := secret.New().Encode()
 	k := startKeyed(t, t.TempDir(), key)
 	var taken bytes.Buffer
-	k.must(backup.Write(t.Context(), k.store, time.Now(), &taken))
+	k.must(k.writeBackup(t.Context(), &taken))
 	dir, config := t.TempDir(), valid()
 	config.Store = "sqlite:" + filepath.Join(dir, "klatch.db")
 	restore := func(keys encryption.Keys) error {
 		open := func(ctx context.Context) (store.Conn, error) { return OpenStore(ctx, config, zap.NewNop()) }
-		_, err := backup.Restore(t.Context(), open, keys, bytes.NewReader(taken.Bytes()), time.Now, func() {})
+		_, err := (backup.Restorer{Open: open, Keys: keys}).Restore(t.Context(), bytes.NewReader(taken.Bytes()))
 		return err
 	}
 	if err := restore(encryption.Off()); !errors.Is(err, encryption.ErrNoKey) {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"klatch/cluster"
 	"klatch/internal/backup"
 	"klatch/internal/clock"
 	"klatch/internal/encryption"
@@ -24,7 +26,8 @@ const (
 
 // storeWatch notices when the store of this node is not the store of its cluster, or is replaced while the node runs.
 type storeWatch struct {
-	known    identity      // the store with which the node began
+	known    identity      // the store that the state of the node belongs to
+	former   string        // the ID before the last restore
 	agreed   chan struct{} // closed once the other nodes have the same store
 	replaced chan struct{} // closed when another store has taken the place of the known one
 }
@@ -37,7 +40,7 @@ func newStoreWatch() storeWatch {
 // memory of the node belongs to the old store. So the caller has to stop this node and start a new one.
 func (n *Node) StoreReplaced() <-chan struct{} { return n.storeWatch.replaced }
 
-// watchStore checks the store until ctx ends or the store was replaced.
+// watchStore checks the store until ctx ends.
 func (n *Node) watchStore(ctx context.Context) {
 	for _, done := range []<-chan struct{}{n.observed.Up(), n.cluster.Searched()} {
 		select {
@@ -46,61 +49,87 @@ func (n *Node) watchStore(ctx context.Context) {
 			return
 		}
 	}
-	for !n.checkStore(ctx) {
+	for {
+		began := now()
+		identified := n.checkStore(ctx)
+		n.storePin.checked.Store(&began)
 		interval := joinWatchInterval
-		select {
-		case <-n.storeWatch.agreed:
+		if identified && closed(n.storeWatch.agreed) && (closed(n.storeWatch.replaced) || !n.storePin.foreign.Load()) {
 			interval = storeWatchInterval
-		default:
 		}
 		if clock.Sleep(ctx, interval) != nil {
 			return
 		}
 	}
-	close(n.storeWatch.replaced)
 }
 
-// checkStore compares the store with the one that the node has begun with, and with the store of the other nodes. It reports
-// whether the store was replaced.
-func (n *Node) checkStore(ctx context.Context) (replaced bool) {
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// checkStore compares the store with the one that the node knows, and with the store of the other nodes. It reports
+// whether it could read the ID of the store.
+func (n *Node) checkStore(ctx context.Context) (identified bool) {
 	w := &n.storeWatch
 	found, err := n.identifyStore(ctx)
-	switch {
-	case err != nil: // the probes of the store find out why, and say so
+	if err != nil { // the probes of the store find out why, and say so
 		return false
-	case w.known.id == "":
+	}
+	if w.known.id == "" {
 		w.known = found
+	}
+	if w.known.id != found.id && !n.followStore(ctx, found) {
+		return true
+	}
+	n.storePin.set(found)
+	n.storePin.foreign.Store(false)
+	n.cluster.SetStore(found.id, found.url)
+	n.problems.Set(health.StoreReplaced, "")
+	if n.checkUsable(ctx, found.id) == nil { // else the node waits for a new id of the store, or for a new key file
+		n.compareWithPeers()
+	}
+	return true
+}
+
+// followStore handles a new ID of the store. It reports whether the node can use the store now.
+func (n *Node) followStore(ctx context.Context, found identity) bool {
+	w := &n.storeWatch
+	if backup.Leaving(found.id) {
+		n.storePin.set(found) // the node saves its last changes, and klatch store copy waits for that
+	} else if !n.storePin.foreign.Swap(true) && restoredInPlace(w.known, found) {
+		// The node has missed the restore. It pauses for one interval, so that its operations in flight fail.
+		n.observed.Refuse(errRestoring)
+		n.problems.Set(health.StoreRestoring, "the store was restored: this node becomes ready in a moment")
+		return false
+	}
+	switch {
+	case backup.Restoring(found.id): // the store gets another id soon
 		n.cluster.SetStore(found.id, found.url)
-	case w.known.id != found.id && !backup.Restoring(found.id): // else the store gets another id soon
-		if backup.Moved(found.id) || found.file() != w.known.file() {
-			return n.checkReplacement(ctx)
-		}
-		n.adoptRestoredStore(found)
-	}
-	if n.checkUsable(ctx, found.id) != nil {
-		return false // the node waits for a new id of the store, or for a new key file
-	}
-	text := otherStore(n.cluster.Members())
-	n.problems.Set(health.OtherStore, text)
-	if text == "" {
-		select {
-		case <-w.agreed:
-		default:
-			close(w.agreed)
-		}
+		_ = n.checkUsable(ctx, found.id)
+	case restoredInPlace(w.known, found):
+		return n.adoptRestoredStore(ctx, found) == nil
+	case !closed(w.replaced) && n.checkReplacement(ctx):
+		close(w.replaced)
 	}
 	return false
 }
 
-// adoptRestoredStore changes over to a store that has a new ID behind the same connection, without a restart.
-func (n *Node) adoptRestoredStore(found identity) {
-	if known := n.storeWatch.known.id; backup.Restoring(known) || backup.Moved(known) {
-		n.dropCachedRecords() // this node has served nothing, so it has seen no write get lost
-	} else {
-		n.resetCachedState()
+// compareWithPeers checks that the other nodes have the same store. A node that still has the former ID is about to
+// follow the same restore.
+func (n *Node) compareWithPeers() {
+	w := &n.storeWatch
+	text := otherStore(slices.DeleteFunc(slices.Clone(n.cluster.Members()), func(m cluster.Member) bool {
+		return !m.Self && m.Meta.StoreID == w.former
+	}))
+	n.problems.Set(health.OtherStore, text)
+	if text == "" && !closed(w.agreed) {
+		close(w.agreed)
 	}
-	n.storeWatch.known = found
-	n.cluster.SetStore(found.id, found.url)
 }
 
 // checkUsable returns an error if this node must not use a store with this id. Then all its operations fail. Being not ready is not
@@ -110,8 +139,9 @@ func (n *Node) checkUsable(ctx context.Context, id string) error {
 	var refusal *store.RefusedError
 	switch {
 	case backup.Restoring(id):
-		restoring = "records are being copied into the store: this node becomes ready when klatch store restore or klatch store copy --finish has ended. If it has failed, run it again"
-		refusal = &store.RefusedError{Reason: "records are being copied into the store", Cause: errUnusable}
+		restoring = "records are being copied into the store: this node becomes ready when that has ended. If it was " +
+			"interrupted, run it again: klatch store restore --replace FILE, or klatch store copy --finish FROM TO"
+		refusal = errRestoring
 	case backup.Moved(id):
 		moved = "the records of this store are in another one now, by klatch store copy: start this node with --store set to the new one"
 		refusal = &store.RefusedError{Reason: "the records are in another store now", Cause: errUnusable}
@@ -132,6 +162,8 @@ func (n *Node) checkUsable(ctx context.Context, id string) error {
 
 // errUnusable is the cause of errors while nodes must not use their store.
 var errUnusable = errors.New("no node can use it")
+
+var errRestoring = &store.RefusedError{Reason: "records are being copied into the store", Cause: errUnusable}
 
 func (n *Node) identifyStore(ctx context.Context) (identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)

@@ -26,6 +26,8 @@ type Options struct {
 	// Probe is the key of the records that are written to find out whether the store works. A changing number is added to the id
 	// of the key, so that the probes reach all servers of the store.
 	Probe proto.Key
+	// Pin returns the pin for a write, or an error that refuses it. Probes are not pinned. Default: no pin.
+	Pin func(context.Context) (store.Pin, error)
 	// Now is the clock. Default time.Now.
 	Now func() time.Time
 	// Problems gets health.StoreDown while the store does not answer, and health.StoreReadOnly while it only answers reads.
@@ -123,6 +125,9 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 	ctx, span := tracing.Start(ctx, "store put")
 	began, err := s.writes.enter()
 	if err == nil {
+		ctx, err = s.pinned(ctx)
+	}
+	if err == nil {
 		cas, err = s.opts.Store.Put(ctx, key, value, opts)
 	}
 	s.note(ctx, span, s.writes, began, key.Kind, verbPut, err)
@@ -135,6 +140,9 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	ctx, span := tracing.Start(ctx, "store delete")
 	began, err := s.writes.enter()
 	if err == nil {
+		ctx, err = s.pinned(ctx)
+	}
+	if err == nil {
 		err = s.opts.Store.Delete(ctx, key, cas)
 	}
 	s.note(ctx, span, s.writes, began, key.Kind, verbDelete, err)
@@ -146,6 +154,9 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) (written [
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store transact")
 	began, err := s.writes.enter()
+	if err == nil {
+		ctx, err = s.pinned(ctx)
+	}
 	if err == nil {
 		written, err = s.opts.Store.Transact(ctx, changes)
 	}
@@ -188,6 +199,14 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 		s.note(ctx, tracing.Span{}, s.reads, time.Time{}, prefix.Kind, verbList, err)
 	}
 	return err
+}
+
+func (s *Store) pinned(ctx context.Context) (context.Context, error) {
+	if s.opts.Pin == nil {
+		return ctx, nil
+	}
+	pin, err := s.opts.Pin(ctx)
+	return store.WithPin(ctx, pin), err
 }
 
 // note counts an operation, ends its span, and tells its gate how it ended. began is zero if the operation did not pass the gate.

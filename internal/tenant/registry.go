@@ -230,6 +230,12 @@ func (r *Registry[T]) Reset() {
 	r.refreshSoon()
 }
 
+// Refresh reads the log now. Afterwards the registry has the tenants of the store.
+func (r *Registry[T]) Refresh(ctx context.Context) error {
+	_, err := r.refresh(ctx)
+	return err
+}
+
 func (r *Registry[T]) refreshSoon() {
 	select {
 	case r.wake <- struct{}{}:

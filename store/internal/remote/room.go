@@ -96,3 +96,6 @@ func (c *Client) Transact(ctx context.Context, changes []store.Change) ([]store.
 	}
 	return c.Store.Transact(ctx, changes)
 }
+
+// Capacity implements store.Bounded.
+func (c *Client) Capacity(context.Context) (int64, error) { return Capacity, nil }

@@ -1,0 +1,155 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"go.uber.org/zap"
+
+	"klatch/internal/backup"
+	"klatch/internal/node"
+	"klatch/store"
+)
+
+const skipCorruptHelp = "leave out encrypted records that fail authentication, instead of failing"
+
+func newStoreRestore() *cobra.Command {
+	var target oneStore
+	var restorer backup.Restorer
+	cmd := &cobra.Command{
+		Use:   "restore FILE",
+		Short: "Restore a backup, while nodes run",
+		Long: `Make the store hold exactly the records of a backup. The command finds the store as klatch serve does: by --store,
+KLATCH_STORE or --config. If FILE is -, the backup comes from standard input.
+
+The store must be empty, unless you add --replace. Its records are then saved first, as a backup in the directory of
+the store, or in the working directory if the store is a database server. Restore that file to undo the command.
+
+A backup that is truncated, corrupt, forged or too large is refused before anything changes. If the command is
+interrupted later, run it again.
+
+Nodes respond with 503 during the restore, and become ready by themselves afterwards. Sessions are as they were at the
+time of the backup: users who have logged out since then are logged in again, unless their idle timeout has passed.`,
+		Example: `  klatch store restore --replace klatch.backup
+  klatch store restore --replace --store cluster:/var/lib/klatch - < klatch.backup
+  klatch store restore --store couchbase://db1/klatch --store-user klatch klatch.backup`,
+		Args: arguments(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if restorer.SaveTo != "" && !restorer.Replace {
+				return usageError{errors.New("--save-to needs --replace")}
+			}
+			config, err := target.config(cmd.Flags())
+			if err != nil {
+				return err
+			}
+			records, err := restore(cmd, restorer, config, args[0])
+			switch {
+			case errors.Is(err, backup.ErrUnfinished):
+				return fmt.Errorf("%w. To finish it, run: %s", err, replaceCommand(cmd, args[0]))
+			case errors.Is(err, backup.ErrInUse):
+				return fmt.Errorf("%w. To save its records to a file and replace them, run: %s", err, replaceCommand(cmd, args[0]))
+			case err != nil:
+				return err
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d records are restored in %s\n", records, store.Redact(config.Store))
+			return err
+		},
+	}
+	target.addFlags(cmd.Flags())
+	cmd.Flags().BoolVar(&restorer.Replace, "replace", false, "save the records of the store to a file, and replace them")
+	cmd.Flags().StringVar(&restorer.SaveTo, "save-to", "", "new `file` for the records that --replace replaces")
+	cmd.Flags().BoolVar(&restorer.SkipCorrupt, "skip-corrupt", false, skipCorruptHelp)
+	return cmd
+}
+
+func restore(cmd *cobra.Command, r backup.Restorer, config node.Config, path string) (records int, err error) {
+	if r.Keys, err = config.StoreKeys(); err != nil {
+		return 0, err
+	}
+	dir := "." // the only writable directory in a container
+	if connector, err := store.Parse(config.Store); err != nil {
+		return 0, usageError{err}
+	} else if local, ok := connector.(store.LocalConnector); ok && local.Dir() != "" {
+		dir = local.Dir()
+	}
+	if r.SaveTo == "" {
+		name := fmt.Sprintf("replaced-%s-%s.backup", time.Now().UTC().Format(backup.TimeFormat), rand.Text()[:4])
+		r.SaveTo = filepath.Join(dir, name)
+	}
+	if r.SaveTo, err = filepath.Abs(r.SaveTo); err != nil {
+		return 0, err
+	}
+	file, err := openSeekable(cmd.InOrStdin(), path, dir)
+	if err != nil {
+		return 0, err
+	}
+	defer file.Close()
+	progress := newProgress(cmd.ErrOrStderr(), "records restored", 1)
+	r.Open = func(ctx context.Context) (store.Conn, error) { return node.OpenStore(ctx, config, zap.NewNop()) }
+	r.Written = func() { progress.add(1) }
+	r.Say = func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), text) }
+	return r.Restore(cmd.Context(), file)
+}
+
+// openSeekable opens a backup so that it can be read twice. It copies standard input or a pipe into a temporary file.
+// That file has no name, so it disappears even if the process is killed.
+func openSeekable(in io.Reader, path, dir string) (*os.File, error) {
+	if path != "-" {
+		file, err := os.Open(path)
+		if err != nil {
+			return nil, err
+		}
+		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+			return file, nil
+		}
+		defer file.Close()
+		in = file
+	}
+	spool, err := os.CreateTemp(dir, "restore.*.tmp")
+	if err != nil {
+		if spool, err = os.CreateTemp(".", "restore.*.tmp"); err != nil { // the store may not exist yet
+			return nil, err
+		}
+	}
+	if err = os.Remove(spool.Name()); err == nil {
+		_, err = io.Copy(spool, in)
+	}
+	if err == nil {
+		_, err = spool.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		return nil, errors.Join(err, spool.Close())
+	}
+	return spool, nil
+}
+
+// replaceCommand returns the running command with --replace, for a shell. It leaves out --save-to, whose file may
+// exist by now. Drivers refuse URLs with passwords, so no flag has a secret.
+func replaceCommand(cmd *cobra.Command, path string) string {
+	words := []string{"klatch store restore --replace"}
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		if flag.Name != "replace" && flag.Name != "save-to" {
+			words = append(words, "--"+flag.Name+"="+quote(flag.Value.String()))
+		}
+	})
+	return strings.Join(append(words, quote(path)), " ")
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+func quote(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}

@@ -1,0 +1,21 @@
+package sqlite
+
+import (
+	"context"
+	"os"
+
+	"klatch/internal/disk"
+)
+
+// Capacity implements store.Bounded. It is the size of the file and the free space of its disk.
+func (s *Store) Capacity(context.Context) (int64, error) {
+	file, err := os.Stat(s.path)
+	if err != nil {
+		return 0, unavailable(err)
+	}
+	space, err := disk.SpaceAt(s.path)
+	if err != nil {
+		return 0, unavailable(err)
+	}
+	return file.Size() + space.Free, nil
+}

@@ -1,0 +1,228 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/server/v3/embed"
+	"go.uber.org/zap"
+
+	"klatch/internal/pgtest"
+)
+
+// restorable starts three nodes on each kind of store that can be backed up. It returns the flags that name the store.
+var restorable = map[string]func(t *testing.T) (nodes, []string){
+	"sqlite": func(t *testing.T) (nodes, []string) {
+		store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
+		return launchNodes(t, 3, store), []string{"--store", store}
+	},
+	"postgres": func(t *testing.T) (nodes, []string) {
+		pgtest.Require(t)
+		server, err := pgtest.Start()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(server.Close)
+		store, user, err := server.Database()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return launchNodes(t, 3, store, "--store-user", user), []string{"--store", store, "--store-user", user}
+	},
+	"etcd": func(t *testing.T) (nodes, []string) {
+		config := embed.NewConfig()
+		config.Dir, config.UnsafeNoFsync = t.TempDir(), true
+		config.ListenPeerUrls, config.ListenClientUrls = nil, []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
+		config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
+		server, err := embed.StartEtcd(config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(server.Close)
+		<-server.Server.ReadyNotify()
+		store := "etcd://" + server.Clients[0].Addr().String()
+		return launchNodes(t, 3, store), []string{"--store", store}
+	},
+	"cluster": func(t *testing.T) (nodes, []string) {
+		all, dir := newNodes(t, 3), t.TempDir()
+		first := filepath.Join(dir, all[0].name)
+		if code, _, stderr := klatch(t, dir, nil, "init", first); code != 0 {
+			t.Fatal(stderr)
+		}
+		for _, n := range all {
+			n.secret = filepath.Join(first, "secret")
+			n.start(all[0].gossip, "cluster:"+filepath.Join(dir, n.name))
+		}
+		t.Cleanup(all.stop)
+		eventually(t, func() error {
+			if _, status, _ := all[0].command("status"); !strings.Contains(status, "any one of them may fail") {
+				return fmt.Errorf("status = %s, want three voters", status)
+			}
+			return nil
+		})
+		return all, []string{"--store", "cluster:" + first}
+	},
+}
+
+// createdDocument is the outcome of a request that creates a document.
+type createdDocument struct {
+	path        string
+	status      int
+	sent, ended time.Time
+	unknown     bool
+}
+
+// createDocuments creates documents through each node until stop is called.
+func createDocuments(t *testing.T, all nodes) (stop func() []createdDocument) {
+	var running sync.WaitGroup
+	var stopped atomic.Bool
+	results := make([][]createdDocument, len(all))
+	for i, n := range all {
+		running.Go(func() {
+			for count := 0; count < 2000 && !stopped.Load(); count++ {
+				d := createdDocument{path: fmt.Sprintf("/v1/documents/%s-%d", n.name, count), sent: time.Now()}
+				got, err := request(t.Context(), http.MethodPut, "http://"+n.api+d.path, `{}`)
+				d.status, d.ended = got.status, time.Now()
+				d.unknown = err != nil || strings.Contains(string(got.body), "outcome-unknown")
+				results[i] = append(results[i], d)
+				time.Sleep(25 * time.Millisecond)
+			}
+		})
+	}
+	stop = sync.OnceValue(func() (created []createdDocument) {
+		stopped.Store(true)
+		running.Wait()
+		for _, of := range results {
+			created = append(created, of...)
+		}
+		return created
+	})
+	t.Cleanup(func() { stop() })
+	return stop
+}
+
+// A restore under traffic is interrupted, and finished with the command from its error while one node is paused.
+func TestRestoreReplaceInARunningCluster(t *testing.T) {
+	t.Parallel()
+	for name, start := range restorable {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			all, flags := start(t)
+			all.waitWhole()
+			dir := t.TempDir()
+			file := filepath.Join(dir, "klatch backup")
+			path, _ := all[0].create(`{"cart":"book"}`)
+			if code, _, stderr := all[0].command("store", "backup", file); code != 0 {
+				t.Fatal(stderr)
+			}
+			newer := all[1].do(http.MethodPatch, path, `{"cart":"bike"}`, []int{http.StatusOK})
+			all.changedOver(path, "bike")
+			stop := createDocuments(t, all)
+
+			code, _, stderr := klatch(t, dir, nil, append([]string{"store", "restore", file}, flags...)...)
+			if code == 0 {
+				t.Fatal("restore without --replace has succeeded")
+			}
+			all[2].freezeUnlocked(all[0])
+			began := time.Now()
+			saved, advice := interruptRestore(t, dir, stderr)
+			if out, err := adviceCommand(t, dir, advice).CombinedOutput(); err != nil {
+				t.Fatalf("the command that finishes the restore: %v: %s", err, out)
+			}
+			ended := time.Now()
+			all[2].thaw()
+
+			for _, n := range []*node{all[2], all[1], all[0]} {
+				got, err := request(t.Context(), http.MethodGet, "http://"+n.api+path, "")
+				if err == nil && got.status != http.StatusServiceUnavailable && got.attribute("cart") != `"book"` {
+					t.Errorf("first read on %s = %d %s, want the restored session or 503", n.name, got.status, got.body)
+				}
+			}
+			t.Logf("all nodes serve the restored session after %v", all.changedOver(path, "book"))
+			for _, n := range all {
+				eventually(t, func() error { return n.expectStatus(http.MethodPost, "/v1/sessions", http.StatusCreated) })
+			}
+			if got := all[2].do(http.MethodGet, path, "", []int{http.StatusOK}); got.session.Version <= newer.session.Version {
+				t.Errorf("version = %s, want more than %s", got.session.Version, newer.session.Version)
+			}
+			for _, d := range stop() {
+				switch acknowledged := d.status < 300; {
+				case d.unknown:
+				case !acknowledged || d.ended.Before(began):
+					all[0].do(http.MethodGet, d.path, "", []int{http.StatusNotFound})
+				case d.sent.After(ended):
+					all[0].do(http.MethodGet, d.path, "", []int{http.StatusOK})
+				}
+			}
+
+			// The saved file undoes the restore.
+			other := "sqlite:" + filepath.Join(dir, "other.db")
+			if code, _, stderr := klatch(t, dir, nil, "store", "restore", "--store", other, saved); code != 0 {
+				t.Fatal(stderr)
+			}
+			launchNodes(t, 1, other).changedOver(path, "bike")
+		})
+	}
+}
+
+func (n *node) expectStatus(method, path string, want int) error {
+	got, err := request(n.t.Context(), method, "http://"+n.api+path, `{}`)
+	if err == nil && got.status != want {
+		err = &statusError{n.name, got.status}
+	}
+	return err
+}
+
+// adviceCommand returns the command that an error message ends with.
+func adviceCommand(t *testing.T, dir, message string) *exec.Cmd {
+	t.Helper()
+	found := regexp.MustCompile(`run: klatch (.*)`).FindStringSubmatch(message)
+	if found == nil {
+		t.Fatalf("message = %q, want a command", message)
+	}
+	command := exec.CommandContext(t.Context(), "sh", "-c", `exec "$0" `+found[1], binary)
+	command.Dir = dir
+	return command
+}
+
+// interruptRestore runs the command in a message, and interrupts it when it has saved the records of the store.
+func interruptRestore(t *testing.T, dir, message string) (saved, stderr string) {
+	t.Helper()
+	log, err := os.Create(filepath.Join(dir, "stderr"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	command := adviceCommand(t, dir, message)
+	command.Stderr = log
+	if err := command.Start(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, func() error {
+		text, _ := os.ReadFile(log.Name())
+		found := regexp.MustCompile(`are saved in (.*)\n`).FindSubmatch(text)
+		if found == nil {
+			return fmt.Errorf("output = %q, want the name of the saved file", text)
+		}
+		saved = string(found[1])
+		return nil
+	})
+	_ = command.Process.Signal(os.Interrupt) // Wait reports a command that has ended already
+	if err := command.Wait(); err == nil {
+		return saved, message // on a slow machine, the signal was too late
+	}
+	text, _ := os.ReadFile(log.Name())
+	return saved, string(text)
+}
