@@ -60,8 +60,9 @@ x-klatch: &klatch
   healthcheck:
     <<: *health
     test: ["CMD", "/klatch", "health"]
-  # Longer than a drain: 3 s for load balancers to notice, 10 s for requests in flight, 5 s to leave the cluster.
-  stop_grace_period: 30s
+  # Longer than a drain: 3 s for load balancers to notice, 10 s for requests in flight, 5 s to leave the cluster,
+  # 30 s to hand over the store.
+  stop_grace_period: 60s
   mem_limit: ${NODE_MEMORY:-2g}
 
 services:

@@ -54,6 +54,16 @@ type Peered interface {
 	Measure() (Measures, bool)
 }
 
+// Leaver is a Conn that may hold a part of the store, and hands it over to other nodes before a graceful stop. Close
+// without Leave is like a crash.
+type Leaver interface {
+	// BeginLeave announces the stop and returns at once. The node keeps its duties, but gets no new ones.
+	BeginLeave()
+	// Leave returns when the store no longer depends on this node, or when no other node that may hold data stays up.
+	// If it cannot achieve that before ctx ends, its error says what is at risk and what to run. Only Close may follow.
+	Leave(ctx context.Context) error
+}
+
 // Measures say how the data on one node is.
 type Measures struct {
 	FileBytes int64 // size of the file

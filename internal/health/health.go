@@ -42,6 +42,7 @@ var (
 	StoreWaiting     = Kind{"store-waiting", true}      // the nodes hold the data, and this one waits for the others
 	StoreBehind      = Kind{"store-behind", true}       // the nodes hold the data, and others use it while this one cannot
 	MemberAway       = Kind{"member-away", false}       // the nodes hold the data, and too few of them have it now
+	NoQuorum         = Kind{"no-quorum", false}         // the nodes hold the data, and too few voters respond for any write
 	StoreUnconfirmed = Kind{"store-unconfirmed", false} // no other node has confirmed that the data of this node is the newest
 
 	StoreRolledBack = Kind{"store-rolled-back", false} // the store has lost acknowledged writes a short time ago
@@ -53,7 +54,7 @@ var (
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreBehind, Isolated, StoreDown, StoreUnconfirmed, MemberAway, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
+var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreBehind, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
 
 // Problem is a problem that a node has now.
 type Problem struct {

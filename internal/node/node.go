@@ -432,7 +432,7 @@ func (n *Node) stop(ctx context.Context) error {
 			n.stopWatching()
 		}
 		n.serving.Wait()
-		failures = append(failures, n.leave(n.logger), n.engine.close())
+		failures = append(failures, n.leave(n.logger), n.handOver(ctx), n.engine.close())
 		if n.observed != nil {
 			n.damaged.Close()
 			n.observed.Close()

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"klatch/cluster"
 	"klatch/internal/platform"
 	"klatch/internal/secret"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -35,6 +37,21 @@ func (n *Node) openSocket() (err error) {
 		return n.socket.TLS().Close() // no other part of the node uses TLS at this address
 	}
 	return nil
+}
+
+// handoverTimeout limits how long a stopping node hands over its part of the store. With drain-grace and
+// shutdownTimeout it fits into the 60 s that the Compose file, the chart and the systemd unit allow.
+const handoverTimeout = 30 * time.Second
+
+// handOver returns when the store no longer depends on this node. It must follow the node's last write.
+func (n *Node) handOver(ctx context.Context) error {
+	leaver, ok := n.store.(store.Leaver)
+	if !ok || proto.NodeState(n.state.Load()) != proto.Draining { // a failed start is no planned departure
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handoverTimeout)
+	defer cancel()
+	return leaver.Leave(ctx)
 }
 
 // membership is the cluster as the API uses it.

@@ -11,6 +11,7 @@ import (
 	"klatch/internal/server/problem"
 	"klatch/proto"
 	"klatch/session"
+	"klatch/store"
 )
 
 // The methods in this file are for Go programs that run a node in their own process. The program serves the handlers on its own
@@ -64,6 +65,9 @@ func (n *Node) Follow(topics ...string) (*events.Follower, error) {
 func (n *Node) BeginDrain() {
 	n.setState(proto.Draining)
 	n.cluster.SetState(proto.Draining)
+	if leaver, ok := n.store.(store.Leaver); ok {
+		leaver.BeginLeave()
+	}
 }
 
 // Caches are the caches of a Go program. The same program runs on other nodes, and all its nodes share the work of loading values.

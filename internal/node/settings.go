@@ -52,10 +52,11 @@ func (c *Config) groups() []group {
 				Help: "free `bytes` on the disk of a SQLite store below which /readyz and the log warn; 0 for 5 % of the disk, at most 1GiB"},
 			{Key: "store.voters", Default: "5", Value: valueOf(&c.StoreVoters, "0, 1, 3 or 5", strconv.Atoi,
 				func(n int) bool { return n == 0 || n == 1 || n == 3 || n == 5 }),
-				Help: "largest `number` of nodes that hold the data of a store cluster:DIR: 1, 3 or 5. " +
+				Help: "largest `number` of nodes that vote in a store cluster:DIR: 1, 3 or 5. " +
+					"As many more, but at most 3, hold the data as spares. " +
 					"Other nodes use the data over the network. With 0, this node never holds data"},
 			{Key: "store.replace-after", Default: "10m", Value: duration(&c.StoreReplaceAfter, time.Second, 365*24*time.Hour),
-				Help: "`time` for which such a node may be away before another node takes its place"},
+				Help: "`time` for which such a node may be away after a crash before another node takes its place"},
 			{Key: "gossip", Default: "127.0.0.1:7946", Value: address(&c.Gossip),
 				Help: "`address` for the messages of the other nodes, by TCP and UDP (default if --join names other machines: 0.0.0.0:7946)"},
 			{Key: "advertise", Needs: []string{"gossip"}, Value: advertised(&c.Advertise),

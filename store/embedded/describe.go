@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/health"
 	"klatch/store"
 )
 
@@ -37,14 +38,16 @@ func describe(peers []peer, limit int) string {
 	if len(peers) == 0 {
 		return "The data is on other nodes."
 	}
-	all, voters := names(peers, func(peer) bool { return true }), names(peers, isVoter)
-	away := names(peers, func(p peer) bool { return !p.Learner && p.Away > 0 })
+	all, voters := names(peers, func(p peer) bool { return !p.Learner || isUp(p) }), names(peers, isVoter)
+	away := names(peers, func(p peer) bool { return !p.Learner && !isUp(p) })
 	text := "The data is on " + list(all)
 	spare := (len(voters)-1)/2 - len(away) // how many more voters may fail
 	switch {
-	case len(all) == 1 && limit == 1:
+	case len(all) > 1 && len(voters) == 1 && spare == 0 && limit == 1:
+		return fmt.Sprintf("%s. If %s fails, no session can be saved until it is back, because store.voters is 1.", text, voters[0])
+	case len(all) == 1 && spare == 0 && limit == 1:
 		return text + " only, because store.voters is 1. Set it to 3 on three machines, so that any one of them may fail."
-	case len(all) == 1:
+	case len(all) == 1 && spare == 0:
 		return text + " only. Run klatch on two more machines, so that any one of the three may fail."
 	case spare < 0 && len(away) == 1:
 		return fmt.Sprintf("%s. %s, so no session can be saved until it is back.", text, silent(away))
@@ -67,18 +70,45 @@ func describe(peers []peer, limit int) string {
 	}
 }
 
-// awayPatience is how long a member may be away before operators are told. A restart is faster.
-const awayPatience = 10 * time.Second
+// electionPatience is how long a member may be silent, or the store without a leader, before it counts as a failure.
+const electionPatience = 2 * time.Second
 
-// missing says which members are away, if the store does not survive a further failure because of them.
+func isMissing(p peer) bool { return p.Departed || p.Away > electionPatience }
+
+// missing says which members are away, if the store has a quorum but does not survive a further failure because of them.
 func missing(peers []peer) string {
-	away := names(peers, func(p peer) bool { return p.Away > awayPatience })
-	missingVoters := names(peers, func(p peer) bool { return !p.Learner && p.Away > awayPatience })
-	voters := names(peers, isVoter)
-	if len(away) == 0 || len(voters) > 1 && (len(voters)-1)/2 > len(missingVoters) {
+	voters, absent := len(ids(peers, isVoter)), len(ids(peers, isVoter, isMissing))
+	away := names(peers, func(p peer) bool { return isMissing(p) && (!p.Learner || voters == 1 && !p.Departed) })
+	if len(away) == 0 || (voters-1)/2 != absent {
 		return ""
 	}
-	return fmt.Sprintf("%s, and the store survives no further failure: start it again, or another node in its place", silent(away))
+	return fmt.Sprintf("the store survives no further failure, because %s: start it again, or another node in its place. "+
+		"If the cluster is meant to stay smaller, run klatch forget %s", silent(away), away[0])
+}
+
+// lostQuorum returns the names of the missing voters if the others are no quorum.
+func lostQuorum(peers []peer) []string {
+	absent := names(peers, func(p peer) bool { return !p.Learner && isMissing(p) })
+	if len(absent) <= (len(ids(peers, isVoter))-1)/2 {
+		return nil
+	}
+	return absent
+}
+
+// explainNoQuorum explains the loss of the quorum. The part before the colon is the headline of klatch status.
+func explainNoQuorum(absent []string, dir string) string {
+	return fmt.Sprintf("the store has no quorum, so writes fail until enough voters are back or you run klatch store recover: "+
+		"start %s, or repair the network. Only if the data there is lost, stop all remaining nodes and run "+
+		"klatch store recover %s", list(absent), dir)
+}
+
+// reportNoQuorum tells operators that the quorum is lost without these voters. If there are none, the problem is over.
+func (s *Store) reportNoQuorum(absent []string) {
+	text := ""
+	if len(absent) > 0 {
+		text = explainNoQuorum(absent, s.dir)
+	}
+	s.peering.Problems.Set(health.NoQuorum, text)
 }
 
 // silent says that these nodes do not answer.

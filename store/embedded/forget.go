@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
 	"klatch/store"
 	"klatch/store/internal/remote"
 )
@@ -24,16 +22,18 @@ func (s *Store) Forget(ctx context.Context, node string) (bool, error) {
 		if p.Name != node || lives(p) {
 			continue
 		}
-		client, err := s.network.Connect(addresses(peers, func(p peer) bool { return !p.Learner && lives(p) }), remote.Quiet(s.logger))
+		voters := addresses(peers, func(p peer) bool { return !p.Learner && lives(p) })
+		if len(voters) <= len(ids(peers, isVoter))/2 {
+			absent := names(peers, func(p peer) bool { return !p.Learner && !lives(p) })
+			return false, &store.RefusedError{Reason: explainNoQuorum(absent, "DIR"), Cause: errors.New("a removal needs a quorum too")}
+		}
+		client, err := s.network.Connect(voters, remote.Quiet(s.logger))
 		if err != nil {
 			return false, err
 		}
 		defer client.Close()
-		err = exclusively(ctx, client, func(ctx context.Context) error {
-			_, err := client.MemberRemove(ctx, p.ID)
-			return err
-		})
-		if err != nil && !errors.Is(err, rpctypes.ErrMemberNotFound) {
+		err = exclusively(ctx, client, func(ctx context.Context) error { return apply(ctx, client, step{remove: p.ID}) })
+		if err != nil {
 			return false, fmt.Errorf("remove %s from the nodes that have the data: %w", node, err)
 		}
 		return true, nil

@@ -8,36 +8,11 @@ import (
 	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
 	"klatch/store/internal/remote"
 )
-
-const (
-	// changeLock is the prefix of the lock that a node holds while it changes the members. If two nodes joined at once, each would wait
-	// for the other.
-	changeLock = "klatch/members"
-	// changeLockSeconds is how long the lock stays if its holder dies.
-	changeLockSeconds = 5
-)
-
-// exclusively calls change while no other node changes the members.
-func exclusively(ctx context.Context, client *clientv3.Client, change func(context.Context) error) error {
-	session, err := concurrency.NewSession(client, concurrency.WithContext(ctx), concurrency.WithTTL(changeLockSeconds))
-	if err != nil {
-		return fmt.Errorf("lock the members of the store: %w", err)
-	}
-	defer session.Close() // frees the lock too
-	if err := concurrency.NewMutex(session, changeLock).Lock(ctx); err != nil {
-		return fmt.Errorf("lock the members of the store: %w", err)
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(session.Ctx(), cancel)() // the lock is lost
-	return change(ctx)
-}
 
 // join makes this node a learner, and waits until its member is in step. It returns nil if the store has members enough.
 func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *member, err error) {
@@ -48,7 +23,14 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 		if _, vacant := s.find(ctx); !vacant {
 			return nil // another node was faster
 		}
-		added, err := client.MemberAddAsLearner(ctx, []string{peerURL(s.peering.Address)})
+		if hasMember(s.dir) {
+			if err := s.dropMember("the store has removed its member"); err != nil {
+				return err
+			}
+		}
+		adding, cancel := context.WithTimeout(ctx, changeTimeout)
+		defer cancel()
+		added, err := client.MemberAddAsLearner(adding, []string{peerURL(s.peering.Address)})
 		if err != nil {
 			return fmt.Errorf("add this node: %w", err)
 		}
@@ -91,7 +73,7 @@ func (s *Store) removeOldSelf(ctx context.Context, client *clientv3.Client) erro
 				continue // another node
 			}
 		}
-		if _, err := client.MemberRemove(ctx, m.ID); err != nil {
+		if err := apply(ctx, client, step{remove: m.ID}); err != nil {
 			return fmt.Errorf("remove what this node was before: %w", err)
 		}
 	}

@@ -1,59 +1,60 @@
 package embedded
 
 import (
+	"slices"
 	"time"
 
 	"klatch/store"
 )
 
-// pairPatience is how long two voters wait for a third one. Two are worse than one: if either fails, no write succeeds.
-const pairPatience = 10 * time.Second
+const (
+	// pairPatience is how long two voters wait for a third one. Two are worse than one: if either fails, no write succeeds.
+	pairPatience = 10 * time.Second
+	// restartGrace is how long a member keeps its seat after a graceful stop. A restart within it moves no data. It is
+	// much shorter than store.replace-after, because a node that was stopped on purpose often never returns.
+	restartGrace = 15 * time.Second
+	// maxSpares limits the learners beyond store.voters. The leader sends every write to each of them.
+	maxSpares = 3
+)
 
-// step is one change of the members. The zero value changes nothing.
+// step is one change of the members. At most one field is set, and the zero value changes nothing.
 type step struct {
-	promote uint64 // a learner that becomes a voter
-	remove  uint64 // a member that must join anew
+	promote  uint64 // a learner that becomes a voter
+	remove   uint64 // a member that must join anew
+	transfer uint64 // a voter that becomes the leader
+	depart   uint64 // a member that records its departure and keeps its seat
 }
 
 // plan returns the next change that the leader must make. Each change leaves a store that works, so a leader may die after any of
 // them. even is how long the number of voters has been even.
 func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) step {
-	var voters, ready, gone, goneLearners []uint64
+	gone := func(p peer) bool { return isGone(p, want) }
+	voters, learners := ids(peers, isVoter), ids(peers, isLearner)
+	ready, goneVoters, goneLearners := ids(peers, isLearner, isSuccessor), ids(peers, isVoter, gone), ids(peers, isLearner, gone)
+	absentLearners := ids(peers, isLearner, not(isUp))
 	patience := pairPatience
-	for _, p := range peers {
-		switch away := p.Away >= want.ReplaceAfter && p.Away > 0; {
-		case p.Learner && away:
-			goneLearners = append(goneLearners, p.ID)
-		case p.Learner && p.InStep:
-			ready = append(ready, p.ID)
-		case p.Learner && p.Away == 0: // it will soon be the third voter
-			patience = joinPatience
-		case !p.Learner:
-			voters = append(voters, p.ID)
-			if away {
-				gone = append(gone, p.ID)
-			}
-		}
+	if len(ids(peers, isLearner, stays)) > len(ready) { // one will soon be the third voter
+		patience = joinPatience
 	}
+	// While a voter leaves, the voters do not shrink: the one that is removed might be its successor.
+	settled := len(ids(peers, isVoter, isUp, not(stays))) == 0
 	switch odd := len(voters)%2 == 1; {
+	case len(learners) >= maxLearners && len(absentLearners) > 0:
+		return step{remove: absentLearners[0]}
 	case !odd && len(ready) > 0 && len(voters) < want.Voters: // the second half of the steps below
 		return step{promote: ready[0]}
-	case len(gone) > 0 && (!odd || len(ready) > 0 || len(gone) > 1):
-		return step{remove: gone[0]}
-	case len(voters) > want.Voters: // the setting was lowered
+	case len(goneVoters) > 0 && (!odd || len(ready) > 0 || len(goneVoters) > 1):
+		return step{remove: goneVoters[0]}
+	case settled && len(voters) > want.Voters: // the setting was lowered
 		return step{remove: leastNeeded(peers, leader)}
 	case len(ready) > 1 && len(voters)+2 <= want.Voters:
 		return step{promote: ready[0]}
-	case len(goneLearners) > 0 && len(peers) > want.Voters:
+	case len(goneLearners) > 0 && (len(peers) > want.Voters || find(peers, goneLearners[0]).Departed):
 		return step{remove: goneLearners[0]}
-	case len(ready) > 0 && len(peers) > want.Voters && len(gone) == 0: // a lost voter came back before this one could replace it
+	case len(ready) > 0 && len(ids(peers, stays)) > seats(want): // a lost member came back after another one had joined
 		return step{remove: ready[0]}
-	case len(voters) == 2 && even > patience:
-		for _, id := range voters {
-			if id != leader {
-				return step{remove: id}
-			}
-		}
+	case settled && len(voters) == 2 && even > patience:
+		return step{remove: leastNeeded(peers, leader)}
 	}
 	return step{}
 }
@@ -69,13 +70,129 @@ func leastNeeded(peers []peer, leader uint64) uint64 {
 	return least.ID
 }
 
+// seats returns how many nodes hold the data: the voters, and spare learners that can replace them at once.
+func seats(want *store.Peering) int { return want.Voters + min(want.Voters, maxSpares) }
+
 // vacant reports whether the store needs one more member.
 func vacant(peers []peer, want *store.Peering) bool {
-	there := 0
+	if len(ids(peers, isLearner)) >= maxLearners {
+		return false
+	}
+	seated := ids(peers, func(p peer) bool { return !isGone(p, want) })
+	staying := ids(peers, func(p peer) bool { return !p.Leaving && !isMissing(p) })
+	return len(seated) < seats(want) || len(staying) < want.Voters
+}
+
+// departure is what a stopping member knows when it chooses its next step.
+type departure struct {
+	peers   []peer
+	self    uint64
+	leader  uint64 // 0: none responds
+	voters  int    // the setting store.voters
+	joining bool   // a node that stays and may hold data has no up-to-date replica yet
+	begun   bool   // this member has changed the members, so it gives up its seat
+	overdue bool   // it no longer waits for successors that it can do without
+}
+
+// obstacle is the reason why a stopping member has no step to take.
+type obstacle int
+
+const (
+	noObstacle  obstacle = iota
+	noSurvivor           // no node that may hold data stays: the whole cluster stops
+	noQuorum             // too few voters respond
+	noLeader             // an election is in progress
+	noSuccessor          // the nodes that stay have too few replicas yet
+)
+
+// next returns the next step of a stopping member. It may exit after the step that departs or removes it. The caller
+// holds the lock on the members, which serializes concurrent departures.
+//
+// etcd cannot demote a voter, and a removed member must copy all data again. So the only absent voter keeps its seat,
+// as in a rolling restart. Any other voter promotes successors, transfers the leadership and removes itself.
+func (d departure) next() (step, obstacle) {
+	self := find(d.peers, d.self)
+	others := slices.DeleteFunc(slices.Clone(d.peers), func(p peer) bool { return p.ID == d.self })
+	voters, up := len(ids(d.peers, isVoter)), len(ids(others, isVoter, isUp))
+	heirs, spares := ids(others, isVoter, isSuccessor), ids(others, isLearner, isSuccessor)
+	switch {
+	case len(heirs)+len(spares) == 0 && !d.joining:
+		return step{}, noSurvivor
+	case d.leader == 0 && !hasQuorum(d.peers):
+		return step{}, noQuorum
+	case d.leader == 0:
+		return step{}, noLeader
+	case self.ID == 0: // repeat the removal, which also makes it durable
+		return step{remove: d.self}, noObstacle
+	case self.Learner:
+		return step{depart: d.self}, noObstacle
+	}
+	removable := func(p peer) bool { return p.ID != d.leader }
+	departed, absent := ids(others, isVoter, isDeparted, removable), ids(others, isVoter, not(isUp), removable)
+	keepsSeat := !d.begun && voters%2 == 1 && up > voters/2 && len(heirs) > 0 && len(departed) == 0
+	seated := len(ids(others, isVoter, func(p peer) bool { return !p.Leaving && !p.Departed }))
+	target := min(d.voters, seated+len(spares))
+	target -= 1 - target%2 // an even number tolerates no more failures than the odd one below it
+	last := step{remove: d.self}
+	switch {
+	case keepsSeat:
+		last = step{depart: d.self}
+	case d.joining && (len(heirs)+len(spares) == 0 || !d.overdue && len(heirs)+len(spares) < d.voters):
+		return step{}, noSuccessor
+	case len(departed) > 0:
+		return step{remove: departed[0]}, noObstacle
+	case len(spares) > 0 && (seated < target || len(heirs) == 0):
+		return step{promote: spares[0]}, noObstacle
+	case up <= (voters-1)/2 && len(absent) > 0: // the remaining voters would have no quorum
+		return step{remove: absent[0]}, noObstacle
+	case !isUp(find(d.peers, d.leader)) && d.leader != d.self: // it is about to exit
+		return step{}, noLeader
+	}
+	if d.leader == d.self {
+		return step{transfer: heirs[0]}, noObstacle
+	}
+	return last, noObstacle
+}
+
+// hasQuorum reports whether a majority of the voters is up.
+func hasQuorum(peers []peer) bool { return len(ids(peers, isVoter, isUp)) > len(ids(peers, isVoter))/2 }
+
+func isVoter(p peer) bool    { return !p.Learner }
+func isLearner(p peer) bool  { return p.Learner }
+func isDeparted(p peer) bool { return p.Departed }
+
+// isUp reports whether a member responds and counts toward the quorum. A departed one may exit at any moment.
+func isUp(p peer) bool { return p.Away == 0 && !p.Departed }
+
+// stays reports whether a member is up and has not begun to stop.
+func stays(p peer) bool { return isUp(p) && !p.Leaving }
+
+// isSuccessor reports whether a member can take over a vote or the leadership.
+func isSuccessor(p peer) bool { return stays(p) && p.InStep }
+
+// isGone reports whether a member has been away for so long that another node takes its seat.
+func isGone(p peer, want *store.Peering) bool {
+	return p.Away > 0 && (p.Away >= want.ReplaceAfter || p.Departed && p.Away >= restartGrace)
+}
+
+func not(condition func(peer) bool) func(peer) bool {
+	return func(p peer) bool { return !condition(p) }
+}
+
+// ids returns the IDs of those peers that meet all conditions.
+func ids(peers []peer, conditions ...func(peer) bool) (found []uint64) {
 	for _, p := range peers {
-		if p.Away == 0 || p.Away < want.ReplaceAfter {
-			there++
+		if !slices.ContainsFunc(conditions, func(meets func(peer) bool) bool { return !meets(p) }) {
+			found = append(found, p.ID)
 		}
 	}
-	return there < want.Voters
+	return found
+}
+
+// find returns the peer with this ID, or the zero peer.
+func find(peers []peer, id uint64) peer {
+	if i := slices.IndexFunc(peers, func(p peer) bool { return p.ID == id }); i >= 0 {
+		return peers[i]
+	}
+	return peer{}
 }

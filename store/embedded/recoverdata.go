@@ -48,8 +48,10 @@ func recoverData(ctx context.Context, from, to string, logger *zap.Logger) error
 	if err != nil {
 		return err
 	}
-	self := found.member(id)
-	if self == nil {
+	name, address, known := readRemoved(from)
+	if self := found.member(id); self != nil {
+		name, address = self.Name, addressOf(*self)
+	} else if !known {
 		return errors.New("this node was removed from the store, so its data is old: recover another node")
 	}
 	if err := os.RemoveAll(to); err != nil { // what is left of a recovery that was broken off
@@ -57,7 +59,7 @@ func recoverData(ctx context.Context, from, to string, logger *zap.Logger) error
 	}
 	return snapshot.NewV3(logger).Restore(snapshot.RestoreConfig{
 		SnapshotPath: recordsFile(from), SkipHashCheck: true, OutputDataDir: to,
-		Name: self.Name, PeerURLs: self.PeerURLs, InitialCluster: self.Name + "=" + self.PeerURLs[0], InitialClusterToken: fmt.Sprint(rand.Uint64()),
+		Name: name, PeerURLs: []string{peerURL(address)}, InitialCluster: name + "=" + peerURL(address), InitialClusterToken: fmt.Sprint(rand.Uint64()),
 		RevisionBump: (1 + rand.Uint64N(maxRecoverySteps)) * remote.RecoveryStep, MarkCompacted: true,
 	})
 }

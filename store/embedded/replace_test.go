@@ -17,6 +17,8 @@ import (
 	"klatch/store"
 )
 
+const allFour = "The data is on n1, n2, n3 and n4; any one of them may fail."
+
 // start opens nodes with these names, and waits until the first one describes the store with this text.
 func (c *testCluster) start(text string, names ...string) []*testNode {
 	c.t.Helper()
@@ -83,30 +85,26 @@ func TestACopyOfTheDataIsNoSecondVoter(t *testing.T) {
 	}
 }
 
-func TestAClientTakesThePlaceOfALostVoter(t *testing.T) {
+func TestASpareTakesThePlaceOfALostVoter(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	c.replaceAfter = 3 * time.Second
-	nodes := c.start(allThree, "n1", "n2", "n3", "n4")
-	lost, client := nodes[1], nodes[3]
-	client.awaitText(allThree)
-	client.put("a", "1")
-	if _, err := os.Stat(client.dir + "/etcd"); !os.IsNotExist(err) {
-		t.Errorf("the client has data on its disk: %v", err)
-	}
+	nodes := c.start(allThree, "n1", "n2", "n3")
+	lost, spare := nodes[1], c.start(allFour, "n4")[0]
+	spare.put("a", "1")
 
 	lost.close()
 	nodes[0].awaitText("n2 does not answer")
-	for _, n := range []*testNode{nodes[0], nodes[2], client} {
+	for _, n := range []*testNode{nodes[0], nodes[2], spare} {
 		n.awaitText("The data is on n1, n3 and n4; any one of them may fail.")
 		n.want("a", "1")
 	}
 
-	// The old voter comes back with its old data, and becomes a client.
-	client.put("a", "2")
+	// The old voter comes back with its old data, and becomes a spare.
+	spare.put("a", "2")
 	lost.open()
-	lost.awaitText("The data is on n1, n3 and n4; any one of them may fail.")
+	lost.awaitText(allFour)
 	lost.want("a", "2")
 }
 
@@ -203,8 +201,7 @@ func TestAForgottenVoterGivesItsPlaceAtOnce(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
-	nodes := c.start(allThree, "n1", "n2", "n3", "n4")
-	nodes[3].awaitText(allThree)
+	nodes := append(c.start(allThree, "n1", "n2", "n3"), c.start(allFour, "n4")...)
 	nodes[1].close()
 	forgetter := nodes[3].Conn.(store.Peered)
 	if forgotten, err := forgetter.Forget(t.Context(), "n1"); forgotten || err != nil {

@@ -44,7 +44,7 @@ func spared(peers []peer, self uint64, answers map[string]state, all bool) bool 
 		if p.ID == self {
 			continue
 		}
-		if answers[p.Address].Member == p.ID {
+		if answer := answers[p.Address]; answer.Member == p.ID && !answer.Leaving {
 			others++
 		} else {
 			away++

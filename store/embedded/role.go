@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 
@@ -30,8 +31,9 @@ const (
 // store can be used.
 func (s *Store) run(ctx context.Context, m *member, there func()) {
 	defer s.Disconnect()
+	s.recallPeers()
 	for ctx.Err() == nil {
-		if m == nil && s.listener != nil && hasMember(s.dir) && !s.room.memberOff() { // a command must not touch the data of the node
+		if m == nil && s.listener != nil && hasSeat(s.dir) && !s.room.memberOff() { // a command must not touch the data of the node
 			m = s.resume(ctx)
 		} else if m == nil {
 			m = s.beClient(ctx, there)
@@ -60,7 +62,7 @@ func (s *Store) resume(ctx context.Context) *member {
 			return nil
 		}
 	}
-	if ctx.Err() != nil || !hasMember(s.dir) {
+	if ctx.Err() != nil || !hasSeat(s.dir) {
 		return nil
 	}
 	m, err := s.startMember(s.peering.Node+"="+peerURL(s.peering.Address), "", embed.ClusterStateFlagExisting)
@@ -83,6 +85,7 @@ func (s *Store) dropMember(reason string) error {
 	s.logger.Warn("this node moves its old data away and joins the store anew: "+reason, zap.String("old_data", dir+".old"))
 	s.revision.Store(0)
 	s.saved.Store(0)
+	s.served.Store(0)
 	return os.Rename(dir, dir+".old")
 }
 
@@ -105,18 +108,28 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 	defer m.close()
 	var moved map[uint64]string
 	var newer string // says which node has a newer store
+	var removed bool
+	began := time.Now()
 	if m.await(ctx, func() {
 		s.reportWaiting()
 		newer = s.findNewer(s.network.States(ctx, s.Others(m.peers(nil))))
-		if moved = s.moved(ctx, m); len(moved) > 0 || newer != "" {
+		_, newest := s.Find(ctx)
+		removed = m.removedFrom(newest)
+		if !newest.Leads() && time.Since(began) > electionPatience {
+			self := uint64(m.etcd.Server.MemberID())
+			s.reportNoQuorum(names(m.peers(nil), func(p peer) bool { return !p.Learner && p.ID != self }))
+		}
+		if moved = s.moved(ctx, m); len(moved) > 0 || newer != "" || removed {
 			cancel()
 		}
 	}) == nil {
 		s.revision.Store(m.revision(s.revision.Load()))
+		s.served.Store(uint64(m.etcd.Server.MemberID()))
 		s.member.Store(m)
 		defer s.member.Store(nil)
 		s.Attach(m.client, m.etcd.Server.LeaderChangedNotify)
 		defer s.Use(nil, nil)
+		s.peering.Problems.Set(health.NoQuorum, "")
 		s.Disconnect()
 		there()
 		var upkeep sync.WaitGroup
@@ -134,16 +147,17 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 	}
 	select {
 	case <-stopped:
-		return func() error {
-			return s.dropMember("the other nodes have removed it from the store, because another one has its place, or because fewer nodes hold the data now")
-		}
+		removed = true
 	default:
-		return func() error {
-			if len(moved) == 0 {
-				return nil
-			}
-			return m.do(func() error { return readdress(s.dir, moved, m.etcd.GetLogger()) })
+	}
+	if removed {
+		return s.markRemoved
+	}
+	return func() error {
+		if len(moved) == 0 {
+			return nil
 		}
+		return m.do(func() error { return readdress(s.dir, moved, m.etcd.GetLogger()) })
 	}
 }
 
@@ -159,18 +173,14 @@ func (s *Store) lead(ctx context.Context, m *member) (newer string) {
 		if newer != "" || s.room.lost.Load() {
 			return newer
 		}
-		s.learn(peers)
 		if len(addresses(peers, isVoter))%2 == 1 {
 			odd = time.Now()
 		}
-		if s.state().Leads() {
-			next := plan(peers, uint64(m.etcd.Server.MemberID()), s.peering, time.Since(odd))
-			if next != (step{}) {
-				if err := m.do(func() error { return m.change(ctx, next) }); err == nil {
-					continue
-				} else if ctx.Err() == nil {
-					s.logger.Warn("cannot change the members of the store", zap.Error(err))
-				}
+		if s.plan(peers, odd) != (step{}) {
+			if err := s.change(ctx, m, heard, odd); err == nil {
+				continue
+			} else if ctx.Err() == nil && !s.stopping.Load() {
+				s.logger.Warn("cannot change the members of the store", zap.Error(err))
 			}
 		}
 		_ = clock.Sleep(ctx, lookInterval)
@@ -192,36 +202,55 @@ func (s *Store) look(ctx context.Context, m *member, heard map[uint64]time.Time)
 	answers[s.peering.Address] = s.state()
 	s.Notice(answers)
 	s.announce(ctx, m, answers)
-	applied, now := m.etcd.Server.AppliedIndex(), time.Now()
+	applied, now, known := m.etcd.Server.AppliedIndex(), time.Now(), s.KnownPeers()
+	departures, _ := readDepartures(ctx, m.client, clientv3.WithSerializable()) // fails only if the member stops
+	if revision := departures[self]; revision != 0 && s.leaving.Load() == nil {
+		_ = revokeDeparture(ctx, m.client, self, revision) // the next call tries again
+	}
 	for i := range peers {
 		p := &peers[i]
-		answer, ok := answers[p.Address]
+		p.Leaving, p.Departed = find(known, p.ID).Leaving, departures[p.ID] != 0
 		switch {
 		case p.ID == self:
-			p.InStep = true
-		case ok && answer.Member == p.ID:
+			p.InStep, p.Leaving = true, s.leaving.Load() != nil
+			p.Departed = p.Departed && p.Leaving
+		case update(p, answers, applied):
 			heard[p.ID] = now
-			p.InStep = answer.Applied+nearLog >= applied
 		default:
 			if heard[p.ID].IsZero() {
-				if heard[p.ID] = now; p.Learner {
+				if heard[p.ID] = now; p.Learner && !p.Departed {
 					heard[p.ID] = now.Add(joinPatience)
 				}
 			}
 			p.Away = max(now.Sub(heard[p.ID]), 1)
 		}
 	}
+	if ctx.Err() == nil && newer == "" { // else the responses are incomplete
+		_, led := remote.Best(answers)
+		s.Learn(peers)
+		s.report(peers, led)
+	}
 	return peers, newer
 }
 
-// change makes one change of the members. It may be repeated.
-func (m *member) change(ctx context.Context, next step) error {
+// plan returns the next change if this node is the leader. odd is when the number of voters was last odd.
+func (s *Store) plan(peers []peer, odd time.Time) step {
+	if own := s.state(); own.Leads() {
+		return plan(peers, own.Member, s.peering, time.Since(odd))
+	}
+	return step{}
+}
+
+// change makes the next change of the members. It plans under the lock, because the previous holder may have changed
+// them, or departed.
+func (s *Store) change(ctx context.Context, m *member, heard map[uint64]time.Time, odd time.Time) error {
 	return exclusively(ctx, m.client, func(ctx context.Context) error {
-		if next.remove != 0 {
-			_, err := m.client.MemberRemove(ctx, next.remove)
-			return err
+		peers, _ := s.look(ctx, m, heard)
+		next := s.plan(peers, odd)
+		err := m.do(func() error { return apply(ctx, m.client, next) })
+		if err == nil {
+			s.logStep(peers, next)
 		}
-		_, err := m.client.MemberPromote(ctx, next.promote)
 		return err
 	})
 }
@@ -264,7 +293,7 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 		if s.Remote() == nil && time.Since(began) > remote.FindTimeout {
 			s.reportWaiting()
 		}
-		_ = clock.Sleep(ctx, lookInterval)
+		_ = clock.Sleep(ctx, s.FindInterval())
 	}
 	return nil
 }
@@ -273,16 +302,26 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 func (s *Store) find(ctx context.Context) (voters []string, wanted bool) {
 	voters, newest := s.Find(ctx)
 	if newest.Member == 0 {
+		peers := slices.Clone(s.KnownPeers())
+		for i := range peers {
+			peers[i].Away += lookInterval
+		}
+		s.SetPeers(peers)
+		s.report(peers, false)
 		return nil, false
 	}
-	s.learn(newest.Peers)
-	eligible := s.listener != nil && s.peering.Voters > 0
-	return voters, eligible && newest.Leads() && (newest.Vacant || slices.ContainsFunc(newest.Peers, s.wasSelf))
+	s.Learn(newest.Peers)
+	s.report(newest.Peers, newest.Leads())
+	return voters, s.eligible() && newest.Leads() && (newest.Vacant || slices.ContainsFunc(newest.Peers, s.wasSelf))
 }
 
-// learn takes what this node has found out about the members.
-func (s *Store) learn(peers []peer) {
-	s.Learn(peers)
+// report tells operators which members are missing. led is whether a leader has responded.
+func (s *Store) report(peers []peer, led bool) {
+	var lost []string
+	if !led {
+		lost = lostQuorum(peers)
+	}
+	s.reportNoQuorum(lost)
 	s.peering.Problems.Set(health.MemberAway, missing(peers))
 }
 

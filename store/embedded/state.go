@@ -14,10 +14,15 @@ type (
 // state returns what this node reports to other nodes.
 func (s *Store) state() state {
 	now := state{Node: s.peering.Node, Address: s.peering.Address, Revision: s.revision.Load(), Saved: s.saved.Load(), Peers: s.KnownPeers()}
+	now.Eligible, now.Leaving, now.Stopping = s.eligible(), s.leaving.Load() != nil, s.stopping.Load()
+	if now.Leaving && s.peering.Gossiped != nil {
+		now.Gossiped = s.peering.Gossiped()
+	}
 	if m := s.member.Load(); m != nil && !s.room.memberOff() {
 		server := m.etcd.Server
 		now.Member, now.Leader, now.Applied = uint64(server.MemberID()), server.Lead(), server.AppliedIndex()
 		now.Revision, now.Saved = m.revision(now.Revision), now.Member
+		now.Cluster = uint64(server.Cluster().ID())
 		now.Peers = m.peers(now.Peers)
 		now.Used, now.NoDisk = s.room.used.Load(), s.room.noDisk.Load()
 		now.Vacant = now.Leads() && vacant(now.Peers, s.peering)
@@ -37,4 +42,22 @@ func addresses(peers []peer, condition func(peer) bool) []string {
 	return found
 }
 
-func isVoter(p peer) bool { return !p.Learner }
+// eligible reports whether this node may take a seat in the store.
+func (s *Store) eligible() bool {
+	return s.peering.Listener != nil && s.peering.Voters > 0 && !s.room.memberOff() && s.leaving.Load() == nil
+}
+
+// update completes p from the state of its node, and reports whether the member has responded. applied is the log index
+// that an up-to-date member has.
+func update(p *peer, states map[string]state, applied uint64) bool {
+	own, responds := states[p.Address]
+	if responds {
+		p.Leaving = own.Leaving
+	}
+	serves := own.Member == p.ID
+	p.InStep = serves && own.Applied+nearLog >= applied
+	if serves && !own.Leaving { // it has returned, and is about to delete its record
+		p.Departed = false
+	}
+	return serves
+}

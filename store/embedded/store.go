@@ -30,9 +30,12 @@ type Store struct {
 	network  *remote.Network
 	member   atomic.Pointer[member] // nil while this node has none that is in step
 	room     room
-	saved    atomic.Uint64 // the id of the member that has written the data of this node; 0: it has none
-	revision atomic.Int64  // of the data of this node while its member does not serve; 0: it has none
-	alone    bool          // no other node has the same store since the start; only the goroutine of run uses it
+	saved    atomic.Uint64             // the id of the member that has written the data of this node; 0: it has none
+	revision atomic.Int64              // of the data of this node while its member does not serve; 0: it has none
+	alone    bool                      // no other node has the same store since the start; only the goroutine of run uses it
+	served   atomic.Uint64             // the id of the member that has served since Open and has not been removed; 0: none
+	leaving  atomic.Pointer[time.Time] // when BeginLeave was called; nil: it was not
+	stopping atomic.Bool               // Leave was called
 	stop     context.CancelFunc
 	running  sync.WaitGroup
 }
@@ -53,7 +56,7 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 	if !hasMember(dir) && !isMarked(dir) && len(p.Seeds) == 0 {
 		return nil, fmt.Errorf("%w: %s has no cluster: found one with klatch init %[2]s, or join one with --join", store.ErrInvalid, dir)
 	}
-	if p.Voters == 0 && (hasMember(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
+	if p.Voters == 0 && (hasSeat(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
 		return nil, fmt.Errorf("%w: store.voters is 0, but %s belongs to a node that holds data: use 1, 3 or 5, "+
 			"or an empty directory", store.ErrInvalid, dir)
 	}

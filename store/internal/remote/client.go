@@ -58,6 +58,8 @@ type Client struct {
 	remote  *clientv3.Client       // nil while disconnected
 	noted   []string               // the addresses in the file NotesName
 	unsaved bool                   // the last attempt to write that file failed
+
+	handover bool // Find has returned only voters that are leaving
 }
 
 // NewClient returns a client that is not connected yet. Close its Store and its Network after use.
@@ -70,7 +72,7 @@ func NewClient(dir string, peering *store.Peering, opts store.OpenOptions) *Clie
 }
 
 // Find looks for the members. It returns the addresses of the voters that reply, and the most up-to-date state, whose
-// Member is 0 if no member replies.
+// Member is 0 if no member replies. It omits voters that are leaving, unless all are.
 func (c *Client) Find(ctx context.Context) (voters []string, newest State) {
 	states := c.Network.States(ctx, c.Others(c.KnownPeers()))
 	if _, led := Best(states); !led {
@@ -87,13 +89,29 @@ func (c *Client) Find(ctx context.Context) (voters []string, newest State) {
 	}
 	c.Notice(states)
 	newest, _ = Best(states)
+	var leaving []string
 	for _, p := range newest.Peers {
-		if !p.Learner && states[p.Address].Member == p.ID {
+		switch state := states[p.Address]; {
+		case p.Learner || state.Member != p.ID:
+		case state.Leaving:
+			leaving = append(leaving, p.Address)
+		default:
 			voters = append(voters, p.Address)
 		}
 	}
+	if c.handover = len(voters) == 0 && len(leaving) > 0; c.handover {
+		voters = leaving
+	}
 	slices.Sort(voters)
 	return voters, newest
+}
+
+// FindInterval returns the time until the next call of Find. It is short while all voters in use are leaving.
+func (c *Client) FindInterval() time.Duration {
+	if c.handover {
+		return followInterval / 10
+	}
+	return followInterval
 }
 
 // candidates returns the addresses of nodes that may know the members. The seeds are not enough: after a blue/green

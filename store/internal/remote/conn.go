@@ -3,6 +3,7 @@ package remote
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -73,7 +74,7 @@ func OpenClient(ctx context.Context, dir string, opts store.OpenOptions) (store.
 // follow keeps the client connected to the current voters until ctx ends. It calls found whenever it is connected.
 func (c *conn) follow(ctx context.Context, found func()) {
 	defer c.Disconnect()
-	for began := time.Now(); ctx.Err() == nil; _ = clock.Sleep(ctx, followInterval) {
+	for began := time.Now(); ctx.Err() == nil; _ = clock.Sleep(ctx, c.FindInterval()) {
 		voters, newest := c.Find(ctx)
 		if newest.Member != 0 {
 			c.Learn(newest.Peers)
@@ -111,7 +112,10 @@ func (c *conn) Describe(context.Context) string {
 // Forget implements store.Peered. A client cannot change the members.
 func (c *conn) Forget(_ context.Context, node string) (bool, error) {
 	if slices.ContainsFunc(c.KnownPeers(), func(p Peer) bool { return p.Name == node }) {
-		return false, fmt.Errorf("%s holds data, and this node is a client: run klatch forget %[1]s on a server", node)
+		return false, &store.RefusedError{
+			Reason: fmt.Sprintf("this node is a client, and %s holds data: run klatch forget %[1]s on a server", node),
+			Cause:  errors.ErrUnsupported,
+		}
 	}
 	return false, nil
 }

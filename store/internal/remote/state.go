@@ -22,6 +22,14 @@ type State struct {
 	Revision int64
 	// Saved is the id of the member that has written the data of this node. Only a copy of its directory has the same one.
 	Saved uint64
+
+	Cluster  uint64 // etcd's ID of the store that Member belongs to
+	Eligible bool   // the node may hold data, and is not leaving
+	Leaving  bool   // the node has begun a graceful stop
+	Stopping bool   // it has finished its requests, and only hands over its part of the store
+	// Gossiped has the addresses of the live nodes, once the node is leaving. Members that stop together then know the
+	// same possible successors, even those that gossip has not announced to all of them yet.
+	Gossiped []string `json:",omitempty"`
 }
 
 // Peer is a member of the store.
@@ -32,6 +40,9 @@ type Peer struct {
 	Learner bool
 	Away    time.Duration // since its last answer; 0: it answers
 	InStep  bool          // it has nearly all that the asking member has
+
+	Leaving  bool // it had begun a graceful stop at its last response
+	Departed bool // it has recorded its graceful stop in the store, and has not returned
 }
 
 // Leads reports whether the node is the leader of the store.

@@ -44,7 +44,8 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # After SIGTERM a node serves for drain-grace, until balancers have noticed. It then has 10 s for its requests, and 5 s to leave.
+      # After SIGTERM a node serves for drain-grace, until balancers have noticed. It then has 10 s for its requests, 5 s to leave,
+      # and 30 s to hand over the store.
       terminationGracePeriodSeconds: 60
       topologySpreadConstraints:
         - maxSkew: 1

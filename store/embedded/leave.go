@@ -1,0 +1,307 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/clock"
+	"klatch/store"
+	"klatch/store/internal/remote"
+)
+
+const (
+	// handoverInterval is how often a stopping member looks at the others while it waits.
+	handoverInterval = 50 * time.Millisecond
+	// signalSkew is how far apart the signals may be that stop all nodes together. A stopping member changes nothing
+	// during this time, so that a full stop keeps all voters even without a drain-grace.
+	signalSkew = 300 * time.Millisecond
+	// successorTimeout is how long a voter waits for more successors once the data is safe on one.
+	successorTimeout = 5 * time.Second
+	// absenceTimeout is how long a stopping member waits for members that do not respond.
+	absenceTimeout = 3 * time.Second
+)
+
+var _ store.Leaver = (*Store)(nil)
+
+// BeginLeave implements store.Leaver.
+func (s *Store) BeginLeave() { s.leaving.CompareAndSwap(nil, new(time.Now())) }
+
+// Leave implements store.Leaver. The rules are in departure.next.
+func (s *Store) Leave(ctx context.Context) error {
+	s.BeginLeave()
+	s.stopping.Store(true)
+	h := handover{Store: s, began: time.Now(), nodes: map[string]bool{}}
+	h.self, h.voters, h.peers = s.served.Load(), s.peering.Voters, s.KnownPeers()
+	if h.self == 0 { // no other member counts on this node
+		return nil
+	}
+	return h.run(ctx)
+}
+
+// handover is the state of one call of Leave.
+type handover struct {
+	*Store
+	departure
+	began  time.Time
+	nodes  map[string]bool  // by address, all nodes that were asked; true: it has finished its requests
+	states map[string]state // the latest responses, by address
+	failed error            // of the last step
+}
+
+func (h *handover) run(ctx context.Context) error {
+	var blocked obstacle
+	for since := h.began; ctx.Err() == nil; {
+		if h.served.Load() != h.self { // the other members have removed this one
+			return h.finish(ctx, step{remove: h.self})
+		}
+		h.observe(ctx, nil)
+		if ctx.Err() != nil {
+			break
+		}
+		_, now := h.next()
+		if now != blocked {
+			if blocked, since = now, time.Now(); blocked == noSuccessor {
+				h.logger.Info("waiting for the nodes that stay to copy the data")
+			}
+		}
+		learner, late := find(h.peers, h.self).Learner, time.Since(since) > absenceTimeout
+		switch {
+		case len(h.states) > 1 && time.Since(*h.leaving.Load()) < signalSkew:
+		case blocked == noSurvivor && !h.othersDrain():
+			if unknown := h.unaccounted(ctx); len(unknown) == 0 {
+				h.logFullStop()
+				return nil
+			} else if late {
+				return h.atRisk(silent(unknown) + ", and may still be running")
+			}
+		case blocked == noQuorum && late && !learner:
+			return h.atRisk("the store has no quorum")
+		case learner && blocked != noSurvivor && time.Since(h.began) > absenceTimeout:
+			return nil // it has no vote; without the record it is replaced like a crashed member
+		case blocked == noObstacle:
+			var taken step
+			if taken, h.failed = h.step(ctx); taken.depart == h.self || taken.remove == h.self {
+				return h.finish(ctx, taken)
+			} else if taken != (step{}) {
+				continue
+			}
+		}
+		_ = clock.Sleep(ctx, handoverInterval)
+	}
+	return h.timedOut(blocked)
+}
+
+// observe refreshes the departure from the states of the other nodes. listed are the members as the store has them
+// now. If it is nil, observe takes them from the most up-to-date state.
+func (h *handover) observe(ctx context.Context, listed []peer) {
+	states := h.poll(ctx, listed)
+	if ctx.Err() != nil {
+		return // the responses are incomplete
+	}
+	newest, led := remote.Best(states)
+	if listed == nil {
+		if listed = slices.Clone(newest.Peers); newest.Member == 0 {
+			listed = slices.Clone(h.peers)
+		}
+	}
+	h.leader, h.joining = 0, false
+	if led {
+		h.leader = newest.Member
+	}
+	for i := range listed {
+		p := &listed[i]
+		p.Leaving = p.Leaving || find(h.peers, p.ID).Leaving
+		if p.Away = 0; !update(p, states, newest.Applied) {
+			p.Away = 1
+		}
+	}
+	for _, other := range states {
+		h.joining = h.joining || other.Eligible && !isSuccessor(find(listed, other.Member))
+	}
+	// If a successor refuses its promotion or the leadership, the next attempt takes another one.
+	rand.Shuffle(len(listed), func(i, j int) { listed[i], listed[j] = listed[j], listed[i] })
+	h.peers, h.states, h.overdue = listed, states, time.Since(h.began) > successorTimeout
+}
+
+// poll returns the states of all nodes that are known to this node or to those that respond.
+func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
+	own, members := h.state(), slices.Concat(h.peers, listed)
+	states, asked := map[string]state{own.Address: own}, map[string]bool{own.Address: true}
+	for range 2 { // the second round asks the nodes that only others know
+		known := slices.Concat(h.Others(members), slices.Collect(maps.Keys(h.nodes)))
+		for _, other := range states {
+			known = slices.Concat(known, h.Others(other.Peers), other.Gossiped)
+		}
+		var expected, exiting []string // the address of a node that has exited may drop packets
+		for _, address := range known {
+			p := peer{}
+			if i := slices.IndexFunc(members, func(p peer) bool { return p.Address == address }); i >= 0 {
+				p = members[i]
+			}
+			switch {
+			case asked[address]:
+			case p.Departed || p.ID == 0 && h.nodes[address]:
+				exiting = append(exiting, address)
+			default:
+				expected = append(expected, address)
+			}
+			asked[address] = true
+		}
+		maps.Copy(states, h.network.States(ctx, expected))
+		maps.Copy(states, h.network.StatesWithin(ctx, remote.StateTimeout/5, exiting))
+	}
+	for address := range asked {
+		other, responds := states[address]
+		h.nodes[address] = other.Stopping || !responds && h.nodes[address]
+	}
+	return states
+}
+
+// step takes the lock, decides again on what is true then, and makes one change. It works through the leader, because
+// the member of this node cannot confirm its own removal. It returns the zero step if it has changed nothing.
+func (h *handover) step(ctx context.Context) (taken step, err error) {
+	leader := h.leader
+	client, err := h.network.Connect([]string{cmp.Or(find(h.peers, leader).Address, h.peering.Address)}, zap.NewNop())
+	if err != nil {
+		return step{}, err
+	}
+	defer client.Close()
+	err = exclusively(ctx, client, func(ctx context.Context) error {
+		reading, cancel := context.WithTimeout(ctx, changeTimeout)
+		defer cancel()
+		members, err := client.MemberList(reading)
+		if err != nil {
+			return err
+		}
+		departures, err := readDepartures(reading, client)
+		if err != nil {
+			return err
+		}
+		var listed []peer
+		for _, m := range members.Members {
+			listed = append(listed, peer{
+				ID: m.ID, Name: m.Name, Address: strings.TrimPrefix(m.PeerURLs[0], peerURL("")),
+				Learner: m.IsLearner, Departed: departures[m.ID] != 0,
+			})
+		}
+		if h.observe(ctx, listed); ctx.Err() != nil || h.leader != leader {
+			return ctx.Err()
+		}
+		next, _ := h.next()
+		h.begun = h.begun || next.promote != 0 || next.remove != 0
+		if err := apply(ctx, client, next); err != nil {
+			return err
+		}
+		taken = next
+		h.logStep(h.peers, next)
+		return nil
+	})
+	return taken, err
+}
+
+// finish ends a handover after its last step.
+func (h *handover) finish(ctx context.Context, last step) error {
+	if last.remove == 0 {
+		return nil
+	}
+	if m := h.member.Load(); m != nil { // etcd would accept requests for another second, and never respond to them
+		_ = m.do(func() error { m.etcd.Server.HardStop(); return nil }) // a failed member has stopped already
+	}
+	h.logger.Info("this node has handed over its part of the store, and its disk is no longer needed")
+	// A client that knows only members that leave learns the new ones from this node, at its next poll.
+	_ = clock.Sleep(ctx, max(lookInterval+signalSkew-time.Since(*h.leaving.Load()), signalSkew))
+	return nil
+}
+
+// othersDrain reports whether another node still serves requests before it stops. It needs the quorum until then.
+func (h *handover) othersDrain() bool {
+	for _, other := range h.states {
+		if other.Leaving && !other.Stopping {
+			return true
+		}
+	}
+	return false
+}
+
+// unaccounted returns the names of the members that may be running, hung or partitioned, and would have no quorum
+// without this one. Only an announcement or a refused connection proves that a member has stopped.
+func (h *handover) unaccounted(ctx context.Context) []string {
+	if find(h.peers, h.self).Learner {
+		return nil
+	}
+	unknown := slices.DeleteFunc(slices.Clone(h.peers), func(p peer) bool {
+		if _, responds := h.states[p.Address]; responds || p.Leaving || p.Departed {
+			return true
+		}
+		conn, err := (&net.Dialer{Timeout: remote.StateTimeout}).DialContext(ctx, "tcp", p.Address)
+		if err == nil {
+			conn.Close()
+		}
+		return errors.Is(err, syscall.ECONNREFUSED)
+	})
+	if len(ids(unknown, isVoter)) > len(ids(h.peers, isVoter))/2 {
+		return nil
+	}
+	return names(unknown, func(peer) bool { return true })
+}
+
+func (h *handover) logFullStop() {
+	voters := names(h.peers, isVoter)
+	needs := "the disk of " + list(voters)
+	if len(voters) > 1 {
+		needs = fmt.Sprintf("the disks of at least %d of %s", len(voters)/2+1, list(voters))
+	}
+	h.logger.Warn("no other node that may hold data is known to stay up: the restart of the cluster needs "+needs,
+		zap.String("dir", h.dir))
+}
+
+// timedOut returns the result of a handover that did not finish.
+func (h *handover) timedOut(blocked obstacle) error {
+	switch {
+	case blocked == noSurvivor:
+		h.logFullStop()
+	case find(h.peers, h.self).Learner:
+	case len(ids(h.peers, isVoter, stays)) > len(ids(h.peers, isVoter))/2:
+		h.logger.Warn("the handover did not finish, but the other voters have a quorum. If this node will not return, "+
+			"run klatch forget "+h.peering.Node, zap.Error(h.failed))
+	case blocked == noSuccessor:
+		return h.atRisk("the nodes that stay have not copied the data in time")
+	case h.failed != nil:
+		return h.atRisk(h.failed.Error())
+	default:
+		return h.atRisk("the store has no leader")
+	}
+	return nil
+}
+
+func (h *handover) atRisk(reason string) error {
+	return fmt.Errorf("the handover of the store did not finish: %s. The quorum and the latest writes may depend on %s: "+
+		"keep it, and start this node again. Writes need %d of the voters %s. If too many of them are lost for good, "+
+		"stop all nodes and run klatch store recover %[2]s",
+		reason, h.dir, len(ids(h.peers, isVoter))/2+1, list(names(h.peers, isVoter)))
+}
+
+// logStep logs a change that was made to these members.
+func (s *Store) logStep(peers []peer, taken step) {
+	for text, id := range map[string]uint64{
+		"promoted a learner to a voter":                          taken.promote,
+		"removed a member from the store":                        taken.remove,
+		"transferred the leadership":                             taken.transfer,
+		"recorded a departure; the other voters keep the quorum": taken.depart,
+	} {
+		if p := find(peers, id); p.ID != 0 {
+			s.logger.Info(text, zap.String("member", cmp.Or(p.Name, p.Address)))
+		}
+	}
+}
