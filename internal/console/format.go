@@ -100,5 +100,9 @@ func sentence(text string) string {
 	if text == "" {
 		return ""
 	}
-	return strings.ToUpper(text[:1]) + strings.TrimSuffix(text[1:], ".") + "."
+	text = strings.TrimSuffix(text, ".") + "."
+	if first, _, _ := strings.Cut(text[:len(text)-1], " "); strings.ContainsAny(first, "0123456789-_./") {
+		return text // the name of a node, a setting or a file
+	}
+	return strings.ToUpper(text[:1]) + text[1:]
 }

@@ -83,7 +83,7 @@ func (c *Console) drain(ctx context.Context, query url.Values) (string, error) {
 func (c *Console) askForget(query url.Values) (question, error) {
 	n, err := c.member(query)
 	if err == nil && n.Alive {
-		err = fmt.Errorf("%s is alive: drain it", n.Name)
+		err = fmt.Errorf("node %s is alive: drain it", n.Name)
 	}
 	return question{
 		Title: "Forget " + n.Name + "?",

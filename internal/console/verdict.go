@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"klatch/internal/health"
 	"klatch/proto"
 )
 
@@ -61,6 +62,10 @@ func judge(nodes []node) verdict {
 			note(p.Name, n.Name, p.Text)
 		}
 	}
+	// The loss of the quorum comes first: the vanished nodes and the failing store are only its cause and its effect.
+	if i := slices.IndexFunc(troubles, func(t trouble) bool { return t.Name == health.NoQuorum.Name }); i > 0 {
+		troubles = slices.Concat(troubles[i:i+1], troubles[:i], troubles[i+1:])
+	}
 	v := verdict{Well: len(troubles) == 0, Sentence: "All is well.", Troubles: troubles}
 	switch {
 	case !v.Well:
@@ -89,7 +94,7 @@ func (t trouble) headline(nodes int) string {
 		return who + map[bool]string{true: " does", false: " do"}[len(t.Nodes) == 1] + " not report."
 	}
 	what, _, _ := strings.Cut(t.Text, ": ")
-	if len(t.Nodes) == nodes {
+	if len(t.Nodes) == nodes || t.Name == health.NoQuorum.Name {
 		return sentence(what)
 	}
 	return who + ": " + what + "."

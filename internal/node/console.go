@@ -55,7 +55,7 @@ func (n *Node) setLogLevel(text string) error {
 		return err
 	}
 	if n.config.LogLevels == nil {
-		return fmt.Errorf("%s runs inside of a Go program, which has the log", n.config.Name)
+		return fmt.Errorf("node %s runs inside of a Go program, which has the log", n.config.Name)
 	}
 	n.config.LogLevels.SetLevel(level)
 	return nil

@@ -65,6 +65,8 @@ func (alone) Forget(_ context.Context, name string) error {
 		return cluster.ErrAlive
 	case "n9":
 		return cluster.ErrUnreachable
+	case "n8":
+		return &store.RefusedError{Reason: "the store has no quorum"}
 	case "typo":
 		return cluster.ErrNotMissed
 	default:
@@ -422,6 +424,7 @@ func TestBadRequestsAreRefusedAndChangeNothing(t *testing.T) {
 		{400, "bad-request", "POST", "/v1/cluster/forget", `{}`, ""},
 		{409, "node-alive", "POST", "/v1/cluster/forget", `{"name":"n1"}`, ""},
 		{404, "node-not-missed", "POST", "/v1/cluster/forget", `{"name":"typo"}`, ""},
+		{409, "removal-refused", "POST", "/v1/cluster/forget", `{"name":"n8"}`, ""},
 		{503, "not-forgotten", "POST", "/v1/cluster/forget", `{"name":"n9"}`, ""},
 		{400, "bad-request", "POST", "/v1/keyring/install", `{"secret":"c2hvcnQ="}`, ""},
 		{400, "bad-request", "POST", "/v1/keyring/use", `{"key":"c2hvcnQ="}`, ""},

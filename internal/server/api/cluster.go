@@ -7,6 +7,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/server/problem"
+	"klatch/store"
 )
 
 // memberBody is a member as the API shows it.
@@ -83,6 +84,7 @@ func (a *API) forgetMember(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	err := a.Membership.Forget(r.Context(), body.Name)
+	refused, permanent := errors.AsType[*store.RefusedError](err)
 	switch {
 	case errors.Is(err, cluster.ErrAlive):
 		problem.Problem{
@@ -93,6 +95,11 @@ func (a *API) forgetMember(w http.ResponseWriter, r *http.Request) {
 		problem.Problem{
 			Name: "node-not-missed", Status: http.StatusNotFound, Title: "There is no such node to forget",
 			Detail: fmt.Sprintf("%.40q is not among the nodes that have vanished. GET /v1/cluster and klatch members list them.", body.Name),
+		}.Write(w)
+	case permanent: // a retry cannot help
+		problem.Problem{
+			Name: "removal-refused", Status: http.StatusConflict, Title: "The node remains a member of the store",
+			Detail: "It cannot be removed, because " + refused.Reason + ".",
 		}.Write(w)
 	case err != nil:
 		problem.Problem{
