@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,7 +24,7 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 		if _, vacant := s.find(ctx); !vacant {
 			return nil // another node was faster
 		}
-		if hasMember(s.dir) {
+		if _, _, removed := readRemoved(memberDir(s.dir)); removed {
 			if err := s.dropMember("the store has removed its member"); err != nil {
 				return err
 			}
@@ -50,14 +51,43 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 		if joined, err = s.startMember(strings.Join(names, ","), "", embed.ClusterStateFlagExisting); err != nil {
 			return err
 		}
-		return joined.await(ctx, func() {})
+		// The next node that joins may get the members from this one. A long copy must not block departures, though.
+		ctx, cancel = context.WithTimeout(ctx, changeTimeout/2)
+		defer cancel()
+		_ = joined.await(ctx, func() {}) // catchUp goes on
+		return nil
 	})
+	if err == nil && joined != nil {
+		err = s.catchUp(ctx, joined)
+	}
 	if err != nil && joined != nil {
 		joined.close()
 		s.listener.Unserve()
 		return nil, err
 	}
 	return joined, err
+}
+
+// catchUp waits until a new member has the data. Meanwhile this node uses the voters, and follows them as they change.
+func (s *Store) catchUp(ctx context.Context, m *member) error {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, s.FindInterval()+lookInterval/2)
+		err := m.await(attempt, func() {})
+		cancel()
+		if err == nil || errors.Is(err, errMemberFailed) || ctx.Err() != nil {
+			return err
+		}
+		voters, newest := s.Find(ctx)
+		if m.removedFrom(newest) {
+			return errors.New("the store has removed the new member before it had the data")
+		}
+		if len(voters) > 0 {
+			s.Learn(newest.Peers)
+			if err := s.Connect(voters); err != nil {
+				return err
+			}
+		}
+	}
 }
 
 // removeOldSelf removes the member that this node was before it lost its directory.
