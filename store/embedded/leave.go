@@ -42,9 +42,9 @@ func (s *Store) Leave(ctx context.Context) error {
 	s.BeginLeave()
 	s.stopping.Store(true)
 	h := handover{Store: s, began: time.Now(), nodes: map[string]bool{}}
-	h.self, h.voters, h.peers = s.served.Load(), s.peering.Voters, s.KnownPeers()
-	if h.self == 0 { // no other member counts on this node
-		return nil
+	h.voters, h.peers = s.peering.Voters, s.KnownPeers()
+	if err := h.awaitStart(ctx); err != nil || h.self == 0 {
+		return err
 	}
 	return h.run(ctx)
 }
@@ -57,6 +57,28 @@ type handover struct {
 	nodes  map[string]bool  // by address, all nodes that were asked; true: it has finished its requests
 	states map[string]state // the latest responses, by address
 	failed error            // of the last step
+}
+
+// awaitStart sets h.self to the member of this node. If the member is still starting and the others have no quorum
+// without it, awaitStart waits for it. It leaves h.self 0 if there is nothing to hand over.
+func (h *handover) awaitStart(ctx context.Context) error {
+	for h.self = h.served.Load(); h.self == 0 && hasSeat(h.dir); h.self = h.served.Load() {
+		if h.observe(ctx, nil); h.served.Load() != 0 {
+			continue
+		}
+		switch late := time.Since(h.began) > absenceTimeout || ctx.Err() != nil; {
+		case h.leader != 0 && hasQuorum(h.peers):
+			return nil
+		case len(h.states) == 1 || late && !h.joining && len(ids(h.peers, stays)) == 0:
+			h.logger.Warn("this node stops before it has reached a quorum: the restart of the cluster may need its disk",
+				zap.String("dir", h.dir))
+			return nil
+		case late:
+			return h.atRisk("the store has had no quorum since the start of this node")
+		}
+		_ = clock.Sleep(ctx, handoverInterval)
+	}
+	return nil
 }
 
 func (h *handover) run(ctx context.Context) error {
@@ -287,9 +309,8 @@ func (h *handover) timedOut(blocked obstacle) error {
 
 func (h *handover) atRisk(reason string) error {
 	return fmt.Errorf("the handover of the store did not finish: %s. The quorum and the latest writes may depend on %s: "+
-		"keep it, and start this node again. Writes need %d of the voters %s. If too many of them are lost for good, "+
-		"stop all nodes and run klatch store recover %[2]s",
-		reason, h.dir, len(ids(h.peers, isVoter))/2+1, list(names(h.peers, isVoter)))
+		"keep it, and start this node again, and any other voter that is down. If most voters are lost for good, "+
+		"stop all nodes and run klatch store recover %[2]s", reason, h.dir)
 }
 
 // logStep logs a change that was made to these members.

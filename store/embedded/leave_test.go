@@ -201,3 +201,16 @@ func TestLeaveFailsIfTheOnlySuccessorHangs(t *testing.T) {
 		t.Errorf("Leave() = %v, want an error that names %s", err, voter.dir)
 	}
 }
+
+func TestLeaveFailsBeforeAVoterHasReachedAQuorum(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
+	stopGracefully(nodes...)
+	nodes[1].dir = t.TempDir()
+	nodes[1].open()
+	nodes[0].open()
+	if err := nodes[0].tryLeave(time.Minute); err == nil || !strings.Contains(err.Error(), nodes[0].dir) {
+		t.Errorf("Leave() = %v, want an error that names %s", err, nodes[0].dir)
+	}
+}
