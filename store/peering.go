@@ -46,8 +46,6 @@ type Peered interface {
 	// Forget removes a node that will not come back from those that have the data. It reports false if there is none of this name that
 	// is away.
 	Forget(ctx context.Context, node string) (bool, error)
-	// Led reports whether this node knows the leader of the store, and whether another node says that it is the leader.
-	Led(ctx context.Context) (here, elsewhere bool)
 	// Voters returns the names of the nodes that vote on writes, as this node saw them last. It does not block.
 	Voters() []string
 	// Measure returns false if this node only uses the data of other nodes.

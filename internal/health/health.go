@@ -40,7 +40,6 @@ var (
 	NetworkFile   = Kind{"network-file", false}    // the file of the store is on a network file system
 
 	StoreWaiting     = Kind{"store-waiting", true}      // the nodes hold the data, and this one waits for the others
-	StoreBehind      = Kind{"store-behind", true}       // the nodes hold the data, and others use it while this one cannot
 	MemberAway       = Kind{"member-away", false}       // the nodes hold the data, and too few of them have it now
 	NoQuorum         = Kind{"no-quorum", false}         // the nodes hold the data, and too few voters respond for any write
 	StoreUnconfirmed = Kind{"store-unconfirmed", false} // no other node has confirmed that the data of this node is the newest
@@ -48,13 +47,16 @@ var (
 	StoreRolledBack = Kind{"store-rolled-back", false} // the store has lost acknowledged writes a short time ago
 	StandbyMissing  = Kind{"standby-missing", false}   // no synchronous standby of the store confirms writes
 
+	StoreDegraded = Kind{"store-degraded", true} // the store fails or is slow for this node, and works for a ready peer
+	DiskSlow      = Kind{"disk-slow", false}     // the disk with this node's part of the store hangs or is very slow
+
 	StoreRestoring = Kind{"store-restoring", true} // a backup or another store is being copied into the store
 	StoreMoved     = Kind{"store-moved", true}     // the records of the store are in another one now
 	StoreKey       = Kind{"store-key", true}       // records are encrypted with a key that this node does not have
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreBehind, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
+var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
 
 // Problem is a problem that a node has now.
 type Problem struct {
@@ -80,27 +82,37 @@ func (p *Problems) Set(kind Kind, text string) {
 	if p == nil || text == "" && !p.Has(kind) {
 		return
 	}
+	// The list changes before the log says so, so an operator who reads the line finds the same in /readyz. The lock is
+	// free by then, because a log on a hung disk blocks.
+	switch before, had := p.update(kind, text); {
+	case !had && text != "" && kind.NotReady:
+		p.logger.Error("not ready: "+text, zap.String("problem", kind.Name))
+	case !had && text != "":
+		p.logger.Warn(text, zap.String("problem", kind.Name))
+	case had && text == "":
+		p.logger.Info("a problem is over", zap.String("problem", kind.Name), zap.Duration("lasted", time.Since(before.Since)))
+	}
+}
+
+// update changes the list, and returns the previous problem of this kind.
+func (p *Problems) update(kind Kind, text string) (before Problem, had bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	next := slices.Clone(p.Now())
 	i := slices.IndexFunc(next, func(known Problem) bool { return known.Kind == kind })
-	// The list changes before the log says so. Then an operator who reads the line finds the same in /readyz.
+	if i >= 0 {
+		before = next[i]
+	}
 	switch {
 	case i < 0 && text != "":
-		p.now.Store(new(append(next, Problem{Kind: kind, Text: text, Since: time.Now()})))
-		if kind.NotReady {
-			p.logger.Error("not ready: "+text, zap.String("problem", kind.Name))
-		} else {
-			p.logger.Warn(text, zap.String("problem", kind.Name))
-		}
+		next = append(next, Problem{Kind: kind, Text: text, Since: time.Now()})
 	case i >= 0 && text != "":
 		next[i].Text = text
-		p.now.Store(&next)
 	case i >= 0:
-		lasted := time.Since(next[i].Since)
-		p.now.Store(new(slices.Delete(next, i, i+1)))
-		p.logger.Info("a problem is over", zap.String("problem", kind.Name), zap.Duration("lasted", lasted))
+		next = slices.Delete(next, i, i+1)
 	}
+	p.now.Store(&next)
+	return before, i >= 0
 }
 
 // Now returns the problems that the node has now. The oldest is first. The caller must not change the slice.

@@ -78,6 +78,7 @@ type engineOptions struct {
 	logger    *zap.Logger
 	problems  *health.Problems // nil: the node keeps no list
 	console   console.Responder
+	report    func() ([]byte, error) // serves storeReportMethod; nil: the node does not compare itself with its peers
 	tail      *logtail.Ring
 	refuse    func(error) // ends the node, because it must not be in this cluster; nil: the node goes on
 }
@@ -292,6 +293,9 @@ func (e *engine) answer(ctx context.Context, from string, method string, body []
 	case <-e.answering:
 	case <-ctx.Done():
 		return nil, ctx.Err()
+	}
+	if method == storeReportMethod && e.opts.report != nil {
+		return e.opts.report()
 	}
 	if reply, handled, err := e.keys.Answer(ctx, method, body); handled {
 		return reply, err

@@ -170,6 +170,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 		problems:  n.problems,
 		refuse:    n.refuse,
 		console:   n.responder(),
+		report:    n.storeReport,
 		tail:      n.tail,
 		logger:    n.logger,
 	}); err != nil {
@@ -198,6 +199,7 @@ func (n *Node) becomeReady() {
 	n.serving.Go(func() { n.disk.watch(ctx, &n.config, n.problems) })
 	n.serving.Go(func() { n.watchStore(ctx) })
 	n.serving.Go(func() { n.watchCluster(ctx) })
+	n.serving.Go(func() { n.observed.Compare(ctx, storePeers{n.cluster}) })
 	n.serving.Go(func() {
 		for _, done := range []<-chan struct{}{n.cluster.Searched(), n.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(), n.storeWatch.agreed} {
 			select {
@@ -210,6 +212,7 @@ func (n *Node) becomeReady() {
 				return
 			}
 		}
+		n.checkCluster()
 		if n.state.CompareAndSwap(uint32(proto.Joining), uint32(proto.Ready)) {
 			n.cluster.SetState(proto.Ready)
 			if s := proto.NodeState(n.state.Load()); s != proto.Ready { // the node has begun to drain

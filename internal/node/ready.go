@@ -9,7 +9,6 @@ import (
 	"klatch/internal/clock"
 	"klatch/internal/health"
 	"klatch/proto"
-	"klatch/store"
 )
 
 // maxClockError is how much the clock of a node may differ from the median of all clocks. If the difference is larger, the node
@@ -17,17 +16,12 @@ import (
 const maxClockError = time.Second
 
 // Ready implements api.Node. A node that has joined is ready unless it has a problem that other nodes do not have. The state is
-// then the name of this problem.
+// then the name of this problem. Ready takes no lock and does no I/O, so /readyz responds whatever else hangs.
 func (n *Node) Ready() (ready bool, state string) {
 	s := proto.NodeState(n.state.Load())
 	if s == proto.Draining {
 		return false, s.String()
 	}
-	n.checkName()
-	n.checkClock()
-	n.checkAddress()
-	n.checkIsolation()
-	n.checkPeers()
 	for _, problem := range n.problems.Now() {
 		if problem.Kind.NotReady {
 			return false, problem.Kind.Name
@@ -36,12 +30,22 @@ func (n *Node) Ready() (ready bool, state string) {
 	return s == proto.Ready, s.String()
 }
 
-// watchCluster looks for problems with the other nodes each second, so that the log and the metrics show them even if no load balancer
-// asks for /readyz.
+// clusterInterval is how often a node runs checkCluster.
+const clusterInterval = 250 * time.Millisecond
+
+// watchCluster runs checkCluster until ctx ends.
 func (n *Node) watchCluster(ctx context.Context) {
-	for clock.Sleep(ctx, time.Second) == nil {
-		n.Ready()
+	for clock.Sleep(ctx, clusterInterval) == nil {
+		n.checkCluster()
 	}
+}
+
+// checkCluster updates the problems that concern the other nodes.
+func (n *Node) checkCluster() {
+	n.checkName()
+	n.checkClock()
+	n.checkAddress()
+	n.checkIsolation()
 }
 
 // checkName looks for another live node that has the same name and started earlier than this node.
@@ -75,17 +79,4 @@ func (n *Node) checkAddress() {
 			n.cluster.Address(), strings.Join(names, ", "))
 	}
 	n.problems.Set(health.Unreachable, text)
-}
-
-// checkPeers asks, while the store fails, whether other nodes can use it. If this machine was cut off, requests fail here after its return,
-// until its part of the store is in step. If no node can use the store, all stay ready, because they still read from memory.
-func (n *Node) checkPeers() {
-	text := ""
-	if peered, ok := n.store.(store.Peered); ok && (n.problems.Has(health.StoreDown) || n.problems.Has(health.StoreReadOnly)) {
-		here, elsewhere := peered.Led(context.Background())
-		if elsewhere && (!here || n.problems.Has(health.StoreBehind)) {
-			text = "this node cannot use the store yet, but others can: wait until its part of the store is in step with theirs; if that takes minutes, look whether it reaches the others"
-		}
-	}
-	n.problems.Set(health.StoreBehind, text)
 }

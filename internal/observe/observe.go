@@ -2,6 +2,7 @@
 // requests from waiting for a store that does not.
 //
 // It judges the store by the operations of the node, and by small records that it writes and reads back at intervals.
+// [Store.Compare] finds out whether the store works worse for this node than for its peers.
 package observe
 
 import (
@@ -54,6 +55,7 @@ type Store struct {
 	reads  *gate
 	writes *gate
 	probed atomic.Uint64 // number of keys that the probes have used
+	trial  trial
 
 	reporting sync.Mutex // held while the problems change
 	stop      context.CancelFunc
@@ -72,8 +74,8 @@ func New(opts Options) *Store {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	s := &Store{opts: opts, stop: stop}
-	s.reads = newGate(readIdle, s.probe(s.probeRead), opts.Now, s.report)
-	s.writes = newGate(writeIdle, s.probe(s.probeWrite), opts.Now, s.report)
+	s.reads = newGate(readIdle, s.probe(false, s.probeRead), opts.Now, s.report)
+	s.writes = newGate(writeIdle, s.probe(true, s.probeWrite), opts.Now, s.report)
 	s.watching.Go(func() { s.reads.watch(ctx) })
 	s.watching.Go(func() { s.writes.watch(ctx) })
 	return s
@@ -217,18 +219,24 @@ func (s *Store) note(ctx context.Context, span tracing.Span, g *gate, began time
 		span.Fail(err)
 	}
 	span.End()
+	failed := o == outcomeUnavailable || o == outcomeAmbiguous
+	s.trial.count(g == s.writes, failed)
 	if !began.IsZero() {
-		s.times[v].Observe(s.opts.Now().Sub(began))
+		now := s.opts.Now()
+		s.times[v].Observe(now.Sub(began))
+		// A caller that gave up says nothing about the store, and only a write that was applied proves that writes work.
+		s.trial.observe(g == s.writes && o == outcomeOK, began, now, failed && ctx.Err() == nil)
 		g.leave(ctx, began, o, err)
 	}
 }
 
 // probe returns a function that probes several keys at the same time. The function returns nil as soon as the store has answered
 // for one of them, and otherwise one of the errors.
-func (s *Store) probe(one func(context.Context, proto.Key) error) func(context.Context) error {
+func (s *Store) probe(write bool, one func(context.Context, proto.Key) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
+		began := s.opts.Now()
 		results := make(chan error, probeWidth)
 		for range probeWidth {
 			key := s.opts.Probe
@@ -237,7 +245,9 @@ func (s *Store) probe(one func(context.Context, proto.Key) error) func(context.C
 		}
 		var err error
 		for range probeWidth {
-			if err = <-results; err == nil {
+			err = <-results
+			s.trial.observe(write, began, s.opts.Now(), err != nil)
+			if err == nil {
 				return nil
 			}
 		}
@@ -255,7 +265,11 @@ func (s *Store) probeRead(ctx context.Context, key proto.Key) error {
 
 // probeWrite writes a small record and reads it back.
 func (s *Store) probeWrite(ctx context.Context, key proto.Key) error {
-	cas, err := s.opts.Store.Put(ctx, key, proto.NodeRecord{}.Encode(), store.PutOptions{TTL: probeTTL})
+	return s.writeAndRead(ctx, key, proto.NodeRecord{}.Encode())
+}
+
+func (s *Store) writeAndRead(ctx context.Context, key proto.Key, value []byte) error {
+	cas, err := s.opts.Store.Put(ctx, key, value, store.PutOptions{TTL: probeTTL})
 	if err != nil {
 		return err
 	}

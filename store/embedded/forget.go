@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"klatch/store"
 	"klatch/store/internal/remote"
@@ -39,17 +38,4 @@ func (s *Store) Forget(ctx context.Context, node string) (bool, error) {
 		return true, nil
 	}
 	return false, nil
-}
-
-// ledTimeout is short, because load balancers wait for the answer.
-const ledTimeout = 500 * time.Millisecond
-
-// Led implements store.Peered.
-func (s *Store) Led(ctx context.Context) (here, elsewhere bool) {
-	ctx, cancel := context.WithTimeout(ctx, ledTimeout)
-	defer cancel()
-	for _, answer := range s.network.States(ctx, s.Others(s.KnownPeers())) {
-		elsewhere = elsewhere || answer.Leads()
-	}
-	return s.state().Leader != 0, elsewhere
 }

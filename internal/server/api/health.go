@@ -10,8 +10,8 @@ func (a *API) healthz(w http.ResponseWriter, _ *http.Request) {
 	a.writeJSON(w, http.StatusOK, map[string]any{"node": a.Node.Name(), "status": "ok"})
 }
 
-// readyz tells load balancers whether to send requests to this node. If the store fails, the node stays ready. The store fails
-// for all nodes at the same time, so otherwise the load balancer would have no node left.
+// readyz tells load balancers whether to send requests to this node. It only reads what other goroutines have
+// found out, so it never blocks.
 func (a *API) readyz(w http.ResponseWriter, _ *http.Request) {
 	ready, state := a.Node.Ready()
 	status := http.StatusOK

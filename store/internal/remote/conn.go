@@ -19,12 +19,8 @@ import (
 	"klatch/store"
 )
 
-const (
-	// followInterval is how often a client checks which nodes are the voters.
-	followInterval = time.Second
-	// ledTimeout is short, because load balancers wait for the response.
-	ledTimeout = 500 * time.Millisecond
-)
+// followInterval is how often a client checks which nodes are the voters.
+const followInterval = time.Second
 
 // conn is the store of a node that never holds data.
 type conn struct {
@@ -118,12 +114,6 @@ func (c *conn) Forget(_ context.Context, node string) (bool, error) {
 		}
 	}
 	return false, nil
-}
-
-// Led implements store.Peered.
-func (c *conn) Led(ctx context.Context) (here, elsewhere bool) {
-	_, elsewhere = Best(c.Network.StatesWithin(ctx, ledTimeout, c.Others(c.KnownPeers())))
-	return false, elsewhere
 }
 
 // Measure implements store.Peered.
