@@ -69,7 +69,7 @@ lint: ## run gofmt, go vet and staticcheck, and check that the injected bugs sti
 	@git rev-parse --git-dir >/dev/null
 	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
 	$(GO) vet ./...
-	$(GO) vet -tags clockoffset,nogossip ./internal/node
+	$(GO) vet -tags clockoffset,nogossip,smalllimits ./internal/node ./store/embedded
 	$(GO) vet -tags e2e,gossipcost,balancers ./test/...
 	$(GO) run $(STATICCHECK) -tags e2e ./...
 	cd test/couchbase && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./...
@@ -156,6 +156,16 @@ redis-suites: build ## run the test suites of Redis and its client libraries aga
 redis-diff: build ## send random commands to klatch and to Redis, and compare the replies (COMMANDS=1000000, SEED)
 	$(call need,redis-server)
 	$(E2E) -timeout 120m -run '^TestKlatchAnswersAsRedis$$' -v ./test/e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
+
+# Seeds mostly wait, so more of them run at once than there are CPUs. ONLY is a regular expression for action names.
+.PHONY: lifecycle
+lifecycle: build ## let a random operator act on aged clusters under load (SEEDS=0-99 ACTIONS=15 ONLY=…; ARGS=-real-sizes)
+	$(call need,haproxy nft ip fsfreeze mkfs.ext4)
+	$(GO) build -tags smalllimits -o bin/klatch-smalllimits ./cmd/klatch
+	$(GO) build -o bin/lifecycle-application ./test/lifecycle/application
+	cd test/couchbase && $(GO) build -o ../../bin/ ./cmd/cbserver
+	$(GO) test -tags e2e -count=1 -parallel 6 -timeout 12h -v ./test/lifecycle \
+		-args -seeds $(or $(SEEDS),0-99) -actions $(or $(ACTIONS),15) -only '$(ONLY)' $(ARGS)
 
 # The release from which make chaos upgrades a cluster.
 OLD ?= $(shell git describe --tags --abbrev=0 2>/dev/null || echo HEAD~50)

@@ -10,6 +10,7 @@ all=${1:-}
 packages=(
 	gcc libc6-dev postgresql pgbouncer                                    # make test, make integration
 	haproxy nginx-light caddy prometheus chromium curl nftables iproute2  # make e2e, make balancers
+	e2fsprogs mount util-linux                                            # make lifecycle
 	redis-server php-cli php-redis ruby ruby-redis-rack ruby-webrick      # Redis applications
 	python3-django python3-django-redis python3-flask-session
 	dpkg-dev tcl python3-redis python3-asgiref python3-sqlparse python3-tz # make redis-suites

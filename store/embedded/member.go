@@ -57,7 +57,7 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	config.MaxRequestBytes = remote.MaxRequestBytes
 	config.MaxTxnOps += 2 * store.MaxChanges // the driver needs two operations for a change
 	// etcd keeps this many proposals in memory, even if they are large.
-	config.SnapshotCount, config.SnapshotCatchUpEntries = 1000, 200
+	config.SnapshotCount, config.SnapshotCatchUpEntries = snapshotEntries, snapshotEntries/5
 	config.PeerTLSInfo = certificates
 	config.MaxWalFiles, config.MaxSnapFiles = 2, 2
 	config.QuotaBackendBytes = quota

@@ -30,6 +30,8 @@ const (
 
 // Tests change these.
 var (
+	// snapshotEntries is the number of Raft log entries between two snapshots.
+	snapshotEntries uint64 = 1000
 	// upkeepInterval is how often a member looks at the size of its data.
 	upkeepInterval = 5 * time.Second
 	// minGrowth is how much the data must grow before old revisions are removed. Their removal reads all data.

@@ -1,0 +1,227 @@
+//go:build e2e && linux
+
+package lifecycle
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"klatch/internal/secret"
+)
+
+// operations are what an operator or an orchestrator does on purpose. They wait only for /readyz and for the exit of
+// a process, and so prove that no further care is needed.
+var operations = []action{
+	{name: "add a server", when: fewerServersThan(6), run: func(s *site) { s.add(1) }},
+	{name: "add two servers", when: fewerServersThan(5), run: func(s *site) { s.add(2) }},
+	{name: "stop a server and keep its disk", run: func(s *site) { s.retire(1, true) }},
+	{name: "stop a server and delete its disk", run: func(s *site) { s.retire(1, false) }},
+	{name: "stop two servers and delete their disks", run: func(s *site) { s.retire(2, false) }},
+	{
+		name: "start a server that was stopped long ago",
+		when: func(s *site) bool { return len(s.stopped()) > 0 && len(s.servers()) < 6 },
+		run:  func(s *site) { s.start(s.stopped()[0]) },
+	},
+	{name: "blue/green", run: (*site).blueGreen},
+	{name: "scale to one and back", run: (*site).scaleToOne},
+	{name: "rolling restart", run: func(s *site) { s.restartEach(false) }},
+	{name: "rolling restart at new addresses", run: func(s *site) { s.restartEach(true) }},
+	{name: "full stop", run: func(s *site) { s.restartAll(false) }},
+	{name: "full stop and new addresses", run: func(s *site) { s.restartAll(true) }},
+	{name: "backup and restore", stores: onCluster | onPostgres | onSQLite, run: (*site).backUpAndRestore},
+	{name: "rotate the cluster secret", run: (*site).rotateSecret},
+	{
+		name: "rotate the store key", stores: onCluster | onPostgres | onSQLite,
+		when: func(s *site) bool { return s.keyFile != "" }, run: (*site).rotateStoreKey,
+	},
+	{name: "deploy applications", run: func(s *site) { s.deployApplications(s.stop) }},
+	{name: "deploy applications and kill the old ones", run: func(s *site) { s.deployApplications(s.kill) }},
+	{name: "cron job revokes a user", stores: onPostgres | onSQLite | onCouchbase, run: (*site).revokeFromCronJob},
+}
+
+func fewerServersThan(n int) func(*site) bool {
+	return func(s *site) bool { return len(s.servers()) < n }
+}
+
+// add starts servers with empty disks, and waits until they are ready.
+func (s *site) add(count int) {
+	var added []*machine
+	for range count {
+		added = append(added, s.newMachine(false))
+	}
+	s.start(added...)
+	s.awaitReady(added...)
+}
+
+// stopAll stops machines gracefully: at the same moment, or one after the other. after is called for each that has
+// exited.
+func (s *site) stopAll(machines []*machine, after func(...*machine)) {
+	if pick(s, true, false) {
+		s.stop(machines...)
+		after(machines...)
+		return
+	}
+	pause := pick(s, 0, time.Second, 3*time.Second)
+	for _, m := range machines {
+		s.stop(m)
+		after(m)
+		s.sleep(pause)
+	}
+}
+
+func keepDisks(...*machine) {}
+
+// retire stops servers, lets the rest work for a while, and then adds new ones if fewer than three are left.
+func (s *site) retire(count int, keepDisk bool) {
+	after := s.discard
+	if keepDisk {
+		after = keepDisks
+	}
+	s.stopAll(shuffled(s, s.servers())[:count], after)
+	s.settle()
+	s.clients.verify()
+	if missing := 3 - len(s.servers()); missing > 0 {
+		s.add(missing)
+	}
+}
+
+// blueGreen replaces all servers by three new ones.
+func (s *site) blueGreen() {
+	old := shuffled(s, s.servers())
+	s.add(3)
+	s.stopAll(old, s.discard)
+}
+
+func (s *site) scaleToOne() { s.retire(len(s.servers())-1, false) }
+
+func (s *site) restartEach(newAddresses bool) {
+	for _, m := range shuffled(s, s.nodes()) {
+		s.stop(m)
+		if newAddresses {
+			s.readdress(m)
+		}
+		s.start(m)
+		s.awaitReady(m)
+	}
+}
+
+func (s *site) restartAll(newAddresses bool) {
+	all := s.nodes()
+	s.stopAll(shuffled(s, all), keepDisks)
+	if newAddresses {
+		for _, m := range all {
+			s.readdress(m)
+		}
+	}
+	s.start(shuffled(s, all)...)
+}
+
+// rollBack takes the store back in time. save preserves its state, and after some more writes, load returns to that
+// state. No node may serve the later state beyond the staleness bound.
+func (s *site) rollBack(save, load func()) {
+	var rollBackModel func()
+	s.clients.paused(func() {
+		save()
+		rollBackModel = s.clients.checkpoint()
+	})
+	s.sleep(3 * time.Second)
+	s.clients.paused(func() {
+		s.clients.verifyCaches()
+		load()
+		rollBackModel()
+		s.settle()
+		s.sleep(stalenessBound)
+		s.clients.verifyCaches()
+	})
+}
+
+func (s *site) backUpAndRestore() {
+	file := filepath.Join(s.dir, "klatch.backup")
+	m := pick(s, s.servers()...)
+	s.rollBack(
+		func() { s.klatch(m, "store", "backup", file) },
+		func() { s.klatch(m, append([]string{"store", "restore", "--replace", file}, s.storeFlags(m)...)...) },
+	)
+}
+
+// rotateSecret follows docs/operations.md, which says to repeat a step that is refused.
+func (s *site) rotateSecret() {
+	next, file := secret.New(), filepath.Join(s.dir, "new.secret")
+	s.write(file, next.Encode())
+	m := pick(s, s.servers()...)
+	for _, step := range [][]string{{"install", file}, {"use", next.Fingerprint()}, {"remove", s.secret.Fingerprint()}} {
+		s.repeatCommand(m, append([]string{"keyring"}, step...)...)
+	}
+	s.secret = next
+}
+
+func (s *site) repeatCommand(m *machine, args ...string) {
+	s.t.Helper()
+	s.logf("on %s: klatch %s", m, strings.Join(args[:2], " "))
+	s.await("klatch "+args[0]+" "+args[1], func() error {
+		_, err := s.try(m, "klatch", args...)
+		if err != nil {
+			s.sleep(time.Second)
+		}
+		return err
+	})
+}
+
+// rotateStoreKey follows docs/operations.md.
+func (s *site) rotateStoreKey() {
+	text, err := os.ReadFile(s.keyFile)
+	s.check(err)
+	old, next := strings.TrimSpace(string(text)), secret.New().Encode() // old may have several lines
+	step := func(keys ...string) {
+		offsets := s.logOffsets()
+		s.write(s.keyFile, keys...)
+		s.awaitLog(offsets, "the new contents of a changed file")
+	}
+	step(old, next)
+	step(next, old)
+	m := pick(s, s.servers()...)
+	s.repeatCommand(m, append([]string{"store", "encrypt"}, s.storeFlags(m)...)...)
+	step(next)
+}
+
+// deployApplications starts two Go applications that embed a node, and ends all applications but one.
+func (s *site) deployApplications(end func(...*machine)) {
+	added := []*machine{s.newMachine(true), s.newMachine(true)}
+	s.start(added...)
+	s.awaitReady(added...)
+	s.sleep(3 * time.Second)
+	old := without(s.applications(), added[1])
+	for _, m := range old {
+		if _, err := os.Stat(filepath.Join(m.data(), "etcd")); err == nil {
+			s.violation("the application %s holds data of the store", m)
+		}
+	}
+	end(old...)
+	s.discard(old...)
+}
+
+// revokeFromCronJob runs a short-lived program that opens the store, but no port, and logs a user out.
+func (s *site) revokeFromCronJob() {
+	m := pick(s, s.servers()...)
+	var id string
+	s.await("a login", func() (err error) {
+		id, err = logIn(m.process)
+		return err
+	})
+	for _, p := range s.processes() {
+		s.await("a read", func() error { return readSession(p, id) })
+	}
+	user, _, _ := strings.Cut(id, "/")
+	_, err := s.try(m, "lifecycle-application", slices.Concat([]string{"revoke", user}, s.storeFlags(m))...)
+	s.check(err)
+	s.sleep(stalenessBound)
+	for _, p := range s.processes() {
+		if err := readSession(p, id); !errors.Is(err, errNotFound) {
+			s.violation("read of a revoked session on %s = %v, want not found", p.name, err)
+		}
+	}
+}

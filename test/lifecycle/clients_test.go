@@ -1,0 +1,364 @@
+//go:build e2e && linux
+
+package lifecycle
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	random "math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// stalenessBound is how long after an acknowledged change a node may serve the old state (docs/guarantees.md).
+const stalenessBound = 3 * time.Second
+
+// clients use all APIs of a site and compare each response with a model. Writes go to ready nodes, as through a load
+// balancer. Reads go to every node, because a Go application does not ask its own node's /readyz.
+type clients struct {
+	site     *site
+	counters []*counter
+	churns   []*churn
+
+	active  sync.RWMutex // read-locked during each step of a client; the operator locks it to pause them
+	stop    context.CancelFunc
+	running sync.WaitGroup
+
+	acknowledged, failed, reads atomic.Int64
+}
+
+func startClients(s *site) *clients {
+	ctx, stop := context.WithCancel(s.t.Context())
+	c := &clients{site: s, stop: stop}
+	s.t.Cleanup(c.running.Wait)
+	repeat := func(interval time.Duration, step func()) {
+		c.running.Go(func() {
+			for {
+				select {
+				case <-ctx.Done():
+					return
+				case <-time.After(interval/2 + random.N(interval)):
+				}
+				if c.active.TryRLock() {
+					step()
+					c.active.RUnlock()
+				}
+			}
+		})
+	}
+	for _, api := range counterAPIs(s) {
+		k := &counter{clients: c, api: api}
+		c.counters = append(c.counters, k)
+		repeat(time.Second, k.increment)
+		repeat(700*time.Millisecond, func() { _ = k.read(c.anyNode(), false) }) // only the checks matter
+	}
+	for _, api := range churnAPIs {
+		k := &churn{clients: c, api: api}
+		c.churns = append(c.churns, k)
+		repeat(2*time.Second, k.create)
+		repeat(2*time.Second, k.remove)
+		repeat(500*time.Millisecond, k.read)
+	}
+	repeat(500*time.Millisecond, (&toggle{clients: c}).step)
+	return c
+}
+
+// anyNode returns a random running node, or nil.
+func (c *clients) anyNode() *process { return anyOf(c.site.processes()) }
+
+// readyNode returns a random ready node, or nil.
+func (c *clients) readyNode() *process {
+	return anyOf(slices.DeleteFunc(c.site.processes(), func(p *process) bool { return !p.ready.Load() }))
+}
+
+func anyOf[T any](list []T) (item T) {
+	if len(list) > 0 {
+		item = list[random.IntN(len(list))]
+	}
+	return item
+}
+
+// everyNode calls f for all running nodes concurrently.
+func (c *clients) everyNode(f func(*process)) {
+	var calls sync.WaitGroup
+	for _, p := range c.site.processes() {
+		calls.Go(func() { f(p) })
+	}
+	calls.Wait()
+}
+
+// count records the outcome of a write, and reports whether it was acknowledged.
+func (c *clients) count(err error) bool {
+	if err != nil {
+		c.failed.Add(1)
+	} else {
+		c.acknowledged.Add(1)
+	}
+	return err == nil
+}
+
+// verify reads each counter from the store, through a random node.
+func (c *clients) verify() {
+	c.site.t.Helper()
+	for _, k := range c.counters {
+		c.site.await("a read of "+k.api.name, func() error { return k.read(c.anyNode(), true) })
+	}
+}
+
+// finish stops the clients, and fails the test if one of the checks has never had anything to check.
+func (c *clients) finish() {
+	c.stop()
+	c.running.Wait()
+	c.verify()
+	for _, k := range c.counters {
+		if k.floor(time.Now()) == 0 {
+			c.site.t.Errorf("%s: no write was acknowledged", k.api.name)
+		}
+	}
+	for _, k := range c.churns {
+		if k.checked.Load() == 0 {
+			c.site.t.Errorf("%s: no deleted record was read after the staleness bound", k.api.name)
+		}
+	}
+	c.site.logf("writes: %d acknowledged, %d failed or ambiguous; reads checked: %d",
+		c.acknowledged.Load(), c.failed.Load(), c.reads.Load())
+}
+
+// paused calls f while no client has a request in flight. The nodes' probe writes continue.
+func (c *clients) paused(f func()) {
+	c.active.Lock()
+	defer c.active.Unlock()
+	f()
+}
+
+// checkpoint returns a function that takes the model back to its current state, for actions that take the store back.
+// Call both while the clients are paused.
+func (c *clients) checkpoint() (rollBack func()) {
+	var states []counterState
+	for _, k := range c.counters {
+		states = append(states, k.counterState)
+	}
+	return func() {
+		for i, k := range c.counters {
+			k.counterState = states[i]
+		}
+		for _, k := range c.churns {
+			k.live, k.deleted = nil, nil
+		}
+	}
+}
+
+// verifyCaches reads each counter through every node, from its cache if it has an entry.
+func (c *clients) verifyCaches() {
+	c.site.t.Helper()
+	for _, k := range c.counters {
+		for _, p := range c.site.processes() {
+			c.site.await("a read of "+k.api.name, func() error { return k.read(p, false) })
+		}
+	}
+}
+
+// counter is a record that one client increments. Increments commute, so a request that a node executes long after its
+// client gave up cannot legitimately lower the value.
+type counter struct {
+	clients *clients
+	api     counterAPI
+
+	mu sync.Mutex // guards counterState
+	counterState
+}
+
+type counterState struct {
+	attempts int    // upper bound of the value
+	history  []ack  // acknowledged values, ascending
+	retry    string // idempotency key of the last increment, until it is acknowledged
+}
+
+type ack struct {
+	value int
+	at    time.Time
+	by    string
+}
+
+// floor returns the highest value that was acknowledged before t.
+func (k *counter) floor(t time.Time) int { return k.lastBefore(t).value }
+
+func (k *counter) lastBefore(t time.Time) ack {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, a := range slices.Backward(k.history) {
+		if a.at.Before(t) {
+			return a
+		}
+	}
+	return ack{}
+}
+
+func (k *counter) increment() {
+	p := k.clients.readyNode()
+	if p == nil {
+		return
+	}
+	floor := k.floor(time.Now())
+	k.mu.Lock()
+	if k.retry == "" || !k.api.idempotent {
+		k.attempts++
+		k.retry = rand.Text()
+	}
+	key, attempts := k.retry, k.attempts
+	k.mu.Unlock()
+
+	value, err := k.api.increment(p, key)
+	if errors.Is(err, errNotFound) {
+		k.clients.site.violation("%s is lost: %v", k.api.name, err)
+	}
+	if !k.clients.count(err) {
+		return
+	}
+	if value <= floor {
+		k.clients.site.violation("%s: lost write: increment on %s = %d, but %d was acknowledged before",
+			k.api.name, p.name, value, floor)
+	}
+	if value > attempts {
+		k.clients.site.violation("%s: write applied twice: increment on %s = %d after %d attempts",
+			k.api.name, p.name, value, attempts)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.history, k.retry = append(k.history, ack{value, time.Now(), p.name}), ""
+}
+
+// read checks the value that a node returns. It returns an error if the node returned none.
+func (k *counter) read(p *process, latest bool) error {
+	if p == nil {
+		return errors.New("no node runs")
+	}
+	visible := time.Now()
+	if !latest || !k.api.hasLatest {
+		visible = visible.Add(-stalenessBound)
+	}
+	value, err := k.api.read(p, latest)
+	if errors.Is(err, errNotFound) {
+		k.clients.site.violation("%s is lost: %v", k.api.name, err)
+	}
+	if err != nil {
+		return err
+	}
+	k.clients.reads.Add(1)
+	if want := k.lastBefore(visible); value < want.value {
+		k.clients.site.violation("%s: stale or lost: read on %s (latest: %v) = %d, but %s acknowledged %d %s ago",
+			k.api.name, p.name, latest, value, want.by, want.value, time.Since(want.at).Round(time.Millisecond))
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if value > k.attempts {
+		k.clients.site.violation("%s: read on %s = %d, want at most %d", k.api.name, p.name, value, k.attempts)
+	}
+	return nil
+}
+
+// churn creates records, has every node cache them, and deletes them some seconds later. So whenever a fault begins,
+// all nodes have cache entries of records that are deleted during the fault.
+type churn struct {
+	clients *clients
+	api     churnAPI
+	checked atomic.Int64
+
+	mu      sync.Mutex // guards the fields below
+	live    []string
+	deleted []deletion // the most recent ones
+}
+
+type deletion struct {
+	id string
+	at time.Time
+}
+
+const churnDepth = 5 // records that are kept alive, and deleted ones that are still read
+
+func (k *churn) create() {
+	k.mu.Lock()
+	full := len(k.live) > 2*churnDepth
+	k.mu.Unlock()
+	p := k.clients.readyNode()
+	if p == nil || full {
+		return
+	}
+	id, err := k.api.create(p)
+	if !k.clients.count(err) {
+		return
+	}
+	k.clients.everyNode(func(p *process) { _ = k.api.read(p, id) }) // a node that fails just has no cache entry
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.live = append(k.live, id)
+}
+
+func (k *churn) remove() {
+	p := k.clients.readyNode()
+	k.mu.Lock()
+	if p == nil || len(k.live) <= churnDepth {
+		k.mu.Unlock()
+		return
+	}
+	id := k.live[0]
+	k.live = k.live[1:]
+	k.mu.Unlock()
+
+	err := k.api.remove(p, id)
+	if errors.Is(err, errNotFound) {
+		k.clients.site.violation("%s: an acknowledged record is lost: %v", k.api.name, err)
+	}
+	if k.clients.count(err) {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.deleted = append(k.deleted[max(0, len(k.deleted)-churnDepth):], deletion{id, time.Now()})
+	}
+}
+
+func (k *churn) read() {
+	k.mu.Lock()
+	d := anyOf(k.deleted)
+	k.mu.Unlock()
+	if p := k.clients.anyNode(); p != nil && d.id != "" && time.Since(d.at) > stalenessBound {
+		k.checked.Add(1)
+		k.clients.reads.Add(1)
+		if k.api.read(p, d.id) == nil {
+			k.clients.site.violation("%s: %s serves %s, whose deletion was acknowledged %s ago",
+				k.api.name, p.name, d.id, time.Since(d.at).Round(time.Millisecond))
+		}
+	}
+}
+
+// toggle checks writes that seem to have nothing to do: it deletes a Redis key through nodes that have cached its
+// absence, right after another node has created it.
+type toggle struct {
+	clients *clients
+	key     string // absent, and cached as absent; empty if the next step must choose one
+}
+
+func (k *toggle) step() {
+	c, key := k.clients, k.key
+	if k.key = ""; key == "" {
+		k.key = "toggle:" + rand.Text()
+		c.everyNode(func(p *process) { _, _ = p.redis(probeTimeout, "EXISTS", k.key) }) // only fills the cache
+		return
+	}
+	writer := c.readyNode()
+	if writer == nil {
+		return
+	}
+	if _, err := writer.redis(requestTimeout, "INCR", key); !c.count(err) {
+		return
+	}
+	deleter := c.anyNode()
+	if deleter == nil {
+		return
+	}
+	if deleted, err := deleter.redis(probeTimeout, "DEL", key); c.count(err) && deleted != 1 {
+		c.site.violation("DEL on %s = %d, but %s has acknowledged the key", deleter.name, deleted, writer.name)
+	}
+}

@@ -1,0 +1,205 @@
+//go:build e2e && linux
+
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+
+	"klatch/internal/testkit/netns"
+)
+
+const gossipPort, apiPort, adminPort, appPort, redisPort = ":7946", ":7070", ":7071", ":7072", ":6380"
+
+const (
+	// grayBound is how long a ready node may keep failing writes that a peer completes (docs/guarantees.md).
+	grayBound = 5 * time.Second
+	// probeInterval and probeTimeout apply to /readyz and to the write that each node gets, ready or not.
+	probeInterval = 500 * time.Millisecond
+	probeTimeout  = 2 * time.Second
+	// requestTimeout exceeds the time in which a node resolves an ambiguous write, so that clients see late
+	// acknowledgments.
+	requestTimeout = 12 * time.Second
+)
+
+var httpClient = &http.Client{Transport: &http.Transport{DialContext: netns.Dial, MaxIdleConnsPerHost: 8}}
+
+// process is one run of a node. It is safe for concurrent use.
+type process struct {
+	name, ip string
+	command  *exec.Cmd
+	exited   chan struct{}
+	exit     error // set before exited is closed
+
+	mayExit atomic.Bool
+	pauses  atomic.Int32 // incremented at each SIGSTOP and SIGCONT, so it is odd while the process is paused
+	ready   atomic.Bool  // as a load balancer sees it
+
+	mu         sync.Mutex // guards the fields below
+	worksSince time.Time  // start of the current series of successful probe writes; zero if the last one failed
+	workedLast time.Time  // start of the last successful probe write
+}
+
+type response struct {
+	status int
+	header http.Header
+	body   []byte
+}
+
+func (r response) String() string {
+	return fmt.Sprintf("%d %s", r.status, strings.TrimSpace(string(r.body)))
+}
+
+// request sends an HTTP request. headers are pairs of name and value.
+func request(timeout time.Duration, method, url, body string, headers ...string) (response, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+	if err != nil {
+		return response{}, err
+	}
+	for i := 0; i < len(headers); i += 2 {
+		r.Header.Set(headers[i], headers[i+1])
+	}
+	got, err := httpClient.Do(r)
+	if err != nil {
+		return response{}, err
+	}
+	defer got.Body.Close()
+	text, err := io.ReadAll(got.Body)
+	return response{got.StatusCode, got.Header, text}, err
+}
+
+// errNotFound is the result of a request that a node has served, and for which it has no record.
+var errNotFound = errors.New("not found")
+
+// call is request for a path of the node. Any status other than 2xx is an error.
+func (p *process) call(timeout time.Duration, method, portAndPath, body string, headers ...string) (response, error) {
+	got, err := request(timeout, method, "http://"+p.ip+portAndPath, body, headers...)
+	switch {
+	case err != nil:
+	case got.status == http.StatusNotFound:
+		err = fmt.Errorf("%s: %s %s: %w: %s", p.name, method, portAndPath, errNotFound, got)
+	case got.status/100 != 2:
+		err = fmt.Errorf("%s: %s %s: %s", p.name, method, portAndPath, got)
+	}
+	return got, err
+}
+
+// redis sends one Redis command whose reply is a number.
+func (p *process) redis(timeout time.Duration, command string, args ...any) (int, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	conn, err := redis.DialContext(ctx, "tcp", p.ip+redisPort, redis.DialContextFunc(netns.Dial))
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	n, err := redis.Int(redis.DoContext(conn, ctx, command, args...))
+	if errors.Is(err, redis.ErrNil) {
+		err = fmt.Errorf("%s: %s %v: %w", p.name, command, args, errNotFound)
+	}
+	return n, err
+}
+
+func (p *process) checkReady() error {
+	_, err := p.call(grayBound, http.MethodGet, apiPort+"/readyz", "")
+	return err
+}
+
+func (p *process) checkWrite() error {
+	_, err := p.call(probeTimeout, http.MethodPut, apiPort+"/v1/documents/probe-"+p.name, time.Now().String())
+	return err
+}
+
+// status returns the node's view of the cluster, for messages.
+func (p *process) status() string {
+	got, err := p.call(probeTimeout, http.MethodGet, adminPort+"/v1/cluster", "")
+	if err != nil {
+		return err.Error()
+	}
+	return got.String()
+}
+
+// writesSince returns since when the node has completed all probe writes, if it completed one that began after t.
+func (p *process) writesSince(t time.Time) (since time.Time, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.worksSince, !p.worksSince.IsZero() && p.workedLast.After(t)
+}
+
+// watch polls /readyz as a load balancer does, and compares the node's writes with its peers', until it exits.
+func (p *process) watch(s *site) {
+	var poller sync.WaitGroup
+	defer poller.Wait()
+	poller.Go(func() {
+		for p.wait() {
+			pauses, began := p.pauses.Load(), time.Now()
+			err := p.checkReady()
+			wasReady := p.ready.Swap(err == nil)
+			// A process binds its ports before it serves them, so only a node that was ready counts.
+			if errors.Is(err, context.DeadlineExceeded) && wasReady && p.ranSince(pauses) {
+				s.violation("/readyz of %s did not respond within %s", p.name, time.Since(began).Round(time.Second))
+			}
+		}
+	})
+	var failsSince time.Time // start of the current series of failed writes, each begun while the node was ready
+	for p.wait() {
+		pauses, began, wasReady := p.pauses.Load(), time.Now(), p.ready.Load()
+		err := p.checkWrite()
+		p.record(began, err)
+		if err == nil || !wasReady || !p.ranSince(pauses) {
+			failsSince = time.Time{}
+			continue
+		}
+		if failsSince.IsZero() {
+			failsSince = began
+		}
+		limit := began.Add(-grayBound - probeInterval) // ready may be one poll old
+		for _, peer := range s.processes() {
+			if since, ok := peer.writesSince(began.Add(-probeTimeout)); ok && since.Before(limit) && failsSince.Before(limit) {
+				s.violation("%s is ready, but has failed all writes for %s while %s completed them: %v",
+					p.name, began.Sub(failsSince).Round(time.Second), peer.name, err)
+				failsSince = time.Time{}
+				break
+			}
+		}
+	}
+}
+
+func (p *process) record(began time.Time, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err != nil {
+		p.worksSince = time.Time{}
+		return
+	}
+	if p.workedLast = began; p.worksSince.IsZero() {
+		p.worksSince = began
+	}
+}
+
+// ranSince reports whether the process has been neither paused nor told to exit since pauses was read.
+func (p *process) ranSince(pauses int32) bool {
+	return pauses%2 == 0 && p.pauses.Load() == pauses && !p.mayExit.Load()
+}
+
+// wait sleeps for probeInterval, and reports whether the process still runs.
+func (p *process) wait() bool {
+	select {
+	case <-p.exited:
+		return false
+	case <-time.After(probeInterval):
+		return true
+	}
+}

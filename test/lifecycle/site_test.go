@@ -1,0 +1,403 @@
+//go:build e2e && linux
+
+package lifecycle
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"klatch/internal/secret"
+	"klatch/internal/testkit/netns"
+)
+
+// healLimit is how long the cluster may take to heal, or a process to exit. It only detects that this never happens.
+const healLimit = 90 * time.Second
+
+// site is everything that one operator runs. Only the test's goroutine may use it, except where a method says otherwise.
+type site struct {
+	t       *testing.T
+	kind    storeKind
+	random  *rand.Rand
+	dir     string // logs and backups; kept if the test fails
+	bridge  *netns.Bridge
+	clients *clients
+
+	flags    []string // of all nodes
+	secret   secret.Secret
+	keyFile  string // empty if the records are not encrypted
+	database database
+
+	machines []*machine // those that still have their disks
+	hosts    int        // the last host number used
+
+	violations atomic.Int32
+	mu         sync.Mutex // guards running
+	running    []*process
+}
+
+// machine is a host that runs one node: klatch serve, or a Go application.
+type machine struct {
+	name        string
+	application bool
+	ip          string
+	net         *netns.Namespace
+	disk        *disk
+	process     *process // nil while stopped
+}
+
+func (m *machine) String() string     { return m.name }
+func (m *machine) data() string       { return filepath.Join(m.disk.dir, "data") }
+func (m *machine) secretFile() string { return filepath.Join(m.data(), secret.FileName) }
+
+// newSite creates a site with its database, but without machines.
+func newSite(t *testing.T, kind storeKind, random *rand.Rand) *site {
+	s := &site{t: t, kind: kind, random: random, bridge: netns.NewBridge(t), secret: secret.New()}
+	var err error
+	s.dir, err = os.MkdirTemp("", "klatch-lifecycle-")
+	s.check(err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the nodes' logs are in %s", s.dir)
+		} else if err := os.RemoveAll(s.dir); err != nil {
+			t.Error(err)
+		}
+	})
+	s.flags = []string{"--insecure=http,api", "--drain-grace=1s"}
+	s.database = startDatabase(s)
+	return s
+}
+
+// configureAtRandom chooses the number of voters, and whether records are encrypted.
+func (s *site) configureAtRandom() {
+	if s.kind == onCluster {
+		s.flags = append(s.flags, "--store.voters="+pick(s, "3", "5"))
+	}
+	if pick(s, false, true) {
+		s.keyFile = filepath.Join(s.dir, "store.key")
+		s.write(s.keyFile, secret.New().Encode(), "none") // the aged store has unencrypted records
+	}
+	s.logf("flags: %s; encrypted: %v", strings.Join(s.flags, " "), s.keyFile != "")
+}
+
+// boot starts three servers on an empty store, and waits until they work.
+func (s *site) boot() {
+	first := s.newMachine(false)
+	if s.kind == onCluster {
+		s.write(first.secretFile(), s.secret.Encode())
+		s.klatch(first, "init", first.data(), "--secret-file="+first.secretFile())
+	}
+	s.start(first, s.newMachine(false), s.newMachine(false))
+	s.settle()
+}
+
+// logf records a step. Any goroutine may call it.
+func (s *site) logf(format string, args ...any) {
+	s.t.Helper()
+	s.t.Logf("%s %s", time.Now().UTC().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+}
+
+// violation fails the test; the operator stops at its next wait. Any goroutine may call it.
+func (s *site) violation(format string, args ...any) {
+	s.t.Helper()
+	if s.violations.Add(1) <= 3 { // the rest are usually consequences
+		s.logf("VIOLATION: "+format, args...)
+	}
+	s.t.Fail()
+}
+
+func (s *site) check(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *site) write(path string, lines ...string) {
+	s.t.Helper()
+	s.check(os.MkdirAll(filepath.Dir(path), 0o700))
+	s.check(secret.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+}
+
+// sleep pauses the operator, and ends the test if a check has failed.
+func (s *site) sleep(d time.Duration) {
+	time.Sleep(d)
+	if s.t.Failed() {
+		s.t.FailNow()
+	}
+}
+
+// await polls until condition returns nil, for at most healLimit.
+func (s *site) await(what string, condition func() error) {
+	s.t.Helper()
+	for began := time.Now(); ; s.sleep(200 * time.Millisecond) {
+		err := condition()
+		if err == nil {
+			return
+		}
+		if time.Since(began) > healLimit {
+			s.violation("waited %s for %s: %v", healLimit, what, err)
+			for _, p := range s.processes() {
+				s.logf("%s: %s", p.name, p.status())
+			}
+			s.t.FailNow()
+		}
+	}
+}
+
+// newMachine creates a machine with an empty disk. It does not start a node.
+func (s *site) newMachine(application bool) *machine {
+	m := &machine{name: fmt.Sprint("n", s.hosts+1), application: application}
+	if application {
+		m.name = fmt.Sprint("app", s.hosts+1)
+	}
+	m.net = s.bridge.Attach(s.t, m.name)
+	s.readdress(m)
+	// Faults drop packets as they arrive. Dropping outgoing ones would return an error to the sender, which a real
+	// network does not.
+	m.net.Command(s.t, "add table inet faults\nadd chain inet faults input { type filter hook input priority 0; }\n",
+		"nft", "-f", "-")
+	m.disk = newDisk(s, s.kind == onCluster && !application)
+	s.database.connect(m)
+	s.machines = append(s.machines, m)
+	return m
+}
+
+// readdress gives a stopped machine an IP address that no machine has had.
+func (s *site) readdress(m *machine) {
+	s.hosts++
+	m.ip = s.bridge.Address(s.hosts)
+	m.net.SetAddress(s.t, m.ip)
+}
+
+// discard deletes stopped machines and their disks.
+func (s *site) discard(machines ...*machine) {
+	s.logf("delete the disks of %v", machines)
+	for _, m := range machines {
+		m.disk.remove()
+	}
+	s.machines = without(s.machines, machines...)
+}
+
+func (s *site) filter(keep func(*machine) bool) []*machine {
+	return slices.DeleteFunc(slices.Clone(s.machines), func(m *machine) bool { return !keep(m) })
+}
+
+// nodes returns the running machines, servers those that run klatch serve, and applications the others.
+func (s *site) nodes() []*machine { return s.filter(func(m *machine) bool { return m.process != nil }) }
+
+func (s *site) servers() []*machine {
+	return s.filter(func(m *machine) bool { return m.process != nil && !m.application })
+}
+
+func (s *site) applications() []*machine { return without(s.nodes(), s.servers()...) }
+
+func (s *site) stopped() []*machine { return without(s.machines, s.nodes()...) }
+
+// processes returns the running processes. Any goroutine may call it.
+func (s *site) processes() []*process {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.running)
+}
+
+func (s *site) program(name string) string {
+	if name == "klatch" && !*realSizes {
+		name = "klatch-smalllimits"
+	}
+	path, err := filepath.Abs(filepath.Join(*binDir, name))
+	s.check(err)
+	return path
+}
+
+// storeFlags returns the flags with which a node or a command on the machine opens the store.
+func (s *site) storeFlags(m *machine) []string {
+	flags := append(s.database.flags(m), "--secret-file="+m.secretFile())
+	if s.keyFile != "" {
+		flags = append(flags, "--store-key-file="+s.keyFile)
+	}
+	return flags
+}
+
+// start starts nodes without waiting for them. Their --join names the servers that run now or start with them, as a
+// DNS name would.
+func (s *site) start(machines ...*machine) {
+	s.logf("start %v", machines)
+	var join []string
+	for _, m := range s.filter(func(m *machine) bool { return m.process != nil || slices.Contains(machines, m) }) {
+		if !m.application {
+			join = append(join, m.ip+gossipPort)
+		}
+	}
+	for _, m := range machines {
+		s.write(m.secretFile(), s.secret.Encode())
+		program, flags := s.program("klatch"), s.flags
+		if m.application {
+			program, flags = s.program("lifecycle-application"), []string{"--insecure=http,api"}
+		}
+		command := exec.Command(program, slices.Concat([]string{
+			"serve", "--name=" + m.name, "--join=" + strings.Join(join, ","), "--gossip=" + m.ip + gossipPort,
+			"--http=" + m.ip + apiPort, "--admin=0.0.0.0" + adminPort, "--app=" + m.ip + appPort,
+			"--redis=" + m.ip + redisPort,
+		}, flags, s.storeFlags(m))...)
+		m.process = s.launch(m, command)
+	}
+}
+
+func (s *site) logFile(m *machine) string { return filepath.Join(s.dir, m.name+".log") }
+
+// launch starts a node's process and watches it until it exits.
+func (s *site) launch(m *machine, command *exec.Cmd) *process {
+	log, err := os.OpenFile(s.logFile(m), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	s.check(err)
+	defer log.Close()
+	command.Dir, command.Stdout, command.Stderr = s.dir, log, log
+	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	s.check(m.net.Do(command.Start))
+	p := &process{name: m.name, ip: m.ip, command: command, exited: make(chan struct{})}
+	s.mu.Lock()
+	s.running = append(s.running, p)
+	s.mu.Unlock()
+	var watchers sync.WaitGroup
+	watchers.Go(func() { p.watch(s) })
+	watchers.Go(func() {
+		p.exit = command.Wait()
+		s.mu.Lock()
+		s.running = without(s.running, p)
+		s.mu.Unlock()
+		if !p.mayExit.Load() {
+			s.violation("%s exited by itself: %v\n%s", p.name, p.exit, tail(s.logFile(m)))
+		}
+		close(p.exited)
+	})
+	s.t.Cleanup(func() {
+		p.mayExit.Store(true)
+		_ = command.Process.Kill() // it may have exited
+		watchers.Wait()
+	})
+	return p
+}
+
+func tail(path string) []byte {
+	text, _ := os.ReadFile(path) // only for a message
+	return text[max(0, len(text)-1500):]
+}
+
+// stop sends SIGTERM to all machines at once, and requires that each exits with status 0.
+func (s *site) stop(machines ...*machine) {
+	s.t.Helper()
+	s.logf("SIGTERM %v", machines)
+	for _, p := range s.signal(syscall.SIGTERM, machines) {
+		if p.exit != nil {
+			s.violation("%s after SIGTERM: %v, want exit status 0\n%s", p.name, p.exit,
+				tail(filepath.Join(s.dir, p.name+".log")))
+		}
+	}
+}
+
+func (s *site) kill(machines ...*machine) {
+	s.t.Helper()
+	s.logf("SIGKILL %v", machines)
+	s.signal(syscall.SIGKILL, machines)
+}
+
+// signal sends a signal to the machines' processes, waits until they have exited, and returns them.
+func (s *site) signal(signal syscall.Signal, machines []*machine) (exited []*process) {
+	s.t.Helper()
+	for _, m := range machines {
+		m.process.mayExit.Store(true)
+		if err := m.process.command.Process.Signal(signal); !errors.Is(err, os.ErrProcessDone) {
+			s.check(err)
+		}
+	}
+	for _, m := range machines {
+		select {
+		case <-m.process.exited:
+		case <-time.After(healLimit):
+			_ = m.process.command.Process.Signal(syscall.SIGQUIT) // for the goroutine dump in its log
+			s.violation("%s is still running %s after signal %q", m, healLimit, signal)
+			s.sleep(time.Second)
+		}
+		exited = append(exited, m.process)
+		m.process = nil
+	}
+	return exited
+}
+
+// try runs a program on a machine, and returns its output.
+func (s *site) try(m *machine, program string, args ...string) (string, error) {
+	command := exec.Command("timeout", append([]string{fmt.Sprint(healLimit.Seconds()), s.program(program)}, args...)...)
+	var out bytes.Buffer
+	command.Dir, command.Stdout, command.Stderr = s.dir, &out, &out
+	if err := m.net.Do(command.Run); err != nil {
+		return out.String(), fmt.Errorf("on %s: %s %s: %w\n%s", m, program, strings.Join(args, " "), err, &out)
+	}
+	return out.String(), nil
+}
+
+// klatch runs a klatch command on a machine. The command must succeed.
+func (s *site) klatch(m *machine, args ...string) string {
+	s.t.Helper()
+	s.logf("on %s: klatch %s", m, strings.Join(args[:min(len(args), 3)], " "))
+	out, err := s.try(m, "klatch", args...)
+	if err != nil {
+		s.violation("%v", err)
+		s.t.FailNow()
+	}
+	return out
+}
+
+// awaitReady waits for /readyz, which is all that an orchestrator does before its next step.
+func (s *site) awaitReady(machines ...*machine) {
+	s.t.Helper()
+	for _, m := range machines {
+		s.await(m.name+" to be ready", func() error { return m.process.checkReady() })
+	}
+}
+
+// settle waits until every running node is ready and completes writes.
+func (s *site) settle() {
+	s.t.Helper()
+	s.await("the cluster to heal", func() (err error) {
+		for _, m := range s.nodes() {
+			err = errors.Join(err, m.process.checkReady(), m.process.checkWrite())
+		}
+		return err
+	})
+}
+
+// awaitLog waits until the logs of the machines, from the given offsets on, have a line that contains text.
+func (s *site) awaitLog(offsets map[*machine]int, text string) {
+	s.t.Helper()
+	for m, offset := range offsets {
+		s.await(fmt.Sprintf("%q in the log of %s", text, m), func() error {
+			log, err := os.ReadFile(s.logFile(m))
+			if err == nil && !bytes.Contains(log[offset:], []byte(text)) {
+				err = errors.New("no such line")
+			}
+			return err
+		})
+	}
+}
+
+// logOffsets returns the current size of each running node's log.
+func (s *site) logOffsets() map[*machine]int {
+	offsets := map[*machine]int{}
+	for _, m := range s.nodes() {
+		info, err := os.Stat(s.logFile(m))
+		s.check(err)
+		offsets[m] = int(info.Size())
+	}
+	return offsets
+}
