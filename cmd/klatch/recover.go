@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,7 +17,7 @@ import (
 )
 
 func newStoreRecover() *cobra.Command {
-	var yes bool
+	var yes, empty bool
 	cmd := &cobra.Command{
 		Use:   "recover DIR",
 		Short: "Go on from the data of this machine when most machines are lost",
@@ -33,7 +34,11 @@ If the command fails or is broken off, run it again.`,
 			if err != nil {
 				return err
 			}
-			recovery, err := embedded.PlanRecovery(cmd.Context(), strings.TrimPrefix(args[0], "cluster:"), secret.File(config.SecretFile))
+			dir := strings.TrimPrefix(args[0], "cluster:")
+			if empty {
+				return recoverEmpty(cmd, dir, secret.File(config.SecretFile))
+			}
+			recovery, err := embedded.PlanRecovery(cmd.Context(), dir, secret.File(config.SecretFile))
 			if err != nil {
 				return err
 			}
@@ -45,18 +50,35 @@ If the command fails or is broken off, run it again.`,
 			if err := recovery.Run(cmd.Context(), proto.StoreIDKey(session.DefaultTenant), zap.NewNop()); err != nil {
 				return fmt.Errorf("%w: correct this, then run the command again", err)
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), "This machine has a new store now. Start klatch here as before. New or emptied machines join it.")
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), "This machine has a new store now. Start klatch here as before. New or emptied machines join it.\n"+
+				"The previous data is in "+filepath.Join(dir, "etcd.old")+".")
 			return err
 		},
 	}
 	addSomeSettings(cmd.Flags(), "secret-file")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&empty, "empty", false,
+		"if no node has intact data: move the corrupt data aside, and start with an empty store")
 	return cmd
+}
+
+func recoverEmpty(cmd *cobra.Command, dir string, file secret.File) error {
+	old, err := embedded.RecoverEmpty(cmd.Context(), dir, file)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "Any previous data is now in %s. Start klatch here as before: it has an "+
+		"empty store, which the other nodes join. Then run klatch store restore --replace FILE.\n", old)
+	return err
 }
 
 // explain says what a recovery does, and what may be lost.
 func explain(w io.Writer, r *embedded.Recovery) {
 	fmt.Fprintf(w, "This machine has changes 1 to %d. Later ones are lost. If another machine is left, compare: go on from the highest number.\n", r.Changes)
+	if r.Corruption != nil {
+		fmt.Fprintf(w, "Warning: %v.\nRecords may be missing or wrong. Prefer a node with intact data, or a backup.\n",
+			r.Corruption)
+	}
 	if len(r.Lost) > 0 {
 		fmt.Fprintf(w, `These nodes do not answer, and will not belong to the store any more: %s.
 Keep their machines off until they can reach this one. Else they may go on with their old data, as a second cluster.

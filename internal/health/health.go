@@ -32,7 +32,7 @@ var (
 	Isolated      = Kind{"isolated", true}         // the store is unavailable here, and other nodes may still write to it
 	StoreDown     = Kind{"store-down", false}      // the store does not answer
 	DiskLow       = Kind{"disk-low", false}        // the disk of the store is nearly full
-	MemberFailed  = Kind{"member-failed", false}   // the part of this node in the nodes' own store works again only after a new start
+	MemberFailed  = Kind{"member-failed", false}   // the member of this node in the nodes' own store has failed, or its data is corrupt
 	StoreFull     = Kind{"store-full", false}      // the store takes no new records, or soon takes none
 	FilesLow      = Kind{"files-low", false}       // the process can open few more files and connections
 	StoreReadOnly = Kind{"store-read-only", false} // the store answers reads and refuses writes

@@ -24,6 +24,9 @@ func (s *Store) Describe(context.Context) string {
 
 // waitsFor says what this node needs before it can use the store.
 func (s *Store) waitsFor() string {
+	if text := s.room.corrupt.Load(); text != nil {
+		return *text
+	}
 	if voters := names(s.KnownPeers(), isVoter); len(voters) > 0 {
 		return fmt.Sprintf("this node waits for more of the nodes that have the data: %s", list(voters))
 	}

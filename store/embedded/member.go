@@ -16,7 +16,6 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
 
 	"klatch/internal/clock"
-	"klatch/internal/health"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )
@@ -64,11 +63,12 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	config.BootstrapDefragThresholdMegabytes = uint(worthwhile >> 20)
 	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that quiet drops
 	failed := make(chan struct{})
-	fail := sync.OnceFunc(func() { close(failed) })
+	var failing sync.Once
 	logger := survive(remote.Quiet(s.logger), func(reason string) {
-		s.room.lost.Store(true)
-		s.peering.Problems.Set(health.MemberFailed, "the part of this node in the store has failed: start the node again when its disk works and has room ("+reason+")")
-		fail()
+		failing.Do(func() {
+			s.memberFailed(reason)
+			close(failed)
+		})
 	})
 	config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger)
 	m := &member{failed: failed, trusted: trusted}
@@ -80,7 +80,7 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 		}()
 		if m.etcd, err = embed.StartEtcd(config); err == nil {
 			m.client = m.newClient()
-			s.listener.Serve(etcdhttp.NewPeerHandler(logger, m.etcd.Server), v3rpc.Server(m.etcd.Server, nil, nil))
+			s.listener.Serve(m.withDigest(etcdhttp.NewPeerHandler(logger, m.etcd.Server)), v3rpc.Server(m.etcd.Server, nil, nil))
 		}
 		return err
 	})

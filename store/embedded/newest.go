@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 
 	"klatch/internal/clock"
@@ -27,16 +26,15 @@ const (
 // After the loss of the majority an operator can go on from the data of one node, see [Recovery]. A lost voter may come back later
 // with its old data. Alone it would be a majority of one, and would accept writes as a second cluster. So the node first asks the others.
 // If none answers, it goes on alone: a machine must work while the other one is down.
-func (s *Store) awaitOthers(ctx context.Context) error {
-	found, err := readMember(memberDir(s.dir))
-	if err != nil {
-		return err
-	}
-	id, err := readID(memberDir(s.dir))
-	if err != nil {
-		return err
-	}
-	s.saved.Store(id)
+//
+// awaitOthers returns errCorrupt if the others know that the data was rolled back.
+func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) error {
+	end := remote.Log{Term: log.term, Index: log.last, Committed: max(found.applied, log.state.GetCommit())}
+	waiting := end
+	waiting.Waiting = true
+	s.log.Store(&waiting)
+	defer s.log.CompareAndSwap(&waiting, &end)
+	s.saved.Store(uint64(log.member))
 	s.revision.Store(found.revision)
 	known := found.peers(s.peering.Node)
 	if len(s.KnownPeers()) == 0 {
@@ -48,8 +46,14 @@ func (s *Store) awaitOthers(ctx context.Context) error {
 		if newer := s.findNewer(answers); newer != "" {
 			return s.dropMember(newer)
 		}
-		if original := s.findOriginal(found.member(types.ID(id)), answers); original != "" {
+		if original := s.findOriginal(found.member(log.member), answers); original != "" {
 			return s.dropMember(original)
+		}
+		if err := findRollback(found, log, answers); err != nil {
+			return err
+		}
+		if time.Since(begun) < aloneAfter && yields(found, log, answers) {
+			continue
 		}
 		same, serving := s.findSame(answers)
 		if serving || len(answers) == len(others) {

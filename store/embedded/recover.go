@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
 
 	bbolt "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/client/pkg/v3/types"
-	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
@@ -25,6 +25,9 @@ type Recovery struct {
 	Changes uint64
 	// Lost are the names of the other members that the store had. They do not answer.
 	Lost []string
+	// Corruption says what is wrong with the data, or is nil. If it is set, the recovery uses only the database,
+	// without the WAL.
+	Corruption error
 
 	dir string
 }
@@ -36,29 +39,68 @@ func recoveringDir(dir string) string { return memberDir(dir) + ".recovering" }
 // for example because another voter still runs. given is the file with the secret of the cluster, if it is not in dir.
 func PlanRecovery(ctx context.Context, dir string, given secret.File) (*Recovery, error) {
 	data := memberDir(dir)
-	if !hasMember(dir) {
+	if !hasMember(dir) && exists(recoveringDir(dir)) {
 		data = recoveringDir(dir)
 	}
-	found, err := readMember(data)
+	found, log, err := inspect(data)
 	switch {
 	case errors.Is(err, bbolt.ErrTimeout):
 		return nil, fmt.Errorf("klatch runs on %s: stop it first", dir)
-	case err != nil:
-		return nil, err
-	case found.revision == 0:
+	case !hasData(data) && !exists(recordsFile(data)):
 		return nil, fmt.Errorf("%s has no data: run this on a machine that has been a member of the store", dir)
-	}
-	log, err := openLog(wal.OpenForRead, data, zap.NewNop())
-	if err != nil {
+	case err != nil && !errors.Is(err, errCorrupt):
 		return nil, err
+	case err != nil && found.applied == 0:
+		return nil, fmt.Errorf("%w. Run this command on a node with intact data. If there is none, run "+
+			"klatch store recover --empty %s, start the node, and load a backup with klatch store restore --replace FILE",
+			err, dir)
 	}
-	r := &Recovery{Changes: log.last, dir: dir}
+	r := &Recovery{Changes: found.applied, Corruption: err, dir: dir}
+	if err == nil {
+		r.Changes = log.last
+	}
+	self, _ := readID(data) // 0 if the WAL is unreadable
 	for _, m := range found.members {
-		if m.ID != log.member {
+		if m.ID != types.ID(self) {
 			r.Lost = append(r.Lost, cmp.Or(m.Name, m.ID.String()))
 		}
 	}
-	return r, checkLost(ctx, secretFile(dir, given), found, log.member)
+	return r, checkLost(ctx, secretFile(dir, given), found, types.ID(self))
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// RecoverEmpty moves the corrupt data of a node aside, and makes the node bootstrap an empty store at its next start.
+// It returns where the data is now. It refuses if the data is intact, or if another node that holds data replies.
+func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old string, err error) {
+	switch _, _, err := inspect(memberDir(dir)); {
+	case errors.Is(err, bbolt.ErrTimeout):
+		return "", fmt.Errorf("klatch runs on %s: stop it first", dir)
+	case err == nil || exists(recoveringDir(dir)):
+		return "", fmt.Errorf("%s has usable data: run klatch store recover %[1]s", dir)
+	case !errors.Is(err, errCorrupt):
+		return "", err
+	}
+	secrets, err := secretFile(dir, given).Load()
+	if err != nil {
+		return "", fmt.Errorf("read the secret of the cluster: %w", err)
+	}
+	network := remote.NewNetwork(func() []secret.Secret { return secrets })
+	defer network.Close()
+	for _, other := range network.StatesWithin(ctx, lostAfter, remote.ReadNotes(dir)) {
+		if other.Revision > 0 {
+			return "", fmt.Errorf("%s still has data: stop it, and run klatch store recover there", other.Node)
+		}
+	}
+	if exists(memberDir(dir)) { // else an earlier run was interrupted
+		if err := moveAside(dir, memberDir(dir)); err != nil {
+			return "", err
+		}
+	}
+	return oldDir(dir), mark(dir)
 }
 
 // lostAfter is how long a voter must be silent to count as lost. A recovery beside a voter that is only slow would make two stores.
@@ -88,12 +130,14 @@ func checkLost(ctx context.Context, file secret.File, found saved, self types.ID
 
 // Run makes the data of this node a store of its own. id is the record with the random id of the store. Run deletes it, so
 // that the nodes notice that they have another store. If Run fails or is broken off, it can be repeated.
+// The previous data is then in the directory etcd.old.
 func (r *Recovery) Run(ctx context.Context, id proto.Key, logger *zap.Logger) error {
 	data, old, fresh := memberDir(r.dir), recoveringDir(r.dir), filepath.Join(r.dir, "etcd.new")
-	if hasData(data) {
-		// If old exists too, a recovery has ended but for this step.
-		if err := os.RemoveAll(old); err != nil {
-			return err
+	if hasData(data) || !exists(old) {
+		if exists(old) { // a recovery has ended but for this step
+			if err := moveAside(r.dir, old); err != nil {
+				return err
+			}
 		}
 		if err := os.Rename(data, old); err != nil {
 			return err
@@ -108,5 +152,5 @@ func (r *Recovery) Run(ctx context.Context, id proto.Key, logger *zap.Logger) er
 	if err := os.Rename(fresh, data); err != nil {
 		return err
 	}
-	return os.RemoveAll(old)
+	return moveAside(r.dir, old)
 }

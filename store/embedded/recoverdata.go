@@ -37,22 +37,9 @@ const maxRecoverySteps = 1 << 12
 // recoverData makes a store of one member from the files of a member in from, and puts it into the directory to. The records keep
 // their revisions, and the next write gets a much higher one. So no revision comes twice, although the last writes may be missing.
 func recoverData(ctx context.Context, from, to string, logger *zap.Logger) error {
-	id, last, err := commitLog(from, logger)
+	name, address, err := finishLog(ctx, from, logger)
 	if err != nil {
 		return err
-	}
-	if err := applyLog(ctx, from, last, logger); err != nil {
-		return err
-	}
-	found, err := readMember(from)
-	if err != nil {
-		return err
-	}
-	name, address, known := readRemoved(from)
-	if self := found.member(id); self != nil {
-		name, address = self.Name, addressOf(*self)
-	} else if !known {
-		return errors.New("this node was removed from the store, so its data is old: recover another node")
 	}
 	if err := os.RemoveAll(to); err != nil { // what is left of a recovery that was broken off
 		return err
@@ -64,12 +51,50 @@ func recoverData(ctx context.Context, from, to string, logger *zap.Logger) error
 	})
 }
 
+// finishLog applies the whole log of a member to its database, and returns the name and address of the member. If only
+// the database is usable, it changes nothing.
+func finishLog(ctx context.Context, data string, logger *zap.Logger) (name, address string, err error) {
+	found, _, err := inspect(data)
+	salvage := errors.Is(err, errCorrupt) && found.applied > 0
+	if !salvage {
+		var last uint64
+		if err == nil {
+			_, last, err = commitLog(data, logger)
+		}
+		if err == nil {
+			err = applyLog(ctx, data, last, logger)
+		}
+		if err == nil {
+			found, err = readMember(data)
+		}
+		if err != nil {
+			return "", "", err
+		}
+	}
+	id, _ := readID(data) // fails only if the WAL is corrupt
+	if self := found.member(types.ID(id)); self != nil {
+		return self.Name, addressOf(*self), nil
+	}
+	if name, address, ok := readRemoved(data); ok {
+		return name, address, nil
+	}
+	if salvage {
+		return "recovered", "127.0.0.1:1", nil // the node announces its name and address when it starts
+	}
+	return "", "", errors.New("this node was removed from the store, so its data is old: recover another node")
+}
+
 // raftLog is the open log of a member that does not run.
 type raftLog struct {
 	*wal.WAL
-	member types.ID
-	last   uint64 // the index of the last entry
-	state  *raftpb.HardState
+	member  types.ID
+	cluster uint64
+	last    uint64 // the index of the last entry
+	term    uint64 // of that entry
+	state   *raftpb.HardState
+
+	snapshot     uint64 // the index of the last snapshot; the entries follow it
+	reconfigured uint64 // the index of the last change of the members after the snapshot, or 0
 }
 
 // openLog opens the log in the data of a member. open is wal.Open, or wal.OpenForRead to change nothing.
@@ -88,17 +113,21 @@ func openLog(open func(*zap.Logger, string, *walpb.Snapshot) (*wal.WAL, error), 
 	}
 	metadata, state, entries, err := opened.ReadAll()
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("read %s: %w", dir, err), opened.Close())
+		_ = opened.Close() // always fails for a log that is open for reading
+		return nil, fmt.Errorf("read %s: %w", dir, err)
 	}
-	log := &raftLog{WAL: opened, last: begin.GetIndex(), state: state}
-	if len(entries) > 0 {
-		log.last = entries[len(entries)-1].GetIndex()
+	log := &raftLog{WAL: opened, last: begin.GetIndex(), term: begin.GetTerm(), state: state, snapshot: begin.GetIndex()}
+	for _, entry := range entries {
+		log.last, log.term = entry.GetIndex(), entry.GetTerm()
+		if entry.GetType() != raftpb.EntryNormal {
+			log.reconfigured = log.last
+		}
 	}
 	var self etcdserverpb.Metadata
 	if err := pb.Unmarshal(metadata, &self); err != nil {
 		return nil, errors.Join(fmt.Errorf("read %s: %w", dir, err), opened.Close())
 	}
-	log.member = types.ID(self.GetNodeID())
+	log.member, log.cluster = types.ID(self.GetNodeID()), self.GetClusterID()
 	return log, nil
 }
 

@@ -16,9 +16,7 @@ const removedName = "removed"
 // markRemoved notes that the store has removed the member of this node. If the note is lost in a crash, the member
 // finds no quorum at its next start, and the other nodes tell it again.
 func (s *Store) markRemoved() error {
-	s.revision.Store(0)
-	s.saved.Store(0)
-	s.served.Store(0)
+	s.forgetData()
 	s.logger.Info("the store has removed the member of this node; its data stays until the node joins again",
 		zap.String("dir", memberDir(s.dir)))
 	return os.WriteFile(filepath.Join(memberDir(s.dir), removedName), []byte(s.peering.Node+"\n"+s.peering.Address), 0o600)

@@ -55,6 +55,10 @@ func spared(peers []peer, self uint64, answers map[string]state, all bool) bool 
 
 // wake starts the member of this node again as soon as its disk has room. The start also removes the gaps from its file.
 func (s *Store) wake(ctx context.Context) *member {
+	if s.room.corrupt.Load() != nil {
+		s.replaceCorrupt(ctx)
+		return nil
+	}
 	if s.room.lost.Load() {
 		return nil
 	}
@@ -63,6 +67,9 @@ func (s *Store) wake(ctx context.Context) *member {
 	}
 	m := s.resume(ctx)
 	if m == nil {
+		if !hasMember(s.dir) { // the data was moved aside, so the node joins like a new one
+			s.room.resting.Store(false)
+		}
 		return nil
 	}
 	s.room.resting.Store(false)

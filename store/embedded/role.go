@@ -3,7 +3,6 @@ package embedded
 import (
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -44,7 +43,7 @@ func (s *Store) run(ctx context.Context, m *member, there func()) {
 		}
 		repair := s.beMember(ctx, m, there)
 		m = nil
-		if s.room.lost.Load() { // the failed member still has its files open
+		if s.room.lost.Load() || s.room.corrupt.Load() != nil { // a failed member still has its files open
 			continue
 		}
 		if err := repair(); err != nil {
@@ -56,11 +55,17 @@ func (s *Store) run(ctx context.Context, m *member, there func()) {
 
 // resume starts the member of this node again. It returns nil if that fails, or if the other nodes have a newer store.
 func (s *Store) resume(ctx context.Context) *member {
-	if s.revision.Load() == 0 { // else it has asked them since its start
-		if err := s.awaitOthers(ctx); err != nil {
-			s.logger.Error("this node cannot use its data", zap.Error(err))
-			return nil
-		}
+	found, log, err := inspect(memberDir(s.dir))
+	if err == nil && s.revision.Load() == 0 { // else it has asked them since its start
+		err = s.awaitOthers(ctx, found, log)
+	}
+	if errors.Is(err, errCorrupt) {
+		s.setCorrupt(err)
+		return nil
+	} else if err != nil {
+		s.log.Store(nil)
+		s.logger.Error("this node cannot use its data", zap.Error(err))
+		return nil
 	}
 	if ctx.Err() != nil || !hasSeat(s.dir) {
 		return nil
@@ -76,17 +81,11 @@ func (s *Store) resume(ctx context.Context) *member {
 	return m
 }
 
-// dropMember moves the data of this node away, so that it joins the store anew. It keeps only the last one.
+// dropMember moves the data of this node aside, so that it joins the store anew.
 func (s *Store) dropMember(reason string) error {
-	dir := memberDir(s.dir)
-	if err := os.RemoveAll(dir + ".old"); err != nil {
-		return err
-	}
-	s.logger.Warn("this node moves its old data away and joins the store anew: "+reason, zap.String("old_data", dir+".old"))
-	s.revision.Store(0)
-	s.saved.Store(0)
-	s.served.Store(0)
-	return os.Rename(dir, dir+".old")
+	s.logger.Warn("this node moves its old data away and joins the store anew: "+reason, zap.String("old_data", oldDir(s.dir)))
+	s.forgetData()
+	return moveAside(s.dir, memberDir(s.dir))
 }
 
 // beMember serves with the member of this node until ctx ends, the store has removed the member, or there is a newer store. It returns
@@ -110,7 +109,7 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 	var newer string // says which node has a newer store
 	var removed bool
 	began := time.Now()
-	if m.await(ctx, func() {
+	err := m.await(ctx, func() {
 		s.reportWaiting()
 		newer = s.findNewer(s.network.States(ctx, s.Others(m.peers(nil))))
 		_, newest := s.Find(ctx)
@@ -122,7 +121,12 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		if moved = s.moved(ctx, m); len(moved) > 0 || newer != "" || removed {
 			cancel()
 		}
-	}) == nil {
+	})
+	compared := uncompared
+	if err == nil {
+		compared = s.compareAtStart(ctx, m)
+	}
+	if err == nil && compared != outvoted {
 		s.revision.Store(m.revision(s.revision.Load()))
 		s.served.Store(uint64(m.etcd.Server.MemberID()))
 		s.member.Store(m)
@@ -136,6 +140,10 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		upkeep.Go(func() {
 			defer cancel()
 			s.keepSmall(ctx, m)
+		})
+		upkeep.Go(func() {
+			defer cancel()
+			s.keepComparing(ctx, m, compared)
 		})
 		newer = s.lead(ctx, m)
 		s.Use(nil, nil)

@@ -1,6 +1,8 @@
 package embedded
 
 import (
+	"cmp"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,57 +26,113 @@ import (
 
 // saved is what the files of a member say while it does not run.
 type saved struct {
-	revision int64 // 0: there are no files
+	revision int64  // 0: there are no files
+	applied  uint64 // the last log entry that the database contains
+	broken   error  // see history
 	members  []membership.Member
 }
 
 // lockTimeout limits the wait for the file of the records. A running member keeps it locked.
 const lockTimeout = time.Second
 
-// readMember reads the files of a member.
-func readMember(memberDir string) (found saved, err error) {
-	path := recordsFile(memberDir)
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
+// readMember reads and validates the database of a member. It returns errCorrupt if etcd could not load it.
+func readMember(memberDir string) (saved, error) { return readRecords(recordsFile(memberDir)) }
+
+// readRecords is readMember for any file. If there is none, the result is zero.
+func readRecords(path string) (saved, error) {
+	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return saved{}, nil
+	} else if err != nil {
+		return saved{}, err
 	}
-	if err != nil {
-		return saved{}, fmt.Errorf("read %s: %w", path, err)
-	}
-	defer db.Close()
-	err = db.View(func(tx *bbolt.Tx) error {
-		found.revision = readRevision(tx)
-		members := tx.Bucket(schema.Members.Name())
-		if members == nil {
-			return nil
+	defer file.Close()
+	var found saved
+	err = parseSafely(path, func() error {
+		info, err := file.Stat()
+		if err != nil || info.Size() == 0 {
+			return cmp.Or(err, errors.New("the file is empty"))
 		}
-		return members.ForEach(func(_, text []byte) error {
-			var m membership.Member
-			if err := json.Unmarshal(text, &m); err != nil {
-				return fmt.Errorf("read the members in %s: %w", path, err)
+		db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
+		if err != nil {
+			return err
+		}
+		defer db.Close()
+		return db.View(func(tx *bbolt.Tx) error {
+			if info, err = file.Stat(); err != nil { // again, because the file is locked only now
+				return err
 			}
-			found.members = append(found.members, m)
-			return nil
+			if info.Size() < tx.Size() {
+				return fmt.Errorf("the file is truncated to %d of %d bytes", info.Size(), tx.Size())
+			}
+			if err := checkPages(file, tx.Size(), db.Info().PageSize, uint64(tx.Cursor().Bucket().Root())); err != nil {
+				return err
+			}
+			return found.read(tx)
 		})
 	})
-	return found, err
+	if err != nil {
+		return saved{}, err
+	}
+	return found, nil
+}
+
+// read fills s from a database whose pages are valid.
+func (s *saved) read(tx *bbolt.Tx) error {
+	meta, records, members := tx.Bucket(schema.Meta.Name()), tx.Bucket(schema.Key.Name()), tx.Bucket(schema.Members.Name())
+	var compacted int64
+	if meta != nil {
+		if index := meta.Get(schema.MetaConsistentIndexKeyName); index != nil {
+			s.applied = binary.BigEndian.Uint64(index)
+		}
+		if revision := meta.Get(schema.ScheduledCompactKeyName); revision != nil {
+			compacted = mvcc.BytesToRev(revision).Main
+		}
+	}
+	revisions := newHistory(compacted)
+	if records != nil {
+		if err := records.ForEach(revisions.add); err != nil {
+			return err
+		}
+	}
+	s.revision, s.broken = revisions.revision, revisions.broken
+	if s.applied == 0 && s.revision > 1 || s.applied > 0 && (records == nil || members == nil) {
+		return errors.New("a bucket or the index of the last applied entry is missing")
+	}
+	if members == nil {
+		return nil
+	}
+	return members.ForEach(func(id, text []byte) error {
+		var m membership.Member
+		if err := json.Unmarshal(text, &m); err != nil || m.ID.String() != string(id) || len(m.PeerURLs) == 0 {
+			return fmt.Errorf("member %q is invalid", id)
+		}
+		s.members = append(s.members, m)
+		return nil
+	})
 }
 
 // readID returns the id of the member that has written the files in memberDir.
 func readID(memberDir string) (uint64, error) {
+	identity, err := readIdentity(memberDir)
+	return identity.GetNodeID(), err
+}
+
+// readIdentity returns the IDs of the member and its cluster, or nil if there is no WAL.
+func readIdentity(memberDir string) (*etcdserverpb.Metadata, error) {
 	logs, err := filepath.Glob(filepath.Join(memberDir, "member", "wal", "*.wal"))
 	if err != nil || len(logs) == 0 {
-		return 0, err
+		return nil, err
 	}
 	file, err := os.Open(logs[0])
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer file.Close()
 	var record walpb.Record // each file has the id near its beginning
 	for decoder := wal.NewDecoder(fileutil.NewFileReader(file)); record.GetType() != wal.MetadataType; {
 		if err := decoder.Decode(&record); err != nil {
-			return 0, fmt.Errorf("read %s: %w", file.Name(), err)
+			return nil, fmt.Errorf("read %s: %w", file.Name(), err)
 		}
 		// The checksum runs on across segments. Once etcd has purged the first segment, the oldest one no longer
 		// starts from zero, but from the value in its first record.
@@ -84,25 +142,9 @@ func readID(memberDir string) (uint64, error) {
 	}
 	var self etcdserverpb.Metadata
 	if err := pb.Unmarshal(record.Data, &self); err != nil {
-		return 0, fmt.Errorf("read %s: %w", file.Name(), err)
+		return nil, fmt.Errorf("read %s: %w", file.Name(), err)
 	}
-	return self.GetNodeID(), nil
-}
-
-// readRevision returns the last revision of the records.
-func readRevision(tx *bbolt.Tx) int64 {
-	revision := int64(1) // etcd counts from here
-	if records := tx.Bucket(schema.Key.Name()); records != nil {
-		if last, _ := records.Cursor().Last(); last != nil {
-			revision = mvcc.BytesToRev(last).Main
-		}
-	}
-	if meta := tx.Bucket(schema.Meta.Name()); meta != nil { // a compaction may have removed the last revision
-		if compacted := meta.Get(schema.ScheduledCompactKeyName); compacted != nil {
-			revision = max(revision, mvcc.BytesToRev(compacted).Main)
-		}
-	}
-	return revision
+	return &self, nil
 }
 
 // peers returns all members except the one of the node self.

@@ -18,6 +18,10 @@ func (s *Store) state() state {
 	if now.Leaving && s.peering.Gossiped != nil {
 		now.Gossiped = s.peering.Gossiped()
 	}
+	now.Seen = s.Seen()
+	if log := s.log.Load(); log != nil {
+		now.Log = *log
+	}
 	if m := s.member.Load(); m != nil && !s.room.memberOff() {
 		server := m.etcd.Server
 		now.Member, now.Leader, now.Applied = uint64(server.MemberID()), server.Lead(), server.AppliedIndex()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,8 +37,11 @@ type Store struct {
 	served   atomic.Uint64             // the id of the member that has served since Open and has not been removed; 0: none
 	leaving  atomic.Pointer[time.Time] // when BeginLeave was called; nil: it was not
 	stopping atomic.Bool               // Leave was called
-	stop     context.CancelFunc
-	running  sync.WaitGroup
+
+	log atomic.Pointer[remote.Log] // nil if the node had no data at its start
+
+	stop    context.CancelFunc
+	running sync.WaitGroup
 }
 
 func newStore(dir string, peering *store.Peering, opts store.OpenOptions) *Store {
@@ -50,10 +54,11 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 	if p == nil {
 		return openForCommand(ctx, dir, opts)
 	}
-	if !hasMember(dir) && hasData(recoveringDir(dir)) {
+	if !hasMember(dir) && exists(recoveringDir(dir)) {
 		return nil, fmt.Errorf("%w: the recovery of %s has not ended: run klatch store recover %[2]s again", store.ErrInvalid, dir)
 	}
-	if !hasMember(dir) && !isMarked(dir) && len(p.Seeds) == 0 {
+	noWAL := lostWAL(dir)
+	if !hasMember(dir) && !isMarked(dir) && len(p.Seeds) == 0 && !noWAL && !knowsOthers(dir, p.Address) {
 		return nil, fmt.Errorf("%w: %s has no cluster: found one with klatch init %[2]s, or join one with --join", store.ErrInvalid, dir)
 	}
 	if p.Voters == 0 && (hasSeat(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
@@ -64,6 +69,11 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		opts.Logger.Warn("HTTPS_PROXY is set, and the nodes that hold the data may not reach each other: set NO_PROXY to the addresses of all nodes")
 	}
 	s := newStore(dir, p, opts)
+	if noWAL {
+		s.setCorrupt(corrupt(fmt.Errorf("%s has a database, but no WAL", memberDir(dir))))
+	} else if hasSeat(dir) {
+		s.log.Store(&remote.Log{Waiting: true})
+	}
 	s.listener = remote.Listen(p.Listener, p.Secrets, s.state)
 	first, err := s.found(ctx)
 	if err != nil {
@@ -72,6 +82,11 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 	}
 	s.start(ctx, first, remote.OpenTimeout)
 	return s, nil
+}
+
+// knowsOthers reports whether the node at the address self has saved the address of another member.
+func knowsOthers(dir, self string) bool {
+	return slices.ContainsFunc(remote.ReadNotes(dir), func(address string) bool { return address != self })
 }
 
 // start begins to play the roles of this node, and waits until the store can be used, at most for patience. It reports whether it can.

@@ -60,15 +60,22 @@ type Client struct {
 	unsaved bool                   // the last attempt to write that file failed
 
 	handover bool // Find has returned only voters that are leaving
+
+	seen atomic.Pointer[map[uint64]uint64] // see State.Seen
 }
 
 // NewClient returns a client that is not connected yet. Close its Store and its Network after use.
 func NewClient(dir string, peering *store.Peering, opts store.OpenOptions) *Client {
-	noted, _ := os.ReadFile(filepath.Join(dir, NotesName)) // only a hint, and Learn writes it again
 	return &Client{
 		Store: etcd.New(etcd.Options{Now: opts.Now, Logger: opts.Logger}), Network: NewNetwork(peering.Secrets),
-		dir: dir, peering: peering, logger: opts.Logger, noted: strings.Fields(string(noted)),
+		dir: dir, peering: peering, logger: opts.Logger, noted: ReadNotes(dir),
 	}
+}
+
+// ReadNotes returns the addresses in the file NotesName, if it is readable. They are only hints.
+func ReadNotes(dir string) []string {
+	text, _ := os.ReadFile(filepath.Join(dir, NotesName)) // Learn writes it again
+	return strings.Fields(string(text))
 }
 
 // Find looks for the members. It returns the addresses of the voters that reply, and the most up-to-date state, whose
@@ -170,6 +177,28 @@ func (c *Client) Learn(peers []Peer) {
 			zap.Error(err))
 	}
 	c.unsaved = err != nil
+}
+
+// Seen returns the value for State.Seen. The caller must not change it.
+func (c *Client) Seen() map[uint64]uint64 {
+	if seen := c.seen.Load(); seen != nil {
+		return *seen
+	}
+	return nil
+}
+
+// witness records how far the members have applied the log. It drops those that have left the store.
+func (c *Client) witness(states map[string]State) {
+	before, seen := c.Seen(), map[uint64]uint64{}
+	for _, p := range c.KnownPeers() {
+		seen[p.ID] = before[p.ID]
+	}
+	for _, state := range states {
+		if state.Member != 0 {
+			seen[state.Member] = max(before[state.Member], state.Applied)
+		}
+	}
+	c.seen.Store(&seen)
 }
 
 // Others returns the sorted addresses of all peers except this node.

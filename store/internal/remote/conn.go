@@ -53,7 +53,7 @@ func OpenClient(ctx context.Context, dir string, opts store.OpenOptions) (store.
 	}
 	c := &conn{Client: NewClient(dir, opts.Peering, opts)}
 	c.listener = Listen(c.peering.Listener, c.peering.Secrets, func() State {
-		return State{Node: c.peering.Node, Address: c.peering.Address, Peers: c.KnownPeers()}
+		return State{Node: c.peering.Node, Address: c.peering.Address, Peers: c.KnownPeers(), Seen: c.Seen()}
 	})
 	following, stop := context.WithCancel(context.Background())
 	c.stop = stop

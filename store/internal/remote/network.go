@@ -83,7 +83,8 @@ func (n *Network) StatesWithin(ctx context.Context, limit time.Duration, address
 	)
 	for _, address := range addresses {
 		asking.Go(func() {
-			if answer, err := n.state(ctx, address); err == nil {
+			var answer State
+			if n.Get(ctx, address, statePath, &answer) == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				answers[address] = answer
@@ -94,20 +95,21 @@ func (n *Network) StatesWithin(ctx context.Context, limit time.Duration, address
 	return answers
 }
 
-func (n *Network) state(ctx context.Context, address string) (answer State, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+address+statePath, nil)
+// Get requests a path from the node at address, and decodes the JSON response into reply.
+func (n *Network) Get(ctx context.Context, address, path string, reply any) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+address+path, nil)
 	if err != nil {
-		return answer, err
+		return err
 	}
 	response, err := n.http.Do(request)
 	if err != nil {
-		return answer, err
+		return err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return answer, fmt.Errorf("%s answers %s", address, response.Status)
+		return fmt.Errorf("%s answers %s", address, response.Status)
 	}
-	return answer, json.NewDecoder(response.Body).Decode(&answer)
+	return json.NewDecoder(response.Body).Decode(reply)
 }
 
 // Resolve replaces each DNS name by all its addresses. It leaves out names that are not known, and the address of this node.

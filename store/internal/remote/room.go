@@ -26,8 +26,9 @@ var errFull = &store.RefusedError{
 	Cause:  store.ErrFull,
 }
 
-// Notice takes what the nodes say about the room in the store.
+// Notice takes what the nodes say about the room in the store, and about their progress.
 func (c *Client) Notice(answers map[string]State) {
+	c.witness(answers)
 	refuses := false
 	for _, answer := range answers {
 		refuses = refuses || answer.NoDisk

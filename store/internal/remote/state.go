@@ -30,6 +30,18 @@ type State struct {
 	// Gossiped has the addresses of the live nodes, once the node is leaving. Members that stop together then know the
 	// same possible successors, even those that gossip has not announced to all of them yet.
 	Gossiped []string `json:",omitempty"`
+
+	// Log is the end of the Raft log that the node found at its start.
+	Log Log `json:",omitzero"`
+	// Seen has the highest Applied that the node has seen of each member, by its ID. It exposes a disk rollback.
+	Seen map[uint64]uint64 `json:",omitempty"`
+}
+
+// Log describes the Raft log of a stopped member.
+type Log struct {
+	Term, Index uint64 // of the last entry
+	Committed   uint64 // the last entry that is known to be committed
+	Waiting     bool   // the member has not started yet
 }
 
 // Peer is a member of the store.

@@ -1,0 +1,182 @@
+package embedded
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
+	"go.etcd.io/etcd/server/v3/storage/schema"
+
+	"klatch/internal/clock"
+	"klatch/internal/health"
+)
+
+const (
+	// digestPath is where a member serves the digest of its records at the revision in the query.
+	digestPath = "/klatch/digest"
+	// digestBatch is how many revisions a digest reads at a time.
+	digestBatch = 1000
+	// digestTimeout is how long another member may take for a digest, beyond three times the duration of the own one.
+	digestTimeout = 2 * time.Second
+	// compareInterval is the time between two comparisons while a member runs. Each reads all records.
+	compareInterval = 6 * time.Hour
+	// recompareInterval is the same after a comparison without a result.
+	recompareInterval = time.Minute
+)
+
+// digest is the checksum of a member's records at some revision.
+type digest struct {
+	Sum      uint64
+	Revision int64 // the current revision of the member
+}
+
+// digest returns the digest at a revision. Unlike etcd's HashKV, it does not block writes while it reads, and members
+// that have compacted to different revisions get the same result.
+func (m *member) digest(ctx context.Context, revision int64) (digest, error) {
+	if _, err := m.client.Get(ctx, "a"); err != nil { // catch up with the leader
+		return digest{}, err
+	}
+	return guard(m, func() (digest, error) {
+		current, backend := m.etcd.Server.KV().Rev(), m.etcd.Server.Backend()
+		backend.ForceCommit() // a range with a limit skips entries if some are still buffered
+		tx := backend.ConcurrentReadTx()
+		tx.RLock()
+		defer tx.RUnlock()
+		compacted, _ := mvcc.UnsafeReadScheduledCompact(tx)
+		if compacted > revision {
+			return digest{}, mvcc.ErrCompacted
+		}
+		records := newHistory(compacted)
+		end := mvcc.RevToBytes(mvcc.Revision{Main: min(revision, current) + 1}, mvcc.NewRevBytes())
+		for from := []byte{0}; ctx.Err() == nil; {
+			keys, values := tx.UnsafeRange(schema.Key, from, end, digestBatch)
+			if len(keys) == 0 {
+				return digest{records.digest(), current}, nil
+			}
+			for i, key := range keys {
+				if err := records.add(key, values[i]); err != nil {
+					return digest{}, corrupt(err)
+				}
+			}
+			from = append(append(from[:0], keys[len(keys)-1]...), 0)
+		}
+		return digest{}, ctx.Err()
+	})
+}
+
+// withDigest adds digestPath to the handler for other members.
+func (m *member) withDigest(peers http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != digestPath {
+			peers.ServeHTTP(w, r)
+			return
+		}
+		var result digest
+		revision, err := strconv.ParseInt(r.URL.Query().Get("revision"), 10, 64)
+		if err == nil {
+			result, err = m.digest(r.Context(), revision)
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(result) // fails only if the other node is gone
+	})
+}
+
+// comparison is the result of comparing the records of a member with those of the others.
+type comparison int
+
+const (
+	uncompared comparison = iota // no other member has replied
+	agreed                       // another member has the same records
+	disputed                     // the members differ, and no two of them agree
+	outvoted                     // the records of this member are corrupt
+)
+
+// compare compares the records of m with those of the other members. If they are corrupt, it calls setCorrupt.
+func (s *Store) compare(ctx context.Context, m *member) comparison {
+	others := s.Others(m.peers(nil))
+	if len(others) == 0 {
+		return uncompared
+	}
+	began, revision := time.Now(), m.revision(0)
+	own, err := m.digest(ctx, revision)
+	if errors.Is(err, errCorrupt) {
+		s.setCorrupt(err)
+		return outvoted
+	} else if err != nil {
+		return uncompared
+	}
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	ctx, cancel := context.WithTimeout(ctx, digestTimeout+3*time.Since(began))
+	defer cancel()
+	replies := make(chan *digest, len(others))
+	for _, address := range others {
+		requests.Go(func() {
+			reply := new(digest)
+			if s.network.Get(ctx, address, fmt.Sprintf("%s?revision=%d", digestPath, revision), reply) != nil {
+				reply = nil
+			}
+			replies <- reply
+		})
+	}
+	result, sums := uncompared, map[uint64]bool{}
+	for range others {
+		reply := <-replies
+		if reply == nil {
+			continue
+		}
+		// After a linearizable read, a member that still lacks a revision of another one has skipped log entries.
+		if _, err := m.client.Get(ctx, "a"); err != nil {
+			break
+		}
+		if reply.Sum == own.Sum && m.revision(reply.Revision) >= reply.Revision {
+			return agreed
+		}
+		if sums[reply.Sum] {
+			s.setCorrupt(corrupt(fmt.Errorf("its records at revision %d differ from those of two other members", revision)))
+			return outvoted
+		}
+		result, sums[reply.Sum] = disputed, true
+	}
+	return result
+}
+
+// compareAtStart is compare for a member that does not serve yet. It gives a third member time to settle a dispute.
+func (s *Store) compareAtStart(ctx context.Context, m *member) comparison {
+	for began := time.Now(); ; {
+		result := s.compare(ctx, m)
+		if result != disputed || len(m.peers(nil)) < 3 || time.Since(began) > aloneAfter ||
+			clock.Sleep(ctx, lookInterval) != nil {
+			return result
+		}
+	}
+}
+
+// keepComparing repeats the comparison until ctx ends or the records of m are corrupt. last is the previous result.
+func (s *Store) keepComparing(ctx context.Context, m *member, last comparison) {
+	for ; last != outvoted; last = s.compare(ctx, m) {
+		interval := recompareInterval
+		switch {
+		case s.room.lost.Load():
+			return
+		case last == agreed:
+			interval = compareInterval
+			s.peering.Problems.Set(health.MemberFailed, "")
+		case last == disputed:
+			s.peering.Problems.Set(health.MemberFailed, "the records on this node differ from those on another one, "+
+				"so one of the two is corrupt: start a third node that holds data, so that the majority can replace it")
+		}
+		if clock.Sleep(ctx, interval) != nil {
+			return
+		}
+	}
+}

@@ -1,0 +1,162 @@
+package embedded
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"syscall"
+
+	bbolt "go.etcd.io/bbolt/errors"
+	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.uber.org/zap"
+
+	"klatch/internal/health"
+	"klatch/store/internal/remote"
+)
+
+// A member must not vote or serve with corrupt data. Four checks find it:
+//
+//   - inspect reads the files before each start.
+//   - findRollback compares the end of the log with what other nodes have seen, before the member can vote.
+//   - compare compares the records with those of other members, before the member serves and then periodically.
+//   - memberFailed takes any invariant violation that etcd reports itself.
+//
+// Each calls setCorrupt. The node is then a client, and leaves its files alone until replaceCorrupt has seen a quorum
+// of other members.
+
+var errCorrupt = errors.New("the data of this node is corrupt")
+
+// systemErrors are failures of the machine, which say nothing about the data.
+var systemErrors = []syscall.Errno{
+	syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG, syscall.EROFS, syscall.EACCES, syscall.EPERM,
+	syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM,
+}
+
+// mentions reports whether text contains one of the errors. etcd and bbolt often keep only the text of a cause.
+func mentions(text string, causes ...syscall.Errno) bool {
+	return slices.ContainsFunc(causes, func(cause syscall.Errno) bool { return strings.Contains(text, cause.Error()) })
+}
+
+// corrupt wraps an error from reading member data in errCorrupt, unless the machine or a lock has caused it.
+func corrupt(err error) error {
+	if err == nil || errors.Is(err, errCorrupt) || errors.Is(err, bbolt.ErrTimeout) ||
+		mentions(err.Error(), systemErrors...) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", errCorrupt, err)
+}
+
+// parseSafely calls a parser that may panic or fault on corrupt input, and classifies its error with corrupt.
+func parseSafely(path string, parse func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%v", cause)
+		}
+		if err != nil {
+			err = corrupt(fmt.Errorf("read %s: %w", path, err))
+		}
+	}()
+	return parse()
+}
+
+// inspect reads the files of a stopped member, and changes nothing. It returns errCorrupt if etcd must not start
+// with them.
+func inspect(memberDir string) (found saved, log *raftLog, err error) {
+	if found, err = readMember(memberDir); err != nil {
+		return saved{}, nil, err
+	}
+	err = parseSafely("the WAL", func() (err error) {
+		log, err = openLog(wal.OpenForRead, memberDir, zap.NewNop())
+		return err
+	})
+	if err != nil {
+		return found, nil, err
+	}
+	if found.applied < log.snapshot { // after a crash while it installs a snapshot, etcd continues with that file
+		received, err := readRecords(fmt.Sprintf("%s/member/snap/%016x.snap.db", memberDir, log.snapshot))
+		if err != nil {
+			return found, nil, err
+		}
+		if received.revision != 0 {
+			found = received
+		}
+	}
+	switch {
+	case found.broken != nil:
+		err = found.broken
+	case found.applied < log.snapshot:
+		err = fmt.Errorf("its database ends at entry %d, but its WAL begins after entry %d", found.applied, log.snapshot)
+	case log.last < max(found.applied, log.state.GetCommit()):
+		err = fmt.Errorf("its WAL ends at entry %d, but entry %d was committed", log.last,
+			max(found.applied, log.state.GetCommit()))
+	}
+	return found, log, corrupt(err)
+}
+
+// lostWAL reports whether dir has the database of a member without its WAL. A first start that was interrupted leaves
+// a database too, but an empty one.
+func lostWAL(dir string) bool {
+	if hasMember(dir) || isMarked(dir) {
+		return false
+	}
+	found, err := readMember(memberDir(dir))
+	return errors.Is(err, errCorrupt) || found.applied > 0
+}
+
+// setCorrupt stops this node from using its data. cause wraps errCorrupt.
+func (s *Store) setCorrupt(cause error) {
+	text := fmt.Sprintf("%v. The node moves the data aside and rejoins as soon as the other nodes have a quorum: "+
+		"start them. If they cannot, stop all nodes and run klatch store recover %s on a node with intact data, "+
+		"or else here. If no data is intact, that command explains how to restore a backup", cause, s.dir)
+	s.room.corrupt.Store(&text)
+	s.forgetData()
+	s.peering.Problems.Set(health.MemberFailed, text)
+}
+
+// forgetData makes this node report that it has no data.
+func (s *Store) forgetData() {
+	s.revision.Store(0)
+	s.saved.Store(0)
+	s.served.Store(0)
+	s.log.Store(nil)
+}
+
+// memberFailed handles a fatal error of etcd. The goroutines of that member stay blocked until the process exits, so
+// only one such member is replaced.
+func (s *Store) memberFailed(reason string) {
+	defer s.room.lost.Store(true)
+	if mentions(reason, systemErrors...) || mentions(reason, syscall.EIO, syscall.ENOENT) || s.room.abandoned.Swap(true) {
+		s.peering.Problems.Set(health.MemberFailed,
+			"the part of this node in the store has failed: start the node again when its disk works and has room ("+reason+")")
+		return
+	}
+	s.setCorrupt(corrupt(errors.New("etcd has failed: " + reason)))
+}
+
+// replaceCorrupt moves the corrupt data aside if the other members have a quorum. The node then joins like a new one.
+func (s *Store) replaceCorrupt(ctx context.Context) {
+	if s.Remote() == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, remote.StateTimeout)
+	defer cancel()
+	if _, err := s.Remote().Get(ctx, "a"); err != nil { // a linearizable read needs a quorum
+		return
+	}
+	if _, err := os.Stat(memberDir(s.dir)); !errors.Is(err, fs.ErrNotExist) {
+		if err := s.dropMember("it is corrupt, and the other nodes have a quorum"); err != nil {
+			s.logger.Error("cannot move the corrupt data aside", zap.Error(err))
+			return
+		}
+	}
+	s.room.lost.Store(false) // a failed member locks only the files that were moved
+	s.room.resting.Store(false)
+	s.room.corrupt.Store(nil)
+	s.peering.Problems.Set(health.MemberFailed, "")
+}

@@ -1,0 +1,57 @@
+package embedded
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/etcd/client/pkg/v3/types"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+)
+
+// A disk that was rolled back is consistent in itself, but the member has forgotten entries that it acknowledged.
+// Raft assumes that this never happens: the member could elect a leader that lacks committed entries.
+
+// findRollback returns errCorrupt if the state of another node proves that the log has lost its end.
+func findRollback(found saved, log *raftLog, states map[string]state) error {
+	self := uint64(log.member)
+	voters := addresses(found.peers(""), isVoter)
+	// No entry is committed without the only voter.
+	sole := len(voters) == 1 && isVoting(found.member(log.member)) && log.reconfigured <= found.applied
+	for _, other := range states {
+		known := other.Seen[self]
+		sameStore := other.Member != 0 && other.Cluster == log.cluster || found.member(types.ID(other.Saved)) != nil ||
+			slices.ContainsFunc(other.Peers, func(p peer) bool { return p.ID == self })
+		if sole && sameStore {
+			known = max(known, other.Applied, other.Log.Committed)
+		}
+		if known > log.last {
+			return corrupt(fmt.Errorf("it was rolled back: its WAL ends at entry %d, but %s knows that it had entry %d",
+				log.last, other.Node, known))
+		}
+	}
+	return nil
+}
+
+// yields reports whether a member should delay its start, so that the others elect a leader without its vote. After a
+// restart of all nodes, no node remembers enough for findRollback. But if the members with the shortest logs abstain,
+// the winner needs the vote of the member with the longest one.
+func yields(found saved, log *raftLog, states map[string]state) bool {
+	ahead := map[uint64]bool{}
+	reading := false // another node has not read its files yet
+	for _, other := range states {
+		if other.Leads() {
+			return false
+		}
+		reading = reading || other.Log.Waiting && other.Saved == 0
+		order := cmp.Or(cmp.Compare(other.Log.Term, log.term), cmp.Compare(other.Log.Index, log.last),
+			cmp.Compare(other.Saved, uint64(log.member)))
+		if other.Saved != uint64(log.member) && isVoting(found.member(types.ID(other.Saved))) &&
+			(!other.Log.Waiting || order > 0) {
+			ahead[other.Saved] = true
+		}
+	}
+	return reading || isVoting(found.member(log.member)) && len(ahead) > len(addresses(found.peers(""), isVoter))/2
+}
+
+func isVoting(m *membership.Member) bool { return m != nil && !m.IsLearner }
