@@ -56,6 +56,7 @@ func Open(config Config) (*Node, error) {
 }
 
 func start(settings node.Config, logger *zap.Logger) (*Node, error) {
+	settings.Application = true
 	started, err := node.Start(context.Background(), settings, "", logger)
 	if err != nil {
 		return nil, openError{err}

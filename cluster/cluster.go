@@ -310,6 +310,7 @@ func (c *Cluster) NameTaken() bool {
 func (c *Cluster) Address() string { return c.address }
 
 // Members returns all members, sorted by name. It includes this node, and members that vanished in the last 24 hours.
+// An application node is listed only for seconds after it has failed.
 func (c *Cluster) Members() []Member { return c.members.list() }
 
 // SetState announces a new state of this node to the members. It does not wait until the members have received the

@@ -35,6 +35,9 @@ func (m Member) StateName() string {
 const (
 	// forgetAfter is how long this node looks for a vanished member.
 	forgetAfter = 24 * time.Hour
+	// forgetApplicationAfter is the same for an application node without a live record in the store. Its replacement
+	// has another name, so it would stay listed. If it was only partitioned, its record leads the others back to it.
+	forgetApplicationAfter = 10 * time.Second
 	// maxVanished is how many vanished members are remembered.
 	maxVanished = 64
 )
@@ -237,7 +240,11 @@ func (m *members) republish() {
 func (m *members) prune() {
 	var oldest string
 	for name, v := range m.vanished {
-		if m.now().Sub(v.at) > forgetAfter {
+		limit := forgetAfter
+		if v.peer.meta.Application && !slices.Contains(m.recorded, v.peer.address()) {
+			limit = forgetApplicationAfter
+		}
+		if m.now().Sub(v.at) > limit {
 			delete(m.vanished, name)
 		} else if oldest == "" || v.at.Before(m.vanished[oldest].at) {
 			oldest = name
@@ -303,6 +310,7 @@ func (m *members) hasLocked(addr netip.AddrPort) bool {
 func (m *members) list() []Member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.prune()
 	members := make([]Member, 0, len(m.current)+len(m.vanished))
 	for name, origin := range m.current {
 		if name == m.self.Node {

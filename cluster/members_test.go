@@ -1,7 +1,10 @@
 package cluster
 
 import (
+	"net"
+	"net/netip"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 
@@ -51,5 +54,29 @@ func TestEveryLivePeerHasALink(t *testing.T) {
 				t.Error("copies are trusted although no heartbeat was answered")
 			}
 		})
+	}
+}
+
+func TestMembersDropFailedApplicationNodes(t *testing.T) {
+	for _, c := range []struct{ application, recorded, listed bool }{
+		{application: false, recorded: false, listed: true},
+		{application: true, recorded: true, listed: true}, // partitioned, and still using the store
+		{application: true, recorded: false, listed: false},
+	} {
+		now := start
+		m := newMembers(self, newPeerHealth(self, true, now), func() time.Time { return now })
+		p := &peer{
+			origin: alice, meta: proto.NodeMeta{Application: c.application},
+			node: &memberlist.Node{Addr: net.IPv4(10, 0, 0, 1), Port: 7946},
+		}
+		m.put(p)
+		m.remove(alice)
+		if c.recorded {
+			m.record([]netip.AddrPort{p.address()})
+		}
+		now = now.Add(time.Minute)
+		if got := m.list(); (len(got) > 0) != c.listed {
+			t.Errorf("%+v: members a minute after the failure = %v, want listed: %t", c, got, c.listed)
+		}
 	}
 }

@@ -46,11 +46,14 @@ type NodeMeta struct {
 	StoreID string
 	// Store is the URL of the store, without a password. It is for people only: the URL of a file may be shortened.
 	Store string
+	// Application is set for a node inside a Go program. Such a node is not expected to return after a failure.
+	Application bool
 }
 
-// nodeMetaFields is the number of elements that this release sends. Releases without StoreID and Store send olderMetaFields.
+// nodeMetaFields is the number of elements that this release sends. Releases without StoreID, Store and Application
+// send olderMetaFields.
 const (
-	nodeMetaFields  = 8
+	nodeMetaFields  = 9
 	olderMetaFields = 6
 )
 
@@ -67,6 +70,7 @@ func (m NodeMeta) Encode() []byte {
 	e.uint(m.Started)
 	e.string(m.StoreID)
 	e.string(shortened(m.Store, maxStoreBytes))
+	e.bool(m.Application)
 	return e.finish()
 }
 
@@ -90,9 +94,12 @@ func DecodeNodeMeta(p []byte) (NodeMeta, error) {
 	}
 	m.State = NodeState(state)
 	m.Started = d.uint()
-	if newer := nodeMetaFields - olderMetaFields; d.extra >= newer {
+	if d.extra >= 2 {
 		m.StoreID, m.Store = d.string(), shortened(d.string(), maxStoreBytes)
-		d.extra -= newer
+		if d.extra -= 2; d.extra > 0 {
+			m.Application = d.bool()
+			d.extra--
+		}
 	}
 	return closeRecord(d, "node meta", m)
 }

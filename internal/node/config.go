@@ -82,6 +82,8 @@ type Config struct {
 	Cache             CacheConfig
 	Changes           ChangesConfig
 
+	Application bool // the node runs inside a Go program; see proto.NodeMeta
+
 	Site    func(*Node) http.Handler                     // creates a web site at the address App, beside the test application; nil: none
 	Metrics func(read func(metrics.Writer)) http.Handler // creates the handler of /metrics; nil: /metrics answers 404
 	Access  io.Writer                                    // gets the access log; required if AccessLog is not none

@@ -155,7 +155,8 @@ func (n *Node) start(ctx context.Context, release string) error {
 		secrets: secrets,
 		keeper:  keeper,
 		meta: proto.NodeMeta{
-			Release: release, HTTP: n.address("http"), Admin: n.address("admin"), State: proto.Joining,
+			Application: n.config.Application,
+			Release:     release, HTTP: n.address("http"), Admin: n.address("admin"), State: proto.Joining,
 			StoreID: n.storeWatch.known.id, Store: n.storeWatch.known.url,
 		},
 		store:     n.damaged,
