@@ -2,6 +2,44 @@
 groups:
   - name: klatch
     rules:
+      # All other rules read metrics of the nodes, so they are silent when no node is scraped. With service discovery,
+      # the series up disappears together with the nodes.
+      - alert: KlatchAllNodesDown
+        expr: absent(up{job="klatch"} == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus cannot scrape any klatch node."
+          runbook: docs/operations.md#klatchallnodesdown
+
+      - alert: KlatchScrapeFails
+        expr: up{job="klatch"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}, so no other alert covers it."
+          runbook: docs/operations.md#klatchscrapefails
+
+      # Load balancers then send no requests, so KlatchErrors is silent.
+      - alert: KlatchNoNodeReady
+        expr: max by (job) (klatch_ready) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No klatch node is ready."
+          runbook: docs/operations.md#klatchnonodeready
+
+      # A node that starts without a quorum reports store-waiting. One that is only partitioned from a leader is no outage.
+      - alert: KlatchNoQuorum
+        expr: >
+          max by (job) (klatch_problem{problem=~"no-quorum|store-waiting"}) == 1
+          unless max by (job) (klatch_store_leader) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The embedded store has no quorum: all writes fail."
+          runbook: docs/operations.md#klatchnoquorum
+
       - alert: KlatchNodeDown
         expr: max by (job) (klatch_cluster_members{state="vanished"}) > 0
         for: 1m

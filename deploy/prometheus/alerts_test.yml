@@ -5,6 +5,9 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series: # healthy
+      - {series: 'up{job="klatch",instance="n1"}', values: "1x60"}
+      - {series: 'klatch_ready{job="klatch",instance="n1"}', values: "1x60"}
+      - {series: 'klatch_ready{job="klatch",instance="n2"}', values: "0x60"} # it drains
       - {series: 'klatch_cluster_members{job="klatch",instance="n1",state="ready"}', values: "3x60"}
       - {series: 'process_start_time_seconds{job="klatch",instance="n1"}', values: "100x10 700x50"} # one restart is no flapping
       - {series: 'klatch_problem{job="klatch",instance="n1",problem="store-down"}', values: "0x60"}
@@ -22,6 +25,7 @@ tests:
 
   - interval: 1m
     input_series: # everything has failed
+      - {series: 'up{job="klatch",instance="n1"}', values: "1x60"}
       - {series: 'klatch_cluster_members{job="klatch",instance="n1",state="vanished"}', values: "1x60"}
       - {series: 'process_start_time_seconds{job="klatch",instance="n2"}', values: "0+60x60"}
       - {series: 'klatch_problem{job="klatch",instance="n1",problem="store-down"}', values: "1x60"}
@@ -47,4 +51,75 @@ tests:
           - {labels: '{alertname="KlatchHitRateFallen"}', value: 1}
           - {labels: '{alertname="KlatchDiskLow"}', value: 1}
           - {labels: '{alertname="KlatchCertificateExpires"}', value: 1}
+          - {labels: '{alertname="KlatchProblem"}', value: 1}
+
+  - name: all nodes are down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="klatch",instance="n1"}', values: "1x10 0x10"}
+      - {series: 'up{job="klatch",instance="n2"}', values: "1x10 0x10"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="KlatchAllNodesDown"}', value: 1}
+          - {labels: '{alertname="KlatchScrapeFails"}', value: 2}
+
+  - name: service discovery has dropped all nodes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="klatch",instance="n1"}', values: "1x10 stale"}
+      - {series: 'up{job="prometheus"}', values: "1x20"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="KlatchAllNodesDown"}', value: 1}
+
+  - name: one node hangs
+    interval: 1m
+    input_series:
+      - {series: 'up{job="klatch",instance="n1"}', values: "1x20"}
+      - {series: 'up{job="klatch",instance="n2"}', values: "1x10 0x10"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="KlatchScrapeFails"}', value: 1}
+
+  - name: the quorum is lost
+    interval: 1m
+    input_series:
+      - {series: 'up{job="klatch",instance="n1"}', values: "1x20"}
+      - {series: 'klatch_store_leader{job="klatch",instance="n1"}', values: "1x10 0x10"}
+      - {series: 'klatch_problem{job="klatch",instance="n1",problem="no-quorum"}', values: "0x10 1x10"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="KlatchNoQuorum"}', value: 1}
+
+  - name: the last node has restarted without a quorum
+    interval: 1m
+    input_series:
+      - {series: 'up{job="klatch",instance="n1"}', values: "1x20"}
+      - {series: 'klatch_ready{job="klatch",instance="n1"}', values: "1x10 0x10"}
+      - {series: 'klatch_problem{job="klatch",instance="n1",problem="store-waiting"}', values: "0x10 1x10"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="KlatchNoQuorum"}', value: 1}
+          - {labels: '{alertname="KlatchNoNodeReady"}', value: 1}
+
+  - name: one node is partitioned from the quorum
+    interval: 1m
+    input_series:
+      - {series: 'up{job="klatch",instance="n1"}', values: "1x20"}
+      - {series: 'klatch_store_leader{job="klatch",instance="n1"}', values: "1x20"}
+      - {series: 'klatch_problem{job="klatch",instance="n2",problem="no-quorum"}', values: "1x20"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 14m
+        exp_samples:
           - {labels: '{alertname="KlatchProblem"}', value: 1}

@@ -22,6 +22,7 @@ var (
 	storeDamaged    = metrics.New("klatch_store_damaged_total", "Operations that met a damaged record, by kind of record.", "kind")
 	storeRollbacks  = metrics.New("klatch_store_rollbacks_total", "Times that the store was found to have lost acknowledged writes.")
 	storeUp         = metrics.New("klatch_store_up", "Whether the store answers: 1 or 0.")
+	readyNow        = metrics.New("klatch_ready", "Whether the node is ready, as /readyz reports it: 1 or 0.")
 	problemNow      = metrics.New("klatch_problem", "Whether the node has this problem now: 1 or 0. /readyz says what to do about it.", "problem")
 	storeBytes      = metrics.New("klatch_store_bytes", "Size of the data that this node keeps for the cluster: of the file, and of its part in use.", "part")
 	storeLeads      = metrics.New("klatch_store_leader", "1 if this node leads the nodes that keep the data.")
@@ -83,6 +84,8 @@ func (n *Node) writeMetrics(out metrics.Writer) {
 	}
 	counter(storeRollbacks, n.rollbacks.count.Load())
 	gauge(storeUp, oneIf(!n.observed.Down()))
+	ready, _ := n.Ready()
+	gauge(readyNow, oneIf(ready))
 	for _, kind := range health.Kinds {
 		gauge(problemNow, oneIf(n.problems.Has(kind)), kind.Name)
 	}

@@ -29,6 +29,7 @@ const imageValues = "image: {repository: registry.example/klatch, tag: '1.0'}\n"
 type release struct {
 	nodes    apps.StatefulSet
 	settings core.ConfigMap
+	rules    map[string]any
 	notes    string
 }
 
@@ -55,7 +56,7 @@ func apiServer(t *testing.T, installed *apps.StatefulSet) string {
 		"/api/v1":                        resources("v1", "Secret", "ConfigMap", "Service"),
 		"/apis/apps/v1":                  resources("apps/v1", "StatefulSet"),
 		"/apis/policy/v1":                resources("policy/v1", "PodDisruptionBudget"),
-		"/apis/monitoring.coreos.com/v1": resources("monitoring.coreos.com/v1", "ServiceMonitor"),
+		"/apis/monitoring.coreos.com/v1": resources("monitoring.coreos.com/v1", "ServiceMonitor", "PrometheusRule"),
 	}
 	if installed != nil {
 		objects["/apis/apps/v1/namespaces/default/statefulsets/klatch"] = installed
@@ -104,6 +105,7 @@ func render(t *testing.T, values string, installed *apps.StatefulSet) (r release
 			"StatefulSet": &r.nodes, "ConfigMap": &r.settings,
 			"Secret": new(core.Secret), "Service": new(core.Service),
 			"PodDisruptionBudget": new(policy.PodDisruptionBudget), "ServiceMonitor": new(map[string]any),
+			"PrometheusRule": &r.rules,
 		}[header.Kind]
 		if problems, err := strict.UnmarshalStrict(text, object); err != nil || problems != nil {
 			t.Fatalf("invalid %s: %v %v\n%s", header.Kind, err, problems, document)
@@ -201,6 +203,13 @@ extraVolumeMounts: [{name: key, mountPath: /key}]
 		if !present {
 			t.Errorf("%s is missing in the pod: %v", name, &pod)
 		}
+	}
+}
+
+func TestHelmAlertsSelectTheJobOfTheRelease(t *testing.T) {
+	got := fmt.Sprint(mustRender(t, "serviceMonitor: true\n", nil).rules["spec"])
+	if want := `-nodes",namespace="`; !strings.Contains(got, want) || strings.Contains(got, `job="klatch"`) {
+		t.Errorf("rules = %s, want every job selector to contain %s", got, want)
 	}
 }
 

@@ -231,6 +231,12 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 		}
 		return nil
 	})
+	eventually(t, func() error {
+		if found, err := p.query(`klatch_ready == 1`); err != nil || len(found) < len(all) {
+			return fmt.Errorf("klatch_ready == 1 returns %v, %v, want at least %d nodes", found, err, len(all))
+		}
+		return nil
+	})
 	t.Logf("the dashboard was full after %v", time.Since(began))
 
 	eventually(t, func() error { // the start of a cluster may look like a fault
@@ -248,6 +254,9 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	all[2].freezeUnlocked(all[0])
 	time.Sleep(4 * time.Second) // the others check their copies from the third second until they know that it does not answer
 	all[2].kill()
+	// These need an outage of the whole cluster. deploy/prometheus/alerts_test.yml covers them.
+	outages := []string{"KlatchAllNodesDown", "KlatchNoNodeReady", "KlatchNoQuorum"}
+	alerts = slices.DeleteFunc(alerts, func(name string) bool { return slices.Contains(outages, name) })
 	seen := map[string]time.Duration{}
 	eventually(t, func() error {
 		firing, err := p.query(fmt.Sprintf(`max_over_time(ALERTS{alertstate="firing"}[%dms])`, time.Since(began).Milliseconds()))

@@ -47,5 +47,5 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# For the Prometheus operator.
+# For the Prometheus operator: a ServiceMonitor, and a PrometheusRule with the alerts.
 serviceMonitor: false

@@ -17,4 +17,14 @@ spec:
       {{- if .Values.tls }}
       tlsConfig: {insecureSkipVerify: true} # a node has no name of its own in the certificate
       {{- end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "klatch.labels" . | nindent 4 }}
+spec:
+  {{- /* The operator names the job after the Service. */}}
+  {{- $job := printf `job="%s-nodes",namespace="%s"` .Release.Name .Release.Namespace }}
+  {{- .Files.Get "alerts.yml" | replace `job="klatch"` $job | trim | nindent 2 }}
 {{- end }}

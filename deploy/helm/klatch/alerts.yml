@@ -1,0 +1,131 @@
+# What operators of klatch should be woken for. docs/operations.md says what each alert means and what to do.
+groups:
+  - name: klatch
+    rules:
+      # All other rules read metrics of the nodes, so they are silent when no node is scraped. With service discovery,
+      # the series up disappears together with the nodes.
+      - alert: KlatchAllNodesDown
+        expr: absent(up{job="klatch"} == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus cannot scrape any klatch node."
+          runbook: docs/operations.md#klatchallnodesdown
+
+      - alert: KlatchScrapeFails
+        expr: up{job="klatch"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}, so no other alert covers it."
+          runbook: docs/operations.md#klatchscrapefails
+
+      # Load balancers then send no requests, so KlatchErrors is silent.
+      - alert: KlatchNoNodeReady
+        expr: max by (job) (klatch_ready) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No klatch node is ready."
+          runbook: docs/operations.md#klatchnonodeready
+
+      # A node that starts without a quorum reports store-waiting. One that is only partitioned from a leader is no outage.
+      - alert: KlatchNoQuorum
+        expr: >
+          max by (job) (klatch_problem{problem=~"no-quorum|store-waiting"}) == 1
+          unless max by (job) (klatch_store_leader) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The embedded store has no quorum: all writes fail."
+          runbook: docs/operations.md#klatchnoquorum
+
+      - alert: KlatchNodeDown
+        expr: max by (job) (klatch_cluster_members{state="vanished"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} nodes have crashed or are cut off."
+          runbook: docs/operations.md#klatchnodedown
+
+      - alert: KlatchNodeFlaps
+        expr: changes(process_start_time_seconds{job="klatch"}[15m]) >= 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has started {{ $value }} times again within 15 minutes."
+          runbook: docs/operations.md#klatchnodeflaps
+
+      - alert: KlatchStoreFails
+        expr: klatch_problem{problem=~"store-down|store-read-only|store-full"} == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has the problem {{ $labels.problem }}: changes of sessions are refused."
+          runbook: docs/operations.md#klatchstorefails
+
+      - alert: KlatchNewsLate
+        expr: >
+          rate(klatch_bus_bypass_seconds_total[5m]) > 0.1
+          or histogram_quantile(0.99, sum by (job, instance, le) (rate(klatch_bus_propagation_seconds_bucket[5m]))) > 0.25
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} hears other nodes late, and so has to ask the store more often."
+          runbook: docs/operations.md#klatchnewslate
+
+      - alert: KlatchErrors
+        expr: >
+          sum by (job, listener) (rate(klatch_http_requests_total{code="5xx"}[5m]))
+          / sum by (job, listener) (rate(klatch_http_requests_total[5m])) > 0.05
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to the listener {{ $labels.listener }} fail."
+          runbook: docs/operations.md#klatcherrors
+
+      - alert: KlatchLocksWait
+        expr: >
+          sum by (job, instance) (rate(klatch_lease_wait_duration_seconds_sum[5m])) > 5
+          or sum by (job, instance) (rate(klatch_leases_total{event="refused"}[5m])) > 0.1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests to {{ $labels.instance }} wait long for locked sessions."
+          runbook: docs/operations.md#klatchlockswait
+
+      # Compares the last 15 minutes with the last day, for tenants with at least one request a second.
+      - alert: KlatchHitRateFallen
+        expr: >
+          sum by (job, tenant) (rate(klatch_http_cache_hits_total[15m]))
+          / (sum by (job, tenant) (rate(klatch_http_cache_hits_total[15m])) + sum by (job, tenant) (rate(klatch_http_cache_misses_total[15m])) > 1)
+          < 0.7 * sum by (job, tenant) (rate(klatch_http_cache_hits_total[1d]))
+          / (sum by (job, tenant) (rate(klatch_http_cache_hits_total[1d])) + sum by (job, tenant) (rate(klatch_http_cache_misses_total[1d])))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cache answers only {{ $value | humanizePercentage }} of the requests to the tenant {{ $labels.tenant }}, far less than in the last day."
+          runbook: docs/operations.md#klatchhitratefallen
+
+      - alert: KlatchDiskLow
+        expr: klatch_problem{problem="disk-low"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of the store is nearly full on {{ $labels.instance }}."
+          runbook: docs/operations.md#klatchdisklow
+
+      - alert: KlatchCertificateExpires
+        expr: klatch_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
+          runbook: docs/operations.md#klatchcertificateexpires
+
+      - alert: KlatchProblem
+        expr: klatch_problem{problem!~"store-down|store-read-only|store-full|disk-low"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has the problem {{ $labels.problem }}."
+          runbook: docs/operations.md#klatchproblem
