@@ -60,6 +60,8 @@ func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 		"app with TLS":    {change: func(c *Config) { c.App, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"} }},
 		"proxy":           {change: func(c *Config) { c.Proxy = "0.0.0.0:1" }, lacks: "--tls-cert"},
 		"proxy with TLS":  {change: func(c *Config) { c.Proxy, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"} }},
+		"redis":           {change: func(c *Config) { c.Redis = "0.0.0.0:1" }, lacks: "--tls-cert, --tls-key, --api-tokens"},
+		"redis with TLS":  {change: func(c *Config) { c.Redis, c.TLSCert, c.TLSKey = ":1", []string{"c"}, []string{"k"} }, lacks: "--api-tokens"},
 		"TLS waived":      {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http"} }, lacks: "--api-tokens"},
 		"tokens waived":   {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"api"} }, lacks: "--tls-cert"},
 		"both waived":     {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http", "api"} }},
