@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -113,6 +114,11 @@ func openSeekable(in io.Reader, path, dir string) (*os.File, error) {
 			return file, nil
 		}
 		defer file.Close()
+		if names, err := file.Readdirnames(0); err == nil { // only for a directory; containers have no ls
+			names = slices.DeleteFunc(names, func(name string) bool { return filepath.Ext(name) != ".backup" })
+			slices.Sort(names)
+			return nil, usageError{fmt.Errorf("%s is a directory: name one of its backups: %s", path, strings.Join(names, " "))}
+		}
 		in = file
 	}
 	spool, err := os.CreateTemp(dir, "restore.*.tmp")

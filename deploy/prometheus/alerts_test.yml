@@ -20,6 +20,8 @@ tests:
       - {series: 'klatch_http_cache_hits_total{job="klatch",instance="n1",tenant="default"}', values: "0+900x60"}
       - {series: 'klatch_http_cache_misses_total{job="klatch",instance="n1",tenant="default",reason="miss"}', values: "0+100x60"}
       - {series: 'klatch_tls_certificate_expiry_timestamp_seconds{job="klatch",instance="n1",file="a.pem"}', values: "9999999x60"}
+      - {series: 'klatch_backup_last_success_timestamp_seconds{job="klatch",instance="n1"}', values: "0+60x60"}
+      - {series: 'klatch_backup_interval_seconds{job="klatch",instance="n1"}', values: "600x60"}
     promql_expr_test:
       - {expr: 'count(ALERTS) or vector(0)', eval_time: 1h, exp_samples: [{labels: "{}", value: 0}]}
 
@@ -38,6 +40,8 @@ tests:
       - {series: 'klatch_http_cache_hits_total{job="klatch",instance="n1",tenant="default"}', values: "0+900x40 36000x20"}
       - {series: 'klatch_http_cache_misses_total{job="klatch",instance="n1",tenant="default",reason="miss"}', values: "0+100x40 4100+1000x20"}
       - {series: 'klatch_tls_certificate_expiry_timestamp_seconds{job="klatch",instance="n1",file="a.pem"}', values: "86400x60"}
+      - {series: 'klatch_backup_last_success_timestamp_seconds{job="klatch",instance="n1"}', values: "0x60"}
+      - {series: 'klatch_backup_interval_seconds{job="klatch",instance="n1"}', values: "600x60"}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 1h
@@ -50,6 +54,7 @@ tests:
           - {labels: '{alertname="KlatchLocksWait"}', value: 1}
           - {labels: '{alertname="KlatchHitRateFallen"}', value: 1}
           - {labels: '{alertname="KlatchDiskLow"}', value: 1}
+          - {labels: '{alertname="KlatchBackupOld"}', value: 1}
           - {labels: '{alertname="KlatchCertificateExpires"}', value: 1}
           - {labels: '{alertname="KlatchProblem"}', value: 1}
 

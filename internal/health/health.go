@@ -50,13 +50,15 @@ var (
 	StoreDegraded = Kind{"store-degraded", true} // the store fails or is slow for this node, and works for a ready peer
 	DiskSlow      = Kind{"disk-slow", false}     // the disk with this node's part of the store hangs or is very slow
 
+	BackupFailed = Kind{"backup-failed", false} // the last scheduled backup has failed, or is overdue
+
 	StoreRestoring = Kind{"store-restoring", true} // a backup or another store is being copied into the store
 	StoreMoved     = Kind{"store-moved", true}     // the records of the store are in another one now
 	StoreKey       = Kind{"store-key", true}       // records are encrypted with a key that this node does not have
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, FilesLow, NetworkFile}
+var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, BackupFailed, FilesLow, NetworkFile}
 
 // Problem is a problem that a node has now.
 type Problem struct {

@@ -2,10 +2,21 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"time"
 
 	"klatch/internal/backup"
+	"klatch/internal/metrics"
+	"klatch/store"
 )
+
+// BackupConfig configures scheduled backups.
+type BackupConfig struct {
+	Dir   string // empty: no scheduled backups
+	Every time.Duration
+	Keep  int
+}
 
 // writeBackup writes a backup of the store, and logs its warning.
 func (n *Node) writeBackup(ctx context.Context, out io.Writer) error {
@@ -14,4 +25,36 @@ func (n *Node) writeBackup(ctx context.Context, out io.Writer) error {
 		n.logger.Warn(summary.Warning)
 	}
 	return err
+}
+
+// scheduleBackups sets n.backups, if the configuration asks for backups.
+func (n *Node) scheduleBackups() error {
+	config := n.config.Backup
+	if config.Dir == "" {
+		return nil
+	}
+	if _, ok := n.store.(store.Snapshotter); !ok {
+		return fmt.Errorf("%w: --backup.dir: klatch cannot list the records of %s: leave out --backup.dir, and use the "+
+			"backup tools of the database", ErrConfig, store.Redact(n.config.Store))
+	}
+	n.backups = &backup.Schedule{
+		Dir: config.Dir, Cluster: n.config.Cluster, Every: config.Every, Keep: config.Keep,
+		Write: n.writeBackup, Problems: n.problems, Logger: n.logger,
+		// A node that is not ready may have a wrong or empty store, whose backups must not displace the good ones.
+		Ready: func() bool { ready, _ := n.Ready(); return ready },
+	}
+	return nil
+}
+
+var (
+	backupNewest = metrics.New("klatch_backup_last_success_timestamp_seconds",
+		"Unix time of the newest complete backup in backup.dir, or 0 if there is none.")
+	backupInterval = metrics.New("klatch_backup_interval_seconds", "The setting backup.every.")
+)
+
+func (n *Node) writeBackupMetrics(out metrics.Writer) {
+	if n.backups != nil {
+		out.Gauge(backupNewest, float64(n.backups.Newest()))
+		out.Gauge(backupInterval, n.backups.Every.Seconds())
+	}
 }

@@ -93,6 +93,8 @@ type Config struct {
 	// with the embedded store.
 	Transport memberlist.Transport
 
+	Backup BackupConfig
+
 	Near          NearConfig
 	CoherenceRate int
 

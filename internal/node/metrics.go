@@ -83,6 +83,7 @@ func (n *Node) writeMetrics(out metrics.Writer) {
 		counter(storeDamaged, count, kind.String())
 	}
 	counter(storeRollbacks, n.rollbacks.count.Load())
+	n.writeBackupMetrics(out)
 	gauge(storeUp, oneIf(!n.observed.Down()))
 	ready, _ := n.Ready()
 	gauge(readyNow, oneIf(ready))

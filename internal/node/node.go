@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/backup"
 	"klatch/internal/console"
 	"klatch/internal/damage"
 	"klatch/internal/encryption"
@@ -56,6 +57,7 @@ type Node struct {
 	disk       storeDisk
 	storeWatch storeWatch
 	rollbacks  rollbacks
+	backups    *backup.Schedule // nil without backup.dir
 	storePin   storePin
 	engine
 	listeners []*listener
@@ -133,6 +135,9 @@ func (n *Node) start(ctx context.Context, release string) error {
 			return err
 		}
 	}
+	if err := n.scheduleBackups(); err != nil {
+		return err
+	}
 	n.observed = observe.New(observe.Options{
 		Store:    n.store,
 		Probe:    proto.NewKey(session.DefaultTenant, proto.KindNode, "#probe-"+n.config.Name),
@@ -197,6 +202,9 @@ func (n *Node) becomeReady() {
 	n.serving.Go(func() { n.rollbacks.Run(ctx) })
 	n.serving.Go(func() { n.expireRollbackWarning(ctx) })
 	n.serving.Go(func() { n.countSessions(ctx) })
+	if n.backups != nil {
+		n.serving.Go(func() { n.backups.Run(ctx) })
+	}
 	n.serving.Go(func() { n.disk.watch(ctx, &n.config, n.problems) })
 	n.serving.Go(func() { n.watchStore(ctx) })
 	n.serving.Go(func() { n.watchCluster(ctx) })

@@ -69,6 +69,15 @@ func (c *Config) groups() []group {
 			{Key: "secret-file", Value: text(&c.SecretFile),
 				Help: "`file` with the cluster's secret, the same for all nodes; the first node makes it (default: secret in the directory of the store, else in klatch-data)"},
 		}},
+		{"Scheduled backups", []Setting{
+			{Key: "backup.dir", Value: text(&c.Backup.Dir),
+				Help: "`directory` for scheduled backups of the store; nodes may share one (default: no backups)"},
+			{Key: "backup.every", Default: "24h", Needs: []string{"backup.dir"},
+				Value: duration(&c.Backup.Every, time.Second, 365*24*time.Hour),
+				Help:  "`time` between two backups"},
+			{Key: "backup.keep", Default: "7", Needs: []string{"backup.dir"}, Value: number(&c.Backup.Keep, 1, 10_000),
+				Help: "`number` of backups to keep; older ones are deleted after a new one is complete"},
+		}},
 		{"Security", []Setting{
 			{Key: "tls-cert", Reloaded: true, Value: list(&c.TLSCert, "paths of files", each(isText)),
 				Help: "PEM `files` with the certificates of the HTTP listeners, one for each set of names"},

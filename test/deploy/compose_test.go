@@ -281,7 +281,7 @@ func TestComposeExtraNodesHoldNoData(t *testing.T) {
 	check(t, os.RemoveAll(p.volume("")))
 	p.up(composeConfig(t, os.DevNull))
 	p.awaitReplicated()
-	restore := p.of("klatch2")[0].command("/klatch", "store", "restore", "-")
+	restore := p.of("klatch2")[0].command("/klatch", "store", "restore", "--replace", "-")
 	restore.Stdin = strings.NewReader(backup)
 	_, err = output(restore)
 	check(t, err)

@@ -213,6 +213,23 @@ func TestHelmAlertsSelectTheJobOfTheRelease(t *testing.T) {
 	}
 }
 
+func TestHelmSchedulesBackups(t *testing.T) {
+	for values, dir := range map[string]string{
+		"backup: {every: 6h}":                "/var/lib/klatch/backups",
+		"backup: {every: 6h, claim: shared}": "/backup",
+	} {
+		r := mustRender(t, values, nil)
+		want := "backup.dir: " + dir + "\nbackup.every: 6h\nbackup.keep: 7\n"
+		if got := r.settings.Data["klatch.yaml"]; !strings.Contains(got, want) {
+			t.Errorf("%s: settings = %s, want %s", values, got, want)
+		}
+		mounts := r.nodes.Spec.Template.Spec.Containers[0].VolumeMounts
+		if !slices.ContainsFunc(mounts, func(m core.VolumeMount) bool { return strings.HasPrefix(dir, m.MountPath) }) {
+			t.Errorf("%s: mounts = %v, want one for %s", values, mounts, dir)
+		}
+	}
+}
+
 func TestHelmSettingsAreValidForIPv4AndIPv6(t *testing.T) {
 	r := mustRender(t, "", nil)
 	file := filepath.Join(t.TempDir(), "klatch.yaml")

@@ -299,14 +299,23 @@ func startDoomed(t *testing.T) *doomed {
 	dir := t.TempDir()
 	cert, key := filepath.Join(dir, "node.pem"), filepath.Join(dir, "node.key")
 	testcert.New(t).Issue(t, cert, key, time.Now().Add(72*time.Hour), "localhost", "localhost")
+	backups := filepath.Join(dir, "backups") // a link, which fail replaces
+	if err := os.Symlink(t.TempDir(), backups); err != nil {
+		t.Fatal(err)
+	}
 	f := &doomed{newNodes(t, 1)[0], filepath.Join(dir, "klatch.db")}
-	f.start(f.gossip, "sqlite:"+f.store, "--tls-cert", cert, "--tls-key", key, "--store-min-free", "1000000GiB")
+	f.start(f.gossip, "sqlite:"+f.store, "--tls-cert", cert, "--tls-key", key, "--store-min-free", "1000000GiB",
+		"--backup.dir", backups, "--backup.every", "2s")
 	t.Cleanup(nodes{f.node}.stop)
 	return f
 }
 
 // fail starts the node again two times, then takes away its store, and lets it open hardly any more files.
 func (f *doomed) fail() {
+	backups := filepath.Join(filepath.Dir(f.store), "backups")
+	if err := errors.Join(os.Symlink(os.DevNull, backups+".new"), os.Rename(backups+".new", backups)); err != nil {
+		f.t.Error(err)
+	}
 	for range 2 {
 		f.waitScraped()
 		f.kill()

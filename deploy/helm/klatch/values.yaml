@@ -27,6 +27,14 @@ storage:
   size: 8Gi # a node has up to 2 GiB of records, and needs room to compact them
   class: "" # default: the one of the cluster
 
+# Scheduled backups; see docs/kubernetes.md.
+backup:
+  every: "" # such as 24h; default: no backups
+  keep: 7
+  # A PersistentVolumeClaim with the access mode ReadWriteMany, which the nodes share. Without one, each node keeps its
+  # own backups on its data volume, so storage.size needs room for them.
+  claim: ""
+
 resources:
   requests:
     cpu: 250m

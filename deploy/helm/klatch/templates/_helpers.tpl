@@ -38,5 +38,14 @@ app.kubernetes.io/version: {{ include "klatch.tag" . | splitList "@" | first | q
 {{- else }}
 {{- $_ := set $settings "insecure" "http" }}
 {{- end }}
+{{- with .Values.backup }}
+{{- if .every }}
+{{- $_ := set $settings "backup.dir" (ternary "/backup" "/var/lib/klatch/backups" (not (empty .claim))) }}
+{{- $_ := set $settings "backup.every" .every }}
+{{- $_ := set $settings "backup.keep" (int .keep) }}
+{{- else if .claim }}
+{{- fail "backup.claim does nothing without backup.every" }}
+{{- end }}
+{{- end }}
 {{- toYaml (merge (deepCopy .Values.settings) $settings) }}
 {{- end }}

@@ -98,6 +98,9 @@ spec:
             {{- if .Values.tls }}
             - {name: tls, mountPath: /run/secrets/tls, readOnly: true}
             {{- end }}
+            {{- if (.Values.backup).claim }}
+            - {name: backup, mountPath: /backup}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -109,6 +112,10 @@ spec:
         {{- with .Values.tls }}
         - name: tls
           secret: {secretName: {{ . }}}
+        {{- end }}
+        {{- with (.Values.backup).claim }}
+        - name: backup
+          persistentVolumeClaim: {claimName: {{ . }}}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
