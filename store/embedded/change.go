@@ -117,6 +117,7 @@ func revokeDeparture(ctx context.Context, client *clientv3.Client, id uint64, re
 	ctx, cancel := context.WithTimeout(ctx, remote.StateTimeout)
 	defer cancel()
 	key := departedKey(id)
-	_, err := client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).Then(clientv3.OpDelete(key)).Commit()
+	unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", revision)
+	_, err := client.Txn(ctx).If(unchanged).Then(clientv3.OpDelete(key)).Commit()
 	return err
 }

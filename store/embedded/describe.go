@@ -41,7 +41,8 @@ func describe(peers []peer, limit int) string {
 	if len(peers) == 0 {
 		return "The data is on other nodes."
 	}
-	all, voters := names(peers, func(p peer) bool { return !p.Learner || isUp(p) }), names(peers, isVoter)
+	hasData := func(p peer) bool { return !p.Learner || isUp(p) && p.Name != "" } // a learner is named once it has started
+	all, voters := names(peers, hasData), names(peers, isVoter)
 	away := names(peers, func(p peer) bool { return !p.Learner && !isUp(p) })
 	text := "The data is on " + list(all)
 	spare := (len(voters)-1)/2 - len(away) // how many more voters may fail

@@ -30,8 +30,8 @@ type step struct {
 func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) step {
 	gone := func(p peer) bool { return isGone(p, want) }
 	voters, learners := ids(peers, isVoter), ids(peers, isLearner)
-	ready, goneVoters, goneLearners := ids(peers, isLearner, isSuccessor), ids(peers, isVoter, gone), ids(peers, isLearner, gone)
-	absentLearners := ids(peers, isLearner, not(isUp))
+	goneVoters, goneLearners := ids(peers, isVoter, gone), ids(peers, isLearner, gone)
+	ready, absentLearners := ids(peers, isLearner, isSuccessor), ids(peers, isLearner, not(isUp))
 	patience := pairPatience
 	if len(ids(peers, isLearner, stays)) > len(ready) { // one will soon be the third voter
 		patience = joinPatience
