@@ -2,6 +2,8 @@ package klatch_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -11,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -106,6 +109,41 @@ func TestTwoProgramsInOneDirectoryShareTheirSessions(t *testing.T) {
 	browser := newBrowser(t)
 	for i := range 10 {
 		expect(t, browser, []string{first, second}[i%2], fmt.Sprint(i+1))
+	}
+}
+
+func TestShortLivedProgramRevokesSessionsOfARunningOne(t *testing.T) {
+	t.Chdir(t.TempDir())
+	ctx, server := t.Context(), open(t, klatch.Config{})
+	var price atomic.Int64
+	prices := func(node *klatch.Node) *klatch.Cache[string, int64] {
+		load := func(context.Context, string) (int64, error) { return price.Load(), nil }
+		return klatch.NewCache(node, "prices", load, klatch.CacheOptions[string, int64]{})
+	}
+	cache := prices(server)
+	login, err := server.Sessions().Create(ctx, session.Draft{Principal: "alice"})
+	if _, loadErr := cache.Get(ctx, "tea"); err != nil || loadErr != nil {
+		t.Fatal(err, loadErr)
+	}
+
+	job := open(t, klatch.Config{})
+	price.Store(2)
+	if got, err := job.Sessions().RevokeAll(ctx, "alice"); err != nil || len(got) != 1 {
+		t.Errorf("RevokeAll() = %v, %v, want the server as unconfirmed", got, err)
+	}
+	stale, ok := errors.AsType[*klatch.StaleError](prices(job).Forget(ctx, "tea"))
+	if err := job.Close(); !ok || err != nil {
+		t.Fatalf("got a StaleError: %v, want true; Close() = %v", ok, err)
+	}
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		late := time.Now().After(stale.Until)
+		_, err := server.Sessions().Load(ctx, login.ID(), session.LoadOptions{})
+		got, _ := cache.Get(ctx, "tea")
+		if errors.Is(err, session.ErrNotFound) && got == 2 {
+			return
+		} else if late {
+			t.Fatalf("after the staleness bound: Load() = %v and Get() = %d, want ErrNotFound and 2", err, got)
+		}
 	}
 }
 

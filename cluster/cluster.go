@@ -211,6 +211,9 @@ func (c *Cluster) search(ctx context.Context, opts Options) {
 // is lost, the peer notices the gap in the numbers. The peer then requests the items again, or raises its fence.
 func (c *Cluster) Publish(items ...proto.Item) { c.sender.publish(items, nil) }
 
+// UnknownNodes is the name that Confirm returns if this node could not find out yet which other nodes there are.
+const UnknownNodes = "(unknown)"
+
 // Confirm publishes the items and waits until every live peer has applied them or has raised its fence. It waits at most one
 // second, or until ctx ends. It returns the names of the nodes that have not confirmed.
 //
@@ -225,6 +228,14 @@ func (c *Cluster) Confirm(ctx context.Context, items ...proto.Item) (unconfirmed
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 	defer cancel()
+	if !c.health.hasChecked() {
+		c.Publish(items...)
+		select {
+		case <-c.health.checked:
+		case <-ctx.Done():
+			return []string{UnknownNodes}
+		}
+	}
 	w := newWaiter()
 	c.sender.publish(items, w)
 	select {
@@ -246,6 +257,10 @@ func (c *Cluster) Trusted(now time.Time) bool { return c.health.trusted(now) }
 func (c *Cluster) Present(at time.Time, alive []proto.Origin) {
 	c.receiver.enqueue(arrival{records: &records{at: at, alive: alive}})
 }
+
+// Missed raises the fence, because the node records show that a node has come and gone between two reads. Call it before
+// Present.
+func (c *Cluster) Missed() { c.receiver.enqueue(arrival{missed: true}) }
 
 // Seek makes this node look for the members at these addresses, each IP:port, until the next call of Seek. They are the addresses of
 // nodes that have a live record in the store, but that this node does not hear. So nodes that share a store find each other without

@@ -18,6 +18,10 @@ type peerHealth struct {
 	self    proto.Origin
 	records bool // true if the caller passes the node records in the store to Cluster.Present
 
+	// checked is closed after the first search for node records, or at once if there are none. Until then, it is not known
+	// whether there are other nodes.
+	checked chan struct{}
+
 	trust atomic.Pointer[trust] // nil if copies must be checked
 
 	mu    sync.Mutex             // guards all below
@@ -55,8 +59,11 @@ func (t *trust) holds(now time.Time) bool {
 
 func newPeerHealth(self proto.Origin, records bool, now time.Time) *peerHealth {
 	h := &peerHealth{
-		self: self, records: records, accounted: now,
+		self: self, records: records, accounted: now, checked: make(chan struct{}),
 		known: map[proto.Origin]*link{}, incomplete: map[proto.Origin]*link{}, unheard: map[proto.Origin]unheard{},
+	}
+	if !records {
+		close(h.checked)
 	}
 	h.refresh()
 	return h
@@ -318,6 +325,9 @@ func (h *peerHealth) present(r records, ignore func(proto.Origin) bool) {
 		if _, listed := h.unheard[origin]; h.known[origin] == nil && !listed && !ignore(origin) {
 			h.unheard[origin] = unheard{since: r.at}
 		}
+	}
+	if !h.hasChecked() {
+		close(h.checked)
 	}
 	h.looked = r.at
 	h.outage.register(r, h.self)

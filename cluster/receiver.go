@@ -41,13 +41,14 @@ type receiver struct {
 	clashes map[proto.Origin]clash
 }
 
-// arrival is an entry of the inbox. Exactly one of message, gone, silent and records is set.
+// arrival is an entry of the inbox. Exactly one of message, gone, silent, records and missed is set.
 type arrival struct {
 	at      time.Time
 	message []byte
 	gone    *proto.Origin // a boot that memberlist has removed
 	silent  *proto.Origin // a boot that does not answer, and that memberlist has not removed yet
 	records *records
+	missed  bool // see Cluster.Missed
 }
 
 // enqueueMessage puts a message into the inbox. It does not keep p.
@@ -96,6 +97,8 @@ func (r *receiver) handle(a arrival) {
 		r.silence(*a.silent, a.at)
 	case a.records != nil:
 		r.compareRecords(*a.records)
+	case a.missed:
+		r.fence(FenceVanished)
 	default:
 		r.receive(a.message, a.at)
 	}

@@ -60,11 +60,21 @@ func (h *peerHealth) addWaiter(w *waiter, seq uint64, now time.Time) {
 	w.closeIfDone()
 }
 
-// alone reports whether this node knows of no other node, so that there is no confirmation to wait for.
+// hasChecked reports whether this node has looked for other nodes.
+func (h *peerHealth) hasChecked() bool {
+	select {
+	case <-h.checked:
+		return true
+	default:
+		return false
+	}
+}
+
+// alone reports whether this node knows that there is no other node, so that there is no confirmation to wait for.
 func (h *peerHealth) alone() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.known) == 0 && len(h.unheard) == 0
+	return h.hasChecked() && len(h.known) == 0 && len(h.unheard) == 0
 }
 
 // hasWaiters reports whether a call of Confirm is waiting.

@@ -9,11 +9,16 @@ type NodeRecord struct {
 // NodeIndex lists the names of all nodes that may have a [NodeRecord].
 type NodeIndex struct {
 	Names []string
+	// Registrations counts how often a node has added itself, and Recent lists the latest of these nodes, oldest first. They
+	// show a reader the nodes that came and went between two of its reads.
+	Registrations uint64
+	Recent        []Origin
 }
 
 const (
 	nodeRecordFields = 3
-	nodeIndexFields  = 2
+	nodeIndexFields  = 4
+	olderIndexFields = 2 // without Registrations and Recent
 	nodeSchema       = 1
 )
 
@@ -44,11 +49,22 @@ func DecodeNodeRecord(p []byte) (NodeRecord, error) {
 func (i NodeIndex) Encode() []byte {
 	e := newRecord(nodeSchema, nodeIndexFields, newerElements{})
 	e.strings(i.Names)
+	e.uint(i.Registrations)
+	e.array(len(i.Recent))
+	for _, node := range i.Recent {
+		e.array(2)
+		e.origin(node)
+	}
 	return e.finish()
 }
 
 // DecodeNodeIndex reads the msgpack form.
 func DecodeNodeIndex(p []byte) (NodeIndex, error) {
-	d := openRecord(p, nodeSchema, nodeIndexFields)
-	return closeRecord(d, "node index", NodeIndex{Names: d.strings()})
+	d := openRecord(p, nodeSchema, olderIndexFields)
+	index := NodeIndex{Names: d.strings(), Recent: []Origin{}}
+	if newer := nodeIndexFields - olderIndexFields; d.extra >= newer {
+		index.Registrations, index.Recent = d.uint(), list(d, 2, (*decoder).origin)
+		d.extra -= newer
+	}
+	return closeRecord(d, "node index", index)
 }

@@ -18,10 +18,11 @@ import (
 // check finds out which nodes are alive, and passes them to Options.Report. A node is alive if gossip hears it. For all other
 // nodes, check reads their records in the store.
 func (p *Monitor) check(began time.Time) error {
-	names, err := p.names()
+	index, err := p.readIndex()
 	if err != nil {
 		return err
 	}
+	names := index.Names
 	alive := []proto.Origin{p.opts.Self}
 	var unheard []Node
 	var stale []string
@@ -46,12 +47,30 @@ func (p *Monitor) check(began time.Time) error {
 			stale = append(stale, name)
 		}
 	}
+	if p.missed(index, alive) {
+		p.opts.Missed()
+	}
 	p.opts.Report(began, alive)
 	p.opts.Unheard(unheard)
 	maps.DeleteFunc(p.seen, func(name string, _ *observed) bool { return !slices.Contains(names, name) })
 	p.unlisted.Store(!slices.Contains(names, p.opts.Self.Node))
 	p.stale.Store(&stale)
 	return nil
+}
+
+// missed reports whether a node has registered since the previous check and is gone already. It also reports true if the index
+// cannot tell, because it was lost or too many nodes have registered.
+func (p *Monitor) missed(index proto.NodeIndex, alive []proto.Origin) bool {
+	before, first := p.registrations, !p.checked
+	p.registrations, p.checked = index.Registrations, true
+	if first {
+		return false // the caller has used nothing from memory yet
+	}
+	if index.Registrations < before || index.Registrations-before > uint64(len(index.Recent)) {
+		return true
+	}
+	added := index.Recent[len(index.Recent)-int(index.Registrations-before):]
+	return slices.ContainsFunc(added, func(node proto.Origin) bool { return !slices.Contains(alive, node) })
 }
 
 // observed is the record of a node that gossip does not hear.
@@ -87,7 +106,7 @@ func (p *Monitor) read(name string) (record store.Record, age time.Duration, err
 	return record, seen.Age(record.CAS, now), nil
 }
 
-// list adds this node to the index of all nodes, and removes the stale names from the index.
+// list registers this node in the index of all nodes if necessary, and removes the stale names from the index.
 func (p *Monitor) list() error {
 	defer p.exclusively()()
 	var stale []string
@@ -118,28 +137,33 @@ func (p *Monitor) index() casput.Uncached[proto.NodeIndex] {
 	}
 }
 
-// names returns the names of all nodes in the index.
-func (p *Monitor) names() ([]string, error) {
+// readIndex returns the index of all nodes. It is empty if the store has none.
+func (p *Monitor) readIndex() (none proto.NodeIndex, err error) {
 	ctx, cancel := context.WithTimeout(p.ctx, storeTimeout)
 	defer cancel()
 	index, err := p.index().Get(ctx, proto.NodeIndexKey(p.opts.Tenant), near.Want{})
 	if errors.Is(err, store.ErrNotFound) {
-		return nil, nil
+		return none, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the index of nodes: %w", err)
+		return none, fmt.Errorf("read the index of nodes: %w", err)
 	}
-	return index.Value.Names, nil
+	return index.Value, nil
 }
 
-// edit replaces the names in the index by the names that change returns.
+// edit replaces the names in the index by the names that change returns. It also adds a registration of this node if there
+// is no current one. The caller holds writing.
 func (p *Monitor) edit(ctx context.Context, change func(names []string) []string) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	_, err := casput.Update(ctx, p.index(), proto.NodeIndexKey(p.opts.Tenant), func(old proto.NodeIndex) (*casput.Write[proto.NodeIndex], error) {
-		next := proto.NodeIndex{Names: change(slices.Clone(old.Names))}
+		next := old
+		next.Names = change(slices.Clone(old.Names))
 		slices.Sort(next.Names)
-		if slices.Equal(next.Names, old.Names) {
+		if !p.listed {
+			next.Registrations++
+			next.Recent = append(slices.Clone(old.Recent[max(len(old.Recent)+1-maxRecent, 0):]), p.opts.Self)
+		} else if slices.Equal(next.Names, old.Names) {
 			return nil, nil
 		}
 		return &casput.Write[proto.NodeIndex]{Value: next, Encoded: next.Encode(), TTL: store.Forever}, nil

@@ -4,9 +4,12 @@
 // write to the same store. Only the store can show whether the node is alive. Every live node renews its record in the
 // store, and the record of a dead node expires. An index in the store has the names of all nodes, so a node also finds
 // nodes that it has never heard. While all nodes hear each other by gossip, this costs one read a second.
+//
+// A short-lived program may register, write and leave between two of these reads. So the index also counts registrations.
 package liveness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +33,8 @@ const (
 	checkEvery = time.Second
 	// forgetAfter is how long the index keeps the name of a node after its record has expired.
 	forgetAfter = time.Minute
+	// maxRecent is how many registrations the index lists.
+	maxRecent = 32
 	// stallAfter is how long a check may take before the store counts as down. It is short enough that the nodes have
 	// confirmed an outage to each other before their last successful checks are three seconds old.
 	stallAfter = 500 * time.Millisecond
@@ -48,6 +53,9 @@ type Options struct {
 	Heard func(name string) (boot uint64, ok bool)
 	// Report is called after each successful check. It gets the time when the check began, and the nodes that are alive.
 	Report func(at time.Time, alive []proto.Origin)
+	// Missed is called before Report if a node has come and gone since the previous check. It may have written to the store
+	// without sending invalidations. Default: not called.
+	Missed func()
 	// Down is called for each check that fails or stalls, with the time when the check began. A stalled check may still
 	// succeed. Default: not called.
 	Down func(at time.Time)
@@ -88,18 +96,24 @@ type Monitor struct {
 	renewed  time.Time // when this node last wrote its record
 	cas      store.CAS // of the record that this node wrote last
 	replaced uint64    // the boot whose record this node has replaced at its start
-	listed   bool      // the index has the name of this node
+	listed   bool      // this node has registered in the index, and its record has not expired since
 
 	unlisted atomic.Bool              // a check has not found this node in the index
 	stale    atomic.Pointer[[]string] // names that a check wants removed from the index
 
-	seen map[string]*observed // nodes that gossip does not hear; only the goroutine of watch uses it
+	// Only the goroutine of watch uses these.
+	seen          map[string]*observed // nodes that gossip does not hear
+	checked       bool                 // a check has succeeded
+	registrations uint64               // of the index at the last successful check
 }
 
 // Start starts to renew the record of this node and to check the other nodes. It does not wait for the store.
 func Start(opts Options) (*Monitor, error) {
 	if opts.Store == nil || opts.Tenant == "" || opts.Self.Node == "" || opts.Self.Boot == 0 || opts.Heard == nil || opts.Report == nil {
 		return nil, errors.New("liveness: Store, Tenant, Self, Heard and Report are required")
+	}
+	if opts.Missed == nil {
+		opts.Missed = func() {}
 	}
 	if opts.Down == nil {
 		opts.Down = func(time.Time) {}
@@ -148,6 +162,7 @@ func (p *Monitor) Leave(ctx context.Context) error {
 		return nil
 	}
 	p.gone = true
+	p.noteLapse(p.opts.Now())
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	key := proto.NodeKey(p.opts.Tenant, p.opts.Self.Node)
@@ -168,8 +183,8 @@ const awaitEvery = 20 * time.Millisecond
 // hold the data of the store together, the others need this node until then. Call it after Leave.
 func (p *Monitor) AwaitLeaving(ctx context.Context, isLeaving func(node string) bool) {
 	for {
-		names, err := p.names()
-		if err != nil || !slices.ContainsFunc(names, isLeaving) || clock.Sleep(ctx, awaitEvery) != nil {
+		index, err := p.readIndex()
+		if err != nil || !slices.ContainsFunc(index.Names, isLeaving) || clock.Sleep(ctx, awaitEvery) != nil {
 			return
 		}
 	}
@@ -188,8 +203,8 @@ func (p *Monitor) run() {
 	for {
 		began := p.opts.Now()
 		err := p.renew()
-		if err == nil {
-			err = p.list()
+		if err == nil || refused(err) { // a full store may still accept a change of the index
+			err = cmp.Or(p.list(), err)
 		}
 		p.report(&failing, "write", err)
 		switch {
@@ -247,6 +262,14 @@ func (p *Monitor) report(failing *bool, verb string, err error) {
 	*failing = err != nil
 }
 
+// noteLapse makes this node register again if its record may have expired: the others then count it as dead, and would miss its
+// next writes if it left before their next check. The caller holds writing.
+func (p *Monitor) noteLapse(now time.Time) {
+	if clock.Elapsed(p.renewed, now) > lapseAfter-time.Second { // some stores round a deadline to seconds
+		p.listed = false
+	}
+}
+
 // renew writes this node's record if it is due.
 func (p *Monitor) renew() error {
 	defer p.exclusively()()
@@ -261,6 +284,7 @@ func (p *Monitor) renew() error {
 		return fmt.Errorf("renew the record of node %s: %w", p.opts.Self.Node, err)
 	}
 	if !p.gone {
+		p.noteLapse(p.opts.Now())
 		p.renewed, p.cas = now, cas
 	}
 	return nil

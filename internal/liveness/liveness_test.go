@@ -96,8 +96,8 @@ func TestRecordOfADeadNodeLapses(t *testing.T) {
 			t.Error("b counts as alive after its record has lapsed")
 		}
 		wait(forgetAfter + checkEvery)
-		if names, err := a.names(); err != nil || !slices.Equal(names, []string{"a"}) {
-			t.Errorf("listed are %v (%v), want a alone", names, err)
+		if index, err := a.readIndex(); err != nil || !slices.Equal(index.Names, []string{"a"}) {
+			t.Errorf("listed are %v (%v), want a alone", index.Names, err)
 		}
 	})
 }
@@ -135,8 +135,8 @@ func TestNodeThatLeavesIsGoneAtOnce(t *testing.T) {
 		if a.sees("b") {
 			t.Error("b counts as alive")
 		}
-		if names, _ := a.names(); !slices.Equal(names, []string{"a"}) {
-			t.Errorf("listed are %v, want a alone", names)
+		if index, _ := a.readIndex(); !slices.Equal(index.Names, []string{"a"}) {
+			t.Errorf("listed are %v, want a alone", index.Names)
 		}
 	})
 }

@@ -229,6 +229,7 @@ func (e *engine) startLiveness(context.Context) (err error) {
 		Address: e.cluster.Address(),
 		Heard:   e.cluster.Heard,
 		Report:  e.cluster.Present,
+		Missed:  e.cluster.Missed,
 		Down:    e.storeDown,
 		Unheard: e.seekUnheard,
 		Paused:  e.opts.paused,

@@ -183,6 +183,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 		return err
 	}
 	n.rotation.Store(n.keys)
+	n.awaitRegistration(ctx)
 	n.rollbacks.Monitor = n.newRollbackMonitor()
 	n.serve()
 	n.becomeReady()

@@ -27,6 +27,20 @@ func (e *engine) claimName(ctx context.Context) error {
 	return e.nameTaken(other)
 }
 
+// awaitRegistration waits briefly until the store lists this node, so that the others learn of it even if it is killed right
+// after its first write. It does not wait for a store that is known to be down.
+func (n *Node) awaitRegistration(ctx context.Context) {
+	if n.storeWatch.known.id == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
+	defer cancel()
+	select {
+	case <-n.liveness.Ready():
+	case <-ctx.Done():
+	}
+}
+
 func (e *engine) nameTaken(other proto.NodeRecord) error {
 	return fmt.Errorf("%s: the live node at %s is also named %s: start this node with another --name, or end the other one first",
 		health.NameTaken.Name, other.Address, e.opts.config.Name)

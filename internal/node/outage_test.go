@@ -103,12 +103,16 @@ func (c *chaosNode) wantServed(kinds []cachedKind, want bool) {
 // removeAll removes the records, and returns when the staleness bound has passed.
 func (c *chaosNode) removeAll(kinds []cachedKind) {
 	bound := time.Now().Add(cluster.MaxLag)
+	c.remove(kinds)
+	time.Sleep(time.Until(bound))
+}
+
+func (c *chaosNode) remove(kinds []cachedKind) {
 	forEachKind(kinds, func(kind cachedKind) {
 		if err := kind.remove(c.running()); err != nil {
 			c.rig.t.Errorf("removing the %s on %s: %v", kind.name, c.name, err)
 		}
 	})
-	time.Sleep(time.Until(bound))
 }
 
 func (c *chaosNode) wantIsolated(want bool) {

@@ -1,0 +1,80 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/cluster"
+	"klatch/internal/netsim"
+)
+
+// withProgram runs a test with a node that has warm caches, and a program that has not started. They share only the store.
+func withProgram(t *testing.T, test func(server, program *chaosNode, kinds []cachedKind)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := makeRig(t, 2, netsim.Options{Seed: anySeed})
+		r.configure = func(c *Config) { c.Redis, c.Join = "127.0.0.1:0", nil }
+		server, program := r.nodes[0], r.nodes[1]
+		r.network.Partition(addrs(server), addrs(program))
+		server.start()
+		time.Sleep(100 * time.Millisecond) // between two checks of the server
+		test(server, program, r.cacheEachKind())
+	})
+}
+
+func TestShortLivedProgramInvalidatesThroughTheStore(t *testing.T) {
+	t.Parallel()
+	for name, happens := range map[string]func(server, program *chaosNode, kinds []cachedKind){
+		"closes":    func(_, p *chaosNode, kinds []cachedKind) { p.start(); p.remove(kinds); p.leave() },
+		"is killed": func(_, p *chaosNode, kinds []cachedKind) { p.start(); p.remove(kinds); p.crash() },
+		"is killed and its record expires unseen": func(server, p *chaosNode, kinds []cachedKind) {
+			server.faults.disconnect(false)
+			p.start()
+			p.remove(kinds)
+			p.crash()
+			time.Sleep(20 * time.Second)
+			server.faults.set(0, 0, false)
+		},
+		"runs more often than the index records": func(_, p *chaosNode, kinds []cachedKind) {
+			for i := range 40 {
+				if p.start(); i == 0 {
+					p.remove(kinds)
+				}
+				p.leave()
+			}
+		},
+		"returns after it was counted as dead": func(server, p *chaosNode, kinds []cachedKind) {
+			p.start()
+			time.Sleep(time.Second)
+			p.faults.disconnect(false)
+			time.Sleep(20*time.Second + 100*time.Millisecond)
+			server.wantServed(kinds, true)
+			p.faults.set(0, 0, false)
+			p.remove(kinds)
+			p.leave()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withProgram(t, func(server, program *chaosNode, kinds []cachedKind) {
+				happens(server, program, kinds)
+				time.Sleep(cluster.MaxLag)
+				server.wantServed(kinds, false)
+			})
+		})
+	}
+}
+
+func TestConfirmBeforeTheFirstCheckDoesNotAssumeToBeAlone(t *testing.T) {
+	t.Parallel()
+	for down, want := range map[bool]string{false: "n1", true: cluster.UnknownNodes} {
+		withProgram(t, func(_, program *chaosNode, _ []cachedKind) {
+			program.faults.set(50*time.Millisecond, 0, down)
+			program.start()
+			if got := program.running().news.Confirm(context.Background()); !slices.Equal(got, []string{want}) {
+				t.Errorf("unconfirmed nodes with store down = %v: got %v, want %s", down, got, want)
+			}
+		})
+	}
+}
