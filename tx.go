@@ -6,6 +6,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/once"
+	"klatch/store"
 )
 
 // Tx is a transaction: it reads and writes documents in one step. The function that gets a Tx may run several times, because it
@@ -84,8 +85,8 @@ func (tx *Tx) changes(refused bool) []document.Change {
 }
 
 // Transact calls change, and then makes all changes of the transaction in one step. If another program has changed a document that
-// the transaction has read, Transact calls change again. If change returns an error, Transact writes nothing and returns this error.
-// A transaction may use 60 documents.
+// the transaction has read, Transact calls change again. If change returns an error, Transact writes nothing and returns this error,
+// after the store has confirmed that the documents are current. A transaction may use 60 documents.
 func (d *Documents) Transact(ctx context.Context, change func(*Tx) error) error {
 	return d.transact(ctx, nil, change)
 }
@@ -100,6 +101,8 @@ func (d *Documents) transact(ctx context.Context, operation *once.Operation, cha
 		}
 		switch _, _, err := d.manager.Transact(commit, tx.changes(refused != nil)); {
 		case errors.Is(err, ErrConflict):
+		case refused != nil && errors.Is(err, store.ErrUnavailable) && len(tx.ids) > 0: // it may rest on stale documents
+			return err
 		case refused != nil:
 			return refused
 		default:

@@ -78,8 +78,8 @@ func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) er
 }
 
 // Update loads a session, calls change, and saves the changes that this function has made. If another writer comes first, Update
-// calls change again on the newest revision. If change returns an error, Update writes nothing and returns this error. Other
-// errors are as for Load and Commit.
+// calls change again on the newest revision. If change returns an error for the newest revision, Update writes nothing and
+// returns this error. Other errors are as for Load and Commit.
 func (m *Manager) Update(ctx context.Context, id string, load LoadOptions, opts CommitOptions, change func(*Session) error) (*Session, error) {
 	if opts.Lease == 0 {
 		if err := m.catchUp(ctx, m.key(id), opts.Wait); err != nil {
@@ -141,11 +141,17 @@ func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, muta
 	reload := base != nil && (base.Value.superseded || s.record.Successor != nil)
 	keptOldID := false
 	barrier := m.near.Barrier()
+	var refusal error // of the change for base, which may be stale
 	for attempt := 0; ; attempt++ {
 		if reload {
+			before := base
 			if base, err = m.newest(ctx, key); err != nil {
 				return nil, err
 			}
+			if refusal != nil && base.CAS == before.CAS {
+				return nil, refusal
+			}
+			refusal = nil
 			key = base.Value.key
 		}
 		next, news, err := m.revise(s, base, opts.Passive, lease, mutate)
@@ -163,8 +169,10 @@ func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, muta
 			if err := casput.BackOff(ctx, attempt); err != nil {
 				return nil, err
 			}
-		case !isNewest && (err == nil || dependsOnRevision(err)):
-			// This result may come from an old copy in memory. Try again with the newest revision.
+		case !isNewest: // a cache entry cannot prove that the change has nothing to do, or that it fails
+			if !dependsOnRevision(err) {
+				refusal = err
+			}
 		case errors.Is(err, ErrLocked) && s.lease == nil:
 			return m.saveLocked(ctx, s, opts, mutate)
 		case err != nil:

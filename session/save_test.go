@@ -46,6 +46,35 @@ func TestAWriteOfWhatAnOldCopyHasIsNotTakenForNothing(t *testing.T) {
 	})
 }
 
+func TestUpdateDoesNotDependOnAStaleEntry(t *testing.T) {
+	errPrecondition := errors.New("x is not 2")
+	for name, change := range map[string]func(*Session) error{
+		"set to the cached value":  func(s *Session) error { set("1")(s); return nil },
+		"remove what seems absent": func(s *Session) error { s.Remove("y"); return nil },
+		"replace by the cached content": func(s *Session) error {
+			s.Replace(map[string]Value{"x": Bytes([]byte("1"))})
+			return nil
+		},
+		"fail on the cached value": func(s *Session) error {
+			if v, _ := s.Get("x"); string(v.Data) != "2" {
+				return errPrecondition
+			}
+			s.Remove("y")
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+				id, missed := behind(t, n, func(s *Session) { set("2")(s); s.Set("y", Bytes([]byte("3"))) })
+				got, err := n.all[1].Update(t.Context(), id, LoadOptions{}, CommitOptions{}, change)
+				if err != nil || got.Version() <= missed.Version() {
+					t.Errorf("Update() = %v, want a version after %d", err, missed.Version())
+				}
+			})
+		})
+	}
+}
+
 func TestAWriteOfWhatAnOldCopyHasDoesNotSucceedAfterADelete(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()

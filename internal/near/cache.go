@@ -165,6 +165,12 @@ func (c *Cache[V]) Hit(key proto.Key, now time.Time) (copy *Copy[V], ok bool) {
 	return copy, true
 }
 
+// Usable reports whether Hit would succeed. Stats does not count this call as a read.
+func (c *Cache[V]) Usable(key proto.Key, now time.Time) bool {
+	copy, ok := c.copies.get(key)
+	return ok && c.usable(copy, Want{}, now)
+}
+
 // readTimeout limits one read of the store. A request then uses the copy in memory, or fails.
 const readTimeout = 2 * time.Second
 

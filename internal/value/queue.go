@@ -85,6 +85,7 @@ func (m *Manager) runTogether(ctx context.Context, key proto.Key, together []*qu
 			if each.err = each.work(u); each.err != nil {
 				u.restore(before)
 			}
+			u.Writing(false)
 		}
 		return nil
 	})
@@ -105,7 +106,9 @@ func (u *Unit) restore(saved []usedValue) {
 	for i, v := range u.order {
 		switch {
 		case i < len(saved):
+			decides := v.decides // the error of the work depends on the value too
 			*v = saved[i]
+			v.decides = decides
 			u.bytes += v.bytes
 		case v.assumed:
 			delete(u.used, v.unitKey)

@@ -27,6 +27,8 @@ type Unit struct {
 	order   []*usedValue // in the order of their first use
 	bytes   int          // of the values that it will write
 	joint   bool         // see Join
+	writing bool         // see Writing
+	writer  bool         // Writing was called with true
 }
 
 // unitKey names a value in a unit.
@@ -48,6 +50,8 @@ type usedValue struct {
 	checked bool // the changes of the unit are only right if this value has not changed
 	assumed bool // the unit has not read the record: see Put
 	release bool // see Release
+	decides bool // a write command has used the value: see Writing
+	fresh   bool // base was read from the store by this attempt
 }
 
 // Get returns the value of a key, with the changes that the unit has made before. It returns nil if there is no value.
@@ -135,6 +139,7 @@ func size(v *Value) (bytes int) {
 
 func (u *Unit) use(database int, name []byte) (*usedValue, error) {
 	if v := u.used[unitKey{database, string(name)}]; v != nil {
+		v.decides = v.decides || u.writing
 		return v, nil
 	}
 	flushed, err := u.manager.flushed(u.ctx, u.Now, database)
@@ -143,7 +148,7 @@ func (u *Unit) use(database int, name []byte) (*usedValue, error) {
 	}
 	id := string(recordID(nil, database, name))
 	want := near.Want{Level: u.level, Arrived: u.Now}
-	if u.manager.mode(name) == Latest {
+	if u.manager.mode(name) == Latest || u.writing && !u.manager.cached(id, u.Now) {
 		want.Level = near.Latest
 	}
 	base, err := u.manager.read(u.ctx, id, want)
@@ -151,6 +156,7 @@ func (u *Unit) use(database int, name []byte) (*usedValue, error) {
 		return nil, err
 	}
 	v := &usedValue{unitKey: unitKey{database, string(name)}, key: u.manager.key(id), base: base, flushed: flushed}
+	v.decides, v.fresh = u.writing, want.Level == near.Latest
 	if base != nil {
 		v.now = base.Value.value(u.Now, flushed)
 	}
@@ -201,7 +207,11 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) erro
 	var seen jointWrites // by the attempt before
 	for attempt, level := 0, near.Session; ; attempt, level = attempt+1, near.Latest {
 		u := &Unit{Now: now, ctx: ctx, manager: m, level: level, used: map[unitKey]*usedValue{}}
+		barrier := m.near.Barrier()
 		if err := work(u); err != nil {
+			if errors.Is(err, ErrTooLarge) && level != near.Latest {
+				continue // a stale entry may be larger than the value in the store
+			}
 			return err
 		}
 		if recent := u.recentJointWrites(); len(recent) > 0 && !maps.Equal(recent, seen) {
@@ -214,7 +224,11 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) erro
 			}
 			held = key
 		}
-		news, err := u.commit()
+		var news []proto.Item
+		err := u.validate(barrier)
+		if err == nil {
+			news, err = u.commit()
+		}
 		switch {
 		case err == nil:
 			u.keepTouches()

@@ -343,6 +343,7 @@ func (c *connection) deleteInParts(ctx context.Context, keys [][]byte) {
 	var all, deleted int64
 	for part := range slices.Chunk(keys, store.PortableChanges) {
 		err := c.values.Do(ctx, func(u *value.Unit) (err error) {
+			u.Writing(true)
 			deleted, err = c.newCall(ctx, u).delete(part)
 			return err
 		})
@@ -365,6 +366,9 @@ func (c *connection) newCall(ctx context.Context, unit *value.Unit) *call {
 func (c *connection) call(made *call, r request) error {
 	begin := len(c.out.buf)
 	made.args = r.args
+	if made.unit != nil {
+		made.unit.Writing(r.command.writes)
+	}
 	err := r.command.run(made)
 	if c.out.overflowed() {
 		err = errLongAnswer

@@ -42,9 +42,16 @@ type testClient struct {
 // speed of the machine. If password is not empty, clients must log in as the user app.
 func start(t *testing.T, password string, changes ...func(*Options)) *netsim.Listener {
 	t.Helper()
-	listener := netsim.Listen(t)
 	s := memory.New(memory.Options{})
-	values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
+	t.Cleanup(func() { s.Close() })
+	return startOn(t, s, 1, password, changes...)
+}
+
+// startOn is like start for a node that shares its store with others, and receives no invalidations from them.
+func startOn(t *testing.T, s store.Store, writer uint64, password string, changes ...func(*Options)) *netsim.Listener {
+	t.Helper()
+	listener := netsim.Listen(t)
+	values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: writer})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +73,6 @@ func start(t *testing.T, password string, changes ...func(*Options)) *netsim.Lis
 		listener.Close()
 		server.Close(context.Background())
 		values.Close()
-		s.Close()
 	})
 	return listener
 }
