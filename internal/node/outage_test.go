@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -284,6 +285,22 @@ func TestOutagePrefersAvailabilityIfConfigured(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			r.n1.start()
 		})
+	})
+}
+
+func TestRedisTrackingInvalidatesDuringAPartition(t *testing.T) {
+	t.Parallel()
+	inOutageRigs(t, "partition", false, false, func(r *outageRig) {
+		var notified atomic.Bool
+		defer r.n3.running().values.WatchAll(func() { notified.Store(true) })()
+		time.Sleep(10 * time.Second)
+		if notified.Load() {
+			r.t.Error("got an invalidation in a healthy cluster, want none")
+		}
+		r.isolate()
+		if r.n1.removeAll(r.kinds); !notified.Load() {
+			r.t.Error("got no invalidation within the staleness bound, want one")
+		}
 	})
 }
 

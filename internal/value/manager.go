@@ -76,6 +76,9 @@ func New(opts Options) (*Manager, error) {
 	if err != nil {
 		return nil, err
 	}
+	if opts.Trusted != nil {
+		m.tasks.Go(m.notifyWhileUntrusted)
+	}
 	return m, nil
 }
 

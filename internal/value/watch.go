@@ -3,7 +3,9 @@ package value
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 
@@ -22,6 +24,19 @@ func (m *Manager) Watch(database int, name []byte, changed func()) (stop func())
 // WatchAll is like Watch for all keys of the tenant. It also calls changed if this node may have missed a change.
 func (m *Manager) WatchAll(changed func()) (stop func()) {
 	return m.watchers.add(proto.Key{Tenant: m.opts.Tenant}, changed)
+}
+
+// trustCheckEvery is how often notifyWhileUntrusted checks whether invalidations may be missing.
+const trustCheckEvery = 250 * time.Millisecond
+
+// notifyWhileUntrusted calls all watchers repeatedly while invalidations may be missing. Otherwise a client that caches values
+// would keep them for as long as a partition lasts. It returns when the manager is closed.
+func (m *Manager) notifyWhileUntrusted() {
+	for clock.Sleep(m.life, trustCheckEvery) == nil {
+		if !m.opts.Trusted(m.opts.Now().Add(trustCheckEvery)) {
+			m.watchers.tellAll()
+		}
+	}
 }
 
 func (w *watchers) add(key proto.Key, changed func()) (stop func()) {
