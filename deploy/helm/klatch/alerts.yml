@@ -114,6 +114,14 @@ groups:
           summary: "The disk of the store is nearly full on {{ $labels.instance }}."
           runbook: docs/operations.md#klatchdisklow
 
+      - alert: KlatchBackupOld
+        expr: time() - klatch_backup_last_success_timestamp_seconds > 2 * klatch_backup_interval_seconds
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no scheduled backup from the last two intervals."
+          runbook: docs/operations.md#klatchbackupold
+
       - alert: KlatchCertificateExpires
         expr: klatch_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1m
