@@ -337,6 +337,23 @@ func TestCommandsRefuseRecordsThatFailAuthentication(t *testing.T) {
 	}
 }
 
+func TestRestoreEncryptsPlaintextOnlyWithTheLineNone(t *testing.T) {
+	key, s := secret.New().Encode(), used(t)
+	file := taken(t, filled(t, map[string]string{"a": "plain"}))
+	r := replacer(t, lasting{Store: s})
+	r.Keys = newKeys(t, key)
+	if _, err := r.Restore(t.Context(), bytes.NewReader(file)); !errors.Is(err, encryption.ErrNoKey) {
+		t.Errorf("Restore = %v, want %v", err, encryption.ErrNoKey)
+	}
+	r.Keys = newKeys(t, key, "none")
+	if _, err := r.Restore(t.Context(), bytes.NewReader(file)); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := newKeys(t, key).Decrypt(operation("a"), get(t, s, operation("a"))); string(got) != "plain" {
+		t.Errorf("decrypted record = %q, %v, want plain", got, err)
+	}
+}
+
 func TestWriteWarnsOfUnencryptedRedisKeys(t *testing.T) {
 	key := proto.NewKey("default", proto.KindValue, "hash")
 	value := (&proto.Value{Name: "PHPREDIS_SESSION:cookie"}).Encode()

@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"klatch/internal/encryption"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -49,12 +50,16 @@ const growth = 128
 func (r Restorer) validate(in io.Reader) (contents, error) {
 	content := contents{keys: map[proto.Key]struct{}{}}
 	var corrupt corruption
+	var plain int     // records without encryption, which the keys do not allow
 	var invalid error // counts only if the checksum is right
 	summary, err := read(in, func(one record) error {
 		_, err := r.Keys.Decrypt(one.key, one.value)
 		switch {
 		case errors.Is(err, store.ErrDamaged):
 			corrupt.add(one.key)
+			return nil
+		case errors.Is(err, encryption.ErrNoKey) && !encryption.Encrypted(one.value):
+			plain++
 			return nil
 		case err == nil && one.key.Kind == proto.KindNode:
 			err = fmt.Errorf("%w: it has the internal record %s", ErrDamaged, one.key)
@@ -74,6 +79,10 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 		return content, err
 	case invalid != nil:
 		return content, invalid
+	case plain > 0:
+		return content, fmt.Errorf("%w: %d of the %d records are not encrypted, so they cannot be authenticated. If the "+
+			"backup is older than the encryption of the store, restore it with a copy of the key file that has the word "+
+			"none as its last line. Otherwise they are forged", encryption.ErrNoKey, plain, summary.Records)
 	case corrupt.records > 0 && !r.SkipCorrupt:
 		return content, fmt.Errorf("%w: use another backup, or add --skip-corrupt to leave them out", corrupt.err())
 	case corrupt.records > 0:

@@ -219,6 +219,24 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	}
 }
 
+// A Go program cannot restart its node, and one that was paused has missed the request to leave.
+func TestNodeThatMissesAMoveRefusesReads(t *testing.T) {
+	n := startWithStore(t, filepath.Join(t.TempDir(), "secret"), "n1", filepath.Join(t.TempDir(), "klatch.db"))
+	awaitState(t, n, "ready")
+	made, err := n.Sessions().Create(t.Context(), session.Draft{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	opts := store.PutOptions{TTL: store.Forever}
+	if _, err := n.store.Put(t.Context(), proto.StoreIDKey(session.DefaultTenant), []byte("moved-1"), opts); err != nil {
+		t.Fatal(err)
+	}
+	awaitProblem(t, n, health.StoreMoved, true)
+	if _, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("Load() = %v, want %v", err, store.ErrUnavailable)
+	}
+}
+
 func TestStorePinStopsServingAfterAPause(t *testing.T) {
 	var pin storePin
 	checked := time.Now()

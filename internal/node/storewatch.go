@@ -86,7 +86,9 @@ func (n *Node) checkStore(ctx context.Context) (identified bool) {
 	if w.known.id != found.id && !n.followStore(ctx, found) {
 		return true
 	}
-	n.storePin.set(found)
+	if !backup.Restoring(found.id) && !backup.Moved(found.id) {
+		n.storePin.set(found)
+	}
 	n.storePin.foreign.Store(false)
 	n.cluster.SetStore(found.id, found.url)
 	n.problems.Set(health.StoreReplaced, "")
@@ -108,7 +110,7 @@ func (n *Node) followStore(ctx context.Context, found identity) bool {
 		return false
 	}
 	switch {
-	case backup.Restoring(found.id): // the store gets another id soon
+	case backup.Restoring(found.id), backup.Moved(found.id) && !backup.Leaving(found.id): // a restart would not help
 		n.cluster.SetStore(found.id, found.url)
 		_ = n.checkUsable(ctx, found.id)
 	case restoredInPlace(w.known, found):
