@@ -45,8 +45,9 @@ type Conn interface {
 type FileConn interface {
 	Conn
 
-	// Locate returns the URL of the store with its full path. The text itself identifies the file that has this path now: it is
-	// different for a copy, and the same in all containers that share the file. Locate fails if there is no file any more.
+	// Locate returns the URL of the store with its full path. The text itself identifies the open file: it is
+	// different for a copy, and the same in all containers that share the file. Locate fails if the file is no longer
+	// at this path, or if another program has overwritten it.
 	Locate() (url, itself string, err error)
 }
 

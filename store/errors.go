@@ -32,6 +32,9 @@ var (
 	// damaged value, so that the caller can replace the record. If not even the CAS can be read, it is one that no record has.
 	ErrDamaged = errors.New("the stored record is damaged")
 
+	// ErrSetAside is reported by a [Checker] for data that the driver has moved aside. The store itself is intact.
+	ErrSetAside = errors.New("data was set aside")
+
 	// ErrFull is returned by a write that would add a record, if the store has no room for more. Existing records can still be changed
 	// and deleted. The error also wraps ErrUnavailable.
 	ErrFull = errors.New("the store takes no new records")

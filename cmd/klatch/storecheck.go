@@ -67,8 +67,9 @@ The exit code is 1 if something is damaged or different.`,
 
 // checkedStore is the result of klatch store check with one store.
 type checkedStore struct {
-	Records int           `json:"records"` // records that were read
-	Damaged []damagedPart `json:"damaged"`
+	Records  int           `json:"records"` // records that were read
+	Damaged  []damagedPart `json:"damaged"`
+	Warnings []string      `json:"warnings,omitempty"`
 }
 
 type damagedPart struct {
@@ -92,6 +93,10 @@ func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
 	}
 	var missing error // a record without its key is not damaged
 	visit := func(key proto.Key, value []byte, damage error) {
+		if errors.Is(damage, store.ErrSetAside) {
+			checked.Warnings = append(checked.Warnings, damage.Error())
+			return
+		}
 		wire := ""
 		if key != (proto.Key{}) {
 			checked.Records++
@@ -132,6 +137,9 @@ func (c checkedStore) table(w io.Writer) error {
 	}
 	for _, part := range c.Damaged {
 		fmt.Fprintf(w, "%s\t%s\n", cmp.Or(part.Key, "-"), part.Fault)
+	}
+	for _, warning := range c.Warnings {
+		fmt.Fprintln(w, "warning:", warning)
 	}
 	_, err := fmt.Fprintf(w, "%d records read, %d faults\n", c.Records, len(c.Damaged))
 	return err

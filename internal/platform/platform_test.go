@@ -35,8 +35,8 @@ func TestTryLockExcludesUntilClose(t *testing.T) {
 	}
 }
 
-func TestLockDirHoldsTheLock(t *testing.T) {
-	lock, err := LockDir(t.TempDir())
+func TestTryLockDirHoldsTheLock(t *testing.T) {
+	lock, err := TryLockDir(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestLockDirHoldsTheLock(t *testing.T) {
 	}
 	defer other.Close()
 	if err := TryLock(other); !errors.Is(err, ErrLocked) {
-		t.Errorf("TryLock after LockDir = %v, want ErrLocked", err)
+		t.Errorf("TryLock after TryLockDir = %v, want ErrLocked", err)
 	}
 }
 

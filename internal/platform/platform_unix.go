@@ -27,13 +27,14 @@ func TryLock(file *os.File) error {
 	return os.NewSyscallError("flock", err)
 }
 
-// LockDir waits for an exclusive advisory lock on a directory. Closing the returned file releases the lock.
-func LockDir(dir string) (*os.File, error) {
+// TryLockDir takes an exclusive advisory lock on a directory, or returns ErrLocked. Closing the returned file releases
+// the lock.
+func TryLockDir(dir string) (*os.File, error) {
 	file, err := os.Open(dir)
 	if err != nil {
 		return nil, err
 	}
-	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX); err != nil {
+	if err := TryLock(file); err != nil {
 		return nil, errors.Join(&fs.PathError{Op: "lock", Path: dir, Err: err}, file.Close())
 	}
 	return file, nil

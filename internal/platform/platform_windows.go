@@ -28,14 +28,14 @@ func TryLock(file *os.File) error {
 	return os.NewSyscallError("LockFileEx", err)
 }
 
-// LockDir waits for an exclusive advisory lock on a directory. Closing the returned file releases the lock. Windows
-// cannot lock a directory, so LockDir creates and locks a file in it.
-func LockDir(dir string) (*os.File, error) {
+// TryLockDir takes an exclusive advisory lock on a directory, or returns ErrLocked. Closing the returned file releases
+// the lock. Windows cannot lock a directory, so TryLockDir creates and locks a file in it.
+func TryLockDir(dir string) (*os.File, error) {
 	file, err := os.OpenFile(filepath.Join(dir, ".klatch-lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	if err := lock(file, 0); err != nil {
+	if err := TryLock(file); err != nil {
 		return nil, errors.Join(&fs.PathError{Op: "lock", Path: dir, Err: err}, file.Close())
 	}
 	return file, nil

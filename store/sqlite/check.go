@@ -16,12 +16,15 @@ var _ store.Checker = connector("")
 
 // Check implements store.Checker. Nodes can use the file at the same time.
 func (c connector) Check(ctx context.Context, visit func(proto.Key, []byte, error)) error {
-	if err := c.checkExists(); err != nil {
-		return err
-	}
-	s, err := Open(ctx, Options{Path: string(c)})
+	s, err := Open(ctx, Options{Path: string(c), MustExist: true})
 	if err != nil {
 		return err
+	}
+	for _, log := range strayLogs(s.path) {
+		if isOrphanOf(s.path, log) {
+			visit(proto.Key{}, nil, fmt.Errorf("%w: %s has writes for another database file that was at this path: "+
+				"put that file back to get them, or delete the log", store.ErrSetAside, log))
+		}
 	}
 	err = s.checkStructure(ctx, visit)
 	if err == nil {

@@ -29,7 +29,7 @@ BEGIN UPDATE records SET sum = NULL WHERE rowid = new.rowid; END;
 
 // upgrade brings the file of an older release up to date. It does nothing if another process has done it already.
 func upgrade(c *sqlite3.Conn) (err error) {
-	if has, err := hasSum(c); has || err != nil {
+	if has, err := hasColumn(c, "records", "sum"); has || err != nil {
 		return err
 	}
 	tx, err := c.BeginImmediate()
@@ -37,13 +37,8 @@ func upgrade(c *sqlite3.Conn) (err error) {
 		return err
 	}
 	defer tx.End(&err)
-	if has, err := hasSum(c); has || err != nil {
+	if has, err := hasColumn(c, "records", "sum"); has || err != nil {
 		return err
 	}
 	return c.Exec(addSum)
-}
-
-func hasSum(c *sqlite3.Conn) (has bool, err error) {
-	err = queryRow(c, "SELECT count(*) FROM pragma_table_info('records') WHERE name = 'sum'", func(row *sqlite3.Stmt) { has = row.ColumnBool(0) })
-	return has, err
 }

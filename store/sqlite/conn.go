@@ -14,7 +14,7 @@ import (
 const (
 	// logBytes is the maximum size of the write-ahead log after a burst of writes. SQLite cuts a longer log to this size.
 	logBytes = 64 << 20
-	// checkpointPages is the length of the log at which SQLite copies it into the file, in pages of 4 KiB. A page that has changed
+	// checkpointPages is the length of the log at which the writer copies it into the file, in pages of 4 KiB. A page that has changed
 	// several times is copied once. With SQLite's default of 1000, nearly every large commit is followed by a checkpoint.
 	checkpointPages = 4000
 
@@ -77,7 +77,7 @@ func (p patience) retry(ctx context.Context, attempt func() error) error {
 	began := time.Now()
 	for count := 0; ; count++ {
 		err := attempt()
-		if !errors.Is(err, sqlite3.BUSY) || time.Since(began) >= p.bound {
+		if busy := errors.Is(err, sqlite3.BUSY) || errors.Is(err, errInUse); !busy || time.Since(began) >= p.bound {
 			return err
 		}
 		p.waits.Add(1)
@@ -94,7 +94,9 @@ func (d *dialer) dial(pragmas string) (*sqlite3.Conn, error) {
 		return nil, err
 	}
 	_, err = c.Config(sqlite3.DBCONFIG_ENABLE_TRIGGER, false) // the only trigger is for older releases: see addSum
-	if err := errors.Join(err, c.BusyHandler(d.patience.handler()), c.Exec(pragmas)); err != nil {
+	// Closing the last connection checkpoints the log and deletes it by name. See hangUpAll.
+	_, noCheckpoint := c.Config(sqlite3.DBCONFIG_NO_CKPT_ON_CLOSE, true)
+	if err := errors.Join(err, noCheckpoint, c.BusyHandler(d.patience.handler()), c.Exec(pragmas)); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
@@ -102,8 +104,8 @@ func (d *dialer) dial(pragmas string) (*sqlite3.Conn, error) {
 
 func (d *dialer) dialWriter() (*sqlite3.Conn, error) {
 	// With synchronous = full, each commit waits for the disk. So a write that has returned survives a loss of power.
-	return d.dial(fmt.Sprintf("PRAGMA synchronous = full; PRAGMA cache_size = -%d; PRAGMA journal_size_limit = %d; PRAGMA wal_autocheckpoint = %d",
-		writerCacheKiB, logBytes, checkpointPages))
+	return d.dial(fmt.Sprintf("PRAGMA synchronous = full; PRAGMA cache_size = -%d; PRAGMA journal_size_limit = %d",
+		writerCacheKiB, logBytes))
 }
 
 func (d *dialer) dialReader() (*sqlite3.Conn, error) {

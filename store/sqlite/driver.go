@@ -3,7 +3,6 @@ package sqlite
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -31,24 +30,11 @@ var _ store.LocalConnector = connector("")
 
 // Open implements store.Connector.
 func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
-	if opts.MustExist {
-		if err := c.checkExists(); err != nil {
-			return nil, err
-		}
-	}
-	opened, err := Open(ctx, Options{Path: string(c), Now: opts.Now, Logger: opts.Logger})
+	opened, err := Open(ctx, Options{Path: string(c), MustExist: opts.MustExist, Now: opts.Now, Logger: opts.Logger})
 	if err != nil {
 		return nil, err // do not return opened: a nil *Store would become a Conn that is not nil
 	}
 	return opened, nil
-}
-
-// checkExists returns an error if there is no file. Open would create it.
-func (c connector) checkExists() error {
-	if _, err := os.Stat(string(c)); err != nil {
-		return fmt.Errorf("%w: there is no store: %w", store.ErrInvalid, err)
-	}
-	return nil
 }
 
 // String implements store.Connector.

@@ -22,8 +22,17 @@ var (
 var (
 	errIncomplete = fmt.Errorf("%w: the file is incomplete", store.ErrUnavailable)
 
-	// errEmptied is the error of writes after another program has cut the open file to no bytes.
-	errEmptied = fmt.Errorf("%w: the file was emptied while it was open", ErrNoAccess)
+	errNoStore = fmt.Errorf("%w: there is no store", store.ErrInvalid)
+	errInUse   = fmt.Errorf("%w: the files are in use", store.ErrUnavailable)
+
+	errNotDatabase  = fmt.Errorf("%w: the file is no SQLite database: choose another path", ErrForeignFile)
+	errOtherProgram = fmt.Errorf("%w: the file is a database of another program: choose another path", ErrForeignFile)
+
+	// errMoved is the error of writes while the open database is not at its path.
+	errMoved = fmt.Errorf("%w: the file was removed or replaced while it was open", ErrNoAccess)
+
+	// errChanged is the error of all operations after another program has changed the open files.
+	errChanged = fmt.Errorf("%w: another program has changed the open files", ErrNoAccess)
 
 	errClosed = fmt.Errorf("%w: closed", store.ErrUnavailable)
 
@@ -44,10 +53,11 @@ func openFailed(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		return unavailable(ctx.Err())
-	case errors.Is(err, ErrForeignFile), errors.Is(err, ErrNoAccess), errors.Is(err, store.ErrSchema):
+	case errors.Is(err, ErrForeignFile), errors.Is(err, ErrNoAccess), errors.Is(err, store.ErrSchema),
+		errors.Is(err, errNoStore), errors.Is(err, errInUse), errors.Is(err, errIncomplete):
 		return err
 	case errors.Is(err, sqlite3.NOTADB):
-		return fmt.Errorf("%w: the file is no SQLite database: choose another path", ErrForeignFile)
+		return errNotDatabase
 	case errors.Is(err, sqlite3.CANTOPEN), errors.Is(err, sqlite3.READONLY), errors.Is(err, sqlite3.PERM):
 		return noAccess(err)
 	}
@@ -79,10 +89,10 @@ func notWritten(err error) error {
 		reason = "the system cannot write to the file of the store: look at the quota of its user and at the disk"
 	case errors.Is(err, sqlite3.READONLY), errors.Is(err, sqlite3.PERM), errors.Is(err, sqlite3.CANTOPEN):
 		reason = "the file of the store is read-only for this node: correct its permissions, and mount its disk for writing"
-	case errors.Is(err, errEmptied):
-		reason = "another program has emptied the file of the store: move it away, then restore a backup, or start one node again to begin an empty store"
+	case errors.Is(err, errChanged):
+		reason = "another program has overwritten, emptied or removed a file of the store, which must be opened again"
 	case errors.Is(err, ErrNoAccess):
-		reason = "the file of the store was removed or replaced: put it back, or start one node again to begin an empty store"
+		reason = "the file of the store was removed or replaced: put it back, or restore a backup"
 	default:
 		return unavailable(err)
 	}

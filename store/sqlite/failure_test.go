@@ -251,6 +251,9 @@ func TestANewFileDoesNotUseTheLogOfARemovedOne(t *testing.T) {
 	if record, err := old.Get(context.Background(), proto.NewKey("t", proto.KindSession, "a")); err != nil || len(record.Value) != 10 {
 		t.Errorf("the removed file cannot be read any more: %d bytes, %v", len(record.Value), err)
 	}
+	if err := old.Close(); err != nil {
+		t.Fatal(err)
+	}
 	moved, err := Open(context.Background(), Options{Path: old.path + ".old"})
 	if err != nil {
 		t.Fatal(err)

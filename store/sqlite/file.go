@@ -1,12 +1,15 @@
 package sqlite
 
 import (
-	"encoding/binary"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
+
+	"go.uber.org/zap"
 
 	"klatch/internal/platform"
 )
@@ -14,93 +17,148 @@ import (
 const (
 	dirMode  = 0o700
 	fileMode = 0o600 // sessions are secrets
+
+	logSuffix, indexSuffix, journalSuffix = "-wal", "-shm", "-journal"
+
+	// openQueueTimeout limits how long Open waits for other processes that open a store in the same directory.
+	openQueueTimeout = 30 * time.Second
 )
 
-// createFile creates the file and its directory if they do not exist. It returns the path of the real file, without symbolic
-// links.
-func createFile(path string) (string, error) {
+// realPath returns the absolute path without symbolic links, because SQLite creates its log next to the real file. With
+// create, it creates the directory.
+func realPath(path string, create bool) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return "", noAccess(err)
 	}
-	dir := filepath.Dir(path)
-	if err := makeDir(dir); err != nil {
-		return "", noAccess(err)
-	}
-	err = createEmpty(path)
+	real, err := filepath.EvalSymlinks(path)
 	if err == nil {
-		err = errors.Join(syncDir(dir), syncDir(filepath.Dir(dir)))
-	} else if errors.Is(err, fs.ErrExist) {
-		err = checkExisting(path)
+		return real, nil
 	}
-	if errors.Is(err, errIncomplete) {
-		return "", err
+	if !create {
+		return "", fmt.Errorf("%w: %w", errNoStore, err)
 	}
+	if err := makeDir(filepath.Dir(path)); err != nil {
+		return "", noAccess(err)
+	}
+	dir, err := filepath.EvalSymlinks(filepath.Dir(path))
 	if err != nil {
 		return "", noAccess(err)
 	}
-	// If the path is a symbolic link, SQLite creates its log next to the real file.
-	if path, err = filepath.EvalSymlinks(path); err != nil {
-		return "", noAccess(err)
-	}
-	return path, nil
+	return filepath.Join(dir, filepath.Base(path)), nil
 }
 
-// checkExisting returns an error if this process cannot write to the file, or if the file is incomplete. An operator may be copying
-// a file to this path. SQLite would open a part of it, and damage it by the first write.
-func checkExisting(path string) error {
-	file, err := os.OpenFile(path, os.O_RDWR, 0)
+// lockDir serializes Open across processes.
+func lockDir(ctx context.Context, dir string, p patience) (unlock func(), err error) {
+	p.bound = openQueueTimeout
+	unlock = func() {}
+	err = p.retry(ctx, func() error {
+		lock, err := platform.TryLockDir(dir)
+		switch {
+		case err == nil:
+			unlock = func() { _ = lock.Close() }
+		case errors.Is(err, platform.ErrLocked):
+			return fmt.Errorf("%w: another process is opening a store in %s", errInUse, dir)
+		case !errors.Is(err, fs.ErrPermission): // the directory may be writable but not readable
+			return noAccess(err)
+		}
+		return nil
+	})
+	return unlock, err
+}
+
+// claimFiles makes the files at path safe for SQLite to open: the database is complete, and the log is its own. It sets
+// a foreign log aside, and brings the database's own log back. It returns errInUse while other Stores use only some of
+// the files; they notice that within checkInterval. The caller must have locked the directory.
+func claimFiles(path string, create bool, logger *zap.Logger) error {
+	db, err := readExisting(path)
 	if err != nil {
 		return err
 	}
-	defer file.Close()
-	if log, err := os.Stat(path + "-wal"); err == nil && log.Size() > 0 {
-		return nil // the missing pages are in the log
+	if db.size == 0 && !create {
+		return fmt.Errorf("%w: %s is empty: %w", errNoStore, path, fs.ErrNotExist)
 	}
-	// The header of SQLite's format has the size of a page at offset 16, with 1 for 64 KiB, and the number of pages at offset 28.
-	var header [32]byte
-	if _, err := file.ReadAt(header[:], 0); err != nil {
-		return nil // SQLite decides about files that are as short as this
-	}
-	pageSize, pages := int64(binary.BigEndian.Uint16(header[16:])), int64(binary.BigEndian.Uint32(header[28:]))
-	if pageSize == 1 {
-		pageSize = 1 << 16
-	}
-	info, err := file.Stat()
-	if err == nil && string(header[:15]) == "SQLite format 3" && info.Size() < pageSize*pages {
-		err = fmt.Errorf("%w, with %d of %d bytes: wait if it is being copied, or copy it again", errIncomplete, info.Size(), pageSize*pages)
-	}
-	return err
-}
-
-// createEmpty creates an empty file, or returns fs.ErrExist.
-//
-// If only the database file was removed, its log and index are still there, and other processes may still use them. SQLite would
-// use them for the new file too, and damage it. So createEmpty first sets them aside. The lock makes sure that no other process
-// has created a new file with a new log in the meantime.
-func createEmpty(path string) error {
-	if _, err := os.Lstat(path); err == nil {
-		return fs.ErrExist
-	}
-	if lock, err := platform.LockDir(filepath.Dir(path)); err == nil {
-		defer lock.Close()
-	} else if !errors.Is(err, fs.ErrPermission) { // the directory may be writable but not readable
-		return err
-	}
-	if _, err := os.Lstat(path); err == nil {
-		return fs.ErrExist
-	}
-	for _, suffix := range []string{"-wal", "-shm"} {
-		// The removed file may only have been moved. Then it needs the changes in its log.
-		if err := os.Rename(path+suffix, path+".old"+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
+	if db.size == 0 || db.logged && db.mark != (mark{}) { // such a database never has a rollback journal
+		if err := setAside(path+journalSuffix, logScan{}, logger); err != nil {
+			return noAccess(err)
 		}
 	}
-	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, fileMode)
+	log, err := scanLogAt(path+logSuffix, db)
 	if err != nil {
-		return err
+		return noAccess(err)
 	}
-	return file.Close()
+	// A log without marks is from another program, such as the sqlite3 shell. It is trusted while that may be running.
+	own := log.belongs ||
+		log.unmarked() && db.logged && (log.frames == 0 || db.mark == mark{} || mayBeOpen(path+indexSuffix))
+	logHeld, indexHeld := isHeld(path+logSuffix), isHeld(path+indexSuffix)
+	if isHeld(path) {
+		if own && logHeld && indexHeld {
+			return checkComplete(db, log)
+		}
+		return fmt.Errorf("%w: other processes use %s with another log: stop or resume them", errInUse, path)
+	}
+	if !own || logHeld || indexHeld {
+		if db.missingPages() > 0 && !log.belongs {
+			return checkComplete(db, logScan{})
+		}
+		if err := detachLog(path, log, logger); err != nil {
+			return noAccess(err)
+		}
+		log = logScan{}
+	}
+	if db.size == 0 {
+		return createEmpty(path)
+	}
+	if log, err = reclaimLog(path, db, log, logger); err != nil {
+		return noAccess(err)
+	}
+	return checkComplete(db, log)
+}
+
+// readExisting reads the database at path. A missing file has size 0. It returns an error if this process cannot write
+// to the file, or if the file belongs to another program.
+func readExisting(path string) (database, error) {
+	file, err := os.OpenFile(path, os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return database{}, nil
+	}
+	if err != nil {
+		return database{}, noAccess(err)
+	}
+	defer file.Close()
+	db, err := readDatabase(file)
+	switch {
+	case err != nil:
+		return db, noAccess(err)
+	case db.size > 0 && !db.valid:
+		return db, errNotDatabase
+	case db.application != applicationID && (db.application != 0 || db.pages > 1):
+		return db, errOtherProgram
+	}
+	return db, nil
+}
+
+// checkComplete returns an error if pages are in neither the database nor its log. An operator may be copying the
+// file. SQLite would open a part of it, and corrupt it with the first write.
+func checkComplete(db database, log logScan) error {
+	if db.missingPages() <= log.fills {
+		return nil
+	}
+	return fmt.Errorf("%w, with %d of %d bytes: wait if it is being copied, or copy it again",
+		errIncomplete, db.size, db.pageSize*db.pages)
+}
+
+// createEmpty creates the file if it does not exist.
+func createEmpty(path string) error {
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, fileMode)
+	if err == nil {
+		dir := filepath.Dir(path)
+		err = errors.Join(file.Close(), syncDir(dir), syncDir(filepath.Dir(dir)))
+	}
+	if err != nil {
+		return noAccess(err)
+	}
+	return nil
 }
 
 // makeDir creates a directory if it does not exist. A new directory gets a .gitignore, because sessions are secrets.
@@ -114,33 +172,6 @@ func makeDir(dir string) error {
 	return os.WriteFile(filepath.Join(dir, ".gitignore"), []byte("*\n"), fileMode)
 }
 
-// identity identifies the file that was opened. If another file later has the same path, check notices this.
-type identity struct {
-	path string
-	info fs.FileInfo
-}
-
-func identify(path string) (identity, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return identity{}, noAccess(err)
-	}
-	return identity{path: path, info: info}, nil
-}
-
-// check returns an error if the file was removed, replaced or emptied. Other processes do not see writes to a removed file, and these
-// writes are lost when the last process closes it. With an emptied file, SQLite would delete the log at its path, even if this is
-// the log of a new file by then.
-func (i identity) check() error {
-	if info, err := os.Stat(i.path); err == nil && os.SameFile(info, i.info) {
-		if info.Size() == 0 {
-			return fmt.Errorf("%w: %s", errEmptied, i.path)
-		}
-		return nil
-	}
-	return fmt.Errorf("%w: %s was removed or replaced while it was open: put it back, or start one node again to begin an empty store", ErrNoAccess, i.path)
-}
-
 // protect gives the write-ahead log and its index file the same permissions as the database file. SQLite creates both
 // with permissions that depend on the umask of the process. Both exist from the first transaction until the last connection
 // closes.
@@ -149,7 +180,7 @@ func protect(path string) error {
 	if err != nil {
 		return noAccess(err)
 	}
-	for _, suffix := range []string{"-wal", "-shm"} {
+	for _, suffix := range []string{logSuffix, indexSuffix} {
 		err := os.Chmod(path+suffix, info.Mode().Perm())
 		ofOtherUser := errors.Is(err, fs.ErrPermission) // the file belongs to another user, whose process has set the permissions
 		if err != nil && !ofOtherUser {

@@ -4,18 +4,15 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"os"
-
-	"klatch/internal/platform"
 )
 
 // Locate implements store.FileConn. After a restart of the machine, the same file has another identity.
 func (s *Store) Locate() (url, itself string, err error) {
 	url = "sqlite:" + s.path
-	id, err := platform.FileID(s.path)
-	if err != nil {
+	if err := s.writer.file.check(); err != nil {
 		return url, "", unavailable(err)
 	}
-	sum := sha256.Sum256([]byte(machine() + "/" + id))
+	sum := sha256.Sum256([]byte(machine() + "/" + s.fileID))
 	return url, hex.EncodeToString(sum[:8]), nil
 }
 

@@ -15,6 +15,9 @@ type Options struct {
 	// Path is the database file. Open creates the file and its directory if they do not exist. Only their owner gets access.
 	Path string
 
+	// MustExist makes Open fail if the file is missing or empty. The error wraps store.ErrInvalid and fs.ErrNotExist.
+	MustExist bool
+
 	// Now is the clock for the expiry of records. The default is time.Now.
 	Now func() time.Time
 

@@ -3,6 +3,7 @@ package sqlite
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/ncruces/go-sqlite3"
@@ -52,9 +53,44 @@ func prepareFile(c *sqlite3.Conn, firstCAS int64) error {
 		return fmt.Errorf("%w: the file system cannot share memory, which write-ahead logging needs (journal mode is %q): put the file on a local disk", ErrNoAccess, mode)
 	}
 	if fresh {
-		return create(c, firstCAS)
+		err = create(c, firstCAS)
+	} else {
+		err = upgrade(c)
 	}
-	return upgrade(c)
+	if err != nil {
+		return err
+	}
+	return addMark(c)
+}
+
+// addMark adds the column sequence.mark if it is missing. See lineage.go.
+func addMark(c *sqlite3.Conn) (err error) {
+	if has, err := hasColumn(c, "sequence", "mark"); has || err != nil {
+		return err
+	}
+	tx, err := c.BeginImmediate()
+	if err != nil {
+		return err
+	}
+	defer tx.End(&err)
+	if has, err := hasColumn(c, "sequence", "mark"); has || err != nil {
+		return err
+	}
+	if err := c.Exec("ALTER TABLE sequence ADD COLUMN mark BLOB"); err != nil {
+		return err
+	}
+	first := mark{Database: rand.Uint64(), Current: commit{Epoch: rand.Uint64(), Count: 1}}
+	err = queryRow(c, "PRAGMA schema_version", func(row *sqlite3.Stmt) { first.Cookie = uint32(row.ColumnInt64(0)) })
+	if err != nil {
+		return err
+	}
+	return c.Exec(fmt.Sprintf("UPDATE sequence SET mark = x'%x'", first.encode()))
+}
+
+func hasColumn(c *sqlite3.Conn, table, column string) (has bool, err error) {
+	sql := fmt.Sprintf("SELECT count(*) FROM pragma_table_info('%s') WHERE name = '%s'", table, column)
+	err = queryRow(c, sql, func(row *sqlite3.Stmt) { has = row.ColumnBool(0) })
+	return has, err
 }
 
 // create creates the tables. It does nothing if another process has created them in the meantime.
@@ -85,7 +121,7 @@ func inspect(c *sqlite3.Conn) (fresh bool, err error) {
 	case application == 0 && version == 0 && objects == 0:
 		return true, nil
 	case application != applicationID:
-		return false, fmt.Errorf("%w: the file is a database of another program: choose another path", ErrForeignFile)
+		return false, errOtherProgram
 	case version > schemaVersion:
 		return false, fmt.Errorf("%w: its schema is %d, this release knows up to %d: upgrade this node", store.ErrSchema, version, schemaVersion)
 	}

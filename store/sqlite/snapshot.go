@@ -29,6 +29,9 @@ func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time
 	if err := s.usable(ctx); err != nil {
 		return err
 	}
+	if err := s.writer.file.check(); err != nil { // a new connection opens the files by name
+		return fmt.Errorf("copy the store: %w", unavailable(err))
+	}
 	conn, err := s.writer.dialer.dialReader()
 	if err != nil {
 		return fmt.Errorf("copy the store: %w", unavailable(err))

@@ -6,15 +6,23 @@
 //
 // The file is an SQLite database with a write-ahead log, so it must be on a local disk. Do not copy the file while it is open,
 // because the newest writes are in the log. Use the backup function of SQLite instead.
+//
+// Other programs may move, replace or overwrite the files at any time. Open never applies a log to a database that it
+// was not written for: it renames the log, and applies it when its database is back. An open Store checks its files
+// before and after each commit and before each checkpoint, and refuses writes if they have changed.
 package sqlite
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"runtime"
 	"sync"
 
+	"github.com/ncruces/go-sqlite3"
+
+	"klatch/internal/platform"
 	"klatch/store"
 )
 
@@ -28,6 +36,7 @@ var (
 type Store struct {
 	opts     Options
 	path     string // with symbolic links resolved
+	fileID   string // of the database when it was opened
 	counters counters
 	writes   sync.Pool // *write values that can be used again
 
@@ -73,11 +82,7 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 
 // open prepares the file and opens all connections. If open fails, it closes the connections again.
 func (s *Store) open(ctx context.Context) (err error) {
-	if s.path, err = createFile(s.opts.Path); err != nil {
-		return err
-	}
-	file, err := identify(s.path)
-	if err != nil {
+	if s.path, err = realPath(s.opts.Path, !s.opts.MustExist); err != nil {
 		return err
 	}
 	d := &dialer{
@@ -85,12 +90,21 @@ func (s *Store) open(ctx context.Context) (err error) {
 		firstCAS: firstCAS(s.opts.Now()),
 		patience: patience{bound: s.opts.BusyTimeout, closing: s.closing, waits: &s.counters.busyWaits},
 	}
-	s.writer = &writer{dialer: d, file: file, now: s.opts.Now, queue: s.queue, closing: s.closing, counters: &s.counters}
+	s.writer = &writer{dialer: d, now: s.opts.Now, queue: s.queue, closing: s.closing, counters: &s.counters}
 	defer func() {
 		if err != nil {
 			err = openFailed(ctx, errors.Join(err, s.hangUpAll(len(s.readers))))
 		}
 	}()
+	unlock, err := lockDir(ctx, filepath.Dir(s.path), d.patience)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	err = d.patience.retry(ctx, func() error { return claimFiles(s.path, !s.opts.MustExist, s.opts.Logger) })
+	if err != nil {
+		return err
+	}
 	err = d.patience.retry(ctx, func() error {
 		s.writer.tx, err = newTransaction(ctx, d)
 		return err
@@ -104,6 +118,15 @@ func (s *Store) open(ctx context.Context) (err error) {
 			return err
 		}
 		s.readers <- r
+	}
+	if s.writer.file, err = holdFiles(s.path, s.opts.Logger); err != nil {
+		return err
+	}
+	if s.writer.file.seen.Load().mark == (mark{}) {
+		s.writer.resetLog() // moves the first mark into the database file
+	}
+	if s.fileID, err = platform.FileID(s.path); err != nil {
+		return noAccess(err)
 	}
 	return protect(s.path)
 }
@@ -128,6 +151,13 @@ func (s *Store) hangUpAll(readers int) error {
 	var errs []error
 	for range readers {
 		errs = append(errs, hangUp((<-s.readers).conn))
+	}
+	if files := s.writer.file; files != nil {
+		if files.check() == nil && s.writer.tx != nil { // only then may SQLite checkpoint and delete the log
+			_, err := s.writer.tx.conn.Config(sqlite3.DBCONFIG_NO_CKPT_ON_CLOSE, false)
+			errs = append(errs, err)
+		}
+		files.close()
 	}
 	return errors.Join(append(errs, s.writer.close())...)
 }

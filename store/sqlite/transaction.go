@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,12 +18,15 @@ type transaction struct {
 
 	begin, commit, rollback  *sqlite3.Stmt
 	readLast, writeLast      *sqlite3.Stmt
+	readCookie               *sqlite3.Stmt
 	replace, upsert, insert  *sqlite3.Stmt // one for each condition of a put: an exact CAS, Any, Absent
 	remove, removeAny, sweep *sqlite3.Stmt
 	current, matches         *sqlite3.Stmt
 
 	now      time.Time
 	last     int64 // the CAS of the last write
+	mark     mark  // of the last commit
+	logPages int   // the length of the log after the last commit
 	changed  bool
 	pin      store.Pin // the last write of this transaction had this pin, and it matched
 	volatile bool      // commits do not wait for the disk
@@ -41,8 +45,8 @@ const (
 	sqlCurrent      = `SELECT cas FROM records WHERE key = ?1 AND ` + live
 	sqlMatches      = `SELECT 1 FROM records WHERE key = ?1 AND value = ?2`
 	sqlSweep        = `DELETE FROM records WHERE rowid = ?1 AND expires <= ?2`
-	sqlReadLast     = `SELECT last FROM sequence`
-	sqlWriteLast    = `UPDATE sequence SET last = ?1`
+	sqlReadLast     = `SELECT last, mark FROM sequence`
+	sqlWriteLast    = `UPDATE sequence SET last = ?1, mark = ?2`
 )
 
 // newTransaction opens the connection of the writer. The end of ctx interrupts only the opening, not later transactions.
@@ -57,9 +61,13 @@ func newTransaction(ctx context.Context, d *dialer) (*transaction, error) {
 		return nil, errors.Join(err, hangUp(conn))
 	}
 	tx := &transaction{conn: conn}
+	conn.WALHook(func(_ *sqlite3.Conn, _ string, pages int) error { // replaces the automatic checkpoints
+		tx.logPages = pages
+		return nil
+	})
 	err = statements(conn, map[**sqlite3.Stmt]string{
 		&tx.begin: `BEGIN IMMEDIATE`, &tx.commit: `COMMIT`, &tx.rollback: `ROLLBACK`,
-		&tx.readLast: sqlReadLast, &tx.writeLast: sqlWriteLast,
+		&tx.readLast: sqlReadLast, &tx.writeLast: sqlWriteLast, &tx.readCookie: `PRAGMA schema_version`,
 		&tx.replace: sqlReplace, &tx.upsert: sqlInsert, &tx.insert: sqlInsertAbsent,
 		&tx.remove: sqlRemove, &tx.removeAny: sqlRemoveAny, &tx.sweep: sqlSweep,
 		&tx.current: sqlCurrent, &tx.matches: sqlMatches,
@@ -88,7 +96,7 @@ func (tx *transaction) start(volatile bool) error {
 	}
 	tx.changed, tx.pin = false, store.Pin{}
 	if tx.readLast.Step() {
-		tx.last = tx.readLast.ColumnInt64(0)
+		tx.last, tx.mark = tx.readLast.ColumnInt64(0), decodeMark(tx.readLast.ColumnRawBlob(1))
 	}
 	if err := tx.readLast.Reset(); err != nil {
 		return fmt.Errorf("read the sequence: %w", err)
@@ -97,12 +105,22 @@ func (tx *transaction) start(volatile bool) error {
 }
 
 // finish ends the transaction. It commits the changes, if there are any. committing is true if COMMIT was executed. If finish
-// then also returns an error, the outcome may be unknown: see commitFailed.
-func (tx *transaction) finish() (committing bool, err error) {
+// then also returns an error, the outcome may be unknown: see commitFailed. The commit belongs to epoch, or to the
+// current one if epoch is 0.
+func (tx *transaction) finish(epoch uint64) (committing bool, err error) {
 	if !tx.changed {
 		return false, tx.rollback.Exec()
 	}
-	if err := errors.Join(tx.writeLast.BindInt64(1, tx.last), tx.writeLast.Exec()); err != nil {
+	m := &tx.mark
+	m.Previous, m.Current = m.Current, commit{Epoch: cmp.Or(epoch, m.Current.Epoch), Count: m.Current.Count + 1}
+	if tx.readCookie.Step() {
+		m.Cookie = uint32(tx.readCookie.ColumnInt64(0))
+	}
+	err = errors.Join(tx.readCookie.Reset(), tx.writeLast.BindInt64(1, tx.last), tx.writeLast.BindBlob(2, m.encode()))
+	if err == nil {
+		err = tx.writeLast.Exec()
+	}
+	if err != nil {
 		return false, fmt.Errorf("write the sequence: %w", err)
 	}
 	return true, tx.commit.Exec()

@@ -148,6 +148,10 @@ func (s *Store) read(ctx context.Context, do func(*reader) error) error {
 	if err := s.usable(ctx); err != nil {
 		return err
 	}
+	files := s.writer.file
+	if err := files.usable(); err != nil {
+		return notWritten(err)
+	}
 	var r *reader
 	select {
 	case r = <-s.readers:
@@ -159,6 +163,12 @@ func (s *Store) read(ctx context.Context, do func(*reader) error) error {
 	r.conn.SetInterrupt(ctx)
 	err := do(r)
 	r.conn.SetInterrupt(context.Background())
+	if err != nil { // in a file that was overwritten, records seem to be missing or corrupt
+		if changed := files.check(); errors.Is(changed, errChanged) {
+			s.readers <- r
+			return notWritten(changed)
+		}
+	}
 	s.readers <- r
 
 	switch {

@@ -3,11 +3,15 @@ package sqlite
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"slices"
 	"time"
 
 	"github.com/ncruces/go-sqlite3"
+
+	"klatch/store"
 )
 
 const (
@@ -16,13 +20,18 @@ const (
 	maxBytes  = 8 << 20
 
 	queueLength = 1024
+
+	// checkInterval is how often an idle Store checks its files.
+	checkInterval = time.Second
+	// resetTimeout limits how long resetLog waits for other connections.
+	resetTimeout = 50 * time.Millisecond
 )
 
 // writer does all writes of the process. While one commit waits for the disk, new writes wait in the queue. The next commit
 // includes all of them.
 type writer struct {
 	dialer   *dialer
-	file     identity
+	file     *files
 	now      func() time.Time
 	queue    <-chan *write
 	closing  <-chan struct{}
@@ -30,12 +39,18 @@ type writer struct {
 
 	tx    *transaction // nil after a failure; the next transaction opens a new connection
 	batch []*write
+	last  mark // the newest commit that the writer has seen
+	wrote bool // the writer has committed, and so begun its epoch
 }
 
 // run does writes until the store is closing. The callers of writes that are still queued then get an error.
 func (w *writer) run() {
+	ticker := time.NewTicker(checkInterval)
+	defer ticker.Stop()
 	for {
 		select {
+		case <-ticker.C:
+			_ = w.file.check() // the next write returns the error
 		case first := <-w.queue:
 			w.transact(first)
 		case <-w.closing:
@@ -111,10 +126,15 @@ func (w *writer) begin(volatile bool) error {
 		}
 		w.tx = tx
 	}
-	if err := w.tx.start(volatile); err != nil {
+	err := w.tx.start(volatile)
+	if err == nil {
+		err = w.file.checkMark(w.last, w.tx.mark)
+	}
+	if err != nil {
 		w.fail(err)
 		return notWritten(err)
 	}
+	w.last = w.tx.mark
 	return nil
 }
 
@@ -134,11 +154,15 @@ func (w *writer) apply() error {
 			return notWritten(err)
 		}
 	}
-	committing, err := w.tx.finish()
+	var epoch uint64
+	if !w.wrote {
+		epoch = rand.Uint64()
+	}
+	committing, err := w.tx.finish(epoch)
 	switch {
 	case err == nil && committing:
 		w.counters.transactions.Add(1)
-		return nil
+		return w.committed()
 	case err == nil:
 		return nil
 	case committing:
@@ -148,6 +172,36 @@ func (w *writer) apply() error {
 		w.fail(err)
 		return notWritten(err)
 	}
+}
+
+// committed verifies that a commit went to the files of the store, and runs a checkpoint if one is due.
+func (w *writer) committed() error {
+	first := !w.wrote
+	w.last, w.wrote = w.tx.mark, true
+	if err := w.file.check(); err != nil {
+		return fmt.Errorf("%w: %v", store.ErrAmbiguous, err) // not %w: the cause would mean "not applied"
+	}
+	switch {
+	case first:
+		// A copy that was made while the store was closed is now older than the log. If an operator puts it in place to
+		// go back in time, it does not match the log.
+		w.resetLog()
+	case w.tx.logPages >= checkpointPages:
+		_, _, _ = w.tx.conn.WALCheckpoint("main", sqlite3.CHECKPOINT_PASSIVE) // the next commit tries again
+	default:
+		return nil
+	}
+	_ = w.file.check() // notes the new state of the database file
+	return nil
+}
+
+// resetLog copies the log into the database and empties it, as far as other connections allow.
+func (w *writer) resetLog() {
+	brief := w.dialer.patience
+	brief.bound = min(brief.bound, resetTimeout)
+	_ = w.tx.conn.BusyHandler(brief.handler())
+	_, _, _ = w.tx.conn.WALCheckpoint("main", sqlite3.CHECKPOINT_TRUNCATE) // the log stays valid if this fails
+	_ = w.tx.conn.BusyHandler(w.dialer.patience.handler())
 }
 
 // applyWithout answers one write with err, and does the rest of the batch in a new transaction. So one record on a damaged page
