@@ -32,6 +32,10 @@ var (
 	// damaged value, so that the caller can replace the record. If not even the CAS can be read, it is one that no record has.
 	ErrDamaged = errors.New("the stored record is damaged")
 
+	// ErrMissing is returned when the server responds, but the database or table of the store no longer exists. The
+	// error also wraps ErrUnavailable.
+	ErrMissing = errors.New("the store does not exist")
+
 	// ErrSetAside is reported by a [Checker] for data that the driver has moved aside. The store itself is intact.
 	ErrSetAside = errors.New("data was set aside")
 

@@ -20,7 +20,7 @@ func newStore() *cobra.Command {
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newStoreBackup(), newStoreRestore(), newStoreCopy(), newStoreCheck(), newStoreStat(), newStoreRecover(), newStoreEncrypt())
+	cmd.AddCommand(newStoreBackup(), newStoreRestore(), newStoreAccept(), newStoreCopy(), newStoreCheck(), newStoreStat(), newStoreRecover(), newStoreEncrypt())
 	return cmd
 }
 

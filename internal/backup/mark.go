@@ -131,7 +131,14 @@ func (t *target) claim(ctx context.Context, release func() error) error {
 	if err == nil {
 		return t.mark(ctx, restoring)
 	}
-	if before == "" || Restoring(before) {
+	if before == "" { // with an ID, nodes that have lost their store would adopt this empty one
+		failed := t.Delete(t.pinned(ctx), idKey, store.Any)
+		if failed == nil {
+			t.id = ""
+		}
+		return errors.Join(err, failed)
+	}
+	if Restoring(before) {
 		before = restored + rand.Text() // the earlier ID is not known
 	}
 	return errors.Join(err, t.setID(ctx, before))

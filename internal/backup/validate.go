@@ -105,7 +105,7 @@ func (r Restorer) checkTarget(ctx context.Context, to *target, content contents)
 			return fmt.Errorf("%s exists: name a new file with --save-to", r.SaveTo)
 		}
 	}
-	if err := r.Keys.CheckNodes(ctx, to); err != nil {
+	if err := r.Keys.CheckAnnounced(ctx, to); err != nil {
 		return fmt.Errorf("--store-key-file must name the key file of the running nodes: %w", err)
 	}
 	if err := checkRoom(ctx, to.Store, content); err != nil {

@@ -52,9 +52,17 @@ func (k Keys) Register(ctx context.Context, s store.Store, node string) error {
 }
 
 // CheckNodes returns an error unless all live nodes encrypt with the first key.
-func (k Keys) CheckNodes(ctx context.Context, s store.Store) error {
+func (k Keys) CheckNodes(ctx context.Context, s store.Store) error { return k.checkNodes(ctx, s, true) }
+
+// CheckAnnounced is like CheckNodes, but ignores nodes that have announced no keys. Nodes announce none in a store that
+// they refuse to use.
+func (k Keys) CheckAnnounced(ctx context.Context, s store.Store) error {
+	return k.checkNodes(ctx, s, false)
+}
+
+func (k Keys) checkNodes(ctx context.Context, s store.Store, all bool) error {
 	return eachNode(ctx, s, func(node string, has []string) error {
-		if len(has) == 0 || has[0] != k[0].id {
+		if len(has) == 0 && all || len(has) > 0 && has[0] != k[0].id {
 			return fmt.Errorf("%s does not use the first key of this file: give all nodes the same file, and try again ten seconds later", node)
 		}
 		return nil

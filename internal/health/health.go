@@ -53,12 +53,13 @@ var (
 	BackupFailed = Kind{"backup-failed", false} // the last scheduled backup has failed, or is overdue
 
 	StoreRestoring = Kind{"store-restoring", true} // a backup or another store is being copied into the store
+	StoreLost      = Kind{"store-lost", true}      // the store that the cluster has used is missing or empty
 	StoreMoved     = Kind{"store-moved", true}     // the records of the store are in another one now
 	StoreKey       = Kind{"store-key", true}       // records are encrypted with a key that this node does not have
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, BackupFailed, FilesLow, NetworkFile}
+var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, BackupFailed, FilesLow, NetworkFile}
 
 // Problem is a problem that a node has now.
 type Problem struct {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/backup"
+	"klatch/internal/health"
 	"klatch/internal/metrics"
 	"klatch/store"
 )
@@ -20,6 +21,9 @@ type BackupConfig struct {
 
 // writeBackup writes a backup of the store, and logs its warning.
 func (n *Node) writeBackup(ctx context.Context, out io.Writer) error {
+	if n.problems.Has(health.StoreLost) || n.storeWatch.lost.absent { // an empty backup would replace a good one
+		return errStoreLost
+	}
 	summary, err := backup.Write(ctx, n.store, now(), out)
 	if err == nil && summary.Warning != "" {
 		n.logger.Warn(summary.Warning)

@@ -52,6 +52,9 @@ func loadSecrets(ctx context.Context, config *Config, logger *zap.Logger) ([]sec
 	return secrets, file, nil
 }
 
+// defaultDir holds the files of a node whose store has no directory.
+const defaultDir = "klatch-data"
+
 // secretFile returns the file with the secrets of the cluster. The name is empty for a single node with its store in memory.
 func (c *Config) secretFile() secret.File {
 	dir, local := c.storeDir()
@@ -61,7 +64,7 @@ func (c *Config) secretFile() secret.File {
 	case local && dir == "" && len(c.others()) == 0:
 		return ""
 	}
-	return secret.File(filepath.Join(cmp.Or(dir, "klatch-data"), secret.FileName))
+	return secret.File(filepath.Join(cmp.Or(dir, defaultDir), secret.FileName))
 }
 
 // others returns the nodes to join, without this node. The setting may contain this node, because all nodes may use the same

@@ -278,7 +278,7 @@ func (e *engine) startProxy(context.Context) (err error) {
 		Timeout: config.OriginTimeout, MaxConnections: config.OriginConnections,
 		Policy: httpcache.New(config.Cache.Policy), MaxBytes: config.Cache.MaxBytes, MaxObject: config.Cache.MaxObjectBytes,
 		Details: config.Cache.Details, Disk: config.cacheDisk(), Counts: e.tenants.cacheCounts,
-		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.opts.store) },
+		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.opts.store, "") },
 		Changed: func(space string, paths []string) {
 			if !e.hasFeed(space) { // a change feed announces the changes itself
 				e.announce(space, paths, "")

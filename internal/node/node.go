@@ -127,7 +127,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 	if err := n.openSocket(); err != nil {
 		return err
 	}
-	if n.store, err = openStore(ctx, &n.config, store.OpenOptions{Now: now, Logger: n.logger, Peering: n.peering(secrets)}); err != nil {
+	if n.store, err = n.openNodeStore(ctx, store.OpenOptions{Now: now, Logger: n.logger, Peering: n.peering(secrets)}); err != nil {
 		return err
 	}
 	if secrets == nil {
@@ -145,7 +145,8 @@ func (n *Node) start(ctx context.Context, release string) error {
 		Now:      now,
 		Problems: n.problems,
 	})
-	encrypted := encryption.Store{Store: n.observed, Keys: func() encryption.Keys { return *n.storeKeys.Load() }}
+	confirmed := &confirmedMisses{Store: n.observed, raw: n.store, pin: &n.storePin}
+	encrypted := encryption.Store{Store: confirmed, Keys: func() encryption.Keys { return *n.storeKeys.Load() }}
 	n.damaged = damage.New(damage.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
 	if found, err := n.identifyStore(ctx); err == nil { // else watchStore does it when the store answers
 		n.storeWatch.known = found

@@ -21,7 +21,8 @@ const sharedStore = "--store=cluster:/var/lib/klatch"
 // the nodes that already have users go on.
 func otherStore(members []cluster.Member) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool {
-		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining || backup.Restoring(m.Meta.StoreID) || backup.Moved(m.Meta.StoreID)
+		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining || backup.Restoring(m.Meta.StoreID) || backup.Moved(m.Meta.StoreID) ||
+			strings.HasPrefix(m.Meta.StoreID, lostPrefix)
 	})
 	self := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self })
 	if self < 0 {

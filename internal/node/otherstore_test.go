@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/backup"
 	"klatch/internal/health"
 	"klatch/proto"
 )
@@ -115,20 +117,24 @@ func TestNodesNoticeThatTheFileOfTheirStoreIsGoneOrReplaced(t *testing.T) {
 	if err := os.Rename(file, file+".aside"); err != nil {
 		t.Fatal(err)
 	}
-	awaitProblem(t, first, health.StoreReadOnly, true)
-	if ready, _ := first.Ready(); !ready {
-		t.Error("a node whose file is gone is not ready, although no other node has the file")
-	}
+	awaitState(t, first, "store-lost")
 	if err := os.Rename(file+".aside", file); err != nil {
 		t.Fatal(err)
 	}
+	awaitState(t, first, "ready")
 	awaitProblem(t, first, health.StoreReadOnly, false)
 
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
 	second := startWithStore(t, secretFile, "n2", file)
-	awaitState(t, second, "ready")
+	awaitState(t, second, "store-lost")
+	if _, err := os.Stat(file); err == nil {
+		t.Error("the second node has created a file, want none")
+	}
+	empty, err := OpenStore(t.Context(), first.config, zap.NewNop())
+	noError(t, err)
+	noError(t, errors.Join(backup.Accept(t.Context(), empty), empty.Close()))
 	awaitState(t, first, "store-replaced")
 	select {
 	case <-first.StoreReplaced():

@@ -52,7 +52,7 @@ func TestNoCopyAndNoTokenWinsOverARestoredStore(t *testing.T) {
 	config := n.config
 	open := func(ctx context.Context) (store.Conn, error) {
 		empty, err := OpenStore(ctx, config, zap.NewNop())
-		awaitProblem(t, n, health.StoreReplaced, true)
+		awaitProblem(t, n, health.StoreLost, true)
 		return empty, err
 	}
 	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), bytes.NewReader(taken.Bytes())); err != nil {

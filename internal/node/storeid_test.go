@@ -1,6 +1,7 @@
 package node
 
 import (
+	"crypto/rand"
 	"sync"
 	"testing"
 
@@ -16,7 +17,7 @@ func TestAllNodesSeeOneIDOfAStore(t *testing.T) {
 	for i := range ids {
 		nodes.Go(func() {
 			var err error
-			if ids[i], err = storeID(t.Context(), s); err != nil {
+			if ids[i], err = storeID(t.Context(), s, rand.Text()); err != nil {
 				t.Error(err)
 			}
 		})
@@ -27,7 +28,7 @@ func TestAllNodesSeeOneIDOfAStore(t *testing.T) {
 			t.Fatalf("ids differ: %q", ids)
 		}
 	}
-	if id, err := storeID(t.Context(), other); err != nil || id == ids[0] {
+	if id, err := storeID(t.Context(), other, rand.Text()); err != nil || id == ids[0] {
 		t.Errorf("another store has the id %q, %v", id, err)
 	}
 }

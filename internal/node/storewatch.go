@@ -26,8 +26,9 @@ const (
 
 // storeWatch notices when the store of this node is not the store of its cluster, or is replaced while the node runs.
 type storeWatch struct {
-	known    identity      // the store that the state of the node belongs to
-	former   string        // the ID before the last restore
+	known    identity // the store that the state of the node belongs to
+	former   string   // the ID before the last restore
+	lost     lostStore
 	agreed   chan struct{} // closed once the other nodes have the same store
 	replaced chan struct{} // closed when another store has taken the place of the known one
 }
@@ -84,6 +85,9 @@ func (n *Node) checkStore(ctx context.Context) (identified bool) {
 		w.known = found
 	}
 	if w.known.id != found.id && !n.followStore(ctx, found) {
+		if slices.ContainsFunc([]health.Kind{health.StoreRestoring, health.StoreReplaced, health.StoreKey}, n.problems.Has) {
+			n.problems.Set(health.StoreLost, "")
+		}
 		return true
 	}
 	if !backup.Restoring(found.id) && !backup.Moved(found.id) {
@@ -95,6 +99,7 @@ func (n *Node) checkStore(ctx context.Context) (identified bool) {
 	if n.checkUsable(ctx, found.id) == nil { // else the node waits for a new id of the store, or for a new key file
 		n.compareWithPeers()
 	}
+	n.problems.Set(health.StoreLost, "")
 	return true
 }
 
@@ -116,6 +121,7 @@ func (n *Node) followStore(ctx context.Context, found identity) bool {
 	case restoredInPlace(w.known, found):
 		return n.adoptRestoredStore(ctx, found) == nil
 	case !closed(w.replaced) && n.checkReplacement(ctx):
+		n.cluster.SetStore("", found.url) // a program that does not restart must not keep other nodes from the new store
 		close(w.replaced)
 	}
 	return false
@@ -129,7 +135,11 @@ func (n *Node) compareWithPeers() {
 		return !m.Self && m.Meta.StoreID == w.former
 	}))
 	n.problems.Set(health.OtherStore, text)
-	if text == "" && !closed(w.agreed) {
+	if text != "" {
+		return
+	}
+	n.rememberStore(w.known)
+	if !closed(w.agreed) {
 		close(w.agreed)
 	}
 }
@@ -167,16 +177,10 @@ var errUnusable = errors.New("no node can use it")
 
 var errRestoring = &store.RefusedError{Reason: "records are being copied into the store", Cause: errUnusable}
 
-func (n *Node) identifyStore(ctx context.Context) (identity, error) {
-	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
-	defer cancel()
-	return identify(ctx, &n.config, n.store)
-}
-
 // checkReplacement reports whether the new store can be used. It may still be incomplete, for example while it is copied.
 func (n *Node) checkReplacement(ctx context.Context) bool {
 	text := "another store has taken the place of " + n.storeWatch.known.url
-	opened, err := openStore(ctx, &n.config, store.OpenOptions{Now: now, Logger: n.logger})
+	opened, err := openStore(ctx, &n.config, store.OpenOptions{Now: now, Logger: n.logger, MustExist: true})
 	if err == nil {
 		err = opened.Close()
 	}

@@ -128,7 +128,7 @@ func checkLost(ctx context.Context, file secret.File, found saved, self types.ID
 	return nil
 }
 
-// Run makes the data of this node a store of its own. id is the record with the random id of the store. Run deletes it, so
+// Run makes the data of this node a store of its own. id is the record with the random id of the store. Run replaces it, so
 // that the nodes notice that they have another store. If Run fails or is broken off, it can be repeated.
 // The previous data is then in the directory etcd.old.
 func (r *Recovery) Run(ctx context.Context, id proto.Key, logger *zap.Logger) error {
@@ -146,7 +146,7 @@ func (r *Recovery) Run(ctx context.Context, id proto.Key, logger *zap.Logger) er
 	if err := recoverData(ctx, old, fresh, logger); err != nil {
 		return err
 	}
-	if err := deleteRecord(ctx, fresh, id, logger); err != nil {
+	if err := renewID(ctx, fresh, id, logger); err != nil {
 		return err
 	}
 	if err := os.Rename(fresh, data); err != nil {

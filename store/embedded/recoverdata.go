@@ -188,15 +188,13 @@ func runAlone(dir string, logger *zap.Logger, use func(*etcdserver.EtcdServer) e
 	return use(member.Server)
 }
 
-// deleteRecord deletes a record from the data of a store with one member.
-func deleteRecord(ctx context.Context, dir string, key proto.Key, logger *zap.Logger) error {
+// renewID writes a new random ID into the data of a store with one member.
+func renewID(ctx context.Context, dir string, key proto.Key, logger *zap.Logger) error {
 	return runAlone(dir, logger, func(server *etcdserver.EtcdServer) error {
 		records := etcd.New(etcd.Options{})
 		records.Use(v3client.New(server), nil)
-		err := records.Delete(ctx, key, store.Any)
-		if errors.Is(err, store.ErrNotFound) {
-			err = nil
-		}
+		id := fmt.Appendf(nil, "recovered-%016x%016x", rand.Uint64(), rand.Uint64())
+		_, err := records.Put(ctx, key, id, store.PutOptions{TTL: store.Forever})
 		return errors.Join(err, records.Close())
 	})
 }

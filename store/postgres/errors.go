@@ -18,6 +18,7 @@ const (
 	codeWrongPassword      = "28P01"
 	codeReadOnly           = "25006"
 	codeNoDatabase         = "3D000"
+	codeNoTable            = "42P01"
 	codeSerialization      = "40001"
 	codeDeadlock           = "40P01"
 	codeLockTimeout        = "55P03"
@@ -41,7 +42,13 @@ var (
 	}
 )
 
-func unavailable(err error) error { return fmt.Errorf("%w: %w", store.ErrUnavailable, err) }
+func unavailable(err error) error {
+	refusal := new(pgconn.PgError)
+	if errors.As(err, &refusal) && (refusal.Code == codeNoTable || refusal.Code == codeNoDatabase) {
+		err = fmt.Errorf("%w: %w", store.ErrMissing, err)
+	}
+	return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+}
 
 // code returns the code of an error that the server has returned, or "". After an error of severity FATAL the server closes the
 // connection, and does not promise that the transaction was rolled back.

@@ -36,7 +36,8 @@ type statusError struct {
 
 func (e *statusError) Error() string { return e.node + " answers " + http.StatusText(e.status) }
 
-// An operator removes the file of the store under three nodes, and starts one of them again. Later he restores a backup.
+// An operator removes the file of the store under three nodes, starts one of them again and accepts an empty store.
+// Later the operator restores a backup.
 func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 	t.Parallel()
 	if *onCouchbase {
@@ -59,9 +60,13 @@ func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 	}
 	all[2].kill()
 	all[2].restart()
-	all[2].waitReady()
+	all.waitLost()
+	if code, _, stderr := klatch(t, t.TempDir(), nil, "store", "accept", "--store", "sqlite:"+file); code != 0 {
+		t.Fatalf("store accept: exit code %d: %s", code, stderr)
+	}
+	all[2].changedOverTo(http.StatusNotFound, path)
 	empty, _ := all[2].create(`{"cart":"pen"}`)
-	t.Logf("after a node has begun a new store, all nodes use it within %v", all.changedOver(empty, "pen"))
+	t.Logf("after store accept, all nodes use it within %v", all.changedOver(empty, "pen"))
 	for _, n := range all {
 		n.do(http.MethodGet, path, "", []int{http.StatusNotFound})
 		n.do(http.MethodPatch, empty, `{"by":"`+n.name+`"}`, []int{http.StatusOK})

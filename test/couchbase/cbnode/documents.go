@@ -49,6 +49,7 @@ type documents struct {
 	// mu guards the fields below.
 	mu       sync.Mutex
 	byKey    map[documentKey]document
+	flushed  map[documentKey]document // the documents before the last flush
 	lastCAS  uint64
 	sequence uint64
 }

@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -196,6 +197,22 @@ func (n *Node) Requests(command memd.CmdCode) uint64 { return n.perCommand[comma
 
 // Documents returns the number of documents in all collections, without expired ones.
 func (n *Node) Documents() int { return n.documents.count() }
+
+// Flush removes all documents, as a flush of the bucket does.
+func (n *Node) Flush() {
+	d := n.documents
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.flushed, d.byKey = d.byKey, map[documentKey]document{}
+}
+
+// Unflush puts back the documents that the last Flush removed, as a restore by Couchbase's own tools does.
+func (n *Node) Unflush() {
+	d := n.documents
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.Copy(d.byKey, d.flushed)
+}
 
 // KVPort returns the port for documents.
 func (n *Node) KVPort() int { return n.options.KVPort }

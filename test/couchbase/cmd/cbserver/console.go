@@ -20,6 +20,8 @@ fault NAME [PERCENT [BEFORE AFTER]]
                        do that to so many of the writes, by default 100;
                        names: none, drop-answer, drop-request, close-after, close-before, refuse;
                        BEFORE and AFTER delay applying and answering, for example 50ms 1s
+flush                  remove all documents
+unflush                put back the documents of before the last flush
 documents              how many documents there are
 help                   this`
 
@@ -57,6 +59,10 @@ func (c *console) answer(line string) string {
 			return "error: " + err.Error()
 		}
 		c.node.SetHook(hook)
+	case "flush":
+		c.node.Flush()
+	case "unflush":
+		c.node.Unflush()
 	case "documents":
 		return strconv.Itoa(c.node.Documents())
 	case "help":

@@ -1,0 +1,254 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"klatch/cluster"
+	"klatch/internal/clock"
+	"klatch/internal/health"
+	"klatch/internal/observe"
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+	"klatch/store/sqlite"
+)
+
+// A store is lost if it has no ID, or if a node that knew nothing of it has initialized an empty one in its place. A
+// node learns which store to expect from its own past (see storememory.go), and from peers that have lost it.
+
+const (
+	// lostPrefix begins the store ID that a node announces while its store is lost. An [expectedStore] follows.
+	lostPrefix = "lost "
+	// lostInterval is how often a node looks for a lost store.
+	lostInterval = time.Second
+	// missInterval is how long one read of the store's ID vouches for the records that were not found.
+	missInterval = 100 * time.Millisecond
+)
+
+var errStoreLost = &store.RefusedError{Reason: "the store is missing or was replaced by an empty one", Cause: errUnusable}
+
+// lostStore is the state of the search for a lost store. Only the goroutine of watchStore uses it.
+type lostStore struct {
+	expected expectedStore // zero if the node has never used a store
+	absent   bool          // the store's file did not exist when the node started
+	checked  time.Time     // when the store was last found lost; zero if it is not lost
+}
+
+// openNodeStore opens the store of the node. It does not create a file in the place of a known store. The node then
+// starts with a placeholder that it never uses, so that it can report the problem and wait for the file.
+func (n *Node) openNodeStore(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
+	l := &n.storeWatch.lost
+	l.expected = n.config.recallStore()
+	opts.MustExist = l.expected.id != "" && n.config.fileStore()
+	opened, err := openStore(ctx, &n.config, opts)
+	if opts.MustExist && errors.Is(err, fs.ErrNotExist) {
+		l.absent = true
+		n.storeWatch.known = identity{id: lostPrefix + l.expected.String(), url: store.Redact(n.config.Store)}
+		return memory.New(memory.Options{Now: now}), nil
+	}
+	return opened, err
+}
+
+// identifyStore returns the identity of the store that is at the configured URL now. If the store is lost, it makes the
+// node refuse all operations and returns errStoreLost.
+func (n *Node) identifyStore(ctx context.Context) (identity, error) {
+	l := &n.storeWatch.lost
+	wasLost := !l.checked.IsZero()
+	if wasLost && clock.Elapsed(l.checked, now()) < lostInterval {
+		return identity{}, errStoreLost
+	}
+	found, err := n.findStore(ctx, n.store)
+	if l.absent || errors.Is(err, errFileChanged) {
+		found, err = n.findInPath(ctx)
+	}
+	if lost := new(lostError); errors.As(err, &lost) {
+		n.reportLost(lost.reason)
+		return identity{}, errStoreLost
+	}
+	if err == nil && wasLost {
+		l.checked = time.Time{} // checkStore ends the problem when the node can write again
+		n.dropCachedRecords()
+	}
+	return found, err
+}
+
+// lostError says why the store counts as lost.
+type lostError struct{ reason string }
+
+func (e *lostError) Error() string { return e.reason }
+
+// findInPath identifies the file that is at the store's path now, which is not the one that the node has open.
+func (n *Node) findInPath(ctx context.Context) (identity, error) {
+	opened, err := openStore(ctx, &n.config, store.OpenOptions{Now: now, Logger: n.logger, MustExist: true})
+	if errors.Is(err, fs.ErrNotExist) {
+		return identity{}, &lostError{"its file is missing or empty"}
+	}
+	switch {
+	case err == nil:
+	case ctx.Err() != nil:
+		return identity{}, err
+	case errors.Is(err, sqlite.ErrForeignFile):
+		return identity{}, &lostError{"the file in its place is not a klatch store, and must be moved away first"}
+	default:
+		return identity{}, &lostError{fmt.Sprintf("the file in its place cannot be opened (%v)", err)}
+	}
+	defer opened.Close()
+	found, err := n.findStore(ctx, opened)
+	found.id += "+" // differs from the open file even if that was overwritten in place
+	return found, err
+}
+
+// findStore identifies an open store, and returns a *lostError if it cannot be the expected one.
+func (n *Node) findStore(ctx context.Context, s store.Conn) (identity, error) {
+	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
+	defer cancel()
+	l := &n.storeWatch.lost
+	found, err := identify(ctx, &n.config, s, l.expected.id == "" && n.storeWatch.known.id == "")
+	if errors.Is(err, store.ErrNotFound) {
+		return found, &lostError{"it is empty"}
+	}
+	if errors.Is(err, store.ErrMissing) && l.expected.id != "" {
+		return found, &lostError{"its table or database does not exist"}
+	}
+	born, automatic := parseAutomaticID(found.id)
+	if err != nil || !automatic {
+		return found, err // an operator has put this store in place
+	}
+	usedByPeer := n.learnFromPeers(found, born)
+	switch {
+	case l.expected.id == "" || l.expected.id == found.bare():
+		return found, nil
+	case born.replaces(l.expected, found):
+		return found, &lostError{"a node that did not know it has initialized an empty store in its place"}
+	case usedByPeer:
+		return found, nil
+	}
+	empty, err := isEmpty(ctx, s)
+	if empty {
+		err = &lostError{"another store without sessions is in its place"}
+	}
+	return found, err
+}
+
+// learnFromPeers makes the node expect the store that a peer has lost, if found has taken its place. It reports whether
+// a ready peer uses found.
+func (n *Node) learnFromPeers(found identity, born birth) (usedByPeer bool) {
+	if n.cluster == nil {
+		return false
+	}
+	peers := slices.DeleteFunc(slices.Clone(n.cluster.Members()), func(m cluster.Member) bool { return m.Self || !m.Alive })
+	usedByPeer = slices.ContainsFunc(peers, func(m cluster.Member) bool {
+		return m.Meta.State == proto.Ready && m.Meta.StoreID == found.id
+	})
+	for _, peer := range peers {
+		text, lost := strings.CutPrefix(peer.Meta.StoreID, lostPrefix)
+		expected := parseExpectedStore(text)
+		// A peer that was down for long and remembers an old store must not stop a working cluster.
+		credible := int64(peer.Meta.Started) < born.at || !usedByPeer && !closed(n.storeWatch.agreed)
+		if own := n.storeWatch.lost.expected; lost && credible && expected.id != "" && expected.id != found.bare() &&
+			born.replaces(expected, found) && (own.id == "" || own.id == found.bare()) {
+			n.expectStore(expected)
+		}
+	}
+	return usedByPeer
+}
+
+// isEmpty reports whether a store has no records of clients. A store that cannot list its records is not empty.
+func isEmpty(ctx context.Context, s store.Store) (bool, error) {
+	errFound := errors.New("found")
+	err := store.Snapshot(ctx, s, func(key proto.Key, _ []byte, _ time.Time) error {
+		if key.Kind == proto.KindSession || key.Kind == proto.KindDocument || key.Kind == proto.KindValue {
+			return errFound
+		}
+		return nil
+	})
+	if errors.Is(err, errFound) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, store.ErrDamaged) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (n *Node) reportLost(reason string) {
+	l := &n.storeWatch.lost
+	l.checked = now()
+	n.observed.Refuse(errStoreLost)
+	n.storePin.foreign.Store(true)
+	url := store.Redact(n.config.Store)
+	if dir, _ := n.config.storeDir(); dir != "" { // the commands must work in any directory
+		scheme, path, _ := strings.Cut(url, ":")
+		if full, err := filepath.Abs(path); err == nil {
+			url = scheme + ":" + full
+		}
+	}
+	flag := shellWord("--store=" + url)
+	if n.config.StoreUser != "" {
+		flag += " " + shellWord("--store-user="+n.config.StoreUser)
+	}
+	if n.config.StorePasswordFile != "" {
+		flag += " " + shellWord("--store-password-file="+n.config.StorePasswordFile)
+	}
+	if n.config.peered() && n.config.SecretFile != "" {
+		flag += " " + shellWord("--secret-file="+n.config.SecretFile)
+	}
+	restore := "restore a backup: klatch store restore --replace"
+	if _, ok := n.store.(store.Snapshotter); !ok {
+		restore = "empty it and restore a backup: klatch store restore"
+	}
+	n.problems.Set(health.OtherStore, "")
+	n.problems.Set(health.StoreLost, fmt.Sprintf("the store %s is not the one that this cluster has used: %s. "+
+		"Put the store back, and the nodes recover by themselves; "+
+		"or %s %s FILE; or start empty, which logs all users out: klatch store accept %[4]s", url, reason, restore, flag))
+	if n.cluster != nil {
+		n.cluster.SetStore(lostPrefix+l.expected.String(), url)
+	}
+}
+
+func shellWord(word string) string {
+	if !strings.ContainsAny(word, " \t'\"\\$&;|<>()*?[]`") {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// confirmedMisses returns "not found" only from a store that has its ID. Otherwise users of an emptied store would lose
+// their cookies before the next check of the store, and stay logged out when the store is back. Once that check has
+// seen another ID, it decides whether the store may be read.
+type confirmedMisses struct {
+	*observe.Store
+	raw  store.Store
+	pin  *storePin
+	next atomic.Pointer[time.Time] // misses before this time need no confirmation
+}
+
+// Get implements store.Store.
+func (c *confirmedMisses) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	record, err := c.Store.Get(ctx, key)
+	if !errors.Is(err, store.ErrNotFound) || key.Kind == proto.KindNode || c.pin.foreign.Load() {
+		return record, err
+	}
+	began := now()
+	if next := c.next.Load(); next != nil && began.Before(*next) {
+		return record, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
+	defer cancel()
+	id, failed := c.raw.Get(ctx, idKey)
+	_, automatic := parseAutomaticID(string(id.Value))
+	switch pinned := c.pin.id.Load(); {
+	case errors.Is(failed, store.ErrNotFound), failed == nil && automatic && pinned != nil && *pinned != string(id.Value):
+		return record, fmt.Errorf("get %s: %w", key, errStoreLost)
+	case failed != nil: // only the server with the ID may be down
+		c.next.Store(new(now().Add(storeWatchInterval)))
+	default:
+		c.next.Store(new(began.Add(missInterval)))
+	}
+	return record, err
+}

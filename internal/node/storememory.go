@@ -1,0 +1,76 @@
+package node
+
+import (
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/secret"
+	"klatch/store"
+)
+
+// expectedStore is the store that a cluster has used.
+type expectedStore struct {
+	id    string // without the identity of a file
+	since int64  // when a node first used it, in Unix milliseconds
+}
+
+func (e expectedStore) String() string { return fmt.Sprintf("%s %d", e.id, e.since) }
+
+// parseExpectedStore reads the result of String. It returns the zero value for any other text.
+func parseExpectedStore(text string) (e expectedStore) {
+	if _, err := fmt.Sscanf(text, "%s %d", &e.id, &e.since); err != nil {
+		return expectedStore{}
+	}
+	return e
+}
+
+// fileStore reports whether the store is a SQLite file.
+func (c *Config) fileStore() bool { return strings.HasPrefix(c.Store, "sqlite:") }
+
+// memoryFile returns the file in which nodes remember their store across restarts. It is empty if the node has no
+// directory. The name does not begin like the store's file, so that "mv klatch.db*" leaves it in place.
+func (c *Config) memoryFile() string {
+	dir, local := c.storeDir()
+	name := store.Redact(c.Store)
+	switch {
+	case local && dir == "", !local && c.SecretFile != "":
+		return ""
+	case !local:
+		dir = defaultDir
+	case c.fileStore():
+		name = filepath.Base(strings.TrimPrefix(name, "sqlite:")) // the directory may be moved
+	default:
+		name = ""
+	}
+	return filepath.Join(dir, fmt.Sprintf("known-store-%08x", crc32.ChecksumIEEE([]byte(name))))
+}
+
+// recallStore returns the store that nodes with this configuration have used, or the zero value.
+func (c *Config) recallStore() expectedStore {
+	text, _ := os.ReadFile(c.memoryFile()) // without the file, the node is new
+	return parseExpectedStore(string(text))
+}
+
+// rememberStore makes the node expect a store that it has begun to use.
+func (n *Node) rememberStore(found identity) {
+	if n.storeWatch.lost.expected.id != found.bare() {
+		n.expectStore(expectedStore{found.bare(), now().UnixMilli()})
+	}
+}
+
+func (n *Node) expectStore(e expectedStore) {
+	n.storeWatch.lost.expected = e
+	path := n.config.memoryFile()
+	if path == "" || n.config.recallStore().id == e.id {
+		return
+	}
+	if err := secret.WriteFile(path, []byte(e.String()+"\n"), 0o600); err != nil {
+		n.logger.Warn("cannot record the ID of the store; after a restart, this node cannot tell whether it was emptied",
+			zap.Error(err))
+	}
+}

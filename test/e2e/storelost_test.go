@@ -1,0 +1,247 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"go.etcd.io/etcd/server/v3/embed"
+	"go.uber.org/zap"
+
+	"klatch/internal/pgtest"
+	"klatch/internal/testkit"
+)
+
+func check(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// losable is a store that a test can replace by an empty one, and put back.
+type losable struct {
+	start         func(n *node)
+	lose, putBack func()
+	remembered    bool // the nodes have a directory
+}
+
+func startOn(all nodes, store string, flags ...string) func(*node) {
+	return func(n *node) { n.start(all[0].gossip, store, flags...) }
+}
+
+func startPostgres(t *testing.T) (server *pgtest.Server, store, database string) {
+	pgtest.Require(t)
+	server, err := pgtest.Start()
+	check(t, err)
+	t.Cleanup(server.Close)
+	store, database, err = server.Database()
+	check(t, err)
+	return server, store, database
+}
+
+func losablePostgres(lose, putBack string) func(*testing.T, nodes) losable {
+	return func(t *testing.T, all nodes) losable {
+		server, store, database := startPostgres(t)
+		run := func(sql string) func() {
+			return func() {
+				_, err := server.Exec(database, "DO $$ BEGIN "+sql+"; END $$")
+				check(t, err)
+			}
+		}
+		return losable{start: startOn(all, store, "--store-user", database), lose: run(lose), putBack: run(putBack)}
+	}
+}
+
+// etcdAt returns a function that runs an etcd server with a directory, in place of the one before.
+func etcdAt(t *testing.T, address string) func(dir string) {
+	stop := func() {}
+	t.Cleanup(func() { stop() })
+	return func(dir string) {
+		stop()
+		config := embed.NewConfig()
+		config.Dir, config.UnsafeNoFsync = dir, true
+		config.ListenPeerUrls, config.ListenClientUrls = nil, []url.URL{{Scheme: "http", Host: address}}
+		config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
+		server, err := embed.StartEtcd(config)
+		check(t, err)
+		stop = server.Close
+		<-server.Server.ReadyNotify()
+	}
+}
+
+var losables = map[string]func(t *testing.T, all nodes) losable{
+	"sqlite": func(t *testing.T, all nodes) losable {
+		file, away := filepath.Join(t.TempDir(), "klatch.db"), filepath.Join(t.TempDir(), "klatch.db")
+		return losable{
+			start: startOn(all, "sqlite:"+file), remembered: true,
+			lose:    func() { check(t, os.Rename(file, away)) },
+			putBack: func() { check(t, os.Rename(away, file)) },
+		}
+	},
+	"sqlite directory": func(t *testing.T, all nodes) losable {
+		dir, away := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data")
+		return losable{
+			start:   startOn(all, "sqlite:"+filepath.Join(dir, "klatch.db")),
+			lose:    func() { check(t, os.RemoveAll(away), os.Rename(dir, away)) },
+			putBack: func() { check(t, os.Rename(dir, away+".empty"), os.Rename(away, dir)) },
+		}
+	},
+	"postgres truncate": losablePostgres(
+		"DROP TABLE IF EXISTS saved; LOCK klatch.records; CREATE TABLE saved AS TABLE klatch.records; TRUNCATE klatch.records",
+		"TRUNCATE klatch.records; INSERT INTO klatch.records (key, cas, expires, value) SELECT key, cas, expires, value FROM saved"),
+	"postgres drop": losablePostgres(
+		"DROP SCHEMA IF EXISTS saved CASCADE; ALTER SCHEMA klatch RENAME TO saved",
+		"DROP SCHEMA IF EXISTS klatch CASCADE; ALTER SCHEMA saved RENAME TO klatch"),
+	"etcd": func(t *testing.T, all nodes) losable {
+		address, first := testkit.ReserveAddress(t), t.TempDir()
+		run := etcdAt(t, address)
+		run(first)
+		return losable{start: startOn(all, "etcd://"+address), lose: func() { run(t.TempDir()) }, putBack: func() { run(first) }}
+	},
+	"couchbase": func(t *testing.T, all nodes) losable {
+		server := startCouchbase(t)
+		return losable{
+			start:   startOn(all, server.url+"?kv-timeout=10s&durable-timeout=10s"),
+			lose:    func() { server.command("flush") },
+			putBack: func() { server.command("unflush") },
+		}
+	},
+	// The only node with data loses its disk, and its start script initializes a new store.
+	"cluster": func(t *testing.T, all nodes) losable {
+		dir, away := t.TempDir(), filepath.Join(t.TempDir(), "n1")
+		first := filepath.Join(dir, all[0].name)
+		start := func(n *node) {
+			voters := "0"
+			if n == all[0] {
+				voters = "1"
+				if code, _, stderr := klatch(t, dir, nil, "init", "--secret-file", secretFile, first); code != 0 {
+					t.Fatal(stderr)
+				}
+			}
+			n.start(all[0].gossip, "cluster:"+filepath.Join(dir, n.name), "--store.voters", voters)
+		}
+		swap := func(move func()) func() { return func() { all[0].kill(); move(); start(all[0]) } }
+		return losable{
+			start:   start,
+			lose:    swap(func() { check(t, os.RemoveAll(away), os.Rename(first, away)) }),
+			putBack: swap(func() { check(t, os.RemoveAll(first), os.Rename(away, first)) }),
+		}
+	},
+}
+
+// waitLost waits until all nodes report that their store is lost, and returns the text of the first one.
+func (all nodes) waitLost() (text string) {
+	for _, n := range all {
+		eventually(n.t, func() error {
+			got, err := request(n.t.Context(), http.MethodGet, "http://"+n.admin+"/readyz", "")
+			found := regexp.MustCompile(`"store-lost","text":"(.*?)","since`).FindSubmatch(got.body)
+			if err != nil || got.status != http.StatusServiceUnavailable || found == nil {
+				return fmt.Errorf("/readyz of %s = %d %s, %v, want 503 with store-lost", n.name, got.status, got.body, err)
+			}
+			if n == all[0] {
+				text = strings.ReplaceAll(string(found[1]), `\u0026`, "&")
+			}
+			return nil
+		})
+	}
+	return text
+}
+
+// changedOverTo waits until the node is ready and responds to a GET of path with a status.
+func (n *node) changedOverTo(status int, path string) {
+	n.t.Helper()
+	eventually(n.t, func() error {
+		got, err := request(n.t.Context(), http.MethodGet, "http://"+n.api+path, "")
+		if err == nil && got.status != status {
+			err = &statusError{n.name, got.status}
+		}
+		return err
+	})
+	n.waitReady()
+}
+
+// runAdvice runs the command from a message that begins with prefix. FILE stands for file.
+func runAdvice(t *testing.T, text, prefix, file string) {
+	t.Helper()
+	line := regexp.MustCompile(prefix + `[^;]*`).FindString(text)
+	command := exec.CommandContext(t.Context(), "sh", "-c", strings.Replace(line, "FILE", file, 1))
+	command.Dir = t.TempDir()
+	command.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "KLATCH_STORE_PASSWORD=password")
+	if out, err := command.CombinedOutput(); err != nil || line == "" {
+		t.Fatalf("%q from %q: %v: %s", line, text, err, out)
+	}
+}
+
+// The store is lost three times. The operator takes each of the three ways that the nodes name.
+func TestNodesRefuseAnEmptyStore(t *testing.T) {
+	t.Parallel()
+	for name, prepare := range losables {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			all := newNodes(t, 3)
+			store, running := prepare(t, all), all[:2]
+			t.Cleanup(func() { running.stop() })
+			for _, n := range running {
+				store.start(n)
+			}
+			running.waitWhole()
+			path, _ := all[0].create(`{"cart":"book"}`)
+			lost := func() string {
+				text := running.waitLost()
+				for _, n := range running {
+					n.do(http.MethodGet, path, "", []int{http.StatusServiceUnavailable})
+					n.do(http.MethodPost, "/v1/sessions", "{}", []int{http.StatusServiceUnavailable})
+				}
+				return text
+			}
+
+			store.lose()
+			store.start(all[2])
+			running = all
+			lost()
+			store.putBack()
+			all.changedOver(path, "book")
+
+			if file := filepath.Join(t.TempDir(), "klatch.backup"); name != "couchbase" { // it has its own backups
+				if code, _, stderr := all[0].command("store", "backup", file); code != 0 {
+					t.Fatal(stderr)
+				}
+				store.lose()
+				text := lost()
+				if code, _, _ := all[0].command("store", "backup", file); code == 0 {
+					t.Error("store backup of a lost store: exit code 0, want a failure")
+				}
+				runAdvice(t, text, "klatch store restore", file)
+				all.changedOver(path, "book")
+			}
+
+			store.lose()
+			if store.remembered {
+				for _, n := range all {
+					n.signal(syscall.SIGTERM)
+				}
+				for _, n := range all {
+					<-n.ended
+					n.restart()
+				}
+			}
+			runAdvice(t, lost(), "klatch store accept", "")
+			for _, n := range all {
+				n.changedOverTo(http.StatusNotFound, path)
+			}
+			fresh, _ := all[1].create(`{"cart":"pen"}`)
+			all.changedOver(fresh, "pen")
+		})
+	}
+}
