@@ -33,6 +33,8 @@ klatch serve --store takes them. To move to another store:
 Without step 2, clients get 503 until step 4. Nothing that was answered is lost. If --finish fails or you interrupt it, nodes use the
 old store again. To go back later, copy the other way: the old store may then have records, which are replaced.
 
+A node without --secret-file copies its secret from the default location for FROM to the one for TO, when it starts with TO.
+
 With --store-key-file, encrypted records are authenticated before they are copied.
 
 Programs that have a node inside must be started again by you during step 3, with the new store. The command names them.`,
@@ -62,14 +64,19 @@ Programs that have a node inside must be started again by you during step 3, wit
 				Read: func() { read.add(1) },
 				Say:  func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), text) },
 			}
-			if !finish {
-				if err := c.Copy(ctx); err != nil {
-					return err
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Nodes still use the old store. To move them, start one with --store=%s, and run this command again with --finish\n", store.Redact(args[1]))
+			step := c.Copy
+			if finish {
+				step = c.Finish
+			}
+			if err := step(ctx); err != nil {
 				return err
 			}
-			if err := c.Finish(ctx); err != nil {
+			config.Store = args[0]
+			if err := config.RecordSecretFile(ctx, to); err != nil {
+				return err
+			}
+			if !finish {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Nodes still use the old store. To move them, start one with --store=%s, and run this command again with --finish\n", store.Redact(args[1]))
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The new store has everything. Start all nodes with --store=%s\n", store.Redact(args[1]))

@@ -84,6 +84,7 @@ type Node struct {
 
 // Start starts a node. If a part fails, Start stops the parts before it and returns the error.
 func Start(ctx context.Context, config Config, release string, logger *zap.Logger) (*Node, error) {
+	config.inheritMissingSecret(ctx, logger)
 	if err := config.Check(); err != nil {
 		return nil, err
 	}
@@ -131,6 +132,9 @@ func (n *Node) start(ctx context.Context, release string) error {
 		return err
 	}
 	if secrets == nil {
+		if err := n.config.inheritSecret(ctx, n.store, n.logger); err != nil {
+			return err
+		}
 		if secrets, keeper, err = loadSecrets(ctx, &n.config, n.logger); err != nil {
 			return err
 		}

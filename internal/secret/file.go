@@ -40,18 +40,8 @@ func (f File) Load() ([]Secret, error) {
 // Make creates the file with a new secret, and its directory if needed. It reports false if the file exists. If several
 // processes call it at once, one creates the file, and all find the same secret in it.
 func (f File) Make() (made bool, err error) {
-	dir, name := filepath.Split(string(f))
-	if dir == "" {
-		dir = "."
-	}
-	ignored := "/" + name
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		ignored = "*" // the directory is for a node, whose sessions are secrets too
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return false, err
-	}
-	if err := ignoreInGit(dir, ignored); err != nil {
+	dir, err := f.prepareDir()
+	if err != nil {
 		return false, err
 	}
 	temporary, err := writeTemporary(dir, encodeFile([]Secret{New()}), 0o600)
@@ -66,6 +56,30 @@ func (f File) Make() (made bool, err error) {
 		return false, err
 	}
 	return true, platform.SyncDir(dir)
+}
+
+// Replace creates or replaces the file, and creates its directory if needed.
+func (f File) Replace(secrets []Secret) error {
+	if _, err := f.prepareDir(); err != nil {
+		return err
+	}
+	return WriteFile(string(f), encodeFile(secrets), 0o600)
+}
+
+// prepareDir creates the directory of the file, and makes Git ignore the file.
+func (f File) prepareDir() (string, error) {
+	dir, name := filepath.Split(string(f))
+	if dir == "" {
+		dir = "."
+	}
+	ignored := "/" + name
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		ignored = "*" // the directory is for a node, whose sessions are secrets too
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", err
+	}
+	return dir, ignoreInGit(dir, ignored)
 }
 
 // Save replaces the secrets. A process that reads the file at the same time gets either the old secrets or the new ones.

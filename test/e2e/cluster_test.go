@@ -78,6 +78,7 @@ type node struct {
 	clock                   time.Duration // how far the node's clock is ahead; negative if it is behind
 	program                 string        // default: the klatch program under test
 	secret                  string        // the file with the cluster's secret; default: the file that all nodes of the tests share
+	dir                     string        // the working directory; default: that of the test
 	restart                 func()        // starts the node again with the same settings
 	process                 *exec.Cmd
 	log                     string
@@ -163,6 +164,7 @@ func (n *node) start(seed, store string, flags ...string) {
 		n.process = exec.Command(offset, args...)
 		n.process.Env = append(os.Environ(), "KLATCH_SECRET_FILE="+secretFile, "TEST_CLOCK_OFFSET="+n.clock.String())
 	}
+	n.process.Dir = n.dir
 	n.process.Stdout, n.process.Stderr = log, log
 	if n.output != nil {
 		n.process.Stderr = n.output

@@ -1,0 +1,104 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/secret"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// The default location of the secret file depends on the store. So klatch store copy records in the new store where the
+// file was, and a node that starts with the new store copies it from there. The secret itself never enters a store.
+
+// formerSecretKey is the record with the fingerprint of the secret, a space and the path of its file.
+var formerSecretKey = proto.NodeKey(idKey.Tenant, "#former-secret-file")
+
+// RecordSecretFile writes into the target of a copy where nodes with this configuration keep their secret.
+func (c *Config) RecordSecretFile(ctx context.Context, target store.Store) error {
+	file, fingerprint := c.secretFile(), "-"
+	if secrets, err := file.Load(); err == nil { // the command may run on another machine, or as another user
+		fingerprint = secrets[0].Fingerprint()
+	}
+	path := string(file)
+	if dir, _ := c.storeDir(); dir != "" { // otherwise it is relative to the working directory of each node
+		var err error
+		if path, err = filepath.Abs(path); err != nil {
+			return err
+		}
+	}
+	_, err := target.Put(ctx, formerSecretKey, []byte(fingerprint+" "+path), store.PutOptions{TTL: store.Forever, Durable: true})
+	if err != nil {
+		return fmt.Errorf("record the location of the secret file in the new store: %w", err)
+	}
+	return nil
+}
+
+// usesDefaultSecret reports whether the secret file is at a default location that a move can have changed. A cluster:
+// store has its own secret.
+func (c *Config) usesDefaultSecret() bool {
+	return c.SecretFile == "" && c.secretFile() != "" && !c.peered()
+}
+
+// inheritMissingSecret calls inheritSecret before the start of a node that joins others and has no secret file, which
+// [Config.Check] would refuse. It leaves all errors to the start.
+func (c *Config) inheritMissingSecret(ctx context.Context, logger *zap.Logger) {
+	if !c.usesDefaultSecret() || len(c.others()) == 0 {
+		return
+	}
+	if _, err := os.Stat(string(c.secretFile())); !errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	if opened, err := OpenExistingStore(ctx, *c, logger); err == nil {
+		_ = c.inheritSecret(ctx, opened, logger)
+		_ = opened.Close()
+	}
+}
+
+// inheritSecret copies the secret file that the node had with its former store, if the default file is missing. It also
+// replaces an older default file, which is left from before an earlier move and may hold a retired secret.
+func (c *Config) inheritSecret(ctx context.Context, s store.Store, logger *zap.Logger) error {
+	if !c.usesDefaultSecret() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
+	defer cancel()
+	record, _ := s.Get(ctx, formerSecretKey) // without the record, there is nothing to inherit
+	fingerprint, former, _ := strings.Cut(string(record.Value), " ")
+	secrets, err := secret.File(former).Load()
+	if err != nil {
+		return nil // this machine has never had the file, or no longer
+	}
+	file := c.secretFile()
+	switch own, err := file.Load(); {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil, own[0].Fingerprint() == fingerprint, secrets[0].Fingerprint() != fingerprint, !isOlder(string(file), former):
+		return nil
+	default:
+		kept := secret.File(fmt.Sprintf("%s.replaced-%s", file, own[0].Fingerprint()))
+		if err := kept.Replace(own); err != nil {
+			return err
+		}
+		logger.Warn("moved an outdated secret file aside", zap.String("moved_to", string(kept)))
+	}
+	if err := file.Replace(secrets); err != nil {
+		return fmt.Errorf("copy the secret of the cluster from %s: %w", former, err)
+	}
+	logger.Info("copied the secret of the cluster from its location with the former store",
+		zap.String("from", former), zap.String("to", string(file)))
+	return nil
+}
+
+func isOlder(path, other string) bool {
+	a, errA := os.Stat(path)
+	b, errB := os.Stat(other)
+	return errA == nil && errB == nil && a.ModTime().Before(b.ModTime())
+}
