@@ -87,3 +87,23 @@ func TestStoreRestartsAfterWALPurge(t *testing.T) {
 		n.awaitValue("a", "last")
 	}
 }
+
+// The leader sends a snapshot to a member's listed address, not over the stream that the member has opened.
+func TestMemberAtANewAddressCatchesUpFromASnapshot(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	c := newCluster(t)
+	n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
+	for _, n := range []*testNode{n1, n2, n3} {
+		n.open()
+	}
+	n1.awaitText(allThree)
+	n3.close()
+	for i := range 1300 { // more than the snapshot interval and the entries kept after it
+		n1.awaitPut("a", fmt.Sprint(i))
+	}
+	n3.move()
+	n3.open()
+	n3.awaitValue("a", "1299")
+	n1.awaitText(allThree)
+}

@@ -16,5 +16,5 @@ func init() {
 	wal.SegmentSizeBytes = 512 << 10
 	snapshotEntries = 100
 	upkeepInterval, minGrowth, worthwhile = 250*time.Millisecond, 1<<19, 2<<20
-	remote.Capacity, quota = 8<<20, 24<<20
+	remote.Capacity, quota = 16<<20, 24<<20
 }

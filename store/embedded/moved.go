@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.uber.org/zap"
@@ -46,7 +47,7 @@ func readdress(dir string, moved map[uint64]string, logger *zap.Logger) error {
 }
 
 // announce tells the store the address of this node, if a member has another one in its list.
-func (s *Store) announce(ctx context.Context, m *member, answers map[string]state) {
+func (s *Store) announce(ctx context.Context, m *member, client *clientv3.Client, answers map[string]state) {
 	self := uint64(m.etcd.Server.MemberID())
 	for _, answer := range answers {
 		for _, p := range answer.Peers {
@@ -62,7 +63,7 @@ func (s *Store) announce(ctx context.Context, m *member, answers map[string]stat
 			ctx, cancel := context.WithTimeout(ctx, remote.StateTimeout)
 			defer cancel()
 			err := m.do(func() error {
-				_, err := m.client.MemberUpdate(ctx, self, []string{peerURL(address)})
+				_, err := client.MemberUpdate(ctx, self, []string{peerURL(address)})
 				return err
 			})
 			if err != nil {
@@ -71,6 +72,22 @@ func (s *Store) announce(ctx context.Context, m *member, answers map[string]stat
 			return
 		}
 	}
+}
+
+// announceThrough is announce for a member that has not caught up. It may need a snapshot, which the leader sends to
+// the listed address, so it must update that address through the other voters.
+func (s *Store) announceThrough(ctx context.Context, m *member, voters []string, leader state) {
+	listed := find(leader.Peers, uint64(m.etcd.Server.MemberID()))
+	if !leader.Leads() || len(voters) == 0 || listed.ID == 0 || listed.Address == s.peering.Address {
+		return
+	}
+	client, err := s.network.Connect(voters, remote.Quiet(s.logger))
+	if err != nil {
+		s.logger.Info("cannot tell the store the new address of this node yet", zap.Error(err))
+		return
+	}
+	defer client.Close()
+	s.announce(ctx, m, client, map[string]state{leader.Address: leader})
 }
 
 // alias returns another spelling of an IP:port, with a leading zero in the port. etcd refuses a peer URL that is listed

@@ -112,13 +112,14 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 	err := m.await(ctx, func() {
 		s.reportWaiting()
 		newer = s.findNewer(s.network.States(ctx, s.Others(m.peers(nil))))
-		_, newest := s.Find(ctx)
+		voters, newest := s.Find(ctx)
 		removed = m.removedFrom(newest)
+		s.announceThrough(ctx, m, voters, newest)
 		if !newest.Leads() && time.Since(began) > electionPatience {
 			self := uint64(m.etcd.Server.MemberID())
 			s.reportNoQuorum(names(m.peers(nil), func(p peer) bool { return !p.Learner && p.ID != self }))
 		}
-		if moved = s.moved(ctx, m); len(moved) > 0 || newer != "" || removed {
+		if moved = s.moved(ctx, m); len(moved) > 0 || newer != "" || removed || !slices.Equal(m.trusted, s.trusted()) {
 			cancel()
 		}
 	})
@@ -209,7 +210,7 @@ func (s *Store) look(ctx context.Context, m *member, heard map[uint64]time.Time)
 	s.reportAlone(answers)
 	answers[s.peering.Address] = s.state()
 	s.Notice(answers)
-	s.announce(ctx, m, answers)
+	s.announce(ctx, m, m.client, answers)
 	applied, now, known := m.etcd.Server.AppliedIndex(), time.Now(), s.KnownPeers()
 	departures, _ := readDepartures(ctx, m.client, clientv3.WithSerializable()) // fails only if the member stops
 	if revision := departures[self]; revision != 0 && s.leaving.Load() == nil {

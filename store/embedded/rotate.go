@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"go.etcd.io/etcd/client/v3/concurrency"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
@@ -28,14 +28,26 @@ func (s *Store) mustRestart(ctx context.Context, m *member) bool {
 	if slices.Equal(m.trusted, s.trusted()) {
 		return false
 	}
-	session, err := concurrency.NewSession(m.client, concurrency.WithContext(ctx), concurrency.WithTTL(changeLockSeconds))
-	if err != nil {
+	// Without a leader there is no lock, and nothing to protect. If the secrets changed faster than the members
+	// restarted, they reject each other's certificates, and only this restart brings the quorum back.
+	if lockUntilExpiry(ctx, m.client) != nil && (ctx.Err() != nil || m.etcd.Server.Leader() != 0) {
 		return false // the caller tries again
-	}
-	defer session.Orphan()
-	if err := concurrency.NewMutex(session, changeLock).Lock(ctx); err != nil {
-		return false
 	}
 	s.logger.Info("the secret of the cluster has changed: this node's part in the store starts again", zap.Strings("secrets", s.trusted()))
 	return true
+}
+
+// lockUntilExpiry takes the lock on the members for changeLockSeconds. It fails if that takes longer than changeTimeout.
+func lockUntilExpiry(ctx context.Context, client *clientv3.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	lease, err := client.Grant(ctx, changeLockSeconds)
+	if err != nil {
+		return err
+	}
+	if err := lock(ctx, client, lease.ID); err != nil {
+		return err // the lease expires
+	}
+	_, err = client.KeepAliveOnce(ctx, lease.ID)
+	return err
 }

@@ -1,6 +1,7 @@
 package embedded_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -47,5 +48,33 @@ func TestMembersUseANewSecretWhileWritesGoOn(t *testing.T) {
 	stop()
 	for _, n := range nodes {
 		n.awaitText(allThree)
+	}
+}
+
+// An operator may finish a rotation before the members have restarted. They then reject each other's certificates.
+func TestMembersRecoverFromAnAbruptSecretChange(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	c := newCluster(t)
+	var now atomic.Pointer[[]secret.Secret]
+	now.Store(&c.secrets)
+	nodes := []*testNode{c.node("n1"), c.node("n2"), c.node("n3")}
+	for _, n := range nodes {
+		n.peering.Secrets = func() []secret.Secret { return *now.Load() }
+		n.open()
+	}
+	nodes[0].awaitText(allThree)
+	now.Store(&[]secret.Secret{secret.New()})
+	for _, n := range nodes {
+		within(t, time.Minute, func() string {
+			_, _, want, _ := secret.PEM(*now.Load())
+			if got, err := os.ReadFile(filepath.Join(n.dir, "tls", "authorities.pem")); string(got) != string(want) {
+				return fmt.Sprintf("%s has not restarted its member (%v)", n.peering.Node, err)
+			}
+			return ""
+		})
+	}
+	for _, n := range nodes {
+		n.awaitPut("a", n.peering.Node)
 	}
 }
