@@ -364,7 +364,7 @@ func (c *comparison) passedWithin(now time.Time, d time.Duration) bool {
 func (c *comparison) describe(peer string) string {
 	what := fmt.Sprintf("a write and a read take up to %s on this node", c.own.Peak().Round(100*time.Millisecond))
 	advice := "check the network between this node and the store"
-	if _, file := c.opts.Store.(store.FileConn); file || c.opts.Problems.Has(health.DiskSlow) {
+	if _, file := c.opts.Store.(store.FileConn); file {
 		advice = "check the disk of this node"
 	}
 	if cause := c.cause.Load(); cause != nil && c.own.Peak() >= outlier.Failure {
