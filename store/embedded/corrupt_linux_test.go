@@ -100,7 +100,6 @@ func must(t *testing.T, err error) {
 
 // inChild runs a test in a process of its own, with small WAL segments. A failed member leaks its goroutines.
 func inChild(t *testing.T, test func(t *testing.T)) {
-	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
 		wal.SegmentSizeBytes = 64 << 10
@@ -167,6 +166,7 @@ func checksums(t *testing.T, dir string) map[string]uint32 {
 }
 
 func TestNodeWithCorruptDataRejoins(t *testing.T) {
+	testkit.Integration(t)
 	inChild(t, func(t *testing.T) {
 		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 		n1, victim := nodes[0], nodes[2]
@@ -203,6 +203,7 @@ func TestNodeWithCorruptDataRejoins(t *testing.T) {
 
 // n2 is down during a write, and n3 forgets it. Together they would elect a leader that lacks the write.
 func TestRolledBackVoterDoesNotVote(t *testing.T) {
+	testkit.Integration(t)
 	inChild(t, func(t *testing.T) {
 		c := newCluster(t)
 		nodes := c.start(allThree, "n1", "n2", "n3")
@@ -251,6 +252,7 @@ func TestRolledBackVoterDoesNotVote(t *testing.T) {
 
 // Without a quorum elsewhere, the node changes nothing, and the commands that its messages name work.
 func TestLastNodeKeepsCorruptData(t *testing.T) {
+	testkit.Integration(t)
 	inChild(t, func(t *testing.T) {
 		c := newCluster(t)
 		n := c.node("n1")
@@ -304,6 +306,7 @@ func TestLastNodeKeepsCorruptData(t *testing.T) {
 
 // If no check finds the corruption first, raft panics in a goroutine of its own.
 func TestNodeRejoinsAfterRaftPanic(t *testing.T) {
+	testkit.Integration(t)
 	inChild(t, func(t *testing.T) {
 		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 		n1, n3 := nodes[0], nodes[2]
