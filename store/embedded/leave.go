@@ -83,6 +83,7 @@ func (h *handover) awaitStart(ctx context.Context) error {
 
 func (h *handover) run(ctx context.Context) error {
 	var blocked obstacle
+	var unknown []string
 	for since := h.began; ctx.Err() == nil; {
 		if h.served.Load() != h.self { // the other members have removed this one
 			return h.finish(ctx, step{remove: h.self})
@@ -101,11 +102,10 @@ func (h *handover) run(ctx context.Context) error {
 		switch {
 		case len(h.states) > 1 && time.Since(*h.leaving.Load()) < signalSkew:
 		case blocked == noSurvivor && !h.othersDrain():
-			if unknown := h.unaccounted(ctx); len(unknown) == 0 {
+			// Silent members may only be busy copying the data, so they get all the time that the handover has.
+			if unknown = h.unaccounted(ctx); len(unknown) == 0 {
 				h.logFullStop()
 				return nil
-			} else if late {
-				return h.atRisk(silent(unknown) + ", and may still be running")
 			}
 		case blocked == noQuorum && late && !learner:
 			return h.atRisk("the store has no quorum")
@@ -120,6 +120,9 @@ func (h *handover) run(ctx context.Context) error {
 			}
 		}
 		_ = clock.Sleep(ctx, handoverInterval)
+	}
+	if blocked == noSurvivor && len(unknown) > 0 {
+		return h.atRisk(silent(unknown) + ", and may still be running")
 	}
 	return h.timedOut(blocked)
 }
