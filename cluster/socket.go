@@ -188,6 +188,9 @@ func (c *inbound) Read(p []byte) (int, error) {
 	return copy(p, c.first[:]), nil
 }
 
+// SetLinger is that of net.TCPConn.
+func (c *inbound) SetLinger(sec int) error { return c.Conn.(*net.TCPConn).SetLinger(sec) }
+
 // Proven says that the other side is a member.
 func (c *inbound) Proven() {
 	c.socket.mu.Lock()

@@ -48,6 +48,7 @@ var (
 	StandbyMissing  = Kind{"standby-missing", false}   // no synchronous standby of the store confirms writes
 
 	StoreDegraded = Kind{"store-degraded", true} // the store fails or is slow for this node, and works for a ready peer
+	DiskSlow      = Kind{"disk-slow", false}     // the disk with this node's part of the store hangs or is very slow
 
 	BackupFailed = Kind{"backup-failed", false} // the last scheduled backup has failed, or is overdue
 
@@ -58,7 +59,7 @@ var (
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, BackupFailed, FilesLow, NetworkFile}
+var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, BackupFailed, FilesLow, NetworkFile}
 
 // Problem is a problem that a node has now.
 type Problem struct {

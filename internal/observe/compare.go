@@ -33,12 +33,10 @@ const (
 	reportAge = time.Second
 	// A degraded node is ready again after its probes have been fast for minRecovery. If the fault was intermittent, a short
 	// good period proves little, and it waits for up to maxRecovery.
-	minRecovery, maxRecovery = time.Second, 10 * time.Second
+	minRecovery, maxRecovery = time.Second, 5 * time.Second
 	// A degraded node is also ready again if no peer has been better: for maxRefuted if its peers report so, and for
 	// maxUnconfirmed if they do not reply.
 	maxRefuted, maxUnconfirmed = time.Second, 5 * time.Second
-	// maxLate is how late a timer may fire before the process counts as short of CPU time.
-	maxLate = 100 * time.Millisecond
 	// busyRate is the number of operations per second from which a node's own load may explain its latency.
 	busyRate = 50
 )
@@ -120,7 +118,7 @@ func (s *Store) Compare(ctx context.Context, peers Peers) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			c.step(ctx, time.Since(due) > maxLate)
+			c.step(ctx, time.Since(due) > outlier.MaxLate)
 		}
 	}
 }
@@ -364,7 +362,7 @@ func (c *comparison) passedWithin(now time.Time, d time.Duration) bool {
 func (c *comparison) describe(peer string) string {
 	what := fmt.Sprintf("a write and a read take up to %s on this node", c.own.Peak().Round(100*time.Millisecond))
 	advice := "check the network between this node and the store"
-	if _, file := c.opts.Store.(store.FileConn); file {
+	if _, file := c.opts.Store.(store.FileConn); file || c.opts.Problems.Has(health.DiskSlow) {
 		advice = "check the disk of this node"
 	}
 	if cause := c.cause.Load(); cause != nil && c.own.Peak() >= outlier.Failure {

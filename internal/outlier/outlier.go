@@ -18,6 +18,8 @@ const (
 	// Ratio is how many times higher than a peer's cost a cost must be to count against it. The margin keeps parts
 	// that are about equally slow from counting as outliers.
 	Ratio = 4
+	// MaxLate is how late a timer may fire before the process counts as short of CPU time, which makes any probe slow.
+	MaxLate = 100 * time.Millisecond
 
 	length  = 16 // entries of a History
 	recent  = 6  // entries that describe the present

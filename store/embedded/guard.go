@@ -3,6 +3,8 @@ package embedded
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -10,6 +12,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
 	"go.etcd.io/etcd/server/v3/proxy/grpcproxy/adapter"
 	"google.golang.org/grpc"
+
+	"klatch/store"
 )
 
 // guard makes a call to the member in a goroutine of its own. It returns errMemberFailed if the member fails first.
@@ -17,9 +21,32 @@ import (
 // Every call that takes a lock of etcd needs this. A member that fails never frees its locks, see survive. The caller would wait for
 // ever, and could not go on with the members of other nodes.
 func guard[T any](m *member, call func() (T, error)) (T, error) {
+	return guardContext(context.Background(), m, call)
+}
+
+// callTimeout limits calls that only read the state of the member, and need no other node.
+const callTimeout = time.Second
+
+// maxAbandoned limits the calls that still wait in a member although their callers have returned.
+const maxAbandoned = 4096
+
+var errMemberHangs = fmt.Errorf("%w: the member of this node hangs: check its disk", store.ErrUnavailable)
+
+// guardContext is like guard, and also returns when ctx ends. etcd holds its locks while it writes to the disk, and
+// calls that wait for them ignore their context. Such a call may still take effect later.
+func guardContext[T any](ctx context.Context, m *member, call func() (T, error)) (T, error) {
 	var result, zero T
+	if ctx.Done() != nil && m.abandoned.Load() >= maxAbandoned {
+		return zero, errMemberHangs
+	}
 	done := make(chan error, 1)
+	var left atomic.Bool // the call or its caller has returned
 	go func() {
+		defer func() {
+			if left.Swap(true) {
+				m.abandoned.Add(-1)
+			}
+		}()
 		defer func() {
 			if cause := recover(); cause != nil { // etcd panics if its server has just stopped
 				done <- fmt.Errorf("panic in etcd: %v", cause)
@@ -34,6 +61,13 @@ func guard[T any](m *member, call func() (T, error)) (T, error) {
 		return result, err
 	case <-m.failed:
 		return zero, errMemberFailed
+	case <-ctx.Done():
+		if left.Swap(true) {
+			err := <-done
+			return result, err
+		}
+		m.abandoned.Add(1)
+		return zero, ctx.Err()
 	}
 }
 
@@ -58,27 +92,27 @@ type guardedKV struct {
 
 // Range implements pb.KVClient.
 func (g guardedKV) Range(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
-	return guard(g.member, func() (*pb.RangeResponse, error) { return g.KVClient.Range(ctx, r) })
+	return guardContext(ctx, g.member, func() (*pb.RangeResponse, error) { return g.KVClient.Range(ctx, r) })
 }
 
 // Put implements pb.KVClient.
 func (g guardedKV) Put(ctx context.Context, r *pb.PutRequest, _ ...grpc.CallOption) (*pb.PutResponse, error) {
-	return guard(g.member, func() (*pb.PutResponse, error) { return g.KVClient.Put(ctx, r) })
+	return guardContext(ctx, g.member, func() (*pb.PutResponse, error) { return g.KVClient.Put(ctx, r) })
 }
 
 // DeleteRange implements pb.KVClient.
 func (g guardedKV) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest, _ ...grpc.CallOption) (*pb.DeleteRangeResponse, error) {
-	return guard(g.member, func() (*pb.DeleteRangeResponse, error) { return g.KVClient.DeleteRange(ctx, r) })
+	return guardContext(ctx, g.member, func() (*pb.DeleteRangeResponse, error) { return g.KVClient.DeleteRange(ctx, r) })
 }
 
 // Txn implements pb.KVClient.
 func (g guardedKV) Txn(ctx context.Context, r *pb.TxnRequest, _ ...grpc.CallOption) (*pb.TxnResponse, error) {
-	return guard(g.member, func() (*pb.TxnResponse, error) { return g.KVClient.Txn(ctx, r) })
+	return guardContext(ctx, g.member, func() (*pb.TxnResponse, error) { return g.KVClient.Txn(ctx, r) })
 }
 
 // Compact implements pb.KVClient.
 func (g guardedKV) Compact(ctx context.Context, r *pb.CompactionRequest, _ ...grpc.CallOption) (*pb.CompactionResponse, error) {
-	return guard(g.member, func() (*pb.CompactionResponse, error) { return g.KVClient.Compact(ctx, r) })
+	return guardContext(ctx, g.member, func() (*pb.CompactionResponse, error) { return g.KVClient.Compact(ctx, r) })
 }
 
 // guardedLease need not guard renewals: they use a stream, which has a goroutine of its own.
@@ -89,10 +123,10 @@ type guardedLease struct {
 
 // Grant implements clientv3.Lease.
 func (g guardedLease) Grant(ctx context.Context, ttl int64) (*clientv3.LeaseGrantResponse, error) {
-	return guard(g.member, func() (*clientv3.LeaseGrantResponse, error) { return g.Lease.Grant(ctx, ttl) })
+	return guardContext(ctx, g.member, func() (*clientv3.LeaseGrantResponse, error) { return g.Lease.Grant(ctx, ttl) })
 }
 
 // Revoke implements clientv3.Lease.
 func (g guardedLease) Revoke(ctx context.Context, id clientv3.LeaseID) (*clientv3.LeaseRevokeResponse, error) {
-	return guard(g.member, func() (*clientv3.LeaseRevokeResponse, error) { return g.Lease.Revoke(ctx, id) })
+	return guardContext(ctx, g.member, func() (*clientv3.LeaseRevokeResponse, error) { return g.Lease.Revoke(ctx, id) })
 }

@@ -241,7 +241,9 @@ func (h *handover) finish(ctx context.Context, last step) error {
 		return nil
 	}
 	if m := h.member.Load(); m != nil { // etcd would accept requests for another second, and never respond to them
-		_ = m.do(func() error { m.etcd.Server.HardStop(); return nil }) // a failed member has stopped already
+		_ = h.unlessHung(func() { // Close reports a hung disk
+			_ = m.do(func() error { m.etcd.Server.HardStop(); return nil }) // a failed member has stopped already
+		})
 	}
 	h.logger.Info("this node has handed over its part of the store, and its disk is no longer needed")
 	// A client that knows only members that leave learns the new ones from this node, at its next poll.

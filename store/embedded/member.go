@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -28,6 +29,8 @@ type member struct {
 	etcd   *embed.Etcd
 	client *clientv3.Client // works in the process, also on a learner
 	failed <-chan struct{}  // closed if etcd has given up; then it can neither be stopped nor started again in this process
+
+	abandoned atomic.Int32 // see maxAbandoned
 
 	trusted []string // the secrets that it accepts from other members
 	shown   string   // the secret of its certificate

@@ -146,6 +146,7 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 			defer cancel()
 			s.keepComparing(ctx, m, compared)
 		})
+		upkeep.Go(func() { s.watchLeader(ctx, m) })
 		newer = s.lead(ctx, m)
 		s.Use(nil, nil)
 		cancel()
@@ -212,18 +213,23 @@ func (s *Store) look(ctx context.Context, m *member, heard map[uint64]time.Time)
 	s.Notice(answers)
 	s.announce(ctx, m, m.client, answers)
 	applied, now, known := m.etcd.Server.AppliedIndex(), time.Now(), s.KnownPeers()
-	departures, _ := readDepartures(ctx, m.client, clientv3.WithSerializable()) // fails only if the member stops
+	reading, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	departures, err := readDepartures(reading, m.client, clientv3.WithSerializable()) // fails if the member stops or hangs
 	if revision := departures[self]; revision != 0 && s.leaving.Load() == nil {
 		_ = revokeDeparture(ctx, m.client, self, revision) // the next call tries again
 	}
 	for i := range peers {
 		p := &peers[i]
-		p.Leaving, p.Departed = find(known, p.ID).Leaving, departures[p.ID] != 0
+		p.Leaving, p.Departed = find(known, p.ID).Leaving, departures[p.ID] != 0 || err != nil && find(known, p.ID).Departed
 		switch {
 		case p.ID == self:
 			p.InStep, p.Leaving = true, s.leaving.Load() != nil
 			p.Departed = p.Departed && p.Leaving
 		case update(p, answers, applied):
+			if before := find(known, p.ID); before.Away >= lookInterval && s.listener != nil { // it has missed two rounds
+				s.listener.ResetStreams(p.ID)
+			}
 			heard[p.ID] = now
 		default:
 			if heard[p.ID].IsZero() {

@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"context"
 	"slices"
 
 	"klatch/store/internal/remote"
@@ -22,13 +23,21 @@ func (s *Store) state() state {
 	if log := s.log.Load(); log != nil {
 		now.Log = *log
 	}
-	if m := s.member.Load(); m != nil && !s.room.memberOff() {
+	if m := s.member.Load(); m != nil && !s.room.memberOff() && !s.disk.hung() {
 		server := m.etcd.Server
+		ctx, cancel := context.WithTimeout(context.Background(), 2*remote.StateTimeout)
+		defer cancel()
+		revision, err := guardContext(ctx, m, func() (int64, error) { return server.KV().Rev(), nil })
+		if err != nil { // a member that hangs does not serve
+			return now
+		}
 		now.Member, now.Leader, now.Applied = uint64(server.MemberID()), server.Lead(), server.AppliedIndex()
-		now.Revision, now.Saved = m.revision(now.Revision), now.Member
+		now.Revision, now.Saved = revision, now.Member
 		now.Cluster = uint64(server.Cluster().ID())
 		now.Peers = m.peers(now.Peers)
 		now.Used, now.NoDisk = s.room.used.Load(), s.room.noDisk.Load()
+		now.DiskLatency, _ = s.disk.latency()
+		now.Distrusts = s.distrusts.Load()
 		now.Vacant = now.Leads() && vacant(now.Peers, s.peering)
 	}
 	return now

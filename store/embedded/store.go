@@ -42,6 +42,9 @@ type Store struct {
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
+
+	disk      diskWatch
+	distrusts atomic.Uint64 // see remote.State
 }
 
 func newStore(dir string, peering *store.Peering, opts store.OpenOptions) *Store {
@@ -93,6 +96,9 @@ func knowsOthers(dir, self string) bool {
 func (s *Store) start(ctx context.Context, first *member, patience time.Duration) bool {
 	running, stop := context.WithCancel(context.Background())
 	s.stop = stop
+	if s.listener != nil && s.peering.Voters > 0 {
+		s.running.Go(func() { s.watchDisk(running) })
+	}
 	there := make(chan struct{})
 	s.running.Go(func() { s.run(running, first, sync.OnceFunc(func() { close(there) })) })
 	select {
@@ -152,7 +158,7 @@ func writeCertificate(dir string, secrets []secret.Secret) (authorities []byte, 
 func (s *Store) Close() error {
 	err := s.Store.Close()
 	s.stop()
-	s.running.Wait()
+	err = errors.Join(err, s.unlessHung(s.running.Wait))
 	if s.listener != nil {
 		s.listener.Close()
 	}

@@ -151,7 +151,9 @@ func (s *Store) Measure() (store.Measures, bool) {
 	if m == nil {
 		return store.Measures{}, false
 	}
-	measures, err := guard(m, func() (store.Measures, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout) // /metrics waits for this
+	defer cancel()
+	measures, err := guardContext(ctx, m, func() (store.Measures, error) {
 		server := m.etcd.Server
 		return store.Measures{
 			FileBytes: server.Backend().Size(), UsedBytes: server.Backend().SizeInUse(),

@@ -138,7 +138,7 @@ type answer struct {
 }
 
 // attempt sends a proposal once more, and returns the next answer to any of the attempts. It returns errSlow if none arrives in time,
-// or soon after a change of the leader.
+// soon after a change of the leader, or when the store gets another client.
 func (p *proposer) attempt(ctx context.Context, ops []clientv3.Op, answers chan answer, wait time.Duration) (answer, error) {
 	link := p.store.link.Load()
 	if link == nil {
@@ -166,6 +166,8 @@ func (p *proposer) attempt(ctx context.Context, ops []clientv3.Op, answers chan 
 		case <-leaderChanged:
 			leaderChanged = nil
 			timer.Reset(leaderWait)
+		case <-link.replaced.Done():
+			return answer{}, errSlow
 		case <-timer.C:
 			return answer{}, errSlow
 		}

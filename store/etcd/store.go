@@ -40,6 +40,7 @@ type Options struct {
 type Store struct {
 	opts Options
 	link atomic.Pointer[link] // nil until Use is called
+	last atomic.Pointer[link] // the last link that was not nil
 
 	deadlines deadlines
 
@@ -55,6 +56,9 @@ type link struct {
 	client *clientv3.Client
 	// leaderChanged returns a channel that is closed when etcd has a new leader. It is nil if only the client's time-outs show this.
 	leaderChanged func() <-chan struct{}
+	// replaced ends when the store has another client. An attempt on this link may never return, so it is repeated.
+	replaced context.Context
+	replace  context.CancelFunc
 }
 
 var (
@@ -92,7 +96,12 @@ func (s *Store) Use(client *clientv3.Client, leaderChanged func() <-chan struct{
 		s.link.Store(nil)
 		return
 	}
-	s.link.Store(&link{client, leaderChanged})
+	next := &link{client: client, leaderChanged: leaderChanged}
+	next.replaced, next.replace = context.WithCancel(context.Background())
+	s.link.Store(next)
+	if old := s.last.Swap(next); old != nil {
+		old.replace()
+	}
 }
 
 // Connected reports whether the store has a client.
@@ -147,6 +156,7 @@ func (s *Store) attempt(ctx context.Context, wait time.Duration, do func(context
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+	defer context.AfterFunc(link.replaced, cancel)()
 	return do(link.context(ctx), link.client)
 }
 

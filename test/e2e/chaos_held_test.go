@@ -31,10 +31,13 @@ func (n *netNode) foundOrJoin() {
 		n.t.Fatal(err)
 	}
 	n.t.Cleanup(func() {
-		if err := unix.Unmount(n.data(), 0); err != nil {
+		if err := unix.Unmount(n.data(), unix.MNT_DETACH); err != nil { // a loop device may still hold its image
 			n.t.Error(err)
 		}
 	})
+	if n.network.freezable {
+		n.mountLoop()
+	}
 	n.secret = filepath.Join(n.data(), "secret")
 	first := n.network.nodes[0]
 	if n == first {
@@ -82,8 +85,8 @@ func (r *faulty) others() (others []*netNode) {
 
 // heldState is what a node tells the other nodes about its part in the store.
 type heldState struct {
-	Member, Leader uint64
-	Peers          []struct{ Learner bool }
+	Member, Leader, Applied uint64
+	Peers                   []struct{ Learner bool }
 }
 
 // held asks a node as another node would: at its gossip address, with a certificate of the cluster.

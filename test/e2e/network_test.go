@@ -26,15 +26,16 @@ const (
 // Faults affect only gossip. Clients always reach the nodes, and the nodes always reach the store, which is a file. If the nodes hold
 // the data themselves, faults affect the store too.
 type network struct {
-	t      *testing.T
-	number int32  // number of this network in the test process, from 1
-	prefix string // first three bytes of all addresses, such as "10.77.1."
-	hub    *namespace
-	store  string
-	held   bool // each node holds the data in its directory, by cluster:
-	flags  []string
-	nodes  []*netNode
-	pause  time.Duration // between two requests of a client that count starts
+	t         *testing.T
+	number    int32  // number of this network in the test process, from 1
+	prefix    string // first three bytes of all addresses, such as "10.77.1."
+	hub       *namespace
+	store     string
+	held      bool // each node holds the data in its directory, by cluster:
+	freezable bool // see setUp
+	flags     []string
+	nodes     []*netNode
+	pause     time.Duration // between two requests of a client that count starts
 }
 
 // netNode is a node process in its namespace.
@@ -56,23 +57,25 @@ func startNetwork(t *testing.T, n int, flags ...string) *network {
 
 // setUp is how a network differs from the usual one.
 type setUp struct {
-	storeDir string // has the file of the store
-	held     bool   // the nodes hold the data themselves
-	program  string // the klatch program of all nodes, at first
+	storeDir  string // has the file of the store
+	held      bool   // the nodes hold the data themselves
+	freezable bool   // with held: their disks are loop devices
+	program   string // the klatch program of all nodes, at first
 }
 
 func (s setUp) start(t *testing.T, n int, flags ...string) *network {
 	t.Helper()
 	number := networkCount.Add(1)
 	net := &network{
-		t:      t,
-		number: number,
-		prefix: fmt.Sprintf("10.77.%d.", number),
-		hub:    newNamespace(t, fmt.Sprintf("%d-hub", number)),
-		store:  "sqlite:" + filepath.Join(s.storeDir, "klatch.db"),
-		held:   s.held,
-		flags:  flags,
-		pause:  10 * time.Millisecond,
+		t:         t,
+		number:    number,
+		prefix:    fmt.Sprintf("10.77.%d.", number),
+		hub:       newNamespace(t, fmt.Sprintf("%d-hub", number)),
+		store:     "sqlite:" + filepath.Join(s.storeDir, "klatch.db"),
+		held:      s.held,
+		freezable: s.freezable,
+		flags:     flags,
+		pause:     10 * time.Millisecond,
 	}
 	net.hub.command(t, fmt.Sprintf("link set lo up\nlink add bridge type bridge\naddress add %s dev bridge\nlink set bridge up\n",
 		net.address(hubHost)+"/24"), "ip", "-batch", "-")

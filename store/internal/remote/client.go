@@ -62,6 +62,8 @@ type Client struct {
 	handover bool // Find has returned only voters that are leaving
 
 	seen atomic.Pointer[map[uint64]uint64] // see State.Seen
+
+	routing routing
 }
 
 // NewClient returns a client that is not connected yet. Close its Store and its Network after use.
@@ -227,7 +229,7 @@ func (c *Client) Connect(voters []string) (err error) {
 	return err
 }
 
-// Attach is like Use of the etcd store, and clears the problem that this node waits for the store.
+// Attach is like Use, and clears the problem that this node waits for the store.
 func (c *Client) Attach(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
 	c.Use(client, leaderChanged)
 	c.peering.Problems.Set(health.StoreWaiting, "")
@@ -239,6 +241,7 @@ func (c *Client) Remote() *clientv3.Client { return c.remote }
 // Disconnect closes the etcd client that Connect has created.
 func (c *Client) Disconnect() {
 	if c.remote != nil {
+		c.stopRouting(c.remote)
 		c.remote.Close()
 		c.remote = nil
 	}

@@ -26,6 +26,7 @@ type Listener struct {
 	peers   *connqueue.Listener
 	http    http.Server
 	member  atomic.Pointer[served] // nil while this node has no member
+	streams streams
 	serving sync.WaitGroup
 }
 
@@ -58,12 +59,13 @@ func Listen(from net.Listener, secrets func() []secret.Secret, state func() Stat
 	})
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if member := l.member.Load(); member != nil {
+			defer l.streams.track(r)()
 			member.servePeer(w, r)
 			return
 		}
 		http.Error(w, "this node has no member of the store", http.StatusServiceUnavailable)
 	})
-	l.http.Handler = mux
+	l.http.Handler, l.http.ConnContext = mux, withConn
 	l.serving.Go(l.accept)
 	l.serving.Go(func() { _ = l.http.Serve(l.peers) }) // returns after Close
 	return l

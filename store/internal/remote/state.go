@@ -31,6 +31,9 @@ type State struct {
 	// same possible successors, even those that gossip has not announced to all of them yet.
 	Gossiped []string `json:",omitempty"`
 
+	DiskLatency time.Duration // median of the recent synchronous writes of the member
+	Distrusts   uint64        // the leader, if this follower finds it degraded; else 0
+
 	// Log is the end of the Raft log that the node found at its start.
 	Log Log `json:",omitzero"`
 	// Seen has the highest Applied that the node has seen of each member, by its ID. It exposes a disk rollback.

@@ -1,0 +1,167 @@
+package embedded
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
+
+	"klatch/internal/clock"
+	"klatch/internal/outlier"
+)
+
+const (
+	// slowLeader is the latency of the leader's network or disk from which it can be replaced. It is TCP's shortest
+	// retransmission timeout, so every lost packet counts.
+	slowLeader = 200 * time.Millisecond
+	// pingTimeout limits a request for the state of a voter.
+	pingTimeout = 2 * time.Second
+	// distrustFor is how long a follower reports a slow leader after the last evidence, so that the reports overlap.
+	distrustFor = time.Second
+	// takeoverGap is the delay between the takeovers of two followers. At the same time they would split the vote.
+	takeoverGap = 500 * time.Millisecond
+	// takeoverRetry is the time between two attempts of one follower.
+	takeoverRetry = 2 * time.Second
+	// takeoverPause is how long a member makes no attempt after a successful one. If each leader is slow because of its work,
+	// the leadership then does not go round in circles.
+	takeoverPause = 30 * time.Second
+)
+
+// voterLink is what a follower measures of another voter: the round trip, or its disk if that is slower.
+type voterLink struct {
+	meter   outlier.Meter
+	state   atomic.Pointer[state] // of the last reply; nil: there was none
+	history outlier.History
+}
+
+// leaderWatch is the state of watchLeader for one leader.
+type leaderWatch struct {
+	leader     uint64
+	links      map[uint64]*voterLink // by member ID
+	distrusted time.Time             // when the leader was last an outlier
+	agreed     time.Time             // since when a quorum distrusts it; zero: it does not
+}
+
+// watchLeader makes this member the leader if a quorum finds the present one much slower than each other. It returns
+// when ctx ends.
+//
+// Raft replaces only a leader that is silent. One with a slow disk or a lossy link keeps sending heartbeats and delays
+// every write. The followers decide, because such a leader may be unable to.
+func (s *Store) watchLeader(ctx context.Context, m *member) {
+	var pings sync.WaitGroup
+	defer pings.Wait()
+	defer s.distrusts.Store(0)
+	var (
+		w          leaderWatch
+		tried, led time.Time
+	)
+	self := uint64(m.etcd.Server.MemberID())
+	for slept := time.Now(); clock.Sleep(ctx, outlier.Interval) == nil; slept = time.Now() {
+		late := time.Since(slept) > outlier.Interval+outlier.MaxLate
+		voters := slices.DeleteFunc(slices.Clone(s.KnownPeers()), func(p peer) bool { return p.Learner })
+		if leader := m.etcd.Server.Lead(); leader != w.leader && leader != 0 { // a slow leader is lost and found again
+			w = leaderWatch{leader: leader, links: map[uint64]*voterLink{}}
+			s.distrusts.Store(0)
+		}
+		if w.leader == self && time.Since(tried) < takeoverRetry {
+			led = time.Now()
+		}
+		votes := slices.ContainsFunc(voters, func(p peer) bool { return p.ID == self })
+		if w.leader == 0 || w.leader == self || !votes || len(voters) < 3 {
+			continue
+		}
+		w.measure(late)
+		for _, p := range voters {
+			if p.ID == w.leader || p.ID != self && w.link(w.leader).history.Peak() >= slowLeader {
+				link := w.link(p.ID)
+				pings.Go(func() { s.ping(ctx, p, link) })
+			}
+		}
+		_, disk := s.disk.latency()
+		distrusts, due := w.judge(time.Now(), self, len(voters), disk)
+		s.distrusts.Store(distrusts)
+		if due && time.Since(tried) > takeoverRetry && time.Since(led) > takeoverPause {
+			tried = time.Now()
+			s.logger.Warn("this node takes over as the leader of the store, because the network or the disk of the leader is slow",
+				zap.Strings("leader", names(voters, func(p peer) bool { return p.ID == w.leader })))
+			m.takeOver(ctx, w.leader)
+		}
+	}
+}
+
+func (w *leaderWatch) link(id uint64) *voterLink {
+	if w.links[id] == nil {
+		w.links[id] = &voterLink{}
+	}
+	return w.links[id]
+}
+
+// ping measures one round trip to a voter.
+func (s *Store) ping(ctx context.Context, p peer, link *voterLink) {
+	end := link.meter.Begin()
+	reply := s.network.StatesWithin(ctx, pingTimeout, []string{p.Address})[p.Address]
+	link.state.Store(&reply)
+	end(reply.Member != p.ID)
+}
+
+// measure ends an interval. If late is set, the time of this process explains a slow round trip.
+func (w *leaderWatch) measure(late bool) {
+	for id, link := range w.links {
+		cost := link.meter.Read()
+		if late && id == w.leader {
+			cost = 0
+		}
+		if reply := link.state.Load(); reply != nil && cost > 0 {
+			cost = max(cost, reply.DiskLatency)
+		}
+		link.history.Add(cost)
+	}
+}
+
+// judge returns the ID of the leader if this follower distrusts it, and whether the follower should take over. disk is
+// the latency of its own disk.
+func (w *leaderWatch) judge(now time.Time, self uint64, voters int, disk time.Duration) (distrusts uint64, due bool) {
+	leader, limit := &w.link(w.leader).history, max(slowLeader, outlier.Ratio*disk)
+	if leader.Peak() < slowLeader {
+		w.agreed = time.Time{}
+	}
+	if leader.Exceeds(limit) {
+		w.distrusted = now
+	}
+	if now.Sub(w.distrusted) > distrustFor {
+		return 0, false
+	}
+	votes, rank := 1, 0
+	for id, link := range w.links {
+		_, worst := link.history.Recent()
+		if reply := link.state.Load(); id == w.leader || reply == nil || reply.Distrusts != w.leader ||
+			!leader.Exceeds(max(limit, outlier.Ratio*worst)) {
+			continue
+		}
+		if votes++; id < self {
+			rank++
+		}
+	}
+	if votes <= voters/2 {
+		return w.leader, false
+	}
+	if w.agreed.IsZero() {
+		w.agreed = now
+	}
+	return w.leader, now.Sub(w.agreed) >= time.Duration(rank)*takeoverGap
+}
+
+// takeOver starts an election as if the leader had transferred the leadership (Raft thesis, section 3.10), so voters
+// take part although they have a leader. An election is safe at any time. If another follower has a longer log, this
+// member loses, and that follower takes over next.
+func (m *member) takeOver(ctx context.Context, leader uint64) {
+	self := uint64(m.etcd.Server.MemberID())
+	message := &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &leader, To: &self}
+	_, _ = guardContext(ctx, m, func() (struct{}, error) { // fails only if the member stops
+		return struct{}{}, m.etcd.Server.Process(ctx, message)
+	})
+}

@@ -1,0 +1,210 @@
+package remote
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"klatch/internal/clock"
+	"klatch/internal/outlier"
+)
+
+const (
+	// slowRoute is the latency of a linearizable read from which a node looks for a faster route. Such a read shows all
+	// faults of a member: it needs the leader and a quorum, and waits until the member has applied all earlier writes.
+	slowRoute = 250 * time.Millisecond
+	// routeTimeout is when such a read counts as failed.
+	routeTimeout = 500 * time.Millisecond
+	// searchTimeout limits a new connection to a voter and its first read. It is below TCP's first retransmission of a
+	// SYN, so the next search finds a network that has healed.
+	searchTimeout = 900 * time.Millisecond
+	// searchPause is the time between two searches while the present route is only slow.
+	searchPause = time.Second
+	// returnAfter is how many probes in a row must be fast before a node uses its own member again: about 10 s.
+	returnAfter = 40
+	// excuseFor is how long a failure of the own member is remembered.
+	excuseFor = 5 * time.Second
+)
+
+// route is a way to the store.
+type route struct {
+	client        *clientv3.Client
+	leaderChanged func() <-chan struct{} // nil unless the client is that of this node's member
+	via           Peer                   // the only voter that the client uses; zero for the default route
+}
+
+// probe returns the latency of a linearizable read, or outlier.Failure if it fails within the timeout.
+func (r *route) probe(ctx context.Context, timeout time.Duration) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	began := time.Now()
+	found, err := r.client.Get(ctx, "a")
+	if err != nil || r.via.ID != 0 && found.Header.MemberId != r.via.ID { // that member may belong to another store
+		return outlier.Failure
+	}
+	return time.Since(began)
+}
+
+// routing owns the goroutine of [Client.steer].
+type routing struct {
+	mu     sync.Mutex // guards the fields below
+	client *clientv3.Client
+	stop   func() // ends the goroutine and waits for it; nil: there is none
+}
+
+// Use sets the default route to the store. Use(nil, nil) disconnects it.
+//
+// With leaderChanged, the client is that of this node's member. While reads fail or are slow there, the store goes
+// through a voter on which they are fast. Without it, the client is one of several voters, and the store always goes
+// through one on which reads are fast: round robin would send a share of all operations to a degraded one.
+func (c *Client) Use(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
+	c.stopRouting(nil)
+	c.routing.mu.Lock()
+	defer c.routing.mu.Unlock()
+	c.Store.Use(client, leaderChanged)
+	if client == nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { c.steer(ctx, &route{client: client, leaderChanged: leaderChanged}) })
+	c.routing.client, c.routing.stop = client, func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// stopRouting ends the steering for a default route. nil stands for any.
+func (c *Client) stopRouting(client *clientv3.Client) {
+	c.routing.mu.Lock()
+	defer c.routing.mu.Unlock()
+	if c.routing.stop != nil && (client == nil || client == c.routing.client) {
+		c.routing.stop()
+		c.routing.client, c.routing.stop = nil, nil
+	}
+}
+
+// steering is the state of [Client.steer].
+type steering struct {
+	*Client
+	home, current *route
+	fast          int       // probes of the own member in a row
+	excused       time.Time // when the own member was last slow and then as fast as a voter
+	searched      time.Time
+}
+
+// steer keeps the store on a route that works, until ctx ends. Changing the route is always safe: the store repeats
+// the operations in flight, and applies each write once.
+func (c *Client) steer(ctx context.Context, home *route) {
+	s := steering{Client: c, home: home, current: home}
+	defer s.take(home)
+	for slept := time.Now(); clock.Sleep(ctx, outlier.Interval) == nil; slept = time.Now() {
+		switch {
+		case time.Since(slept) > outlier.Interval+outlier.MaxLate: // every route is slow, and new connections cost CPU time
+		case home.leaderChanged != nil:
+			s.steerMember(ctx)
+		default:
+			s.steerClient(ctx)
+		}
+	}
+}
+
+func (s *steering) take(next *route) {
+	if next == s.current {
+		return
+	}
+	s.Store.Use(next.client, next.leaderChanged)
+	if s.current != s.home {
+		_ = s.current.client.Close() // returns only that it is closed
+	}
+	s.current = next
+}
+
+// steerClient runs one round on a node without a member.
+func (s *steering) steerClient(ctx context.Context) {
+	voters := s.home.client.Endpoints() // without those that are leaving
+	cost, listed := outlier.Failure, slices.Contains(voters, s.current.via.Address)
+	if listed {
+		cost = s.current.probe(ctx, routeTimeout)
+	}
+	if next := s.search(ctx, voters, cost); next != nil {
+		s.take(next)
+	} else if !listed {
+		s.take(s.home)
+	}
+}
+
+// steerMember runs one round on a node with a member.
+func (s *steering) steerMember(ctx context.Context) {
+	cost := s.home.probe(ctx, routeTimeout)
+	if s.fast++; cost >= slowRoute {
+		s.fast = 0
+	}
+	if s.current != s.home {
+		cost = s.current.probe(ctx, routeTimeout)
+		if s.fast >= returnAfter || s.fast > 0 && cost == outlier.Failure {
+			s.logger.Info("this node uses its own part of the store again")
+			s.take(s.home)
+			return
+		}
+	}
+	next := s.search(ctx, s.Others(s.KnownPeers()), cost)
+	if next == nil {
+		return
+	}
+	// After an election all routes work again at once. A member that is slow now and then gets this excuse only once.
+	if s.current == s.home && time.Since(s.excused) > excuseFor && s.home.probe(ctx, slowRoute) < slowRoute {
+		s.excused = time.Now()
+		_ = next.client.Close()
+		return
+	}
+	s.logger.Info("this node uses the store through another one, because reads fail or are slow on its own part",
+		zap.String("through", next.via.Name))
+	s.take(next)
+}
+
+// search returns a route through the first of these voters on which reads are much faster than cost. It returns nil if
+// there is none, or if cost is low. It opens new connections, because TCP may not retransmit on an old one for as long
+// as a fault has lasted.
+func (s *steering) search(ctx context.Context, addresses []string, cost time.Duration) *route {
+	if cost < slowRoute || cost < outlier.Failure && time.Since(s.searched) < searchPause {
+		return nil
+	}
+	s.searched = time.Now()
+	limit := min(cost, routeTimeout) / outlier.Ratio // a read that timed out may have been only a little slower
+	if s.current.leaderChanged == nil && s.current == s.home {
+		limit = routeTimeout // any voter that works is better than round robin
+	}
+	ctx, finish := context.WithCancel(ctx)
+	defer finish()
+	var (
+		searching sync.WaitGroup
+		first     sync.Once
+		found     *route
+	)
+	for _, p := range s.KnownPeers() {
+		if p.Learner || !slices.Contains(addresses, p.Address) {
+			continue
+		}
+		searching.Go(func() {
+			client, err := s.Network.Connect([]string{p.Address}, zap.NewNop())
+			if err != nil {
+				return
+			}
+			next, chosen := &route{client: client, via: p}, false
+			if next.probe(ctx, searchTimeout) < outlier.Failure && next.probe(ctx, routeTimeout) <= limit {
+				first.Do(func() { found, chosen = next, true })
+				finish()
+			}
+			if !chosen {
+				_ = client.Close()
+			}
+		})
+	}
+	searching.Wait()
+	return found
+}
