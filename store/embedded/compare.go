@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 
@@ -43,9 +45,8 @@ func (m *member) digest(ctx context.Context, revision int64) (digest, error) {
 		return digest{}, err
 	}
 	return guard(m, func() (digest, error) {
-		current, backend := m.etcd.Server.KV().Rev(), m.etcd.Server.Backend()
-		backend.ForceCommit() // a range with a limit skips entries if some are still buffered
-		tx := backend.ConcurrentReadTx()
+		current := m.etcd.Server.KV().Rev()
+		tx := m.etcd.Server.Backend().ConcurrentReadTx()
 		tx.RLock()
 		defer tx.RUnlock()
 		compacted, _ := mvcc.UnsafeReadScheduledCompact(tx)
@@ -55,19 +56,35 @@ func (m *member) digest(ctx context.Context, revision int64) (digest, error) {
 		records := newHistory(compacted)
 		end := mvcc.RevToBytes(mvcc.Revision{Main: min(revision, current) + 1}, mvcc.NewRevBytes())
 		for from := []byte{0}; ctx.Err() == nil; {
-			keys, values := tx.UnsafeRange(schema.Key, from, end, digestBatch)
+			keys, values := nextRevisions(tx, from, end)
 			if len(keys) == 0 {
 				return digest{records.digest(), current}, nil
 			}
 			for i, key := range keys {
+				if i > 0 && bytes.Compare(key, from) < 0 { // it is both in the file and in the buffer
+					continue
+				}
 				if err := records.add(key, values[i]); err != nil {
 					return digest{}, corrupt(err)
 				}
+				from = append(append(from[:0], key...), 0)
 			}
-			from = append(append(from[:0], keys[len(keys)-1]...), 0)
 		}
 		return digest{}, ctx.Err()
 	})
+}
+
+// nextRevisions returns the first entries of a range of revisions, without a gap. The newest ones may appear twice.
+//
+// etcd counts its write buffer, which has the newest entries, toward the limit of a range before it reads the file. So
+// one range with a limit can skip entries. ForceCommit does not help: readers keep a cached copy of the old buffer.
+func nextRevisions(tx backend.UnsafeReader, from, end []byte) (keys, values [][]byte) {
+	if buffered, _ := tx.UnsafeRange(schema.Key, from, end, 1); len(buffered) > 0 { // or the first entry, if none is
+		if keys, values = tx.UnsafeRange(schema.Key, from, buffered[0], digestBatch); len(keys) > 0 {
+			return keys, values
+		}
+	}
+	return tx.UnsafeRange(schema.Key, from, end, digestBatch)
 }
 
 // withDigest adds digestPath to the handler for other members.
