@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -97,6 +98,10 @@ func Start(ctx context.Context, config Config, release string, logger *zap.Logge
 	n.vitals = vitals.New(n.counts, now)
 	n.setState(proto.Joining)
 	if err := n.start(ctx, release); err != nil {
+		if ctx.Err() != nil && config.peered() { // a planned stop, and the store may need this node already
+			n.setState(proto.Draining)
+			return nil, cmp.Or(n.stop(context.WithoutCancel(ctx)), err)
+		}
 		n.logger = zap.NewNop() // the caller reports the error; log lines about stopping would distract from it
 		_ = n.stop(ctx)
 		return nil, err

@@ -1,0 +1,34 @@
+package main
+
+import (
+	"context"
+	"testing"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"klatch/internal/node"
+	"klatch/store/embedded"
+)
+
+func TestServeHandsOverIfItIsStoppedDuringItsStart(t *testing.T) {
+	dir := t.TempDir()
+	if _, err := embedded.Found(dir, ""); err != nil {
+		t.Fatal(err)
+	}
+	config, err := node.ParseConfig(map[string]string{
+		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store": "cluster:" + dir,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	core, logs := observer.New(zap.InfoLevel)
+	if err := serve(stopped, config, zap.New(core)); err != nil {
+		t.Fatal(err)
+	}
+	if want := "the restart of the cluster"; logs.FilterMessageSnippet(want).Len() == 0 {
+		t.Errorf("log = %v, want a warning that %s needs the disk", logs.All(), want)
+	}
+}
