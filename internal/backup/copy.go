@@ -58,7 +58,7 @@ func (c *Copier) Finish(ctx context.Context) error {
 	err := c.move(ctx)
 	if err == nil {
 		// From stays closed after an error here: the new ID may have been written, and then nodes use To.
-		if err = c.to.mark(ctx, restored); err != nil {
+		if err = c.to.mark(ctx, copied); err != nil {
 			err = fmt.Errorf("%w: if no node becomes ready with the new store, run this command again", err)
 		}
 		return err
@@ -120,7 +120,10 @@ func (c *Copier) begin(ctx context.Context) (err error) {
 	if Moved(c.to.id) {
 		return c.to.mark(ctx, restoring)
 	}
-	if err = c.to.claimEmpty(ctx); errors.Is(err, ErrInUse) {
+	if err = c.to.claimEmpty(ctx); errors.Is(err, ErrInUse) && Moved(c.from.id) {
+		err = fmt.Errorf("%w, and the nodes have left the store to copy from: the move has finished, so start all "+
+			"nodes with --store set to the new store", err)
+	} else if errors.Is(err, ErrInUse) {
 		err = fmt.Errorf("%w: copy into an empty store, or replace its records with klatch store backup and "+
 			"klatch store restore --replace", err)
 	}

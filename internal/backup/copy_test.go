@@ -192,11 +192,14 @@ func TestStoresThatAreNotCopied(t *testing.T) {
 	put(t, incomplete, ofStore, []byte("restoring-1"), store.Forever)
 	other := memory.New(memory.Options{})
 	put(t, other, ofStore, []byte("another store"), store.Forever)
+	left := memory.New(memory.Options{})
+	put(t, left, ofStore, []byte("moved-1"), store.Forever)
 	for name, c := range map[string]struct {
 		from, to store.Store
 		says     string
 	}{
 		"into a store with records":  {other, full, "not empty"},
+		"again after the move":       {left, full, "the move has finished"},
 		"into itself":                {full, full, "the same"},
 		"from a store without nodes": {empty, other, "no node has ever used"},
 		"from an incomplete store":   {incomplete, empty, "incomplete"},

@@ -23,6 +23,7 @@ const (
 	restoring = "restoring-"          // nodes must not use the store; it may be incomplete
 	frozen    = restoring + "frozen-" // the same, but it still has all its own records
 	restored  = "restored-"           // a restore or a copy has finished
+	copied    = restored + "copy-"    // the same after a copy, which loses no write
 	moved     = "moved-"              // the records are in another store now
 	leaving   = moved + "leaving-"    // the same, but the last writes of the nodes will still be copied
 )
@@ -32,6 +33,9 @@ func Restoring(storeID string) bool { return strings.HasPrefix(storeID, restorin
 
 // Restored reports whether a store has got this ID from a restore or a copy that has finished.
 func Restored(storeID string) bool { return strings.HasPrefix(storeID, restored) }
+
+// Copied reports whether a store has got this ID from a copy that has finished.
+func Copied(storeID string) bool { return strings.HasPrefix(storeID, copied) }
 
 // Moved reports whether the records of a store with this ID are in another store now.
 func Moved(storeID string) bool { return strings.HasPrefix(storeID, moved) }

@@ -17,6 +17,7 @@ import (
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
+	"klatch/store/memory"
 )
 
 // A node has a session in memory, and a browser has seen its newest version. Then an older backup is restored.
@@ -245,5 +246,27 @@ func TestStorePinStopsServingAfterAPause(t *testing.T) {
 		if got := pin.holds(checked.Add(pause)); got != want {
 			t.Errorf("holds() after %v = %v, want %v", pause, got, want)
 		}
+	}
+}
+
+// The nodes of cluster: run before a copy into it begins.
+func TestNodeOnTheTargetOfACopyReportsNoRollback(t *testing.T) {
+	n := startWithStore(t, filepath.Join(t.TempDir(), "secret"), "n1", filepath.Join(t.TempDir(), "new.db"))
+	awaitState(t, n, "ready")
+	from := memory.New(memory.Options{})
+	if _, err := from.Put(t.Context(), idKey, []byte("old"), store.PutOptions{TTL: store.Forever}); err != nil {
+		t.Fatal(err)
+	}
+	c := backup.Copier{From: from, To: n.store, Now: time.Now, Read: func() {}, Say: func(string) {}}
+	if err := c.Copy(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	awaitState(t, n, "store-restoring")
+	if err := c.Finish(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	awaitState(t, n, "ready")
+	if n.problems.Has(health.StoreRolledBack) {
+		t.Error("the node reports a rollback, want none: a copy loses no write")
 	}
 }

@@ -70,9 +70,13 @@ func (n *Node) adoptRestoredStore(ctx context.Context, found identity) error {
 		return err
 	}
 	n.sessions.DiscardUnsaved()
-	if backup.Restoring(w.known.id) || backup.Moved(w.known.id) {
+	switch {
+	case backup.Restoring(w.known.id) || backup.Moved(w.known.id):
 		n.dropCachedRecords() // this node has served nothing, so it has seen no write get lost
-	} else {
+	case backup.Copied(found.id): // no write is lost, but the purge generations are now those of another store
+		n.stamps.PurgeBefore(now())
+		n.dropCachedRecords()
+	default:
 		n.resetCachedState()
 	}
 	w.former, w.known = w.known.id, found
