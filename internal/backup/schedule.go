@@ -25,6 +25,8 @@ const (
 	pollEvery = time.Minute
 	// waitEvery is the time between two attempts while the node is not ready, or another node writes the backup.
 	waitEvery = time.Second
+	// stopTimeout is how long a stop waits for a backup to be abandoned.
+	stopTimeout = 2 * time.Second
 	// maxDuration limits one scheduled backup.
 	maxDuration = 6 * time.Hour
 	// maxReserve and reserveShare set how much of a disk backups leave free: a tenth, but at most 2 GiB. The store may
@@ -55,7 +57,24 @@ type Schedule struct {
 func (s *Schedule) Newest() int64 { return s.newest.Load() }
 
 // Run writes backups until ctx ends. After a failure it tries again, with pauses that double up to Every.
+//
+// If the disk of Dir hangs, Run returns stopTimeout after the end of ctx and leaves the blocked call behind, because the
+// node must still hand over its store.
 func (s *Schedule) Run(ctx context.Context) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		s.run(ctx)
+	}()
+	<-ctx.Done()
+	select {
+	case <-done:
+	case <-time.After(stopTimeout):
+		s.Logger.Warn("stopping without waiting for the backup directory, whose disk may hang", zap.String("dir", s.Dir))
+	}
+}
+
+func (s *Schedule) run(ctx context.Context) {
 	for backoff := pollEvery; ; {
 		wait, err := s.step(ctx)
 		switch {

@@ -153,3 +153,15 @@ func TestScheduleWaitsForTheNode(t *testing.T) {
 		}
 	})
 }
+
+func TestScheduleStopsWhileItsDiskHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, thawed := hourly(t.TempDir(), memory.New(memory.Options{})), make(chan struct{})
+		defer close(thawed)
+		s.Space = func(string) (disk.Space, error) {
+			<-thawed
+			return disk.Space{}, errors.New("too late")
+		}
+		runFor(t, time.Minute, s) // synctest reports a deadlock if Run waits for the disk
+	})
+}
