@@ -206,6 +206,14 @@ extraVolumeMounts: [{name: key, mountPath: /key}]
 	}
 }
 
+func TestHelmGracePeriodCoversTheHandover(t *testing.T) {
+	for values, want := range map[string]int64{"": 60, "settings: {drain-grace: 1m30s}": 140} {
+		if got := *mustRender(t, values, nil).nodes.Spec.Template.Spec.TerminationGracePeriodSeconds; got != want {
+			t.Errorf("%q: terminationGracePeriodSeconds = %d, want %d", values, got, want)
+		}
+	}
+}
+
 func TestHelmAlertsSelectTheJobOfTheRelease(t *testing.T) {
 	got := fmt.Sprint(mustRender(t, "serviceMonitor: true\n", nil).rules["spec"])
 	if want := `-nodes",namespace="`; !strings.Contains(got, want) || strings.Contains(got, `job="klatch"`) {

@@ -46,7 +46,8 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       # After SIGTERM a node serves for drain-grace, until balancers have noticed. It then has 10 s for its requests, 5 s to leave,
       # and 30 s to hand over the store.
-      terminationGracePeriodSeconds: 60
+      {{- $drain := get (include "klatch.settings" . | fromYaml) "drain-grace" | toString }}
+      terminationGracePeriodSeconds: {{ toDate "2006-01-02Z07:00" "1970-01-01Z" | mustDateModify $drain | unixEpoch | add 50 }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
