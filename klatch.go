@@ -120,6 +120,9 @@ func (n *Node) Drain() { n.node.BeginDrain() }
 // Close waits for running requests, saves all remaining changes and leaves the cluster. It waits for requests for at most ten
 // seconds, and takes at most half a minute in total. Before Close, call Shutdown of your http.Server, because requests that
 // arrive later fail. Further calls return the same error.
+//
+// A program that imports klatch/store/embedded takes up to 30 s more to hand over its data. If Close returns an error,
+// keep the directory and start the program again.
 func (n *Node) Close() error {
 	n.once.Do(func() {
 		for end := time.Now().Add(maxRequestWait); n.requests.Load() > 0 && time.Now().Before(end); {

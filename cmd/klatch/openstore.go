@@ -3,6 +3,11 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -23,6 +28,20 @@ func (o *oneStore) addFlags(flags *pflag.FlagSet) {
 func (o *oneStore) config(flags *pflag.FlagSet) (node.Config, error) {
 	config, _, err := readConfig(flags, o.configPath)
 	return config, err
+}
+
+// nodesConfig is config for a command that changes the store of running nodes, and creates it if it is missing. It
+// refuses the default store outside the working directory of a node, where the command would succeed without effect.
+func (o *oneStore) nodesConfig(flags *pflag.FlagSet) (node.Config, error) {
+	config, texts, err := readConfig(flags, o.configPath)
+	if err != nil || texts["store"] != "" {
+		return config, err
+	}
+	if _, err := os.Stat(filepath.Dir(strings.TrimPrefix(config.Store, "sqlite:"))); errors.Is(err, fs.ErrNotExist) {
+		return config, usageError{fmt.Errorf("no node uses the default store %s in this directory: "+
+			"add the --store or the --config of the nodes", config.Store)}
+	}
+	return config, nil
 }
 
 // twoStores has the settings of a command that opens two stores. The arguments are their URLs.

@@ -22,7 +22,7 @@ func newStoreRecover() *cobra.Command {
 		Use:   "recover DIR",
 		Short: "Go on from the data of this machine when most machines are lost",
 		Long: `Go on from the data of this machine when most of the machines that keep the data are lost for ever. DIR is the directory of
---store cluster:DIR. Stop klatch on this machine first, and start it afterwards as before.
+--store cluster:DIR. Stop klatch on this machine first, and start it afterwards as before. Run the command as the user of the node.
 
 If the lost machines can come back within a useful time, wait for them instead: then no change is lost.
 If several machines are left, run the command on the one that shows the highest number of changes. The others join it by themselves.
@@ -68,7 +68,8 @@ func recoverEmpty(cmd *cobra.Command, dir string, file secret.File) error {
 		return err
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "Any previous data is now in %s. Start klatch here as before: it has an "+
-		"empty store, which the other nodes join. Then run klatch store restore --replace FILE.\n", old)
+		"empty store, which the other nodes join. Then run klatch store restore --replace --store %s FILE.\n",
+		old, quote("cluster:"+dir))
 	return err
 }
 

@@ -25,7 +25,7 @@ restore a backup, or run this command. It deletes nothing, but users whose sessi
 		Example: "  klatch store accept\n  klatch store accept --store postgres://klatch@db1/klatch",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			config, err := target.config(cmd.Flags())
+			config, err := target.nodesConfig(cmd.Flags())
 			if err != nil {
 				return err
 			}

@@ -83,3 +83,18 @@ func TestStatShowsWhatIsInAStoreAndItsGrowth(t *testing.T) {
 		t.Errorf("the largest record: %q in\n%s", largest, out)
 	}
 }
+
+func TestStoreCommandsDoNotCreateTheDefaultStore(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, args := range [][]string{{"store", "accept"}, {"store", "restore", "--replace", "klatch.backup"}} {
+		if _, err := run(t, args...); err == nil || !strings.Contains(err.Error(), "--store") {
+			t.Errorf("%v = %v, want an error that names --store", args, err)
+		}
+	}
+	if err := os.Mkdir("klatch-data", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := run(t, "store", "accept"); err != nil {
+		t.Errorf("store accept in the working directory of a node = %v, want nil", err)
+	}
+}

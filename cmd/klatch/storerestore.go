@@ -49,7 +49,11 @@ time of the backup: users who have logged out since then are logged in again, un
 			if restorer.SaveTo != "" && !restorer.Replace {
 				return usageError{errors.New("--save-to needs --replace")}
 			}
-			config, err := target.config(cmd.Flags())
+			load := target.config
+			if restorer.Replace {
+				load = target.nodesConfig
+			}
+			config, err := load(cmd.Flags())
 			if err != nil {
 				return err
 			}

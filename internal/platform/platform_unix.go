@@ -72,3 +72,11 @@ func DescriptorLimit() (int, error) {
 	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
 	return int(min(uint64(limit.Cur), 1<<30)), err
 }
+
+// Owner returns the ID of the user who owns a file. known is false if the system has no such IDs.
+func Owner(info fs.FileInfo) (uid int, known bool) {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		return int(stat.Uid), true
+	}
+	return 0, false
+}

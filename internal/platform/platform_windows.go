@@ -79,3 +79,6 @@ func duration(t windows.Filetime) time.Duration {
 
 // DescriptorLimit returns errors.ErrUnsupported: Windows has no configurable limit on open handles.
 func DescriptorLimit() (int, error) { return 0, errors.ErrUnsupported }
+
+// Owner returns the ID of the user who owns a file. known is false if the system has no such IDs.
+func Owner(fs.FileInfo) (uid int, known bool) { return 0, false }

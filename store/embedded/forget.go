@@ -24,7 +24,7 @@ func (s *Store) Forget(ctx context.Context, node string) (bool, error) {
 		voters := addresses(peers, func(p peer) bool { return !p.Learner && lives(p) })
 		if len(voters) <= len(ids(peers, isVoter))/2 {
 			absent := names(peers, func(p peer) bool { return !p.Learner && !lives(p) })
-			return false, &store.RefusedError{Reason: explainNoQuorum(absent, "DIR"), Cause: errors.New("a removal needs a quorum too")}
+			return false, &store.RefusedError{Reason: explainNoQuorum(absent, s.dir), Cause: errors.New("a removal needs a quorum too")}
 		}
 		client, err := s.network.Connect(voters, remote.Quiet(s.logger))
 		if err != nil {

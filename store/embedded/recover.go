@@ -38,6 +38,9 @@ func recoveringDir(dir string) string { return memberDir(dir) + ".recovering" }
 // PlanRecovery reads the data of a node that does not run, and changes nothing. It returns an error if this data must not be recovered,
 // for example because another voter still runs. given is the file with the secret of the cluster, if it is not in dir.
 func PlanRecovery(ctx context.Context, dir string, given secret.File) (*Recovery, error) {
+	if err := checkOwner(dir, os.Geteuid()); err != nil {
+		return nil, err
+	}
 	data := memberDir(dir)
 	if !hasMember(dir) && exists(recoveringDir(dir)) {
 		data = recoveringDir(dir)
@@ -52,8 +55,8 @@ func PlanRecovery(ctx context.Context, dir string, given secret.File) (*Recovery
 		return nil, err
 	case err != nil && found.applied == 0:
 		return nil, fmt.Errorf("%w. Run this command on a node with intact data. If there is none, run "+
-			"klatch store recover --empty %s, start the node, and load a backup with klatch store restore --replace FILE",
-			err, dir)
+			"klatch store recover --empty %s, start the node, and load a backup with "+
+			"klatch store restore --replace --store cluster:%[2]s FILE", err, dir)
 	}
 	r := &Recovery{Changes: found.applied, Corruption: err, dir: dir}
 	if err == nil {
@@ -76,6 +79,9 @@ func exists(path string) bool {
 // RecoverEmpty moves the corrupt data of a node aside, and makes the node bootstrap an empty store at its next start.
 // It returns where the data is now. It refuses if the data is intact, or if another node that holds data replies.
 func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old string, err error) {
+	if err := checkOwner(dir, os.Geteuid()); err != nil {
+		return "", err
+	}
 	switch _, _, err := inspect(memberDir(dir)); {
 	case errors.Is(err, bbolt.ErrTimeout):
 		return "", fmt.Errorf("klatch runs on %s: stop it first", dir)
@@ -86,7 +92,7 @@ func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old strin
 	}
 	secrets, err := secretFile(dir, given).Load()
 	if err != nil {
-		return "", fmt.Errorf("read the secret of the cluster: %w", err)
+		return "", fmt.Errorf("read the secret of the cluster; --secret-file names another file: %w", err)
 	}
 	network := remote.NewNetwork(func() []secret.Secret { return secrets })
 	defer network.Close()
@@ -110,7 +116,7 @@ const lostAfter = 5 * time.Second
 func checkLost(ctx context.Context, file secret.File, found saved, self types.ID) error {
 	secrets, err := file.Load()
 	if err != nil {
-		return fmt.Errorf("read the secret of the cluster: %w", err)
+		return fmt.Errorf("read the secret of the cluster; --secret-file names another file: %w", err)
 	}
 	network := remote.NewNetwork(func() []secret.Secret { return secrets })
 	defer network.Close()

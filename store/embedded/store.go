@@ -57,6 +57,9 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 	if p == nil {
 		return openForCommand(ctx, dir, opts)
 	}
+	if err := checkReadable(dir); err != nil {
+		return nil, err
+	}
 	if !hasMember(dir) && exists(recoveringDir(dir)) {
 		return nil, fmt.Errorf("%w: the recovery of %s has not ended: run klatch store recover %[2]s again", store.ErrInvalid, dir)
 	}
