@@ -12,8 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/casput"
-
 	"klatch/proto"
 )
 
@@ -148,11 +146,11 @@ func (c *Current) Login(ctx context.Context, user string) error {
 func (c *Current) Logout(ctx context.Context) error {
 	gone := false
 	err := c.beforeAnswer(func() {
-		gone = c.manager != nil && c.visited == nil && len(c.opts.tokens(nil, c.request)) > 0
+		gone = c.manager != nil && c.visited == nil
 		c.end()
 	})
-	if err == nil && gone { // an earlier logout may have deleted the session without becoming durable
-		err = casput.Confirm(ctx, c.manager.near.Barrier())
+	if err == nil && gone { // this may be the retry of a logout with an unknown outcome
+		err = c.deleteCookies(ctx, "")
 	}
 	if err != nil {
 		return err
@@ -398,12 +396,16 @@ func (c *Current) deleteAll(ctx context.Context, ended *Session) error {
 	if _, err := c.manager.DeleteLoaded(ctx, ended); err != nil {
 		return err
 	}
+	return c.deleteCookies(ctx, ended.ID())
+}
+
+// deleteCookies deletes the sessions of all cookies in the request, except the one with the given ID.
+func (c *Current) deleteCookies(ctx context.Context, except string) error {
 	for _, token := range c.opts.tokens(nil, c.request) {
-		other, err := c.manager.Load(ctx, token.Secret.ID(), LoadOptions{Passive: true})
-		if err == nil {
-			_, err = c.manager.DeleteLoaded(ctx, other)
+		if token.Secret.ID() == except {
+			continue
 		}
-		if err != nil && !errors.Is(err, ErrNotFound) {
+		if _, err := c.manager.DeleteCookie(ctx, token); err != nil {
 			return err
 		}
 	}

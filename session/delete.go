@@ -44,11 +44,36 @@ func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []s
 	if s.base == nil || s.record.Successor != nil && s.lease == nil {
 		return nil, nil
 	}
+	ctx, cancel := casput.Follow(ctx)
+	defer cancel()
 	key := s.base.Value.key
-	if newest, err := m.newest(ctx, key); err == nil {
+	switch newest, err := m.newest(ctx, key); {
+	case err == nil:
 		key = newest.Value.key
+	case errors.Is(err, store.ErrUnavailable): // the session may live on under a new id
+		return nil, err
 	}
 	return m.Delete(ctx, key.ID)
+}
+
+// DeleteCookie deletes the session that a cookie names, as Load and DeleteLoaded do. It also succeeds if there is no
+// such session. An earlier attempt with an unknown outcome may have deleted it, so DeleteCookie then confirms that the
+// deletion is durable, and invalidates the session on all nodes. The results are as for Delete.
+func (m *Manager) DeleteCookie(ctx context.Context, cookie Token) (unconfirmed []string, err error) {
+	ctx, cancel := casput.Follow(ctx)
+	defer cancel()
+	id, barrier := cookie.Secret.ID(), m.near.Barrier()
+	s, err := m.Load(ctx, id, LoadOptions{Passive: true})
+	if err == nil {
+		return m.DeleteLoaded(ctx, s)
+	}
+	if !errors.Is(err, ErrNotFound) {
+		return nil, err
+	}
+	if err := casput.Confirm(ctx, barrier); err != nil {
+		return nil, err
+	}
+	return m.opts.News.Confirm(ctx, proto.Invalidate{Key: m.key(id), Dead: true}), nil
 }
 
 // delete removes the record of a session from the store, and sends the news to all nodes. If check is set, delete calls it with

@@ -155,7 +155,8 @@ func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, muta
 			key = base.Value.key
 		}
 		next, news, err := m.revise(s, base, opts.Passive, lease, mutate)
-		switch isNewest := reload || base == nil || s.lease != nil; {
+		// A lease does not prove that base is current: another node may have taken it over.
+		switch isNewest := reload || base == nil || s.lease != nil && !s.hasChanges(); {
 		case next != nil:
 			// If a login has replaced the id, write there first: the write below may pass the lease to a request that reads it.
 			if key.ID != s.id && lease.token != 0 && !keptOldID {

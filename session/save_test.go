@@ -46,6 +46,32 @@ func TestAWriteOfWhatAnOldCopyHasIsNotTakenForNothing(t *testing.T) {
 	})
 }
 
+func TestCommitWithoutEffectNoticesALostLease(t *testing.T) {
+	for _, sticky := range []bool{false, true} {
+		onVirtualTime(t, func(o *Options) {
+			o.Sticky, o.Gone = sticky, func(proto.Origin) bool { return true } // a lease can be taken over at once
+		}, func(t *testing.T, n *nodes) {
+			id := n.create(0, map[string]string{"x": "1"}).ID()
+			lease, err := n.all[0].Acquire(t.Context(), id, LeaseOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer lease.Release(t.Context())
+			n.cut.Store(true)
+			other := n.load(1, id)
+			set("2")(other)
+			if err := n.all[1].Commit(t.Context(), other, CommitOptions{}); err != nil {
+				t.Fatal(err)
+			}
+			set("1")(lease.Session())
+			err = n.all[0].Commit(t.Context(), lease.Session(), CommitOptions{Release: sticky})
+			if !errors.Is(err, ErrLeaseLost) {
+				t.Errorf("Commit() with sticky = %v: got %v, want ErrLeaseLost", sticky, err)
+			}
+		})
+	}
+}
+
 func TestUpdateDoesNotDependOnAStaleEntry(t *testing.T) {
 	errPrecondition := errors.New("x is not 2")
 	for name, change := range map[string]func(*Session) error{

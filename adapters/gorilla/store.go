@@ -214,15 +214,8 @@ func (s *Store) end(ctx context.Context, r *http.Request, saved *sessions.Sessio
 	}
 	tokens, _ := s.tokens(r, saved.Name())
 	for _, token := range tokens {
-		if err != nil {
-			break
-		}
-		other, failed := s.sessions.Load(ctx, token.Secret.ID(), session.LoadOptions{Passive: true})
-		if failed == nil {
-			_, failed = s.sessions.DeleteLoaded(ctx, other)
-		}
-		if !errors.Is(failed, session.ErrNotFound) {
-			err = failed
+		if err == nil && token.Secret.ID() != saved.ID {
+			_, err = s.sessions.DeleteCookie(ctx, token)
 		}
 	}
 	if err == nil {

@@ -1,0 +1,58 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync/atomic"
+	"testing"
+
+	"klatch/proto"
+	"klatch/store"
+)
+
+func TestLogoutRetryInvalidatesOnAllNodes(t *testing.T) {
+	s := serveSite(t, func(_ http.ResponseWriter, r *http.Request) {
+		if err := From(r).Logout(r.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+	for _, others := range []string{"", "; klatch=" + s.session(t).Token().Cookie()} {
+		login := s.nodes.create(1, nil)
+		// The delete of the first attempt reaches the store, and its invalidation is lost.
+		if err := s.nodes.store.Delete(t.Context(), s.nodes.all[1].key(login.ID()), store.Any); err != nil {
+			t.Fatal(err)
+		}
+		s.get(t, login.Token().Cookie()+others)
+		s.nodes.expectGone(1, login.ID())
+	}
+}
+
+// unreadable is a store whose reads fail on demand, while its writes work.
+type unreadable struct {
+	store.Store
+	fails *atomic.Bool
+}
+
+func (s unreadable) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	if s.fails.Load() {
+		return store.Record{}, store.ErrUnavailable
+	}
+	return s.Store.Get(ctx, key)
+}
+
+func TestDeleteLoadedFailsIfItCannotLookForANewID(t *testing.T) {
+	var fails atomic.Bool
+	onVirtualTime(t, func(o *Options) { o.Store = unreadable{o.Store, &fails} }, func(t *testing.T, n *nodes) {
+		login := n.create(0, nil)
+		logout := n.load(1, login.ID())
+		if _, err := n.all[0].Rotate(t.Context(), login, Login{}); err != nil {
+			t.Fatal(err)
+		}
+		fails.Store(true)
+		if _, err := n.all[1].DeleteLoaded(t.Context(), logout); !errors.Is(err, store.ErrUnavailable) {
+			t.Errorf("DeleteLoaded() = %v, want ErrUnavailable", err)
+		}
+		fails.Store(false)
+	})
+}
