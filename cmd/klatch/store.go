@@ -33,6 +33,7 @@ func newStoreBackup() *cobra.Command {
 has the records of one moment. An older backup with this name is replaced when the new one is complete.
 
 If FILE is -, the backup goes to standard output, and is complete only if the exit code is 0.
+An existing FILE is replaced only if it is a backup.
 
 If records of the store are damaged, the others are copied into FILE.incomplete, an older backup stays, and the exit code is 1.
 

@@ -2,9 +2,11 @@ package backup
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"klatch/internal/platform"
 )
@@ -18,8 +20,12 @@ const (
 
 // Save atomically creates or replaces a backup file that only its owner can read. The file gets its name after write
 // has filled it, and it has been synced and verified. If the store was corrupt, the name is path + ".incomplete",
-// because an older backup may have the records that are missing now. Save returns the name.
+// because an older backup may have the records that are missing now. Save returns the name. It refuses to replace a
+// file that is not a backup.
 func Save(path string, write func(io.Writer) error) (saved string, summary Summary, err error) {
+	if isOtherFile(path) {
+		return "", summary, fmt.Errorf("%s exists and is not a backup, so it is not replaced: choose another name", path)
+	}
 	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*"+temporarySuffix)
 	if err != nil {
 		return "", summary, err
@@ -45,6 +51,21 @@ func Save(path string, write func(io.Writer) error) (saved string, summary Summa
 		return "", summary, err
 	}
 	return path, summary, platform.SyncDir(filepath.Dir(path))
+}
+
+// isOtherFile reports whether path has content that does not begin like a backup, such as a SQLite store or a key.
+func isOtherFile(path string) bool {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return false // for example, the backup of another user
+	}
+	defer file.Close()
+	const magic = `{"klatchBackup":` // see header
+	start, _ := io.ReadAll(io.LimitReader(file, int64(len(magic))))
+	return !strings.HasPrefix(magic, string(start))
 }
 
 // TimeFormat is the layout of the UTC time in the names of backup files. Such names sort by age.
