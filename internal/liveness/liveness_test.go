@@ -295,3 +295,14 @@ func TestAMonitorIsReadyAlthoughTheStoreRefusesWrites(t *testing.T) {
 		}
 	})
 }
+
+func TestMissedDoesNotTrustAnIncompleteIndex(t *testing.T) {
+	alive := []proto.Origin{{Node: "n1", Boot: 1}, {Node: "n2", Boot: 2}}
+	// The previous check saw 10 registrations, and all that the index lists are alive.
+	for registrations, want := range map[uint64]bool{9: true, 10: false, 12: false, 13: true} {
+		p := &Monitor{checked: true, registrations: 10}
+		if got := p.missed(proto.NodeIndex{Registrations: registrations, Recent: alive}, alive); got != want {
+			t.Errorf("missed() with %d registrations = %v, want %v", registrations, got, want)
+		}
+	}
+}

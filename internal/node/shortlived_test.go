@@ -37,14 +37,6 @@ func TestShortLivedProgramInvalidatesThroughTheStore(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			server.faults.set(0, 0, false)
 		},
-		"runs more often than the index records": func(_, p *chaosNode, kinds []cachedKind) {
-			for i := range 40 {
-				if p.start(); i == 0 {
-					p.remove(kinds)
-				}
-				p.leave()
-			}
-		},
 		"returns after it was counted as dead": func(server, p *chaosNode, kinds []cachedKind) {
 			p.start()
 			time.Sleep(time.Second)
