@@ -125,6 +125,7 @@ func serve(ctx context.Context, config node.Config, logger *zap.Logger) error {
 		if again, err = runNode(ctx, config, hangups, manager, logger); err != nil {
 			return err
 		}
+		config.StoreReplaced = again
 	}
 	logger.Info("stopped")
 	return nil

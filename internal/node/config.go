@@ -98,6 +98,9 @@ type Config struct {
 	Near          NearConfig
 	CoherenceRate int
 
+	// StoreReplaced is true if this node follows one that stopped because of [Node.StoreReplaced].
+	StoreReplaced bool
+
 	given map[string]string // the texts that ParseConfig got for settings that tenants can have too; see explain
 }
 
@@ -137,6 +140,9 @@ type NearConfig struct {
 	// PreferAvailability serves cache entries during a store outage even if other nodes may still write to the store.
 	PreferAvailability bool
 }
+
+// outage returns Outage for the options of a cache, in which zero would select the default.
+func (c NearConfig) outage() time.Duration { return max(c.Outage, time.Nanosecond) }
 
 // Validate returns an error that names all wrong settings and says how to correct them.
 func (c *Config) Validate() error { return refuse(c.problems()) }

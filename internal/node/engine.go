@@ -137,7 +137,7 @@ func (e *engine) startSessions(context.Context) (err error) {
 		Settings:   e.opts.config.Session.Settings,
 		NearBytes:  near.MaxBytes - near.MaxBytes/documentsShare - e.opts.config.valuesBytes(),
 		MaxAge:     near.MaxAge,
-		Outage:     near.Outage,
+		Outage:     near.outage(),
 		Trusted:    e.news.Trusted,
 		ServeStale: e.serveStale,
 		Clock:      e.versions,
@@ -152,7 +152,8 @@ func (e *engine) startDocuments(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.documents, err = document.New(document.Options{
 		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.boot, MaxBytes: e.opts.config.Session.MaxBytes,
-		Node: e.opts.config.Name, Ask: e.news.Ask, NearBytes: near.MaxBytes / documentsShare, MaxAge: near.MaxAge, Outage: near.Outage,
+		Node: e.opts.config.Name, Ask: e.news.Ask, NearBytes: near.MaxBytes / documentsShare,
+		MaxAge: near.MaxAge, Outage: near.outage(),
 		News: e.news, Trusted: e.news.Trusted, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
 	return err
@@ -162,7 +163,8 @@ func (e *engine) startValues(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.values, err = value.New(value.Options{
 		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.boot, MaxBytes: e.opts.config.Session.MaxBytes,
-		Rules: e.opts.config.RedisConsistency, NearBytes: e.opts.config.valuesBytes(), MaxAge: near.MaxAge, Outage: near.Outage,
+		Rules: e.opts.config.RedisConsistency, NearBytes: e.opts.config.valuesBytes(),
+		MaxAge: near.MaxAge, Outage: near.outage(),
 		News: e.news, Trusted: e.news.Trusted, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
 	return err
@@ -171,9 +173,12 @@ func (e *engine) startValues(context.Context) (err error) {
 func (e *engine) startPurging(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.stamps, err = purge.New(purge.Options{
-		Store: e.opts.store, MaxAge: near.MaxAge, Outage: near.Outage, Renew: e.raiseEpochs,
+		Store: e.opts.store, MaxAge: near.MaxAge, Outage: near.outage(), Renew: e.raiseEpochs,
 		News: e.news, Trusted: e.news.Trusted, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
 	})
+	if err == nil && e.opts.config.StoreReplaced && e.opts.config.Cache.Disk != "" {
+		e.stamps.PurgeBefore(e.opts.now()) // an older copy of the store has the same ID, but lacks purges
+	}
 	return err
 }
 

@@ -315,3 +315,22 @@ func TestTenantRemovalArrivesThroughTheStoreDuringAPartition(t *testing.T) {
 		r.n3.wantServed(r.kinds, false)
 	})
 }
+
+func TestOutageOfZeroServesNothingBeyondMaxAge(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := makeRig(t, 1, netsim.Options{Seed: anySeed})
+		r.configure = func(c *Config) { c.Redis, c.Near.MaxAge, c.Near.Outage = "127.0.0.1:0", 20*time.Second, 0 }
+		n := r.nodes[0]
+		n.down = n.faults.isDown
+		r.start()
+		time.Sleep(time.Second)
+		kinds := r.cacheEachKind()
+		kinds = kinds[:len(kinds)-1] // tenants have no maximum age
+		n.faults.disconnect(false)
+		time.Sleep(10 * time.Second)
+		n.wantServed(kinds, true)
+		time.Sleep(20 * time.Second)
+		n.wantServed(kinds, false)
+	})
+}

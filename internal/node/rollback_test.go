@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"klatch/internal/document"
 	"klatch/internal/health"
+	"klatch/internal/netsim"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
 	"klatch/session"
@@ -120,5 +122,22 @@ func TestNodesDoNotWarnAfterSynchronousFailover(t *testing.T) {
 		if got := n.rollbacks.count.Load(); got != 0 {
 			t.Errorf("%s: %d rollbacks, want 0", n.Name(), got)
 		}
+	}
+}
+
+// An older copy of a SQLite file has the same ID as the original, so the ID does not invalidate the disk cache.
+func TestReplacedStorePurgesTheDiskCache(t *testing.T) {
+	for _, replaced := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := makeRig(t, 1, netsim.Options{Seed: anySeed})
+			r.configure = func(c *Config) { c.Cache.Disk, c.StoreReplaced = t.TempDir(), replaced }
+			r.start()
+			stamps := r.nodes[0].running().stamps
+			stamps.PurgeBefore(time.UnixMilli(1)) // the notice of an earlier rollback
+			noError(t, second(stamps.Current(t.Context(), "t")))
+			if got := stamps.Alive("t", 100, "tag"); got == replaced {
+				t.Errorf("Alive() with a replaced store = %v: got %v, want %v", replaced, got, !replaced)
+			}
+		})
 	}
 }

@@ -5,9 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"go.uber.org/zap"
 
+	"klatch/internal/netsim"
 	"klatch/internal/testkit"
 	"klatch/session"
 	"klatch/store"
@@ -56,4 +59,20 @@ func TestMissInEmptiedStoreIsNotReportedAsNotFound(t *testing.T) {
 	if _, err := misses.Get(t.Context(), key); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("Get = %v, want ErrUnavailable", err)
 	}
+}
+
+func TestTenantLookupDoesNotWaitForALostStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := makeRig(t, 1, netsim.Options{Seed: anySeed})
+		n := r.nodes[0]
+		n.faults.disconnect(false)
+		n.start()
+		tenants := n.running().tenants
+		tenants.paused = func() bool { return true }
+		began := time.Now()
+		_, err := tenants.ByHost("localhost")
+		if waited := time.Since(began); !errors.Is(err, store.ErrUnavailable) || waited > 0 {
+			t.Errorf("ByHost() = %v after %v, want ErrUnavailable at once", err, waited)
+		}
+	})
 }

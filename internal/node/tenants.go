@@ -37,6 +37,7 @@ type tenantTable struct {
 	unknown *localTenant // the default tenant; it gets the requests for hosts that belong to no other tenant
 	hosts   tenant.Hosts // the only hosts of the default tenant; empty: any host that belongs to no other tenant
 	traffic *traffic.Meter
+	paused  func() bool // see engineOptions
 }
 
 // cacheCounts returns the counters of the proxy for the tenant with this space.
@@ -95,6 +96,8 @@ func (s *tenantTable) byHost(host string) (*localTenant, error) {
 // tenantsTimeout limits how long a request waits until the tenants are loaded, or until the removal of its tenant is confirmed.
 const tenantsTimeout = 2 * time.Second
 
+var errTenantsUnknown = fmt.Errorf("the tenants are not loaded yet: %w", store.ErrUnavailable)
+
 // find returns a tenant, or nil if there is none. Before it returns nil, it waits until the tenants are loaded: the default
 // tenant must not get the requests of another tenant. If a peer reports that the tenant was removed, find waits until this node
 // has checked the removal in the store.
@@ -110,13 +113,16 @@ func (s *tenantTable) find(look func(string) *tenant.Site[localTenant], what str
 		return look(what), nil
 	default:
 	}
+	if s.paused != nil && s.paused() {
+		return nil, errTenantsUnknown
+	}
 	timer := time.NewTimer(tenantsTimeout)
 	defer timer.Stop()
 	select {
 	case <-certain:
 		return look(what), nil
 	case <-timer.C:
-		return nil, fmt.Errorf("the tenants are not loaded yet: %w", store.ErrUnavailable)
+		return nil, errTenantsUnknown
 	}
 }
 
@@ -159,7 +165,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 	if config.Access != nil && config.AccessLog != "none" {
 		meter.LogTo(traffic.AccessLog{Out: config.Access, JSON: config.AccessLog == "json", Trusted: config.TrustedProxies})
 	}
-	e.tenants = &tenantTable{hosts: config.Hosts, traffic: meter, unknown: &localTenant{
+	e.tenants = &tenantTable{hosts: config.Hosts, traffic: meter, paused: e.opts.paused, unknown: &localTenant{
 		Tenant: api.Tenant{
 			Middleware: config.middleware(e.requestLog, e.onPlainHTTP),
 			Name:       session.DefaultTenant, Space: session.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,

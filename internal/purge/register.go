@@ -240,9 +240,9 @@ func (r *Register) Fence() {
 // The first node that reads the record of a tenant purges the tenant, with the time as its epoch; see Options.all. Until that has
 // succeeded, no object of the tenant is used.
 func (r *Register) PurgeBefore(lost time.Time) {
-	r.floor.Store(uint64(lost.UnixMilli()))
-	r.mu.RLock()
-	defer r.mu.RUnlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.floor.Store(max(r.floor.Load(), uint64(lost.UnixMilli())))
 	for _, t := range r.tenants {
 		t.forgetRead()
 	}
