@@ -515,7 +515,10 @@ func TestLogoutRetryNeedsADurableDelete(t *testing.T) {
 	var id atomic.Value
 	browser := pair.Browse(t, newStores(nodes, oldKey).handler(func(store *gorilla.Store) http.Handler {
 		mux := example(store)
-		mux.HandleFunc("/id", change(store, func(_ *http.Request, s *sessions.Session) any { id.Store(s.ID); return "" }))
+		mux.HandleFunc("/id", change(store, func(_ *http.Request, s *sessions.Session) any {
+			id.Store(s.ID)
+			return ""
+		}))
 		return mux
 	}))
 	browser.Expect("/", "1")
