@@ -33,7 +33,17 @@ func (s *Store) waitsFor() string {
 	if s.revision.Load() > 0 {
 		return fmt.Sprintf("this node asks the others whether they have newer data, for at most %s: %s", aloneAfter, strings.Join(s.peering.Seeds, ", "))
 	}
-	return fmt.Sprintf("this node has no data yet and waits for its cluster: %s; if there is none, run klatch init on one machine", strings.Join(s.peering.Seeds, ", "))
+	advice := "if there is none, run klatch init on one machine"
+	if s.used {
+		advice = adviseEmpty(s.dir)
+	}
+	return fmt.Sprintf("this node has no data yet and waits for its cluster: %s; %s", strings.Join(s.peering.Seeds, ", "), advice)
+}
+
+// adviseEmpty says how to go on from a directory that has been in a cluster and has no data. klatch init refuses it.
+func adviseEmpty(dir string) string {
+	return fmt.Sprintf("only if no node has the data any more, run klatch store recover --empty %s on one machine, "+
+		"and restore a backup", dir)
 }
 
 // describe says where the data is, and which failures the store survives. At most limit nodes may have the data.

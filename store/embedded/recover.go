@@ -50,7 +50,8 @@ func PlanRecovery(ctx context.Context, dir string, given secret.File) (*Recovery
 	case errors.Is(err, bbolt.ErrTimeout):
 		return nil, fmt.Errorf("klatch runs on %s: stop it first", dir)
 	case !hasData(data) && !exists(recordsFile(data)):
-		return nil, fmt.Errorf("%s has no data: run this on a machine that has been a member of the store", dir)
+		return nil, fmt.Errorf("%s has no data: run this on a machine that has been a member of the store; %s", dir,
+			adviseEmpty(dir))
 	case err != nil && !errors.Is(err, errCorrupt):
 		return nil, err
 	case err != nil && found.applied == 0:

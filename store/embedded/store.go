@@ -25,6 +25,7 @@ import (
 type Store struct {
 	*remote.Client
 	dir      string
+	used     bool // dir had been in a cluster before Open
 	peering  *store.Peering
 	logger   *zap.Logger
 	listener *remote.Listener // nil if a command has opened the store
@@ -64,7 +65,12 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		return nil, fmt.Errorf("%w: the recovery of %s has not ended: run klatch store recover %[2]s again", store.ErrInvalid, dir)
 	}
 	noWAL := lostWAL(dir)
+	used := exists(filepath.Join(dir, remote.NotesName))
 	if !hasMember(dir) && !isMarked(dir) && len(p.Seeds) == 0 && !noWAL && !knowsOthers(dir, p.Address) {
+		if used {
+			return nil, fmt.Errorf("%w: %s has lost its data: put it back, or join the other nodes with --join; %s",
+				store.ErrInvalid, dir, adviseEmpty(dir))
+		}
 		return nil, fmt.Errorf("%w: %s has no cluster: found one with klatch init %[2]s, or join one with --join", store.ErrInvalid, dir)
 	}
 	if p.Voters == 0 && (hasSeat(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
@@ -75,6 +81,7 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		opts.Logger.Warn("HTTPS_PROXY is set, and the nodes that hold the data may not reach each other: set NO_PROXY to the addresses of all nodes")
 	}
 	s := newStore(dir, p, opts)
+	s.used = used
 	if noWAL {
 		s.setCorrupt(corrupt(fmt.Errorf("%s has a database, but no WAL", memberDir(dir))))
 	} else if hasSeat(dir) {

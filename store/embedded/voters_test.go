@@ -2,11 +2,15 @@ package embedded
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"go.uber.org/zap"
 
 	"klatch/store"
+	"klatch/store/internal/remote"
 )
 
 func TestOpenRefusesZeroVotersWithData(t *testing.T) {
@@ -17,5 +21,23 @@ func TestOpenRefusesZeroVotersWithData(t *testing.T) {
 	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &store.Peering{Voters: 0}})
 	if !errors.Is(err, store.ErrInvalid) {
 		t.Errorf("open = %v, want %v", err, store.ErrInvalid)
+	}
+}
+
+func TestOpenAdvisesACommandThatWorksAfterAllDataIsLost(t *testing.T) {
+	dir := t.TempDir()
+	if _, err := Found(dir, ""); err != nil {
+		t.Fatal(err)
+	}
+	const self = "127.0.0.1:1"
+	if err := errors.Join(unmark(dir), os.WriteFile(filepath.Join(dir, remote.NotesName), []byte(self), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &store.Peering{Address: self, Voters: 3}})
+	if want := "klatch store recover --empty " + dir; err == nil || !strings.Contains(err.Error(), want) {
+		t.Fatalf("open = %v, want an error that names %s", err, want)
+	}
+	if _, err := RecoverEmpty(t.Context(), dir, ""); err != nil || !isMarked(dir) {
+		t.Errorf("RecoverEmpty = %v, marked = %v, want a directory that bootstraps a store", err, isMarked(dir))
 	}
 }
