@@ -42,9 +42,13 @@ func nodes(t testing.TB, count int) []*klatch.Node {
 
 // simulatedNodes is like nodes, but on a simulated network. Call it in a synctest bubble. Tests that count loads need
 // it: in real time, a node loads a value itself if its owner is slow to reply.
-func simulatedNodes(t *testing.T, count int) (all []*klatch.Node) {
+func simulatedNodes(t *testing.T, count int) []*klatch.Node {
 	t.Helper()
-	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
+	return simulatedNodesOn(t, "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), count)
+}
+
+func simulatedNodesOn(t *testing.T, store string, count int) (all []*klatch.Node) {
+	t.Helper()
 	network := netsim.New(netsim.Options{Conditions: netsim.Conditions{Delay: 100 * time.Microsecond}})
 	t.Cleanup(func() {
 		for _, node := range all {

@@ -30,6 +30,23 @@ func (r rotten) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	return record, err
 }
 
+func TestCorruptBytesAreKeptForAWeek(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(Options{Store: memory.New(memory.Options{}), Problems: health.New(zap.NewNop()), Logger: zap.NewNop()})
+		defer s.Close()
+		Report(s, proto.NewKey("t", proto.KindDocument, "cart"), []byte("bytes"), proto.ErrCorrupt)
+		time.Sleep(7*24*time.Hour - time.Second)
+		for _, want := range []int{1, 0} {
+			got := 0
+			count := func(proto.Key, store.Record) error { got++; return nil }
+			if err := s.List(t.Context(), proto.Key{Tenant: "t", Kind: proto.KindDamaged}, count); err != nil || got != want {
+				t.Errorf("List() found %d records, %v; want %d", got, err, want)
+			}
+			time.Sleep(2 * time.Second)
+		}
+	})
+}
+
 func TestADamagedRecordIsReportedAndCopiedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.ErrorLevel)

@@ -315,6 +315,25 @@ func TestASlowStoreHoldsUpFewRequestsAndIsUsedWithinASecondOfItsRecovery(t *test
 	})
 }
 
+func TestStoreLimitsReadsInFlight(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		backing.slow.Store(int64(time.Second))
+		var clients sync.WaitGroup
+		var refused atomic.Int64
+		for range 4096 + 10 {
+			clients.Go(func() {
+				if _, err := s.Get(t.Context(), key); errors.Is(err, errBusy) {
+					refused.Add(1)
+				}
+			})
+		}
+		clients.Wait()
+		if got := refused.Load(); got != 10 {
+			t.Errorf("%d reads were refused, want 10", got)
+		}
+	})
+}
+
 func TestFewRequestsWaitForAStoreThatHasJustBecomeSlow(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		backing.slow.Store(int64(time.Second))

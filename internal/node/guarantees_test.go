@@ -1,0 +1,201 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/cluster"
+	"klatch/internal/health"
+	"klatch/internal/netsim"
+	"klatch/internal/rollback"
+	"klatch/proto"
+	"klatch/session"
+	"klatch/store"
+)
+
+// inWarmRig runs a test with two nodes that have cached one record of each kind.
+func inWarmRig(t *testing.T, test func(r *rig, kinds []cachedKind)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := makeRig(t, 2, netsim.Options{Seed: anySeed})
+		r.configure = func(c *Config) { c.Redis = "127.0.0.1:0" }
+		r.start()
+		test(r, r.cacheEachKind())
+	})
+}
+
+// records returns the contents of the store, without the registrations of nodes.
+func (r *rig) records() map[proto.Key]string {
+	all := map[proto.Key]string{}
+	noError(r.t, r.store.Snapshot(r.t.Context(), func(key proto.Key, value []byte, _ time.Time) error {
+		if key.Kind != proto.KindNode {
+			all[key] = string(value)
+		}
+		return nil
+	}))
+	return all
+}
+
+// rollBack replaces the contents of the store, and lets each node handle the rollback as if its monitor had found it.
+func (r *rig) rollBack(to map[proto.Key]string) {
+	for key := range r.records() {
+		noError(r.t, r.store.Delete(r.t.Context(), key, store.Any))
+	}
+	for key, value := range to {
+		noError(r.t, second(r.store.Put(r.t.Context(), key, []byte(value), store.PutOptions{TTL: time.Hour})))
+	}
+	for _, c := range r.nodes {
+		e := c.running()
+		n := &Node{logger: zap.NewNop(), problems: health.New(zap.NewNop()), engine: engine{
+			sessions: e.sessions, documents: e.documents, values: e.values,
+			tenants: e.tenants, stamps: e.stamps, events: e.events,
+		}}
+		n.handleRollback(rollback.Event{Lost: time.Now()})
+		if count, warns := n.rollbacks.count.Load(), n.problems.Has(health.StoreRolledBack); count != 1 || !warns {
+			r.t.Errorf("%s: got %d rollbacks and warning = %v, want 1 and true", c.name, count, warns)
+		}
+	}
+	synctest.Wait()
+}
+
+// exceptResponses omits the cached response, which a node may drop at any time.
+func exceptResponses(kinds []cachedKind) []cachedKind {
+	return slices.DeleteFunc(slices.Clone(kinds), func(k cachedKind) bool { return k.name == "cached response" })
+}
+
+func TestRollbackUndoesCachedWritesOfEveryKind(t *testing.T) {
+	t.Parallel()
+	inWarmRig(t, func(r *rig, kinds []cachedKind) {
+		r.rollBack(nil)
+		for _, n := range r.nodes {
+			n.wantServed(kinds, false)
+		}
+	})
+}
+
+func TestRollbackUndoesCachedDeletesOfEveryKind(t *testing.T) {
+	t.Parallel()
+	inWarmRig(t, func(r *rig, kinds []cachedKind) {
+		before := r.records()
+		r.nodes[0].removeAll(kinds)
+		for _, n := range r.nodes {
+			n.wantServed(kinds, false)
+		}
+		r.rollBack(before)
+		for _, n := range r.nodes {
+			n.wantServed(exceptResponses(kinds), true)
+		}
+	})
+}
+
+func TestRollbackRevokesLocksWithoutRepeatingTheirTokens(t *testing.T) {
+	t.Parallel()
+	inWarmRig(t, func(r *rig, _ []cachedKind) {
+		ctx, id := r.t.Context(), r.nodes[0].create("old")
+		holder, next := r.nodes[0].running().sessions, r.nodes[1].running().sessions
+		before := r.records()
+		lost, s, err := holder.AcquireForClient(ctx, id, session.LeaseOptions{})
+		noError(r.t, err)
+		time.Sleep(time.Second)
+		r.rollBack(before)
+		s.Set("late", session.Bytes([]byte("1")))
+		if err := holder.Commit(ctx, s, session.CommitOptions{Lease: lost}); !errors.Is(err, session.ErrLeaseLost) {
+			r.t.Errorf("Commit() under the lost lock = %v, want ErrLeaseLost", err)
+		}
+		if token, _, err := next.AcquireForClient(ctx, id, session.LeaseOptions{Wait: -1}); err != nil || token <= lost {
+			r.t.Errorf("AcquireForClient() = %d, %v, want a token above %d", token, err, lost)
+		}
+	})
+}
+
+// TestGossipOnlyInvalidates applies random false items of every type about every stored record. They must not hide a
+// record, bring a deleted one back, or change the store.
+func TestGossipOnlyInvalidates(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(3) {
+		inWarmRig(t, func(r *rig, kinds []cachedKind) {
+			victim := r.nodes[1]
+			l := liar{
+				Rand: rand.New(rand.NewPCG(seed, 0)),
+				keys: slices.SortedFunc(maps.Keys(r.records()), func(a, b proto.Key) int {
+					return strings.Compare(a.Wire(), b.Wire())
+				}),
+				names: []string{"default", "shop", "alice", "n1", "n2", forged},
+				boots: []uint64{r.nodes[0].running().boot, victim.running().boot},
+			}
+			for _, exists := range []bool{true, false} {
+				want := r.records()
+				for range 200 {
+					for range 10 {
+						victim.running().receiver().Apply(proto.Origin{Node: forged, Boot: 666}, l.item())
+					}
+					time.Sleep(10 * time.Millisecond)
+					victim.wantServed(exceptResponses(kinds), exists)
+				}
+				if got := r.records(); !maps.Equal(got, want) {
+					r.t.Errorf("seed %d: store = %q, want %q", seed, got, want)
+				}
+				if exists {
+					r.nodes[0].removeAll(kinds)
+				}
+			}
+		})
+	}
+}
+
+func TestOutageKeepsResolvingTenants(t *testing.T) {
+	t.Parallel()
+	inOutageRigs(t, "partition", false, false, func(r *outageRig) {
+		r.isolate()
+		time.Sleep(2 * cluster.MaxLag)
+		r.n3.wantIsolated(true)
+		if r.n3.running().tenants.Named("shop") == nil {
+			r.t.Error("Named(shop) = nil, want the tenant from memory")
+		}
+	})
+}
+
+func TestListenersLimitTheRequestHeader(t *testing.T) {
+	t.Parallel()
+	n := startGates(t).plain
+	var clients sync.WaitGroup
+	for _, listener := range []string{"http", "admin", "app", "proxy"} {
+		clients.Go(func() {
+			// net/http allows 4 KiB more than the limit.
+			for size, want := range map[int]int{63 << 10: http.StatusOK, 73 << 10: http.StatusRequestHeaderFieldsTooLarge} {
+				got := n.ask(t, listener, "localhost", http.MethodGet, "/healthz", "", "Padding: "+strings.Repeat("x", size))
+				if got.status != want {
+					t.Errorf("%s: status for a header of %d bytes = %d, want %d", listener, size, got.status, want)
+				}
+			}
+		})
+	}
+	clients.Wait()
+}
+
+func TestVisitorListenersDoNotServeTheAPI(t *testing.T) {
+	t.Parallel()
+	n := startGates(t).plain
+	for _, path := range []string{"/v1/principals/ann/sessions", "/v1/cluster", "/v1/store/backup", "/metrics"} {
+		get := func(listener string) reply { return n.ask(t, listener, "shop.example", http.MethodGet, path, "") }
+		if got := get("admin"); got.status != http.StatusOK {
+			t.Errorf("admin: GET %s = %d, want 200", path, got.status)
+		}
+		if got := get("app"); got.status != http.StatusNotFound {
+			t.Errorf("app: GET %s = %d, want 404", path, got.status)
+		}
+		if got, want := get("proxy").text, fmt.Sprint("shop.example", path); got != want {
+			t.Errorf("proxy: GET %s = %q, want the origin's response %q", path, got, want)
+		}
+	}
+}

@@ -1,0 +1,117 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"klatch/proto"
+	"klatch/store"
+)
+
+// The tests of this file spell out the numbers of docs/guarantees.md, so that a changed constant fails them.
+
+func TestSessionBoundsAreExact(t *testing.T) {
+	nested := func(depth int) string {
+		return `{"v":` + strings.Repeat(`{"a":`, depth) + "1" + strings.Repeat("}", depth+1)
+	}
+	attributes := func(count int) string {
+		var members []string
+		for i := range count {
+			members = append(members, fmt.Sprintf(`"%d":1`, i))
+		}
+		return "{" + strings.Join(members, ",") + "}"
+	}
+	name := func(length int) string { return `{"` + strings.Repeat("n", length) + `":1}` }
+	for what, c := range map[string]struct {
+		method string
+		body   func(int) string
+		bound  int
+	}{
+		"attributes":             {http.MethodPut, attributes, 10_000},
+		"bytes of a name":        {http.MethodPut, name, 256},
+		"depth of a merge patch": {http.MethodPatch, nested, 64},
+		"depth of a value":       {http.MethodPut, nested, 9_999},
+	} {
+		onVirtualTime(t, asIs, func(t *testing.T, path string, client *http.Client) {
+			for n, want := range map[int]int{c.bound: http.StatusOK, c.bound + 1: http.StatusBadRequest} {
+				if got, text := send(t, client, c.method, path, c.body(n)); got != want {
+					t.Errorf("%s = %d: status %d, want %d: %.200s", what, n, got, want, text)
+				}
+			}
+		})
+	}
+}
+
+// failingStore loses the response to the first write after it was armed. After that, all calls hang.
+type failingStore struct {
+	store.Store
+	armed, hangs atomic.Bool
+}
+
+func (s *failingStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	if s.hangs.Load() {
+		<-ctx.Done()
+		return store.Record{}, store.ErrUnavailable
+	}
+	return s.Store.Get(ctx, key)
+}
+
+func (s *failingStore) Put(ctx context.Context, key proto.Key, v []byte, opts store.PutOptions) (store.CAS, error) {
+	if !s.armed.Load() {
+		return s.Store.Put(ctx, key, v, opts)
+	}
+	if s.hangs.Swap(true) {
+		<-ctx.Done()
+	}
+	return 0, store.ErrAmbiguous
+}
+
+func TestRequestsEndInTimeWhenTheStoreHangs(t *testing.T) {
+	failing := &failingStore{}
+	wrap := func(s store.Store) store.Store { failing.Store = s; return failing }
+	onVirtualTime(t, wrap, func(t *testing.T, path string, client *http.Client) {
+		failing.armed.Store(true)
+		for _, c := range []struct {
+			method, body, problem string
+			bound                 time.Duration
+		}{
+			{http.MethodPatch, `{"x":1}`, "outcome-unknown", 5 * time.Second},
+			{http.MethodGet, "", "store-unavailable", 10 * time.Second},
+		} {
+			began := time.Now()
+			status, text := send(t, client, c.method, path, c.body)
+			took := time.Since(began)
+			if status != http.StatusServiceUnavailable || !strings.Contains(text, c.problem) || took > c.bound {
+				t.Errorf("%s = %d after %s, want 503 %s within %s: %s", c.method, status, took, c.problem, c.bound, text)
+			}
+		}
+	})
+}
+
+func TestRequestWithAStalledBodyTimesOut(t *testing.T) {
+	onVirtualTime(t, asIs, func(t *testing.T, path string, client *http.Client) {
+		body, stalled := io.Pipe()
+		defer time.AfterFunc(time.Minute, func() { stalled.Close() }).Stop()
+		defer stalled.Close()
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodPatch, path,
+			io.MultiReader(strings.NewReader("{"), body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		response, err := client.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		if took := time.Since(began); response.StatusCode != http.StatusRequestTimeout || took != 10*time.Second {
+			t.Errorf("status %d after %s, want 408 after 10s", response.StatusCode, took)
+		}
+	})
+}

@@ -1,0 +1,36 @@
+package proxy
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"klatch/store"
+)
+
+// failingStamps cannot read the purge generations while down is set, like a node that fails closed.
+type failingStamps struct {
+	Stamps
+	down atomic.Bool
+}
+
+func (s *failingStamps) Heard(ctx context.Context, tenant string) (uint64, error) {
+	if s.down.Load() {
+		return 0, store.ErrUnavailable
+	}
+	return s.Stamps.Heard(ctx, tenant)
+}
+
+func TestProxyBypassesTheCacheWhilePurgesAreUnknown(t *testing.T) {
+	stamps := &failingStamps{}
+	p := newProxy(t, cacheable("x"), func(o *Options) { stamps.Stamps, o.Stamps = o.Stamps, stamps })
+	for i, want := range []string{"stored", "hit", "fwd=bypass", "fwd=bypass", "hit"} {
+		stamps.down.Store(want == "fwd=bypass")
+		response := ask(p, http.MethodGet, "http://shop.example/")
+		if got := response.Header().Get("Cache-Status"); !strings.Contains(got, want) || response.Body.String() != "x" {
+			t.Errorf("request %d: Cache-Status %q and body %q, want %q and x", i, got, response.Body, want)
+		}
+	}
+}
