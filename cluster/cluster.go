@@ -258,8 +258,8 @@ func (c *Cluster) Present(at time.Time, alive []proto.Origin) {
 	c.receiver.enqueue(arrival{records: &records{at: at, alive: alive}})
 }
 
-// Missed raises the fence, because the node records show that a node has come and gone between two reads. Call it before
-// Present.
+// Missed raises the staleness barrier, because a node has registered and left between two reads of the node records.
+// Call it before Present.
 func (c *Cluster) Missed() { c.receiver.enqueue(arrival{missed: true}) }
 
 // Seek makes this node look for the members at these addresses, each IP:port, until the next call of Seek. They are the addresses of

@@ -26,7 +26,7 @@ type outage struct {
 	noQuorumFrom, noQuorumUntil time.Time
 }
 
-// StoreDown tells the cluster that a read of the node records has failed or stalled. The parameter at is the time when the
+// StoreDown records that a read of the node records has failed or stalled. The parameter at is the time when the
 // read began. voters names the nodes that vote on writes if the nodes hold the store themselves; otherwise it is nil.
 //
 // Until the next call of [Cluster.Present], this node confirms the outage to its peers, and [Cluster.Trusted] depends on

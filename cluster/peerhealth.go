@@ -46,7 +46,7 @@ type unheard struct {
 	knownUntil time.Time // of the link to a vanished member; zero if there was none
 }
 
-// trust holds the lowest knownUntil of all links, including the links to vanished members. With node records, it is also
+// trust holds the lowest knownUntil of all links, including the links to failed members. With node records, it is also
 // limited by the time up to which the set of nodes is known; see outage. alone is set only without node records.
 type trust struct {
 	knownUntil time.Time

@@ -199,8 +199,9 @@ func (r *receiver) fenceIfNew(first bool) {
 	}
 }
 
-// setHighWater notes the last batch number of an origin. During a store outage, a fence makes the cache unusable until the
-// outage ends. So a node that starts then raises none if it has published nothing and replaces no failed incarnation.
+// setHighWater notes the last batch number of a sender. During a store outage, a staleness barrier disables the cache
+// until the outage ends. So a node that starts then raises none if it has published nothing and replaces no failed
+// incarnation.
 func (r *receiver) setHighWater(from proto.Origin, last uint64, at time.Time) {
 	if r.origins.setHighWater(from, last, at) && (last > 0 || !r.health.inOutage() || r.origins.replacesFailed(from)) {
 		r.fence(FenceFirstContact)

@@ -664,8 +664,8 @@ paths:
       security: [{ token: [admin] }]
       summary: Copy all records of the store, as they are at one moment
       description: >-
-        `klatch store restore` puts the copy into a store. Each line is a JSON object. The last line has the number of records and a checksum of the
-        lines before it. If it is missing, the copy is incomplete. It also has a `warning` if the copy contains unencrypted Redis keys,
+        `klatch store restore` puts the backup into a store. Each line is a JSON object. The last line has the number of records and a checksum of the
+        lines before it. If it is missing, the backup is incomplete. It also has a `warning` if the backup contains unencrypted Redis keys,
         which may contain session cookies.
       responses:
         "200": { description: The records., content: { application/x-ndjson: { schema: { type: string } } } }

@@ -37,7 +37,7 @@ type Options struct {
 	// counts as gone, and its leases end by their time to live.
 	Gone func(proto.Origin) bool
 
-	NearBytes  uint64        // memory for copies of sessions, in bytes. Default 256 MiB
+	NearBytes  uint64        // memory for cached sessions, in bytes. Default 256 MiB
 	MaxAge     time.Duration // this and the next three fields are as in near.Options
 	Outage     time.Duration
 	Trusted    func(now time.Time) bool

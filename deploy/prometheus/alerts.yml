@@ -45,7 +45,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} nodes have crashed or are cut off."
+          summary: "{{ $value }} nodes have crashed or are partitioned."
           runbook: docs/operations.md#klatchnodedown
 
       - alert: KlatchNodeFlaps
@@ -70,7 +70,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} hears other nodes late, and so has to ask the store more often."
+          summary: "{{ $labels.instance }} receives invalidations late, and so reads the store more often."
           runbook: docs/operations.md#klatchnewslate
 
       - alert: KlatchErrors
@@ -103,7 +103,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The cache answers only {{ $value | humanizePercentage }} of the requests to the tenant {{ $labels.tenant }}, far less than in the last day."
+          summary: "The cache serves only {{ $value | humanizePercentage }} of the requests to the tenant {{ $labels.tenant }}, far less than in the last day."
           runbook: docs/operations.md#klatchhitratefallen
 
       - alert: KlatchDiskLow

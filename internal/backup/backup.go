@@ -137,7 +137,7 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 		text, err := lines.ReadBytes('\n')
 		var l line
 		if err != nil || json.Unmarshal(text, &l) != nil {
-			return summary, fmt.Errorf("%w: it ends or is damaged after %d records", ErrDamaged, summary.Records)
+			return summary, fmt.Errorf("%w: it is truncated or corrupt after %d records", ErrDamaged, summary.Records)
 		}
 		if l.Records != nil {
 			if *l.Records != summary.Records || l.SHA256 != hex.EncodeToString(sum.Sum(nil)) {

@@ -189,7 +189,7 @@ func TestABackupOfADamagedStoreHasTheOtherRecordsAndSaysSo(t *testing.T) {
 	put(t, from, ofUser, []byte("whole"), store.Forever)
 	file := taken(t, damaged{kept{from}})
 	if got, err := backup.Check(bytes.NewReader(file)); got.Records != 1 || got.Damage == "" || err != nil {
-		t.Errorf("Check = %+v, %v, want 1 record and a note of the damage", got, err)
+		t.Errorf("Check = %+v, %v, want 1 record and a note of the corruption", got, err)
 	}
 	if _, err := restore(t.Context(), to, file); err != nil || string(get(t, to, ofUser)) != "whole" {
 		t.Error(err)

@@ -47,7 +47,7 @@ func (c *Copier) Copy(ctx context.Context) error {
 }
 
 // Finish copies the records, and makes the nodes change from one store to the other. First it copies them while nodes
-// use From. Then it asks the nodes to leave From, waits for them, and stops all further writes, also those of paused
+// use From. Then it signals the nodes to leave From, waits for them, and stops all further writes, also those of paused
 // nodes. It copies what has changed until then, and compares the stores. Last it gives To a new ID, with which nodes
 // become ready. If Finish fails before this last step, From can be used again.
 func (c *Copier) Finish(ctx context.Context) error {

@@ -17,7 +17,7 @@ import (
 // ErrInUse is returned for a target that is not empty.
 var ErrInUse = errors.New("the store is not empty")
 
-// These prefixes of a store's ID tell nodes about a restore or a move. Nodes watch the ID and pin their writes to it
+// These prefixes of a store's ID signal a restore or a move to the nodes. Nodes watch the ID and pin their writes to it
 // (see [store.Pin]), so a new ID stops their writes at once.
 const (
 	restoring = "restoring-"          // nodes must not use the store; it may be incomplete

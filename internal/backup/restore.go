@@ -148,7 +148,7 @@ func (r Restorer) save(ctx context.Context, to *target) error {
 	if host, err := os.Hostname(); err == nil {
 		path += " on " + host
 	}
-	ctx = context.WithoutCancel(ctx) // the operator has been told that the records are saved
+	ctx = context.WithoutCancel(ctx) // the output already says that the records are saved
 	note := record{key: savedKey, value: []byte(path)}
 	return retry(ctx, func() error { return put(to.pinned(ctx), to, note, store.Any, time.Now()) })
 }

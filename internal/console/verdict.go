@@ -62,7 +62,7 @@ func judge(nodes []node) verdict {
 			note(p.Name, n.Name, p.Text)
 		}
 	}
-	// The loss of the quorum comes first: the vanished nodes and the failing store are only its cause and its effect.
+	// The loss of the quorum comes first: the failed nodes and the failing store are only its cause and its effect.
 	if i := slices.IndexFunc(troubles, func(t trouble) bool { return t.Name == health.NoQuorum.Name }); i > 0 {
 		troubles = slices.Concat(troubles[i:i+1], troubles[:i], troubles[i+1:])
 	}

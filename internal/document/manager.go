@@ -28,8 +28,8 @@ type Options struct {
 	Ask func(ctx context.Context, node, method string, body []byte) ([]byte, error)
 
 	MaxBytes   int                      // size limit of one body. Default 1 MiB
-	NearBytes  uint64                   // memory for all copies. Default as in near.Options
-	MaxAge     time.Duration            // maximum age of a copy. Default as in near.Options
+	NearBytes  uint64                   // memory for all cache entries. Default as in near.Options
+	MaxAge     time.Duration            // maximum age of a cache entry. Default as in near.Options
 	Outage     time.Duration            // see near.Options
 	Trusted    func(now time.Time) bool // see near.Options. Default: always
 	ServeStale func() bool              // see near.Options. Default: never

@@ -59,7 +59,7 @@ func (p *Monitor) check(began time.Time) error {
 }
 
 // missed reports whether a node has registered since the previous check and is gone already. It also reports true if the index
-// cannot tell, because it was lost or too many nodes have registered.
+// cannot show that, because it was lost or too many nodes have registered.
 func (p *Monitor) missed(index proto.NodeIndex, alive []proto.Origin) bool {
 	before, first := p.registrations, !p.checked
 	p.registrations, p.checked = index.Registrations, true

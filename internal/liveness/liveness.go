@@ -95,14 +95,14 @@ type Monitor struct {
 	// writing guards these too.
 	renewed  time.Time // when this node last wrote its record
 	cas      store.CAS // of the record that this node wrote last
-	replaced uint64    // the boot whose record this node has replaced at its start
+	replaced uint64    // the incarnation whose record this node has replaced at its start
 	listed   bool      // this node has registered in the index, and its record has not expired since
 
 	unlisted atomic.Bool              // a check has not found this node in the index
 	stale    atomic.Pointer[[]string] // names that a check wants removed from the index
 
 	// Only the goroutine of watch uses these.
-	seen          map[string]*observed // nodes that gossip does not hear
+	seen          map[string]*observed // nodes that are unreachable by gossip
 	checked       bool                 // a check has succeeded
 	registrations uint64               // of the index at the last successful check
 }

@@ -46,7 +46,7 @@ type Options[V Value] struct {
 	// store. Get calls it for every read, so it must be fast. Default: always true.
 	Trusted func(now time.Time) bool
 	// ServeStale reports whether Get may return entries that may have missed an invalidation, if it cannot read the store.
-	// The caller of Get must then tell its client that the data may be stale. Default: always false.
+	// The caller of Get must then warn its client that the data may be stale. Default: always false.
 	ServeStale func() bool
 	// Now is the clock. Default time.Now.
 	Now func() time.Time
@@ -123,7 +123,7 @@ func (c *Cache[V]) Get(ctx context.Context, key proto.Key, want Want) (*Copy[V],
 		}
 	}
 	c.stats.misses.Add(1)
-	// Callers of Get tell their clients about an outage that was known when the request arrived. So decide before the read.
+	// Callers of Get report an outage only if it was known when the request arrived. So decide before the read.
 	stale := c.opts.ServeStale()
 
 	f, joined := c.read(ctx, key, want.Level, began, since)

@@ -12,9 +12,9 @@
 // The cache checks these conditions at every read, with the monotonic clock and with the wall clock. So the checks also work
 // after a process was frozen or a machine has slept.
 //
-// While the store cannot be reached, copies may exceed the maximum age for a limited time. The other conditions still
-// apply, and [Options.Trusted] must return true: the store may be unreachable from this node only. [Options.ServeStale] waives
-// Trusted and the fence, for operators who prefer availability.
+// While the store is unreachable, cache entries may exceed the maximum age for a limited time. The other conditions
+// still apply, and [Options.Trusted] must return true: the store may be unreachable from this node only.
+// [Options.ServeStale] waives Trusted and the staleness barrier, for operators who prefer availability.
 //
 // # Which results may be kept
 //

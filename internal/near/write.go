@@ -182,7 +182,8 @@ func (c *Cache[V]) Fence() {
 }
 
 // Reset drops all entries, and keeps operations in flight from adding theirs. Call it when the store may have gone back in time. A
-// fence is not enough then: the entries would be served during an outage, and would win against the lower versions in the store.
+// staleness barrier is not enough then: the entries would be served during an outage, and would win against the lower
+// versions in the store.
 func (c *Cache[V]) Reset() {
 	for i := range c.fills.shards {
 		shard := &c.fills.shards[i]

@@ -31,7 +31,7 @@ func (n *Node) writeBackup(ctx context.Context, out io.Writer) error {
 	return err
 }
 
-// scheduleBackups sets n.backups, if the configuration asks for backups.
+// scheduleBackups sets n.backups, if backups are configured.
 func (n *Node) scheduleBackups() error {
 	config := n.config.Backup
 	if config.Dir == "" {

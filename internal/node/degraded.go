@@ -24,7 +24,7 @@ func (n *Node) storeReport() ([]byte, error) {
 // storePeers implements observe.Peers.
 type storePeers struct{ cluster *cluster.Cluster }
 
-// Names implements observe.Peers. The list begins after this node, so that nodes ask different peers.
+// Names implements observe.Peers. The list begins after this node, so that nodes query different peers.
 func (p storePeers) Names() []string {
 	var before, after []string
 	for _, m := range p.cluster.Members() {

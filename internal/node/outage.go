@@ -9,7 +9,7 @@ import (
 	"klatch/store"
 )
 
-// storeDown tells the cluster that a read of the node records, which began at that time, has failed or stalled.
+// storeDown notifies the cluster that a read of the node records, which began at that time, has failed or stalled.
 func (e *engine) storeDown(at time.Time) {
 	var voters []string
 	if e.opts.voters != nil {

@@ -58,7 +58,7 @@ func (n *Node) dropCachedRecords() {
 	n.documents.Reset()
 	n.values.Reset()
 	n.tenants.Reset()
-	n.receiver().Fence("rollback") // also tells subscribers and clients that cache Redis keys
+	n.receiver().Fence("rollback") // also notifies subscribers and clients that cache Redis keys
 }
 
 // expireRollbackWarning ends the problem of each rollback after rollbackWarning, until ctx ends.

@@ -70,7 +70,7 @@ func (n *Node) expectStore(e expectedStore) {
 		return
 	}
 	if err := secret.WriteFile(path, []byte(e.String()+"\n"), 0o600); err != nil {
-		n.logger.Warn("cannot record the ID of the store; after a restart, this node cannot tell whether it was emptied",
+		n.logger.Warn("cannot record the ID of the store; after a restart, this node cannot detect whether it was emptied",
 			zap.Error(err))
 	}
 }

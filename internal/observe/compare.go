@@ -27,7 +27,7 @@ const (
 	trialTime = 3 * time.Second
 	// trialBytes is the size of the records of a trial. They need several packets, so they find a path that drops large ones.
 	trialBytes = 4 << 10
-	// maxWitnesses is how many peers a node asks at a time.
+	// maxWitnesses is how many peers a node queries at a time.
 	maxWitnesses = 3
 	// reportAge is how long a peer's report is valid, from the request.
 	reportAge = time.Second
@@ -57,7 +57,7 @@ type Peers interface {
 	Report(ctx context.Context, name string) (Report, error)
 }
 
-// trial holds what operations and peers tell the goroutine of [Store.Compare].
+// trial holds what operations and peers report to the goroutine of [Store.Compare].
 type trial struct {
 	until  atomic.Int64 // probe until this time, in Unix nanoseconds
 	proven atomic.Int64 // start of the last fast write, in Unix nanoseconds
@@ -136,7 +136,7 @@ type comparison struct {
 	measured outlier.History // for peers
 	own      outlier.History // the same without latency that a lack of CPU time explains
 	loads    [time.Second/outlier.Interval + 1]load
-	first    int       // index of the first peer to ask
+	first    int       // index of the first peer to query
 	rotated  time.Time // when first has changed
 	withheld time.Time // since when this node reports not ready, before an episode; zero: it does not
 	episode  *episode  // nil: this node is not degraded
@@ -249,7 +249,7 @@ func (c *comparison) runProbes(ctx context.Context) {
 	}
 }
 
-// witnesses returns the peers to ask. They change from time to time until one of them is better than this node.
+// witnesses returns the peers to query. They change from time to time until one of them is better than this node.
 func (c *comparison) witnesses(names []string, now time.Time) []string {
 	if len(names) <= maxWitnesses {
 		return names

@@ -183,7 +183,7 @@ func (r *Register) stamped(record proto.StampRecord, t *tenant, scopes []string)
 	known, floor := t.known(), r.floor.Load()
 	next := proto.StampRecord{Epoch: max(record.Epoch, known, floor) + 1, Floor: record.Floor}
 	_, all := slices.BinarySearch(scopes, whole)
-	if all || record.Epoch < known || record.Floor < floor { // the last two mean that the store has lost stamps
+	if all || record.Epoch < known || record.Floor < floor { // the last two mean that the store has lost purges
 		next.Floor = next.Epoch
 		return next
 	}

@@ -48,7 +48,8 @@ type Options struct {
 	// Down reports whether the store is known to be unreachable. While Down returns true, requests use the older stamps that
 	// Outage allows, and do not wait for the store. Default: always false.
 	Down func() bool
-	// ServeStale reports whether these older stamps may be used even if invalidations may be missing. Default: always false.
+	// ServeStale reports whether older purge generations may be used even if invalidations may be missing. Default:
+	// always false.
 	ServeStale func() bool
 	// Now is the clock. Default time.Now.
 	Now func() time.Time

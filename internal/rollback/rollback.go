@@ -1,4 +1,4 @@
-// Package rollback detects that a store has gone back in time, and tells all nodes that use it.
+// Package rollback detects that a store has gone back in time, and notifies all nodes that use it.
 //
 // Each node increments a marker record of its own every second. If the marker is later older than an acknowledged write, the store has
 // lost writes. This works with every driver, but misses a loss of less than a second, or of a shard that holds no marker. So drivers
@@ -94,7 +94,7 @@ func (m *Monitor) Run(ctx context.Context) {
 	}
 }
 
-// Report handles a loss that the caller has found, before it returns. The next check tells the other nodes.
+// Report handles a loss that the caller has found, before it returns. The next check notifies the other nodes.
 func (m *Monitor) Report() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

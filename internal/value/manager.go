@@ -29,8 +29,8 @@ type Options struct {
 	Writer uint64 // identifies this run of the node: a new number at each start
 
 	MaxBytes   int                      // size limit of one value. Default 1 MiB
-	NearBytes  uint64                   // memory for all copies. Default as in near.Options
-	MaxAge     time.Duration            // maximum age of a copy. Default as in near.Options
+	NearBytes  uint64                   // memory for all cache entries. Default as in near.Options
+	MaxAge     time.Duration            // maximum age of a cache entry. Default as in near.Options
 	Outage     time.Duration            // see near.Options
 	Trusted    func(now time.Time) bool // see near.Options. Default: always
 	ServeStale func() bool              // see near.Options. Default: never

@@ -80,7 +80,7 @@ func (c corruption) apply(t *testing.T, dir, older string) {
 		case "deleted":
 			must(t, os.Remove(path))
 			continue
-		case "flipped key": // the record was written once, so only another member can tell
+		case "flipped key": // the record was written once, so only another member can detect it
 			data = bytes.ReplaceAll(data, []byte("canary"), []byte("canarx"))
 		case "flipped value":
 			data = bytes.ReplaceAll(data, []byte("yellow"), []byte("yellov"))

@@ -116,7 +116,7 @@ func explainNoQuorum(absent []string, dir string) string {
 		"klatch store recover %s", list(absent), dir)
 }
 
-// reportNoQuorum tells operators that the quorum is lost without these voters. If there are none, the problem is over.
+// reportNoQuorum reports that the quorum is lost without these voters. If there are none, the problem is over.
 func (s *Store) reportNoQuorum(absent []string) {
 	text := ""
 	if len(absent) > 0 {

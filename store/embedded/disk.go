@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// slowDisk is the latency of a synchronous write from which operators are told, if it persists.
+	// slowDisk is the latency of a synchronous write that is reported as a problem, if it persists.
 	slowDisk = 300 * time.Millisecond
 	// hungDisk is how long a write may wait before the member counts as absent.
 	hungDisk = 3 * time.Second

@@ -54,7 +54,7 @@ type handover struct {
 	*Store
 	departure
 	began  time.Time
-	nodes  map[string]bool  // by address, all nodes that were asked; true: it has finished its requests
+	nodes  map[string]bool  // by address, all nodes that were queried; true: it has finished its requests
 	states map[string]state // the latest responses, by address
 	failed error            // of the last step
 }
@@ -163,7 +163,7 @@ func (h *handover) observe(ctx context.Context, listed []peer) {
 func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
 	own, members := h.state(), slices.Concat(h.peers, listed)
 	states, asked := map[string]state{own.Address: own}, map[string]bool{own.Address: true}
-	for range 2 { // the second round asks the nodes that only others know
+	for range 2 { // the second round queries the nodes that only others know
 		known := slices.Concat(h.Others(members), slices.Collect(maps.Keys(h.nodes)))
 		for _, other := range states {
 			known = slices.Concat(known, h.Others(other.Peers), other.Gossiped)

@@ -117,7 +117,7 @@ func TestLeaveHandsOverToNewNodesAtOnce(t *testing.T) {
 	c := newCluster(t)
 	blue := []*testNode{c.node("n1"), c.node("n2"), c.node("n3")}
 	green, app := []*testNode{c.node("n4"), c.node("n5"), c.node("n6")}, c.node("app")
-	blue[2].peering.Gossiped = func() []string { return c.seeds } // only one old node has been told of the new ones
+	blue[2].peering.Gossiped = func() []string { return c.seeds } // only one old node knows the new ones
 	for _, n := range blue {
 		n.open()
 	}

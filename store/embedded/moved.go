@@ -67,7 +67,7 @@ func (s *Store) announce(ctx context.Context, m *member, client *clientv3.Client
 				return err
 			})
 			if err != nil {
-				s.logger.Info("cannot tell the store the new address of this node yet", zap.Error(err))
+				s.logger.Info("cannot register the new address of this node yet", zap.Error(err))
 			}
 			return
 		}
@@ -83,7 +83,7 @@ func (s *Store) announceThrough(ctx context.Context, m *member, voters []string,
 	}
 	client, err := s.network.Connect(voters, remote.Quiet(s.logger))
 	if err != nil {
-		s.logger.Info("cannot tell the store the new address of this node yet", zap.Error(err))
+		s.logger.Info("cannot register the new address of this node yet", zap.Error(err))
 		return
 	}
 	defer client.Close()

@@ -14,7 +14,7 @@ import (
 const removedName = "removed"
 
 // markRemoved notes that the store has removed the member of this node. If the note is lost in a crash, the member
-// finds no quorum at its next start, and the other nodes tell it again.
+// finds no quorum at its next start, and the other nodes notify it again.
 func (s *Store) markRemoved() error {
 	s.forgetData()
 	s.logger.Info("the store has removed the member of this node; its data stays until the node joins again",

@@ -89,7 +89,7 @@ func (s *Store) lacksDisk(ctx context.Context, m *member) bool {
 		return true
 	}
 	if short {
-		s.RefuseWrites() // the other nodes hear it within a second
+		s.RefuseWrites() // the other nodes follow within a second
 	}
 	s.room.noDisk.Store(short)
 	return false

@@ -56,7 +56,7 @@ func (s *Store) run(ctx context.Context, m *member, there func()) {
 // resume starts the member of this node again. It returns nil if that fails, or if the other nodes have a newer store.
 func (s *Store) resume(ctx context.Context) *member {
 	found, log, err := inspect(memberDir(s.dir))
-	if err == nil && s.revision.Load() == 0 { // else it has asked them since its start
+	if err == nil && s.revision.Load() == 0 { // else it has queried them since its start
 		err = s.awaitOthers(ctx, found, log)
 	}
 	if errors.Is(err, errCorrupt) {
@@ -330,7 +330,7 @@ func (s *Store) find(ctx context.Context) (voters []string, wanted bool) {
 	return voters, s.eligible() && newest.Leads() && (newest.Vacant || slices.ContainsFunc(newest.Peers, s.wasSelf))
 }
 
-// report tells operators which members are missing. led is whether a leader has responded.
+// report lists the missing members as a problem. led is whether a leader has responded.
 func (s *Store) report(peers []peer, led bool) {
 	var lost []string
 	if !led {

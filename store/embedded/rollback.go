@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 )
 
-// A disk that was rolled back is consistent in itself, but the member has forgotten entries that it acknowledged.
+// A disk that was rolled back is consistent in itself, but the member has lost entries that it acknowledged.
 // Raft assumes that this never happens: the member could elect a leader that lacks committed entries.
 
 // findRollback returns errCorrupt if the state of another node proves that the log has lost its end.

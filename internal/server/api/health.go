@@ -10,7 +10,7 @@ func (a *API) healthz(w http.ResponseWriter, _ *http.Request) {
 	a.writeJSON(w, http.StatusOK, map[string]any{"node": a.Node.Name(), "status": "ok"})
 }
 
-// readyz tells load balancers whether to send requests to this node. It only reads what other goroutines have
+// readyz reports whether load balancers should send requests to this node. It only reads what other goroutines have
 // found out, so it never blocks.
 func (a *API) readyz(w http.ResponseWriter, _ *http.Request) {
 	ready, state := a.Node.Ready()

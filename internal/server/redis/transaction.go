@@ -120,7 +120,7 @@ func exec(c *connection, ctx context.Context, _ [][]byte) error {
 	return c.values.Do(ctx, func(u *value.Unit) error {
 		c.out.buf, c.database, c.out.resp3 = c.out.buf[:begin], database, resp3
 		c.info.Store(info)
-		u.Writing(len(watched) > 0) // only the store can tell whether a watched key has changed
+		u.Writing(len(watched) > 0) // only the store knows whether a watched key has changed
 		for _, w := range watched {
 			v, err := u.Get(w.database, w.key)
 			if err != nil {

@@ -35,7 +35,7 @@ var (
 	_ store.Peered    = (*conn)(nil)
 )
 
-// optIn tells the author of a program how to hold data.
+// optIn explains how a program opts in to holding data.
 const optIn = `to hold data in this program, add import _ "klatch/store/embedded"`
 
 // OpenClient is the Opener of a program without package embedded. It returns store.ErrInvalid if dir belongs to a

@@ -107,7 +107,7 @@ func (n *Network) Get(ctx context.Context, address, path string, reply any) erro
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s answers %s", address, response.Status)
+		return fmt.Errorf("%s responded with %s", address, response.Status)
 	}
 	return json.NewDecoder(response.Body).Decode(reply)
 }

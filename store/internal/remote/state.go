@@ -4,10 +4,11 @@ import (
 	"time"
 )
 
-// statePath is where each node tells the others its state.
+// statePath is where each node serves its state to the others.
 const statePath = "/klatch/state"
 
-// State is what a node tells other nodes about its part in the store. Older releases ignore fields that they do not know.
+// State is what a node reports to other nodes about its part in the store. Older releases ignore fields that they do
+// not know.
 type State struct {
 	Node    string
 	Address string
@@ -53,7 +54,7 @@ type Peer struct {
 	Name    string // of its node; empty: it has never started
 	Address string
 	Learner bool
-	Away    time.Duration // since its last answer; 0: it answers
+	Away    time.Duration // since its last reply; 0: it is reachable
 	InStep  bool          // it has nearly all that the asking member has
 
 	Leaving  bool // it had begun a graceful stop at its last response
@@ -63,8 +64,9 @@ type Peer struct {
 // Leads reports whether the node is the leader of the store.
 func (s State) Leads() bool { return s.Member != 0 && s.Member == s.Leader }
 
-// RecoveryStep tells stores apart. Each recovery raises the revision by a random multiple of it, and no number of writes does. So if
-// the revisions of two nodes are further apart than half a step, they have different stores, and the higher one is newer.
+// RecoveryStep distinguishes stores. Each recovery raises the revision by a random multiple of it, and no number of
+// writes does. So if the revisions of two nodes are further apart than half a step, they have different stores, and the
+// higher one is newer.
 const RecoveryStep = 1 << 40
 
 // NewerThan reports whether a node has data of a newer store than another one.
