@@ -39,7 +39,8 @@ func TestCorruptBytesAreKeptForAWeek(t *testing.T) {
 		for _, want := range []int{1, 0} {
 			got := 0
 			count := func(proto.Key, store.Record) error { got++; return nil }
-			if err := s.List(t.Context(), proto.Key{Tenant: "t", Kind: proto.KindDamaged}, count); err != nil || got != want {
+			err := s.List(t.Context(), proto.Key{Tenant: "t", Kind: proto.KindDamaged}, count)
+			if err != nil || got != want {
 				t.Errorf("List() found %d records, %v; want %d", got, err, want)
 			}
 			time.Sleep(2 * time.Second)

@@ -172,8 +172,10 @@ func TestListenersLimitTheRequestHeader(t *testing.T) {
 	for _, listener := range []string{"http", "admin", "app", "proxy"} {
 		clients.Go(func() {
 			// net/http allows 4 KiB more than the limit.
-			for size, want := range map[int]int{63 << 10: http.StatusOK, 73 << 10: http.StatusRequestHeaderFieldsTooLarge} {
-				got := n.ask(t, listener, "localhost", http.MethodGet, "/healthz", "", "Padding: "+strings.Repeat("x", size))
+			statuses := map[int]int{63 << 10: http.StatusOK, 73 << 10: http.StatusRequestHeaderFieldsTooLarge}
+			for size, want := range statuses {
+				padding := "Padding: " + strings.Repeat("x", size)
+				got := n.ask(t, listener, "localhost", http.MethodGet, "/healthz", "", padding)
 				if got.status != want {
 					t.Errorf("%s: status for a header of %d bytes = %d, want %d", listener, size, got.status, want)
 				}
