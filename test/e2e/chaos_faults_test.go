@@ -205,13 +205,13 @@ func (r *faulty) missed() error {
 // packetSize limits the bytes of each packet that a node sends.
 func (r *faulty) packetSize(most int) {
 	for _, n := range r.nodes {
-		n.space.command(r.t, fmt.Sprintf("link set eth0 mtu %d\n", most), "ip", "-batch", "-")
+		n.space.Command(r.t, fmt.Sprintf("link set eth0 mtu %d\n", most), "ip", "-batch", "-")
 	}
 }
 
 // link changes the network cable of a node.
 func (r *faulty) link(n *netNode, state string) {
-	r.hub.command(r.t, "link set "+n.name+" "+state+"\n", "ip", "-batch", "-")
+	r.hub.Command(r.t, "link set "+n.name+" "+state+"\n", "ip", "-batch", "-")
 }
 
 // stranger adds a node that an operator has set up wrongly. It becomes the victim.

@@ -93,7 +93,7 @@ func (n *network) load(address string) (stop func() (rounds, operations int)) {
 	go func() {
 		defer close(done)
 		for ; !over.Load(); rounds++ {
-			report, err := loadTool(n.t.Context(), func(process *exec.Cmd) error { return n.hub.do(process.Start) },
+			report, err := loadTool(n.t.Context(), func(process *exec.Cmd) error { return n.hub.Do(process.Start) },
 				address, "-t", "4", "-ct", "2", "-i", "2", "-ci", "20", "-ts", "20")
 			if err != nil {
 				n.t.Errorf("load through %s: %v", address, err)

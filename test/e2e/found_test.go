@@ -11,13 +11,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit/netns"
 )
 
 // machine stands for a machine with a network and a disk of its own.
 type machine struct {
 	t       *testing.T
 	name    string
-	space   *namespace
+	space   *netns.Namespace
 	address string
 	dir     string // /var/lib/klatch
 }
@@ -25,14 +27,11 @@ type machine struct {
 // machines returns three machines that reach each other.
 func machines(t *testing.T) (all []*machine) {
 	t.Helper()
-	number := networkCount.Add(1)
-	hub := newNamespace(t, fmt.Sprintf("%d-hub", number))
-	hub.command(t, "link set lo up\nlink add bridge type bridge\nlink set bridge up\n", "ip", "-batch", "-")
+	hub := netns.NewBridge(t)
 	for i := range 3 {
-		m := &machine{t: t, name: fmt.Sprintf("web%d", i+1), address: fmt.Sprintf("10.77.%d.%d", number, i+1), dir: filepath.Join(t.TempDir(), "klatch")}
-		m.space = newNamespace(t, fmt.Sprintf("%d-%s", number, m.name))
-		hub.command(t, fmt.Sprintf("link add %s type veth peer name eth0 netns %s\nlink set %[1]s master bridge up\n", m.name, m.space.name), "ip", "-batch", "-")
-		m.space.command(t, "link set lo up\nlink set eth0 up\naddress add "+m.address+"/24 dev eth0\n", "ip", "-batch", "-")
+		m := &machine{t: t, name: fmt.Sprint("web", i+1), address: hub.Address(i + 1), dir: filepath.Join(t.TempDir(), "klatch")}
+		m.space = hub.Attach(t, m.name)
+		m.space.SetAddress(t, m.address)
 		all = append(all, m)
 	}
 	return all
@@ -41,7 +40,7 @@ func machines(t *testing.T) (all []*machine) {
 // klatch runs a command on the machine and returns its output.
 func (m *machine) klatch(args ...string) string {
 	m.t.Helper()
-	return m.space.command(m.t, "", binary, args...)
+	return m.space.Command(m.t, "", binary, args...)
 }
 
 // serve starts a node, as an operator or systemd does it. The test stops it.
@@ -55,7 +54,7 @@ func (m *machine) serve(args ...string) {
 	}
 	defer log.Close()
 	process.Stderr = log
-	if err := m.space.do(process.Start); err != nil {
+	if err := m.space.Do(process.Start); err != nil {
 		m.t.Fatal(err)
 	}
 	m.t.Cleanup(func() {
@@ -84,14 +83,14 @@ func TestThreeMachinesNeedOneInitTwoCopiesAndThreeStarts(t *testing.T) {
 		m.serve("--store", "cluster:"+m.dir, "--join", all[0].address+","+all[1].address+","+all[2].address)
 	}
 	for _, m := range all {
-		m.space.command(t, "", "timeout", "30", "sh", "-c", "until curl -sf http://127.0.0.1:7070/readyz; do sleep 0.05; done")
+		m.space.Command(t, "", "timeout", "30", "sh", "-c", "until curl -sf http://127.0.0.1:7070/readyz; do sleep 0.05; done")
 	}
 	t.Logf("three machines are ready after %v", time.Since(began).Round(10*time.Millisecond))
 
 	jar := filepath.Join(t.TempDir(), "jar")
-	all[0].space.command(t, "", "curl", "-sf", "-c", jar, "-X", "POST", "http://127.0.0.1:7072/app?attributes=1")
-	all[1].space.command(t, "", "curl", "-sf", "-b", jar, "-X", "PUT", "http://127.0.0.1:7072/app?name=a0&value=hello")
-	if got := all[2].space.command(t, "", "curl", "-sf", "-b", jar, "http://127.0.0.1:7072/app?name=a0"); !strings.Contains(got, "hello") {
+	all[0].space.Command(t, "", "curl", "-sf", "-c", jar, "-X", "POST", "http://127.0.0.1:7072/app?attributes=1")
+	all[1].space.Command(t, "", "curl", "-sf", "-b", jar, "-X", "PUT", "http://127.0.0.1:7072/app?name=a0&value=hello")
+	if got := all[2].space.Command(t, "", "curl", "-sf", "-b", jar, "http://127.0.0.1:7072/app?name=a0"); !strings.Contains(got, "hello") {
 		t.Errorf("the third machine does not have the session: %s", got)
 	}
 	eventually(t, func() error {

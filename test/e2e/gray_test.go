@@ -96,7 +96,7 @@ var (
 	lossAtVictim  = networkFault(func(r *faulty, _ *netNode) {
 		r.victim.rule("numgen random mod 100 < 30")
 		for _, n := range r.others() {
-			n.rule("ip saddr " + r.address(r.victim.host) + " numgen random mod 100 < 30")
+			n.rule("ip saddr " + r.hub.Address(r.victim.host) + " numgen random mod 100 < 30")
 		}
 	})
 )
@@ -282,7 +282,7 @@ func (n *netNode) checkResponsive() {
 		}
 	}
 	var out []byte
-	err := n.network.hub.do(func() (err error) {
+	err := n.network.hub.Do(func() (err error) {
 		out, err = exec.CommandContext(ctx, binary, "status", "--admin", "http://"+n.admin).CombinedOutput()
 		return err
 	})

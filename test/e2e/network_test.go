@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,12 +14,17 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit/netns"
 )
 
-const (
-	gossipPort = "7946"
-	hubHost    = 254 // last byte of the bridge's address; the clients use this address too
-)
+const gossipPort = "7946"
+
+// All helpers use the default HTTP client, which this lets reach the nodes in namespaces.
+func init() {
+	transport := http.DefaultTransport.(*http.Transport)
+	transport.DialContext, transport.MaxIdleConnsPerHost = netns.Dial, 64
+}
 
 // network is a cluster with each node in its own network namespace. A bridge connects the nodes. The bridge and the
 // clients are in another namespace, the hub.
@@ -27,9 +33,7 @@ const (
 // the data themselves, faults affect the store too.
 type network struct {
 	t         *testing.T
-	number    int32  // number of this network in the test process, from 1
-	prefix    string // first three bytes of all addresses, such as "10.77.1."
-	hub       *namespace
+	hub       *netns.Bridge
 	store     string
 	held      bool // each node holds the data in its directory, by cluster:
 	freezable bool // see setUp
@@ -42,7 +46,7 @@ type network struct {
 type netNode struct {
 	*node
 	network *network
-	space   *namespace
+	space   *netns.Namespace
 	host    int // last byte of the node's address
 	dir     string
 	boots   int
@@ -65,22 +69,15 @@ type setUp struct {
 
 func (s setUp) start(t *testing.T, n int, flags ...string) *network {
 	t.Helper()
-	number := networkCount.Add(1)
 	net := &network{
 		t:         t,
-		number:    number,
-		prefix:    fmt.Sprintf("10.77.%d.", number),
-		hub:       newNamespace(t, fmt.Sprintf("%d-hub", number)),
+		hub:       netns.NewBridge(t),
 		store:     "sqlite:" + filepath.Join(s.storeDir, "klatch.db"),
 		held:      s.held,
 		freezable: s.freezable,
 		flags:     flags,
 		pause:     10 * time.Millisecond,
 	}
-	net.hub.command(t, fmt.Sprintf("link set lo up\nlink add bridge type bridge\naddress add %s dev bridge\nlink set bridge up\n",
-		net.address(hubHost)+"/24"), "ip", "-batch", "-")
-	networks.Store(net.prefix, net.hub)
-	t.Cleanup(func() { networks.Delete(net.prefix) })
 	for i := range n {
 		net.add(fmt.Sprintf("n%d", i+1))
 	}
@@ -93,27 +90,23 @@ func (s setUp) start(t *testing.T, n int, flags ...string) *network {
 	return net
 }
 
-func (n *network) address(host int) string { return n.prefix + strconv.Itoa(host) }
-
 // add creates a namespace for one more node. It does not start the node.
 func (n *network) add(name string) {
 	n.t.Helper()
 	node := &netNode{
 		node:    &node{t: n.t, name: name},
 		network: n,
-		space:   newNamespace(n.t, fmt.Sprintf("%d-%s", n.number, name)),
+		space:   n.hub.Attach(n.t, name),
 		dir:     n.t.TempDir(),
 	}
 	n.nodes = append(n.nodes, node)
 	if n.held {
 		node.foundOrJoin()
 	}
-	n.hub.command(n.t, fmt.Sprintf("link add %s type veth peer name eth0 netns %s\nlink set %s master bridge up\n", name, node.space.name, name), "ip", "-batch", "-")
-	node.space.command(n.t, "link set lo up\nlink set eth0 up\n", "ip", "-batch", "-")
 	node.move(len(n.nodes))
 	// A fault is a firewall rule in the chain gossip. It drops packets when they arrive. A rule for outgoing packets
 	// would return an error to the sender. A real network fault returns no error.
-	node.space.command(n.t, `table inet faults {
+	node.space.Command(n.t, `table inet faults {
 		chain gossip { }
 		chain arrival {
 			type filter hook input priority 0;
@@ -127,8 +120,8 @@ func (n *network) add(name string) {
 func (n *netNode) move(host int) {
 	n.t.Helper()
 	n.host = host
-	address := n.network.address(host)
-	n.space.command(n.t, "address flush dev eth0\naddress add "+address+"/24 dev eth0\n", "ip", "-batch", "-")
+	address := n.network.hub.Address(host)
+	n.space.SetAddress(n.t, address)
 	n.api, n.admin, n.app, n.gossip = address+":7070", address+":7071", address+":7072", address+":"+gossipPort
 }
 
@@ -143,7 +136,7 @@ func (n *netNode) boot() {
 		seeds = append(seeds, other.gossip)
 	}
 	flags := append([]string{"--insecure=http,api"}, n.network.flags...)
-	err := n.space.do(func() error {
+	err := n.space.Do(func() error {
 		store := n.network.store
 		if n.network.held {
 			store = "cluster:" + n.data()
@@ -260,11 +253,11 @@ func (n *netNode) gauge(name string) (value float64, err error) {
 // rule drops all gossip packets that arrive at the node and match an nftables expression.
 func (n *netNode) rule(match string) {
 	n.t.Helper()
-	n.space.command(n.t, "add rule inet faults gossip "+match+" counter drop\n", "nft", "-f", "-")
+	n.space.Command(n.t, "add rule inet faults gossip "+match+" counter drop\n", "nft", "-f", "-")
 }
 
 // cut drops all gossip packets from one node to another. Packets in the other direction still arrive.
-func cut(from, to *netNode) { to.rule("ip saddr " + from.network.address(from.host)) }
+func cut(from, to *netNode) { to.rule("ip saddr " + from.network.hub.Address(from.host)) }
 
 // split drops all gossip packets between the nodes in a and the nodes in b, in both directions.
 func split(a, b []*netNode) {
@@ -295,13 +288,13 @@ func (n *network) duplicate() (stop func()) {
 	for _, node := range n.nodes {
 		rules := "table ip duplicates {\n chain leaving {\n type filter hook output priority 0;\n"
 		for _, peer := range n.nodes {
-			rules += fmt.Sprintf("ip daddr %[1]s udp dport %s dup to %[1]s\n", n.address(peer.host), gossipPort)
+			rules += fmt.Sprintf("ip daddr %[1]s udp dport %s dup to %[1]s\n", n.hub.Address(peer.host), gossipPort)
 		}
-		node.space.command(n.t, rules+"}\n}\n", "nft", "-f", "-")
+		node.space.Command(n.t, rules+"}\n}\n", "nft", "-f", "-")
 	}
 	return func() {
 		for _, node := range n.nodes {
-			node.space.command(n.t, "delete table ip duplicates\n", "nft", "-f", "-")
+			node.space.Command(n.t, "delete table ip duplicates\n", "nft", "-f", "-")
 		}
 	}
 }
@@ -313,11 +306,11 @@ var droppedPackets = regexp.MustCompile(`counter packets (\d+)`)
 func (n *network) heal() (dropped int) {
 	n.t.Helper()
 	for _, node := range n.nodes {
-		for _, match := range droppedPackets.FindAllStringSubmatch(node.space.command(n.t, "", "nft", "list", "chain", "inet", "faults", "gossip"), -1) {
+		for _, match := range droppedPackets.FindAllStringSubmatch(node.space.Command(n.t, "", "nft", "list", "chain", "inet", "faults", "gossip"), -1) {
 			count, _ := strconv.Atoi(match[1]) // cannot fail, because the pattern matches only digits
 			dropped += count
 		}
-		node.space.command(n.t, "", "nft", "flush", "chain", "inet", "faults", "gossip")
+		node.space.Command(n.t, "", "nft", "flush", "chain", "inet", "faults", "gossip")
 	}
 	if dropped == 0 {
 		n.t.Error("the faults dropped no packet")
@@ -328,11 +321,11 @@ func (n *network) heal() (dropped int) {
 // balance starts HAProxy in the clients' namespace, with the configuration that klatch ships.
 func (n *network) balance() haproxy {
 	n.t.Helper()
-	balancer := haproxy{sticky: n.address(hubHost) + ":8001", nonsticky: n.address(hubHost) + ":8002"}
+	balancer := haproxy{sticky: n.hub.Address(netns.BridgeHost) + ":8001", nonsticky: n.hub.Address(netns.BridgeHost) + ":8002"}
 	var env []string
 	for i, node := range n.nodes {
 		env = append(env, fmt.Sprintf("NODE%d=%s", i+1, node.app))
 	}
-	balancer.run(n.t, func(process *exec.Cmd) error { return n.hub.do(process.Start) }, env...)
+	balancer.run(n.t, func(process *exec.Cmd) error { return n.hub.Do(process.Start) }, env...)
 	return balancer
 }
