@@ -19,6 +19,20 @@ import (
 // handshakeTimeout limits the TLS handshake of a connection from another node.
 const handshakeTimeout = 3 * time.Second
 
+// writeTimeout limits each write to another node, as in etcd's own listener. etcd waits for the writer of a Raft stream
+// when it stops or removes a member, and without a limit that writer blocks for as long as TCP retransmits.
+const writeTimeout = 5 * time.Second
+
+// timeoutConn fails a write that takes longer than writeTimeout.
+type timeoutConn struct{ net.Conn }
+
+func (c timeoutConn) Write(p []byte) (int, error) {
+	if err := c.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(p)
+}
+
 // Listener serves the connections of other nodes: members of etcd speak HTTP/1.1, and clients of etcd speak gRPC on HTTP/2.
 type Listener struct {
 	from    net.Listener
@@ -103,7 +117,7 @@ func (l *Listener) route(conn net.Conn) {
 		return
 	}
 	config.NextProtos = []string{"h2", "http/1.1"}
-	secured := tls.Server(conn, config)
+	secured := tls.Server(timeoutConn{conn}, config)
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
 	if err := secured.HandshakeContext(ctx); err != nil {

@@ -40,11 +40,12 @@ func (s *streams) track(r *http.Request) (done func()) {
 	if s.members == nil {
 		s.members = map[net.Conn]uint64{}
 	}
-	s.members[conn.NetConn()] = member
+	socket := conn.NetConn().(timeoutConn).Conn
+	s.members[socket] = member
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.members, conn.NetConn())
+		delete(s.members, socket)
 	}
 }
 

@@ -5,15 +5,18 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"syscall"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"klatch/internal/secret"
 )
 
-func TestResetStreamsResetsOnlyThatMembersStreams(t *testing.T) {
+// listen serves peers as the handler of a member, and returns a function that opens a response of it.
+func listen(t *testing.T, peers http.HandlerFunc) (listener *Listener, get func(path string) io.Reader) {
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -21,23 +24,51 @@ func TestResetStreamsResetsOnlyThatMembersStreams(t *testing.T) {
 	keys := []secret.Secret{secret.New()}
 	secrets := func() []secret.Secret { return keys }
 	listener, network := Listen(socket, secrets, func() State { return State{} }), NewNetwork(secrets)
-	defer listener.Close()
-	defer network.Close()
-	finish := make(chan struct{})
-	listener.Serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.(http.Flusher).Flush()
-		<-finish
-	}), grpc.NewServer())
-
-	want := map[string]error{"/raft/stream/message/a1": syscall.ECONNRESET, "/raft/stream/message/b2": nil, "/raft/snapshot/a1": nil}
-	bodies := map[string]io.Reader{}
-	for path := range want {
+	t.Cleanup(listener.Close)
+	t.Cleanup(network.Close)
+	listener.Serve(peers, grpc.NewServer())
+	return listener, func(path string) io.Reader {
 		response, err := network.http.Get("https://" + socket.Addr().String() + path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer response.Body.Close()
-		bodies[path] = response.Body
+		t.Cleanup(func() { response.Body.Close() })
+		return response.Body
+	}
+}
+
+func TestListenerFailsWritesToAMemberThatDoesNotRead(t *testing.T) {
+	t.Parallel()
+	failed := make(chan error, 1)
+	_, get := listen(t, func(w http.ResponseWriter, _ *http.Request) {
+		var err error
+		for block := make([]byte, 1<<16); err == nil; {
+			_, err = w.Write(block)
+		}
+		failed <- err
+	})
+	get("/raft/stream/message/a1")
+	select {
+	case err := <-failed:
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("Write = %v, want %v", err, os.ErrDeadlineExceeded)
+		}
+	case <-time.After(time.Minute):
+		t.Error("Write still blocks, want a timeout")
+	}
+}
+
+func TestResetStreamsResetsOnlyThatMembersStreams(t *testing.T) {
+	finish := make(chan struct{})
+	listener, get := listen(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.(http.Flusher).Flush()
+		<-finish
+	})
+
+	want := map[string]error{"/raft/stream/message/a1": syscall.ECONNRESET, "/raft/stream/message/b2": nil, "/raft/snapshot/a1": nil}
+	bodies := map[string]io.Reader{}
+	for path := range want {
+		bodies[path] = get(path)
 	}
 	listener.ResetStreams(0xa1)
 	close(finish)
