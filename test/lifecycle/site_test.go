@@ -151,6 +151,11 @@ func (s *site) await(what string, condition func() error) {
 			for _, p := range s.processes() {
 				s.logf("%s: %s", p.name, p.status())
 			}
+			for _, p := range s.processes() {
+				p.mayExit.Store(true)
+				_ = p.command.Process.Signal(syscall.SIGQUIT) // for the goroutine dump in its log
+			}
+			time.Sleep(time.Second)
 			s.t.FailNow()
 		}
 	}
@@ -263,6 +268,7 @@ func (s *site) launch(m *machine, command *exec.Cmd) *process {
 	s.check(err)
 	defer log.Close()
 	command.Dir, command.Stdout, command.Stderr = s.dir, log, log
+	command.Env = append(os.Environ(), "GOMAXPROCS=1") // idle schedulers of dozens of nodes would spin
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	s.check(m.net.Do(command.Start))
 	p := &process{name: m.name, ip: m.ip, command: command, exited: make(chan struct{})}
