@@ -36,7 +36,7 @@ func (c timeoutConn) Write(p []byte) (int, error) {
 // Listener serves the connections of other nodes: members of etcd speak HTTP/1.1, and clients of etcd speak gRPC on HTTP/2.
 type Listener struct {
 	from    net.Listener
-	secrets func() []secret.Secret
+	tls     tlsSource
 	peers   *connqueue.Listener
 	http    http.Server
 	member  atomic.Pointer[served] // nil while this node has no member
@@ -65,7 +65,7 @@ func (s *served) servePeer(w http.ResponseWriter, r *http.Request) {
 // Listen accepts connections until Close. Nodes without a member serve their state too, so that a new node that
 // knows only them finds the members.
 func Listen(from net.Listener, secrets func() []secret.Secret, state func() State) *Listener {
-	l := &Listener{from: from, secrets: secrets, peers: connqueue.New(from.Addr())}
+	l := &Listener{from: from, tls: tlsSource{secrets: secrets}, peers: connqueue.New(from.Addr())}
 	mux := http.NewServeMux()
 	mux.HandleFunc(statePath, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -111,12 +111,11 @@ func (l *Listener) accept() {
 
 // route checks the certificate of the other node and gives the connection to the server that speaks its protocol.
 func (l *Listener) route(conn net.Conn) {
-	config, err := secret.TLS(l.secrets())
+	config, err := l.tls.config("h2", "http/1.1")
 	if err != nil {
 		conn.Close()
 		return
 	}
-	config.NextProtos = []string{"h2", "http/1.1"}
 	secured := tls.Server(timeoutConn{conn}, config)
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()

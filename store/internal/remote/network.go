@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,13 +27,40 @@ const MaxRequestBytes = 24 << 20
 
 // Network opens connections to other nodes. Each one uses the secrets that the cluster has at that time.
 type Network struct {
+	tls  tlsSource
+	http http.Client
+}
+
+// tlsSource makes TLS configurations from the current secrets. It is safe for concurrent use.
+type tlsSource struct {
 	secrets func() []secret.Secret
-	http    http.Client
+
+	// Issuing the certificates costs three times as much as a handshake, so it is done only when the secrets change.
+	mu     sync.Mutex // guards the fields below
+	issued []secret.Secret
+	cached *tls.Config
+}
+
+// config returns a configuration that offers these ALPN protocols.
+func (s *tlsSource) config(protocols ...string) (*tls.Config, error) {
+	secrets := s.secrets()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.Equal(secrets, s.issued) {
+		config, err := secret.TLS(secrets)
+		if err != nil {
+			return nil, err
+		}
+		s.issued, s.cached = slices.Clone(secrets), config
+	}
+	config := s.cached.Clone()
+	config.NextProtos = protocols
+	return config, nil
 }
 
 // NewNetwork returns a Network that authenticates with the current result of secrets. Call Close after use.
 func NewNetwork(secrets func() []secret.Secret) *Network {
-	n := &Network{secrets: secrets}
+	n := &Network{tls: tlsSource{secrets: secrets}}
 	n.http.Transport = &http.Transport{
 		DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			return n.dial(ctx, address, "http/1.1")
@@ -42,11 +70,10 @@ func NewNetwork(secrets func() []secret.Secret) *Network {
 }
 
 func (n *Network) dial(ctx context.Context, address, protocol string) (net.Conn, error) {
-	config, err := secret.TLS(n.secrets())
+	config, err := n.tls.config(protocol)
 	if err != nil {
 		return nil, err
 	}
-	config.NextProtos = []string{protocol}
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
