@@ -16,6 +16,9 @@ import (
 // The store has lists with ids of keys: one of the keys that records may have, and one of the key file of each node. With them, a step
 // of a key change in the wrong order is refused before a user notices it.
 
+// ErrPeerKey is an [ErrNoKey] for a key that another live node lacks.
+var ErrPeerKey = fmt.Errorf("%w", ErrNoKey)
+
 var inUse = proto.NodeKey(session.DefaultTenant, "#keys")
 
 func keysOf(node string) proto.Key { return proto.NodeKey(session.DefaultTenant, "#keys-"+node) }
@@ -31,7 +34,7 @@ func (k Keys) Announce(ctx context.Context, s store.Store, node string) error {
 }
 
 // Register notes in the store that the first key is in use. A node calls it before it encrypts. Register returns [ErrNoKey] if k lacks a
-// key that is in use, or if another live node lacks the first key.
+// key that is in use, and [ErrPeerKey] if another live node lacks the first key.
 func (k Keys) Register(ctx context.Context, s store.Store, node string) error {
 	return updateList(ctx, s, inUse, func(ids []string) ([]string, error) {
 		for _, id := range ids {
@@ -44,7 +47,7 @@ func (k Keys) Register(ctx context.Context, s store.Store, node string) error {
 		}
 		return append(ids, k[0].id), eachNode(ctx, s, func(other string, has []string) error {
 			if other != node && len(has) > 0 && !slices.Contains(has, k[0].id) {
-				return fmt.Errorf("%w: %s does not have the first key of this file. Add a new key as the last line on all nodes, before you move it up", ErrNoKey, other)
+				return fmt.Errorf("%w: %s does not have the first key of this file. Add a new key as the last line on all nodes, before you move it up", ErrPeerKey, other)
 			}
 			return nil
 		})

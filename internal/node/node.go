@@ -160,7 +160,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 	if found, err := n.identifyStore(ctx); err == nil { // else watchStore does it when the store answers
 		n.storeWatch.known = found
 		n.storePin.set(found)
-		if err := n.checkUsable(ctx, found.id); errors.Is(err, encryption.ErrNoKey) {
+		if err := n.checkUsableAtStart(ctx, found.id); errors.Is(err, encryption.ErrNoKey) {
 			return fmt.Errorf("%w: %w", ErrConfig, err)
 		}
 	}

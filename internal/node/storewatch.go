@@ -144,6 +144,18 @@ func (n *Node) compareWithPeers() {
 	}
 }
 
+// checkUsableAtStart is like checkUsable, but gives peers one check interval to announce their keys. Until a node that
+// starts at the same time has done so, the store lists the keys of its previous run.
+func (n *Node) checkUsableAtStart(ctx context.Context, id string) error {
+	for began := time.Now(); ; {
+		err := n.checkUsable(ctx, id)
+		if !errors.Is(err, encryption.ErrPeerKey) || time.Since(began) > storeWatchInterval ||
+			clock.Sleep(ctx, joinWatchInterval) != nil {
+			return err
+		}
+	}
+}
+
 // checkUsable returns an error if this node must not use a store with this id. Then all its operations fail. Being not ready is not
 // enough: programs on this machine may not ask for that.
 func (n *Node) checkUsable(ctx context.Context, id string) error {
