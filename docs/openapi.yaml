@@ -1068,6 +1068,7 @@ components:
                     secrets: { type: [array, "null"], items: { type: string }, description: "Fingerprints: first the secret that the node uses, then the others that it accepts. Null if the node cannot be reached." }
                     saved: { type: [array, "null"], items: { type: string }, description: Fingerprints of the secrets that the node has saved for its next start. }
                     problem: { type: string, description: What is wrong with this node. }
+                    restarting: { type: boolean, description: "With a `cluster:` store: the node's member has yet to restart with these secrets. `use` is refused meanwhile." }
     Problem:
       description: An error. `detail` says what to do next.
       content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } }

@@ -48,6 +48,8 @@ type Peered interface {
 	Forget(ctx context.Context, node string) (bool, error)
 	// Voters returns the names of the nodes that vote on writes, as this node saw them last. It does not block.
 	Voters() []string
+	// Restarting reports whether this node's part of the store has yet to restart with the node's current secrets.
+	Restarting() bool
 	// Measure returns false if this node only uses the data of other nodes.
 	Measure() (Measures, bool)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,10 +9,14 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/clock"
+	"klatch/internal/keyring"
 	"klatch/internal/secret"
 )
 
@@ -22,7 +27,8 @@ func newKeyring() *cobra.Command {
 		Long: `Show the secrets of all nodes, or change them while the cluster runs. They are named by their fingerprints.
 
 A rotation has three steps: install a new secret on all nodes, make all use it, remove the old one. Each node saves the
-step in its secret file. A step that would shut a node out, now or after its next start, is refused with the reason.`,
+step in its secret file. A step that would shut a node out, now or after its next start, is refused with the reason.
+On a cluster: store, install and remove wait until each member has restarted, about 5 s per member.`,
 		Example: `  klatch keyring list
   head -c 32 /dev/urandom | base64 | klatch keyring install -
   klatch keyring use 1f0c9a
@@ -74,7 +80,7 @@ func newKeyringInstall() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return client.printKeyring(answer)
+			return client.finishKeyringStep(cmd.Context(), answer)
 		},
 	}
 	addClientFlags(cmd, &client)
@@ -118,11 +124,42 @@ func newKeyringStep(step, short string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return client.printKeyring(text)
+			return client.finishKeyringStep(cmd.Context(), text)
 		},
 	}
 	addClientFlags(cmd, &client)
 	return cmd
+}
+
+// restartTimeout limits the wait for the members of a cluster: store, which restart one at a time, 5 s apart.
+const restartTimeout = 2 * time.Minute
+
+// finishKeyringStep prints the response to a step, and waits until the step has taken effect in the store.
+func (c *nodeClient) finishKeyringStep(ctx context.Context, text []byte) error {
+	if err := c.printKeyring(text); err != nil {
+		return err
+	}
+	for began := time.Now(); ; {
+		var response struct{ Nodes []keyring.Node }
+		if err := json.Unmarshal(text, &response); err != nil {
+			return err
+		}
+		i := slices.IndexFunc(response.Nodes, func(n keyring.Node) bool { return n.Restarting })
+		if i < 0 {
+			return nil
+		}
+		if time.Since(began) > restartTimeout {
+			return fmt.Errorf("the step is saved, but the store on %s has not restarted with it: check klatch status",
+				response.Nodes[i].Name)
+		}
+		err := clock.Sleep(ctx, 500*time.Millisecond)
+		if err == nil {
+			text, err = c.call(ctx, http.MethodGet, "/v1/keyring", nil)
+		}
+		if err != nil {
+			return err
+		}
+	}
 }
 
 // printKeyring prints the fingerprints of the secrets that each node accepts. It returns an error if a node has a problem with

@@ -124,6 +124,9 @@ func (c Change) guardNode(n Node) error {
 		return fmt.Errorf("%w: %s does not have the secret: install it first", ErrRefused, n.Name)
 	case c.Step == Use && !slices.Contains(n.Saved, c.Fingerprint):
 		return fmt.Errorf("%w: the secret file of %s lacks the secret, so the node could not join again after a restart: add the secret to the file", ErrRefused, n.Name)
+	case c.Step == Use && n.Restarting: // it would reject the certificates of the other members
+		return fmt.Errorf("%w: the store on %s has not restarted with the installed secret yet: try again in a few seconds",
+			ErrRefused, n.Name)
 	case c.Step == Remove && n.Secrets[0] == c.Fingerprint:
 		return fmt.Errorf("%w: %s uses this secret: make all nodes use another secret first", ErrRefused, n.Name)
 	case c.Step == Remove && (len(n.Saved) == 0 || n.Saved[0] != n.Secrets[0]):

@@ -89,6 +89,7 @@ func TestTheGuardNamesTheNodeThatWouldBeShutOut(t *testing.T) {
 		"a node does not answer":     {use, []Node{whole, {Name: "n2", Problem: "timeout"}}, nil, "secrets of n2 are not known: timeout"},
 		"a node lacks the secret":    {use, []Node{whole, {Name: "n2", Secrets: both[:1], Saved: both}}, nil, "n2 does not have the secret"},
 		"a file lacks the secret":    {use, []Node{whole, {Name: "n2", Secrets: both, Saved: both[:1]}}, nil, "secret file of n2 lacks"},
+		"a store has not restarted":  {use, []Node{whole, {Name: "n2", Secrets: both, Saved: both, Restarting: true}}, nil, "store on n2 has not restarted"},
 		"all use another one":        {remove, []Node{turned, turned}, nil, ""},
 		"its file may be ahead":      {remove, []Node{turned, {Name: "n2", Secrets: turned.Secrets, Saved: []string{newOne}}}, nil, ""},
 		"a node uses the secret":     {remove, []Node{turned, {Name: "n2", Secrets: both, Saved: turned.Saved}}, nil, "n2 uses this secret"},

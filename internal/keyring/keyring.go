@@ -38,12 +38,14 @@ type Keeper interface {
 
 var _ Keeper = secret.File("")
 
-// Options configure a [Rotation]. All but Keeper are required.
+// Options configure a [Rotation]. All but Keeper and Restarting are required.
 type Options struct {
 	Secrets []secret.Secret // the secrets at the start of the node
 	Ring    Ring
 	Peers   Peers
 	Keeper  Keeper // nil: the secrets are lost when the process ends
+	// Restarting reports whether a part of the node has yet to restart with the current secrets. nil: none needs to.
+	Restarting func() bool
 }
 
 // Rotation changes the secrets of the cluster. It also changes this node's secrets when another node requests it. It is
@@ -74,6 +76,8 @@ type Node struct {
 	Secrets []string `json:"secrets"`           // the secret in use comes first, then the others; null if not known
 	Saved   []string `json:"saved"`             // the secrets that the node will have after a restart
 	Problem string   `json:"problem,omitempty"` // an error or a warning about the secrets; empty if all is well
+	// Restarting is set until the node's member of a cluster: store has restarted with these secrets.
+	Restarting bool `json:"restarting,omitempty"`
 }
 
 // These are the methods of the requests between nodes.
@@ -262,6 +266,7 @@ type report struct {
 // own returns the report of this node. failed is the error of the step that was just applied, or nil.
 func (r *Rotation) own(failed error) report {
 	n := report{Node: Node{Secrets: secret.Fingerprints(r.Secrets())}, Unseen: r.opts.Peers.Unseen()}
+	n.Restarting = r.opts.Restarting != nil && r.opts.Restarting()
 	saved, err := r.saved()
 	if err == nil {
 		n.Saved = secret.Fingerprints(saved)

@@ -61,26 +61,27 @@ type engine struct {
 }
 
 type engineOptions struct {
-	config    *Config
-	boot      uint64 // a random number that identifies this start of the node
-	secrets   []secret.Secret
-	keeper    keyring.Keeper // saves the secrets; nil: the secrets are lost when the process ends
-	meta      proto.NodeMeta
-	store     store.Store          // for sessions, documents and purge stamps
-	records   store.Store          // for the records of nodes; may be the same as store
-	down      func() bool          // reports whether the store is down; nil: the store is never down
-	voters    func() []string      // names the nodes that vote on writes; nil: the nodes do not hold the store
-	socket    *cluster.Socket      // nil: the node has no network, or transport replaces it
-	transport memberlist.Transport // nil: the network of socket
-	paused    func() bool          // reports whether this node must not use the store now; nil: never
-	sameStore func(time.Time) bool // reports whether cached state belongs to the records of the store; nil: always
-	now       func() time.Time
-	logger    *zap.Logger
-	problems  *health.Problems // nil: the node keeps no list
-	console   console.Responder
-	report    func() ([]byte, error) // serves storeReportMethod; nil: the node does not compare itself with its peers
-	tail      *logtail.Ring
-	refuse    func(error) // ends the node, because it must not be in this cluster; nil: the node goes on
+	config     *Config
+	boot       uint64 // a random number that identifies this start of the node
+	secrets    []secret.Secret
+	keeper     keyring.Keeper // saves the secrets; nil: the secrets are lost when the process ends
+	meta       proto.NodeMeta
+	store      store.Store          // for sessions, documents and purge stamps
+	records    store.Store          // for the records of nodes; may be the same as store
+	down       func() bool          // reports whether the store is down; nil: the store is never down
+	voters     func() []string      // names the nodes that vote on writes; nil: the nodes do not hold the store
+	restarting func() bool          // see keyring.Options
+	socket     *cluster.Socket      // nil: the node has no network, or transport replaces it
+	transport  memberlist.Transport // nil: the network of socket
+	paused     func() bool          // reports whether this node must not use the store now; nil: never
+	sameStore  func(time.Time) bool // reports whether cached state belongs to the records of the store; nil: always
+	now        func() time.Time
+	logger     *zap.Logger
+	problems   *health.Problems // nil: the node keeps no list
+	console    console.Responder
+	report     func() ([]byte, error) // serves storeReportMethod; nil: the node does not compare itself with its peers
+	tail       *logtail.Ring
+	refuse     func(error) // ends the node, because it must not be in this cluster; nil: the node goes on
 }
 
 // start starts the parts in this order, because most parts need earlier ones. If a part fails, the caller has to stop the parts
@@ -210,7 +211,9 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	e.keys = keyring.New(keyring.Options{Secrets: e.opts.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.opts.keeper})
+	e.keys = keyring.New(keyring.Options{
+		Secrets: e.opts.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.opts.keeper, Restarting: e.opts.restarting,
+	})
 	e.checker = coherence.New(coherence.Options{
 		Copies: []coherence.Copies{e.documents, e.sessions},
 		Peers:  e.cluster,

@@ -26,6 +26,11 @@ func (n *Node) voters() []string {
 	return nil
 }
 
+func (n *Node) storeRestarting() bool {
+	peered, ok := n.store.(store.Peered)
+	return ok && peered.Restarting()
+}
+
 func (e *engine) isStoreDown() bool { return e.opts.down != nil && e.opts.down() }
 
 // serveStale reports whether cache entries that may have missed an invalidation are served now.

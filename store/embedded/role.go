@@ -133,7 +133,7 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		s.member.Store(m)
 		defer s.member.Store(nil)
 		s.Attach(m.client, m.etcd.Server.LeaderChangedNotify)
-		defer s.Use(nil, nil)
+		s.restarting.Store(false)
 		s.peering.Problems.Set(health.NoQuorum, "")
 		s.Disconnect()
 		there()
@@ -149,6 +149,9 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		upkeep.Go(func() { s.watchLeader(ctx, m) })
 		newer = s.lead(ctx, m)
 		s.Use(nil, nil)
+		if newer == "" && (s.restarting.Load() || s.room.resting.Load()) {
+			s.useOtherVoters()
+		}
 		cancel()
 		upkeep.Wait()
 	}
@@ -168,6 +171,17 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 			return nil
 		}
 		return m.do(func() error { return readdress(s.dir, moved, m.etcd.GetLogger()) })
+	}
+}
+
+// useOtherVoters keeps the store available on this node while its member stops and starts, which takes seconds.
+func (s *Store) useOtherVoters() {
+	voters := s.Others(slices.DeleteFunc(slices.Clone(s.KnownPeers()), func(p peer) bool { return p.Learner || p.Away > 0 }))
+	if len(voters) == 0 {
+		return
+	}
+	if err := s.Connect(voters); err != nil {
+		s.logger.Error("cannot connect to the store", zap.Error(err))
 	}
 }
 
@@ -274,6 +288,7 @@ func (s *Store) change(ctx context.Context, m *member, heard map[uint64]time.Tim
 // nil if ctx has ended.
 func (s *Store) beClient(ctx context.Context, there func()) *member {
 	began := time.Now()
+	s.restarting.Store(false)
 	for ctx.Err() == nil {
 		voters, wanted := s.find(ctx)
 		if len(voters) > 0 {

@@ -15,6 +15,12 @@ func (s *Store) trusted() []string {
 	return slices.Sorted(slices.Values(secret.Fingerprints(s.peering.Secrets())))
 }
 
+// Restarting implements store.Peered.
+func (s *Store) Restarting() bool {
+	m := s.member.Load()
+	return s.restarting.Load() || m != nil && !slices.Equal(m.trusted, s.trusted())
+}
+
 // mustRestart reports whether the member must start again, because the cluster has other secrets now. etcd reads the authorities of
 // other members only when it starts. One member restarts at a time: the lock that this function takes expires by itself.
 func (s *Store) mustRestart(ctx context.Context, m *member) bool {
@@ -34,6 +40,7 @@ func (s *Store) mustRestart(ctx context.Context, m *member) bool {
 		return false // the caller tries again
 	}
 	s.logger.Info("the secret of the cluster has changed: this node's part in the store starts again", zap.Strings("secrets", s.trusted()))
+	s.restarting.Store(true)
 	return true
 }
 

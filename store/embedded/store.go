@@ -44,8 +44,9 @@ type Store struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	disk      diskWatch
-	distrusts atomic.Uint64 // see remote.State
+	restarting atomic.Bool // the member has stopped because of new secrets, and does not serve yet
+	disk       diskWatch
+	distrusts  atomic.Uint64 // see remote.State
 }
 
 func newStore(dir string, peering *store.Peering, opts store.OpenOptions) *Store {

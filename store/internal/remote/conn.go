@@ -119,6 +119,9 @@ func (c *conn) Forget(_ context.Context, node string) (bool, error) {
 // Measure implements store.Peered.
 func (c *conn) Measure() (store.Measures, bool) { return store.Measures{}, false }
 
+// Restarting implements store.Peered. A client uses new secrets at once.
+func (c *conn) Restarting() bool { return false }
+
 // Close implements store.Conn.
 func (c *conn) Close() error {
 	err := c.Store.Close()
