@@ -74,7 +74,7 @@ lint: ## run gofmt, go vet and staticcheck, and check that the injected bugs sti
 	$(GO) run $(STATICCHECK) -tags e2e ./...
 	cd test/couchbase && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./...
 	for module in redis caches deploy; do (cd test/$$module && $(GO) vet ./...) || exit 1; done
-	@for fault in internal/node/testdata/faults/*.patch; do git apply --check "$$fault" || \
+	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
 
 # The output is discarded, so it need not be optimized.
@@ -166,6 +166,11 @@ lifecycle: build ## let a random operator act on aged clusters under load (SEEDS
 	cd test/couchbase && $(GO) build -o ../../bin/ ./cmd/cbserver
 	$(GO) test -tags e2e -count=1 -parallel 6 -timeout 12h -v ./test/lifecycle \
 		-args -seeds $(or $(SEEDS),0-99) -actions $(or $(ACTIONS),15) -only '$(ONLY)' $(ARGS)
+
+.PHONY: lifecycle-faults
+lifecycle-faults: ## revert each fix that the lifecycle test guards, and require that the test notices (FAULTS=no-handover)
+	$(call need,nft ip fsfreeze mkfs.ext4)
+	$(GOENV) test/lifecycle/faults.sh $(FAULTS)
 
 # The release from which make chaos upgrades a cluster.
 OLD ?= $(shell git describe --tags --abbrev=0 2>/dev/null || echo HEAD~50)
