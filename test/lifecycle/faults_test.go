@@ -340,5 +340,15 @@ func (s *site) replaceFile() {
 	}, func() {
 		s.check(os.Rename(path+".copy", path))
 		s.sleep(3 * time.Second)
+		for _, m := range s.applications() { // only klatch serve opens another file by itself
+			s.await("the advice of "+m.name, func() error {
+				if status := m.process.status(); !strings.Contains(status, "start other programs again") {
+					return errors.New(status)
+				}
+				return nil
+			})
+			s.signal(syscall.SIGTERM, []*machine{m}) // it has no store, so any exit status is right
+			s.start(m)
+		}
 	})
 }
