@@ -157,14 +157,14 @@ redis-diff: build ## send random commands to klatch and to Redis, and compare th
 	$(call need,redis-server)
 	$(E2E) -timeout 120m -run '^TestKlatchAnswersAsRedis$$' -v ./test/e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
 
-# Seeds mostly wait, so more of them run at once than there are CPUs. ONLY is a regular expression for action names.
+# The test itself limits how many seeds run at once. ONLY is a regular expression for action names.
 .PHONY: lifecycle
 lifecycle: build ## let a random operator act on aged clusters under load (SEEDS=0-99 ACTIONS=15 ONLY=…; ARGS=-real-sizes)
 	$(call need,haproxy nft ip fsfreeze mkfs.ext4)
 	$(GO) build -tags smalllimits -o bin/klatch-smalllimits ./cmd/klatch
 	$(GO) build -o bin/lifecycle-application ./test/lifecycle/application
 	cd test/couchbase && $(GO) build -o ../../bin/ ./cmd/cbserver
-	$(GO) test -tags e2e -count=1 -parallel 6 -timeout 12h -v ./test/lifecycle \
+	$(GO) test -tags e2e -count=1 -parallel 64 -timeout 12h -v ./test/lifecycle \
 		-args -seeds $(or $(SEEDS),0-99) -actions $(or $(ACTIONS),15) -only '$(ONLY)' $(ARGS)
 
 .PHONY: lifecycle-faults

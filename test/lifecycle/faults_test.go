@@ -76,6 +76,12 @@ var faults = []action{
 		release := s.victimDisk().fill()
 		s.endure(s.kind == onCluster)
 		release()
+		for _, m := range s.servers() {
+			if strings.Contains(m.process.status(), "start the node again when its disk") { // etcd has hit ENOSPC
+				s.stop(m)
+				s.start(m)
+			}
+		}
 	}},
 	{name: "corrupt file", stores: onCluster, run: func(s *site) { s.crash(s.corrupt) }},
 	{name: "disk rolled back", stores: onCluster, run: (*site).rollBackDisk},

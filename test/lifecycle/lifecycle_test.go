@@ -7,11 +7,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 )
 
 var (
@@ -42,10 +45,21 @@ func TestLifecycle(t *testing.T) {
 	if slices.ContainsFunc(all, func(seed uint64) bool { return storeOf[seed%10] == onCluster }) {
 		aged = agedCluster(t)
 	}
+	// The checks have time bounds, which no node can keep on an overloaded machine. A site on cluster: needs about half
+	// a CPU, and any other site a quarter.
+	quarters := semaphore.NewWeighted(int64(runtime.GOMAXPROCS(0)) * 7 / 2)
 	for _, seed := range all {
 		kind := storeOf[seed%10]
 		t.Run(fmt.Sprintf("seed=%d,%s", seed, kind), func(t *testing.T) {
 			t.Parallel()
+			cost := int64(1)
+			if kind == onCluster {
+				cost = 2
+			}
+			if err := quarters.Acquire(t.Context(), cost); err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { quarters.Release(cost) })
 			t.Cleanup(func() {
 				if t.Failed() {
 					t.Logf("to replay: make lifecycle SEEDS=%d ACTIONS=%d ONLY='%s'", seed, *steps, *only)
