@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -131,6 +132,24 @@ func TestStepsOfAKeyChangeInTheWrongOrderAreRefused(t *testing.T) {
 	}
 	k.must(ahead.RetireOthers(t.Context(), k.store)) // as if n1 had been frozen during a key change
 	awaitState(t, k.Node, "store-key")
+}
+
+func TestStartWaitsForAPeerToAnnounceItsKeys(t *testing.T) {
+	key := secret.New().Encode()
+	k := startKeyed(t, t.TempDir(), "none", key)
+	k.must(encryption.Off().Announce(t.Context(), k.store, "n1")) // the list of its previous run
+	var announcing sync.WaitGroup
+	defer announcing.Wait()
+	announcing.Go(func() {
+		time.Sleep(storeWatchInterval / 4)
+		if err := k.storeKeys.Load().Announce(t.Context(), k.store, "n1"); err != nil {
+			t.Error(err)
+		}
+	})
+	path := (&keyed{t: t, dir: t.TempDir()}).write(key, "none")
+	if _, err := startAt(t, "n2", k.dir, zap.NewNop(), func(c *Config) { c.StoreKeyFile = path }); err != nil {
+		t.Errorf("Start = %v, want nil", err)
+	}
 }
 
 func TestTheCopyOfAStoreNeedsTheSameKey(t *testing.T) {

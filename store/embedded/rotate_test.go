@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"klatch/internal/secret"
 	"klatch/internal/testkit"
+	"klatch/store"
 )
 
 func TestMembersUseANewSecretWhileWritesGoOn(t *testing.T) {
@@ -30,8 +32,12 @@ func TestMembersUseANewSecretWhileWritesGoOn(t *testing.T) {
 	nodes[0].awaitText(allThree)
 	old, fresh := c.secrets[0], secret.New()
 	stop := nodes[0].keepWriting()
-	for _, secrets := range [][]secret.Secret{{old, fresh}, {fresh, old}, {fresh}} {
+	restarting := func(n *testNode) bool { return n.Conn.(store.Peered).Restarting() }
+	for step, secrets := range [][]secret.Secret{{old, fresh}, {fresh, old}, {fresh}} {
 		now.Store(&secrets)
+		if got, want := slices.ContainsFunc(nodes, restarting), step != 1; got != want { // the order needs no restart
+			t.Errorf("step %d: Restarting() on any node = %v, want %v", step, got, want)
+		}
 		_, _, want, err := secret.PEM(secrets)
 		if err != nil {
 			t.Fatal(err)
@@ -40,6 +46,9 @@ func TestMembersUseANewSecretWhileWritesGoOn(t *testing.T) {
 			for _, n := range nodes {
 				if got, err := os.ReadFile(filepath.Join(n.dir, "tls", "authorities.pem")); err != nil || len(got) != len(want) {
 					return n.peering.Node + " still uses the old secrets"
+				}
+				if restarting(n) {
+					return n.peering.Node + " is still restarting"
 				}
 			}
 			return ""
