@@ -34,14 +34,28 @@ func (s *Store) mustRestart(ctx context.Context, m *member) bool {
 	if slices.Equal(m.trusted, s.trusted()) {
 		return false
 	}
+	if m.etcd.Server.Leader() != 0 && s.awaitsAbsentVoter(ctx, m) {
+		return false
+	}
 	// Without a leader there is no lock, and nothing to protect. If the secrets changed faster than the members
 	// restarted, they reject each other's certificates, and only this restart brings the quorum back.
 	if lockUntilExpiry(ctx, m.client) != nil && (ctx.Err() != nil || m.etcd.Server.Leader() != 0) {
 		return false // the caller tries again
 	}
+	if m.etcd.Server.Leader() != 0 && s.awaitsAbsentVoter(ctx, m) { // the previous holder of the lock is still restarting
+		return false
+	}
 	s.logger.Info("the secret of the cluster has changed: this node's part in the store starts again", zap.Strings("secrets", s.trusted()))
 	s.restarting.Store(true)
 	return true
+}
+
+// awaitsAbsentVoter reports whether the other voters would lack a quorum without m only because one of them is absent.
+// With fewer than three voters, waiting would not help.
+func (s *Store) awaitsAbsentVoter(ctx context.Context, m *member) bool {
+	peers := m.peers(nil)
+	votes := isVoter(find(peers, uint64(m.etcd.Server.MemberID())))
+	return votes && len(ids(peers, isVoter)) >= 3 && !s.spared(ctx, m, false)
 }
 
 // lockUntilExpiry takes the lock on the members for changeLockSeconds. It fails if that takes longer than changeTimeout.

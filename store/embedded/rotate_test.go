@@ -60,7 +60,37 @@ func TestMembersUseANewSecretWhileWritesGoOn(t *testing.T) {
 	}
 }
 
-// An operator may finish a rotation before the members have restarted. They then reject each other's certificates.
+func TestMembersKeepTheQuorumInsteadOfRestartingForANewSecret(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	c := newCluster(t)
+	var now atomic.Pointer[[]secret.Secret]
+	now.Store(&c.secrets)
+	nodes := []*testNode{c.node("n1"), c.node("n2"), c.node("n3")}
+	for _, n := range nodes {
+		n.peering.Secrets = func() []secret.Secret { return *now.Load() }
+		n.open()
+	}
+	nodes[0].awaitText(allThree)
+	nodes[2].close()
+	nodes[0].awaitPut("a", "with two voters")
+	s := nodes[0].Conn.(*Store)
+	before := s.member.Load()
+	now.Store(&[]secret.Secret{c.secrets[0], secret.New()})
+	time.Sleep(changeLockSeconds*time.Second + 3*lookInterval) // enough for both to restart
+	if s.member.Load() != before {
+		t.Error("n1 has restarted its member while n3 was down, want it to wait")
+	}
+	nodes[2].open()
+	within(t, time.Minute, func() string {
+		if s.Restarting() {
+			return "n1 has not restarted its member"
+		}
+		return ""
+	})
+}
+
+// An operator may edit the secret files faster than the members restart. They then reject each other's certificates.
 func TestMembersRecoverFromAnAbruptSecretChange(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
