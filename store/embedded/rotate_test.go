@@ -74,12 +74,11 @@ func TestMembersKeepTheQuorumInsteadOfRestartingForANewSecret(t *testing.T) {
 	nodes[0].awaitText(allThree)
 	nodes[2].close()
 	nodes[0].awaitPut("a", "with two voters")
-	s := nodes[0].Conn.(*Store)
-	before := s.member.Load()
+	s := nodes[0].Conn.(store.Peered)
 	now.Store(&[]secret.Secret{c.secrets[0], secret.New()})
-	time.Sleep(changeLockSeconds*time.Second + 3*lookInterval) // enough for both to restart
-	if s.member.Load() != before {
-		t.Error("n1 has restarted its member while n3 was down, want it to wait")
+	time.Sleep(8 * time.Second) // enough for both to restart, one after the other
+	if !s.Restarting() {
+		t.Error("Restarting() = false while n3 is down, want n1 to postpone its restart")
 	}
 	nodes[2].open()
 	within(t, time.Minute, func() string {
