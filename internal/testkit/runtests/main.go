@@ -15,7 +15,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -58,10 +57,6 @@ func run(integration bool) error {
 			return err
 		}
 		report.gaps = append(report.gaps, "data races: the race detector needs a working C compiler; install gcc or clang")
-	}
-
-	if integration { // these tests mostly wait
-		flags = append(flags, fmt.Sprint("-parallel=", runtime.GOMAXPROCS(0)*3/2))
 	}
 
 	var failures []error
