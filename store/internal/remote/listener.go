@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
+	"klatch/internal/clock"
 	"klatch/internal/connqueue"
 	"klatch/internal/secret"
 )
@@ -22,6 +24,10 @@ const handshakeTimeout = 3 * time.Second
 // writeTimeout limits each write to another node, as in etcd's own listener. etcd waits for the writer of a Raft stream
 // when it stops or removes a member, and without a limit that writer blocks for as long as TCP retransmits.
 const writeTimeout = 5 * time.Second
+
+// streamWait is how long a request for a Raft stream waits for the member to start. After a refusal, each other member
+// opens 20 new connections a second. On a small machine, their handshakes take the CPU time that the start needs.
+const streamWait = 2 * time.Second
 
 // timeoutConn fails a write that takes longer than writeTimeout.
 type timeoutConn struct{ net.Conn }
@@ -72,7 +78,7 @@ func Listen(from net.Listener, secrets func() []secret.Secret, state func() Stat
 		_ = json.NewEncoder(w).Encode(state()) // fails only if the other node is gone
 	})
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		if member := l.member.Load(); member != nil {
+		if member := l.memberFor(r); member != nil {
 			defer l.streams.track(r)()
 			member.servePeer(w, r)
 			return
@@ -83,6 +89,17 @@ func Listen(from net.Listener, secrets func() []secret.Secret, state func() Stat
 	l.serving.Go(l.accept)
 	l.serving.Go(func() { _ = l.http.Serve(l.peers) }) // returns after Close
 	return l
+}
+
+// memberFor returns the member that serves r, or nil. A request for a Raft stream waits up to streamWait for one.
+func (l *Listener) memberFor(r *http.Request) *served {
+	for began := time.Now(); ; {
+		member := l.member.Load()
+		if member != nil || !strings.HasPrefix(r.URL.Path, streamPrefix) || time.Since(began) > streamWait ||
+			clock.Sleep(r.Context(), 50*time.Millisecond) != nil {
+			return member
+		}
+	}
 }
 
 // Serve passes the requests of other members to peers, and the connections of clients to clients, until Unserve.

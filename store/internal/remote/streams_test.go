@@ -5,9 +5,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -56,6 +58,24 @@ func TestListenerFailsWritesToAMemberThatDoesNotRead(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Error("Write still blocks, want a timeout")
 	}
+}
+
+func TestListenerHoldsOnlyStreamRequestsUntilTheMemberStarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Listener
+		request := func(path string) *served { return l.memberFor(httptest.NewRequest(http.MethodGet, path, nil)) }
+		if got := request("/raft/stream/message/a1"); got != nil {
+			t.Errorf("member of a node without one = %v, want nil", got)
+		}
+		want := &served{}
+		time.AfterFunc(streamWait/2, func() { l.member.Store(want) })
+		if got := request("/raft"); got != nil {
+			t.Errorf("member for a message = %v, want nil at once", got)
+		}
+		if got := request("/raft/stream/message/a1"); got != want {
+			t.Errorf("member for a stream = %v, want the one that has started meanwhile", got)
+		}
+	})
 }
 
 func TestResetStreamsResetsOnlyThatMembersStreams(t *testing.T) {
