@@ -38,11 +38,7 @@ func exclusively(ctx context.Context, client *clientv3.Client, change func(conte
 	if err != nil {
 		return fmt.Errorf("lock the members of the store: %w", err)
 	}
-	defer func() { // also after ctx has ended: other nodes would wait until the lease expires
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_, _ = client.Revoke(ctx, lease.ID) // else it expires
-	}()
+	defer unlock(ctx, client, lease.ID)
 	session, err := concurrency.NewSession(client, concurrency.WithContext(ctx), concurrency.WithLease(lease.ID))
 	if err != nil {
 		return fmt.Errorf("lock the members of the store: %w", err)
@@ -70,6 +66,13 @@ func lock(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) 
 			return err
 		}
 	}
+}
+
+// unlock releases the lock, or leaves its queue, also after ctx has ended. If that fails, the lease expires.
+func unlock(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	_, _ = client.Revoke(ctx, lease)
 }
 
 // apply makes one change of the members. It may be repeated. The caller holds the lock. For a transfer, client must be

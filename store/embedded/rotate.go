@@ -67,7 +67,8 @@ func lockUntilExpiry(ctx context.Context, client *clientv3.Client) error {
 		return err
 	}
 	if err := lock(ctx, client, lease.ID); err != nil {
-		return err // the lease expires
+		unlock(ctx, client, lease.ID) // else the keys of failed attempts keep three or more members waiting for each other
+		return err
 	}
 	_, err = client.KeepAliveOnce(ctx, lease.ID)
 	return err
