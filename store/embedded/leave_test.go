@@ -197,7 +197,7 @@ func TestLeaveFailsIfTheOnlySuccessorHangs(t *testing.T) {
 	voter, learner := pair(t)
 	learner.close()
 	defer listen(t, learner.peering.Address).Close() // accepts connections and never responds, like a paused process
-	if err := voter.tryLeave(time.Minute); err == nil || !strings.Contains(err.Error(), voter.dir) {
+	if err := voter.tryLeave(10 * time.Second); err == nil || !strings.Contains(err.Error(), voter.dir) {
 		t.Errorf("Leave() = %v, want an error that names %s", err, voter.dir)
 	}
 }
