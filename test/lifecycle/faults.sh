@@ -25,8 +25,8 @@ for name; do
 	tried=0 found=
 	for seed in $(sed -n 's/^Seeds: //p' "$patch" | tr , ' '); do
 		tried=$((tried + 1))
-		TMPDIR=$work "$work/lifecycle.test" -test.timeout 15m -bin "$work/bin" -seeds "$seed" -actions 3 \
-			-only "$(sed -n 's/^Actions: //p' "$patch")" >"$work/log" 2>&1 && continue
+		TMPDIR=$work "$work/lifecycle.test" -test.run '^TestLifecycle$' -test.timeout 15m -bin "$work/bin" \
+			-seeds "$seed" -actions 3 -only "$(sed -n 's/^Actions: //p' "$patch")" >"$work/log" 2>&1 && continue
 		# A violation before the first action has another cause.
 		found=$(sed -n '/ action 1:/,$s/.*VIOLATION: //p' "$work/log" | sed -n 1p | cut -c1-200)
 		[ -z "$found" ] || break
