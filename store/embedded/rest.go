@@ -5,11 +5,12 @@ import (
 	"fmt"
 
 	"klatch/internal/disk"
+	"klatch/internal/outlier"
 	"klatch/store/internal/remote"
 )
 
 // rest stops the member of this node for a while if the other members can go on without it. The node then uses these. If all is set,
-// the member stops only while all other voters answer. rest reports whether the member must stop.
+// the member stops only while all other voters are healthy. rest reports whether the member must stop.
 func (s *Store) rest(ctx context.Context, m *member, all bool, why string) bool {
 	if !s.spared(ctx, m, all) {
 		return false
@@ -28,29 +29,33 @@ func (s *Store) rest(ctx context.Context, m *member, all bool, why string) bool 
 	return true
 }
 
-// spared reports whether the other members are enough for the store, and whether all voters among them answer, if that is asked.
+// spared reports whether the other voters have a quorum without m. If all is set, each of them must also be healthy.
 func (s *Store) spared(ctx context.Context, m *member, all bool) bool {
 	peers := m.peers(nil)
-	return spared(peers, uint64(m.etcd.Server.MemberID()), s.network.States(ctx, s.Others(peers)), all)
+	own := state{Member: uint64(m.etcd.Server.MemberID())}
+	own.DiskLatency, _ = s.disk.latency()
+	return spared(peers, own, s.network.States(ctx, s.Others(peers)), all)
 }
 
-func spared(peers []peer, self uint64, answers map[string]state, all bool) bool {
-	voters, others, away := 0, 0, 0
+func spared(peers []peer, own state, replies map[string]state, all bool) bool {
+	voters, others, healthy := 0, 0, true
 	for _, p := range peers {
 		if p.Learner {
 			continue
 		}
 		voters++
-		if p.ID == self {
+		if p.ID == own.Member {
 			continue
 		}
-		if answer := answers[p.Address]; answer.Member == p.ID && !answer.Leaving {
+		reply := replies[p.Address]
+		up := reply.Member == p.ID && !reply.Leaving
+		if up {
 			others++
-		} else {
-			away++
 		}
+		// A degraded voter responds too, but every write would have to wait for it.
+		healthy = healthy && up && !reply.Bypassed && reply.DiskLatency < max(slowLeader, outlier.Ratio*own.DiskLatency)
 	}
-	return others > voters/2 && (away == 0 || !all)
+	return others > voters/2 && (healthy || !all)
 }
 
 // wake starts the member of this node again as soon as its disk has room. The start also removes the gaps from its file.

@@ -3,6 +3,7 @@ package embedded
 import (
 	"fmt"
 	"testing"
+	"time"
 )
 
 func TestAMemberStopsOnlyIfTheOthersAreEnough(t *testing.T) {
@@ -29,15 +30,40 @@ func TestAMemberStopsOnlyIfTheOthersAreEnough(t *testing.T) {
 				answers[p.Address] = state{Member: p.ID}
 			}
 		}
-		self := uint64(1)
+		self := state{Member: 1}
 		if c.learns {
-			self = uint64(len(peers))
+			self.Member = uint64(len(peers))
 		}
 		if got := spared(peers, self, answers, false); got != c.fullDisk {
 			t.Errorf("%+v: with a full disk: %t", c, got)
 		}
 		if got := spared(peers, self, answers, true); got != c.largeFile {
 			t.Errorf("%+v: with a large file: %t", c, got)
+		}
+	}
+}
+
+// Found by make lifecycle: a follower replaced a leader with a slow disk, stopped to defragment, and so made it the
+// leader again.
+func TestSparedPostponesDefragmentationWhileAVoterIsDegraded(t *testing.T) {
+	peers := []peer{{ID: 1, Address: "a"}, {ID: 2, Address: "b"}, {ID: 3, Address: "c"}}
+	for _, c := range []struct {
+		ownDisk time.Duration
+		other   state
+		want    bool
+	}{
+		{time.Millisecond, state{DiskLatency: 20 * time.Millisecond}, true},
+		{time.Millisecond, state{DiskLatency: 300 * time.Millisecond}, false},
+		{200 * time.Millisecond, state{DiskLatency: 300 * time.Millisecond}, true}, // all disks are slow
+		{time.Millisecond, state{Bypassed: true}, false},
+	} {
+		c.other.Member = 2
+		own, replies := state{Member: 1, DiskLatency: c.ownDisk}, map[string]state{"b": c.other, "c": {Member: 3}}
+		if got := spared(peers, own, replies, true); got != c.want {
+			t.Errorf("spared(own disk %s, voter %+v) = %t, want %t", c.ownDisk, c.other, got, c.want)
+		}
+		if !spared(peers, own, replies, false) {
+			t.Errorf("spared(own disk %s, voter %+v) with a full disk = false, want true", c.ownDisk, c.other)
 		}
 	}
 }

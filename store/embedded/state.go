@@ -37,7 +37,7 @@ func (s *Store) state() state {
 		now.Peers = m.peers(now.Peers)
 		now.Used, now.NoDisk = s.room.used.Load(), s.room.noDisk.Load()
 		now.DiskLatency, _ = s.disk.latency()
-		now.Distrusts = s.distrusts.Load()
+		now.Bypassed, now.Distrusts = s.Bypassed(), s.distrusts.Load()
 		now.Vacant = now.Leads() && vacant(now.Peers, s.peering)
 	}
 	return now

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -51,6 +52,8 @@ func (r *route) probe(ctx context.Context, timeout time.Duration) time.Duration 
 
 // routing owns the goroutine of [Client.steer].
 type routing struct {
+	bypassed atomic.Bool // see State.Bypassed
+
 	mu     sync.Mutex // guards the fields below
 	client *clientv3.Client
 	stop   func() // ends the goroutine and waits for it; nil: there is none
@@ -77,6 +80,9 @@ func (c *Client) Use(client *clientv3.Client, leaderChanged func() <-chan struct
 		running.Wait()
 	}
 }
+
+// Bypassed reports whether the store uses another route than the default one.
+func (c *Client) Bypassed() bool { return c.routing.bypassed.Load() }
 
 // stopRouting ends the steering for a default route. nil stands for any.
 func (c *Client) stopRouting(client *clientv3.Client) {
@@ -122,6 +128,7 @@ func (s *steering) take(next *route) {
 		_ = s.current.client.Close() // returns only that it is closed
 	}
 	s.current = next
+	s.routing.bypassed.Store(next != s.home)
 }
 
 // steerClient runs one round on a node without a member.

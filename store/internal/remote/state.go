@@ -33,6 +33,7 @@ type State struct {
 	Gossiped []string `json:",omitempty"`
 
 	DiskLatency time.Duration // median of the recent synchronous writes of the member
+	Bypassed    bool          // the node uses the store through another member, because reads are slow on its own
 	Distrusts   uint64        // the leader, if this follower finds it degraded; else 0
 
 	// Log is the end of the Raft log that the node found at its start.
