@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/health"
 	"klatch/internal/platform"
 	"klatch/internal/secret"
 	"klatch/proto"
@@ -47,6 +48,9 @@ const handoverTimeout = 30 * time.Second
 func (n *Node) handOver(ctx context.Context) error {
 	leaver, ok := n.store.(store.Leaver)
 	if !ok || proto.NodeState(n.state.Load()) != proto.Draining { // a failed start is no planned departure
+		return nil
+	}
+	if n.problems.Has(health.StoreMoved) { // no data depends on this member, and its peers may run another store by now
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handoverTimeout)
