@@ -148,6 +148,35 @@ func (s *site) backUpAndRestore() {
 	)
 }
 
+// moveToPostgres follows docs/operations.md. It ends a third of the seeds on cluster:, so it is not among the
+// operations.
+var moveToPostgres = action{name: "move to PostgreSQL", run: func(s *site) {
+	applications := s.applications()
+	s.stop(applications...) // they would have to restart during the last step
+	s.discard(applications...)
+	servers, db := shuffled(s, s.servers()), startPostgres(s)
+	for _, m := range servers {
+		db.connect(m)
+	}
+	operator := servers[1]
+	args := []string{"cluster:" + operator.data(), db.url(), "--to-user=" + db.name}
+	if s.keyFile != "" {
+		args = append(args, "--store-key-file="+s.keyFile)
+	}
+	s.klatch(operator, append([]string{"store", "copy"}, args...)...)
+
+	s.kind, s.database, s.defaultSecretFile = onPostgres, db, true
+	s.stop(servers[0])
+	s.start(servers[0])
+	s.klatch(operator, append([]string{"store", "copy", "--finish"}, args...)...)
+	s.awaitReady(servers[0])
+	for _, m := range servers[1:] {
+		s.stop(m)
+		s.start(m)
+		s.awaitReady(m)
+	}
+}}
+
 // rotateSecret follows docs/operations.md, which says to repeat a step that is refused.
 func (s *site) rotateSecret() {
 	next, file := secret.New(), filepath.Join(s.dir, "new.secret")

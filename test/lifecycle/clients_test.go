@@ -343,19 +343,22 @@ type toggle struct {
 func (k *toggle) step() {
 	c, key := k.clients, k.key
 	if k.key = ""; key == "" {
-		k.key = "toggle:" + rand.Text()
-		c.everyNode(func(p *process) { _, _ = p.redis(probeTimeout, "EXISTS", k.key) }) // only fills the cache
-		return
+		k.key = c.cacheAbsence()
+	} else if writer, deleter := c.readyNode(), c.anyNode(); writer != nil && deleter != nil {
+		c.createAndDelete(key, writer, deleter)
 	}
-	writer := c.readyNode()
-	if writer == nil {
-		return
-	}
+}
+
+// cacheAbsence returns a new Redis key whose absence all nodes have cached.
+func (c *clients) cacheAbsence() (key string) {
+	key = "toggle:" + rand.Text()
+	c.everyNode(func(p *process) { _, _ = p.redis(probeTimeout, "EXISTS", key) }) // only fills the cache
+	return key
+}
+
+// createAndDelete creates a Redis key on one node and deletes it on another. The deletion must fail or find the key.
+func (c *clients) createAndDelete(key string, writer, deleter *process) {
 	if _, err := writer.redis(requestTimeout, "INCR", key); !c.count(err) {
-		return
-	}
-	deleter := c.anyNode()
-	if deleter == nil {
 		return
 	}
 	if deleted, err := deleter.redis(probeTimeout, "DEL", key); c.count(err) && deleted != 1 {

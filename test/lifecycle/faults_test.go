@@ -184,7 +184,9 @@ func (s *site) pause() {
 func partition(begin func(s *site, victim *machine, others []*machine)) func(*site) {
 	return func(s *site) {
 		victim, others := s.victim()
+		key := s.clients.cacheAbsence()
 		begin(s, victim, others)
+		s.clients.createAndDelete(key, others[0].process, victim.process) // before the victim has noticed the fault
 		s.endure(true)
 		for _, m := range s.nodes() {
 			m.net.Command(s.t, "flush chain inet faults input", "nft", "-f", "-")

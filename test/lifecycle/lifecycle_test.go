@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -36,6 +37,17 @@ type action struct {
 	stores storeKind        // the stores to which it applies; 0 means all
 	when   func(*site) bool // nil means always. It must not depend on timing, or seeds would not replay
 	run    func(*site)
+}
+
+// firstViolations maps the name of each failed test to its first violation.
+var firstViolations sync.Map
+
+// TestMain repeats the violations at the end of the output, where parallel tests do not bury them.
+func TestMain(m *testing.M) {
+	m.Run()
+	for name, violation := range firstViolations.Range {
+		fmt.Printf("%s: %s\n", name, violation)
+	}
 }
 
 func TestLifecycle(t *testing.T) {
@@ -77,17 +89,27 @@ func TestLifecycle(t *testing.T) {
 			s.clients = startClients(s)
 			var deck []action
 			for step := 1; step <= *steps; step++ {
-				next := s.draw(&deck, random, pattern)
-				s.random = rand.New(rand.NewPCG(seed, uint64(step))) // an action's draws do not shift the next one's
-				s.logf("action %d: %s", step, next.name)
-				next.run(s)
-				s.settle()
-				s.clients.verify()
-				s.sleep(time.Second)
+				s.perform(s.draw(&deck, random, pattern), seed, step)
+			}
+			if kind == onCluster {
+				s.awaitTolerance()
+				if seed%3 == 0 && pattern.MatchString(moveToPostgres.name) {
+					s.perform(moveToPostgres, seed, *steps+1)
+				}
 			}
 			s.clients.finish()
 		})
 	}
+}
+
+// perform runs an action, waits until the cluster has healed, and checks the data.
+func (s *site) perform(next action, seed uint64, step int) {
+	s.random = rand.New(rand.NewPCG(seed, uint64(step))) // an action's draws do not shift the next one's
+	s.logf("action %d: %s", step, next.name)
+	next.run(s)
+	s.settle()
+	s.clients.verify()
+	s.sleep(time.Second)
 }
 
 // draw takes the next applicable action from a shuffled deck, so that a seed repeats an action only after the others.

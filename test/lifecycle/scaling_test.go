@@ -23,6 +23,9 @@ import (
 
 // TestScalingBehindHAProxy changes the number of servers under the shipped HAProxy configuration. Clients never
 // retry, and none of their requests may fail.
+//
+// The cases run one after the other. Together they have up to 20 nodes, which saturate two CPUs while they join and
+// leave, and a node without CPU time cannot meet the deadline of a request.
 func TestScalingBehindHAProxy(t *testing.T) {
 	for name, change := range map[string]func(*site){
 		"3-7-1-3": func(s *site) {
@@ -47,7 +50,6 @@ func TestScalingBehindHAProxy(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			s := newSite(t, onCluster, rand.New(rand.NewPCG(0, 0)))
 			s.flags = append(s.flags, "--drain-grace=3s") // the default
 			s.boot()
@@ -104,7 +106,7 @@ func (s *site) startVisitors(url string) (finish func()) {
 				requests++
 				if err != nil || got.status != http.StatusOK {
 					failed++
-					s.logf("PUT /app = %s, %v", got, err)
+					s.violation("PUT /app = %s, %v; want 200", got, err)
 				} else {
 					longestPause, last = max(longestPause, time.Since(last)), time.Now()
 				}
@@ -116,8 +118,5 @@ func (s *site) startVisitors(url string) (finish func()) {
 		stop()
 		running.Wait()
 		s.logf("%d requests, %d failed; longest write pause %s", requests, failed, longestPause.Round(time.Millisecond))
-		if failed > 0 {
-			s.t.Errorf("%d of %d requests failed, want 0", failed, requests)
-		}
 	}
 }

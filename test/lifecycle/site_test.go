@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -38,6 +39,8 @@ type site struct {
 	secret   secret.Secret
 	keyFile  string // empty if the records are not encrypted
 	database database
+
+	defaultSecretFile bool // nodes get no --secret-file
 
 	machines []*machine // those that still have their disks
 	hosts    int        // the last host number used
@@ -111,10 +114,28 @@ func (s *site) logf(format string, args ...any) {
 // violation fails the test; the operator stops at its next wait. Any goroutine may call it.
 func (s *site) violation(format string, args ...any) {
 	s.t.Helper()
-	if s.violations.Add(1) <= 3 { // the rest are usually consequences
+	n := s.violations.Add(1)
+	if n <= 3 { // the rest are usually consequences
 		s.logf("VIOLATION: "+format, args...)
 	}
+	if n == 1 {
+		firstViolations.Store(s.t.Name(), fmt.Sprintf(format, args...))
+		s.dumpGoroutines()
+	}
 	s.t.Fail()
+}
+
+// dumpGoroutines saves the goroutine profile of each node that responds next to its log, for go tool pprof -traces.
+func (s *site) dumpGoroutines() {
+	var dumps sync.WaitGroup
+	defer dumps.Wait()
+	for _, p := range s.processes() {
+		dumps.Go(func() {
+			if got, err := p.call(probeTimeout, http.MethodGet, adminPort+"/debug/pprof/goroutine", ""); err == nil {
+				_ = os.WriteFile(filepath.Join(s.dir, p.name+".goroutines"), got.body, 0o600) // the test has failed anyway
+			}
+		})
+	}
 }
 
 func (s *site) check(err error) {
@@ -153,7 +174,7 @@ func (s *site) await(what string, condition func() error) {
 			}
 			for _, p := range s.processes() {
 				p.mayExit.Store(true)
-				_ = p.command.Process.Signal(syscall.SIGQUIT) // for the goroutine dump in its log
+				_ = p.command.Process.Signal(syscall.SIGQUIT) // a node that is still starting serves no profile
 			}
 			time.Sleep(time.Second)
 			s.t.FailNow()
@@ -228,7 +249,10 @@ func (s *site) program(name string) string {
 
 // storeFlags returns the flags with which a node or a command on the machine opens the store.
 func (s *site) storeFlags(m *machine) []string {
-	flags := append(s.database.flags(m), "--secret-file="+m.secretFile())
+	flags := s.database.flags(m)
+	if !s.defaultSecretFile {
+		flags = append(flags, "--secret-file="+m.secretFile())
+	}
 	if s.keyFile != "" {
 		flags = append(flags, "--store-key-file="+s.keyFile)
 	}

@@ -218,8 +218,12 @@ func (db *postgres) connect(m *machine) {
 	}
 }
 
+func (db *postgres) url() string {
+	return "postgres://127.0.0.1:5432,127.0.0.1:5433/" + db.name + "?sslmode=disable"
+}
+
 func (db *postgres) flags(*machine) []string {
-	return []string{"--store=postgres://127.0.0.1:5432,127.0.0.1:5433/" + db.name + "?sslmode=disable", "--store-user=" + db.name}
+	return []string{"--store=" + db.url(), "--store-user=" + db.name}
 }
 
 // couchbase is the test server for the Couchbase protocol. It advertises loopback addresses, so each machine reaches
