@@ -81,7 +81,7 @@ lint: ## run gofmt, go vet and staticcheck, and check that the injected bugs sti
 .PHONY: cross
 cross: ## vet everything for macOS, and compile the library for Windows
 	GOOS=darwin GOARCH=arm64 $(GO) vet -gcflags='all=-N -l -dwarf=false' ./...
-	GOOS=windows GOARCH=amd64 $(GO) build -gcflags='all=-N -l -dwarf=false' . ./session/... ./store/... ./adapters/...
+	GOOS=windows GOARCH=amd64 $(GO) build -gcflags='all=-N -l -dwarf=false' . ./session/... ./store/...
 
 .PHONY: fuzz
 fuzz: ## run each fuzz target (FUZZTIME=1m)
@@ -234,9 +234,9 @@ NODES ?= 3,10,20,50,100
 scaling: ## simulate clusters in virtual time (NODES=3,10,20,50,100; 15 minutes): docs/scaling.md
 	$(call need,gnuplot)
 	@mkdir -p bin
-	$(GO) test -count=1 -timeout 180m -run '^TestScaling$$' -v ./internal/netsim -scaling.table $(CURDIR)/bin/scaling.md \
+	$(GO) test -count=1 -timeout 180m -run '^TestScaling$$' -v ./internal/testkit/netsim -scaling.table $(CURDIR)/bin/scaling.md \
 		-scaling.nodes $(NODES) -scaling.rates 0,100,1000,10000
-	gnuplot -e 'chart = "$(CHARTS)/scaling.svg"' internal/netsim/scaling.gnuplot
+	gnuplot -e 'chart = "$(CHARTS)/scaling.svg"' internal/testkit/netsim/scaling.gnuplot
 
 .PHONY: sizes
 sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, SESSIONS=10000; as root): docs/operations.md

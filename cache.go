@@ -16,8 +16,8 @@ import (
 	"github.com/maypok86/otter/v2"
 
 	"klatch/cluster"
-	"klatch/internal/clock"
-	"klatch/internal/purge"
+	"klatch/internal/cache/purge"
+	"klatch/internal/sys/clock"
 )
 
 // CacheOptions configure a [Cache]. The zero value works.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/internal/netsim"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/netsim"
 )
 
 type price struct {

@@ -13,7 +13,7 @@ import (
 
 	"klatch/internal/inquire"
 	"klatch/internal/node"
-	"klatch/internal/task"
+	"klatch/internal/sys/task"
 )
 
 // The caches of two nodes talk like this: a node asks another one for values (methodCacheLoad). If that node has all of them in memory,

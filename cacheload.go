@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"klatch/internal/clock"
+	"klatch/internal/cache/purge"
 	"klatch/internal/inquire"
-	"klatch/internal/purge"
+	"klatch/internal/sys/clock"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 )
 

@@ -1,6 +1,6 @@
 package klatch
 
-import "klatch/internal/netsim"
+import "klatch/internal/testkit/netsim"
 
 // Members returns the names of the nodes that serve requests.
 func Members(n *Node) []string { return n.node.Peers().Ready() }

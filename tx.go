@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"klatch/internal/document"
-	"klatch/internal/once"
+	"klatch/internal/record/once"
 	"klatch/store"
 )
 

@@ -17,8 +17,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"klatch/internal/netsim"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 )
 

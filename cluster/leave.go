@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/platform"
-	"klatch/internal/task"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/platform"
+	"klatch/internal/sys/task"
 	"klatch/proto"
 )
 

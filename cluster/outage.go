@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 )
 

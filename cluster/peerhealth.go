@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/metrics"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/metrics"
 	"klatch/proto"
 )
 

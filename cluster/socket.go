@@ -14,8 +14,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/clock"
-	"klatch/internal/connqueue"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/connqueue"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/metrics"
+	"klatch/internal/telemetry/metrics"
 )
 
 // Stats counts what the bus has done since the start.

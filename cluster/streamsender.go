@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"klatch/internal/task"
+	"klatch/internal/sys/task"
 	"klatch/proto"
 )
 

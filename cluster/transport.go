@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"klatch/internal/clock"
-	"klatch/internal/task"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/task"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"net/url"
 	"strings"
 
-	"klatch/internal/authority"
+	"klatch/internal/sys/authority"
 )
 
 // Key returns the cache key of a URL: the URL itself in a normal form. Pass the scheme and host of the request, and a target with its

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 // Head is a stored response without its body. It has only plain values, so you can write it in any encoding. [Policy.Restore]

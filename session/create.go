@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/casput"
-	"klatch/internal/near"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
 	"klatch/proto"
 )
 

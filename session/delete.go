@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 
-	"klatch/internal/casput"
-	"klatch/internal/clock"
-	"klatch/internal/near"
-	"klatch/internal/once"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
+	"klatch/internal/record/once"
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/metrics"
-	"klatch/internal/near"
-	"klatch/internal/task"
+	"klatch/internal/record/near"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/task"
+	"klatch/internal/telemetry/metrics"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"klatch/internal/casput"
+	"klatch/internal/record/casput"
 	"klatch/proto"
 )
 

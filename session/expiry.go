@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 )
 

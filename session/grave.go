@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 
-	"klatch/internal/casput"
-	"klatch/internal/clock"
-	"klatch/internal/near"
-	"klatch/internal/tracing"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/netsim"
+	"klatch/internal/testkit/netsim"
 )
 
 func TestRequestsMatchByPatterns(t *testing.T) {

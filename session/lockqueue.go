@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/tracing"
+	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 )
 

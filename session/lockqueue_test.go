@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 )

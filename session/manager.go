@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"klatch/internal/damage"
+	"klatch/internal/record/damage"
 	"klatch/proto"
 )
 

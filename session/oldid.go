@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 )
 

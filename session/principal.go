@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/casput"
-	"klatch/internal/damage"
-	"klatch/internal/near"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/damage"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 )

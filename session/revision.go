@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/casput"
+	"klatch/internal/record/casput"
 	"klatch/proto"
 )
 

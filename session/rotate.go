@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 )

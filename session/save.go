@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/casput"
-	"klatch/internal/near"
-	"klatch/internal/once"
-	"klatch/internal/tracing"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
+	"klatch/internal/record/once"
+	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 )
 

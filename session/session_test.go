@@ -16,7 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"

@@ -1,8 +1,8 @@
 package session
 
 import (
-	"klatch/internal/metrics"
-	"klatch/internal/near"
+	"klatch/internal/record/near"
+	"klatch/internal/telemetry/metrics"
 )
 
 // Stats count what a manager has done since its start.

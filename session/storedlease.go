@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/near"
-	"klatch/internal/tracing"
+	"klatch/internal/record/near"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 )

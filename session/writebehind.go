@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 )

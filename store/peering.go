@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
-	"klatch/internal/health"
 	"klatch/internal/secret"
+	"klatch/internal/telemetry/health"
 )
 
 // Peering is what a driver gets from its node if the nodes of the cluster hold the data themselves. Only drivers of this module can

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 func newCheck() *cobra.Command {

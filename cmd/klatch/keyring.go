@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/clock"
-	"klatch/internal/keyring"
+	"klatch/internal/membership/keyring"
 	"klatch/internal/secret"
+	"klatch/internal/sys/clock"
 )
 
 func newKeyring() *cobra.Command {

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap/zapcore"
 
-	"klatch/internal/clock"
-	"klatch/internal/logtail"
-	"klatch/internal/terminal"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/terminal"
+	"klatch/internal/telemetry/logtail"
 )
 
 func newLogs() *cobra.Command {

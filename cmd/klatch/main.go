@@ -16,7 +16,7 @@ import (
 	"klatch/internal/bench/report"
 	"klatch/internal/demo"
 	"klatch/internal/node"
-	"klatch/internal/output"
+	"klatch/internal/telemetry/output"
 )
 
 // Exit codes of every command.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/terminal"
+	"klatch/internal/sys/terminal"
 )
 
 // printer writes the result of a command in the form that the flag --output names.

@@ -16,7 +16,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 	"github.com/spf13/cobra"
 
-	"klatch/internal/redisimport"
+	"klatch/cmd/klatch/internal/redisimport"
 	"klatch/internal/secret"
 )
 

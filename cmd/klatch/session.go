@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/terminal"
+	"klatch/internal/sys/terminal"
 	"klatch/session"
 )
 

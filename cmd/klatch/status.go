@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/console"
-	"klatch/internal/terminal"
+	"klatch/internal/server/console"
+	"klatch/internal/sys/terminal"
 )
 
 func newStatus() *cobra.Command {

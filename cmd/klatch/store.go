@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/backup"
+	"klatch/internal/storage/backup"
 )
 
 func newStore() *cobra.Command {

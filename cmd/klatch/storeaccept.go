@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
-	"klatch/internal/backup"
 	"klatch/internal/node"
+	"klatch/internal/storage/backup"
 	"klatch/store"
 )
 

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
-	"klatch/internal/backup"
-	"klatch/internal/encryption"
 	"klatch/internal/node"
+	"klatch/internal/storage/backup"
+	"klatch/internal/storage/encryption"
 	"klatch/proto"
 	"klatch/store"
 )

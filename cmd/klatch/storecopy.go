@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/backup"
-	"klatch/internal/encryption"
 	"klatch/internal/node"
+	"klatch/internal/storage/backup"
+	"klatch/internal/storage/encryption"
 	"klatch/store"
 )
 

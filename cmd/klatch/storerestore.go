@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
-	"klatch/internal/backup"
 	"klatch/internal/node"
+	"klatch/internal/storage/backup"
 	"klatch/store"
 )
 

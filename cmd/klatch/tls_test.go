@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/node"
-	"klatch/internal/testcert"
+	"klatch/internal/testkit/testcert"
 )
 
 // startNode starts a node with these flags. It returns the port of its admin API on 127.0.0.1.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/clock"
-	"klatch/internal/console"
-	"klatch/internal/terminal"
+	"klatch/internal/server/console"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/terminal"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/adapters/gorilla"
+	"klatch/session/gorilla"
 )
 
 func main() {

@@ -10,7 +10,7 @@ import (
 	"github.com/alexedwards/scs/v2"
 
 	"klatch"
-	klatchscs "klatch/adapters/scs"
+	klatchscs "klatch/session/scs"
 )
 
 func main() {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/output"
+	"klatch/internal/telemetry/output"
 )
 
 // console prints the addresses of the demo at the start, and notes about events later. It never waits, and has no errors, because

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/netsim"
+	"klatch/internal/testkit/netsim"
 )
 
 const fast = 5 * time.Millisecond

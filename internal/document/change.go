@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/casput"
-	"klatch/internal/once"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/once"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"klatch/internal/casput"
+	"klatch/internal/record/casput"
 	"klatch/proto"
 )
 

@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/damage"
-	"klatch/internal/near"
-	"klatch/internal/once"
-	"klatch/internal/task"
+	"klatch/internal/record/damage"
+	"klatch/internal/record/near"
+	"klatch/internal/record/once"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/task"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"klatch/internal/casput"
-	"klatch/internal/near"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/casput"
-	"klatch/internal/clock"
-	"klatch/internal/near"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

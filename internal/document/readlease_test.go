@@ -15,7 +15,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"

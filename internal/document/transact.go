@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"klatch/internal/casput"
-	"klatch/internal/near"
-	"klatch/internal/once"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
+	"klatch/internal/record/once"
 	"klatch/proto"
 	"klatch/store"
 )

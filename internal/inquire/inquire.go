@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 // Peers are the nodes of the cluster.

@@ -6,9 +6,9 @@ import (
 	"io"
 	"time"
 
-	"klatch/internal/backup"
-	"klatch/internal/health"
-	"klatch/internal/metrics"
+	"klatch/internal/storage/backup"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/telemetry/metrics"
 	"klatch/store"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/backup"
-	"klatch/internal/health"
+	"klatch/internal/storage/backup"
+	"klatch/internal/telemetry/health"
 	"klatch/store"
 )
 

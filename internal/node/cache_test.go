@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/cachetest"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/cachetest"
 )
 
 // cacheRig has three nodes in this process, with one store and one origin.

@@ -10,11 +10,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/changefeed"
-	"klatch/internal/clock"
 	"klatch/internal/secret"
 	"klatch/internal/server/proxy"
-	"klatch/internal/task"
+	"klatch/internal/server/proxy/changefeed"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/task"
 	"klatch/proto"
 	"klatch/session"
 )

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/history"
-	"klatch/internal/near"
+	"klatch/internal/record/near"
+	"klatch/internal/testkit/history"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

@@ -11,11 +11,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/health"
-	"klatch/internal/keyring"
-	"klatch/internal/near"
-	"klatch/internal/netsim"
+	"klatch/internal/membership/keyring"
+	"klatch/internal/record/near"
 	"klatch/internal/secret"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/history"
-	"klatch/internal/near"
+	"klatch/internal/record/near"
+	"klatch/internal/testkit/history"
 	"klatch/proto"
 	"klatch/session"
 )

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"klatch/internal/history"
+	"klatch/internal/testkit/history"
 	"klatch/proto"
 	"klatch/session"
 )

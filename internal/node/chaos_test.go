@@ -13,10 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/history"
-	"klatch/internal/near"
-	"klatch/internal/netsim"
+	"klatch/internal/record/near"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/history"
+	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/session"
 )

@@ -13,9 +13,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/clock"
-	"klatch/internal/keyring"
+	"klatch/internal/membership/keyring"
 	"klatch/internal/secret"
+	"klatch/internal/sys/clock"
 )
 
 // loadSecrets returns the secrets of the cluster, and the file that keeps them. If the file does not exist and this node joins no

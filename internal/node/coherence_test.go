@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/coherence"
 	"klatch/internal/document"
-	"klatch/internal/near"
+	"klatch/internal/record/coherence"
+	"klatch/internal/record/near"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/session"

@@ -20,11 +20,11 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/httpcache"
-	"klatch/internal/changefeed"
-	"klatch/internal/metrics"
-	"klatch/internal/near"
+	"klatch/internal/keyspace"
+	"klatch/internal/record/near"
+	"klatch/internal/server/proxy/changefeed"
+	"klatch/internal/telemetry/metrics"
 	"klatch/internal/tenant"
-	"klatch/internal/value"
 	"klatch/session"
 	"klatch/store"
 )
@@ -39,7 +39,7 @@ type Config struct {
 	Admin            string
 	Redis            string
 	RedisSessions    []string // patterns of keys with sessions in JSON
-	RedisConsistency []value.Rule
+	RedisConsistency []keyspace.Rule
 	App              string
 	DrainGrace       time.Duration
 	LogLevel         zapcore.Level    // minimum level of log lines; the caller of Start sets it in the logger

@@ -13,11 +13,11 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/httpcache"
-	"klatch/internal/console"
-	"klatch/internal/platform"
+	"klatch/internal/server/console"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/traffic"
-	"klatch/internal/vitals"
+	"klatch/internal/sys/platform"
+	"klatch/internal/telemetry/vitals"
 )
 
 // describeTimeout limits how long the store may take to describe itself.

@@ -8,7 +8,7 @@ import (
 	"github.com/ncruces/go-sqlite3"
 	"go.uber.org/zap"
 
-	"klatch/internal/health"
+	"klatch/internal/telemetry/health"
 	"klatch/session"
 )
 

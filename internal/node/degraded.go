@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"klatch/cluster"
-	"klatch/internal/observe"
+	"klatch/internal/storage/observe"
 	"klatch/proto"
 )
 

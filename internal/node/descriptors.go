@@ -8,9 +8,9 @@ import (
 	"syscall"
 	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/health"
-	"klatch/internal/platform"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/platform"
+	"klatch/internal/telemetry/health"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/health"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
 	"klatch/store"
 )
 

@@ -14,11 +14,11 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/document"
-	"klatch/internal/health"
-	"klatch/internal/pgtest"
 	"klatch/internal/secret"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/pgtest"
 	"klatch/session"
 	_ "klatch/store/postgres"
 )

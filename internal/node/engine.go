@@ -15,19 +15,19 @@ import (
 
 	"klatch/cluster"
 	"klatch/httpcache"
-	"klatch/internal/changefeed"
-	"klatch/internal/coherence"
-	"klatch/internal/console"
+	"klatch/internal/cache/purge"
 	"klatch/internal/document"
 	"klatch/internal/events"
-	"klatch/internal/health"
-	"klatch/internal/keyring"
-	"klatch/internal/liveness"
-	"klatch/internal/logtail"
-	"klatch/internal/purge"
+	"klatch/internal/keyspace"
+	"klatch/internal/membership/keyring"
+	"klatch/internal/membership/liveness"
+	"klatch/internal/record/coherence"
 	"klatch/internal/secret"
+	"klatch/internal/server/console"
 	"klatch/internal/server/proxy"
-	"klatch/internal/value"
+	"klatch/internal/server/proxy/changefeed"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/telemetry/logtail"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
@@ -42,7 +42,7 @@ type engine struct {
 	versions    *proto.Clock
 	sessions    *session.Engine
 	documents   *document.Manager
-	values      *value.Manager
+	values      *keyspace.Manager
 	stamps      *purge.Register
 	tenants     *tenantTable
 	onPlainHTTP func(*http.Request)    // logs a warning about cookies without Secure, only once for all tenants
@@ -162,7 +162,7 @@ func (e *engine) startDocuments(context.Context) (err error) {
 
 func (e *engine) startValues(context.Context) (err error) {
 	near := e.opts.config.Near
-	e.values, err = value.New(value.Options{
+	e.values, err = keyspace.New(keyspace.Options{
 		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.boot, MaxBytes: e.opts.config.Session.MaxBytes,
 		Rules: e.opts.config.RedisConsistency, NearBytes: e.opts.config.valuesBytes(),
 		MaxAge: near.MaxAge, Outage: near.outage(),

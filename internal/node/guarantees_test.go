@@ -16,9 +16,9 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/health"
-	"klatch/internal/netsim"
-	"klatch/internal/rollback"
+	"klatch/internal/storage/rollback"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

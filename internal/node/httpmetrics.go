@@ -3,9 +3,9 @@ package node
 import (
 	"strconv"
 
-	"klatch/internal/metrics"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/traffic"
+	"klatch/internal/telemetry/metrics"
 )
 
 var (

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/console"
+	"klatch/internal/server/console"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/traffic"
 	"klatch/proto"

@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/metrics/prometheus"
+	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/tenant"
 )
 

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/keyring"
-	"klatch/internal/near"
-	"klatch/internal/netsim"
+	"klatch/internal/membership/keyring"
+	"klatch/internal/record/near"
 	"klatch/internal/secret"
+	"klatch/internal/testkit/netsim"
 )
 
 // aSecret returns a secret of 32 equal bytes. The same digit always gives the same secret.

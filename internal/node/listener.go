@@ -16,9 +16,9 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
-	"klatch/internal/platform"
 	"klatch/internal/server/pace"
 	"klatch/internal/server/traffic"
+	"klatch/internal/sys/platform"
 )
 
 // listener is one HTTP server of the node.

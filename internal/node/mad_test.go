@@ -15,9 +15,9 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"klatch/internal/document"
-	"klatch/internal/near"
-	"klatch/internal/netsim"
+	"klatch/internal/record/near"
 	"klatch/internal/tenant"
+	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

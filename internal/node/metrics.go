@@ -3,8 +3,8 @@ package node
 import (
 	"net/http"
 
-	"klatch/internal/health"
-	"klatch/internal/metrics"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/telemetry/metrics"
 	"klatch/store"
 )
 

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/cache/purge"
 	"klatch/internal/document"
 	"klatch/internal/events"
-	"klatch/internal/liveness"
-	"klatch/internal/purge"
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
+	"klatch/internal/membership/liveness"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
@@ -116,7 +116,7 @@ func (n *news) Serving(node string) bool {
 type receiver struct {
 	sessions  *session.Engine
 	documents *document.Manager
-	values    *value.Manager
+	values    *keyspace.Manager
 	tenants   *tenantTable
 	stamps    *purge.Register
 	events    *events.Log

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/goleak"
 	"go.uber.org/zap"
 
-	"klatch/internal/metrics/prometheus"
+	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/testkit"
 )
 

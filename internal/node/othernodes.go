@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"klatch/cluster"
-	"klatch/internal/health"
-	"klatch/internal/liveness"
+	"klatch/internal/membership/liveness"
 	"klatch/internal/secret"
+	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/session"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"klatch/cluster"
-	"klatch/internal/backup"
+	"klatch/internal/storage/backup"
 	"klatch/proto"
 )
 

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/backup"
-	"klatch/internal/health"
+	"klatch/internal/storage/backup"
+	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/document"
-	"klatch/internal/health"
-	"klatch/internal/netsim"
+	"klatch/internal/keyspace"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
-	"klatch/internal/value"
+	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/session"
 )
@@ -35,8 +35,8 @@ func (r *rig) cacheEachKind() []cachedKind {
 	ctx, first := context.Background(), r.nodes[0].running()
 	login, err := first.sessions.Create(ctx, session.Draft{Principal: "alice"})
 	id, key := r.nodes[0].create("v"), []byte("key")
-	set := func(e *chaosEngine, v *value.Value) error {
-		return e.values.Do(ctx, func(u *value.Unit) error { return u.Set(0, key, v) })
+	set := func(e *chaosEngine, v *keyspace.Value) error {
+		return e.values.Do(ctx, func(u *keyspace.Unit) error { return u.Set(0, key, v) })
 	}
 	load := func(id string) func(*chaosEngine) error {
 		return func(e *chaosEngine) error {
@@ -44,7 +44,7 @@ func (r *rig) cacheEachKind() []cachedKind {
 		}
 	}
 	_, _, put := first.documents.Put(ctx, "doc", document.Draft{}, document.Condition{})
-	if err := errors.Join(err, put, set(first, &value.Value{Type: proto.StringValue, Members: [][]byte{key}}),
+	if err := errors.Join(err, put, set(first, &keyspace.Value{Type: proto.StringValue, Members: [][]byte{key}}),
 		second(first.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop"}))); err != nil {
 		r.t.Fatal(err)
 	}

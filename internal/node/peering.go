@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/health"
-	"klatch/internal/platform"
 	"klatch/internal/secret"
+	"klatch/internal/sys/platform"
+	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
 )

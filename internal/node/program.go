@@ -3,10 +3,10 @@ package node
 import (
 	"net/http"
 
+	"klatch/internal/cache/purge"
 	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/inquire"
-	"klatch/internal/purge"
 	"klatch/internal/server/inbound"
 	"klatch/internal/server/problem"
 	"klatch/proto"

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/netsim"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/netsim"
 )
 
 // edge is a minimal HTTP cache that uses purge stamps. Each boot of a node has its own objects. All nodes have the same origin.

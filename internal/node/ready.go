@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/health"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
 

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"net"
 
-	"klatch/internal/metrics"
-	"klatch/internal/platform"
+	"klatch/internal/keyspace"
 	"klatch/internal/server/access"
 	"klatch/internal/server/redis"
 	"klatch/internal/server/traffic"
+	"klatch/internal/sys/platform"
+	"klatch/internal/telemetry/metrics"
 	"klatch/internal/tenant"
-	"klatch/internal/value"
 )
 
 // redisListener serves the clients of Redis. The zero value is for a node without such a listener.
@@ -65,11 +65,11 @@ func (n *Node) loginRedis(ctx context.Context, address, name, password string) r
 		n.guard.Refuse(ctx, address, access.OtherScope, name)
 		return nil
 	}
-	return func() *value.Manager { return n.valuesOf(n.guard.Renew(token)) }
+	return func() *keyspace.Manager { return n.valuesOf(n.guard.Renew(token)) }
 }
 
 // valuesOf returns the values that a token may change, or nil.
-func (n *Node) valuesOf(token *access.Token) *value.Manager {
+func (n *Node) valuesOf(token *access.Token) *keyspace.Manager {
 	if token == nil {
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/netsim"
+	"klatch/internal/testkit/netsim"
 )
 
 func TestARestartedNodeIsAMemberAtOnceWhateverItsClockSays(t *testing.T) {

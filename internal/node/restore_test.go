@@ -11,9 +11,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/backup"
-	"klatch/internal/encryption"
-	"klatch/internal/health"
+	"klatch/internal/storage/backup"
+	"klatch/internal/storage/encryption"
+	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/health"
-	"klatch/internal/rollback"
+	"klatch/internal/storage/rollback"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
 	"klatch/session"
 )
 

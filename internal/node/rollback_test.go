@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/health"
-	"klatch/internal/netsim"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/netsim"
 	"klatch/session"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/clock"
-	"klatch/internal/vitals"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/vitals"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap/zapcore"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/internal/tenant"
 	"klatch/session"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/netsim"
+	"klatch/internal/testkit/netsim"
 )
 
 // withProgram runs a test with a node that has warm caches, and a program that has not started. They share only the store.

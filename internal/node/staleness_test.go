@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/near"
-	"klatch/internal/netsim"
+	"klatch/internal/record/near"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 )
 

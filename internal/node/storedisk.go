@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/disk"
-	"klatch/internal/filecache"
-	"klatch/internal/health"
+	"klatch/internal/server/proxy/filecache"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/disk"
+	"klatch/internal/telemetry/health"
 )
 
 // diskInterval is how often a node checks the free space on the disk of its store.

@@ -13,8 +13,8 @@ import (
 	"github.com/ncruces/go-sqlite3"
 	"go.uber.org/zap"
 
-	"klatch/internal/disk/disktest"
-	"klatch/internal/health"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit/disktest"
 )
 
 // answer is what a node has answered to one request.

@@ -8,7 +8,7 @@ import (
 	"hash/crc32"
 	"strings"
 
-	"klatch/internal/casput"
+	"klatch/internal/record/casput"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

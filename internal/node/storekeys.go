@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"klatch/internal/casput"
-	"klatch/internal/encryption"
+	"klatch/internal/record/casput"
 	"klatch/internal/secret"
+	"klatch/internal/storage/encryption"
 )
 
 // StoreKeys reads the keys with which the records of the store are encrypted.

@@ -13,9 +13,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/backup"
-	"klatch/internal/encryption"
 	"klatch/internal/secret"
+	"klatch/internal/storage/backup"
+	"klatch/internal/storage/encryption"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

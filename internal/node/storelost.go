@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/clock"
-	"klatch/internal/health"
-	"klatch/internal/observe"
+	"klatch/internal/storage/observe"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"

@@ -10,8 +10,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/netsim"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/netsim"
 	"klatch/session"
 	"klatch/store"
 )

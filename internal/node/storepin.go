@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/backup"
-	"klatch/internal/clock"
+	"klatch/internal/storage/backup"
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/backup"
-	"klatch/internal/clock"
-	"klatch/internal/encryption"
-	"klatch/internal/health"
+	"klatch/internal/storage/backup"
+	"klatch/internal/storage/encryption"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
 	"klatch/store"
 )
 

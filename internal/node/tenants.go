@@ -12,14 +12,14 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"klatch/internal/authority"
+	"klatch/internal/keyspace"
 	"klatch/internal/server/api"
 	"klatch/internal/server/inbound"
 	"klatch/internal/server/problem"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/traffic"
+	"klatch/internal/sys/authority"
 	"klatch/internal/tenant"
-	"klatch/internal/value"
 	"klatch/session"
 	"klatch/store"
 )
@@ -28,7 +28,7 @@ import (
 type localTenant struct {
 	api.Tenant
 	proxied proxy.Site
-	values  *value.Manager
+	values  *keyspace.Manager
 }
 
 // tenantTable finds the tenant of a request.

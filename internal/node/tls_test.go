@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/testcert"
+	"klatch/internal/testkit/testcert"
 )
 
 // certificates returns a configuration with one certificate for each host.

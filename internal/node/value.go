@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 	"klatch/session"
 )
 
@@ -129,14 +129,14 @@ func sessionPatterns(texts []string) (patterns []string, err error) {
 }
 
 // consistencyRules parses entries such as cache:*=async.
-func consistencyRules(texts []string) (rules []value.Rule, err error) {
+func consistencyRules(texts []string) (rules []keyspace.Rule, err error) {
 	for _, text := range texts {
 		end := strings.LastIndexByte(text, '=')
-		mode, known := value.Modes[text[end+1:]]
+		mode, known := keyspace.Modes[text[end+1:]]
 		if end < 1 || !known {
 			return nil, fmt.Errorf("%q is not valid", text)
 		}
-		rules = append(rules, value.Rule{Pattern: text[:end], Mode: mode})
+		rules = append(rules, keyspace.Rule{Pattern: text[:end], Mode: mode})
 	}
 	return rules, nil
 }

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/platform"
+	"klatch/internal/sys/platform"
 )
 
 // FileName is the default name of the secret file.

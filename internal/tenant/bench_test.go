@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/authority"
+	"klatch/internal/sys/authority"
 	"klatch/proto"
 )
 

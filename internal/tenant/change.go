@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
-	"klatch/internal/casput"
-	"klatch/internal/near"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/casput"
+	"klatch/internal/record/casput"
 	"klatch/proto"
 	"klatch/store"
 )

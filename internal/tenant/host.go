@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/net/idna"
 
-	"klatch/internal/authority"
+	"klatch/internal/sys/authority"
 )
 
 // wildcard is the start of a host such as *.example.com. This host matches a.example.com, but not a.b.example.com.

@@ -3,7 +3,7 @@ package tenant
 import (
 	"strings"
 
-	"klatch/internal/authority"
+	"klatch/internal/sys/authority"
 )
 
 // Hosts is a set of hosts from a configuration, such as shop.example and *.example.com. The key for *.example.com is

@@ -3,8 +3,8 @@ package tenant
 import (
 	"time"
 
-	"klatch/internal/casput"
-	"klatch/internal/near"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
 	"klatch/proto"
 )
 

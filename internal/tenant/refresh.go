@@ -7,8 +7,8 @@ import (
 	"hash/fnv"
 	"sync"
 
-	"klatch/internal/casput"
-	"klatch/internal/near"
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -15,8 +15,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/near"
-	"klatch/internal/task"
+	"klatch/internal/record/near"
+	"klatch/internal/sys/task"
 	"klatch/proto"
 	"klatch/store"
 )

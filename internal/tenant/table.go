@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"klatch/internal/authority"
+	"klatch/internal/sys/authority"
 	"klatch/proto"
 )
 

@@ -17,8 +17,8 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest"
 
-	"klatch/internal/health"
 	"klatch/internal/secret"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"

@@ -15,8 +15,8 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 
-	"klatch/internal/clock"
-	"klatch/internal/health"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
 )
 
 const (

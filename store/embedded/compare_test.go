@@ -7,7 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 // Members commit their write buffers at different times, so a digest must not depend on what is buffered.

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
 
-	"klatch/internal/health"
+	"klatch/internal/telemetry/health"
 	"klatch/store/internal/remote"
 )
 

@@ -17,9 +17,9 @@ import (
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
-	"klatch/internal/disk/disktest"
-	"klatch/internal/health"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/disktest"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/embedded"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/health"
+	"klatch/internal/telemetry/health"
 	"klatch/store"
 )
 

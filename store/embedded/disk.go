@@ -9,9 +9,9 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
-	"klatch/internal/clock"
-	"klatch/internal/health"
-	"klatch/internal/outlier"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/outlier"
+	"klatch/internal/telemetry/health"
 )
 
 const (

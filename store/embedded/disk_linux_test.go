@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/disk"
-	"klatch/internal/disk/disktest"
-	"klatch/internal/health"
+	"klatch/internal/sys/disk"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/disktest"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/embedded"

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"klatch/internal/platform"
 	"klatch/internal/secret"
+	"klatch/internal/sys/platform"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

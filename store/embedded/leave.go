@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/health"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/store"
 )

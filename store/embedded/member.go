@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

@@ -7,8 +7,8 @@ import (
 
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 
-	"klatch/internal/clock"
-	"klatch/internal/health"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
 	"klatch/store/internal/remote"
 )
 

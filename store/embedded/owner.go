@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"klatch/internal/platform"
+	"klatch/internal/sys/platform"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

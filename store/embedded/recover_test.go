@@ -11,8 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/health"
 	"klatch/internal/secret"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"

@@ -11,9 +11,9 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 
-	"klatch/internal/clock"
-	"klatch/internal/health"
-	"klatch/internal/platform"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/platform"
+	"klatch/internal/telemetry/health"
 	"klatch/store/internal/remote"
 )
 

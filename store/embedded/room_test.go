@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/health"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"

@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/etcd/server/v3/embed"
 
-	"klatch/internal/platform"
+	"klatch/internal/sys/platform"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/etcd"

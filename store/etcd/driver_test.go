@@ -14,8 +14,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 	"go.uber.org/zap"
 
-	"klatch/internal/testcert"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcert"
 	"klatch/store"
 	"klatch/store/storetest"
 )

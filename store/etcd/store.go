@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 	"klatch/store"
 )
 

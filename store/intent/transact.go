@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

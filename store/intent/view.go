@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/pgtest"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/pgtest"
 	"klatch/store"
 )
 

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/history"
-	"klatch/internal/pgtest"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/history"
+	"klatch/internal/testkit/pgtest"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/pgtest"
-	"klatch/internal/testcert"
+	"klatch/internal/testkit/pgtest"
+	"klatch/internal/testkit/testcert"
 	"klatch/store"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"klatch/internal/pgtest"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/pgtest"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/storetest"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"os"
 
-	"klatch/internal/disk"
+	"klatch/internal/sys/disk"
 )
 
 // Capacity implements store.Bounded. It is the size of the file and the free space of its disk.

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"klatch/internal/disk/disktest"
+	"klatch/internal/testkit/disktest"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/platform"
+	"klatch/internal/sys/platform"
 )
 
 const (

@@ -22,7 +22,7 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"klatch/internal/platform"
+	"klatch/internal/sys/platform"
 	"klatch/store"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"klatch"
-	"klatch/internal/reserve"
+	"klatch/internal/sys/reserve"
 )
 
 var contenders = []struct {

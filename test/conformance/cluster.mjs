@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 
 const maxWait = 20_000 // milliseconds for a process to answer
 
-/** Reserves ports until the process exits. It uses the pool and the locks of the Go package internal/reserve. */
+/** Reserves ports until the process exits. It uses the pool and the locks of the Go package internal/sys/reserve. */
 export async function reservePorts (count) {
   const firstPort = 20_000
   const poolSize = 6_000

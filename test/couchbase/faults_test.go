@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/near"
+	"klatch/internal/record/near"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/session"

@@ -17,11 +17,11 @@ import (
 	"github.com/alexedwards/scs/v2"
 	"go.uber.org/zap"
 
-	"klatch/adapters/gorilla"
-	scsstore "klatch/adapters/scs"
 	embedded "klatch/internal/node"
 	"klatch/internal/testkit"
 	"klatch/session"
+	"klatch/session/gorilla"
+	scsstore "klatch/session/scs"
 )
 
 // Each subtest starts three programs that use the same session library, scs or gorilla. Each program runs one klatch

@@ -5,8 +5,8 @@ package e2e
 import (
 	"testing"
 
-	"klatch/internal/cachetest"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/cachetest"
 )
 
 // TestCachingProxies runs the cache scenarios C1 to C10 of package cachetest on three node processes. The scenarios

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/history"
+	"klatch/internal/testkit/history"
 )
 
 // ringBatches is the number of sent batches that a node keeps, so that it can send them again. It equals maxRecent in

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/history"
+	"klatch/internal/testkit/history"
 )
 
 // counters is a group of clients of the test application, behind a balancer. Each client increments a counter in its

@@ -21,8 +21,8 @@ import (
 
 	redigo "github.com/gomodule/redigo/redis"
 
-	"klatch/internal/testcert"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcert"
 )
 
 // prometheus is a server that scrapes nodes twice a second.

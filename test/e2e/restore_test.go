@@ -19,7 +19,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 
-	"klatch/internal/pgtest"
+	"klatch/internal/testkit/pgtest"
 )
 
 // restorable starts three nodes on each kind of store that can be backed up. It returns the flags that name the store.

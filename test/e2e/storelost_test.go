@@ -18,8 +18,8 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 
-	"klatch/internal/pgtest"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/pgtest"
 )
 
 func check(t *testing.T, errs ...error) {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/history"
+	"klatch/internal/testkit/history"
 	"klatch/proto"
 )
 

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/history"
+	"klatch/internal/testkit/history"
 	"klatch/proto"
 )
 

@@ -20,10 +20,10 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"klatch/internal/pgtest"
 	"klatch/internal/secret"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
+	"klatch/internal/testkit/pgtest"
 )
 
 // storeKind is a set of stores.

@@ -24,7 +24,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/reserve"
+	"klatch/internal/sys/reserve"
 )
 
 const (

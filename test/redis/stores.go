@@ -11,7 +11,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"klatch/internal/pgtest"
+	"klatch/internal/testkit/pgtest"
 	"klatch/store/embedded"
 )
 

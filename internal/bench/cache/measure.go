@@ -10,7 +10,7 @@ import (
 
 	"klatch/internal/bench/peers"
 	"klatch/internal/bench/report"
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 // Run measures all caches with all workloads. For each workload, it measures one cache directly after the other. So

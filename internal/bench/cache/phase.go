@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/bench/report"
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 // Phase is a part of the measurement of one cache.

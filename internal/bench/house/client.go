@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 const (

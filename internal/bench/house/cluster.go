@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"klatch/internal/reserve"
 	"klatch/internal/secret"
+	"klatch/internal/sys/reserve"
 )
 
 // cluster is two servers of one casino.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"klatch/examples/house/casino"
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 // A gambler wins chips and places bets while a server is killed. It repeats each operation until it has an answer.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/bench/report"
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 // guest is the player whose name and balance the clients read.

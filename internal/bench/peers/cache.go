@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"klatch/internal/reserve"
+	"klatch/internal/sys/reserve"
 )
 
 var (

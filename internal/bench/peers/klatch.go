@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"klatch/internal/clock"
 	"klatch/internal/secret"
+	"klatch/internal/sys/clock"
 )
 
 // StartKlatch starts a cluster of caching proxies in front of an origin. Its nodes run the binary of this process. Keep

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"klatch/internal/bench/report"
-	"klatch/internal/clock"
+	"klatch/internal/sys/clock"
 )
 
 // Exit codes of Main.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/demo"
-	"klatch/internal/reserve"
+	"klatch/internal/sys/reserve"
 )
 
 // situation is a kind of cluster to measure.

@@ -14,16 +14,16 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/coherence"
+	"klatch/internal/cache/purge"
 	"klatch/internal/events"
-	"klatch/internal/health"
-	"klatch/internal/keyring"
-	"klatch/internal/logtail"
-	"klatch/internal/purge"
+	"klatch/internal/membership/keyring"
+	"klatch/internal/record/coherence"
 	"klatch/internal/server/access"
 	"klatch/internal/server/inbound"
 	"klatch/internal/server/problem"
 	"klatch/internal/server/readable"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/telemetry/logtail"
 )
 
 // requestTimeout limits one request. The time in which the request waits for a lock does not count.

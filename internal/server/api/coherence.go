@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/coherence"
+	"klatch/internal/record/coherence"
 	"klatch/internal/server/problem"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"klatch/internal/document"
-	"klatch/internal/once"
+	"klatch/internal/record/once"
 	"klatch/internal/server/problem"
 	"klatch/proto"
 )

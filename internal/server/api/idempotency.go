@@ -13,7 +13,7 @@ import (
 	"github.com/dunglas/httpsfv"
 
 	"klatch/internal/document"
-	"klatch/internal/once"
+	"klatch/internal/record/once"
 	"klatch/internal/server/problem"
 	"klatch/proto"
 	"klatch/session"

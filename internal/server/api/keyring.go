@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"klatch/internal/keyring"
+	"klatch/internal/membership/keyring"
 	"klatch/internal/server/problem"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/netsim"
 	"klatch/internal/server/access"
+	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

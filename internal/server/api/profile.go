@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"klatch/internal/clock"
 	"klatch/internal/server/problem"
+	"klatch/internal/sys/clock"
 )
 
 // maxProfileSeconds limits a profile of the processor.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/changefeed"
+	"klatch/internal/server/proxy/changefeed"
 	"klatch/proto"
 	"klatch/session"
 )

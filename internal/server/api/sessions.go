@@ -10,8 +10,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"klatch/internal/near"
-	"klatch/internal/once"
+	"klatch/internal/record/near"
+	"klatch/internal/record/once"
 	"klatch/internal/server/problem"
 	"klatch/proto"
 	"klatch/session"

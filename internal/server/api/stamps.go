@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"klatch/cluster"
-	"klatch/internal/purge"
+	"klatch/internal/cache/purge"
 	"klatch/internal/server/problem"
 	"klatch/store"
 )

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/near"
-	"klatch/internal/once"
+	"klatch/internal/record/near"
+	"klatch/internal/record/once"
 	"klatch/internal/server/problem"
 	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/once"
+	"klatch/internal/record/once"
 	"klatch/internal/server/problem"
 	"klatch/proto"
 	"klatch/session"

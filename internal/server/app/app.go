@@ -27,8 +27,8 @@ import (
 	"strconv"
 	"time"
 
-	"klatch/internal/clock"
 	"klatch/internal/server/problem"
+	"klatch/internal/sys/clock"
 	"klatch/session"
 )
 

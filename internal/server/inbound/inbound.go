@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"strings"
 
-	"klatch/internal/authority"
 	"klatch/internal/server/problem"
+	"klatch/internal/sys/authority"
 )
 
 // Check refuses requests with an invalid host, and the methods TRACE and CONNECT. It changes Request.Host to the form that

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/purge"
+	"klatch/internal/cache/purge"
 	"klatch/proto"
 	durable "klatch/store/memory"
 )

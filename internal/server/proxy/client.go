@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/authority"
+	"klatch/internal/sys/authority"
 )
 
 // isTrusted reports whether an address belongs to a trusted proxy. Such a proxy may send the address and scheme of the client.

@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/filecache"
+	"klatch/internal/server/proxy/filecache"
 	"klatch/proto"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"klatch/internal/disk"
-	"klatch/internal/filecache"
+	"klatch/internal/server/proxy/filecache"
+	"klatch/internal/sys/disk"
 )
 
 // onDisk returns an option that gives a proxy a disk tier and the id of its store.

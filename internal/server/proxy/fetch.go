@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
-	"klatch/internal/tracing"
+	"klatch/internal/telemetry/tracing"
 )
 
 var (

@@ -15,8 +15,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"klatch/internal/netsim"
-	"klatch/internal/purge"
+	"klatch/internal/cache/purge"
+	"klatch/internal/testkit/netsim"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -12,10 +12,10 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
-	"klatch/internal/filecache"
+	"klatch/internal/cache/purge"
 	"klatch/internal/inquire"
-	"klatch/internal/purge"
-	"klatch/internal/task"
+	"klatch/internal/server/proxy/filecache"
+	"klatch/internal/sys/task"
 )
 
 // Stamps record the purges of all tenants. [purge.Register] implements this interface and describes its methods.

@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
-	"klatch/internal/clock"
-	"klatch/internal/purge"
+	"klatch/internal/cache/purge"
 	"klatch/internal/server/problem"
+	"klatch/internal/sys/clock"
 )
 
 // Purge says which stored responses to remove. A response is removed if at least one of the fields selects it.

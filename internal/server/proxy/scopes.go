@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"klatch/httpcache"
-	"klatch/internal/purge"
+	"klatch/internal/cache/purge"
 )
 
 // A scope names a set of objects that can be purged together. Each object has one scope for its URL, one for each path prefix,

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"klatch/httpcache"
-	"klatch/internal/purge"
+	"klatch/internal/cache/purge"
 )
 
 func TestAPurgeReachesTheObjectsThatItNames(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"klatch/httpcache"
-	"klatch/internal/metrics"
+	"klatch/internal/telemetry/metrics"
 )
 
 // reasons lists the reasons for a miss. The proxy counts the misses for each reason.

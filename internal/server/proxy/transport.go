@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"klatch/httpcache"
-	"klatch/internal/tracing"
+	"klatch/internal/telemetry/tracing"
 )
 
 // maxRounds is the largest number of flights that a request joins, one after the other. One flight may not be enough, because

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/purge"
+	"klatch/internal/cache/purge"
 	"klatch/proto"
 	durable "klatch/store/memory"
 )

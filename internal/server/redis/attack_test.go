@@ -8,8 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/testkit"
-	"klatch/internal/value"
 )
 
 // refused sends a command and expects an error with this text in it.
@@ -28,7 +28,7 @@ func withTenants(revoked *atomic.Bool) func(*Options) {
 	return func(o *Options) {
 		all := o.Values
 		o.Login = func(_ context.Context, _, name, _ string) Grant {
-			return func() *value.Manager {
+			return func() *keyspace.Manager {
 				if revoked.Load() {
 					return nil
 				}

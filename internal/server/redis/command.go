@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 )
 
 // command is one command of the protocol.
@@ -37,8 +37,8 @@ type connectionCommand struct {
 // call is one call of a command. A command that may write gets a unit.
 type call struct {
 	ctx      context.Context
-	values   *value.Manager
-	unit     *value.Unit // nil for a command that only reads, and comes before all writes of its pipeline
+	values   *keyspace.Manager
+	unit     *keyspace.Unit // nil for a command that only reads, and comes before all writes of its pipeline
 	database int
 	args     [][]byte // without the name of the command
 	out      *reply
@@ -49,12 +49,12 @@ type call struct {
 	readOnly bool  // the command belongs to a script that must not write
 	script   bool  // a script has called the command
 
-	unsaved bool         // the command has read a session that its unit of work has changed, so the version is not known yet
-	refused *value.Value // the lock that another client holds, after SET with NX and a time to live
+	unsaved bool            // the command has read a session that its unit of work has changed, so the version is not known yet
+	refused *keyspace.Value // the lock that another client holds, after SET with NX and a time to live
 }
 
 // get returns the value of a key, or nil.
-func (c *call) get(key []byte) (*value.Value, error) {
+func (c *call) get(key []byte) (*keyspace.Value, error) {
 	if c.unit == nil {
 		return c.values.Get(c.ctx, c.database, key)
 	}
@@ -62,7 +62,7 @@ func (c *call) get(key []byte) (*value.Value, error) {
 }
 
 // set gives a key a new value. It deletes the key if v is nil or its deadline is past.
-func (c *call) set(key []byte, v *value.Value) error {
+func (c *call) set(key []byte, v *keyspace.Value) error {
 	if v != nil && !v.Expires.IsZero() && !v.Expires.After(c.unit.Now) {
 		v = nil
 	}
@@ -70,7 +70,7 @@ func (c *call) set(key []byte, v *value.Value) error {
 }
 
 // put is like set for a command that does not need the old value. See value.Unit.Put.
-func (c *call) put(key []byte, v *value.Value) error {
+func (c *call) put(key []byte, v *keyspace.Value) error {
 	if !v.Expires.IsZero() && !v.Expires.After(c.unit.Now) {
 		return c.set(key, nil)
 	}
@@ -78,7 +78,7 @@ func (c *call) put(key []byte, v *value.Value) error {
 }
 
 // typed returns the value of a key if it has this type, nil if there is none, and otherwise an error.
-func (c *call) typed(key []byte, t byte) (*value.Value, error) {
+func (c *call) typed(key []byte, t byte) (*keyspace.Value, error) {
 	v, err := c.get(key)
 	if err == nil && v != nil && byte(v.Type) != t {
 		return nil, errWrongType

@@ -3,7 +3,7 @@ package redis
 import (
 	"context"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 )
 
 // version is the release of Redis that the server says it is. Clients choose their commands by it.
@@ -32,7 +32,7 @@ func init() { // because hello calls auth, which is in the table too
 		{name: "dbsize", arity: 1, limited: true, run: dbsize},
 		{name: "randomkey", arity: 1, limited: true, run: randomkey},
 		{name: "flushdb", arity: -1, limited: true, run: flush(func(c *connection) (first, last int) { return c.database, c.database })},
-		{name: "flushall", arity: -1, limited: true, run: flush(func(*connection) (first, last int) { return 0, value.MaxDatabases - 1 })},
+		{name: "flushall", arity: -1, limited: true, run: flush(func(*connection) (first, last int) { return 0, keyspace.MaxDatabases - 1 })},
 		{name: "info", arity: -1, run: info},
 		{name: "config", arity: -2, run: config, subcommands: map[string]int{"get": -3, "set": -4, "resetstat": 2}},
 		{name: "command", arity: -1, run: commandCommand, subcommands: map[string]int{"count": 2, "info": -2}},
@@ -162,7 +162,7 @@ func databaseNumber(text []byte) (int, error) {
 	if n != int64(int32(n)) {
 		return 0, errorReply("ERR value is out of range, value must between -2147483648 and 2147483647")
 	}
-	if n < 0 || n >= value.MaxDatabases {
+	if n < 0 || n >= keyspace.MaxDatabases {
 		return 0, errorReply("ERR DB index is out of range")
 	}
 	return int(n), nil

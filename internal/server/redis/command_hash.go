@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 	"klatch/proto"
 )
 
@@ -80,7 +80,7 @@ func (c *call) changeFields(key []byte, changed fields) error {
 	if err != nil {
 		return err
 	}
-	next := &value.Value{Type: proto.HashValue, Members: changed}
+	next := &keyspace.Value{Type: proto.HashValue, Members: changed}
 	if old != nil {
 		next.Expires, next.Lock = old.Expires, old.Lock
 	}

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 )
 
 const (
@@ -15,7 +15,7 @@ const (
 )
 
 // list returns the keys of the selected database behind a position.
-func (c *connection) list(ctx context.Context, after uint64) ([]value.Entry, error) {
+func (c *connection) list(ctx context.Context, after uint64) ([]keyspace.Entry, error) {
 	all, err := c.values.List(ctx, c.database, after)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil, errCannotList
@@ -56,7 +56,7 @@ func parseScanOptions(args [][]byte, types bool) (o scanOptions, err error) {
 	return o, nil
 }
 
-func (o *scanOptions) fits(name []byte) bool { return o.match == nil || value.Match(o.match, name) }
+func (o *scanOptions) fits(name []byte) bool { return o.match == nil || keyspace.Match(o.match, name) }
 
 func scan(c *connection, ctx context.Context, args [][]byte) error {
 	after, err := strconv.ParseUint(string(args[0]), 10, 64)
@@ -94,7 +94,7 @@ func keys(c *connection, ctx context.Context, args [][]byte) error {
 	}
 	var found []string
 	for _, e := range all {
-		if value.Match(args[0], []byte(e.Name)) {
+		if keyspace.Match(args[0], []byte(e.Name)) {
 			found = append(found, e.Name)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/server/redis/script"
-	"klatch/internal/value"
 	"klatch/proto"
 )
 
@@ -134,7 +134,7 @@ func (c *call) storeScript(hash string, text []byte) error {
 			size += len(part)
 		}
 		if size <= maxScripts || len(changed) == 2 {
-			return c.unit.Set(scriptDatabase, scriptKey, &value.Value{Type: proto.HashValue, Members: changed})
+			return c.unit.Set(scriptDatabase, scriptKey, &keyspace.Value{Type: proto.HashValue, Members: changed})
 		}
 		changed = changed[2:]
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 )
 
 // info answers what clients look for in INFO. Symfony does not write to a cache that may remove keys by itself.
@@ -49,7 +49,7 @@ func config(c *connection, _ context.Context, args [][]byte) error {
 		found := map[string]bool{}
 		for name := range settings {
 			for _, pattern := range args[1:] {
-				if value.Match(lower(pattern), []byte(name)) {
+				if keyspace.Match(lower(pattern), []byte(name)) {
 					found[name] = true
 				}
 			}

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 	"klatch/proto"
 )
 
@@ -49,8 +49,8 @@ func (c *call) text(key []byte) ([]byte, error) {
 }
 
 // newString returns a string value. It copies text, because an argument is only valid during its command.
-func newString(text []byte, expires time.Time) *value.Value {
-	return &value.Value{Type: proto.StringValue, Expires: expires, Members: [][]byte{append([]byte{}, text...)}}
+func newString(text []byte, expires time.Time) *keyspace.Value {
+	return &keyspace.Value{Type: proto.StringValue, Expires: expires, Members: [][]byte{append([]byte{}, text...)}}
 }
 
 // changeText replaces the text of a string, and keeps its time to live.
@@ -84,7 +84,7 @@ func get(c *call) error {
 }
 
 // show answers a string, or null if there is none.
-func (c *call) show(key []byte, v *value.Value) {
+func (c *call) show(key []byte, v *keyspace.Value) {
 	if v == nil {
 		c.out.null()
 	} else {
@@ -219,7 +219,7 @@ func set(c *call) error {
 }
 
 // setText stores a new string, which may be a session.
-func (c *call) setText(key []byte, next *value.Value) error {
+func (c *call) setText(key []byte, next *keyspace.Value) error {
 	if c.server.isSession(key) {
 		saved, err := c.saveSession(key, next)
 		if saved == nil || err != nil {

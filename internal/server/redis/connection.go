@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 	"klatch/store"
 )
 
@@ -40,8 +40,8 @@ type connection struct {
 	reader reader
 	out    reply
 
-	values   *value.Manager // nil until the client has logged in
-	grant    Grant          // nil if the client has not sent a password
+	values   *keyspace.Manager // nil until the client has logged in
+	grant    Grant             // nil if the client has not sent a password
 	database int
 	closing  bool // the client has sent QUIT, or does not read its answers
 
@@ -276,7 +276,7 @@ func (c *connection) run(ctx context.Context) {
 
 // write runs commands. Commands that only read one key need no unit of work, unless a command before them writes. refused is the lock that the
 // last command wanted.
-func (c *connection) write(ctx context.Context, now time.Time, rest []request) (refused *value.Value) {
+func (c *connection) write(ctx context.Context, now time.Time, rest []request) (refused *keyspace.Value) {
 	for first := true; len(rest) > 0; first = false {
 		if !first && len(c.out.buf) >= flushBytes {
 			c.flush()
@@ -297,9 +297,9 @@ func (c *connection) write(ctx context.Context, now time.Time, rest []request) (
 }
 
 // writeTogether runs as many commands as fit into one unit of work, and returns their number.
-func (c *connection) writeTogether(ctx context.Context, rest []request) (done int, refused *value.Value) {
+func (c *connection) writeTogether(ctx context.Context, rest []request) (done int, refused *keyspace.Value) {
 	begin := len(c.out.buf)
-	err := c.values.Do(ctx, func(u *value.Unit) error {
+	err := c.values.Do(ctx, func(u *keyspace.Unit) error {
 		c.out.buf = c.out.buf[:begin]
 		for done = 0; done < len(rest) && !u.Full() && len(c.out.buf)-begin < flushBytes; done++ {
 			made, answer := c.newCall(ctx, u), len(c.out.buf)
@@ -342,7 +342,7 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 func (c *connection) deleteInParts(ctx context.Context, keys [][]byte) {
 	var all, deleted int64
 	for part := range slices.Chunk(keys, store.PortableChanges) {
-		err := c.values.Do(ctx, func(u *value.Unit) (err error) {
+		err := c.values.Do(ctx, func(u *keyspace.Unit) (err error) {
 			u.Writing(true)
 			deleted, err = c.newCall(ctx, u).delete(part)
 			return err
@@ -357,7 +357,7 @@ func (c *connection) deleteInParts(ctx context.Context, keys [][]byte) {
 }
 
 // newCall returns a call in a unit of work.
-func (c *connection) newCall(ctx context.Context, unit *value.Unit) *call {
+func (c *connection) newCall(ctx context.Context, unit *keyspace.Unit) *call {
 	return &call{ctx: ctx, values: c.values, server: c.server, unit: unit, database: c.database, out: &c.out, now: unit.Now}
 }
 

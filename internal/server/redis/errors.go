@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
-	"klatch/internal/casput"
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
+	"klatch/internal/record/casput"
 	"klatch/store"
 )
 
@@ -73,7 +73,7 @@ func replyOf(err error) errorReply {
 	switch {
 	case errors.As(err, &own):
 		return own
-	case errors.Is(err, value.ErrTooLarge):
+	case errors.Is(err, keyspace.ErrTooLarge):
 		return "ERR string exceeds maximum allowed size (session.max-bytes)"
 	case errors.Is(err, casput.ErrUnknown), errors.Is(err, store.ErrAmbiguous):
 		return "ERR the store did not answer in time, so it is unknown whether the change was saved"

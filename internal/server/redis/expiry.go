@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 )
 
 // expiry is the time to live in the arguments of a command.
@@ -77,7 +77,7 @@ func moment(n int64, unit time.Duration, absolute bool, now time.Time) (at time.
 }
 
 // expireAt changes the deadline of a value. The zero time means never.
-func (c *call) expireAt(key []byte, old *value.Value, at time.Time) error {
+func (c *call) expireAt(key []byte, old *keyspace.Value, at time.Time) error {
 	next := old.Clone()
 	next.Expires = at
 	return c.set(key, next)

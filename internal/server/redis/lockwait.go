@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 )
 
 // lockPatience is how long the refusal of a lock is held back. Clients ask for a lock again and again: phpredis 5.3.7 every 2 ms, redis-py
@@ -16,7 +16,7 @@ const lockPatience = 15 * time.Millisecond
 
 // awaitLock repeats a refused SET with NX whenever its key changes. It ends when the client has the lock, after lockPatience, or when
 // the client sends more: then other requests use the connection too and must not wait. begin is where the answer begins in c.out.
-func (c *connection) awaitLock(ctx context.Context, r request, refused *value.Value, begin int) {
+func (c *connection) awaitLock(ctx context.Context, r request, refused *keyspace.Value, begin int) {
 	r.args = copyAll(r.args) // the buffer of the connection may move
 	var changed atomic.Bool
 	defer c.values.Watch(c.database, r.args[0], func() {

@@ -13,15 +13,15 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
-	"klatch/internal/value"
 )
 
 // Options configure a [Server]. Login and Logger are required.
 type Options struct {
 	// Values has the keys of clients that have not logged in. If it is nil, clients must log in first.
-	Values *value.Manager
+	Values *keyspace.Manager
 	// Login returns what a user may use. It returns nil if the password is wrong. Clients that send only a password have
 	// the name "default".
 	Login func(ctx context.Context, address, name, password string) Grant
@@ -35,7 +35,7 @@ type Options struct {
 
 // Grant returns the keys that a client may use now. It returns nil after an operator has removed the token or the tenant. Then the
 // connection ends.
-type Grant func() *value.Manager
+type Grant func() *keyspace.Manager
 
 // maxConnections limits the clients of one node.
 const maxConnections = 10_000

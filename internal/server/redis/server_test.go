@@ -14,10 +14,10 @@ import (
 	"go.uber.org/goleak"
 	"go.uber.org/zap/zaptest"
 
-	"klatch/internal/netsim"
+	"klatch/internal/keyspace"
 	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
-	"klatch/internal/value"
+	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -51,13 +51,13 @@ func start(t *testing.T, password string, changes ...func(*Options)) *netsim.Lis
 func startOn(t *testing.T, s store.Store, writer uint64, password string, changes ...func(*Options)) *netsim.Listener {
 	t.Helper()
 	listener := netsim.Listen(t)
-	values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: writer})
+	values, err := keyspace.New(keyspace.Options{Store: s, News: alone{}, Tenant: "t", Writer: writer})
 	if err != nil {
 		t.Fatal(err)
 	}
 	options := Options{Values: values, Sessions: []string{"sess:*"}, Logger: zaptest.NewLogger(t), Login: func(_ context.Context, _, name, given string) Grant {
 		if (name == "app" || name == "default") && given == password {
-			return func() *value.Manager { return values }
+			return func() *keyspace.Manager { return values }
 		}
 		return nil
 	}}
@@ -147,7 +147,7 @@ func TestCommandsAnswerAsRedisDoes(t *testing.T) {
 func TestAGetFromMemoryAllocatesNothing(t *testing.T) {
 	s := memory.New(memory.Options{})
 	defer s.Close()
-	values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
+	values, err := keyspace.New(keyspace.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -285,7 +285,7 @@ func TestPatternsOfKeys(t *testing.T) {
 		{"h[ae]llo", "hallo", true}, {"h[^a]llo", "hallo", false}, {"[a-c]x", "bx", true}, {`\*`, "*", true}, {`\*`, "a", false}, {"[", "a", false}, {"", "", true}, {"", "a", false},
 		{strings.Repeat("*a", 50) + "b", strings.Repeat("a", 10000), false},
 	} {
-		if got := value.Match([]byte(c.pattern), []byte(c.text)); got != c.want {
+		if got := keyspace.Match([]byte(c.pattern), []byte(c.text)); got != c.want {
 			t.Errorf("%s matches %.20s: %t", c.pattern, c.text, got)
 		}
 	}

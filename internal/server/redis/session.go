@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 	"klatch/proto"
 )
 
@@ -33,11 +33,11 @@ const (
 
 // isSession reports whether a key holds a session in JSON.
 func (s *Server) isSession(key []byte) bool {
-	return slices.ContainsFunc(s.Sessions, func(pattern string) bool { return value.Match([]byte(pattern), key) })
+	return slices.ContainsFunc(s.Sessions, func(pattern string) bool { return keyspace.Match([]byte(pattern), key) })
 }
 
 // shown returns the text of a string as GET answers it.
-func (c *call) shown(key []byte, v *value.Value) []byte {
+func (c *call) shown(key []byte, v *keyspace.Value) []byte {
 	text := v.Members[0]
 	if !c.server.isSession(key) {
 		return text
@@ -139,7 +139,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // saveSession returns the value to store when a client sets a session. It returns nil if the session was deleted after the client had
 // read it: it must not come back.
-func (c *call) saveSession(key []byte, next *value.Value) (*value.Value, error) {
+func (c *call) saveSession(key []byte, next *keyspace.Value) (*keyspace.Value, error) {
 	sent, ok := parseObject(next.Members[0])
 	if !ok {
 		return next, nil
@@ -169,7 +169,7 @@ func (c *call) saveSession(key []byte, next *value.Value) (*value.Value, error) 
 
 // mergeSession returns the current session with the changes of a request. A member that the request has not changed keeps its newest
 // value. It also returns the list of changes with the new ones.
-func mergeSession(current, sent object, old *value.Value, read token) (merged object, changes []proto.MemberChange) {
+func mergeSession(current, sent object, old *keyspace.Value, read token) (merged object, changes []proto.MemberChange) {
 	changes = slices.Clone(old.Changes)
 	known := read.version >= old.ChangesAfter
 	seen := map[uint32]bool{}

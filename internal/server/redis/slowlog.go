@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 )
 
 const (
@@ -52,7 +52,7 @@ func (l *slowlog) add(began time.Time, c *connection, r request) {
 func (r request) words() []string {
 	words := []string{r.command.name}
 	if len(r.args) > 0 && !strings.HasPrefix(r.command.name, "eval") && r.command.name != "script" {
-		words = append(words, value.Hidden(r.args[0]))
+		words = append(words, keyspace.Hidden(r.args[0]))
 	}
 	if more := len(r.args) - 1; more > 0 {
 		words = append(words, fmt.Sprintf("(%d more arguments)", more))

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -22,7 +22,7 @@ var secretCommands = []struct{ command, reply, logged string }{
 	{`eval "return redis.call('set',KEYS[1],'secretvalue')" 1 secretkey`, "+OK", "eval (2 more arguments)"},
 }
 
-func hidden(key string) string { return value.Hidden([]byte(key)) }
+func hidden(key string) string { return keyspace.Hidden([]byte(key)) }
 
 // slowStore takes long enough for each write to appear in the slow log.
 type slowStore struct{ *memory.Store }
@@ -41,7 +41,7 @@ func TestSlowlogShowsNoSecrets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := slowStore{memory.New(memory.Options{})}
 		t.Cleanup(func() { s.Close() })
-		values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
+		values, err := keyspace.New(keyspace.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
 		if err != nil {
 			t.Fatal(err)
 		}

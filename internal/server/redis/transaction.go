@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 
-	"klatch/internal/value"
+	"klatch/internal/keyspace"
 	"klatch/proto"
 )
 
@@ -99,7 +99,7 @@ func unwatch(c *connection, _ context.Context, _ [][]byte) error {
 	return nil
 }
 
-func version(v *value.Value) proto.Version {
+func version(v *keyspace.Value) proto.Version {
 	if v == nil {
 		return 0
 	}
@@ -117,7 +117,7 @@ func exec(c *connection, ctx context.Context, _ [][]byte) error {
 		return errAborted
 	}
 	begin, database, resp3, info := len(c.out.buf), c.database, c.out.resp3, c.info.Load()
-	return c.values.Do(ctx, func(u *value.Unit) error {
+	return c.values.Do(ctx, func(u *keyspace.Unit) error {
 		c.out.buf, c.database, c.out.resp3 = c.out.buf[:begin], database, resp3
 		c.info.Store(info)
 		u.Writing(len(watched) > 0) // only the store knows whether a watched key has changed

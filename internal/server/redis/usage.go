@@ -4,16 +4,16 @@ import (
 	"errors"
 	"time"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
-	"klatch/internal/value"
 	"klatch/store"
 )
 
 // usage counts the commands of one pipeline, and applies the rate of their tenant. All connections of a tenant share its counters, so a
 // connection adds to them only once for a pipeline.
 type usage struct {
-	values  *value.Manager    // identifies the tenant
+	values  *keyspace.Manager // identifies the tenant
 	counts  *traffic.Commands // nil: the commands are not counted
 	limiter *tenant.Limiter
 	began   time.Time
@@ -72,5 +72,5 @@ func (c *connection) fail(err error) {
 }
 
 func isTooLarge(err error) bool {
-	return errors.Is(err, store.ErrTooLarge) || errors.Is(err, value.ErrTooLarge)
+	return errors.Is(err, store.ErrTooLarge) || errors.Is(err, keyspace.ErrTooLarge)
 }

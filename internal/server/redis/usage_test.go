@@ -5,9 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
-	"klatch/internal/value"
 	"klatch/store/memory"
 )
 
@@ -26,7 +26,7 @@ func TestEachTenantHasItsOwnCountsAndRate(t *testing.T) {
 		limiters["shop"].SetLimits(tenant.Limits{Rate: 1e-6, Burst: 2})
 		c := connect(t, start(t, "", func(o *Options) {
 			shop := o.Values.Tenant("shop", 1000)
-			o.Login = func(context.Context, string, string, string) Grant { return func() *value.Manager { return shop } }
+			o.Login = func(context.Context, string, string, string) Grant { return func() *keyspace.Manager { return shop } }
 			o.Tenant = func(space string) (*traffic.Commands, *tenant.Limiter) { return counts[space], limiters[space] }
 		}))
 		over := "-" + string(errRate)
@@ -45,7 +45,7 @@ func TestEachTenantHasItsOwnCountsAndRate(t *testing.T) {
 func TestAnErrorOfTheStoreCountsAsAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := memory.New(memory.Options{})
-		values, err := value.New(value.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
+		values, err := keyspace.New(keyspace.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"klatch/internal/tracing"
+	"klatch/internal/telemetry/tracing"
 )
 
 // answer measures the answer to one request. Each connection has one, which its requests use one after the other, so that a request

@@ -3,7 +3,7 @@ package traffic
 import (
 	"sync/atomic"
 
-	"klatch/internal/metrics"
+	"klatch/internal/telemetry/metrics"
 )
 
 // Commands counts the commands of one tenant's Redis clients. Each command is in Latency, and in one of the counters.

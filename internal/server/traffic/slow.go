@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/tracing"
+	"klatch/internal/telemetry/tracing"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/tracing"
+	"klatch/internal/telemetry/tracing"
 )
 
 func TestSlowAndFailedRequestsAreKeptWithTheirOwnWaits(t *testing.T) {

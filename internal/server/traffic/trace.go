@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
-	"klatch/internal/tracing"
+	"klatch/internal/telemetry/tracing"
 )
 
 // TraceWith makes a span for each request, except health checks and readings of the metrics. Call it before the first request.

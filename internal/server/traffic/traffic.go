@@ -9,8 +9,8 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"klatch/internal/metrics"
 	"klatch/internal/server/proxy"
+	"klatch/internal/telemetry/metrics"
 )
 
 // Listeners are the listeners whose requests are measured.

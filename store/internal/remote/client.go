@@ -18,7 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/health"
+	"klatch/internal/telemetry/health"
 	"klatch/store"
 	"klatch/store/etcd"
 )

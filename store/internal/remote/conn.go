@@ -14,8 +14,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/clock"
-	"klatch/internal/health"
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
 	"klatch/store"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"klatch/internal/clock"
-	"klatch/internal/connqueue"
 	"klatch/internal/secret"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/connqueue"
 )
 
 // handshakeTimeout limits the TLS handshake of a connection from another node.

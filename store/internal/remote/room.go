@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"klatch/internal/health"
+	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -15,7 +15,7 @@ import (
 
 	"github.com/couchbase/gocbcore/v10/memd"
 
-	"klatch/internal/reserve"
+	"klatch/internal/sys/reserve"
 )
 
 // loopback is the only address that a node listens on.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"klatch/internal/testcert"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcert"
 )
 
 // runImport runs klatch redis import and returns what it prints.

@@ -1,0 +1,221 @@
+package purge
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
+	"klatch/proto"
+	"klatch/store"
+)
+
+const (
+	// MaxScopes is the maximum number of scopes in one call of Raise. MaxScopeBytes is the maximum length of one scope.
+	MaxScopes     = 1024
+	MaxScopeBytes = 128
+
+	// maxWaiting is how many calls of Raise may wait for the store, for each tenant.
+	maxWaiting = 1024
+)
+
+// Receipt is the result of Raise.
+type Receipt struct {
+	// Epoch is the new epoch of the tenant. Objects with one of the scopes are invalid if their epoch is lower.
+	Epoch uint64
+	// Unconfirmed names the nodes that have not confirmed the stamps in time. Such a node may still use purged objects. If the
+	// node hears nothing from this node for three seconds, it reads the stamps from the store.
+	Unconfirmed []string
+}
+
+// raise is a call of Raise that waits until its scopes are stamped and the other nodes have confirmed.
+type raise struct {
+	scopes  []string
+	receipt Receipt
+	err     error
+	done    chan struct{}
+}
+
+// Raise purges scopes: it invalidates all objects with these scopes whose fetch began before now. The empty scope stands for all
+// objects of the tenant. Raise returns when the stamps are in the store and all live nodes have confirmed them. It waits for the
+// nodes only as long as News.Confirm does. Calls at the same time share one write.
+//
+// Raise fails with ErrInvalid, ErrBusy, ErrClosed or an error of the store. After store.ErrAmbiguous, the stamps may be in the
+// store already, or arrive there later. It is safe to call Raise again.
+func (r *Register) Raise(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
+	if len(scopes) == 0 || len(scopes) > MaxScopes {
+		return Receipt{}, fmt.Errorf("%w: %d scopes: use 1 to %d", ErrInvalid, len(scopes), MaxScopes)
+	}
+	for _, scope := range scopes {
+		if len(scope) > MaxScopeBytes {
+			return Receipt{}, fmt.Errorf("%w: %.32q... is longer than %d bytes", ErrInvalid, scope, MaxScopeBytes)
+		}
+	}
+	t := r.tenant(tenant)
+	one := &raise{scopes: scopes, done: make(chan struct{})}
+	first, err := t.enqueue(one)
+	if err != nil {
+		return Receipt{}, err
+	}
+	if first && !r.tasks.Go(func() { r.commit(t) }) {
+		t.fail(ErrClosed)
+	}
+	select {
+	case <-one.done:
+		return one.receipt, one.err
+	case <-ctx.Done():
+		return Receipt{}, fmt.Errorf("raise stamps: %w: %w", store.ErrAmbiguous, ctx.Err())
+	}
+}
+
+// enqueue adds a raise to the queue. If first is true, no goroutine works on the queue, and the caller must start commit.
+func (t *tenant) enqueue(one *raise) (first bool, err error) {
+	t.raising.Lock()
+	defer t.raising.Unlock()
+	if len(t.queue) >= maxWaiting {
+		return false, ErrBusy
+	}
+	t.queue = append(t.queue, one)
+	first = !t.busy
+	t.busy = true
+	return first, nil
+}
+
+// group removes the next raises from the queue, as many as fit into one write. If the queue is empty, group returns nil. The
+// caller must then stop, because the next call of Raise starts a new goroutine for the queue.
+func (t *tenant) group() (group []*raise) {
+	t.raising.Lock()
+	defer t.raising.Unlock()
+	scopes := 0
+	for _, one := range t.queue {
+		if scopes += len(one.scopes); scopes > MaxScopes {
+			break
+		}
+		group = append(group, one)
+	}
+	t.queue = slices.Delete(t.queue, 0, len(group))
+	t.busy = len(group) > 0
+	return group
+}
+
+func (t *tenant) fail(err error) {
+	for group := t.group(); group != nil; group = t.group() {
+		for _, one := range group {
+			one.err = err
+			close(one.done)
+		}
+	}
+}
+
+// commit writes the queued raises, one group after the other. While the nodes confirm one group, commit already writes the next
+// group.
+func (r *Register) commit(t *tenant) {
+	for group := t.group(); group != nil; group = t.group() {
+		var scopes []string
+		for _, one := range group {
+			scopes = append(scopes, one.scopes...)
+		}
+		slices.Sort(scopes)
+		items, epoch, err := r.write(t, slices.Compact(scopes))
+		confirm := func() {
+			var unconfirmed []string
+			if err == nil {
+				unconfirmed = r.opts.News.Confirm(r.life, items...)
+			}
+			for _, one := range group {
+				one.receipt, one.err = Receipt{epoch, unconfirmed}, err
+				close(one.done)
+			}
+		}
+		if !r.tasks.Go(confirm) {
+			confirm() // returns at once, because r.life has ended
+		}
+	}
+}
+
+// write stamps the scopes in the store and on this node. It returns the news for the other nodes. If the answer of the store is
+// lost, write stamps the scopes again with a higher epoch. This does no harm. News has only an epoch that is certainly in the
+// store. Any other epoch may be used again later, for other scopes.
+func (r *Register) write(t *tenant, scopes []string) (items []proto.Item, epoch uint64, err error) {
+	ctx, cancel := context.WithTimeout(r.life, storeTimeout)
+	defer cancel()
+	var before proto.StampRecord
+	next, err := casput.Update(ctx, remembered{r.records, t}, proto.StampsKey(t.name), func(old proto.StampRecord) (*casput.Write[proto.StampRecord], error) {
+		before = old
+		next := r.stamped(old, t, scopes)
+		return &casput.Write[proto.StampRecord]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}, nil
+	})
+	if err != nil {
+		return nil, 0, fmt.Errorf("raise stamps: %w", err)
+	}
+	if next.Floor > before.Floor {
+		t.merge(before, 0)
+		r.renew(t, next)
+	}
+	t.merge(next, 0)
+	r.stats.raised.Add(uint64(len(scopes)))
+	return r.announce(t.name, before.Floor, next, scopes), next.Epoch, nil
+}
+
+// remembered reads and writes the record of a tenant in the store. It keeps the record that this node wrote last, so that the
+// next write needs no read. But it reads the store if news has a higher epoch, or if the caller wants the latest record.
+type remembered struct {
+	casput.Uncached[proto.StampRecord]
+	tenant *tenant
+}
+
+func (r remembered) Get(ctx context.Context, key proto.Key, want near.Want) (*near.Copy[proto.StampRecord], error) {
+	t := r.tenant
+	if heard := t.view.Load().heard; t.last != nil && t.last.Value.Epoch >= heard && want.Level != near.Latest {
+		return t.last, nil
+	}
+	return r.Uncached.Get(ctx, key, want)
+}
+
+func (r remembered) Put(ctx context.Context, key proto.Key, value proto.StampRecord, encoded []byte, opts store.PutOptions, news ...proto.Item) (copy *near.Copy[proto.StampRecord], err error) {
+	r.tenant.last, err = r.Uncached.Put(ctx, key, value, encoded, opts, news...)
+	return r.tenant.last, err
+}
+
+// stamped returns the next record: the scopes get new stamps, and stamps that no object needs any more are removed.
+func (r *Register) stamped(record proto.StampRecord, t *tenant, scopes []string) proto.StampRecord {
+	known, floor := t.known(), r.floor.Load()
+	next := proto.StampRecord{Epoch: max(record.Epoch, known, floor) + 1, Floor: record.Floor}
+	_, all := slices.BinarySearch(scopes, whole)
+	if all || record.Epoch < known || record.Floor < floor { // the last two mean that the store has lost purges
+		next.Floor = next.Epoch
+		return next
+	}
+	now := r.opts.Now()
+	for _, s := range record.Stamps {
+		_, again := slices.BinarySearch(scopes, s.Scope)
+		if !again && now.Sub(s.Raised) <= r.opts.Lifetime {
+			next.Stamps = append(next.Stamps, s)
+		}
+	}
+	for _, scope := range scopes {
+		next.Stamps = append(next.Stamps, proto.ScopeStamp{Scope: scope, Epoch: next.Epoch, Raised: now})
+	}
+	if len(next.Stamps) > r.opts.MaxStamps {
+		next.Floor = next.Stamps[len(next.Stamps)/2].Epoch
+		next.Stamps = slices.DeleteFunc(next.Stamps, func(s proto.ScopeStamp) bool { return s.Epoch <= next.Floor })
+		r.stats.compactions.Add(1)
+	}
+	return next
+}
+
+func (r *Register) announce(tenant string, floor uint64, next proto.StampRecord, scopes []string) (items []proto.Item) {
+	if next.Floor > floor {
+		items = append(items, proto.Stamp{Tenant: tenant, Scope: whole, Epoch: next.Floor})
+	}
+	if next.Floor < next.Epoch {
+		for _, scope := range scopes {
+			items = append(items, proto.Stamp{Tenant: tenant, Scope: scope, Epoch: next.Epoch})
+		}
+	}
+	for _, item := range items {
+		r.recent.add(item.(proto.Stamp))
+	}
+	return items
+}

@@ -1,0 +1,214 @@
+package purge
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/record/near"
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+)
+
+// whole is the scope that stands for all objects of a tenant.
+const whole = ""
+
+// tenant has the stamps of one tenant that this node knows.
+//
+// Stamps from the store and stamps from news are kept apart, because news may be false. A false stamp from news invalidates
+// objects, which costs only a fetch. But new objects and new stamps never use an epoch from news. If this epoch were false and
+// too high, later purges would not invalidate these objects.
+type tenant struct {
+	name string
+	view atomic.Pointer[View] // replaced under mu after each change of the stamps
+
+	mu     sync.RWMutex      // guards all below
+	epoch  uint64            // the highest epoch that the store had
+	floor  uint64            // objects with a lower epoch are invalid
+	scopes map[string]uint64 // stamps from the store: the epoch of each scope, if it is above the floor
+	looked time.Time         // when the last successful read began
+	look   *look             // the running read, or nil
+
+	told  map[string]told // stamps from news that were not found in the store yet; the key is the scope
+	heard uint64          // the highest epoch, from the store or from news
+	news  uint64          // how many stamps have come from news so far
+	blind uint64          // the value of news when stamps from news were last dropped; only a later read finds them
+	urged uint64          // epoch+1 at the time when behind last returned true; it prevents a second true for the same epoch
+
+	raising sync.Mutex // guards queue and busy
+	queue   []*raise   // calls of Raise that wait to be written
+	busy    bool       // whether a goroutine works on the queue
+
+	last *near.Copy[proto.StampRecord] // the record that this node wrote last; used only by the goroutine that works on the queue
+}
+
+// told is a stamp from news.
+type told struct {
+	epoch uint64
+	news  uint64 // the value of tenant.news after this stamp
+}
+
+// look is a running read of the tenant's record.
+type look struct {
+	began time.Time
+	news  uint64 // the value of tenant.news when the read began
+	done  chan struct{}
+	err   error
+}
+
+// changed ends the current view, and begins the next one. The caller holds the lock.
+func (t *tenant) changed() {
+	t.view.Swap(&View{heard: t.heard, looked: t.looked}).ended.Store(true)
+}
+
+// known returns the highest epoch that the store had.
+func (t *tenant) known() uint64 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.epoch
+}
+
+// state returns the highest epoch from the store. unsure is true if stamps have come as news that this node has not found in the store
+// yet. The store may then have a higher epoch, so the caller must read the store before it uses epoch.
+func (t *tenant) state() (epoch uint64, unsure bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.epoch, len(t.told) > 0
+}
+
+func (t *tenant) alive(epoch uint64, scopes []string) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if epoch < t.floor {
+		return false
+	}
+	for _, scope := range scopes {
+		if epoch < t.scopes[scope] || epoch < t.told[scope].epoch {
+			return false
+		}
+	}
+	return true
+}
+
+// apply adds a stamp from news, and reports whether the stamp is new. It does not add a stamp for the whole tenant. Instead, the
+// next use reads the store, so that one false message cannot invalidate the whole cache. The next use also reads the store if
+// there are too many stamps to remember.
+func (t *tenant) apply(maxStamps int, stamp proto.Stamp) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if stamp.Epoch <= t.epoch || stamp.Epoch <= t.told[stamp.Scope].epoch {
+		return false
+	}
+	defer t.changed()
+	t.news++
+	if stamp.Scope == whole || len(t.told) >= maxStamps {
+		t.blind, t.looked = t.news, time.Time{} // the next read finds the stamps in the store
+		return true
+	}
+	if t.told == nil {
+		t.told = map[string]told{}
+	}
+	t.told[stamp.Scope] = told{stamp.Epoch, t.news}
+	t.heard = max(t.heard, stamp.Epoch)
+	return true
+}
+
+// forgetRead makes the next use read the store. Reads in flight do not count.
+func (t *tenant) forgetRead() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.news++
+	t.blind, t.looked = t.news, time.Time{}
+	t.changed()
+}
+
+// behind reports whether this node should read the store now. This is so if news has brought at least many stamps that were not
+// found in the store yet. behind returns true only once for each epoch of the store, so false stamps cannot cause many reads.
+func (t *tenant) behind(many int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.told) < many || t.urged > t.epoch {
+		return false
+	}
+	t.urged = t.epoch + 1
+	return true
+}
+
+func (t *tenant) below(floor uint64) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.floor < floor
+}
+
+func (t *tenant) raiseFloor(floor uint64) {
+	t.floor = max(t.floor, floor)
+	for scope, epoch := range t.scopes {
+		if epoch <= t.floor {
+			delete(t.scopes, scope)
+		}
+	}
+}
+
+// merge applies a record from the store. news is the value of tenant.news when the read began. Stamps from earlier news are
+// forgotten: they are in the record now, or they were false. A known stamp that is not in the record is forgotten too: no object
+// is old enough to need it.
+func (t *tenant) merge(record proto.StampRecord, news uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mergeLocked(record, news)
+	t.changed()
+}
+
+func (t *tenant) mergeLocked(record proto.StampRecord, news uint64) {
+	for scope, epoch := range t.scopes {
+		if epoch <= record.Epoch {
+			delete(t.scopes, scope)
+		}
+	}
+	for _, s := range record.Stamps {
+		t.scopes[s.Scope] = max(t.scopes[s.Scope], s.Epoch)
+	}
+	t.epoch = max(t.epoch, record.Epoch)
+	t.heard = t.epoch
+	for scope, stamp := range t.told {
+		if stamp.epoch <= record.Epoch || stamp.news <= news {
+			delete(t.told, scope)
+		} else {
+			t.heard = max(t.heard, stamp.epoch)
+		}
+	}
+	t.raiseFloor(record.Floor)
+}
+
+// read applies a record from the store. l is the read that has found this record.
+func (t *tenant) read(record proto.StampRecord, l *look) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mergeLocked(record, l.news)
+	if l.news >= t.blind && l.began.After(t.looked) {
+		t.looked = l.began
+	}
+	t.changed()
+}
+
+// join returns the running read of the record, or a new read. If created is true, the caller must carry out the new read. join
+// does not return a running read that began too long ago. It also returns a new read if a fence was raised or news arrived after
+// the running read began.
+func (t *tenant) join(fence *time.Time, now time.Time) (l *look, created bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.look != nil && t.look.news == t.news && clock.Elapsed(t.look.began, now) <= joinWithin && (fence == nil || t.look.began.After(*fence)) {
+		return t.look, false
+	}
+	t.look = &look{began: now, news: t.news, done: make(chan struct{})}
+	return t.look, true
+}
+
+func (t *tenant) endLook(l *look) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.look == l {
+		t.look = nil
+	}
+	close(l.done)
+}

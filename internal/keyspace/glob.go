@@ -1,0 +1,66 @@
+package keyspace
+
+// Match reports whether a text matches a pattern of SCAN and KEYS: *, ?, [a-z], [^a] and \ before a character that means itself. It
+// takes at most as many steps as both lengths multiplied.
+func Match(pattern, text []byte) bool {
+	star, retry := -1, 0 // where to go on if the rest does not match: the last star takes one more character
+	for p, t := 0, 0; t < len(text) || p < len(pattern); {
+		if p < len(pattern) {
+			if pattern[p] == '*' {
+				star, retry = p, t
+				p++
+				continue
+			}
+			if t < len(text) {
+				if matched, next := globOne(pattern, p, text[t]); matched {
+					p, t = next, t+1
+					continue
+				}
+			}
+		}
+		if star < 0 || retry >= len(text) {
+			return false
+		}
+		retry++
+		p, t = star+1, retry
+	}
+	return true
+}
+
+// globOne matches one character with the item of the pattern at an index. next is the index behind the item.
+func globOne(pattern []byte, at int, c byte) (matched bool, next int) {
+	switch pattern[at] {
+	case '?':
+		return true, at + 1
+	case '\\':
+		if at+1 < len(pattern) {
+			at++
+		}
+		return pattern[at] == c, at + 1
+	case '[':
+		return globSet(pattern, at+1, c)
+	default:
+		return pattern[at] == c, at + 1
+	}
+}
+
+func globSet(pattern []byte, at int, c byte) (matched bool, next int) {
+	not := at < len(pattern) && pattern[at] == '^'
+	if not {
+		at++
+	}
+	for ; at < len(pattern) && pattern[at] != ']'; at++ {
+		if pattern[at] == '\\' && at+1 < len(pattern) {
+			at++
+		}
+		from, to := pattern[at], pattern[at]
+		if at+2 < len(pattern) && pattern[at+1] == '-' {
+			to = pattern[at+2]
+			at += 2
+		}
+		if c >= min(from, to) && c <= max(from, to) {
+			matched = true
+		}
+	}
+	return matched != not, at + 1
+}

@@ -1,0 +1,80 @@
+package keyspace
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"klatch/proto"
+)
+
+func withText(text string) *Value {
+	return &Value{Type: proto.StringValue, Members: [][]byte{[]byte(text)}, Expires: time.Now().Add(time.Hour)}
+}
+
+func (n *nodes) do(node int, work func(*Unit) error) {
+	n.t.Helper()
+	if err := n.all[node].Do(n.t.Context(), work); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+func (n *nodes) setBoth(text string) {
+	n.do(0, func(u *Unit) error {
+		u.Join()
+		return errors.Join(u.Set(0, []byte("a"), withText(text)), u.Set(0, []byte("b"), withText(text)))
+	})
+}
+
+func TestAReaderSeesAllOfAJointWriteOrNothing(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.setBoth("1")
+		var got string
+		between := []string{"2", "3"}
+		read := func(u *Unit) error {
+			u.Join()
+			a, err1 := u.Get(0, []byte("a"))
+			if len(between) > 0 {
+				n.setBoth(between[0])
+				between = between[1:]
+			}
+			b, err2 := u.Get(0, []byte("b"))
+			got = string(a.Members[0]) + string(b.Members[0])
+			return errors.Join(err1, err2)
+		}
+		if n.do(1, read); got != "33" {
+			t.Errorf("read %s", got)
+		}
+
+		time.Sleep(jointAge)
+		before := n.store.reads.Load()
+		if n.do(1, read); n.store.reads.Load() != before {
+			t.Error("old values were not read from memory")
+		}
+	})
+}
+
+func TestAUnitDependsOnAValueWhoseDeadlineItHasMoved(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		touch := func(u *Unit) error {
+			a, err := u.Get(0, []byte("a"))
+			moved := *a
+			moved.Expires = a.Expires.Add(time.Second)
+			return errors.Join(err, u.Set(0, []byte("a"), &moved))
+		}
+		n.setBoth("1")
+		n.do(1, touch) // the next one needs no write
+		runs := 0
+		n.do(1, func(u *Unit) error {
+			defer u.Isolate()
+			err := errors.Join(touch(u), u.Set(0, []byte("c"), withText("x")))
+			if runs++; runs == 1 {
+				n.setBoth("2")
+			}
+			return err
+		})
+		if runs != 2 {
+			t.Errorf("the unit ran %d times", runs)
+		}
+	})
+}

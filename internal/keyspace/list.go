@@ -1,0 +1,210 @@
+package keyspace
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/record/near"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Entry is a key of a database, as [Manager.List] returns it.
+type Entry struct {
+	// Position is the place of the key in the order of the list. It is never zero, and the same on all nodes.
+	Position uint64
+	Name     string
+	Type     proto.ValueType
+
+	expires time.Time
+}
+
+// lists has the last list of each database, because a client reads a long list in many parts.
+type lists struct {
+	mu    sync.Mutex // guards all
+	all   map[listKey]*list
+	reads sync.Mutex // one list is read at a time, because it reads all records of the database
+	// started counts the reads. It orders them relative to calls of List, which a coarse clock cannot.
+	started atomic.Uint64
+}
+
+type listKey struct {
+	tenant   string
+	database int
+}
+
+type list struct {
+	began   time.Time // of the read
+	number  uint64    // of the read, from lists.started
+	entries []Entry
+}
+
+// listAge is how long a node keeps a list.
+const listAge = time.Minute
+
+// List returns the keys of a database behind a position, in their order. With the position zero it reads the store. Then the list has
+// each key that was there when List was called. With another position it may use an older list, so a key that is added in the meantime
+// may be missing, as in Redis. Some stores cannot list their records: then List returns errors.ErrUnsupported.
+func (m *Manager) List(ctx context.Context, database int, after uint64) ([]Entry, error) {
+	arrived, key := m.opts.Now(), listKey{m.opts.Tenant, database}
+	earlier, known := m.lists.started.Load(), m.lists.get(key)
+	if known == nil || arrived.Sub(known.began) > listAge || after == 0 {
+		m.lists.reads.Lock()
+		defer m.lists.reads.Unlock()
+		if known = m.lists.get(key); known == nil || known.number <= earlier {
+			var err error
+			if known, err = m.readList(ctx, database); err != nil {
+				return nil, err
+			}
+			m.lists.set(key, known)
+		}
+	}
+	at, found := slices.BinarySearchFunc(known.entries, after, func(e Entry, position uint64) int { return cmp.Compare(e.Position, position) })
+	if found {
+		at++
+	}
+	now := m.opts.Now()
+	return slices.DeleteFunc(slices.Clone(known.entries[at:]), func(e Entry) bool { return !e.expires.IsZero() && !now.Before(e.expires) }), nil
+}
+
+func (l *lists) get(key listKey) *list {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.all[key]
+}
+
+func (l *lists) set(key listKey, read *list) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.all[key] = read
+	time.AfterFunc(listAge, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.all[key] == read {
+			delete(l.all, key)
+		}
+	})
+}
+
+func (m *Manager) readList(ctx context.Context, database int) (*list, error) {
+	read := &list{began: m.opts.Now(), number: m.lists.started.Add(1)}
+	err := m.visit(ctx, database, func(_ proto.Key, v *Value) error {
+		sum := sha256.Sum256([]byte(v.Name))
+		read.entries = append(read.entries, Entry{binary.BigEndian.Uint64(sum[:]) | 1, v.Name, v.Type, v.Expires.Add(v.Slack)})
+		if v.Expires.IsZero() {
+			read.entries[len(read.entries)-1].expires = time.Time{}
+		}
+		return nil
+	})
+	slices.SortFunc(read.entries, func(a, b Entry) int { return cmp.Compare(a.Position, b.Position) })
+	return read, err
+}
+
+// visit calls f for each live value of a database.
+func (m *Manager) visit(ctx context.Context, database int, f func(proto.Key, *Value) error) error {
+	now := m.opts.Now()
+	flushed, err := m.flushed(ctx, now, database)
+	if err != nil {
+		return err
+	}
+	return store.List(ctx, m.opts.Store, m.key(strconv.Itoa(database)+"/"), func(key proto.Key, record store.Record) error {
+		read, err := proto.DecodeValue(record.Value)
+		if err != nil { // klatch store check shows damaged records
+			return nil
+		}
+		if v := (&revision{record: read}).value(now, flushed); v != nil {
+			return f(key, v)
+		}
+		return nil
+	})
+}
+
+// Flush deletes all keys of a database. It takes the same short time for any number of keys: it writes a version, and all values with a
+// lower version count as deleted. If the store can list its records, they are removed afterwards.
+func (m *Manager) Flush(ctx context.Context, database int) error {
+	if err := m.setFlushed(ctx, database, m.opts.Clock.Next(0)); err != nil {
+		return err
+	}
+	m.tasks.Go(func() { m.sweep(database) })
+	return nil
+}
+
+// sweepTimeout limits how long a node removes the records of a database that was flushed.
+const sweepTimeout = 10 * time.Minute
+
+// sweep removes the records that Flush has made dead. What it does not remove costs only space.
+func (m *Manager) sweep(database int) {
+	ctx, cancel := context.WithTimeout(m.life, sweepTimeout)
+	defer cancel()
+	flushed, err := m.flushed(ctx, m.opts.Now(), database)
+	if err != nil {
+		return
+	}
+	dead := map[proto.Key]store.CAS{}
+	_ = store.List(ctx, m.opts.Store, m.key(strconv.Itoa(database)+"/"), func(key proto.Key, record store.Record) error {
+		if read, err := proto.DecodeValue(record.Value); err == nil && read.Version <= flushed {
+			dead[key] = record.CAS
+		}
+		return nil
+	})
+	for key, cas := range dead {
+		if err := m.opts.Store.Delete(ctx, key, cas); errors.Is(err, store.ErrUnavailable) {
+			return
+		}
+	}
+}
+
+// flushDatabase has a value for each database: the version that Flush has written. No client can select it.
+const flushDatabase = -2
+
+func (m *Manager) setFlushed(ctx context.Context, database int, version proto.Version) error {
+	return m.Do(ctx, func(u *Unit) error {
+		name := fmt.Append(nil, database)
+		if old, err := u.Get(flushDatabase, name); err != nil || old != nil && flushVersion(old) >= version {
+			return err
+		}
+		return u.Set(flushDatabase, name, &Value{Type: proto.StringValue, Members: [][]byte{binary.BigEndian.AppendUint64(nil, uint64(version))}})
+	})
+}
+
+func flushVersion(v *Value) proto.Version {
+	return proto.Version(binary.BigEndian.Uint64(v.Members[0]))
+}
+
+// MaxDatabases is how many databases clients can select, as in Redis.
+const MaxDatabases = 16
+
+// flushIDs are the ids of the records with the versions of the last Flush. They are made once, because each read needs one.
+var flushIDs = func() (ids [MaxDatabases]string) {
+	for i := range ids {
+		ids[i] = string(recordID(nil, flushDatabase, strconv.AppendInt(nil, int64(i), 10)))
+	}
+	return ids
+}()
+
+// flushed returns the version that the last Flush has written, or zero.
+func (m *Manager) flushed(ctx context.Context, now time.Time, database int) (proto.Version, error) {
+	if database < 0 {
+		return 0, nil
+	}
+	copy, ok := m.near.Hit(m.key(flushIDs[database]), now)
+	if !ok {
+		var err error
+		if copy, err = m.read(ctx, flushIDs[database], near.Want{Arrived: now}); copy == nil || err != nil {
+			return 0, err
+		}
+	}
+	if copy.Value.record.Type == 0 {
+		return 0, nil
+	}
+	return flushVersion(copy.Value.record), nil
+}

@@ -1,0 +1,483 @@
+package keyspace
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// lossyStore loses the answer to each n-th write. A write takes pause.
+type lossyStore struct {
+	*memory.Store
+	every, writes, pause atomic.Int64
+	reads, volatile      atomic.Int64 // counts
+}
+
+func (s *lossyStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	s.reads.Add(1)
+	return s.Store.Get(ctx, key)
+}
+
+func (s *lossyStore) lose(err error) error {
+	if writes, every := s.writes.Add(1), s.every.Load(); every > 0 && writes%every == 0 && err == nil {
+		return store.ErrAmbiguous
+	}
+	return err
+}
+
+func (s *lossyStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	time.Sleep(time.Duration(s.pause.Load()))
+	if opts.Volatile {
+		s.volatile.Add(1)
+	}
+	cas, err := s.Store.Put(ctx, key, value, opts)
+	return cas, s.lose(err)
+}
+
+func (s *lossyStore) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
+	written, err := s.Store.Transact(ctx, changes)
+	return written, s.lose(err)
+}
+
+// nodes are three managers on one store.
+type nodes struct {
+	t     *testing.T
+	store *lossyStore
+	all   []*Manager
+}
+
+type wire struct {
+	nodes *nodes
+	self  int
+}
+
+func (w wire) Publish(items ...proto.Item) {
+	for i, m := range w.nodes.all {
+		for _, item := range items {
+			if i != w.self {
+				m.Apply(item)
+			}
+		}
+	}
+}
+
+func (w wire) Confirm(_ context.Context, items ...proto.Item) []string {
+	w.Publish(items...)
+	return nil
+}
+
+func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		n := &nodes{t: t, store: &lossyStore{Store: memory.New(memory.Options{})}, all: make([]*Manager, 3)}
+		for i := range n.all {
+			m, err := New(Options{Store: n.store, News: wire{n, i}, Tenant: "t", Writer: uint64(i + 1), MaxBytes: 1000})
+			if err != nil {
+				t.Fatal(err)
+			}
+			n.all[i] = m
+		}
+		test(t, n)
+		for _, m := range n.all {
+			m.Close()
+		}
+		if err := n.store.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func text(s string) *Value { return &Value{Type: proto.StringValue, Members: [][]byte{[]byte(s)}} }
+
+func (n *nodes) set(node int, key string, v *Value) {
+	n.t.Helper()
+	if err := n.all[node].Do(n.t.Context(), func(u *Unit) error { return u.Set(0, []byte(key), v) }); err != nil {
+		n.t.Errorf("node %d: set %s: %v", node, key, err)
+	}
+}
+
+// expect checks the value of a key on all nodes. The word none stands for no value.
+func (n *nodes) expect(key, want string) {
+	n.t.Helper()
+	for i, m := range n.all {
+		v, err := m.Get(n.t.Context(), 0, []byte(key))
+		got := "none"
+		if v != nil {
+			got = string(v.Members[0])
+		}
+		if err != nil || got != want {
+			n.t.Errorf("node %d: %s is %s, %v, want %s", i, key, got, err, want)
+		}
+	}
+}
+
+func TestEachNodeSeesAChangeAtOnce(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.expect("a", "none")
+		for i := range 9 {
+			n.set(i%3, "a", text(strconv.Itoa(i)))
+			n.expect("a", strconv.Itoa(i))
+		}
+		n.set(0, "a", nil)
+		n.expect("a", "none")
+		n.set(1, "a", text("again"))
+		n.expect("a", "again")
+	})
+}
+
+// Most keys that a client sets without a look at the old value are new, or in memory.
+func TestANewKeyIsSetWithoutARead(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		put := func(node int, keys ...string) {
+			t.Helper()
+			err := n.all[node].Do(t.Context(), func(u *Unit) error {
+				for _, key := range keys {
+					if err := u.Put(0, []byte(key), text(fmt.Sprint(key, node))); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		put(0, "a")
+		before := n.store.reads.Load()
+		put(0, "a", "b", "c")
+		if read := n.store.reads.Load() - before; read > 0 {
+			t.Errorf("%d reads", read)
+		}
+		put(1, "a", "d") // this node does not know that a exists
+		n.expect("a", "a1")
+		n.expect("b", "b0")
+		n.expect("d", "d1")
+	})
+}
+
+// Work that fails must leave nothing for the work that shares its unit.
+func TestAFailedPutLeavesNoTrace(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.set(0, "a", text("old"))
+		failed := errors.New("failed")
+		err := n.all[1].Do(t.Context(), func(u *Unit) error {
+			before := u.save()
+			if err := u.Put(0, []byte("a"), text("new")); err != nil {
+				return err
+			}
+			u.restore(before)
+			if v, err := u.Get(0, []byte("a")); err != nil || v == nil || string(v.Members[0]) != "old" {
+				t.Errorf("%v, %v", v, err)
+			}
+			return failed
+		})
+		if !errors.Is(err, failed) {
+			t.Error(err)
+		}
+		n.expect("a", "old")
+	})
+}
+
+// The store may forget that a lock was released, because the lock then ends at its deadline. It may forget nothing else.
+func TestOnlyTheReleaseOfALockWithADeadlineIsVolatile(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		for i, held := range []*Value{
+			{Type: proto.StringValue, Lock: true, Expires: time.Now().Add(time.Minute)},
+			{Type: proto.StringValue, Lock: true},
+			{Type: proto.StringValue, Expires: time.Now().Add(time.Minute)},
+		} {
+			held.Members = [][]byte{[]byte("token")}
+			key := strconv.Itoa(i)
+			n.set(0, key, held)
+			if err := n.all[0].Do(t.Context(), func(u *Unit) error { return u.Release(0, []byte(key)) }); err != nil {
+				t.Error(err)
+			}
+			n.expect(key, "none")
+			if n.store.volatile.Load() != 1 {
+				t.Errorf("%v: %d volatile writes", held, n.store.volatile.Load())
+			}
+		}
+	})
+}
+
+// Several clients move coins between keys on all nodes while answers of the store are lost. No coin appears or disappears.
+func TestUnitsAreAppliedOnceAndTogether(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		const keys, coins = 4, 10
+		for k := range keys {
+			n.set(0, strconv.Itoa(k), text(strings.Repeat("x", coins)))
+		}
+		n.store.every.Store(3)
+		var clients sync.WaitGroup
+		for c := range 9 {
+			clients.Go(func() {
+				for i := range 20 {
+					from, to := []byte(strconv.Itoa((c+i)%keys)), []byte(strconv.Itoa((c*i+1)%keys))
+					err := n.all[c%3].Do(t.Context(), func(u *Unit) error {
+						a, err := u.Get(0, from)
+						if err != nil || len(a.Members[0]) == 0 {
+							return err
+						}
+						if err := u.Set(0, from, text(string(a.Members[0][1:]))); err != nil {
+							return err
+						}
+						b, err := u.Get(0, to)
+						if err != nil {
+							return err
+						}
+						return u.Set(0, to, text(string(b.Members[0])+"x"))
+					})
+					if err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		clients.Wait()
+		n.store.every.Store(0)
+		sum := 0
+		for k := range keys {
+			v, err := n.all[k%3].Get(t.Context(), 0, []byte(strconv.Itoa(k)))
+			if err != nil {
+				t.Fatal(err)
+			}
+			sum += len(v.Members[0])
+		}
+		if sum != keys*coins {
+			t.Errorf("%d coins, want %d", sum, keys*coins)
+		}
+	})
+}
+
+func TestADeadlineIsExactToTheMillisecond(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		for _, ttl := range []time.Duration{time.Millisecond, time.Second, 400 * 24 * time.Hour} {
+			v := text("x")
+			v.Expires = time.Now().Add(ttl)
+			n.set(0, "a", v)
+			time.Sleep(ttl - time.Microsecond)
+			n.expect("a", "x")
+			time.Sleep(time.Microsecond)
+			n.expect("a", "none")
+		}
+	})
+}
+
+// A session library sends EXPIRE with each request.
+func TestADeadlineThatMovesALittleIsWrittenOnlyAfterATenthOfTheTime(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		const ttl = 24 * time.Hour
+		touch := func(node int) {
+			t.Helper()
+			err := n.all[node].Do(t.Context(), func(u *Unit) error {
+				old, err := u.Get(0, []byte("a"))
+				if err != nil || old == nil {
+					return fmt.Errorf("%v, %w", old, err)
+				}
+				next := old.Clone()
+				next.Expires = u.Now.Add(ttl)
+				return u.Set(0, []byte("a"), next)
+			})
+			if err != nil {
+				t.Error(err)
+			}
+			if v, err := n.all[node].Get(t.Context(), 0, []byte("a")); err != nil || !v.Expires.Equal(time.Now().Add(ttl)) {
+				t.Errorf("%v, %v: the node that has moved the deadline does not know it", v, err)
+			}
+		}
+		v := text("x")
+		v.Expires = time.Now().Add(ttl)
+		n.set(0, "a", v)
+		before := n.store.writes.Load()
+		for i := range 1000 {
+			time.Sleep(time.Minute)
+			touch(i % 3)
+		}
+		if writes := n.store.writes.Load() - before; writes > 9 {
+			t.Errorf("%d writes for 1000 requests in 17 hours, want at most 9", writes)
+		}
+		time.Sleep(ttl - time.Millisecond)
+		n.expect("a", "x")
+		time.Sleep(ttl/slackPart + time.Millisecond)
+		n.expect("a", "none")
+	})
+}
+
+func TestAFlushedDatabaseIsEmptyOnAllNodes(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		names := func(node int) (all []string) {
+			t.Helper()
+			for after := uint64(0); ; {
+				page, err := n.all[node].List(t.Context(), 0, after)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if len(page) == 0 {
+					slices.Sort(all)
+					return all
+				}
+				all, after = append(all, page[0].Name), page[0].Position // another node could go on here
+				node = (node + 1) % 3
+			}
+		}
+		n.set(0, "a", text("1"))
+		n.set(1, "b", text("2"))
+		if got := names(2); !slices.Equal(got, []string{"a", "b"}) {
+			t.Errorf("keys %v", got)
+		}
+		if err := n.all[2].Flush(t.Context(), 0); err != nil {
+			t.Fatal(err)
+		}
+		n.expect("a", "none")
+		n.set(1, "a", text("3"))
+		n.expect("a", "3")
+		n.expect("b", "none")
+		synctest.Wait()
+		time.Sleep(2 * listAge)
+		if got := names(0); !slices.Equal(got, []string{"a"}) {
+			t.Errorf("keys %v after Flush", got)
+		}
+		records := 0
+		err := n.store.List(t.Context(), n.all[0].key("0/"), func(proto.Key, store.Record) error { records++; return nil })
+		if err != nil || records != 1 {
+			t.Errorf("the store still has %d records, %v", records, err)
+		}
+	})
+}
+
+// A hot key is written once for many clients. Work that fails changes nothing, and no other work fails with it.
+func TestClientsOfOneNodeWriteAKeyTogether(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.store.pause.Store(int64(time.Millisecond))
+		before, refused := n.store.writes.Load(), errors.New("refused")
+		var clients sync.WaitGroup
+		for i := range 300 {
+			clients.Go(func() {
+				err := n.all[i%3].Do(t.Context(), func(u *Unit) error {
+					old, err := u.Get(0, []byte("n"))
+					if err != nil {
+						return err
+					}
+					next := "x"
+					if old != nil {
+						next += string(old.Members[0])
+					}
+					if err := u.Set(0, []byte("n"), text(next)); err != nil || i%10 != 0 {
+						return err
+					}
+					return refused
+				})
+				if i%10 == 0 != errors.Is(err, refused) {
+					t.Errorf("%d: %v", i, err)
+				}
+			})
+		}
+		clients.Wait()
+		n.expect("n", strings.Repeat("x", 270))
+		if writes := n.store.writes.Load() - before; writes > 200 {
+			t.Errorf("%d writes for 270 changes on 3 nodes", writes)
+		}
+	})
+}
+
+func TestADeadlineOfANewValueCanMoveAtOnce(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		err := n.all[0].Do(t.Context(), func(u *Unit) error {
+			v := text("x")
+			v.Expires = u.Now.Add(time.Hour)
+			later := v.Clone()
+			later.Expires = u.Now.Add(time.Hour + time.Second)
+			return errors.Join(u.Set(0, []byte("a"), v), u.Set(0, []byte("a"), later))
+		})
+		if err != nil {
+			t.Error(err)
+		}
+		n.expect("a", "x")
+	})
+}
+
+func TestAnIsolatedUnitFailsIfWhatItHasReadChanges(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.set(0, "read", text("1"))
+		runs := 0
+		err := n.all[1].Do(t.Context(), func(u *Unit) error {
+			runs++
+			v, err := u.Get(0, []byte("read"))
+			if err != nil {
+				return err
+			}
+			if runs == 1 {
+				n.set(2, "read", text("2"))
+			}
+			u.Isolate()
+			return u.Set(0, []byte("written"), v)
+		})
+		if err != nil || runs != 2 {
+			t.Errorf("%d runs, %v", runs, err)
+		}
+		n.expect("written", "2")
+	})
+}
+
+func TestWhatIsTooLargeChangesNothing(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.set(0, "a", text("x"))
+		err := n.all[0].Do(t.Context(), func(u *Unit) error {
+			return errors.Join(u.Set(0, []byte("a"), nil), u.Set(0, []byte("b"), text(strings.Repeat("x", 1001))))
+		})
+		if !errors.Is(err, ErrTooLarge) {
+			t.Error(err)
+		}
+		n.expect("a", "x")
+	})
+}
+
+// Session libraries put the secret of the cookie into the name of a key. Keys of records appear in logs and messages.
+func TestTheKeyOfARecordDoesNotShowTheName(t *testing.T) {
+	for name, prefix := range map[string]string{
+		"sess:Xy12": "sess:", ":1:django.contrib.sessions.cacheabc": ":1:", "PHPREDIS_SESSION:abc": "PHPREDIS_SESSION:",
+		"secret": "", "": "", "::": "", "\x00a:b": "", strings.Repeat("s", 40) + ":": "",
+	} {
+		id := string(recordID(nil, 3, []byte(name)))
+		if !strings.HasPrefix(id, "3/"+prefix) || len(id) != len("3/"+prefix)+22 {
+			t.Errorf("%q has the record %s, want the prefix %q", name, id, prefix)
+		}
+	}
+}
+
+func TestAReadFromMemoryAllocatesNothing(t *testing.T) {
+	s := memory.New(memory.Options{})
+	defer s.Close()
+	m, err := New(Options{Store: s, News: wire{nodes: &nodes{}}, Tenant: "t", Writer: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	key := []byte("sess:abc")
+	if err := m.Do(t.Context(), func(u *Unit) error { return u.Set(0, key, text("x")) }); err != nil {
+		t.Fatal(err)
+	}
+	if allocated := testing.AllocsPerRun(100, func() {
+		if v, err := m.Get(t.Context(), 0, key); v == nil || err != nil {
+			t.Error(fmt.Sprint(v, err))
+		}
+	}); allocated > 0 {
+		t.Errorf("%v allocations", allocated)
+	}
+}

@@ -1,0 +1,83 @@
+package keyspace
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+)
+
+// watchers are functions that wait for changes of values.
+type watchers struct {
+	count atomic.Int64                   // so that a change costs nothing while there are none
+	mu    sync.Mutex                     // guards all
+	all   map[proto.Key]map[*func()]bool // the functions for all keys of a tenant have a key with only the tenant
+}
+
+// Watch calls changed after each change of a key, on this node or another one. changed must return at once. Call stop at the end.
+func (m *Manager) Watch(database int, name []byte, changed func()) (stop func()) {
+	return m.watchers.add(m.key(string(recordID(nil, database, name))), changed)
+}
+
+// WatchAll is like Watch for all keys of the tenant. It also calls changed if this node may have missed a change.
+func (m *Manager) WatchAll(changed func()) (stop func()) {
+	return m.watchers.add(proto.Key{Tenant: m.opts.Tenant}, changed)
+}
+
+// trustCheckEvery is how often notifyWhileUntrusted checks whether invalidations may be missing.
+const trustCheckEvery = 250 * time.Millisecond
+
+// notifyWhileUntrusted calls all watchers repeatedly while invalidations may be missing. Otherwise a client that caches values
+// would keep them for as long as a partition lasts. It returns when the manager is closed.
+func (m *Manager) notifyWhileUntrusted() {
+	for clock.Sleep(m.life, trustCheckEvery) == nil {
+		if !m.opts.Trusted(m.opts.Now().Add(trustCheckEvery)) {
+			m.watchers.tellAll()
+		}
+	}
+}
+
+func (w *watchers) add(key proto.Key, changed func()) (stop func()) {
+	w.count.Add(1)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.all[key] == nil {
+		w.all[key] = map[*func()]bool{}
+	}
+	w.all[key][&changed] = true
+	return func() {
+		w.count.Add(-1)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if delete(w.all[key], &changed); len(w.all[key]) == 0 {
+			delete(w.all, key)
+		}
+	}
+}
+
+// tell calls the functions that wait for a change of this key.
+func (w *watchers) tell(key proto.Key) {
+	if w.count.Load() == 0 {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, key := range []proto.Key{key, {Tenant: key.Tenant}} {
+		for changed := range w.all[key] {
+			(*changed)()
+		}
+	}
+}
+
+// tellAll calls all functions, because changes may have been missed.
+func (w *watchers) tellAll() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, functions := range w.all {
+		for changed := range functions {
+			(*changed)()
+		}
+	}
+}

@@ -1,0 +1,179 @@
+package liveness
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"klatch/internal/record/casput"
+	"klatch/internal/record/near"
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// check finds out which nodes are alive, and passes them to Options.Report. A node is alive if gossip hears it. For all other
+// nodes, check reads their records in the store.
+func (p *Monitor) check(began time.Time) error {
+	index, err := p.readIndex()
+	if err != nil {
+		return err
+	}
+	names := index.Names
+	alive := []proto.Origin{p.opts.Self}
+	var unheard []Node
+	var stale []string
+	for _, name := range names {
+		if name == p.opts.Self.Node {
+			continue
+		}
+		if boot, ok := p.opts.Heard(name); ok {
+			alive = append(alive, proto.Origin{Node: name, Boot: boot})
+			delete(p.seen, name)
+			continue
+		}
+		record, age, err := p.read(name)
+		switch {
+		case err != nil:
+			return err
+		case record.CAS != 0 && age <= lapseAfter:
+			decoded, _ := proto.DecodeNodeRecord(record.Value) // if this fails, only the boot is unknown
+			alive = append(alive, proto.Origin{Node: name, Boot: decoded.Boot})
+			unheard = append(unheard, Node{name, decoded.Address, p.seen[name].renewals >= renewalsOfTheLiving})
+		case age > forgetAfter:
+			stale = append(stale, name)
+		}
+	}
+	if p.missed(index, alive) {
+		p.opts.Missed()
+	}
+	p.opts.Report(began, alive)
+	p.opts.Unheard(unheard)
+	maps.DeleteFunc(p.seen, func(name string, _ *observed) bool { return !slices.Contains(names, name) })
+	p.unlisted.Store(!slices.Contains(names, p.opts.Self.Node))
+	p.stale.Store(&stale)
+	return nil
+}
+
+// missed reports whether a node has registered since the previous check and is gone already. It also reports true if the index
+// cannot show that, because it was lost or too many nodes have registered.
+func (p *Monitor) missed(index proto.NodeIndex, alive []proto.Origin) bool {
+	before, first := p.registrations, !p.checked
+	p.registrations, p.checked = index.Registrations, true
+	if first {
+		return false // the caller has used nothing from memory yet
+	}
+	if index.Registrations < before || index.Registrations-before > uint64(len(index.Recent)) {
+		return true
+	}
+	added := index.Recent[len(index.Recent)-int(index.Registrations-before):]
+	return slices.ContainsFunc(added, func(node proto.Origin) bool { return !slices.Contains(alive, node) })
+}
+
+// observed is the record of a node that gossip does not hear.
+type observed struct {
+	clock.Observed[store.CAS]
+	cas      store.CAS
+	renewals int // how often the record has changed
+}
+
+// renewalsOfTheLiving is how often a node that gossip does not hear must renew its record before the node counts as certainly alive.
+// The first change may come from a node that has just started, and that gossip will hear in a moment.
+const renewalsOfTheLiving = 2
+
+// read returns the record of a node. age is how long the record has not changed. If the store has no record, CAS is 0, and age is
+// how long the record has been missing.
+func (p *Monitor) read(name string) (record store.Record, age time.Duration, err error) {
+	now := p.opts.Now()
+	ctx, cancel := context.WithTimeout(p.ctx, storeTimeout)
+	defer cancel()
+	record, err = p.opts.Store.Get(ctx, proto.NodeKey(p.opts.Tenant, name))
+	// The node itself soon replaces a damaged record.
+	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrDamaged) {
+		return record, 0, fmt.Errorf("read the record of node %s: %w", name, err)
+	}
+	if p.seen[name] == nil {
+		p.seen[name] = &observed{cas: record.CAS}
+	}
+	seen := p.seen[name]
+	if seen.cas != record.CAS && record.CAS != 0 {
+		seen.cas = record.CAS
+		seen.renewals++
+	}
+	return record, seen.Age(record.CAS, now), nil
+}
+
+// list registers this node in the index of all nodes if necessary, and removes the stale names from the index.
+func (p *Monitor) list() error {
+	defer p.exclusively()()
+	var stale []string
+	if found := p.stale.Swap(nil); found != nil {
+		stale = *found
+	}
+	if p.unlisted.Swap(false) {
+		p.listed = false
+	}
+	if p.gone || p.listed && len(stale) == 0 {
+		return nil
+	}
+	err := p.edit(p.ctx, func(names []string) []string {
+		for _, name := range stale {
+			names = without(names, name)
+		}
+		return append(without(names, p.opts.Self.Node), p.opts.Self.Node)
+	})
+	p.listed = p.listed || err == nil
+	return err
+}
+
+// index reads and writes the list of all nodes.
+func (p *Monitor) index() casput.Uncached[proto.NodeIndex] {
+	return casput.Uncached[proto.NodeIndex]{
+		Store: p.opts.Store, Decode: proto.DecodeNodeIndex,
+		Damaged: func() (empty proto.NodeIndex) { return empty }, // all live nodes soon add themselves again
+	}
+}
+
+// readIndex returns the index of all nodes. It is empty if the store has none.
+func (p *Monitor) readIndex() (none proto.NodeIndex, err error) {
+	ctx, cancel := context.WithTimeout(p.ctx, storeTimeout)
+	defer cancel()
+	index, err := p.index().Get(ctx, proto.NodeIndexKey(p.opts.Tenant), near.Want{})
+	if errors.Is(err, store.ErrNotFound) {
+		return none, nil
+	}
+	if err != nil {
+		return none, fmt.Errorf("read the index of nodes: %w", err)
+	}
+	return index.Value, nil
+}
+
+// edit replaces the names in the index by the names that change returns. It also adds a registration of this node if there
+// is no current one. The caller holds writing.
+func (p *Monitor) edit(ctx context.Context, change func(names []string) []string) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	_, err := casput.Update(ctx, p.index(), proto.NodeIndexKey(p.opts.Tenant), func(old proto.NodeIndex) (*casput.Write[proto.NodeIndex], error) {
+		next := old
+		next.Names = change(slices.Clone(old.Names))
+		slices.Sort(next.Names)
+		if !p.listed {
+			next.Registrations++
+			next.Recent = append(slices.Clone(old.Recent[max(len(old.Recent)+1-maxRecent, 0):]), p.opts.Self)
+		} else if slices.Equal(next.Names, old.Names) {
+			return nil, nil
+		}
+		return &casput.Write[proto.NodeIndex]{Value: next, Encoded: next.Encode(), TTL: store.Forever}, nil
+	})
+	if err != nil {
+		return fmt.Errorf("change the index of nodes: %w", err)
+	}
+	return nil
+}
+
+func without(names []string, name string) []string {
+	return slices.DeleteFunc(names, func(n string) bool { return n == name })
+}

@@ -1,0 +1,291 @@
+// Package liveness finds out from the store which nodes are alive.
+//
+// If gossip does not hear a node, the node may be dead. But the node may also be alive behind a network split, and still
+// write to the same store. Only the store can show whether the node is alive. Every live node renews its record in the
+// store, and the record of a dead node expires. An index in the store has the names of all nodes, so a node also finds
+// nodes that it has never heard. While all nodes hear each other by gossip, this costs one read a second.
+//
+// A short-lived program may register, write and leave between two of these reads. So the index also counts registrations.
+package liveness
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/task"
+	"klatch/proto"
+	"klatch/store"
+)
+
+const (
+	// renewEvery is how often a node renews its record. If the record was not renewed for lapseAfter, the node counts as dead.
+	renewEvery = 3 * time.Second
+	lapseAfter = 10 * time.Second
+	// checkEvery is how often a node checks which other nodes are alive.
+	checkEvery = time.Second
+	// forgetAfter is how long the index keeps the name of a node after its record has expired.
+	forgetAfter = time.Minute
+	// maxRecent is how many registrations the index lists.
+	maxRecent = 32
+	// stallAfter is how long a check may take before the store counts as down. It is short enough that the nodes have
+	// confirmed an outage to each other before their last successful checks are three seconds old.
+	stallAfter = 500 * time.Millisecond
+	// storeTimeout is the time limit for one operation on the store.
+	storeTimeout = 2 * time.Second
+)
+
+// Options configure a [Monitor]. All but Logger and Now are required.
+type Options struct {
+	Store   store.Store
+	Tenant  string       // the first part of the records' keys
+	Self    proto.Origin // this node
+	Address string       // where this node receives messages from other nodes
+	// Heard returns the boot of a node that gossip hears. For any other node, ok is false, and the monitor reads the node's
+	// record in the store.
+	Heard func(name string) (boot uint64, ok bool)
+	// Report is called after each successful check. It gets the time when the check began, and the nodes that are alive.
+	Report func(at time.Time, alive []proto.Origin)
+	// Missed is called before Report if a node has come and gone since the previous check. It may have written to the store
+	// without sending invalidations. Default: not called.
+	Missed func()
+	// Down is called for each check that fails or stalls, with the time when the check began. A stalled check may still
+	// succeed. Default: not called.
+	Down func(at time.Time)
+	// Unheard is called after each successful check. It gets the nodes that have a live record but that gossip does not hear.
+	// Default: not called.
+	Unheard func([]Node)
+	// Paused reports whether this node does not use the store now. Its record is then not renewed. Default: never.
+	Paused func() bool
+	// Taken is called if another live node has the name of this node. This node must then end. Default: not called.
+	Taken func(by proto.NodeRecord)
+
+	Logger *zap.Logger      // default: no log
+	Now    func() time.Time // default time.Now
+}
+
+// Node is a node that gossip does not hear.
+type Node struct {
+	Name    string
+	Address string // where the node receives messages from other nodes
+	Renews  bool   // the node is certainly alive: it has renewed its record while gossip did not hear it
+}
+
+// Monitor renews the record of this node and checks which other nodes are alive. It is safe for concurrent use.
+type Monitor struct {
+	opts Options
+
+	ctx    context.Context // ends with Close
+	cancel context.CancelFunc
+	tasks  task.Group
+	ready  chan struct{} // closed after the first successful check
+
+	// writing has a value while this node writes its record, so that no write follows Leave. It also guards gone. A mutex would stop
+	// the clock of synctest while the store is slow.
+	writing chan struct{}
+	gone    bool
+
+	// writing guards these too.
+	renewed  time.Time // when this node last wrote its record
+	cas      store.CAS // of the record that this node wrote last
+	replaced uint64    // the incarnation whose record this node has replaced at its start
+	listed   bool      // this node has registered in the index, and its record has not expired since
+
+	unlisted atomic.Bool              // a check has not found this node in the index
+	stale    atomic.Pointer[[]string] // names that a check wants removed from the index
+
+	// Only the goroutine of watch uses these.
+	seen          map[string]*observed // nodes that are unreachable by gossip
+	checked       bool                 // a check has succeeded
+	registrations uint64               // of the index at the last successful check
+}
+
+// Start starts to renew the record of this node and to check the other nodes. It does not wait for the store.
+func Start(opts Options) (*Monitor, error) {
+	if opts.Store == nil || opts.Tenant == "" || opts.Self.Node == "" || opts.Self.Boot == 0 || opts.Heard == nil || opts.Report == nil {
+		return nil, errors.New("liveness: Store, Tenant, Self, Heard and Report are required")
+	}
+	if opts.Missed == nil {
+		opts.Missed = func() {}
+	}
+	if opts.Down == nil {
+		opts.Down = func(time.Time) {}
+	}
+	if opts.Unheard == nil {
+		opts.Unheard = func([]Node) {}
+	}
+	if opts.Paused == nil {
+		opts.Paused = func() bool { return false }
+	}
+	if opts.Taken == nil {
+		opts.Taken = func(proto.NodeRecord) {}
+	}
+	if opts.Logger == nil {
+		opts.Logger = zap.NewNop()
+	}
+	if opts.Now == nil {
+		opts.Now = time.Now
+	}
+	p := &Monitor{
+		opts:    opts,
+		ready:   make(chan struct{}),
+		writing: make(chan struct{}, 1),
+		seen:    map[string]*observed{},
+	}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.tasks.Go(p.run)
+	return p, nil
+}
+
+// exclusively waits until no other goroutine writes the record of this node. Call the result at the end.
+func (p *Monitor) exclusively() (end func()) {
+	p.writing <- struct{}{}
+	return func() { <-p.writing }
+}
+
+// Ready returns a channel that is closed after the first successful check. By then, the store has the record of this node, unless
+// it refuses writes: a node that starts while the disk is full must still answer reads.
+func (p *Monitor) Ready() <-chan struct{} { return p.ready }
+
+// Leave removes this node from the store. Call it while the other nodes still hear this node by gossip. If Leave fails, the other
+// nodes believe that this node is alive until its record expires.
+func (p *Monitor) Leave(ctx context.Context) error {
+	defer p.exclusively()()
+	if p.gone {
+		return nil
+	}
+	p.gone = true
+	p.noteLapse(p.opts.Now())
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	key := proto.NodeKey(p.opts.Tenant, p.opts.Self.Node)
+	err := p.opts.Store.Delete(ctx, key, store.Any)
+	if err == nil || errors.Is(err, store.ErrNotFound) {
+		err = p.edit(ctx, func(names []string) []string { return without(names, p.opts.Self.Node) })
+	}
+	if err != nil {
+		return fmt.Errorf("delete the record of node %s from the store: %w; the other nodes believe that it is alive for up to %v", p.opts.Self.Node, err, lapseAfter)
+	}
+	return nil
+}
+
+// awaitEvery is the pause between two looks at the nodes that leave.
+const awaitEvery = 20 * time.Millisecond
+
+// AwaitLeaving waits until all other nodes that are leaving have removed themselves from the store, or until ctx ends. If the nodes
+// hold the data of the store together, the others need this node until then. Call it after Leave.
+func (p *Monitor) AwaitLeaving(ctx context.Context, isLeaving func(node string) bool) {
+	for {
+		index, err := p.readIndex()
+		if err != nil || !slices.ContainsFunc(index.Names, isLeaving) || clock.Sleep(ctx, awaitEvery) != nil {
+			return
+		}
+	}
+}
+
+// Close stops the monitor. The record stays in the store until it expires, as after a crash.
+func (p *Monitor) Close() {
+	p.cancel()
+	p.tasks.Close()
+}
+
+// run writes the record of this node and the index. The checks have their own goroutine, so that slow writes do not delay
+// them. They begin when this node is registered.
+func (p *Monitor) run() {
+	watching, failing := false, false
+	for {
+		began := p.opts.Now()
+		err := p.renew()
+		if err == nil || refused(err) { // a full store may still accept a change of the index
+			err = cmp.Or(p.list(), err)
+		}
+		p.report(&failing, "write", err)
+		switch {
+		case watching:
+		case err == nil || refused(err):
+			watching = true
+			p.tasks.Go(p.watch)
+		default:
+			p.opts.Down(began)
+		}
+		if clock.Sleep(p.ctx, checkEvery) != nil {
+			return
+		}
+	}
+}
+
+// watch begins a check every checkEvery.
+func (p *Monitor) watch() {
+	first, failing := true, false
+	for {
+		began, next := p.opts.Now(), time.Now().Add(checkEvery)
+		stalled := time.AfterFunc(stallAfter, func() { p.opts.Down(began) })
+		err := p.check(began)
+		if stalled.Stop() && err != nil {
+			p.opts.Down(began)
+		}
+		p.report(&failing, "read", err)
+		if first && err == nil {
+			first = false
+			close(p.ready)
+		}
+		if clock.Sleep(p.ctx, time.Until(next)) != nil {
+			return
+		}
+	}
+}
+
+// refused reports whether the store can be read but refuses writes.
+func refused(err error) bool {
+	var refusal *store.RefusedError
+	return errors.As(err, &refusal)
+}
+
+// report logs the first of several failures, and the next success. failing is whether the previous attempt failed.
+func (p *Monitor) report(failing *bool, verb string, err error) {
+	if p.ctx.Err() != nil {
+		return
+	}
+	switch {
+	case err != nil && !*failing:
+		p.opts.Logger.Warn("cannot "+verb+" the node records in the store", zap.Error(err))
+	case err == nil && *failing:
+		p.opts.Logger.Info("can " + verb + " the node records in the store again")
+	}
+	*failing = err != nil
+}
+
+// noteLapse makes this node register again if its record may have expired: the others then count it as dead, and would miss its
+// next writes if it left before their next check. The caller holds writing.
+func (p *Monitor) noteLapse(now time.Time) {
+	if clock.Elapsed(p.renewed, now) > lapseAfter-time.Second { // some stores round a deadline to seconds
+		p.listed = false
+	}
+}
+
+// renew writes this node's record if it is due.
+func (p *Monitor) renew() error {
+	defer p.exclusively()()
+	now := p.opts.Now()
+	if p.gone || p.opts.Paused() || !p.renewed.IsZero() && now.Sub(p.renewed) < renewEvery {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, storeTimeout)
+	defer cancel()
+	cas, err := p.write(ctx, now)
+	if err != nil {
+		return fmt.Errorf("renew the record of node %s: %w", p.opts.Self.Node, err)
+	}
+	if !p.gone {
+		p.noteLapse(p.opts.Now())
+		p.renewed, p.cas = now, cas
+	}
+	return nil
+}

@@ -1,0 +1,239 @@
+package coherence
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/cluster"
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/task"
+)
+
+// Peers are the members of the cluster.
+type Peers interface {
+	// AskAll sends a request to all live members, including this node, and returns their replies.
+	AskAll(ctx context.Context, method string, body []byte) []cluster.Reply
+}
+
+// Options configure a [Checker]. Copies and Peers are required.
+type Options struct {
+	// Copies has one entry for each kind of record. Put the kind with the most copies last. If another kind has too few copies
+	// for its part of the sample, the later kinds supply the rest.
+	Copies []Copies
+	Peers  Peers
+	// Rate is how many copies per second the background checks examine. They use the default plan. Default: no background checks.
+	Rate int
+
+	Logger *zap.Logger      // default: nothing is logged
+	Now    func() time.Time // default time.Now
+}
+
+// Checker runs checks on this node, and can start a check on all nodes and collect their results. It is safe for concurrent use.
+type Checker struct {
+	opts Options
+
+	ctx   context.Context // ends with Close
+	end   context.CancelFunc
+	tasks task.Group
+
+	mu     sync.Mutex // guards all below
+	checks map[string]*running
+	counts map[time.Duration]Look // see Stats
+}
+
+// running is a check on this node. It is kept for some time after the check has ended, so that its result can be read.
+type running struct {
+	result Result
+	ended  time.Time
+}
+
+const (
+	// maxRunning is how many checks may run at the same time. Their results are kept for keptFor.
+	maxRunning = 4
+	keptFor    = 10 * time.Minute
+	// askTimeout is the time limit for one request to all nodes.
+	askTimeout = 3 * time.Second
+	// continuously is the time between the starts of two background checks. More checks would cost too much, because each check
+	// visits all keys to draw its sample.
+	continuously = 10 * time.Second
+)
+
+// New returns a checker. If Options.Rate is set, it also starts the background checks. Call Close when you no longer need the
+// checker.
+func New(opts Options) *Checker {
+	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
+	if opts.Now == nil {
+		opts.Now = time.Now
+	}
+	c := &Checker{opts: opts, checks: map[string]*running{}, counts: map[time.Duration]Look{}}
+	c.ctx, c.end = context.WithCancel(context.Background())
+	if opts.Rate > 0 {
+		c.tasks.Go(c.runAlways)
+	}
+	return c
+}
+
+// Close stops all checks of this node.
+func (c *Checker) Close() {
+	c.end()
+	c.tasks.Close()
+}
+
+// runAlways runs the background checks.
+func (c *Checker) runAlways() {
+	plan := Plan{Samples: c.opts.Rate * int(continuously/time.Second), After: defaultAfter}
+	for clock.Sleep(c.ctx, continuously) == nil {
+		c.tasks.Go(func() {
+			c.check(c.ctx, plan, func(r Result) {
+				if r.Error != "" && c.ctx.Err() == nil {
+					c.opts.Logger.Info("a coherence check has ended early", zap.String("error", r.Error))
+				}
+			})
+		})
+	}
+}
+
+// Stats returns the sums of all looks on this node. The key is the time between the start of a check and the look.
+func (c *Checker) Stats() map[time.Duration]Look {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.counts)
+}
+
+func (c *Checker) count(l Look) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	sum := c.counts[l.After]
+	c.counts[l.After] = Look{After: l.After, Served: sum.Served + l.Served, Stale: sum.Stale + l.Stale}
+}
+
+// NodeResult is the result of a check on one node of the cluster.
+type NodeResult struct {
+	Node string `json:"node"`
+	Result
+}
+
+// Begin starts a check on all live nodes. It returns the id of the check and how long the check will take. It fails with
+// ErrInvalid, or with the errors of the nodes that cannot run the check.
+func (c *Checker) Begin(ctx context.Context, plan Plan) (id string, lasts time.Duration, err error) {
+	if plan, err = plan.complete(); err != nil {
+		return "", 0, err
+	}
+	id = rand.Text()
+	body, err := json.Marshal(order{id, plan})
+	if err != nil {
+		return "", 0, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	for _, r := range c.opts.Peers.AskAll(ctx, methodBegin, body) {
+		err = errors.Join(err, r.Err)
+	}
+	return id, plan.lasts(), err
+}
+
+// Results returns the results of a check so far, one for each live node.
+func (c *Checker) Results(ctx context.Context, id string) []NodeResult {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	var results []NodeResult
+	for _, r := range c.opts.Peers.AskAll(ctx, methodResult, []byte(id)) {
+		n := NodeResult{Node: r.Member}
+		if r.Err == nil {
+			r.Err = json.Unmarshal(r.Body, &n.Result)
+		}
+		if r.Err != nil {
+			n.Result = Result{Done: true, Error: r.Err.Error()}
+		}
+		results = append(results, n)
+	}
+	return results
+}
+
+// The methods of the requests between nodes.
+const (
+	methodBegin  = "coherence/begin"
+	methodResult = "coherence/result"
+)
+
+// order is the request to start a check.
+type order struct {
+	ID   string `json:"id"`
+	Plan Plan   `json:"plan"`
+}
+
+// Answer answers a request of another node. handled is false if the method does not belong to this package.
+func (c *Checker) Answer(method string, body []byte) (reply []byte, handled bool, err error) {
+	switch method {
+	case methodBegin:
+		return nil, true, c.begin(body)
+	case methodResult:
+		reply, err = c.result(string(body))
+		return reply, true, err
+	default:
+		return nil, false, nil
+	}
+}
+
+// begin starts a check on this node.
+func (c *Checker) begin(body []byte) error {
+	var o order
+	if err := json.Unmarshal(body, &o); err != nil {
+		return err
+	}
+	plan, err := o.Plan.complete()
+	if err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.forget()
+	active := 0
+	for _, other := range c.checks {
+		if !other.result.Done {
+			active++
+		}
+	}
+	if active >= maxRunning {
+		return ErrBusy
+	}
+	r := &running{}
+	c.checks[o.ID] = r
+	if !c.tasks.Go(func() { c.check(c.ctx, plan, func(result Result) { c.note(r, result) }) }) {
+		return fmt.Errorf("%w: the node is leaving", ErrBusy)
+	}
+	return nil
+}
+
+func (c *Checker) note(r *running, result Result) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r.result = result
+	if result.Done {
+		r.ended = c.opts.Now()
+	}
+}
+
+// forget drops old results. The caller holds the lock.
+func (c *Checker) forget() {
+	maps.DeleteFunc(c.checks, func(_ string, r *running) bool { return r.result.Done && c.opts.Now().Sub(r.ended) > keptFor })
+}
+
+func (c *Checker) result(id string) ([]byte, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r, ok := c.checks[id]
+	if !ok {
+		return nil, ErrUnknown
+	}
+	return json.Marshal(r.result)
+}

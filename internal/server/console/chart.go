@@ -1,0 +1,145 @@
+package console
+
+import (
+	"fmt"
+	"html/template"
+	"math"
+	"strings"
+	"time"
+
+	"klatch/internal/telemetry/vitals"
+)
+
+// line is a curve of a chart: one value for each sample of the last 15 minutes, the newest last. A NaN is a gap.
+type line []float64
+
+// chart is a small chart with its present value.
+type chart struct {
+	Title  string        `json:"title"`
+	Unit   string        `json:"unit"`
+	Now    string        `json:"now"`           // the newest value
+	Also   string        `json:"p99,omitempty"` // the newest 99th percentile, if Now is a median
+	Values line          `json:"values"`        // the main line
+	Top    string        `json:"-"`             // the value at the upper edge
+	SVG    template.HTML `json:"-"`
+}
+
+// The size of a chart in its own units. The browser stretches it.
+const chartWidth, chartHeight = 300.0, 64.0
+
+// newest returns the last value that is not a gap.
+func (l line) newest() float64 {
+	for i := len(l) - 1; i >= max(0, len(l)-3); i-- {
+		if !math.IsNaN(l[i]) {
+			return l[i]
+		}
+	}
+	return math.NaN()
+}
+
+// draw draws lines above a common axis that begins at 0. The first one is the main one.
+func draw(top float64, lines ...line) template.HTML {
+	var svg strings.Builder
+	fmt.Fprintf(&svg, `<svg class="chart" viewBox="0 0 %g %g" preserveAspectRatio="none" aria-hidden="true">`, chartWidth, chartHeight)
+	for i, l := range lines {
+		for _, run := range l.runs() {
+			var path strings.Builder
+			for j, value := range l[run[0]:run[1]] {
+				x := float64(run[0]+j) * chartWidth / float64(len(l)-1)
+				fmt.Fprintf(&path, " %.4g,%.4g", x, chartHeight-1-(chartHeight-3)*min(value/top, 1))
+			}
+			if i == 0 {
+				fmt.Fprintf(&svg, `<path class="area" d="M%.4g,%g L%s L%.4g,%g Z"/>`, float64(run[0])*chartWidth/float64(len(l)-1), chartHeight, path.String(), float64(run[1]-1)*chartWidth/float64(len(l)-1), chartHeight)
+			}
+			class := ""
+			if i > 0 {
+				class = ` class="also"`
+			}
+			fmt.Fprintf(&svg, `<polyline%s points="%s"/>`, class, path.String()[1:])
+		}
+	}
+	svg.WriteString(`</svg>`)
+	return template.HTML(svg.String()) // it has only numbers
+}
+
+// runs returns the parts of the line without gaps, each as the index of its first value and the one after its last.
+func (l line) runs() (runs [][2]int) {
+	begin := -1
+	for i := range len(l) + 1 {
+		gap := i == len(l) || math.IsNaN(l[i])
+		switch {
+		case gap && begin >= 0:
+			runs, begin = append(runs, [2]int{begin, i}), -1
+		case !gap && begin < 0:
+			begin = i
+		}
+	}
+	return runs
+}
+
+// ceiling returns a round number that is not below any value of the lines.
+func ceiling(least float64, lines ...line) float64 {
+	most := least
+	for _, l := range lines {
+		for _, value := range l {
+			if value > most { // false for gaps
+				most = value
+			}
+		}
+	}
+	size := math.Pow(10, math.Floor(math.Log10(most)))
+	for _, round := range []float64{1, 2, 5, 10} {
+		if most <= round*size {
+			return round * size
+		}
+	}
+	return most
+}
+
+// total is what all nodes together have done in one interval.
+type total struct {
+	vitals.Sample
+	nodes int // how many nodes have a sample; 0: a gap
+}
+
+// late is how long after the end of an interval all nodes have reported it.
+const late = 2 * time.Second
+
+// totals adds the samples of the nodes. It returns one total for each interval of the last 15 minutes, the newest last.
+func totals(nodes []node, now time.Time) []total {
+	newest := vitals.Number(now.Add(-late))
+	all := make([]total, vitals.Kept)
+	for i := range all {
+		all[i].Requests, all[i].Store = vitals.Times{}, vitals.Times{}
+	}
+	for _, n := range nodes {
+		for _, s := range n.Samples {
+			if i := vitals.Kept - 1 - int(newest-s.Number); i >= 0 && i < vitals.Kept {
+				all[i].add(s)
+			}
+		}
+	}
+	return all
+}
+
+func (t *total) add(s vitals.Sample) {
+	t.nodes++
+	t.Requests.Add(s.Requests)
+	t.Store.Add(s.Store)
+	t.Reads, t.Hits, t.News = t.Reads+s.Reads, t.Hits+s.Hits, t.News+s.News
+	t.Processor, t.Memory = t.Processor+s.Processor, t.Memory+s.Memory
+	if s.Sessions != nil { // one node counts them all
+		t.Sessions = s.Sessions
+	}
+}
+
+// curve returns one value for each total. value is not called for a gap.
+func curve(totals []total, value func(total) float64) line {
+	l := make(line, len(totals))
+	for i, t := range totals {
+		if l[i] = math.NaN(); t.nodes > 0 {
+			l[i] = value(t)
+		}
+	}
+	return l
+}

@@ -1,0 +1,385 @@
+package console
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"klatch/cluster"
+	"klatch/internal/events"
+	"klatch/internal/server/access"
+	"klatch/internal/server/api"
+	"klatch/internal/server/proxy"
+	"klatch/internal/server/traffic"
+	"klatch/internal/telemetry/vitals"
+	"klatch/proto"
+	"klatch/session"
+	"klatch/store/memory"
+)
+
+// fakeCluster has the nodes n1, n2 and n3.
+type fakeCluster struct {
+	mu        sync.Mutex // guards all below
+	dead      string
+	problems  []Problem
+	drained   []string
+	forgotten []string
+	purged    []string
+
+	sessions *session.Engine
+}
+
+func (f *fakeCluster) Members() (members []cluster.Member) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, name := range []string{"n1", "n2", "n3"} {
+		members = append(members, cluster.Member{Name: name, Address: "127.0.0.1:7946", Alive: name != f.dead, Self: name == "n1", Meta: proto.NodeMeta{State: proto.Ready, Admin: "[::]:7071"}})
+	}
+	return members
+}
+
+func (f *fakeCluster) Ask(_ context.Context, member, method string, body []byte) ([]byte, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	answers := Responder{
+		Report: func(after int64) Report {
+			r := Report{Ready: true, State: "ready", Problems: f.problems, LogLevel: "info", Delays: map[string]time.Duration{"n2": time.Millisecond}}
+			for number := vitals.Number(time.Now()) - 10; number <= vitals.Number(time.Now()); number++ {
+				if number > after {
+					r.Samples = append(r.Samples, vitals.Sample{Number: number, Requests: vitals.Times{80: 50}, Reads: 10, Hits: 9})
+				}
+			}
+			return r
+		},
+		Drain:       func() { f.drained = append(f.drained, member) },
+		SetLogLevel: func(string) error { return nil },
+		Queue: func(context.Context, Subject) (Queue, error) {
+			return Queue{Boot: uint64(member[1] - '0'), Requests: 2}, nil
+		},
+		Copies: func(context.Context, Subject) ([]proxy.Copy, error) { return nil, nil },
+		Slow:   func(context.Context, Subject) ([]traffic.SlowRequest, error) { return nil, context.DeadlineExceeded },
+	}
+	reply, _, err := answers.Answer(method, body)
+	return reply, err
+}
+
+func (f *fakeCluster) Forget(_ context.Context, name string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.forgotten = append(f.forgotten, name)
+	return nil
+}
+
+func (f *fakeCluster) ByName(name string) (*api.Tenant, error) {
+	if name = cmp.Or(name, session.DefaultTenant); name == session.DefaultTenant {
+		return &api.Tenant{Name: name, Space: name, Sessions: *f.sessions}, nil
+	}
+	return &api.Tenant{Name: name, Space: name, Sessions: *f.sessions.Tenant(name, session.Settings{})}, nil
+}
+
+func (f *fakeCluster) ByHost(host string) (*api.Tenant, error) {
+	return f.ByName(strings.TrimSuffix(host, ".example"))
+}
+
+// alone is the news of a node without peers.
+type alone struct{}
+
+func (alone) Publish(...proto.Item)                           {}
+func (alone) Confirm(context.Context, ...proto.Item) []string { return nil }
+
+func newSessions(t *testing.T) *session.Engine {
+	t.Helper()
+	m, err := session.New(session.Options{Store: memory.New(memory.Options{}), News: alone{}, Node: "n1", Writer: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = m.Close() })
+	return m
+}
+
+func (f *fakeCluster) purge(_ context.Context, tenant string, purge proxy.Purge) ([]string, error) {
+	for _, path := range purge.Paths() {
+		f.purged = append(f.purged, tenant+path)
+	}
+	return []string{"n3"}, nil
+}
+
+// start serves a console. tokens are lines of the token file; empty: the node has none.
+func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observer.ObservedLogs) {
+	t.Helper()
+	core, logs := observer.New(zap.ErrorLevel)
+	guard := access.NewGuard(zap.NewNop())
+	if tokens != "" {
+		all, err := access.ParseTokens([]byte(tokens))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := guard.SetTokens(all); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f := &fakeCluster{sessions: newSessions(t)}
+	c := New(Options{
+		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f, Events: events.New(proto.Origin{}, time.Now), Purge: f.purge,
+		Look: func(context.Context, string, string) (Cached, error) {
+			return Cached{Status: 200, Reason: "private"}, nil
+		},
+	})
+	server := httptest.NewServer(c.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "for programs") })))
+	t.Cleanup(server.Close)
+	t.Cleanup(c.Close)
+	return f, server, logs
+}
+
+// browser is a client that keeps cookies and asks for pages.
+type browser struct {
+	t      *testing.T
+	client http.Client
+	base   string
+}
+
+func open(t *testing.T, server *httptest.Server) *browser {
+	jar, _ := cookiejar.New(nil) // has no errors
+	return &browser{t, http.Client{Jar: jar}, server.URL}
+}
+
+func (b *browser) send(method, path string, form url.Values, headers ...string) (*http.Response, string) {
+	b.t.Helper()
+	r, err := http.NewRequestWithContext(b.t.Context(), method, b.base+path, strings.NewReader(form.Encode()))
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	r.Header.Set("Accept", "text/html,application/xhtml+xml,*/*;q=0.8")
+	if form != nil {
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	for _, header := range headers {
+		name, value, _ := strings.Cut(header, ": ")
+		r.Header.Set(name, value)
+	}
+	response, err := b.client.Do(r)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return response, string(body)
+}
+
+func (b *browser) expect(path string, want ...string) {
+	b.t.Helper()
+	response, body := b.send(http.MethodGet, path, nil)
+	for _, text := range want {
+		if !strings.Contains(body, text) {
+			b.t.Errorf("GET %s: %s without %q: %s", path, response.Status, text, body)
+		}
+	}
+}
+
+func TestTheFirstPageSaysHowTheClusterIs(t *testing.T) {
+	f, server, _ := start(t, "")
+	b := open(t, server)
+	b.expect("/", "All is well.", "All 3 nodes are ready.", "30</p>", "90 %</p>", `<a href="http://127.0.0.1:7071">n3</a>`)
+
+	f.mu.Lock()
+	f.dead = "n2"
+	f.mu.Unlock()
+	b.expect("/", "n2 has vanished.", "2 of 3 nodes are ready.", "start it again")
+
+	f.mu.Lock()
+	f.dead, f.problems = "", []Problem{{Name: "store-down", Text: "the store does not answer: look at its load"}}
+	f.mu.Unlock()
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		if _, body := b.send(http.MethodGet, "/", nil); strings.Contains(body, "look at its load") {
+			break // the nodes have reported again
+		}
+	}
+	b.expect("/", "The store does not answer.", "look at its load")
+}
+
+func TestProgramsGetNoPages(t *testing.T) {
+	_, server, _ := start(t, "")
+	for _, accept := range []string{"*/*", "application/json", ""} {
+		if _, body := open(t, server).send(http.MethodGet, "/", nil, "Accept: "+accept); body != "for programs" {
+			t.Errorf("Accept %q: %s", accept, body)
+		}
+	}
+}
+
+// An open page gets its new content without a reload.
+func TestAnOpenPageShowsADeadNode(t *testing.T) {
+	f, server, _ := start(t, "")
+	r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+"/", nil)
+	r.Header.Set("Accept", "text/event-stream")
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	lines := bufio.NewReader(response.Body)
+	next := func() (content string) {
+		for content == "" {
+			line, err := lines.ReadString('\n')
+			if data, ok := strings.CutPrefix(line, "data: "); ok {
+				err = json.Unmarshal([]byte(data), &content)
+			}
+			if err != nil {
+				t.Fatalf("%v: %s", err, line)
+			}
+		}
+		return content
+	}
+	if first := next(); !strings.Contains(first, "All is well.") {
+		t.Error(first)
+	}
+	f.mu.Lock()
+	f.dead = "n3"
+	f.mu.Unlock()
+	for !strings.Contains(next(), "n3 has vanished.") {
+	}
+}
+
+func TestVisitorsLogInWithAToken(t *testing.T) {
+	admin, adminLine, _ := access.NewToken("ops", "admin")
+	reader, readerLine, _ := access.NewToken("guest", "read")
+	f, server, logs := start(t, adminLine+"\n"+readerLine+"\n")
+	b := open(t, server)
+	b.expect("/nodes", "Log in")
+	if response, body := b.send(http.MethodPost, "/login", url.Values{"token": {"wrong"}}); response.StatusCode != http.StatusUnauthorized || !strings.Contains(body, "does not know the token") {
+		t.Errorf("%s: %s", response.Status, body)
+	}
+
+	b.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	response, _ := b.send(http.MethodPost, "/login", url.Values{"token": {admin}, "to": {"//evil.example"}})
+	cookies := response.Cookies()
+	if response.Header.Get("Location") != "/" || len(cookies) != 1 {
+		t.Fatalf("%+v", response)
+	}
+	if c := cookies[0]; !c.HttpOnly || c.SameSite != http.SameSiteStrictMode || strings.Contains(c.Value, admin) {
+		t.Errorf("the cookie is %s", c)
+	}
+	b.client.CheckRedirect = nil
+	b.expect("/nodes", "Drain", "Log out ops")
+	b.expect("/nodes/drain?node=n2", "Drain n2?")
+	if len(f.drained) != 0 {
+		t.Error("the question alone has drained a node")
+	}
+	b.send(http.MethodPost, "/nodes/drain?node=n2", url.Values{})
+	if !slices.Equal(f.drained, []string{"n2"}) || logs.FilterField(zap.String("token", "ops")).FilterField(zap.String("action", "/nodes/drain?node=n2")).Len() != 1 {
+		t.Errorf("drained %v, and logged %v", f.drained, logs.All())
+	}
+	b.send(http.MethodPost, "/logout", url.Values{})
+	b.expect("/nodes", "Log in")
+
+	guest := open(t, server)
+	guest.send(http.MethodPost, "/login", url.Values{"token": {reader}})
+	guest.expect("/", "All is well.")
+	if response, body := guest.send(http.MethodPost, "/nodes/drain?node=n2", url.Values{}); response.StatusCode != http.StatusForbidden || len(f.drained) != 1 {
+		t.Errorf("a reader got %s: %s", response.Status, body)
+	}
+}
+
+func TestOtherSitesCannotUseTheConsole(t *testing.T) {
+	f, server, _ := start(t, "")
+	b := open(t, server)
+	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Origin: http://evil.example"} {
+		if response, _ := b.send(http.MethodPost, "/nodes/drain?node=n2", url.Values{}, header); response.StatusCode != http.StatusForbidden || len(f.drained) != 0 {
+			t.Errorf("%s: %s", header, response.Status)
+		}
+	}
+	for _, page := range []string{"/", "/nodes", "/login", "/nodes/drain?node=n2"} {
+		response, body := b.send(http.MethodGet, page, nil)
+		if response.StatusCode != http.StatusOK || !strings.Contains(body, "</html>") {
+			t.Errorf("GET %s = %s, %q; want a page", page, response.Status, body)
+		}
+		policy := response.Header.Get("Content-Security-Policy")
+		if !strings.Contains(policy, "frame-ancestors 'none'") || !strings.HasPrefix(policy, "default-src 'none'; script-src 'self'; style-src 'self';") || response.Header.Get("X-Frame-Options") != "DENY" {
+			t.Errorf("%s has the headers %v", page, response.Header)
+		}
+		if strings.Contains(body, "style=") || strings.Contains(body, "onclick") || strings.Contains(body, "<script>") || strings.Contains(body, "//") && strings.Contains(body, "src=\"http") {
+			t.Errorf("%s has something that its policy forbids: %s", page, body)
+		}
+	}
+}
+
+func TestAVisitorEndsTheSessionsOfAUser(t *testing.T) {
+	f, server, _ := start(t, "")
+	for _, label := range []string{"phone", "laptop"} {
+		if _, err := f.sessions.Create(t.Context(), session.Draft{Principal: "ann", Label: label}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b := open(t, server)
+	b.expect("/sessions?user=bob", "0 sessions of bob", "not logged in")
+	b.expect("/sessions?user=ann", "2 sessions of ann", "phone", "laptop")
+	devices, err := f.sessions.Devices(t.Context(), "ann")
+	if err != nil {
+		t.Fatal(err)
+	}
+	one := "/sessions/end?user=ann&id=" + url.QueryEscape(devices[0].ID)
+	b.expect(one, "End one session of")
+	b.send(http.MethodPost, one, url.Values{})
+	b.expect("/sessions?user=ann", "1 session of ann", devices[1].Label)
+	b.send(http.MethodPost, "/sessions/end?user=ann", url.Values{})
+	b.expect("/sessions?user=ann", "0 sessions of ann")
+}
+
+func TestAVisitorPurgesPages(t *testing.T) {
+	f, server, _ := start(t, "")
+	b := open(t, server)
+	b.expect("/cache?url=http://shop.example/tea", "the page is for one user")
+	b.expect("/cache/purge?by=prefix&what=/shop", "Everything below /shop")
+	if _, body := b.send(http.MethodPost, "/cache/purge?by=prefix&what=/shop", url.Values{}); !strings.Contains(body, "Confirmed by n1, n2. Not yet by n3") || !slices.Contains(f.purged, "/shop/*") {
+		t.Errorf("purged %v: %s", f.purged, body)
+	}
+	b.expect("/cache/purge?by=url&what=no+path", "neither a URL")
+}
+
+func TestAPurgeGoesToTheTenantOfItsURL(t *testing.T) {
+	f, server, _ := start(t, "")
+	open(t, server).send(http.MethodPost, "/cache/purge?what=http://SHOP.example/tea", url.Values{})
+	if !slices.Equal(f.purged, []string{"shop/tea"}) {
+		t.Errorf("purged %v", f.purged)
+	}
+}
+
+func TestAPageNamesTheNodesThatDoNotAnswer(t *testing.T) {
+	_, server, _ := start(t, "")
+	open(t, server).expect("/requests", "no answer from n1, n2, n3")
+}
+
+func TestOneTokenCannotUseUpTheLoginsOfOthers(t *testing.T) {
+	var all logins
+	for all.add(&access.Token{Name: "metrics"}, time.Now()) != "" {
+	}
+	if all.add(&access.Token{Name: "ops"}, time.Now()) == "" {
+		t.Error("ops cannot log in")
+	}
+}
+
+func TestOtherSitesCannotMakeTheConsoleAskTheOrigin(t *testing.T) {
+	_, server, _ := start(t, "")
+	for site, want := range map[string]bool{"same-origin": true, "cross-site": false} {
+		_, body := open(t, server).send(http.MethodGet, "/cache?ask&url=http://example.org/tea", nil, "Sec-Fetch-Site: "+site)
+		if strings.Contains(body, "Cache-Control: private") != want {
+			t.Errorf("%s: %s", site, body)
+		}
+	}
+}

@@ -1,0 +1,115 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"klatch/internal/telemetry/vitals"
+)
+
+// row is a node on the page Nodes.
+type row struct {
+	node
+	Processors            float64 // how many processors it keeps busy
+	Memory                uint64
+	Requests              float64       // per second
+	Latency, StoreLatency time.Duration // the 99th percentiles; 0: nothing has happened
+	Delays                []delay       // to all other nodes
+}
+
+type delay struct {
+	To   string
+	Time time.Duration // 0: unknown
+}
+
+func (c *Console) nodes(r *http.Request) (any, error) {
+	nodes := c.reports.look(r.Context())
+	rows := make([]row, len(nodes))
+	for i, n := range nodes {
+		rows[i].node = n
+		if count := len(n.Samples); count > 0 && n.Alive {
+			last := n.Samples[count-1]
+			rows[i].Processors, rows[i].Memory = last.Processor.Seconds()/vitals.Interval.Seconds(), last.Memory
+			rows[i].Latency, rows[i].StoreLatency = last.Requests.Quantile(0.99), last.Store.Quantile(0.99)
+			rows[i].Requests = float64(last.Requests.Count()) / vitals.Interval.Seconds()
+		}
+		for _, other := range nodes {
+			if other.Name != n.Name {
+				rows[i].Delays = append(rows[i].Delays, delay{other.Name, n.Report.Delays[other.Name]})
+			}
+		}
+	}
+	return struct {
+		Rows   []row
+		Levels []string
+	}{rows, levels}, nil
+}
+
+// Started returns when the node was started.
+func (n node) Started() time.Time { return time.UnixMilli(int64(n.Meta.Started)) }
+
+// levels are the levels of the log that a visitor can choose.
+var levels = []string{"debug", "info", "warn", "error"}
+
+// member returns the node that a query names.
+func (c *Console) member(query url.Values) (node, error) {
+	name := query.Get("node")
+	nodes := c.reports.look(context.Background())
+	i := slices.IndexFunc(nodes, func(n node) bool { return n.Name == name })
+	if i < 0 {
+		return node{}, fmt.Errorf("there is no node %.40q", name)
+	}
+	return nodes[i], nil
+}
+
+func (c *Console) askDrain(query url.Values) (question, error) {
+	n, err := c.member(query)
+	return question{
+		Title: "Drain " + n.Name + "?",
+		Text:  "It tells load balancers that it is not ready, finishes its requests, and ends. Users stay logged in. To get it back, start it on its machine.",
+		Do:    "Drain " + n.Name,
+	}, err
+}
+
+func (c *Console) drain(ctx context.Context, query url.Values) (string, error) {
+	_, err := c.Cluster.Ask(ctx, query.Get("node"), methodDrain, nil)
+	return "", err
+}
+
+func (c *Console) askForget(query url.Values) (question, error) {
+	n, err := c.member(query)
+	if err == nil && n.Alive {
+		err = fmt.Errorf("node %s is alive: drain it", n.Name)
+	}
+	return question{
+		Title: "Forget " + n.Name + "?",
+		Text:  "The other nodes stop looking for it. Do this only if it will never come back. If it is started again, it joins as a new node.",
+		Do:    "Forget " + n.Name,
+	}, err
+}
+
+func (c *Console) forget(ctx context.Context, query url.Values) (string, error) {
+	return "", c.Cluster.Forget(ctx, query.Get("node"))
+}
+
+func (c *Console) askLogLevel(query url.Values) (question, error) {
+	n, err := c.member(query)
+	level := query.Get("level")
+	if err == nil && !slices.Contains(levels, level) {
+		err = fmt.Errorf("there is no level %.40q", level)
+	}
+	return question{
+		Title: fmt.Sprintf("Log of %s: %s?", n.Name, level),
+		Text:  "Its log then has lines of this level and above. The next start of the node brings back the level of its settings.",
+		Do:    "Change the log",
+	}, err
+}
+
+func (c *Console) setLogLevel(ctx context.Context, query url.Values) (string, error) {
+	_, err := c.Cluster.Ask(ctx, query.Get("node"), methodLogLevel, []byte(query.Get("level")))
+	return "", err
+}

@@ -1,0 +1,85 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"math"
+	"time"
+
+	"klatch/internal/telemetry/vitals"
+)
+
+// Summary is the page Overview as data. GET /v1/overview answers with it, and klatch top and klatch status show it.
+type Summary struct {
+	verdict
+	Charts []chart       `json:"charts"`
+	Nodes  []nodeSummary `json:"nodes"`
+}
+
+type nodeSummary struct {
+	Name  string    `json:"name"`
+	State string    `json:"state"`
+	Look  string    `json:"look"`           // see node.Look
+	Load  *nodeLoad `json:"load,omitempty"` // nil: the node has not reported it
+}
+
+// nodeLoad is the newest sample of a node.
+type nodeLoad struct {
+	Requests   float64 `json:"requests"`          // per second
+	Latency    float64 `json:"latency,omitempty"` // the 99th percentile in seconds; 0: there was no request
+	Store      float64 `json:"store,omitempty"`   // the same for operations of the store
+	Processors float64 `json:"processors"`
+	Memory     uint64  `json:"memory"`
+}
+
+// Summary says how the cluster is. It uses the same reports as the pages, so more callers cause no more questions to the nodes.
+func (c *Console) Summary(ctx context.Context) Summary { return summarize(c.reports.look(ctx)) }
+
+func summarize(nodes []node) Summary {
+	s := Summary{verdict: judge(nodes), Charts: charts(totals(nodes, time.Now()))}
+	for _, n := range nodes {
+		one := nodeSummary{Name: n.Name, State: n.StateName(), Look: n.Look()}
+		switch {
+		case n.Silent:
+			one.State = silent
+		case n.Alive && len(n.Problems) > 0:
+			one.State = n.Problems[0].Name
+		}
+		if n.Alive && !n.Silent && len(n.Samples) > 0 {
+			last, interval := n.Samples[len(n.Samples)-1], vitals.Interval.Seconds()
+			one.Load = &nodeLoad{
+				Requests: float64(last.Requests.Count()) / interval,
+				Latency:  last.Requests.Quantile(0.99).Seconds(), Store: last.Store.Quantile(0.99).Seconds(),
+				Processors: last.Processor.Seconds() / interval, Memory: last.Memory,
+			}
+		}
+		s.Nodes = append(s.Nodes, one)
+	}
+	return s
+}
+
+// MarshalJSON writes a gap as null, because JSON has no NaN.
+func (l line) MarshalJSON() ([]byte, error) {
+	values := make([]*float64, len(l))
+	for i := range l {
+		if !math.IsNaN(l[i]) {
+			values[i] = &l[i]
+		}
+	}
+	return json.Marshal(values)
+}
+
+// UnmarshalJSON reads null as a gap.
+func (l *line) UnmarshalJSON(text []byte) error {
+	var values []*float64
+	if err := json.Unmarshal(text, &values); err != nil {
+		return err
+	}
+	*l = make(line, len(values))
+	for i, value := range values {
+		if (*l)[i] = math.NaN(); value != nil {
+			(*l)[i] = *value
+		}
+	}
+	return nil
+}

@@ -1,0 +1,109 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"klatch/internal/telemetry/health"
+	"klatch/proto"
+)
+
+// verdict says how the cluster is.
+type verdict struct {
+	Well     bool      `json:"well"`
+	Sentence string    `json:"sentence"`
+	Ready    string    `json:"ready"` // how many nodes are ready, and what else happens
+	Troubles []trouble `json:"troubles,omitempty"`
+}
+
+// trouble is something that is wrong, on one node or several.
+type trouble struct {
+	Name  string   `json:"name"`  // as in health.Kind, or vanished or silent
+	Nodes []string `json:"nodes"` // that have it
+	Text  string   `json:"text"`  // what is wrong, and what to do about it
+}
+
+func (t trouble) String() string { return enumerate(t.Nodes) + ": " + t.Text }
+
+// The troubles that other nodes see.
+const (
+	vanished = "vanished"
+	silent   = "silent"
+)
+
+// judge finds out what is wrong in the cluster.
+func judge(nodes []node) verdict {
+	var troubles []trouble
+	note := func(name, node, text string) {
+		i := slices.IndexFunc(troubles, func(t trouble) bool { return t.Name == name })
+		if i < 0 {
+			i = len(troubles)
+			troubles = append(troubles, trouble{Name: name, Text: text})
+		}
+		troubles[i].Nodes = append(troubles[i].Nodes, node)
+	}
+	ready, moving := 0, ""
+	for _, n := range nodes {
+		switch {
+		case !n.Alive:
+			note(vanished, n.Name, "it has ended without a word, or its network is cut: start it again. If it will never come back, forget it")
+			continue
+		case n.Silent:
+			note(silent, n.Name, "it is alive, but does not say how it is: look at its log, and at the load of its machine")
+		case n.Ready:
+			ready++
+		case n.Meta.State == proto.Draining:
+			moving = ", and " + n.Name + " is draining"
+		case len(n.Problems) == 0:
+			moving = ", and " + n.Name + " is starting"
+		}
+		for _, p := range n.Problems {
+			note(p.Name, n.Name, p.Text)
+		}
+	}
+	// The loss of the quorum comes first: the failed nodes and the failing store are only its cause and its effect.
+	if i := slices.IndexFunc(troubles, func(t trouble) bool { return t.Name == health.NoQuorum.Name }); i > 0 {
+		troubles = slices.Concat(troubles[i:i+1], troubles[:i], troubles[i+1:])
+	}
+	v := verdict{Well: len(troubles) == 0, Sentence: "All is well.", Troubles: troubles}
+	switch {
+	case !v.Well:
+		v.Sentence = troubles[0].headline(len(nodes))
+	case ready == 0:
+		v.Sentence = "The cluster is starting."
+	}
+	switch {
+	case ready == 0:
+		v.Ready = "No node is ready" + moving + "."
+	case ready < len(nodes):
+		v.Ready = fmt.Sprintf("%d of %d nodes are ready%s.", ready, len(nodes), moving)
+	default:
+		v.Ready = fmt.Sprintf("%s ready.", map[bool]string{true: "1 node is", false: fmt.Sprintf("All %d nodes are", ready)}[ready == 1])
+	}
+	return v
+}
+
+// headline says what is wrong, without what to do about it.
+func (t trouble) headline(nodes int) string {
+	who := enumerate(t.Nodes)
+	switch t.Name {
+	case vanished:
+		return who + map[bool]string{true: " has", false: " have"}[len(t.Nodes) == 1] + " vanished."
+	case silent:
+		return who + map[bool]string{true: " does", false: " do"}[len(t.Nodes) == 1] + " not report."
+	}
+	what, _, _ := strings.Cut(t.Text, ": ")
+	if len(t.Nodes) == nodes || t.Name == health.NoQuorum.Name {
+		return sentence(what)
+	}
+	return who + ": " + what + "."
+}
+
+// enumerate writes names as people do: n1, n2 and n3.
+func enumerate(names []string) string {
+	if len(names) < 2 {
+		return strings.Join(names, "")
+	}
+	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
+}

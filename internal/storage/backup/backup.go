@@ -1,0 +1,166 @@
+// Package backup copies all records of a store: into a file, from a file into a store, or from one store into
+// another. The stores may be of different kinds.
+//
+// Each line of the file is a JSON object: first a header, then the records, and at the end their number and a checksum.
+//
+// The records that nodes keep about themselves are not copied.
+package backup
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"klatch/internal/storage/encryption"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// ErrDamaged is returned for a file that is no backup, is incomplete, or was changed.
+var ErrDamaged = errors.New("the file is no complete backup")
+
+// format is the version of the file's format. Increase it with each change that older releases cannot read.
+const format = 1
+
+// header is the first line.
+type header struct {
+	Format int       `json:"klatchBackup"`
+	Taken  time.Time `json:"taken"`
+}
+
+// line is a record, or the last line.
+type line struct {
+	Key     string `json:"key,omitempty"`
+	Expires int64  `json:"expires,omitempty"` // in Unix milliseconds; 0 means never
+	Value   []byte `json:"value,omitempty"`
+
+	Records *int   `json:"records,omitempty"` // only in the last line
+	SHA256  string `json:"sha256,omitempty"`  // only in the last line: of all lines before it
+	Damage  string `json:"damage,omitempty"`  // only in the last line: why records of the store are missing
+	Warning string `json:"warning,omitempty"` // only in the last line: see Summary
+}
+
+// Summary describes a backup.
+type Summary struct {
+	Records int
+	Damage  string // which records of the store were corrupt and are missing; empty if none
+	Warning string // why the file is a secret; empty if it has nothing to log in with
+}
+
+// RedisWarning is the warning for a backup that has Redis keys without encryption.
+const RedisWarning = "the backup is not encrypted and contains Redis keys, which may contain session cookies " +
+	"(such as PHPREDIS_SESSION:<cookie>): protect it like a password, or start the nodes with --store-key-file"
+
+func (s *Summary) add(key proto.Key, value []byte) {
+	s.Records++
+	if key.Kind == proto.KindValue && !encryption.Encrypted(value) {
+		s.Warning = RedisWarning
+	}
+}
+
+// errPartial is returned instead of a backup that would look complete.
+var errPartial error = &store.RefusedError{
+	Reason: "the store is incomplete until klatch store restore or klatch store copy --finish has ended",
+	Cause:  errors.New("no backup was made"),
+}
+
+// Write writes all records of a store as they are at one moment. The store must be a [store.Snapshotter]. If records of
+// the store are corrupt, the backup has all others and says so. Write fails while records are restored into the store.
+func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (summary Summary, err error) {
+	sum := sha256.New()
+	buffered := bufio.NewWriterSize(out, 64<<10)
+	encoder := json.NewEncoder(io.MultiWriter(sum, buffered))
+	if err := encoder.Encode(header{Format: format, Taken: now.UTC()}); err != nil {
+		return summary, err
+	}
+	damage, err := split(store.Snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
+		if key == idKey && partial(string(value)) {
+			return errPartial
+		}
+		if key.Kind == proto.KindNode {
+			return nil
+		}
+		summary.add(key, value)
+		l := line{Key: key.Wire(), Value: value}
+		if !expires.IsZero() {
+			l.Expires = expires.UnixMilli()
+		}
+		return encoder.Encode(l)
+	}))
+	if err != nil {
+		return summary, err
+	}
+	if damage != nil {
+		summary.Damage = damage.Error()
+	}
+	end := line{Records: &summary.Records, Damage: summary.Damage, Warning: summary.Warning}
+	end.SHA256 = hex.EncodeToString(sum.Sum(nil))
+	if err := json.NewEncoder(buffered).Encode(end); err != nil {
+		return summary, err
+	}
+	return summary, buffered.Flush()
+}
+
+// record is a record of a backup.
+type record struct {
+	key     proto.Key
+	value   []byte
+	expires time.Time // zero means never
+}
+
+// Check reads a whole backup. It returns an error if the backup is truncated or was changed.
+func Check(in io.Reader) (Summary, error) {
+	return read(in, func(record) error { return nil })
+}
+
+// read calls visit for each record of a backup. At the end it returns an error if the backup is incomplete or was changed.
+func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
+	sum := sha256.New()
+	lines := bufio.NewReaderSize(in, 64<<10)
+	first, err := lines.ReadBytes('\n')
+	var h header
+	if err != nil || json.Unmarshal(first, &h) != nil || h.Format == 0 {
+		return summary, fmt.Errorf("%w: it does not begin as a backup", ErrDamaged)
+	}
+	if h.Format > format {
+		return summary, fmt.Errorf("the backup was made by a newer release: its format is %d, this release reads up to %d", h.Format, format)
+	}
+	sum.Write(first)
+	for {
+		text, err := lines.ReadBytes('\n')
+		var l line
+		if err != nil || json.Unmarshal(text, &l) != nil {
+			return summary, fmt.Errorf("%w: it is truncated or corrupt after %d records", ErrDamaged, summary.Records)
+		}
+		if l.Records != nil {
+			if *l.Records != summary.Records || l.SHA256 != hex.EncodeToString(sum.Sum(nil)) {
+				return summary, fmt.Errorf("%w: its checksum is wrong", ErrDamaged)
+			}
+			if rest, err := io.ReadAll(io.LimitReader(lines, 64)); err != nil || len(bytes.TrimSpace(rest)) > 0 {
+				return summary, errors.Join(fmt.Errorf("%w: more data follows its end", ErrDamaged), err)
+			}
+			summary.Damage = l.Damage
+			return summary, nil
+		}
+		sum.Write(text)
+		key, err := proto.ParseKey(l.Key)
+		if err != nil {
+			return summary, fmt.Errorf("%w: %w", ErrDamaged, err)
+		}
+		summary.add(key, l.Value)
+		r := record{key: key, value: l.Value}
+		if l.Expires != 0 {
+			r.expires = time.UnixMilli(l.Expires)
+		}
+		if err := visit(r); err != nil {
+			return summary, err
+		}
+	}
+}

@@ -1,0 +1,197 @@
+package backup_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"klatch/internal/storage/backup"
+	"klatch/internal/storage/encryption"
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+	"klatch/store/sqlite"
+)
+
+func openFile(t *testing.T) store.Conn {
+	t.Helper()
+	s, err := sqlite.Open(t.Context(), sqlite.Options{Path: filepath.Join(t.TempDir(), "klatch.db")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+func put(t *testing.T, s store.Store, key proto.Key, value []byte, ttl time.Duration) {
+	t.Helper()
+	if _, err := s.Put(t.Context(), key, value, store.PutOptions{TTL: ttl}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func get(t *testing.T, s store.Store, key proto.Key) []byte {
+	t.Helper()
+	record, err := s.Get(t.Context(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return record.Value
+}
+
+func taken(t *testing.T, s store.Store) []byte {
+	t.Helper()
+	var file bytes.Buffer
+	if _, err := backup.Write(t.Context(), s, time.Now(), &file); err != nil {
+		t.Fatal(err)
+	}
+	return file.Bytes()
+}
+
+// kept is a store that a test goes on using after Restore has closed it.
+type kept struct{ store.Conn }
+
+func (kept) Close() error { return nil }
+
+func (k kept) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) error {
+	return store.Snapshot(ctx, k.Conn, visit)
+}
+
+func restore(ctx context.Context, s store.Conn, file []byte) (int, error) {
+	open := func(context.Context) (store.Conn, error) { return kept{s}, nil }
+	return (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(ctx, bytes.NewReader(file))
+}
+
+var (
+	ofSession  = proto.NewKey("default", proto.KindSession, "abc")
+	ofDocument = proto.NewKey("shop", proto.KindDocument, "price list/ü")
+	ofUser     = proto.NewKey("default", proto.KindPrincipal, "ann")
+	ofNode     = proto.NodeKey("default", "n1")
+)
+
+func TestARestoredStoreHasTheRecordsAndNewVersions(t *testing.T) {
+	from, to := openFile(t), memory.New(memory.Options{})
+	newest := proto.VersionAt(time.Now()) // clients have seen this version, after the backup
+	session := &proto.Session{Created: time.UnixMilli(1), Attributes: proto.Attributes{}.With(map[string]proto.Attribute{"cart": {Data: []byte("book")}}, nil), Lease: &proto.Lease{Token: 5, Holder: "n1"}}
+	session.Stamp(7, 1)
+	document := &proto.Document{ID: "price list/ü", Body: []byte("1 €")}
+	document.Stamp(7, 1)
+	put(t, from, ofSession, session.Encode(), time.Hour)
+	put(t, from, ofDocument, document.Encode(), store.Forever)
+	put(t, from, ofUser, []byte("as it is"), store.Forever)
+	put(t, from, ofNode, []byte("of no use elsewhere"), time.Hour)
+
+	if records, err := restore(t.Context(), to, taken(t, from)); err != nil || records != 3 {
+		t.Fatalf("%d records, %v", records, err)
+	}
+	restored, err := proto.DecodeSession(get(t, to, ofSession))
+	if err != nil || !restored.Attributes.Equal(session.Attributes) || restored.Lease != nil || restored.Changed <= newest {
+		t.Errorf("%+v, %v", restored, err)
+	}
+	page, err := proto.DecodeDocument(get(t, to, ofDocument))
+	if err != nil || string(page.Body) != "1 €" || page.Version <= newest {
+		t.Errorf("%+v, %v", page, err)
+	}
+	if user := get(t, to, ofUser); string(user) != "as it is" {
+		t.Errorf("%q", user)
+	}
+	if _, err := to.Get(t.Context(), ofNode); !errors.Is(err, store.ErrNotFound) {
+		t.Errorf("the record of a node was restored: %v", err)
+	}
+	if id := string(get(t, to, proto.StoreIDKey("default"))); id == "" || backup.Restoring(id) {
+		t.Errorf("the id of the store is %q", id)
+	}
+}
+
+func TestADamagedBackupChangesNothing(t *testing.T) {
+	from := openFile(t)
+	for i := range 10 {
+		put(t, from, proto.NewKey("default", proto.KindDocument, fmt.Sprint(i)), []byte("value"), store.Forever)
+	}
+	whole := taken(t, from)
+	for name, file := range map[string][]byte{
+		"empty":       nil,
+		"other file":  []byte("SQLite format 3\n{}\n"),
+		"cut off":     whole[:len(whole)/2],
+		"no end":      whole[:bytes.LastIndexByte(whole[:len(whole)-1], '\n')+1],
+		"one changed": bytes.Replace(whole, []byte("default/d/7"), []byte("default/d/8"), 1),
+		"two backups": bytes.Repeat(whole, 2),
+		"newer":       bytes.Replace(whole, []byte(`"klatchBackup":1`), []byte(`"klatchBackup":2`), 1),
+	} {
+		to := memory.New(memory.Options{})
+		if _, err := restore(t.Context(), to, file); err == nil {
+			t.Errorf("%s: no error", name)
+		}
+		if err := to.Snapshot(t.Context(), func(key proto.Key, _ []byte, _ time.Time) error { return errors.New(key.Wire()) }); err != nil {
+			t.Errorf("%s: the store has %v", name, err)
+		}
+	}
+}
+
+// Opening a store can create it. Nodes would then become ready with an empty store while the backup is checked.
+func TestADamagedBackupOpensNoStore(t *testing.T) {
+	open := func(context.Context) (store.Conn, error) {
+		t.Error("the store was opened before the backup was checked")
+		return nil, store.ErrUnavailable
+	}
+	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, backup.ErrDamaged) {
+		t.Error(err)
+	}
+}
+
+func TestOnlyAnEmptyStoreIsRestored(t *testing.T) {
+	s := openFile(t)
+	put(t, s, ofUser, []byte("here"), store.Forever)
+	if _, err := restore(t.Context(), s, taken(t, openFile(t))); !errors.Is(err, backup.ErrInUse) {
+		t.Errorf("%v", err)
+	}
+	if _, err := s.Get(t.Context(), proto.StoreIDKey("default")); !errors.Is(err, store.ErrNotFound) {
+		t.Errorf("a refused restore has marked the store: %v", err)
+	}
+	running := openFile(t)
+	put(t, running, proto.NodeIndexKey("default"), proto.NodeIndex{}.Encode(), time.Hour)
+	if _, err := restore(t.Context(), running, taken(t, s)); err != nil {
+		t.Errorf("a store that only has records of nodes: %v", err)
+	}
+}
+
+func TestABackupHasTheRecordsOfOneMoment(t *testing.T) {
+	s := openFile(t)
+	a, b := proto.NewKey("default", proto.KindDocument, "a"), proto.NewKey("default", proto.KindDocument, "b")
+	put(t, s, a, []byte("old"), store.Forever)
+	put(t, s, b, []byte("old"), store.Forever)
+	var values []string
+	err := store.Snapshot(t.Context(), s, func(_ proto.Key, value []byte, _ time.Time) error {
+		values = append(values, string(value))
+		put(t, s, a, []byte("new"), store.Forever)
+		put(t, s, b, []byte("new"), store.Forever)
+		return nil
+	})
+	if got := strings.Join(values, " "); err != nil || got != "old old" {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
+// damaged is a store that has records which cannot be read.
+type damaged struct{ kept }
+
+func (d damaged) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) error {
+	return errors.Join(d.kept.Snapshot(ctx, visit), store.ErrDamaged)
+}
+
+func TestABackupOfADamagedStoreHasTheOtherRecordsAndSaysSo(t *testing.T) {
+	from, to := openFile(t), memory.New(memory.Options{})
+	put(t, from, ofUser, []byte("whole"), store.Forever)
+	file := taken(t, damaged{kept{from}})
+	if got, err := backup.Check(bytes.NewReader(file)); got.Records != 1 || got.Damage == "" || err != nil {
+		t.Errorf("Check = %+v, %v, want 1 record and a note of the corruption", got, err)
+	}
+	if _, err := restore(t.Context(), to, file); err != nil || string(get(t, to, ofUser)) != "whole" {
+		t.Error(err)
+	}
+}

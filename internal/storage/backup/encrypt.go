@@ -1,0 +1,81 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/storage/encryption"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// encryptPasses limits how often Encrypt reads the store. The second pass finds nothing to do, unless a node uses an older key.
+const encryptPasses = 3
+
+// Encrypt writes all records again that do not have the first key, while nodes use the store. Afterwards nodes need no other key.
+// Encrypt calls read for each record, and returns how many it has written. Corrupt records stay as they
+// are. If one of them has another key, Encrypt returns [ErrCorrupt], because nodes still need that key to see that it is
+// corrupt.
+func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func() time.Time, read func()) (written int, err error) {
+	if err := keys.CheckNodes(ctx, s); err != nil {
+		return 0, err
+	}
+	if err := keys.Register(ctx, s, ""); err != nil {
+		return 0, err
+	}
+	var count atomic.Int64
+	for range encryptPasses {
+		w, found := newWriters(ctx), false
+		var corrupt corruption
+		_, err := split(store.Snapshot(ctx, s, func(key proto.Key, stored []byte, expires time.Time) error {
+			read()
+			if keys.Current(key, stored) {
+				return nil
+			}
+			value, err := keys.Decrypt(key, stored)
+			if errors.Is(err, store.ErrDamaged) {
+				corrupt.add(key)
+				return nil
+			} else if err != nil {
+				return fmt.Errorf("%s: %w", key, err)
+			}
+			found = true
+			return w.run(func(ctx context.Context) error {
+				err := replace(ctx, s, stored, record{key: key, value: keys.Encrypt(key, value), expires: expires}, now())
+				if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrNotFound) {
+					return nil // a node has changed the record, and the next pass sees with which key
+				}
+				count.Add(1)
+				return err
+			})
+		}))
+		if err := errors.Join(err, w.wait(), keys.CheckNodes(ctx, s)); err != nil {
+			return 0, err
+		}
+		if !found && corrupt.records > 0 {
+			return int(count.Load()), fmt.Errorf("%w: keep the old key, and run this command again when they are deleted "+
+				"or have expired; or remove them with klatch store backup and klatch store restore --replace --skip-corrupt",
+				corrupt.err())
+		}
+		if !found {
+			return int(count.Load()), keys.RetireOthers(ctx, s)
+		}
+	}
+	return 0, errors.New("a node still writes with another key: give all nodes the same key file, and run this command again")
+}
+
+// replace writes a record if the store still has the old value. Otherwise it returns store.ErrConflict or store.ErrNotFound.
+func replace(ctx context.Context, s store.Store, old []byte, next record, now time.Time) error {
+	current, err := s.Get(ctx, next.key)
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(current.Value, old) {
+		return store.ErrConflict
+	}
+	return put(ctx, s, next, current.CAS, now)
+}

@@ -1,0 +1,72 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"klatch/internal/sys/platform"
+)
+
+const (
+	// incompleteSuffix ends the name of a backup that lacks corrupt records of its store.
+	incompleteSuffix = ".incomplete"
+	// temporarySuffix ends the name of a backup that is still being written.
+	temporarySuffix = ".tmp"
+)
+
+// Save atomically creates or replaces a backup file that only its owner can read. The file gets its name after write
+// has filled it, and it has been synced and verified. If the store was corrupt, the name is path + ".incomplete",
+// because an older backup may have the records that are missing now. Save returns the name. It refuses to replace a
+// file that is not a backup.
+func Save(path string, write func(io.Writer) error) (saved string, summary Summary, err error) {
+	if isOtherFile(path) {
+		return "", summary, fmt.Errorf("%s exists and is not a backup, so it is not replaced: choose another name", path)
+	}
+	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*"+temporarySuffix)
+	if err != nil {
+		return "", summary, err
+	}
+	defer os.Remove(file.Name())
+	defer file.Close()
+	if err := write(file); err != nil {
+		return "", summary, err
+	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return "", summary, err
+	}
+	if summary, err = Check(file); err != nil {
+		return "", summary, err
+	}
+	if summary.Damage != "" {
+		path += incompleteSuffix
+	}
+	if err := errors.Join(file.Sync(), file.Close()); err != nil {
+		return "", summary, err
+	}
+	if err := os.Rename(file.Name(), path); err != nil {
+		return "", summary, err
+	}
+	return path, summary, platform.SyncDir(filepath.Dir(path))
+}
+
+// isOtherFile reports whether path has content that does not begin like a backup, such as a SQLite store or a key.
+func isOtherFile(path string) bool {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return false // for example, the backup of another user
+	}
+	defer file.Close()
+	const magic = `{"klatchBackup":` // see header
+	start, _ := io.ReadAll(io.LimitReader(file, int64(len(magic))))
+	return !strings.HasPrefix(magic, string(start))
+}
+
+// TimeFormat is the layout of the UTC time in the names of backup files. Such names sort by age.
+const TimeFormat = "20060102T150405Z"

@@ -1,0 +1,189 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+	"klatch/session"
+	"klatch/store"
+)
+
+// ErrInUse is returned for a target that is not empty.
+var ErrInUse = errors.New("the store is not empty")
+
+// These prefixes of a store's ID signal a restore or a move to the nodes. Nodes watch the ID and pin their writes to it
+// (see [store.Pin]), so a new ID stops their writes at once.
+const (
+	restoring = "restoring-"          // nodes must not use the store; it may be incomplete
+	frozen    = restoring + "frozen-" // the same, but it still has all its own records
+	restored  = "restored-"           // a restore or a copy has finished
+	copied    = restored + "copy-"    // the same after a copy, which loses no write
+	moved     = "moved-"              // the records are in another store now
+	leaving   = moved + "leaving-"    // the same, but the last writes of the nodes will still be copied
+)
+
+// Restoring reports whether records are being restored or copied into a store with this ID.
+func Restoring(storeID string) bool { return strings.HasPrefix(storeID, restoring) }
+
+// Restored reports whether a store has got this ID from a restore or a copy that has finished.
+func Restored(storeID string) bool { return strings.HasPrefix(storeID, restored) }
+
+// Copied reports whether a store has got this ID from a copy that has finished.
+func Copied(storeID string) bool { return strings.HasPrefix(storeID, copied) }
+
+// Moved reports whether the records of a store with this ID are in another store now.
+func Moved(storeID string) bool { return strings.HasPrefix(storeID, moved) }
+
+// Leaving reports whether a store with this ID is [Moved], but nodes may still save their last changes in it.
+func Leaving(storeID string) bool { return strings.HasPrefix(storeID, leaving) }
+
+// partial reports whether a store with this ID has only a part of the records of a restore or a copy.
+func partial(storeID string) bool { return Restoring(storeID) && !strings.HasPrefix(storeID, frozen) }
+
+var idKey = proto.StoreIDKey(session.DefaultTenant)
+
+const (
+	// maxFailing is how long a store may be unavailable before a restore or a copy gives up. Nodes that hold the data
+	// can restart in this time.
+	maxFailing = time.Minute
+	retryEvery = 500 * time.Millisecond
+)
+
+// retry repeats an idempotent step while the store is unavailable, for up to maxFailing.
+func retry(ctx context.Context, step func() error) error {
+	for began := time.Now(); ; {
+		err := step()
+		temporary := errors.Is(err, store.ErrAmbiguous) ||
+			errors.Is(err, store.ErrUnavailable) && !errors.Is(err, store.ErrReplaced)
+		if !temporary || time.Since(began) > maxFailing || clock.Sleep(ctx, retryEvery) != nil {
+			return err
+		}
+	}
+}
+
+// readID returns the ID of a store. The ID is empty if no node has used the store yet.
+func readID(ctx context.Context, s store.Store) (string, error) {
+	known, err := s.Get(ctx, idKey)
+	if errors.Is(err, store.ErrNotFound) {
+		return "", nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("read the ID of the store: %w", err)
+	}
+	return string(known.Value), nil
+}
+
+// target is a store with the ID that this command has read or set last. All writes are pinned to this ID, so of two
+// commands that work on one store, only the later one succeeds.
+type target struct {
+	store.Store
+	id string
+}
+
+func newTarget(ctx context.Context, s store.Store) (*target, error) {
+	id, err := readID(ctx, s)
+	return &target{s, id}, err
+}
+
+func (t *target) pinned(ctx context.Context) context.Context {
+	if t.id == "" {
+		return ctx
+	}
+	return store.WithPin(ctx, store.Pin{Tenant: idKey.Tenant, ID: t.id})
+}
+
+// mark gives the store a random ID with a prefix.
+func (t *target) mark(ctx context.Context, prefix string) error {
+	return t.setID(ctx, prefix+rand.Text())
+}
+
+// setID ignores the end of ctx, so that an interrupted command knows in which state it leaves the store.
+func (t *target) setID(ctx context.Context, id string) error {
+	ctx = context.WithoutCancel(ctx)
+	pinned := t.pinned(ctx)
+	err := retry(ctx, func() error {
+		_, err := t.Put(pinned, idKey, []byte(id), store.PutOptions{TTL: store.Forever, Durable: true})
+		if errors.Is(err, store.ErrReplaced) { // an earlier attempt may have been applied: write again to confirm it
+			again := target{t.Store, id}
+			_, err = t.Put(again.pinned(ctx), idKey, []byte(id), store.PutOptions{TTL: store.Forever, Durable: true})
+		}
+		return err
+	})
+	if err == nil {
+		t.id = id
+	}
+	return err
+}
+
+// claim marks the store as incomplete, so that its records may be replaced. First it stops all writes of nodes, and
+// calls release, which sees the final records. If release fails, nodes use the store again.
+func (t *target) claim(ctx context.Context, release func() error) error {
+	if partial(t.id) {
+		return t.mark(ctx, restoring) // the records are those of an interrupted command
+	}
+	before := t.id
+	if err := t.mark(ctx, frozen); err != nil {
+		return err
+	}
+	err := release()
+	if err == nil {
+		return t.mark(ctx, restoring)
+	}
+	if before == "" { // with an ID, nodes that have lost their store would adopt this empty one
+		failed := t.Delete(t.pinned(ctx), idKey, store.Any)
+		if failed == nil {
+			t.id = ""
+		}
+		return errors.Join(err, failed)
+	}
+	if Restoring(before) {
+		before = restored + rand.Text() // the earlier ID is not known
+	}
+	return errors.Join(err, t.setID(ctx, before))
+}
+
+// claimEmpty is like claim, and returns ErrInUse for a store with records. A store that cannot list its records counts
+// as empty if no node has used it yet.
+func (t *target) claimEmpty(ctx context.Context) error {
+	used := t.id != "" && !Restoring(t.id)
+	check := func() error {
+		err := store.Snapshot(ctx, t.Store, func(key proto.Key, _ []byte, _ time.Time) error {
+			if key.Kind != proto.KindNode {
+				return ErrInUse
+			}
+			return nil
+		})
+		if !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		} else if used {
+			return ErrInUse
+		}
+		return nil
+	}
+	if !partial(t.id) {
+		if err := check(); err != nil { // before the nodes of a store in use are disturbed
+			return err
+		}
+	}
+	return t.claim(ctx, check)
+}
+
+// liveNodes returns the names of the nodes that have a liveness record in a store.
+func liveNodes(ctx context.Context, s store.Store) (names []string, err error) {
+	err = retry(ctx, func() error {
+		names = nil
+		return store.List(ctx, s, proto.NodeKey(idKey.Tenant, ""), func(key proto.Key, _ store.Record) error {
+			if !strings.HasPrefix(key.ID, "#") {
+				names = append(names, key.ID)
+			}
+			return nil
+		})
+	})
+	return names, err
+}

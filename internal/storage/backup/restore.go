@@ -1,0 +1,210 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"klatch/internal/storage/encryption"
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// ErrUnfinished is wrapped by the error of a restore that has left the store marked. No node uses the store until a
+// restore has succeeded.
+var ErrUnfinished = errors.New("the restore is not finished, so no node uses the store")
+
+// NoticeTime is how long a node may serve from memory without checking the ID of its store. A restore lasts at least
+// this long, so that no node serves replaced data afterwards.
+const NoticeTime = 4 * time.Second
+
+// Restorer writes the records of a backup into a store, while nodes may use the store. Open and Keys are required.
+type Restorer struct {
+	// Open is called after the backup has been validated, because opening a store can create it.
+	Open func(context.Context) (store.Conn, error)
+	// Keys must include the keys of the backup. All records are written with the first one.
+	Keys encryption.Keys
+	// Replace allows a store that is not empty. Its records are saved first, as a backup in the new file SaveTo.
+	Replace bool
+	SaveTo  string
+	// SkipCorrupt leaves out records that fail authentication. Otherwise they make the restore fail.
+	SkipCorrupt bool
+
+	Written func()            // called for each record; may be nil
+	Say     func(text string) // called with notices for the operator; may be nil
+}
+
+// Restore makes the store hold exactly the records of a backup, with new versions, and gives it a new ID. It returns
+// the number of records. The input is read twice: a backup that is invalid or does not fit changes nothing.
+//
+// If the error wraps [ErrUnfinished], call Restore again, with this or another backup.
+func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (records int, err error) {
+	if r.Written == nil {
+		r.Written = func() {}
+	}
+	if r.Say == nil {
+		r.Say = func(string) {}
+	}
+	content, err := r.validate(in)
+	if err != nil {
+		return 0, err
+	}
+	s, err := r.Open(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	to, err := newTarget(ctx, s)
+	if err != nil {
+		return 0, err
+	}
+	if err := r.checkTarget(ctx, to, content); err != nil {
+		return 0, err
+	}
+	if err := r.replace(ctx, to, content, in); err != nil {
+		if errors.Is(err, store.ErrReplaced) {
+			return 0, fmt.Errorf("another restore or copy has taken over the store: %w", err)
+		}
+		if Restoring(to.id) || errors.Is(err, store.ErrAmbiguous) {
+			err = fmt.Errorf("%w: %w", ErrUnfinished, err)
+		}
+		return 0, err
+	}
+	return len(content.keys), nil
+}
+
+// replace does all steps that change the store.
+func (r Restorer) replace(ctx context.Context, to *target, content contents, in io.ReadSeeker) error {
+	watched := Restoring(to.id) // nodes do not renew their liveness records while the store is marked
+	if nodes, _ := liveNodes(ctx, to.Store); len(nodes) > 0 {
+		watched = true
+	}
+	marked, err := r.claim(ctx, to, content)
+	if err != nil {
+		return err
+	}
+	versions := newVersions(r.Keys)
+	if err := r.deleteOthers(ctx, to, content, versions); err != nil {
+		return err
+	}
+	if err := r.putAll(ctx, to, in, versions); err != nil {
+		return err
+	}
+	if err := retry(ctx, func() error { return r.Keys.RetireOthers(to.pinned(ctx), to) }); err != nil {
+		return err
+	}
+	if watched {
+		if err := clock.Sleep(ctx, NoticeTime-time.Since(marked)); err != nil {
+			return err
+		}
+	}
+	return to.mark(ctx, restored)
+}
+
+// savedKey names the record in which a restore notes where it has saved the replaced records.
+var savedKey = proto.NodeKey(idKey.Tenant, "#replaced")
+
+// claim stops the writes of all nodes, and saves the records that will be replaced. It returns a time after the writes
+// were stopped.
+func (r Restorer) claim(ctx context.Context, to *target, content contents) (marked time.Time, err error) {
+	if partial(to.id) {
+		if saved, err := to.Get(ctx, savedKey); err == nil {
+			r.Say(fmt.Sprintf("finishing an interrupted restore; the last replaced records are saved in %s", saved.Value))
+		}
+	}
+	if !r.Replace {
+		err = to.claimEmpty(ctx)
+		return time.Now(), err
+	}
+	err = to.claim(ctx, func() error {
+		marked = time.Now()
+		if err := r.save(ctx, to); err != nil {
+			return fmt.Errorf("save the records of the store before they are replaced: %w; --save-to names another file", err)
+		}
+		return checkRoom(ctx, to.Store, content) // the saved records may be on the disk of the store
+	})
+	return cmp.Or(marked, time.Now()), err
+}
+
+func (r Restorer) save(ctx context.Context, to *target) error {
+	path, saved, err := Save(r.SaveTo, func(out io.Writer) error {
+		_, err := Write(ctx, to.Store, time.Now(), out)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	r.Say(fmt.Sprintf("the %d records that are replaced are saved in %s", saved.Records, path))
+	for _, text := range []string{saved.Damage, saved.Warning} {
+		if text != "" {
+			r.Say(fmt.Sprintf("warning: %s: %s", path, text))
+		}
+	}
+	if host, err := os.Hostname(); err == nil {
+		path += " on " + host
+	}
+	ctx = context.WithoutCancel(ctx) // the output already says that the records are saved
+	note := record{key: savedKey, value: []byte(path)}
+	return retry(ctx, func() error { return put(to.pinned(ctx), to, note, store.Any, time.Now()) })
+}
+
+// deleteOthers deletes the records that the backup does not have, which makes room for the backup. It passes all records
+// of the store to versions.
+func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents, versions *versions) error {
+	var others []proto.Key
+	err := retry(ctx, func() error {
+		others = nil
+		_, err := split(store.Snapshot(ctx, to.Store, func(key proto.Key, value []byte, _ time.Time) error {
+			if _, kept := content.keys[key]; key.Kind != proto.KindNode {
+				versions.observe(key, value)
+				if !kept {
+					others = append(others, key)
+				}
+			}
+			return nil
+		}))
+		return err
+	})
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	w := newWriters(to.pinned(ctx))
+	for _, key := range others {
+		write := func(ctx context.Context) error { return remove(ctx, to, key, store.Any) }
+		if stamps, ok := versions.purgeAll(key); ok { // a purge generation never goes back
+			one := record{key: key, value: r.Keys.Encrypt(key, stamps)}
+			write = func(ctx context.Context) error { return put(ctx, to, one, store.Any, time.Now()) }
+		}
+		if w.run(func(ctx context.Context) error { return retry(ctx, func() error { return write(ctx) }) }) != nil {
+			break
+		}
+	}
+	return w.wait()
+}
+
+// putAll writes all records of a backup. After a failure it stops.
+func (r Restorer) putAll(ctx context.Context, to *target, in io.ReadSeeker, versions *versions) error {
+	if _, err := in.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	w := newWriters(to.pinned(ctx))
+	_, err := read(in, func(one record) error {
+		value, err := r.Keys.Decrypt(one.key, one.value)
+		if errors.Is(err, store.ErrDamaged) && r.SkipCorrupt {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("%s: %w", one.key, err)
+		}
+		r.Written()
+		return w.run(func(ctx context.Context) error {
+			one.value = r.Keys.Encrypt(one.key, versions.renew(one.key, value))
+			return retry(ctx, func() error { return put(ctx, to, one, store.Any, time.Now()) })
+		})
+	})
+	return cmp.Or(w.wait(), err)
+}

@@ -1,0 +1,228 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/disk"
+	"klatch/internal/sys/platform"
+	"klatch/internal/telemetry/health"
+)
+
+const (
+	// pollEvery is the longest time between two looks at the directory, which other nodes and operators change too.
+	pollEvery = time.Minute
+	// waitEvery is the time between two attempts while the node is not ready, or another node writes the backup.
+	waitEvery = time.Second
+	// stopTimeout is how long a stop waits for a backup to be abandoned.
+	stopTimeout = 2 * time.Second
+	// maxDuration limits one scheduled backup.
+	maxDuration = 6 * time.Hour
+	// maxReserve and reserveShare set how much of a disk backups leave free: a tenth, but at most 2 GiB. The store may
+	// be on the same disk.
+	maxReserve   = 2 << 30
+	reserveShare = 10
+)
+
+// Schedule writes backups into a directory at intervals, and deletes the oldest ones. The names of the files are its
+// only state, so a restart neither skips nor repeats a backup, and nodes that share the directory write one backup
+// together. All exported fields but Space are required.
+type Schedule struct {
+	Dir     string
+	Cluster string // part of the file names, so that clusters can share a directory
+	Every   time.Duration
+	Keep    int
+
+	Write    func(context.Context, io.Writer) error // writes one backup
+	Ready    func() bool                            // reports whether the node can use its store
+	Problems *health.Problems                       // gets health.BackupFailed
+	Logger   *zap.Logger
+	Space    func(dir string) (disk.Space, error) // default disk.SpaceAt
+
+	newest atomic.Int64 // Unix seconds
+}
+
+// Newest returns the Unix time of the newest complete backup in the directory, or 0. It is safe for concurrent use.
+func (s *Schedule) Newest() int64 { return s.newest.Load() }
+
+// Run writes backups until ctx ends. After a failure it tries again, with pauses that double up to Every.
+//
+// If the disk of Dir hangs, Run returns stopTimeout after the end of ctx and leaves the blocked call behind, because the
+// node must still hand over its store.
+func (s *Schedule) Run(ctx context.Context) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		s.run(ctx)
+	}()
+	<-ctx.Done()
+	select {
+	case <-done:
+	case <-time.After(stopTimeout):
+		s.Logger.Warn("stopping without waiting for the backup directory, whose disk may hang", zap.String("dir", s.Dir))
+	}
+}
+
+func (s *Schedule) run(ctx context.Context) {
+	for backoff := pollEvery; ; {
+		wait, err := s.step(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil:
+			s.Problems.Set(health.BackupFailed, fmt.Sprintf("the scheduled backup into %s has failed: %v", s.Dir, err))
+			wait = min(backoff, s.Every)
+			backoff = 2 * wait
+		case wait > 0:
+			s.Problems.Set(health.BackupFailed, "")
+			wait, backoff = min(wait, pollEvery), pollEvery
+		case wait < -s.Every:
+			s.Problems.Set(health.BackupFailed, fmt.Sprintf("the newest backup in %s is from %s, because this node is not "+
+				"ready or another node is still writing one", s.Dir, time.Unix(s.Newest(), 0).UTC().Format(time.RFC3339)))
+			wait = waitEvery
+		default:
+			wait = waitEvery
+		}
+		if clock.Sleep(ctx, wait) != nil {
+			return
+		}
+	}
+}
+
+// step writes a backup if one is due. It returns the time until the next one, which is not positive if one is still due.
+func (s *Schedule) step(ctx context.Context) (time.Duration, error) {
+	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
+		return 0, err
+	}
+	wait, err := s.untilDue()
+	if err != nil || wait > 0 || !s.Ready() {
+		return wait, err
+	}
+	lock, err := os.OpenFile(filepath.Join(s.Dir, "."+s.prefix()+"lock"), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return 0, err
+	}
+	defer lock.Close()
+	if err := platform.TryLock(lock); errors.Is(err, platform.ErrLocked) {
+		return wait, nil
+	} else if err != nil {
+		return 0, err
+	}
+	if wait, err := s.untilDue(); err != nil || wait > 0 { // another node may just have finished
+		return wait, err
+	}
+	if err := s.backUp(ctx); err != nil {
+		return 0, err
+	}
+	wait, err = s.untilDue()
+	return max(wait, waitEvery), err // the backup may have taken longer than Every
+}
+
+func (s *Schedule) prefix() string { return "scheduled-" + url.QueryEscape(s.Cluster) + "-" }
+
+func (s *Schedule) path(taken time.Time) string {
+	return filepath.Join(s.Dir, s.prefix()+taken.UTC().Format(TimeFormat)+".backup")
+}
+
+// list returns the times of this schedule's complete backups, oldest first, and its temporary files. It ignores backups
+// from the future: after the clock was wrong, they must neither delay new backups nor displace them.
+func (s *Schedule) list() (complete []time.Time, temporary []string, err error) {
+	entries, err := os.ReadDir(s.Dir)
+	for _, entry := range entries {
+		name, own := strings.CutPrefix(entry.Name(), s.prefix())
+		stamp, rest, found := strings.Cut(name, ".backup")
+		taken, invalid := time.Parse(TimeFormat, stamp)
+		switch {
+		case !own || !found || invalid != nil || !entry.Type().IsRegular():
+		case strings.HasSuffix(rest, temporarySuffix):
+			temporary = append(temporary, filepath.Join(s.Dir, entry.Name()))
+		case rest == "" && time.Until(taken) < pollEvery:
+			complete = append(complete, taken)
+		}
+	}
+	return complete, temporary, err
+}
+
+func (s *Schedule) untilDue() (time.Duration, error) {
+	complete, _, err := s.list()
+	if err != nil || len(complete) == 0 {
+		s.newest.Store(0)
+		return 0, err
+	}
+	newest := complete[len(complete)-1]
+	s.newest.Store(newest.Unix())
+	return time.Until(newest.Add(s.Every)), nil
+}
+
+// backUp writes one backup, and then deletes the oldest ones. The caller holds the lock of the directory.
+func (s *Schedule) backUp(ctx context.Context) error {
+	older, temporary, err := s.list()
+	if err != nil {
+		return err
+	}
+	for _, path := range temporary { // left by a node that was killed
+		if err := os.Remove(path); err != nil {
+			return err
+		}
+	}
+	room, err := s.room()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxDuration)
+	defer cancel()
+	path, summary, err := Save(s.path(time.Now()), func(file io.Writer) error {
+		return s.Write(ctx, &boundedWriter{file, room})
+	})
+	if err != nil {
+		return err
+	}
+	if summary.Damage != "" { // one name for all attempts, so that they do not fill the disk
+		last := filepath.Join(s.Dir, s.prefix()+"last.backup"+incompleteSuffix)
+		return errors.Join(fmt.Errorf("%s: klatch store check lists them; the other records are in %s", summary.Damage, last),
+			os.Rename(path, last))
+	}
+	s.Logger.Info("wrote a backup", zap.String("file", path), zap.Int("records", summary.Records))
+	for _, taken := range older[:max(0, len(older)+1-s.Keep)] {
+		if err := os.Remove(s.path(taken)); err != nil {
+			s.Logger.Warn("cannot delete an old backup", zap.Error(err))
+		}
+	}
+	return nil
+}
+
+// room returns how many bytes a backup may have.
+func (s *Schedule) room() (int64, error) {
+	spaceAt := s.Space
+	if spaceAt == nil {
+		spaceAt = disk.SpaceAt
+	}
+	space, err := spaceAt(s.Dir)
+	return space.Free - min(space.Total/reserveShare, maxReserve), err
+}
+
+var errNoRoom = errors.New("it would fill the disk: enlarge the disk, or delete old backups and lower backup.keep")
+
+// boundedWriter fails before it has written more than room bytes.
+type boundedWriter struct {
+	io.Writer
+	room int64
+}
+
+func (w *boundedWriter) Write(p []byte) (int, error) {
+	if w.room -= int64(len(p)); w.room < 0 {
+		return 0, errNoRoom
+	}
+	return w.Writer.Write(p)
+}

@@ -1,0 +1,133 @@
+package encryption
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"klatch/internal/record/casput"
+	"klatch/proto"
+	"klatch/session"
+	"klatch/store"
+)
+
+// The store has lists with ids of keys: one of the keys that records may have, and one of the key file of each node. With them, a step
+// of a key change in the wrong order is refused before a user notices it.
+
+// ErrPeerKey is an [ErrNoKey] for a key that another live node lacks.
+var ErrPeerKey = fmt.Errorf("%w", ErrNoKey)
+
+var inUse = proto.NodeKey(session.DefaultTenant, "#keys")
+
+func keysOf(node string) proto.Key { return proto.NodeKey(session.DefaultTenant, "#keys-"+node) }
+
+// Announce notes in the store that a node uses these keys now.
+func (k Keys) Announce(ctx context.Context, s store.Store, node string) error {
+	return updateList(ctx, s, keysOf(node), func([]string) (ids []string, err error) {
+		for _, known := range k {
+			ids = append(ids, known.id)
+		}
+		return ids, nil
+	})
+}
+
+// Register notes in the store that the first key is in use. A node calls it before it encrypts. Register returns [ErrNoKey] if k lacks a
+// key that is in use, and [ErrPeerKey] if another live node lacks the first key.
+func (k Keys) Register(ctx context.Context, s store.Store, node string) error {
+	return updateList(ctx, s, inUse, func(ids []string) ([]string, error) {
+		for _, id := range ids {
+			if _, err := k.find(id); err != nil {
+				return nil, err
+			}
+		}
+		if slices.Contains(ids, k[0].id) {
+			return ids, nil
+		}
+		return append(ids, k[0].id), eachNode(ctx, s, func(other string, has []string) error {
+			if other != node && len(has) > 0 && !slices.Contains(has, k[0].id) {
+				return fmt.Errorf("%w: %s does not have the first key of this file. Add a new key as the last line on all nodes, before you move it up", ErrPeerKey, other)
+			}
+			return nil
+		})
+	})
+}
+
+// CheckNodes returns an error unless all live nodes encrypt with the first key.
+func (k Keys) CheckNodes(ctx context.Context, s store.Store) error { return k.checkNodes(ctx, s, true) }
+
+// CheckAnnounced is like CheckNodes, but ignores nodes that have announced no keys. Nodes announce none in a store that
+// they refuse to use.
+func (k Keys) CheckAnnounced(ctx context.Context, s store.Store) error {
+	return k.checkNodes(ctx, s, false)
+}
+
+func (k Keys) checkNodes(ctx context.Context, s store.Store, all bool) error {
+	return eachNode(ctx, s, func(node string, has []string) error {
+		if len(has) == 0 && all || len(has) > 0 && has[0] != k[0].id {
+			return fmt.Errorf("%s does not use the first key of this file: give all nodes the same file, and try again ten seconds later", node)
+		}
+		return nil
+	})
+}
+
+// RetireOthers notes in the store that all records have the first key.
+func (k Keys) RetireOthers(ctx context.Context, s store.Store) error {
+	return updateList(ctx, s, inUse, func([]string) ([]string, error) { return []string{k[0].id}, nil })
+}
+
+// CopyInUse notes in the copy of a store which keys its records may have.
+func CopyInUse(ctx context.Context, from, to store.Store) error {
+	return updateList(ctx, to, inUse, func([]string) ([]string, error) { return readList(ctx, from, inUse) })
+}
+
+// eachNode calls visit with the keys of each live node. A node that has just started may not have announced any.
+func eachNode(ctx context.Context, s store.Store, visit func(node string, ids []string) error) error {
+	record, err := s.Get(ctx, proto.NodeIndexKey(session.DefaultTenant))
+	if errors.Is(err, store.ErrNotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	index, err := proto.DecodeNodeIndex(record.Value)
+	if err != nil {
+		return err
+	}
+	for _, node := range index.Names {
+		if _, err := s.Get(ctx, proto.NodeKey(session.DefaultTenant, node)); errors.Is(err, store.ErrNotFound) {
+			continue
+		}
+		ids, err := readList(ctx, s, keysOf(node))
+		if err == nil {
+			err = visit(node, ids)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func readList(ctx context.Context, s store.Store, key proto.Key) ([]string, error) {
+	record, err := s.Get(ctx, key)
+	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrDamaged) {
+		return nil, nil
+	}
+	return strings.Fields(string(record.Value)), err
+}
+
+func updateList(ctx context.Context, s store.Store, key proto.Key, change func(ids []string) ([]string, error)) error {
+	lists := casput.Uncached[[]string]{
+		Store: s, Decode: func(b []byte) ([]string, error) { return strings.Fields(string(b)), nil },
+		Damaged: func() []string { return nil },
+	}
+	_, err := casput.Update(ctx, lists, key, func(old []string) (*casput.Write[[]string], error) {
+		ids, err := change(old)
+		if err != nil || slices.Equal(ids, old) {
+			return nil, err
+		}
+		return &casput.Write[[]string]{Value: ids, Encoded: []byte(strings.Join(ids, " ")), TTL: store.Forever, Durable: true}, nil
+	})
+	return err
+}

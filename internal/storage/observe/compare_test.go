@@ -1,0 +1,311 @@
+package observe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/outlier"
+	"klatch/internal/telemetry/health"
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+// linkFault returns the latency and the error of one operation. size is that of the value of a write, else 0.
+type linkFault func(random *rand.Rand, size int) (time.Duration, error)
+
+func latency(d time.Duration) linkFault {
+	return func(*rand.Rand, int) (time.Duration, error) { return d, nil }
+}
+
+// lossy models TCP on a link that drops packets: each retransmission doubles the timeout.
+func lossy(loss float64) linkFault {
+	return func(random *rand.Rand, _ int) (took time.Duration, _ error) {
+		for timeout := 200 * time.Millisecond; took < time.Minute && random.Float64() < 1-(1-loss)*(1-loss); timeout *= 2 {
+			took += timeout
+		}
+		return took, nil
+	}
+}
+
+// onWrites applies a fault to writes of at least this size.
+func onWrites(minSize int, fault linkFault) linkFault {
+	return func(random *rand.Rand, size int) (time.Duration, error) {
+		if size < minSize {
+			return 0, nil
+		}
+		return fault(random, size)
+	}
+}
+
+func failing(share float64, err error) linkFault {
+	return func(random *rand.Rand, _ int) (time.Duration, error) {
+		if random.Float64() < share {
+			return 0, err
+		}
+		return 0, nil
+	}
+}
+
+var linkFaults = map[string]linkFault{
+	"refused":          failing(1, store.ErrUnavailable),
+	"a third fails":    failing(1.0/3, store.ErrUnavailable),
+	"hung":             latency(time.Hour),
+	"slow":             latency(700 * time.Millisecond),
+	"packet loss":      lossy(0.4),
+	"writes hang":      onWrites(1, latency(time.Hour)),
+	"full disk":        onWrites(1, failing(1, errFull)),
+	"large writes die": onWrites(1500, latency(time.Hour)),
+}
+
+// simNode is a node with its own link to a shared store.
+type simNode struct {
+	store.Store
+	observed *Store
+	all      []*simNode
+	fault    atomic.Pointer[linkFault]
+	writes   atomic.Int64
+
+	mu     sync.Mutex // guards random
+	random *rand.Rand
+}
+
+func (n *simNode) cross(ctx context.Context, size int) (err error) {
+	took := time.Duration(0)
+	if fault := n.fault.Load(); fault != nil {
+		n.mu.Lock()
+		took, err = (*fault)(n.random, size)
+		n.mu.Unlock()
+	}
+	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
+	defer cancel()
+	if clock.Sleep(ctx, took+time.Millisecond) != nil {
+		return store.ErrUnavailable
+	}
+	return err
+}
+
+func (n *simNode) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	if err := n.cross(ctx, 0); err != nil {
+		return store.Record{}, err
+	}
+	return n.Store.Get(ctx, key)
+}
+
+func (n *simNode) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	n.writes.Add(1)
+	if err := n.cross(ctx, len(value)); err != nil {
+		return 0, err
+	}
+	return n.Store.Put(ctx, key, value, opts)
+}
+
+func (n *simNode) Names() (names []string) {
+	for i, peer := range n.all {
+		if peer != n {
+			names = append(names, strconv.Itoa(i))
+		}
+	}
+	return names
+}
+
+func (n *simNode) Report(ctx context.Context, name string) (Report, error) {
+	i, err := strconv.Atoi(name)
+	return n.all[i].observed.Report(), errors.Join(err, clock.Sleep(ctx, time.Millisecond))
+}
+
+func (n *simNode) degraded() bool { return n.observed.opts.Problems.Has(health.StoreDegraded) }
+
+// simulate starts nodes at random phases. Each call of load gives a node a write of 2 KiB at this interval.
+func simulate(t *testing.T, seed uint64, count int, test func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration))) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		random, shared := rand.New(rand.NewPCG(seed, 0)), memory.New(memory.Options{})
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		nodes := make([]*simNode, count)
+		for i := range nodes {
+			n := &simNode{Store: shared, all: nodes, random: rand.New(rand.NewPCG(seed, uint64(i+1)))}
+			n.observed = New(Options{Store: n, Probe: proto.NodeKey("t", fmt.Sprint("#probe", i)), Problems: health.New(zap.NewNop())})
+			defer n.observed.Close()
+			nodes[i] = n
+			time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
+		}
+		defer running.Wait()
+		defer cancel()
+		for _, n := range nodes {
+			running.Go(func() { n.observed.Compare(ctx, n) })
+			time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
+		}
+		value := make([]byte, 2<<10)
+		test(t, nodes, func(n *simNode, interval time.Duration) {
+			running.Go(func() {
+				for clock.Sleep(ctx, interval) == nil {
+					running.Go(func() { _, _ = n.observed.Put(ctx, key, value, store.PutOptions{TTL: time.Hour}) })
+				}
+			})
+		})
+	})
+}
+
+// during calls check every 50 ms of the fake clock, until it returns false. It reports whether it never did.
+func during(d time.Duration, check func() bool) bool {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		if !check() {
+			return false
+		}
+	}
+	return true
+}
+
+func countDegraded(nodes []*simNode) (count int) {
+	for _, n := range nodes {
+		if n.degraded() {
+			count++
+		}
+	}
+	return count
+}
+
+func TestCompareMarksOnlyTheNodeWithTheFault(t *testing.T) {
+	for name, fault := range linkFaults {
+		for seed := range uint64(6) {
+			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
+				simulate(t, seed, 2+int(seed), func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration)) {
+					victim := nodes[0]
+					if seed%2 == 1 || name == "large writes die" || name == "a third fails" || name == "packet loss" {
+						load(victim, 50*time.Millisecond) // a partial fault needs operations that meet it
+					}
+					time.Sleep(2 * time.Second)
+					victim.fault.Store(&fault)
+					time.Sleep(5 * time.Second)
+					began := time.Now()
+					if !during(12*time.Second, func() bool { return victim.degraded() && countDegraded(nodes) == 1 }) {
+						t.Fatalf("after 5 s + %s: victim degraded = %v, degraded nodes = %d, want true and 1",
+							time.Since(began), victim.degraded(), countDegraded(nodes))
+					}
+					if text := victim.observed.problem(health.StoreDegraded); strings.Contains(text, "disk") != (name == "full disk") {
+						t.Errorf("problem = %q, want the disk named only if it is the cause", text)
+					}
+					victim.fault.Store(nil)
+					limit := maxRecovery + 3*time.Second
+					if name == "hung" || name == "refused" || name == "full disk" {
+						limit = 2 * time.Second
+					}
+					if during(limit, victim.degraded) {
+						t.Errorf("still degraded %s after the fault, want ready", limit)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestCompareKeepsAllReadyIfTheFaultIsCommon(t *testing.T) {
+	for name, fault := range linkFaults {
+		for seed := range uint64(4) {
+			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
+				simulate(t, seed, 3, func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration)) {
+					load(nodes[0], 100*time.Millisecond) // it notices the fault long before the others
+					allowed := 0
+					if name == "packet loss" { // each link loses other packets, so a peer can really be better for a while
+						allowed = len(nodes) - 1
+					}
+					for _, fault := range []*linkFault{&fault, nil} {
+						for _, n := range nodes {
+							n.fault.Store(fault)
+						}
+						if !during(20*time.Second, func() bool { return countDegraded(nodes) <= allowed }) {
+							t.Fatalf("degraded nodes = %d, want at most %d", countDegraded(nodes), allowed)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestCompareNeverMarksAllNodes(t *testing.T) {
+	faults := []*linkFault{nil, nil, new(lossy(0.1)), new(lossy(0.4)), new(latency(time.Hour)), new(latency(300 * time.Millisecond)),
+		new(failing(1, errFull)), new(failing(0.1, store.ErrUnavailable))}
+	for seed := range uint64(12) {
+		simulate(t, seed, 2+int(seed%3), func(t *testing.T, nodes []*simNode, _ func(*simNode, time.Duration)) {
+			random := rand.New(rand.NewPCG(seed, 99))
+			for range 40 {
+				nodes[random.IntN(len(nodes))].fault.Store(faults[random.IntN(len(faults))])
+				if !during(time.Duration(random.Int64N(int64(5*time.Second))), func() bool { return countDegraded(nodes) < len(nodes) }) {
+					t.Errorf("seed %d: all nodes are degraded, want at least one ready", seed)
+					return
+				}
+			}
+		})
+	}
+}
+
+func TestCompareReadmitsANodeWhenItsPeersFailToo(t *testing.T) {
+	simulate(t, 1, 3, func(t *testing.T, nodes []*simNode, _ func(*simNode, time.Duration)) {
+		for _, n := range nodes {
+			n.fault.Store(new(latency(time.Hour)))
+			time.Sleep(5 * time.Second)
+		}
+		if got := countDegraded(nodes); got != 0 {
+			t.Errorf("degraded nodes = %d, want 0", got)
+		}
+	})
+}
+
+func TestCompareIgnoresLatencyFromOwnLoad(t *testing.T) {
+	simulate(t, 1, 2, func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration)) {
+		load(nodes[0], 10*time.Millisecond)
+		nodes[0].fault.Store(new(latency(600 * time.Millisecond)))
+		if !during(15*time.Second, func() bool { return !nodes[0].degraded() }) {
+			t.Error("the only node with load is degraded, want ready")
+		}
+		load(nodes[1], 10*time.Millisecond)
+		if during(5*time.Second, func() bool { return !nodes[0].degraded() }) {
+			t.Error("ready although a peer is fast with the same load, want degraded")
+		}
+	})
+}
+
+func TestCompareIgnoresLatencyWhileShortOfCPU(t *testing.T) {
+	simulate(t, 1, 2, func(t *testing.T, nodes []*simNode, _ func(*simNode, time.Duration)) {
+		starved := &simNode{Store: nodes[0].Store, all: nodes}
+		starved.fault.Store(new(latency(600 * time.Millisecond)))
+		starved.observed = New(Options{Store: starved, Probe: key, Problems: health.New(zap.NewNop())})
+		defer starved.observed.Close()
+		c := &comparison{Store: starved.observed, peers: starved, reports: map[string]received{}}
+		defer c.running.Wait()
+		for _, late := range []bool{true, false} {
+			for range 40 {
+				time.Sleep(outlier.Interval)
+				c.step(t.Context(), late)
+			}
+			if got := starved.degraded(); got == late {
+				t.Errorf("timers late = %v: degraded = %v, want %v", late, got, !late)
+			}
+		}
+	})
+}
+
+func TestCompareAddsNoWritesWhileHealthy(t *testing.T) {
+	simulate(t, 1, 3, func(t *testing.T, nodes []*simNode, _ func(*simNode, time.Duration)) {
+		before := nodes[0].writes.Load()
+		time.Sleep(time.Minute)
+		if got, want := nodes[0].writes.Load()-before, int64(61*probeWidth); got > want {
+			t.Errorf("writes in a minute = %d, want at most the %d of the circuit breaker", got, want)
+		}
+	})
+}

@@ -1,0 +1,315 @@
+// Package observe stands between a node and its store. It counts the operations, finds out whether the store does them, and keeps
+// requests from waiting for a store that does not.
+//
+// It judges the store by the operations of the node, and by small records that it writes and reads back at intervals.
+// [Store.Compare] finds out whether the store works worse for this node than for its peers.
+package observe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/telemetry/health"
+	"klatch/internal/telemetry/metrics"
+	"klatch/internal/telemetry/tracing"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Options configure a [Store]. Store and Probe are required.
+type Options struct {
+	Store store.Store
+	// Probe is the key of the records that are written to find out whether the store works. A changing number is added to the id
+	// of the key, so that the probes reach all servers of the store.
+	Probe proto.Key
+	// Pin returns the pin for a write, or an error that refuses it. Probes are not pinned. Default: no pin.
+	Pin func(context.Context) (store.Pin, error)
+	// Now is the clock. Default time.Now.
+	Now func() time.Time
+	// Problems gets health.StoreDown while the store does not answer, and health.StoreReadOnly while it only answers reads.
+	Problems *health.Problems
+}
+
+const (
+	// readIdle and writeIdle are how long the store may be unused before it is probed. Writes are rarer, because they cost more.
+	readIdle  = time.Second
+	writeIdle = 3 * time.Second
+	// probeKeys is the number of different keys that the probes use.
+	probeKeys = 64
+	// probeWidth is the number of keys that one probe uses. A store that lacks one of its servers still answers for most keys.
+	probeWidth = 3
+	// probeTTL is the time to live of the records that probes write.
+	probeTTL = time.Minute
+)
+
+// Store passes all operations to another store and observes them. It is safe for concurrent use.
+type Store struct {
+	opts   Options
+	counts sync.Map // number of each operation, as *atomic.Uint64
+	times  [verbs]metrics.Histogram
+	reads  *gate
+	writes *gate
+	probed atomic.Uint64 // number of keys that the probes have used
+	trial  trial
+
+	reporting sync.Mutex // held while the problems change
+	stop      context.CancelFunc
+	watching  sync.WaitGroup
+}
+
+var (
+	_ store.Store  = (*Store)(nil)
+	_ store.Lister = (*Store)(nil)
+)
+
+// New wraps a store and starts to probe it. Call Close at the end; Close does not close the wrapped store.
+func New(opts Options) *Store {
+	if opts.Now == nil {
+		opts.Now = time.Now
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	s := &Store{opts: opts, stop: stop}
+	s.reads = newGate(readIdle, s.probe(false, s.probeRead), opts.Now, s.report)
+	s.writes = newGate(writeIdle, s.probe(true, s.probeWrite), opts.Now, s.report)
+	s.watching.Go(func() { s.reads.watch(ctx) })
+	s.watching.Go(func() { s.writes.watch(ctx) })
+	return s
+}
+
+// Close ends the probes.
+func (s *Store) Close() {
+	s.stop()
+	s.watching.Wait()
+}
+
+// Down reports whether the store does not answer, or has not answered yet.
+func (s *Store) Down() bool {
+	select {
+	case <-s.reads.up:
+		return s.reads.trouble.Load() != nil
+	default:
+		return true
+	}
+}
+
+// Up returns a channel that is closed when the store answers for the first time.
+func (s *Store) Up() <-chan struct{} { return s.reads.up }
+
+// Refuse makes all operations fail with this error, although the store answers. A nil error ends this.
+func (s *Store) Refuse(all *store.RefusedError) {
+	s.reads.refusal.Store(all)
+	s.writes.refusal.Store(all)
+}
+
+// Refuses reports whether all operations fail because of [Store.Refuse].
+func (s *Store) Refuses() bool { return s.writes.refusal.Load() != nil }
+
+// Get implements store.Store.
+func (s *Store) Get(ctx context.Context, key proto.Key) (record store.Record, err error) {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
+	ctx, span := tracing.Start(ctx, "store get")
+	began, err := s.reads.enter()
+	if err == nil {
+		record, err = s.opts.Store.Get(ctx, key)
+	}
+	s.note(ctx, span, s.reads, began, key.Kind, verbGet, err)
+	return record, err
+}
+
+// Put implements store.Store.
+func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (cas store.CAS, err error) {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
+	ctx, span := tracing.Start(ctx, "store put")
+	began, err := s.writes.enter()
+	if err == nil {
+		ctx, err = s.pinned(ctx)
+	}
+	if err == nil {
+		cas, err = s.opts.Store.Put(ctx, key, value, opts)
+	}
+	s.note(ctx, span, s.writes, began, key.Kind, verbPut, err)
+	return cas, err
+}
+
+// Delete implements store.Store.
+func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
+	ctx, span := tracing.Start(ctx, "store delete")
+	began, err := s.writes.enter()
+	if err == nil {
+		ctx, err = s.pinned(ctx)
+	}
+	if err == nil {
+		err = s.opts.Store.Delete(ctx, key, cas)
+	}
+	s.note(ctx, span, s.writes, began, key.Kind, verbDelete, err)
+	return err
+}
+
+// Transact implements store.Store. It counts as one operation, with the kind of its first record.
+func (s *Store) Transact(ctx context.Context, changes []store.Change) (written []store.CAS, err error) {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
+	ctx, span := tracing.Start(ctx, "store transact")
+	began, err := s.writes.enter()
+	if err == nil {
+		ctx, err = s.pinned(ctx)
+	}
+	if err == nil {
+		written, err = s.opts.Store.Transact(ctx, changes)
+	}
+	var kind proto.Kind
+	if len(changes) > 0 {
+		kind = changes[0].Key.Kind
+	}
+	s.note(ctx, span, s.writes, began, kind, verbTransact, err)
+	return written, err
+}
+
+// Barrier implements store.Confirmer. The barrier fails at once while writes do.
+func (s *Store) Barrier() store.Barrier {
+	barrier := store.NewBarrier(s.opts.Store)
+	if barrier == nil {
+		return nil
+	}
+	return func(ctx context.Context) error {
+		defer tracing.WaitFor(ctx, tracing.Store).End()
+		began, err := s.writes.enter()
+		if err == nil {
+			err = barrier(ctx)
+			s.writes.leave(ctx, began, outcomeOf(err), err)
+		}
+		return err
+	}
+}
+
+// List implements store.Lister. It returns errors.ErrUnsupported if the other store has no List.
+func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
+	if refusal := s.reads.refusal.Load(); refusal != nil {
+		return refusal
+	}
+	var refused error // the error of visit, which says nothing about the store
+	err := store.List(ctx, s.opts.Store, prefix, func(key proto.Key, record store.Record) error {
+		refused = visit(key, record)
+		return refused
+	})
+	if refused == nil && !errors.Is(err, errors.ErrUnsupported) {
+		s.note(ctx, tracing.Span{}, s.reads, time.Time{}, prefix.Kind, verbList, err)
+	}
+	return err
+}
+
+func (s *Store) pinned(ctx context.Context) (context.Context, error) {
+	if s.opts.Pin == nil {
+		return ctx, nil
+	}
+	pin, err := s.opts.Pin(ctx)
+	return store.WithPin(ctx, pin), err
+}
+
+// note counts an operation, ends its span, and tells its gate how it ended. began is zero if the operation did not pass the gate.
+func (s *Store) note(ctx context.Context, span tracing.Span, g *gate, began time.Time, kind proto.Kind, v verb, err error) {
+	o := outcomeOf(err)
+	s.count(operation{kind, v, o})
+	if o > outcomeConflict {
+		span.Fail(err)
+	}
+	span.End()
+	failed := o == outcomeUnavailable || o == outcomeAmbiguous
+	s.trial.count(g == s.writes, failed)
+	if !began.IsZero() {
+		now := s.opts.Now()
+		s.times[v].Observe(now.Sub(began))
+		// A caller that gave up says nothing about the store, and only a write that was applied proves that writes work.
+		s.trial.observe(g == s.writes && o == outcomeOK, began, now, failed && ctx.Err() == nil)
+		g.leave(ctx, began, o, err)
+	}
+}
+
+// probe returns a function that probes several keys at the same time. The function returns nil as soon as the store has answered
+// for one of them, and otherwise one of the errors.
+func (s *Store) probe(write bool, one func(context.Context, proto.Key) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		began := s.opts.Now()
+		results := make(chan error, probeWidth)
+		for range probeWidth {
+			key := s.opts.Probe
+			key.ID += "-" + strconv.FormatUint(s.probed.Add(1)%probeKeys, 10)
+			s.watching.Go(func() { results <- one(ctx, key) })
+		}
+		var err error
+		for range probeWidth {
+			err = <-results
+			s.trial.observe(write, began, s.opts.Now(), err != nil)
+			if err == nil {
+				return nil
+			}
+		}
+		return err
+	}
+}
+
+func (s *Store) probeRead(ctx context.Context, key proto.Key) error {
+	_, err := s.opts.Store.Get(ctx, key)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil
+	}
+	return err
+}
+
+// probeWrite writes a small record and reads it back.
+func (s *Store) probeWrite(ctx context.Context, key proto.Key) error {
+	return s.writeAndRead(ctx, key, proto.NodeRecord{}.Encode())
+}
+
+func (s *Store) writeAndRead(ctx context.Context, key proto.Key, value []byte) error {
+	cas, err := s.opts.Store.Put(ctx, key, value, store.PutOptions{TTL: probeTTL})
+	if err != nil {
+		return err
+	}
+	record, err := s.opts.Store.Get(ctx, key)
+	if err == nil && record.CAS != cas {
+		return fmt.Errorf("%w: it does not keep what is written", store.ErrUnavailable)
+	}
+	return err
+}
+
+// report sets or clears the problems of the store.
+func (s *Store) report() {
+	s.reporting.Lock()
+	defer s.reporting.Unlock()
+	down, readOnly := "", ""
+	toCheck := "its load, and the way to it"
+	switch s.opts.Store.(type) {
+	case store.FileConn:
+		toCheck = "the load of its disk, and which program has locked the file"
+	case store.Peered:
+		toCheck = "which of the nodes that have the data run: klatch status names them"
+	}
+	if t := s.reads.trouble.Load(); t != nil {
+		down = fmt.Sprintf("the store does not answer, so sessions can only be read, from memory: look at %s (%v)", toCheck, withoutKey(t.cause))
+	} else if t := s.writes.trouble.Load(); t != nil {
+		var refused *store.RefusedError
+		if errors.As(t.cause, &refused) {
+			readOnly = "sessions can only be read, because " + refused.Reason
+		} else {
+			readOnly = fmt.Sprintf("sessions can only be read, because the store does not answer writes: look at %s (%v)", toCheck, withoutKey(t.cause))
+		}
+	}
+	s.opts.Problems.Set(health.StoreDown, down)
+	s.opts.Problems.Set(health.StoreReadOnly, readOnly)
+}
+
+// withoutKey removes the outermost part of an error, in which drivers name the record.
+func withoutKey(err error) error {
+	if inner := errors.Unwrap(err); inner != nil {
+		return inner
+	}
+	return err
+}

@@ -1,0 +1,396 @@
+package observe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+	"go.uber.org/zap"
+
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// broken is a memory store that a test can make slow or unreachable. All fields are safe for concurrent use.
+type broken struct {
+	*memory.Store
+	out     atomic.Bool           // no operation reaches the store
+	refuses atomic.Pointer[error] // the error of all writes
+	full    atomic.Bool           // only small records have room
+	slow    atomic.Int64          // how long each answer takes
+	asks    atomic.Int64          // reads so far
+	running atomic.Int64
+	most    atomic.Int64 // the most operations that ran at the same time
+}
+
+func (b *broken) begin(ctx context.Context) (end func(), err error) {
+	for n := b.running.Add(1); ; {
+		if most := b.most.Load(); n <= most || b.most.CompareAndSwap(most, n) {
+			break
+		}
+	}
+	end = func() { b.running.Add(-1) }
+	if clock.Sleep(ctx, time.Duration(b.slow.Load())) != nil {
+		return end, fmt.Errorf("%w: %w", store.ErrAmbiguous, ctx.Err())
+	}
+	if b.out.Load() {
+		return end, fmt.Errorf("%w: test", store.ErrUnavailable)
+	}
+	return end, nil
+}
+
+func (b *broken) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	b.asks.Add(1)
+	end, err := b.begin(ctx)
+	defer end()
+	if err != nil {
+		return store.Record{}, fmt.Errorf("%w: %v", store.ErrUnavailable, err)
+	}
+	return b.Store.Get(ctx, key)
+}
+
+var errFull = &store.RefusedError{Reason: "the disk of the store is full: make room on it", Cause: errors.New("test")}
+
+func (b *broken) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	end, err := b.begin(ctx)
+	defer end()
+	if err != nil {
+		return 0, err
+	}
+	if refused := b.refuses.Load(); refused != nil {
+		return 0, *refused
+	}
+	if b.full.Load() && len(value) > 100 {
+		return 0, errFull
+	}
+	return b.Store.Put(ctx, key, value, opts)
+}
+
+var key = proto.NewKey("t", proto.KindSession, "a")
+
+func observed(t *testing.T, test func(t *testing.T, backing *broken, s *Store)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		backing := &broken{Store: memory.New(memory.Options{})}
+		s := New(Options{Store: backing, Probe: proto.NodeKey("t", "#probe"), Problems: health.New(zap.NewNop())})
+		defer s.Close()
+		synctest.Wait()
+		test(t, backing, s)
+	})
+}
+
+// problem returns the text of a problem that the node has now.
+func (s *Store) problem(kind health.Kind) string {
+	for _, p := range s.opts.Problems.Now() {
+		if p.Kind == kind {
+			return p.Text
+		}
+	}
+	return ""
+}
+
+func put(t *testing.T, s *Store, size int) error {
+	_, err := s.Put(t.Context(), key, make([]byte, size), store.PutOptions{TTL: time.Hour})
+	return err
+}
+
+func TestAStoreIsDownUntilItsFirstAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backing := &broken{Store: memory.New(memory.Options{})}
+		backing.out.Store(true)
+		s := New(Options{Store: backing, Probe: key})
+		defer s.Close()
+		time.Sleep(5 * time.Second)
+		if !s.Down() {
+			t.Error("it is up before it has answered")
+		}
+		backing.out.Store(false)
+		begin := time.Now()
+		<-s.Up()
+		if took := time.Since(begin); took > 250*time.Millisecond || s.Down() {
+			t.Errorf("it was noticed after %s", took)
+		}
+	})
+}
+
+func TestAnOutageIsNoticedEvenIfTheStoreIsNotUsed(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		synctest.Wait()
+		backing.out.Store(true)
+		time.Sleep(2*time.Second + time.Millisecond)
+		if !s.Down() {
+			t.Error("it is still up after two seconds")
+		}
+	})
+}
+
+func TestManyFailuresCauseFewProbes(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		synctest.Wait()
+		backing.out.Store(true)
+		asks, own := backing.asks.Load(), int64(0)
+		for range 1000 {
+			_, _ = s.Get(t.Context(), key)
+			own++
+			time.Sleep(time.Millisecond)
+		}
+		if n := backing.asks.Load() - asks - own; n > 5 {
+			t.Errorf("%d probes in a second", n)
+		}
+	})
+}
+
+func TestAFailedOperationCausesAProbe(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		synctest.Wait()
+		backing.out.Store(true)
+		if _, err := s.Get(t.Context(), key); err == nil {
+			t.Fatal("no error")
+		}
+		time.Sleep(250 * time.Millisecond)
+		synctest.Wait()
+		if !s.Down() {
+			t.Error("it is still up")
+		}
+	})
+}
+
+func TestAStoreInUseIsNotProbed(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		synctest.Wait()
+		asks := backing.asks.Load()
+		for range 100 {
+			time.Sleep(100 * time.Millisecond)
+			if err := put(t, s, 1); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := s.Get(t.Context(), key); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if n := backing.asks.Load() - asks - 100; n > 0 {
+			t.Errorf("a store in use was probed %d times", n)
+		}
+	})
+}
+
+func TestAStoreThatRefusesWritesIsReadOnlyUntilItTakesThem(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		refusal := error(errFull)
+		backing.refuses.Store(&refusal)
+		time.Sleep(writeIdle + lookEvery) // no request is needed to notice it
+		synctest.Wait()
+		if text := s.problem(health.StoreReadOnly); !strings.Contains(text, "the disk of the store is full") || s.Down() {
+			t.Errorf("the problem is %q; down: %v", text, s.Down())
+		}
+		var refused *store.RefusedError
+		if err := put(t, s, 1); !errors.As(err, &refused) || !errors.Is(err, store.ErrUnavailable) {
+			t.Errorf("a write: %v", err)
+		}
+		if _, err := s.Get(t.Context(), key); !errors.Is(err, store.ErrNotFound) {
+			t.Errorf("a read: %v", err)
+		}
+		backing.refuses.Store(nil)
+		time.Sleep(retryAfter)
+		synctest.Wait()
+		if err := put(t, s, 1); err != nil || len(s.opts.Problems.Now()) > 0 {
+			t.Errorf("it takes writes again: %v, %v", err, s.opts.Problems.Now())
+		}
+	})
+}
+
+func TestAWriteThatWasNotSentIsNeverAmbiguous(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		lost := fmt.Errorf("%w: test", store.ErrAmbiguous)
+		backing.refuses.Store(&lost)
+		if err := put(t, s, 1); !errors.Is(err, store.ErrAmbiguous) {
+			t.Errorf("the first write: %v", err)
+		}
+		synctest.Wait()
+		if err := put(t, s, 1); !errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrAmbiguous) {
+			t.Errorf("the next write: %v", err)
+		}
+	})
+}
+
+// A disk that is nearly full may have room for the small records of the probes.
+func TestRefusedOperationsAreAProblemAlthoughProbesWork(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		backing.full.Store(true)
+		for range 3 {
+			if err := put(t, s, 1000); !errors.Is(err, store.ErrUnavailable) {
+				t.Errorf("a large write: %v", err)
+			}
+			synctest.Wait()
+			if text := s.problem(health.StoreReadOnly); !strings.Contains(text, "full") {
+				t.Errorf("the problem is %q", text)
+			}
+			if err := put(t, s, 1); err != nil {
+				t.Errorf("a small write: %v", err)
+			}
+			time.Sleep(time.Second)
+		}
+		time.Sleep(writeIdle)
+		synctest.Wait()
+		if text := s.problem(health.StoreReadOnly); text != "" {
+			t.Errorf("nothing was refused any more: %q", text)
+		}
+	})
+}
+
+// A full store still saves existing sessions, so it is not read-only.
+func TestAStoreWithoutRoomForNewRecordsIsNotReadOnly(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		var full error = &store.RefusedError{Reason: "the store is full", Cause: store.ErrFull}
+		backing.refuses.Store(&full)
+		if err := put(t, s, 1); !errors.Is(err, store.ErrFull) {
+			t.Error(err)
+		}
+		synctest.Wait()
+		if text := s.problem(health.StoreReadOnly); text != "" {
+			t.Errorf("the problem is %q", text)
+		}
+	})
+}
+
+// Each answer takes 5 s. 100 clients a second read and write, and wait for 2 s at most.
+func TestASlowStoreHoldsUpFewRequestsAndIsUsedWithinASecondOfItsRecovery(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		var clients sync.WaitGroup
+		var waited, failed atomic.Int64 // since the last look
+		request := func() {
+			began := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+			_, read := s.Get(ctx, key)
+			_, write := s.Put(ctx, key, nil, store.PutOptions{TTL: time.Hour})
+			if write != nil || !errors.Is(read, store.ErrNotFound) && read != nil {
+				failed.Add(1)
+			}
+			if time.Since(began) > 10*time.Millisecond {
+				waited.Add(1)
+			}
+		}
+		load := func(d time.Duration) (waiting, failing int64) {
+			waited.Store(0)
+			failed.Store(0)
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+				clients.Go(request)
+			}
+			return waited.Load(), failed.Load()
+		}
+		defer clients.Wait()
+
+		load(time.Second)
+		backing.slow.Store(int64(5 * time.Second))
+		load(8 * time.Second) // the last request that waits has begun before the gates were shut
+		if waiting, failing := load(time.Minute); waiting > 0 || failing < 5900 {
+			t.Errorf("%d requests have waited for a store known to be slow, %d have failed", waiting, failing)
+		}
+		if s.problem(health.StoreDown) == "" {
+			t.Error("it is not a problem that the store does not answer")
+		}
+		backing.slow.Store(0)
+		backing.most.Store(0)
+		load(time.Second)
+		if waiting, failing := load(time.Second); waiting+failing > 0 || len(s.opts.Problems.Now()) > 0 {
+			t.Errorf("a second after the recovery, %d requests wait and %d fail: %v", waiting, failing, s.opts.Problems.Now())
+		}
+		if most := backing.most.Load(); most > 60 {
+			t.Errorf("%d operations at once have reached the store that had just recovered", most)
+		}
+	})
+}
+
+func TestStoreLimitsReadsInFlight(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		backing.slow.Store(int64(time.Second))
+		var clients sync.WaitGroup
+		var refused atomic.Int64
+		for range 4096 + 10 {
+			clients.Go(func() {
+				if _, err := s.Get(t.Context(), key); errors.Is(err, errBusy) {
+					refused.Add(1)
+				}
+			})
+		}
+		clients.Wait()
+		if got := refused.Load(); got != 10 {
+			t.Errorf("%d reads were refused, want 10", got)
+		}
+	})
+}
+
+func TestFewRequestsWaitForAStoreThatHasJustBecomeSlow(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		backing.slow.Store(int64(time.Second))
+		var clients sync.WaitGroup
+		var refused atomic.Int64
+		for range 2 * maxRunning {
+			clients.Go(func() {
+				if err := put(t, s, 1); errors.Is(err, errBusy) {
+					refused.Add(1)
+				}
+			})
+		}
+		clients.Wait()
+		if n := refused.Load(); n != maxRunning {
+			t.Errorf("%d of %d writes were refused, want half", n, 2*maxRunning)
+		}
+	})
+}
+
+func TestCounts(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		cas, _ := s.Put(t.Context(), key, nil, store.PutOptions{TTL: time.Hour, CAS: store.Absent})
+		_, _ = s.Put(t.Context(), key, nil, store.PutOptions{TTL: time.Hour, CAS: store.Absent})
+		_, _ = s.Put(t.Context(), key, nil, store.PutOptions{})
+		_, _ = s.Get(t.Context(), key)
+		_ = s.Delete(t.Context(), key, cas)
+		_, _ = s.Get(t.Context(), key)
+		backing.out.Store(true)
+		_, _ = s.Get(t.Context(), key)
+		want := map[string]uint64{"session put ok": 1, "session put conflict": 1, "session put refused": 1, "session get ok": 1, "session delete ok": 1, "session get not_found": 1, "session get unavailable": 1}
+		got := map[string]uint64{}
+		for _, c := range s.Counts() {
+			got[c.Kind+" "+c.Verb+" "+c.Outcome] = c.N
+		}
+		if !maps.Equal(got, want) {
+			t.Errorf("counted %v, want %v", got, want)
+		}
+	})
+}
+
+func TestAnObservedStoreListsWhereTheStoreDoes(t *testing.T) {
+	observed(t, func(t *testing.T, _ *broken, s *Store) {
+		if _, err := s.Put(t.Context(), key, nil, store.PutOptions{TTL: time.Hour}); err != nil {
+			t.Fatal(err)
+		}
+		var found []proto.Key
+		err := store.List(t.Context(), s, proto.NewKey(key.Tenant, key.Kind, ""), func(key proto.Key, _ store.Record) error {
+			found = append(found, key)
+			return nil
+		})
+		if err != nil || len(found) != 1 || found[0] != key {
+			t.Errorf("found %v, %v", found, err)
+		}
+	})
+	without := New(Options{Store: struct{ store.Store }{memory.New(memory.Options{})}, Probe: key})
+	defer without.Close()
+	if err := store.List(t.Context(), without, key, nil); !errors.Is(err, errors.ErrUnsupported) {
+		t.Errorf("a store that cannot enumerate: %v", err)
+	}
+}

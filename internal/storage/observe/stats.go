@@ -1,0 +1,105 @@
+package observe
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"klatch/internal/telemetry/metrics"
+	"klatch/proto"
+	"klatch/store"
+)
+
+type verb int
+
+const (
+	verbGet verb = iota
+	verbPut
+	verbDelete
+	verbTransact
+	verbList
+	verbs
+)
+
+type outcome int
+
+const (
+	outcomeOK outcome = iota // this one and the next two are usual; those after them are failures
+	outcomeNotFound
+	outcomeConflict
+	outcomeRefused
+	outcomeUnavailable
+	outcomeAmbiguous
+	outcomeDamaged
+	outcomeFull
+	outcomes
+)
+
+var (
+	verbNames    = [verbs]string{"get", "put", "delete", "transact", "list"}
+	outcomeNames = [outcomes]string{"ok", "not_found", "conflict", "refused", "unavailable", "ambiguous", "damaged", "full"}
+)
+
+// outcomeOf returns the outcome for the error of an operation. outcomeRefused means that the arguments were not valid.
+func outcomeOf(err error) outcome {
+	switch {
+	case err == nil:
+		return outcomeOK
+	case errors.Is(err, store.ErrDamaged): // a write may wrap store.ErrUnavailable too
+		return outcomeDamaged
+	case errors.Is(err, store.ErrNotFound):
+		return outcomeNotFound
+	case errors.Is(err, store.ErrConflict):
+		return outcomeConflict
+	case errors.Is(err, store.ErrTooLarge), errors.Is(err, store.ErrInvalid):
+		return outcomeRefused
+	case errors.Is(err, store.ErrFull):
+		return outcomeFull
+	case errors.Is(err, store.ErrAmbiguous):
+		return outcomeAmbiguous
+	default:
+		return outcomeUnavailable
+	}
+}
+
+// operation identifies one count.
+type operation struct {
+	kind    proto.Kind // kind of the record
+	verb    verb
+	outcome outcome
+}
+
+func (s *Store) count(o operation) {
+	count, ok := s.counts.Load(o)
+	if !ok {
+		count, _ = s.counts.LoadOrStore(o, new(atomic.Uint64))
+	}
+	count.(*atomic.Uint64).Add(1)
+}
+
+// Count is the number of operations with the same kind of record, verb and outcome.
+type Count struct {
+	Kind    string // kind of the records: see proto.Kind
+	Verb    string // get, put, delete, transact or list
+	Outcome string // ok, not_found, conflict, refused, unavailable, ambiguous, damaged or full
+	N       uint64
+}
+
+// Counts returns the counts so far, without the probes.
+func (s *Store) Counts() (counts []Count) {
+	s.counts.Range(func(key, count any) bool {
+		o := key.(operation)
+		counts = append(counts, Count{o.kind.String(), verbNames[o.verb], outcomeNames[o.outcome], count.(*atomic.Uint64).Load()})
+		return true
+	})
+	return counts
+}
+
+// Times returns how long the operations took that have reached the store, by verb. It does not have list, whose time depends on how
+// much is listed.
+func (s *Store) Times() map[string]metrics.Distribution {
+	times := map[string]metrics.Distribution{}
+	for v := range verbList {
+		times[verbNames[v]] = s.times[v].Read()
+	}
+	return times
+}

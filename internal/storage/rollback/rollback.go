@@ -1,0 +1,188 @@
+// Package rollback detects that a store has gone back in time, and notifies all nodes that use it.
+//
+// Each node increments a marker record of its own every second. If the marker is later older than an acknowledged write, the store has
+// lost writes. This works with every driver, but misses a loss of less than a second, or of a shard that holds no marker. So drivers
+// also report failovers, and the losses that they can prove: see [store.Lineage].
+//
+// A node that finds either writes the time to a shared record, the notice, which all nodes read with their marker. The notice travels
+// through the store because the nodes that need it most may be partitioned from the others.
+package rollback
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+	"klatch/store"
+)
+
+const (
+	// interval is the time between two checks. Detection takes one interval, and the notice another.
+	interval = time.Second
+	// markerTTL is how long the marker of a node outlives it. A rollback is not proven after a longer outage.
+	markerTTL = 24 * time.Hour
+)
+
+// Options configure a [Monitor]. All are required.
+type Options struct {
+	Store  store.Store // the driver itself, because wrappers hide its lineage
+	Tenant string      // the first part of the keys
+	Boot   uint64      // identifies this start of the node
+	Now    func() time.Time
+	// Paused reports whether the node must not use the store now.
+	Paused func() bool
+	// Handle is called for each event, never concurrently. It must not block or call the Monitor.
+	Handle func(Event)
+}
+
+// Event is a failover or a rollback.
+type Event struct {
+	// Lost is when a loss of acknowledged writes was detected. It is zero for a failover without a known loss. The time is the same
+	// on all nodes, and later for each event.
+	Lost time.Time
+	// Past is true for a loss from before the first check of this node.
+	Past bool
+}
+
+// notice has the times of the last events in Unix milliseconds. Two notices merge by the maximum of each field.
+type notice struct{ failover, loss int64 }
+
+const noticeFormat = "%d %d"
+
+// Monitor watches one store for one node. It is safe for concurrent use.
+type Monitor struct {
+	opts                 Options
+	markerKey, noticeKey proto.Key
+
+	mu      sync.Mutex // guards known and checked, and serializes the calls of Handle
+	known   notice
+	checked bool // the notice has been read at least once
+
+	// Only Run uses these.
+	acknowledged uint64    // value of the last acknowledged marker
+	written      time.Time // when its write began
+	lineage      store.Lineage
+}
+
+// New returns a monitor. It does nothing until Run is called.
+func New(opts Options) *Monitor {
+	return &Monitor{
+		opts:      opts,
+		markerKey: proto.NewKey(opts.Tenant, proto.KindNode, "#marker-"+strconv.FormatUint(opts.Boot, 36)),
+		noticeKey: proto.NewKey(opts.Tenant, proto.KindNode, "#rollback"),
+	}
+}
+
+// Run checks the store until ctx ends.
+func (m *Monitor) Run(ctx context.Context) {
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		if !m.opts.Paused() {
+			m.check(ctx)
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Report handles a loss that the caller has found, before it returns. The next check notifies the other nodes.
+func (m *Monitor) Report() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.advance(notice{loss: m.after(m.known.loss)}, false)
+}
+
+// check reads before it writes, because a store may refuse writes after a failover. After an error of the store, the next check tries
+// again; the probes of the node report such errors.
+func (m *Monitor) check(ctx context.Context) {
+	marker, markerErr := m.read(ctx, m.markerKey)
+	if markerErr != nil && !errors.Is(markerErr, store.ErrDamaged) {
+		return
+	}
+	shared, err := m.read(ctx, m.noticeKey)
+	if err != nil && !errors.Is(err, store.ErrDamaged) {
+		return
+	}
+	var stored notice
+	_, _ = fmt.Sscanf(string(shared.Value), noticeFormat, &stored.failover, &stored.loss) // zero if missing or corrupt
+	count, _ := strconv.ParseUint(string(marker.Value), 10, 64)
+
+	lineage := store.LineageOf(m.opts.Store)
+	failedOver, lost := lineage.Failovers != m.lineage.Failovers, lineage.Losses != m.lineage.Losses
+	if count < m.acknowledged && markerErr == nil {
+		failedOver = true
+		lost = lost || clock.Elapsed(m.written, m.opts.Now()) < markerTTL/2
+	}
+	m.lineage, m.acknowledged = lineage, min(m.acknowledged, count)
+	known := m.merge(stored, failedOver, lost)
+
+	ctx, cancel := context.WithTimeout(ctx, interval)
+	defer cancel()
+	if known != stored {
+		value := fmt.Appendf(nil, noticeFormat, known.failover, known.loss)
+		_, _ = m.opts.Store.Put(ctx, m.noticeKey, value, store.PutOptions{CAS: shared.CAS, TTL: store.Forever})
+	}
+	// The condition keeps a delayed write from lowering the marker. The marker is as durable as the least durable write.
+	began, opts := m.opts.Now(), store.PutOptions{CAS: marker.CAS, TTL: markerTTL, Volatile: true}
+	if _, err := m.opts.Store.Put(ctx, m.markerKey, strconv.AppendUint(nil, count+1, 10), opts); err == nil {
+		m.acknowledged, m.written = count+1, began
+	}
+}
+
+// read returns a record. A missing one is empty and has the CAS store.Absent, and a corrupt one is empty.
+func (m *Monitor) read(ctx context.Context, key proto.Key) (store.Record, error) {
+	ctx, cancel := context.WithTimeout(ctx, interval)
+	defer cancel()
+	record, err := m.opts.Store.Get(ctx, key)
+	if errors.Is(err, store.ErrNotFound) {
+		return store.Record{CAS: store.Absent}, nil
+	} else if err != nil {
+		record.Value = nil
+	}
+	return record, err
+}
+
+// merge combines the stored notice with the findings of this node, and returns the notice that the store should have. A finding that
+// another node has just published is not a second event.
+func (m *Monitor) merge(stored notice, failedOver, lost bool) notice {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.checked {
+		m.checked = true
+		m.advance(stored, true)
+	}
+	next := stored
+	switch {
+	case stored.loss > m.known.loss:
+	case lost:
+		next.loss = m.after(m.known.loss)
+	case failedOver && stored.failover <= m.known.failover:
+		next.failover = m.after(m.known.failover)
+	}
+	m.advance(next, false)
+	return m.known
+}
+
+// advance merges a notice into the known one, and handles the event that is new in it. The caller holds the lock.
+func (m *Monitor) advance(next notice, past bool) {
+	old := m.known
+	m.known = notice{max(old.failover, next.failover), max(old.loss, next.loss)}
+	switch {
+	case next.loss > old.loss:
+		m.opts.Handle(Event{Lost: time.UnixMilli(next.loss), Past: past})
+	case next.failover > old.failover && !past:
+		m.opts.Handle(Event{})
+	}
+}
+
+// after returns the time of a new event, which is later than last even if the clocks of nodes differ.
+func (m *Monitor) after(last int64) int64 { return max(m.opts.Now().UnixMilli(), last+1) }

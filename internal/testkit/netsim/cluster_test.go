@@ -1,0 +1,299 @@
+package netsim_test
+
+import (
+	"bytes"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"klatch/cluster"
+	"klatch/internal/testkit/netsim"
+	"klatch/proto"
+)
+
+// listener is a cluster.Handler that records the news and the fences.
+type listener struct {
+	mu     sync.Mutex // guards all below
+	news   map[string]int
+	fences int
+}
+
+func (l *listener) Apply(from proto.Origin, item proto.Item) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.news[from.Node+" "+item.(proto.Invalidate).Key.ID]++
+}
+
+func (l *listener) Fence(string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.fences++
+}
+
+func (l *listener) heard(from, id string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.news[from+" "+id] > 0
+}
+
+var testKey = []byte("the key of clusters in all tests")
+
+type member struct {
+	*cluster.Cluster
+	*listener
+	name string
+	addr netip.AddrPort
+}
+
+func start(t testing.TB, network *netsim.Network, i int) *member {
+	t.Helper()
+	transport, err := network.Transport(netsim.Addr(i))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &member{listener: &listener{news: map[string]int{}}, name: fmt.Sprintf("n%d", i), addr: netsim.Addr(i)}
+	m.Cluster, err = cluster.Start(t.Context(), cluster.Options{
+		Name:      m.name,
+		Boot:      uint64(i),
+		Handler:   m.listener,
+		Keys:      [][]byte{testKey},
+		Transport: transport,
+		Seeds:     []string{netsim.Addr(1).String()},
+		Meta:      proto.NodeMeta{Release: "test"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+// stop closes the members. Then it sleeps until memberlist's goroutines have ended. A goroutine that is probing another node
+// ends only at its time-out.
+func stop(members ...*member) {
+	for _, m := range members {
+		m.Close()
+	}
+	time.Sleep(time.Minute)
+}
+
+func (m *member) alive() int {
+	n := 0
+	for _, member := range m.Members() {
+		if member.Alive {
+			n++
+		}
+	}
+	return n
+}
+
+// await waits until ok returns true. It fails the test after the time within, in virtual time.
+func await(t testing.TB, within time.Duration, what string, ok func() bool) {
+	t.Helper()
+	for begin := time.Now(); !ok(); time.Sleep(10 * time.Millisecond) {
+		if time.Since(begin) > within {
+			t.Fatalf("timed out after %v: want %s", within, what)
+		}
+	}
+}
+
+func TestThreeNodesFormAClusterPartAndHeal(t *testing.T) {
+	const seed = 1
+	t.Logf("seed %d", seed)
+	opts := netsim.Options{Seed: seed, Conditions: netsim.Conditions{Delay: time.Millisecond, Jitter: time.Millisecond}}
+	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
+		members := []*member{start(t, network, 1), start(t, network, 2), start(t, network, 3)}
+		defer stop(members...)
+		allSee := func(n int) func() bool {
+			return func() bool {
+				for _, m := range members {
+					if m.alive() != n {
+						return false
+					}
+				}
+				return true
+			}
+		}
+		await(t, 30*time.Second, "all are members", allSee(3))
+
+		for _, from := range members {
+			from.Publish(proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "news"), Version: 1})
+		}
+		await(t, time.Second, "the news is everywhere", func() bool {
+			for _, at := range members {
+				for _, from := range members {
+					if at != from && !at.heard(from.name, "news") {
+						return false
+					}
+				}
+			}
+			return true
+		})
+
+		network.Partition([]netip.AddrPort{one}, []netip.AddrPort{two}, []netip.AddrPort{three})
+		await(t, time.Minute, "all are alone", allSee(1))
+		network.Heal()
+		await(t, time.Minute, "all are members again", allSee(3))
+
+		if c := network.Counts(); c.PacketsSent == 0 || c.StreamsDialled == 0 || c.PacketsLost == 0 {
+			t.Errorf("the counts are %+v", c)
+		}
+	})
+}
+
+func TestANodeThatIsCutOffVanishesWithinFiveSeconds(t *testing.T) {
+	opts := netsim.Options{Seed: 1, Conditions: netsim.Conditions{Delay: time.Millisecond}}
+	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
+		members := []*member{start(t, network, 1), start(t, network, 2), start(t, network, 3)}
+		defer stop(members...)
+		a, cut := members[0], members[2]
+		whole := func() bool {
+			for _, m := range members {
+				if m.alive() != 3 || !m.Trusted(time.Now()) {
+					return false
+				}
+			}
+			return true
+		}
+		await(t, 30*time.Second, "all are members", whole)
+
+		for range 5 {
+			time.Sleep(5 * time.Second)
+			network.Partition([]netip.AddrPort{one, two}, []netip.AddrPort{three})
+			parted := time.Now()
+			var waited []time.Duration // by log-outs
+			for time.Since(parted) < 5*time.Second {
+				began := time.Now()
+				if unconfirmed := a.Confirm(t.Context(), proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "s"), Version: 1}); len(unconfirmed) != 1 {
+					t.Errorf("unconfirmed by %v, want n3", unconfirmed)
+				}
+				waited = append(waited, time.Since(began))
+				time.Sleep(100 * time.Millisecond)
+			}
+			if waited[0] > time.Second || slices.Max(waited[1:]) > 100*time.Millisecond {
+				t.Errorf("log-outs waited for %v, want only the first one to wait", waited)
+			}
+			if a.alive() != 2 || cut.alive() != 1 {
+				t.Errorf("after five seconds, n1 sees %d nodes alive, and n3 %d", a.alive(), cut.alive())
+			}
+			network.Heal()
+			await(t, 2*time.Second, "all are members again", whole)
+		}
+	})
+}
+
+func TestALostBatchComesAgainByDatagramAndByStreamWhereThatIsInVain(t *testing.T) {
+	const seed = 1
+	for _, blocked := range []bool{false, true} {
+		opts := netsim.Options{Seed: seed, Conditions: netsim.Conditions{Delay: time.Millisecond}}
+		simulate(t, opts, func(t *testing.T, network *netsim.Network) {
+			a, b := start(t, network, 1), start(t, network, 2)
+			defer stop(a, b)
+			await(t, 30*time.Second, "both trust each other", func() bool {
+				return a.alive() == 2 && b.alive() == 2 && a.Trusted(time.Now()) && b.Trusted(time.Now())
+			})
+			time.Sleep(5 * time.Second)
+
+			lost := 0
+			network.Lose(func(from, _ netip.AddrPort, packet []byte) bool {
+				hit := from == a.addr && bytes.Contains(netsim.Decrypt(testKey, packet), []byte("s/lost")) && (blocked || lost == 0)
+				if hit {
+					lost++
+				}
+				return hit
+			})
+			streams := network.Counts().StreamsDialled
+			a.Publish(proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "lost"), Version: 1})
+			await(t, 100*time.Millisecond, "b has heard what was lost", func() bool { return b.heard("n1", "lost") })
+			if used := network.Counts().StreamsDialled > streams; used != blocked {
+				t.Errorf("got blocked %v, TCP used %v; want both", blocked, used)
+			}
+			if stats := b.Stats(); stats.Repairs != 1 || stats.Fences[cluster.FenceGap] != 0 {
+				t.Errorf("%d repairs, fences %v", stats.Repairs, stats.Fences)
+			}
+		})
+	}
+}
+
+// When a node joins, the other nodes raise the fence. For near caches the missing batches are then no longer needed. But
+// clients that follow events need them, so the repair must continue.
+func TestLostBatchesComeAgainWhileANodeJoins(t *testing.T) {
+	opts := netsim.Options{Seed: 1, Conditions: netsim.Conditions{Delay: time.Millisecond}}
+	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
+		a, b := start(t, network, 1), start(t, network, 2)
+		members := []*member{a, b}
+		defer func() { stop(members...) }()
+		await(t, 30*time.Second, "both trust each other", func() bool {
+			return a.alive() == 2 && b.alive() == 2 && a.Trusted(time.Now()) && b.Trusted(time.Now())
+		})
+
+		seen := map[string]bool{}
+		network.Lose(func(from, to netip.AddrPort, packet []byte) bool {
+			packet = netsim.Decrypt(testKey, packet)
+			at := bytes.Index(packet, []byte("s/lost"))
+			if from != a.addr || to != b.addr || at < 0 {
+				return false
+			}
+			id := string(packet[at:][:len("s/lost000")])
+			defer func() { seen[id] = true }()
+			return !seen[id]
+		})
+		const batches = 100
+		for i := range batches {
+			if i == batches/4 {
+				members = append(members, start(t, network, 3))
+			}
+			a.Publish(proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, fmt.Sprintf("lost%03d", i)), Version: 1})
+			time.Sleep(25 * time.Millisecond)
+		}
+		time.Sleep(time.Second)
+		for i := range batches {
+			if id := fmt.Sprintf("lost%03d", i); !b.heard("n1", id) {
+				t.Errorf("b has not heard %s", id)
+			}
+		}
+		if fences := b.Stats().Fences; fences[cluster.FenceFirstContact] != 2 || fences[cluster.FenceGap] != 0 {
+			t.Errorf("fences %v", fences)
+		}
+	})
+}
+
+func TestMembersThatLeaveDoNotWaitForEachOther(t *testing.T) {
+	const members = 5
+	for _, leaving := range []int{1, members - 1, members} {
+		opts := netsim.Options{Seed: uint64(leaving), Conditions: netsim.Conditions{Delay: time.Millisecond, Jitter: time.Millisecond}}
+		simulate(t, opts, func(t *testing.T, network *netsim.Network) {
+			var all []*member
+			for i := range members {
+				all = append(all, start(t, network, i+1))
+			}
+			defer stop(all...)
+			await(t, 30*time.Second, "all trust each other", func() bool {
+				return !slices.ContainsFunc(all, func(m *member) bool { return m.alive() != members || !m.Trusted(time.Now()) })
+			})
+			fences := all[members-1].Stats().Fences[cluster.FenceVanished]
+
+			begin := time.Now()
+			var left sync.WaitGroup
+			for _, m := range all[:leaving] {
+				left.Go(func() {
+					if err := m.Leave(t.Context()); err != nil {
+						t.Errorf("%s: %v", m.name, err)
+					}
+				})
+			}
+			left.Wait()
+			if took := time.Since(begin); took > 200*time.Millisecond {
+				t.Errorf("%d of %d members left, which took %v", leaving, members, took)
+			}
+			for _, m := range all[leaving:] {
+				await(t, time.Second, m.name+" knows who has left", func() bool { return len(m.Members()) == members-leaving })
+				if now := m.Stats().Fences[cluster.FenceVanished]; now != fences {
+					t.Errorf("%s treats a member that left as vanished", m.name)
+				}
+			}
+		})
+	}
+}

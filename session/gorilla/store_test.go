@@ -1,0 +1,532 @@
+package gorilla_test
+
+import (
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gorilla/sessions"
+	"go.uber.org/goleak"
+
+	"klatch/proto"
+	"klatch/session"
+	"klatch/session/gorilla"
+	"klatch/session/internal/pair"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+type userKey int
+
+type flashMessage struct {
+	Type    int
+	Message string
+}
+
+func TestMain(m *testing.M) {
+	gob.Register(userKey(0))
+	gob.Register(flashMessage{})
+	gob.Register(map[string]int{})
+	gob.Register(time.Time{})
+	goleak.VerifyTestMain(m)
+}
+
+const cookieName = "session-name"
+
+var (
+	oldKey = []byte("a key of 32 bytes to sign with..")
+	newKey = []byte("another key of 32 bytes to sign.")
+)
+
+// stores are the two stores of one application that runs on two nodes.
+type stores [2]*gorilla.Store
+
+func newStores(nodes *pair.Nodes, keys ...[]byte) stores {
+	return stores{gorilla.New(nodes[0], keys...), gorilla.New(nodes[1], keys...)}
+}
+
+// handler calls make for the store of each node, and returns a balancer that sends the requests to the nodes in turn.
+func (s stores) handler(make func(*gorilla.Store) http.Handler) http.Handler {
+	return pair.Balance(make(s[0]), make(s[1]))
+}
+
+// change returns a handler that calls do, saves the session and answers with the result of do.
+func change(store *gorilla.Store, do func(*http.Request, *sessions.Session) any) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		s, err := store.Get(r, cookieName)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		answer := do(r, s)
+		if err := s.Save(r, w); err != nil {
+			http.Error(w, err.Error(), session.Status(err))
+			return
+		}
+		fmt.Fprint(w, answer)
+	}
+}
+
+// example has the handlers of gorilla's README and documentation.
+func example(store *gorilla.Store) *http.ServeMux {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/", change(store, func(_ *http.Request, s *sessions.Session) any {
+		n, _ := s.Values["n"].(int)
+		s.Values["foo"] = "bar"
+		s.Values[42] = 43
+		s.Values["n"] = n + 1
+		return n + 1
+	}))
+	mux.HandleFunc("/values", change(store, func(_ *http.Request, s *sessions.Session) any {
+		var values []string
+		for key, value := range s.Values {
+			values = append(values, fmt.Sprint(key, "=", value))
+		}
+		slices.Sort(values)
+		return values
+	}))
+	mux.HandleFunc("/flash", change(store, func(_ *http.Request, s *sessions.Session) any {
+		flashes := s.Flashes()
+		if len(flashes) == 0 {
+			s.AddFlash(&flashMessage{42, "Hello, flash messages world!"})
+		}
+		return flashes
+	}))
+	mux.HandleFunc("/login", change(store, func(_ *http.Request, s *sessions.Session) any {
+		s.ID = ""
+		s.Values[userKey(0)] = "ann"
+		return ""
+	}))
+	mux.HandleFunc("/logout", change(store, func(_ *http.Request, s *sessions.Session) any {
+		s.Options.MaxAge = -1
+		return ""
+	}))
+	return mux
+}
+
+func exampleHandler(store *gorilla.Store) http.Handler { return example(store) }
+
+func TestTheExampleProgramsRunOnTwoNodes(t *testing.T) {
+	browser := pair.Browse(t, newStores(pair.New(t, nil), oldKey).handler(exampleHandler))
+	for range 3 {
+		browser.Expect("/flash", "[]")
+		browser.Expect("/flash", "[{42 Hello, flash messages world!}]")
+	}
+	for n := range 20 {
+		browser.Expect("/", fmt.Sprint(n+1))
+	}
+	browser.Expect("/values", "[42=43 foo=bar n=20]")
+}
+
+// All requests load the session before one of them saves it. The changes of all requests must be kept.
+func TestRequestsThatChangeDifferentValuesAllWin(t *testing.T) {
+	const requests = 10
+	var loaded sync.WaitGroup
+	loaded.Add(requests)
+	browser := pair.Browse(t, newStores(pair.New(t, nil), oldKey).handler(func(store *gorilla.Store) http.Handler {
+		mux := example(store)
+		mux.HandleFunc("/key/{name}", change(store, func(r *http.Request, s *sessions.Session) any {
+			loaded.Done()
+			loaded.Wait()
+			s.Values[r.PathValue("name")] = map[string]int{"a": 1, "b": 2}
+			delete(s.Values, 42)
+			return ""
+		}))
+		mux.HandleFunc("/len", change(store, func(_ *http.Request, s *sessions.Session) any { return len(s.Values) }))
+		return mux
+	}))
+	browser.Expect("/", "1")
+	var running sync.WaitGroup
+	for i := range requests {
+		running.Go(func() { browser.Expect(fmt.Sprint("/key/k", i), "") })
+	}
+	running.Wait()
+	browser.Expect("/len", fmt.Sprint(requests+2)) // the values of the requests, foo and n
+}
+
+func TestALogoutEndsTheSessionForALateSaveToo(t *testing.T) {
+	entered, leave := make(chan struct{}), make(chan struct{})
+	browser := pair.Browse(t, newStores(pair.New(t, nil), oldKey).handler(func(store *gorilla.Store) http.Handler {
+		mux := example(store)
+		mux.HandleFunc("/slow", change(store, func(_ *http.Request, s *sessions.Session) any {
+			close(entered)
+			<-leave
+			s.Values["foo"] = "late"
+			return ""
+		}))
+		return mux
+	}))
+	browser.Expect("/", "1")
+	var running sync.WaitGroup
+	running.Go(func() {
+		if status, body := browser.Get("/slow"); status != http.StatusNotFound {
+			t.Errorf("the late save: %d %q", status, body)
+		}
+	})
+	<-entered
+	browser.Expect("/logout", "")
+	close(leave)
+	running.Wait()
+	if len(browser.Cookies()) != 0 {
+		t.Error("the client has a cookie again")
+	}
+	browser.Expect("/values", "[]")
+}
+
+// A request that runs during a login can still save its change. Its answer must not set the old cookie.
+func TestALoginGivesTheSessionANewID(t *testing.T) {
+	entered, leave := make(chan struct{}), make(chan struct{})
+	browser := pair.Browse(t, newStores(pair.New(t, nil), oldKey).handler(func(store *gorilla.Store) http.Handler {
+		mux := example(store)
+		mux.HandleFunc("/slow", change(store, func(_ *http.Request, s *sessions.Session) any {
+			close(entered)
+			<-leave
+			s.Values["slow"] = true
+			return ""
+		}))
+		mux.HandleFunc("/id", change(store, func(_ *http.Request, s *sessions.Session) any { return s.ID }))
+		return mux
+	}))
+	browser.Expect("/", "1")
+	_, before := browser.Get("/id")
+	var running sync.WaitGroup
+	running.Go(func() { browser.Expect("/slow", "") })
+	<-entered
+	browser.Expect("/login", "")
+	close(leave)
+	running.Wait()
+	if _, after := browser.Get("/id"); after == before {
+		t.Error("the id is the old one")
+	}
+	browser.Expect("/values", "[0=ann 42=43 foo=bar n=1 slow=true]")
+}
+
+// A handler that saves twice has not seen what other requests have saved in between. It must neither remove it nor set it back.
+func TestASecondSaveKeepsWhatOtherRequestsHaveSaved(t *testing.T) {
+	stores := newStores(pair.New(t, nil), oldKey)
+	cookie := save(t, stores[0])
+	begin := func(store *gorilla.Store) (*sessions.Session, func()) {
+		r := request(t, cookie)
+		s, err := store.Get(r, cookieName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s, func() {
+			t.Helper()
+			if err := s.Save(r, httptest.NewRecorder()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	slow, saveSlow := begin(stores[0])
+	slow.Values["a"], slow.Values["seen"] = 1, time.Now()
+	saveSlow()
+	other, saveOther := begin(stores[1])
+	other.Values["cart"], other.Values["foo"], other.Values["seen"] = "book", "other", "never"
+	saveOther()
+	for i := range 3 {
+		slow.Values["b"] = i
+		saveSlow()
+	}
+	delete(slow.Values, "a")
+	saveSlow()
+	got, _ := begin(stores[1])
+	want := map[any]any{"b": 2, "cart": "book", "foo": "other", "seen": "never"}
+	if fmt.Sprint(got.Values) != fmt.Sprint(want) {
+		t.Errorf("values %v, want %v", got.Values, want)
+	}
+}
+
+// The answer to the first login is lost, so the browser sends the login again with the old cookie.
+func TestALoginCanBeRepeatedWithTheOldCookie(t *testing.T) {
+	stores := newStores(pair.New(t, nil), oldKey)
+	cookie := save(t, stores[0])
+	ids := map[string]bool{}
+	for _, store := range stores {
+		r, answer := request(t, cookie), httptest.NewRecorder()
+		change(store, func(_ *http.Request, s *sessions.Session) any {
+			s.ID = ""
+			s.Values["user"] = "ann"
+			return ""
+		})(answer, r)
+		cookies := answer.Result().Cookies()
+		if answer.Code != http.StatusOK || len(cookies) != 1 {
+			t.Fatalf("status %d, cookies %v", answer.Code, cookies)
+		}
+		got, err := store.New(request(t, cookies[0]), cookieName)
+		if err != nil || fmt.Sprint(got.Values) != "map[foo:bar user:ann]" {
+			t.Errorf("values %v, error %v", got.Values, err)
+		}
+		ids[got.ID] = true
+	}
+	if len(ids) != 2 {
+		t.Error("the second login got the session of the first")
+	}
+}
+
+// A browser has several cookies of one name if a site has set them for several paths.
+func TestOfSeveralCookiesTheFirstLiveOneCountsAndALogoutEndsAll(t *testing.T) {
+	store := newStores(pair.New(t, nil), oldKey)[0]
+	first, second := save(t, store), save(t, store)
+	r := request(t, &http.Cookie{Name: cookieName, Value: "of another program"})
+	r.AddCookie(first)
+	r.AddCookie(second)
+	s, err := store.New(r, cookieName)
+	if err != nil || s.IsNew {
+		t.Fatalf("new %t, error %v", s.IsNew, err)
+	}
+	s.Options.MaxAge = -1
+	if err := s.Save(r, httptest.NewRecorder()); err != nil {
+		t.Fatal(err)
+	}
+	for _, cookie := range []*http.Cookie{first, second} {
+		if s, err := store.New(request(t, cookie), cookieName); err != nil || !s.IsNew {
+			t.Errorf("after the logout: new %t, error %v", s.IsNew, err)
+		}
+	}
+}
+
+// request returns a request with this cookie.
+func request(t *testing.T, cookie *http.Cookie) *http.Request {
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+	if cookie != nil {
+		r.AddCookie(cookie)
+	}
+	return r
+}
+
+// save creates a session with a value and returns its cookie.
+func save(t *testing.T, store *gorilla.Store) *http.Cookie {
+	t.Helper()
+	r, answer := request(t, nil), httptest.NewRecorder()
+	s, err := store.Get(r, cookieName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Values["foo"] = "bar"
+	if err := sessions.Save(r, answer); err != nil {
+		t.Fatal(err)
+	}
+	return answer.Result().Cookies()[0]
+}
+
+func TestCookiesOfAnOldKeyAreReadUntilItIsDropped(t *testing.T) {
+	nodes := pair.New(t, nil)
+	cookie := save(t, gorilla.New(nodes[0], oldKey))
+	both := gorilla.New(nodes[1], newKey, nil, oldKey, nil)
+	r, answer := request(t, cookie), httptest.NewRecorder()
+	s, err := both.Get(r, cookieName)
+	if err != nil || s.IsNew || s.Values["foo"] != "bar" {
+		t.Fatalf("by the old key: %v, %v", s.Values, err)
+	}
+	if err := s.Save(r, answer); err != nil {
+		t.Fatal(err)
+	}
+	renewed := gorilla.New(nodes[0], newKey)
+	if s, err := renewed.New(request(t, answer.Result().Cookies()[0]), cookieName); err != nil || s.IsNew {
+		t.Errorf("the cookie was not written under the new key: %v", err)
+	}
+	if s, err := renewed.New(request(t, cookie), cookieName); err == nil || s == nil || !s.IsNew {
+		t.Errorf("by the dropped key: session %v, error %v, want a new one and an error", s, err)
+	}
+}
+
+// flakyStore does not answer while it is down.
+type flakyStore struct {
+	*memory.Store
+	down atomic.Bool
+}
+
+func (s *flakyStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	if s.down.Load() {
+		return store.Record{}, store.ErrUnavailable
+	}
+	return s.Store.Get(ctx, key)
+}
+
+func TestASessionThatCannotBeLoadedIsNotReplaced(t *testing.T) {
+	flaky := &flakyStore{Store: memory.New(memory.Options{})}
+	defer flaky.Close()
+	nodes := pair.New(t, flaky)
+	cookie := save(t, gorilla.New(nodes[0], oldKey))
+	flaky.down.Store(true)
+	r, answer := request(t, cookie), httptest.NewRecorder()
+	s, err := gorilla.New(nodes[1], oldKey).Get(r, cookieName)
+	if !errors.Is(err, store.ErrUnavailable) || s == nil || !s.IsNew {
+		t.Fatalf("session %v, error %v", s, err)
+	}
+	flaky.down.Store(false)
+	if err := s.Save(r, answer); !errors.Is(err, store.ErrUnavailable) || len(answer.Result().Cookies()) != 0 {
+		t.Errorf("the save: %v", err)
+	}
+}
+
+func TestAValueThatCannotBeDecodedIsReportedAndKept(t *testing.T) {
+	nodes := pair.New(t, nil)
+	stores := newStores(nodes, oldKey)
+	cookie := save(t, stores[0])
+	s, err := stores[0].New(request(t, cookie), cookieName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := nodes[0].Update(t.Context(), s.ID, session.LoadOptions{}, session.CommitOptions{}, func(s *session.Session) error {
+		s.Set("later", session.Bytes([]byte("of a later release")))
+		s.Set("cart", session.JSON([]byte("[]")))
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	r := request(t, cookie)
+	s, err = stores[1].New(r, cookieName)
+	if err == nil || s.IsNew || len(s.Values) != 1 || s.Values["foo"] != "bar" {
+		t.Fatalf("values %v, error %v", s.Values, err)
+	}
+	s.Values["foo"] = "changed"
+	if err := s.Save(r, httptest.NewRecorder()); err != nil {
+		t.Fatal(err)
+	}
+	stored, err := nodes[0].Load(t.Context(), s.ID, session.LoadOptions{})
+	if err != nil || stored.Len() != 3 {
+		t.Errorf("%d attributes are left, %v", stored.Len(), err)
+	}
+}
+
+func TestASessionLivesUnusedForItsMaxAge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stores := newStores(pair.New(t, nil), oldKey)
+		cookie := save(t, stores[0])
+		time.Sleep(29 * 24 * time.Hour)
+		r, answer := request(t, cookie), httptest.NewRecorder()
+		s, err := stores[1].New(r, cookieName)
+		if err != nil || s.IsNew {
+			t.Fatalf("after 29 days: new %t, %v", s.IsNew, err)
+		}
+		s.Options.MaxAge = 3600
+		if err := s.Save(r, answer); err != nil {
+			t.Fatal(err)
+		}
+		cookie = answer.Result().Cookies()[0]
+		time.Sleep(67 * time.Minute)
+		if s, err := stores[0].New(request(t, cookie), cookieName); err != nil || !s.IsNew {
+			t.Errorf("a tenth after its MaxAge: new %t, %v", s.IsNew, err)
+		}
+	})
+}
+
+func TestARequestMayTakeLongerThanTheMaxAge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stores := newStores(pair.New(t, nil), oldKey)
+		for _, store := range stores {
+			store.MaxAge(60)
+		}
+		cookie := save(t, stores[0])
+		ctx, end := context.WithCancel(t.Context())
+		r, answer := request(t, cookie).WithContext(ctx), httptest.NewRecorder()
+		s, err := stores[1].New(r, cookieName)
+		if err != nil || s.IsNew {
+			t.Fatalf("new %t, %v", s.IsNew, err)
+		}
+		time.Sleep(10 * time.Minute)
+		s.Values["order"] = 1
+		if err := s.Save(r, answer); err != nil {
+			t.Fatal(err)
+		}
+		end()
+		time.Sleep(70 * time.Second)
+		loaded, err := stores[0].New(request(t, answer.Result().Cookies()[0]), cookieName)
+		if err == nil && !loaded.IsNew {
+			t.Error("the session lives on after the request")
+		}
+	})
+}
+
+// A program can make a session itself and save it under an existing ID, as with gorilla's file system store.
+func TestASessionThatNewHasNotMadeIsSavedWhole(t *testing.T) {
+	store := newStores(pair.New(t, nil), oldKey)[0]
+	first := sessions.NewSession(store, cookieName)
+	first.Values["a"], first.Values["b"] = 1, 1
+	r, answer := request(t, nil), httptest.NewRecorder()
+	if err := first.Save(r, answer); err != nil {
+		t.Fatal(err)
+	}
+	second := sessions.NewSession(store, cookieName)
+	second.ID = first.ID
+	second.Values["a"] = 2
+	if err := second.Save(r, answer); err != nil {
+		t.Fatal(err)
+	}
+	got, err := store.New(request(t, answer.Result().Cookies()[0]), cookieName)
+	if err != nil || len(got.Values) != 1 || got.Values["a"] != 2 {
+		t.Errorf("values %v, error %v", got.Values, err)
+	}
+	first.Options.MaxAge = -1
+	if err := first.Save(r, answer); err != nil {
+		t.Fatal(err)
+	}
+	second.Values["a"] = 3
+	if err := second.Save(r, answer); !errors.Is(err, session.ErrGone) {
+		t.Errorf("saving what has ended: %v", err)
+	}
+}
+
+func TestTheCookieIsSecureIfTheClientCameByTLS(t *testing.T) {
+	store := newStores(pair.New(t, nil), oldKey)[0]
+	for name, tt := range map[string]struct {
+		url, forwarded string
+		secure         bool
+	}{
+		"plain HTTP":      {url: "http://shop.example/"},
+		"TLS":             {url: "https://shop.example/", secure: true},
+		"TLS to a proxy":  {url: "http://shop.example/", forwarded: "https", secure: true},
+		"HTTP to a proxy": {url: "http://shop.example/", forwarded: "http"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, answer := httptest.NewRequest(http.MethodGet, tt.url, nil), httptest.NewRecorder()
+			r.Header.Set("X-Forwarded-Proto", tt.forwarded)
+			change(store, func(_ *http.Request, s *sessions.Session) any { s.Values["foo"] = "bar"; return nil })(answer, r)
+			cookies := answer.Result().Cookies()
+			if len(cookies) != 1 || cookies[0].Secure != tt.secure {
+				t.Errorf("cookies %v, want one with Secure %t", cookies, tt.secure)
+			}
+		})
+	}
+}
+
+// unconfirmed is a store whose writes are visible, but not confirmed as durable.
+type unconfirmed struct{ store.Store }
+
+func (unconfirmed) Barrier() store.Barrier {
+	return func(context.Context) error { return store.ErrAmbiguous }
+}
+
+func TestLogoutRetryNeedsADurableDelete(t *testing.T) {
+	backing := memory.New(memory.Options{})
+	t.Cleanup(func() { backing.Close() })
+	nodes := pair.New(t, unconfirmed{backing})
+	var id atomic.Value
+	browser := pair.Browse(t, newStores(nodes, oldKey).handler(func(store *gorilla.Store) http.Handler {
+		mux := example(store)
+		mux.HandleFunc("/id", change(store, func(_ *http.Request, s *sessions.Session) any {
+			id.Store(s.ID)
+			return ""
+		}))
+		return mux
+	}))
+	browser.Expect("/", "1")
+	browser.Expect("/id", "")
+	if _, err := nodes[0].Delete(t.Context(), id.Load().(string)); err != nil {
+		t.Fatal(err)
+	}
+	if status, _ := browser.Get("/logout"); status != http.StatusServiceUnavailable {
+		t.Errorf("GET /logout: got status %d, want 503", status)
+	}
+}
