@@ -17,8 +17,8 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch"
-	"klatch/examples/house/web"
 	"klatch/internal/demo"
+	"klatch/internal/demo/web"
 	"klatch/internal/front"
 	"klatch/internal/node"
 	"klatch/internal/telemetry/metrics/prometheus"

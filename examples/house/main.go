@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/examples/house/web"
+	"klatch/internal/demo/web"
 )
 
 func main() {

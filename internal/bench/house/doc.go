@@ -1,4 +1,4 @@
-// Package house is the load tool for the casino of examples/house: klatch bench house. It measures a replicated service in 48
+// Package house is the load tool for the casino of the demo: klatch bench house. It measures a replicated service in 48
 // combinations of clients, sizes of replies and pauses between requests.
 //
 // Each combination has two servers on one store. They are processes of their own. Half of the clients use one server, and half the other.

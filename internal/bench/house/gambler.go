@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/examples/house/casino"
+	"klatch/internal/demo/casino"
 	"klatch/internal/sys/clock"
 )
 

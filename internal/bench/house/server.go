@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/examples/house/casino"
+	"klatch/internal/demo/casino"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/sqlite"

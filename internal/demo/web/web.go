@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/examples/house/casino"
+	"klatch/internal/demo/casino"
 	"klatch/session"
 )
 
