@@ -206,6 +206,19 @@ func (m *members) forget(origin proto.Origin) {
 	}
 }
 
+// dropPredecessors handles the graceful leave of a node that had restarted after a crash. memberlist may remove the
+// crashed process later, which would then be listed as failed although the node has left.
+func (m *members) dropPredecessors(leaving proto.Origin) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	last := m.alive[leaving]
+	for id, p := range m.alive {
+		if last != nil && id.Node == leaving.Node && last.laterThan(p) && m.health.isSilent(id) {
+			m.forgotten[id] = true
+		}
+	}
+}
+
 // forgetVanished stops the search for a vanished member. missed reports whether a vanished member had this name.
 func (m *members) forgetVanished(name string) (missed bool, err error) {
 	m.mu.Lock()

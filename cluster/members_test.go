@@ -80,3 +80,27 @@ func TestMembersDropFailedApplicationNodes(t *testing.T) {
 		}
 	}
 }
+
+// Found by make lifecycle: a node crashed, restarted and left before memberlist had removed the crashed process. It
+// stayed listed as failed, which blocked secret rotation.
+func TestMembersDropACrashedProcessWhoseSuccessorHasLeft(t *testing.T) {
+	first, second := proto.Origin{Node: "bob", Boot: 1}, proto.Origin{Node: "bob", Boot: 2}
+	for _, c := range []struct {
+		crashes, leaves proto.Origin
+		wantListed      bool
+	}{{first, second, false}, {second, first, true}} {
+		r := quietReceiver(discard{})
+		for _, id := range []proto.Origin{first, second} {
+			r.members.put(&peer{origin: id, node: &memberlist.Node{}})
+		}
+		r.silence(c.crashes, start)
+		r.receiveLeave(proto.Leave{Origin: c.leaves}, start)
+		for _, id := range []proto.Origin{c.leaves, c.crashes} {
+			r.members.remove(id)
+			r.depart(id, start)
+		}
+		if got := r.members.list(); (len(got) > 0) != c.wantListed {
+			t.Errorf("members after %v crashed and %v left = %v, want listed: %t", c.crashes, c.leaves, got, c.wantListed)
+		}
+	}
+}

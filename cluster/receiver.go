@@ -233,6 +233,7 @@ func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 func (r *receiver) receiveLeave(m proto.Leave, at time.Time) {
 	if m.Origin != r.self && m.Last <= maxNumber {
 		r.fenceIfNew(r.origins.leave(m.Origin, m.Last, at))
+		r.members.dropPredecessors(m.Origin)
 	}
 }
 
