@@ -1,5 +1,5 @@
 # The image holds the static binary and the authorities of the system, and nothing else: no shell, no user but one
-# without rights. docs/deploy.md says how to use it.
+# without rights. docs/how-to/docker.md says how to use it.
 FROM golang:1.26.8-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./

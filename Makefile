@@ -141,14 +141,14 @@ openapi: build ## lint docs/openapi.yaml, and run a client generated from it aga
 	node test/openapi/run.mjs bin/klatch bin/openapi/client.mjs
 
 .PHONY: conformance
-conformance: build ## run the public test suite for HTTP caches on one node and on three: docs/conformance.md
+conformance: build ## run the public test suite for HTTP caches on one node and on three: docs/reference/conformance.md
 	$(call need,node bin/conformance/node_modules)
 	@for run in 1 '1 --cache.share-cookies --cache.error-ttl 1h' 3; do \
 		node --no-warnings test/conformance/run.mjs bin/conformance/node_modules/http-cache-tests bin/klatch $$run || exit 1; \
 	done
 
 .PHONY: redis-suites
-redis-suites: build ## run the test suites of Redis and its client libraries against a node (SUITES="hash multi"): docs/redis.md
+redis-suites: build ## run the test suites of Redis and its client libraries against a node (SUITES="hash multi"): docs/reference/redis.md
 	$(call need,tclsh php)
 	@test/redis/suites.sh $(SUITES)
 
@@ -187,12 +187,12 @@ chaos: e2e-build ## run the chaos tests for long (RUNS=1000 seeds), with injecte
 CHARTS ?= docs
 
 .PHONY: soak
-soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h), and chart its resource use: docs/soak.svg
+soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h), and chart its resource use: docs/images/soak.svg
 	$(call need,haproxy nft ip gnuplot)
 	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./test/e2e -args -soak $(or $(SOAK),1h)
 	gnuplot -e 'chart = "$(CHARTS)/soak.svg"' test/e2e/soak.gnuplot
 
-##@ Measure (docs/measurements.md has the results)
+##@ Measure (docs/reference/benchmarks.md has the results)
 
 .PHONY: bench
 bench: ## run the Go benchmarks (BENCH=regexp, BENCHTIME=3s)
@@ -231,7 +231,7 @@ gossip-cost: e2e-build ## measure the throughput of three nodes with and without
 NODES ?= 3,10,20,50,100
 
 .PHONY: scaling
-scaling: ## simulate clusters in virtual time (NODES=3,10,20,50,100; 15 minutes): docs/scaling.md
+scaling: ## simulate clusters in virtual time (NODES=3,10,20,50,100; 15 minutes): docs/design/scaling.md
 	$(call need,gnuplot)
 	@mkdir -p bin
 	$(GO) test -count=1 -timeout 180m -run '^TestScaling$$' -v ./internal/testkit/netsim -scaling.table $(CURDIR)/bin/scaling.md \
@@ -239,7 +239,7 @@ scaling: ## simulate clusters in virtual time (NODES=3,10,20,50,100; 15 minutes)
 	gnuplot -e 'chart = "$(CHARTS)/scaling.svg"' internal/testkit/netsim/scaling.gnuplot
 
 .PHONY: sizes
-sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, SESSIONS=10000; as root): docs/operations.md
+sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, SESSIONS=10000; as root): docs/reference/sizing.md
 	$(call need,ab curl nft ip)
 	timeout 30m deploy/sizes.sh $(or $(STORE),cluster) $(or $(SESSIONS),10000)
 

@@ -41,7 +41,7 @@ type Config struct {
 	// Idle is the time after which an unused session ends. Default half an hour. [session.Never] means no limit.
 	Idle time.Duration
 
-	// Settings holds any other settings of docs/settings.md by their names, such as "cookie.secure": "always" or
+	// Settings holds any other settings of docs/reference/settings.md by their names, such as "cookie.secure": "always" or
 	// "session.max-bytes": "4MiB".
 	Settings map[string]string
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the deployment files as far as possible without a container engine. It installs nothing. The tests that run
-# the Compose services as processes need root. docs/deploy.md lists what is covered.
+# the Compose services as processes need root. docs/reference/platforms.md lists what is covered.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH=$PATH:/usr/sbin:/sbin

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures what a number of sessions of 1 KiB need: the figures of "Sizes" in docs/operations.md. Run it as root.
+# Measures what a number of sessions of 1 KiB need: the figures of docs/reference/sizing.md. Run it as root.
 # Use: sizes.sh sqlite|cluster SESSIONS. sqlite is one node, cluster is three nodes that keep the data themselves.
 set -euo pipefail
 # In a network of its own, all ports are free, and all packets are from this measurement.

@@ -1,9 +1,9 @@
-// Package docs has the documents that the program carries.
+// Package docs embeds the manual, which the HTTP API serves under /docs/.
 package docs
 
 import "embed"
 
-// Files has the documents by their names, such as http-api.md.
+// Files holds the manual by path, such as reference/http-api.md.
 //
-//go:embed *.md openapi.yaml
+//go:embed getting-started how-to reference design openapi.yaml
 var Files embed.FS

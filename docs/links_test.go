@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -14,52 +15,92 @@ var (
 	link      = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading   = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	noAnchor  = regexp.MustCompile(`[^\pL\pN_\- ]`)
+	docsPath  = regexp.MustCompile(`\bdocs/[\w/-]+\.(?:md|yaml|svg|webp)(?:#[\w-]+)?`)
 )
 
-// TestLinksLeadSomewhere follows each link from one document of this repository to another, and to its heading.
-func TestLinksLeadSomewhere(t *testing.T) {
+// TestLinksResolve checks the target and the anchor of every relative link in the repository's Markdown files.
+func TestLinksResolve(t *testing.T) {
 	t.Chdir("..")
 	checked := 0
+	for _, path := range files(t, ".md") {
+		for _, match := range link.FindAllStringSubmatch(prose(t, path), -1) {
+			target := match[1]
+			if strings.Contains(target, ":") {
+				continue // an absolute URL
+			}
+			if strings.HasPrefix(target, "#") {
+				target = filepath.Base(path) + target
+			}
+			checkTarget(t, path, filepath.Join(filepath.Dir(path), target))
+			checked++
+		}
+	}
+	if checked == 0 {
+		t.Error("checked 0 links, want at least one")
+	}
+}
+
+// TestPathsInSourcesResolve checks the pages that comments, error messages, scripts and alert rules refer to.
+func TestPathsInSourcesResolve(t *testing.T) {
+	t.Chdir("..")
+	checked := 0
+	for _, path := range files(t, "", ".go", ".sh", ".yml", ".yaml", ".mjs", ".conf", ".example", ".gnuplot") {
+		for _, target := range docsPath.FindAllString(read(t, path), -1) {
+			checkTarget(t, path, target)
+			checked++
+		}
+	}
+	if checked == 0 {
+		t.Error("checked 0 paths, want at least one")
+	}
+}
+
+// checkTarget reports an error unless target, a path with an optional anchor, exists.
+func checkTarget(t *testing.T, source, target string) {
+	t.Helper()
+	file, anchor, _ := strings.Cut(target, "#")
+	if _, err := os.Stat(file); err != nil {
+		t.Errorf("%s refers to %s: %v", source, target, err)
+	} else if anchor != "" && filepath.Ext(file) == ".md" && !anchors(prose(t, file))[anchor] {
+		t.Errorf("%s refers to %s: no such heading", source, target)
+	}
+}
+
+// anchors returns the anchors that GitHub generates for the headings in text.
+func anchors(text string) map[string]bool {
+	names := map[string]bool{}
+	for _, match := range heading.FindAllStringSubmatch(text, -1) {
+		names[strings.ReplaceAll(noAnchor.ReplaceAllString(strings.ToLower(match[1]), ""), " ", "-")] = true
+	}
+	return names
+}
+
+// files lists the source files below the working directory that have one of the extensions.
+func files(t *testing.T, extensions ...string) []string {
+	t.Helper()
+	var paths []string
 	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if entry.IsDir() && (entry.Name() == "node_modules" || entry.Name() == "bin") {
+		if entry.IsDir() && slices.Contains([]string{".git", "bin", "klatch-data", "node_modules"}, entry.Name()) {
 			return fs.SkipDir
 		}
-		if filepath.Ext(path) != ".md" {
-			return nil
-		}
-		for _, found := range link.FindAllStringSubmatch(read(t, path), -1) {
-			target, anchor, _ := strings.Cut(found[1], "#")
-			if strings.Contains(target, ":") {
-				continue // of another site
-			}
-			checked++
-			file := path
-			if target != "" {
-				file = filepath.Join(filepath.Dir(path), target)
-			}
-			if _, err := os.Stat(file); err != nil {
-				t.Errorf("%s: the link %s leads to no file", path, found[1])
-			} else if anchor != "" && filepath.Ext(file) == ".md" && !anchors(read(t, file))[anchor] {
-				t.Errorf("%s: the link %s leads to no heading", path, found[1])
-			}
+		if entry.Type().IsRegular() && slices.Contains(extensions, filepath.Ext(path)) {
+			paths = append(paths, path)
 		}
 		return nil
 	})
-	if err != nil || checked == 0 {
-		t.Fatalf("checked %d links, %v; want at least one", checked, err)
+	if err != nil {
+		t.Fatal(err)
 	}
+	return paths
 }
 
-// anchors returns the anchors that GitHub gives to the headings of a document.
-func anchors(text string) map[string]bool {
-	names := map[string]bool{}
-	for _, found := range heading.FindAllStringSubmatch(text, -1) {
-		names[strings.ReplaceAll(noAnchor.ReplaceAllString(strings.ToLower(found[1]), ""), " ", "-")] = true
-	}
-	return names
+// prose returns a Markdown file without its code blocks.
+func prose(t *testing.T, path string) string {
+	t.Helper()
+	return codeBlock.ReplaceAllString(read(t, path), "")
 }
 
 func read(t *testing.T, path string) string {
@@ -68,5 +109,5 @@ func read(t *testing.T, path string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return codeBlock.ReplaceAllString(string(text), "")
+	return string(text)
 }

@@ -1142,7 +1142,7 @@ components:
       type: object
       required: [name, text, since]
       properties:
-        name: { type: string, description: "Such as store-down. docs/operations.md lists all." }
+        name: { type: string, description: "Such as store-down. docs/how-to/troubleshooting.md lists all." }
         text: { type: string, description: "What is wrong, and what to do about it." }
         since: { type: string, format: date-time }
     Member:

@@ -41,7 +41,7 @@ func newServe() *cobra.Command {
 balancers have noticed. It finishes the requests that run, leaves the cluster and exits with 0.
 
 Give settings by flags, in the environment (KLATCH_SESSION_IDLE), or in a YAML file (session.idle). A flag wins over the
-environment, and the environment over the file. docs/settings.md lists all settings.
+environment, and the environment over the file. docs/reference/settings.md lists all settings.
 The node reads files with certificates and tokens again when they change. After SIGHUP it does so at once, and reads the secret
 of the cluster again too.`,
 		Example: `  klatch serve

@@ -21,7 +21,7 @@ func newTenant() *cobra.Command {
 		Long: `Make, change, show or remove tenants: sites with sessions, settings and limits of their own.
 
 A new tenant gets the requests for its hosts on every node at once. Its settings replace the nodes' settings of the same
-names. docs/settings.md says which settings a tenant can have.`,
+names. docs/reference/settings.md says which settings a tenant can have.`,
 		Example: `  klatch tenant add shop --host shop.example.com --host '*.shop.example.com' --set session.idle=2h
   klatch tenant set shop --set limits.rate=500 --unset session.idle
   klatch tenant list

@@ -1,5 +1,5 @@
 # Envoy before a klatch cluster: port 8001 is sticky, port 8002 is not. Put in your addresses, and copy the file to /etc/envoy.
-# Name the address of Envoy in --trusted-proxies of the nodes. docs/operations.md compares the load balancers.
+# Name the address of Envoy in --trusted-proxies of the nodes. docs/how-to/high-availability.md compares the load balancers.
 #
 # This file has never been run. Try it first: make balancers BALANCERS=envoy
 static_resources:

@@ -1,4 +1,4 @@
-# Generated from deploy/helm/klatch by: make kubernetes. See docs/kubernetes.md.
+# Generated from deploy/helm/klatch by: make kubernetes. See docs/how-to/kubernetes.md.
 ---
 # When machines are emptied for an upgrade, klatch loses one node at a time.
 apiVersion: policy/v1

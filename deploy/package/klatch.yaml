@@ -6,7 +6,7 @@
 # Where sessions, documents and tenants are. A file is for one machine. For several machines, see the next part.
 store: sqlite:/var/lib/klatch/sqlite/klatch.db
 
-# Keys that encrypt the records in the store. See "Encryption at rest" in operations.md before you set it.
+# Keys that encrypt the records in the store. See docs/how-to/security.md before you set it.
 #store-key-file: /etc/klatch/store.key
 
 # --- Several machines, without a database -----------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-# What operators of klatch should be woken for. docs/operations.md says what each alert means and what to do.
+# What operators of klatch should be woken for. docs/reference/alerts.md says what each alert means and what to do.
 groups:
   - name: klatch
     rules:
@@ -10,7 +10,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot scrape any klatch node."
-          runbook: docs/operations.md#klatchallnodesdown
+          runbook: docs/reference/alerts.md#klatchallnodesdown
 
       - alert: KlatchScrapeFails
         expr: up{job="klatch"} == 0
@@ -18,7 +18,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}, so no other alert covers it."
-          runbook: docs/operations.md#klatchscrapefails
+          runbook: docs/reference/alerts.md#klatchscrapefails
 
       # Load balancers then send no requests, so KlatchErrors is silent.
       - alert: KlatchNoNodeReady
@@ -27,7 +27,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No klatch node is ready."
-          runbook: docs/operations.md#klatchnonodeready
+          runbook: docs/reference/alerts.md#klatchnonodeready
 
       # A node that starts without a quorum reports store-waiting. One that is only partitioned from a leader is no outage.
       - alert: KlatchNoQuorum
@@ -38,7 +38,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The embedded store has no quorum: all writes fail."
-          runbook: docs/operations.md#klatchnoquorum
+          runbook: docs/reference/alerts.md#klatchnoquorum
 
       - alert: KlatchNodeDown
         expr: max by (job) (klatch_cluster_members{state="vanished"}) > 0
@@ -46,14 +46,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} nodes have crashed or are partitioned."
-          runbook: docs/operations.md#klatchnodedown
+          runbook: docs/reference/alerts.md#klatchnodedown
 
       - alert: KlatchNodeFlaps
         expr: changes(process_start_time_seconds{job="klatch"}[15m]) >= 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times again within 15 minutes."
-          runbook: docs/operations.md#klatchnodeflaps
+          runbook: docs/reference/alerts.md#klatchnodeflaps
 
       - alert: KlatchStoreFails
         expr: klatch_problem{problem=~"store-down|store-read-only|store-full"} == 1
@@ -61,7 +61,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has the problem {{ $labels.problem }}: changes of sessions are refused."
-          runbook: docs/operations.md#klatchstorefails
+          runbook: docs/reference/alerts.md#klatchstorefails
 
       - alert: KlatchNewsLate
         expr: >
@@ -71,7 +71,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} receives invalidations late, and so reads the store more often."
-          runbook: docs/operations.md#klatchnewslate
+          runbook: docs/reference/alerts.md#klatchnewslate
 
       - alert: KlatchErrors
         expr: >
@@ -81,7 +81,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to the listener {{ $labels.listener }} fail."
-          runbook: docs/operations.md#klatcherrors
+          runbook: docs/reference/alerts.md#klatcherrors
 
       - alert: KlatchLocksWait
         expr: >
@@ -91,7 +91,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Requests to {{ $labels.instance }} wait long for locked sessions."
-          runbook: docs/operations.md#klatchlockswait
+          runbook: docs/reference/alerts.md#klatchlockswait
 
       # Compares the last 15 minutes with the last day, for tenants with at least one request a second.
       - alert: KlatchHitRateFallen
@@ -104,7 +104,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cache serves only {{ $value | humanizePercentage }} of the requests to the tenant {{ $labels.tenant }}, far less than in the last day."
-          runbook: docs/operations.md#klatchhitratefallen
+          runbook: docs/reference/alerts.md#klatchhitratefallen
 
       - alert: KlatchDiskLow
         expr: klatch_problem{problem="disk-low"} == 1
@@ -112,7 +112,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of the store is nearly full on {{ $labels.instance }}."
-          runbook: docs/operations.md#klatchdisklow
+          runbook: docs/reference/alerts.md#klatchdisklow
 
       - alert: KlatchBackupOld
         expr: time() - klatch_backup_last_success_timestamp_seconds > 2 * klatch_backup_interval_seconds
@@ -120,7 +120,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no scheduled backup from the last two intervals."
-          runbook: docs/operations.md#klatchbackupold
+          runbook: docs/reference/alerts.md#klatchbackupold
 
       - alert: KlatchCertificateExpires
         expr: klatch_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -128,7 +128,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
-          runbook: docs/operations.md#klatchcertificateexpires
+          runbook: docs/reference/alerts.md#klatchcertificateexpires
 
       - alert: KlatchProblem
         expr: klatch_problem{problem!~"store-down|store-read-only|store-full|disk-low"} == 1
@@ -136,4 +136,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has the problem {{ $labels.problem }}."
-          runbook: docs/operations.md#klatchproblem
+          runbook: docs/reference/alerts.md#klatchproblem

@@ -17,7 +17,7 @@ import (
 
 // A read lease lets a node answer reads at the level Latest from memory (Gray and Cheriton, "Leases", 1989). A copy is a lease if its
 // record names this node as a reader, has no mark of a writer, and was read from the store less than leaseTime ago.
-// docs/decisions/0023-read-leases.md says why such reads are linearizable.
+// docs/design/decisions/0023-read-leases.md says why such reads are linearizable.
 
 const (
 	leaseTime = 950 * time.Millisecond

@@ -9,7 +9,7 @@ import (
 )
 
 // Setting describes one setting of a node. Each setting is declared once, in settings.go. The flags, the environment, the
-// configuration file, the settings of tenants, the checks and docs/settings.md all use this declaration.
+// configuration file, the settings of tenants, the checks and docs/reference/settings.md all use this declaration.
 type Setting struct {
 	Group   string // the heading above this setting in the help
 	Key     string // the name of the flag, and the key in the configuration file
@@ -81,7 +81,7 @@ func ParseConfig(texts map[string]string, found ...error) (Config, error) {
 	settings, values := config.settings(), map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
 		if !slices.ContainsFunc(settings, func(s Setting) bool { return s.Key == key }) {
-			found = append(found, fmt.Errorf("--%s is unknown; docs/settings.md lists all settings", key))
+			found = append(found, fmt.Errorf("--%s is unknown; docs/reference/settings.md lists all settings", key))
 		}
 	}
 	for _, s := range settings {
@@ -159,7 +159,7 @@ func (c *Config) checkTenant(texts, before map[string]string) error {
 	}
 	for _, key := range unknown {
 		if text, had := before[key]; !had || text != texts[key] {
-			problems = append(problems, fmt.Errorf("%.80q is no setting that a tenant can have; docs/settings.md lists them", key))
+			problems = append(problems, fmt.Errorf("%.80q is no setting that a tenant can have; docs/reference/settings.md lists them", key))
 		}
 	}
 	return errors.Join(problems...)

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write docs/settings.md")
+var update = flag.Bool("update", false, "write docs/reference/settings.md")
 
 func TestTheReferenceListsTheSettings(t *testing.T) {
-	const path = "../../docs/settings.md"
+	const path = "../../docs/reference/settings.md"
 	want := reference()
 	if *update {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
@@ -22,11 +22,11 @@ func TestTheReferenceListsTheSettings(t *testing.T) {
 	}
 	got, err := os.ReadFile(path)
 	if err != nil || string(got) != want {
-		t.Errorf("docs/settings.md differs from the settings (%v): run go generate ./internal/node", err)
+		t.Errorf("docs/reference/settings.md differs from the settings (%v): run go generate ./internal/node", err)
 	}
 }
 
-// reference returns the text of docs/settings.md.
+// reference returns the text of docs/reference/settings.md.
 func reference() string {
 	var b strings.Builder
 	b.WriteString(`# Settings

@@ -219,7 +219,7 @@ type integer interface{ ~int | ~int64 | ~uint64 }
 // unbounded as the largest value means that there is no upper bound.
 const unbounded = 1 << 50
 
-// bounded accepts values from least to most. Errors and docs/settings.md show the two bounds in the form that format returns.
+// bounded accepts values from least to most. Errors and docs/reference/settings.md show the two bounds in the form that format returns.
 func bounded[N integer](field *N, kind string, least, most N, parse func(string) (N, error), format func(N) string) Value {
 	bounds := "from " + format(least)
 	if most != unbounded {

@@ -1,5 +1,5 @@
 // Runs the public tests for HTTP caches, https://cache-tests.fyi, against klatch. It scores the results by the rules of
-// the suite. docs/conformance.md must explain every failure.
+// the suite. docs/reference/conformance.md must explain every failure.
 //
 //   node run.mjs SUITE KLATCH [NODES [FLAG...]]
 //
@@ -98,7 +98,7 @@ try {
   await cluster.stop()
   await rm(directory, { recursive: true })
 }
-const explained = await readFile(join(import.meta.dirname, '../../docs/conformance.md'), 'utf8')
+const explained = await readFile(join(import.meta.dirname, '../../docs/reference/conformance.md'), 'utf8')
 const unexplained = failures.filter(({ id }) => !explained.includes(`\`${id}\``))
-unexplained.forEach(({ id }) => console.log(`not explained in docs/conformance.md: ${id}`))
+unexplained.forEach(({ id }) => console.log(`not explained in docs/reference/conformance.md: ${id}`))
 process.exitCode = unexplained.length > 0 ? 1 : 0

@@ -271,7 +271,7 @@ func TestComposeExtraNodesHoldNoData(t *testing.T) {
 	w, user := p.welcome(), p.browser()
 	user.visit(t, w.roundRobin)
 
-	// A backup and a restore through the standard streams, as docs/deploy.md and docs/kubernetes.md describe them.
+	// A backup and a restore through the standard streams, as docs/how-to/docker.md and docs/how-to/kubernetes.md describe them.
 	backup, err := output(p.of("klatch-extra")[0].command("/klatch", "store", "backup", "-"))
 	check(t, err)
 	for _, c := range p.containers {

@@ -57,7 +57,7 @@ func copyInto(t *testing.T, from, to string, names ...string) {
 	}
 }
 
-// TestDocumentedMove follows docs/operations.md with encrypted records and a rotated secret, and then moves back.
+// TestDocumentedMove follows docs/how-to/store-migration.md with encrypted records and a rotated secret, and then moves back.
 // With -long it tries all pairs of stores.
 func TestDocumentedMove(t *testing.T) {
 	t.Parallel()

@@ -148,7 +148,7 @@ func (s *site) backUpAndRestore() {
 	)
 }
 
-// moveToPostgres follows docs/operations.md. It ends a third of the seeds on cluster:, so it is not among the
+// moveToPostgres follows docs/how-to/store-migration.md. It ends a third of the seeds on cluster:, so it is not among the
 // operations.
 var moveToPostgres = action{name: "move to PostgreSQL", run: func(s *site) {
 	applications := s.applications()
@@ -177,7 +177,7 @@ var moveToPostgres = action{name: "move to PostgreSQL", run: func(s *site) {
 	}
 }}
 
-// rotateSecret follows docs/operations.md, which says to repeat a step that is refused.
+// rotateSecret follows docs/how-to/security.md, which says to repeat a step that is refused.
 func (s *site) rotateSecret() {
 	next, file := secret.New(), filepath.Join(s.dir, "new.secret")
 	s.write(file, next.Encode())
@@ -200,7 +200,7 @@ func (s *site) repeatCommand(m *machine, args ...string) {
 	})
 }
 
-// rotateStoreKey follows docs/operations.md.
+// rotateStoreKey follows docs/how-to/security.md.
 func (s *site) rotateStoreKey() {
 	text, err := os.ReadFile(s.keyFile)
 	s.check(err)

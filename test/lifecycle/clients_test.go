@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// stalenessBound is how long after an acknowledged change a node may serve the old state (docs/guarantees.md).
+// stalenessBound is how long after an acknowledged change a node may serve the old state (docs/reference/guarantees.md).
 const stalenessBound = 3 * time.Second
 
 // clients use all APIs of a site and compare each response with a model. Writes go to ready nodes, as through a load

@@ -160,7 +160,7 @@ func (s *site) crash(damage func(*machine)) {
 	s.start(victim)
 }
 
-// replaceCrashed follows docs/operations.md for a machine that will never come back.
+// replaceCrashed follows docs/how-to/high-availability.md for a machine that will never come back.
 func (s *site) replaceCrashed() {
 	victim, others := s.victim()
 	s.kill(victim)

@@ -22,7 +22,7 @@ import (
 const gossipPort, apiPort, adminPort, appPort, redisPort = ":7946", ":7070", ":7071", ":7072", ":6380"
 
 const (
-	// grayBound is how long a ready node may keep failing writes that a peer completes (docs/guarantees.md).
+	// grayBound is how long a ready node may keep failing writes that a peer completes (docs/reference/guarantees.md).
 	grayBound = 5 * time.Second
 	// probeInterval and probeTimeout apply to /readyz and to the write that each node gets, ready or not.
 	probeInterval = 500 * time.Millisecond

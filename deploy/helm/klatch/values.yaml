@@ -9,13 +9,13 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Settings of the nodes, as in klatch.yaml; docs/settings.md lists them. The Service gets the ports of proxy and redis. For example:
+# Settings of the nodes, as in klatch.yaml; docs/reference/settings.md lists them. The Service gets the ports of proxy and redis. For example:
 #   proxy: 0.0.0.0:8080
 #   origin: http://shop
 #   session.idle: 2h
 settings: {}
 
-# A Secret with cluster_secret, api_tokens, admin_token, metrics_token and app_token, as docs/kubernetes.md makes it. By default the
+# A Secret with cluster_secret, api_tokens, admin_token, metrics_token and app_token, as docs/how-to/kubernetes.md makes it. By default the
 # chart makes one, and keeps it. Name one if a tool such as Argo CD renders the chart: it would make new secrets each time.
 secret: ""
 
@@ -27,7 +27,7 @@ storage:
   size: 8Gi # a node has up to 2 GiB of records, and needs room to compact them
   class: "" # default: the one of the cluster
 
-# Scheduled backups; see docs/kubernetes.md.
+# Scheduled backups; see docs/how-to/kubernetes.md.
 backup:
   every: "" # such as 24h; default: no backups
   keep: 7

@@ -213,7 +213,7 @@ func (a *API) front(hosts func(string) bool, find finder, served ...resources) h
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { problem.NotFound(r.URL.Path).Write(w) })
 	mux.HandleFunc("GET /{$}", a.getIndex(served))
-	mux.HandleFunc("GET /docs/{name}", getDocument)
+	mux.HandleFunc("GET /docs/{name...}", getDocument)
 
 	sameOrigin := http.NewCrossOriginProtection() // refuses calls from web pages of other sites
 	sameOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -14,7 +14,7 @@ import (
 	"klatch/store"
 )
 
-// The tests of this file spell out the numbers of docs/guarantees.md, so that a changed constant fails them.
+// The tests of this file spell out the numbers of docs/reference/guarantees.md, so that a changed constant fails them.
 
 func TestSessionBoundsAreExact(t *testing.T) {
 	nested := func(depth int) string {

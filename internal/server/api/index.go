@@ -20,7 +20,7 @@ func (a *API) getIndex(served []resources) http.HandlerFunc {
 	body := map[string]any{
 		"title":     "HTTP API of klatch",
 		"detail":    "Programs keep sessions and documents here, and follow events.",
-		"documents": []string{"/docs/http-api.md", "/docs/openapi.yaml"},
+		"documents": []string{"/docs/reference/http-api.md", "/docs/openapi.yaml"},
 		"health":    "/readyz",
 		"resources": paths,
 	}

@@ -14,7 +14,11 @@ import (
 // A caller who knows only the address finds the rest from there, without a token.
 func TestTheAPILeadsToItsDocuments(t *testing.T) {
 	a := New(Options{Logger: zap.NewNop(), Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler()})
-	for path, want := range map[string]string{"/": `"/docs/openapi.yaml"`, "/docs/openapi.yaml": "openapi: 3"} {
+	for path, want := range map[string]string{
+		"/":                           `"/docs/openapi.yaml"`,
+		"/docs/openapi.yaml":          "openapi: 3",
+		"/docs/reference/http-api.md": "# HTTP API",
+	} {
 		w := httptest.NewRecorder()
 		a.Public().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) {

@@ -20,7 +20,7 @@ type Kind struct {
 	NotReady bool
 }
 
-// The kinds of problems. docs/operations.md says what an operator should do about each.
+// The kinds of problems. docs/how-to/troubleshooting.md says what an operator should do about each.
 var (
 	ClockOff      = Kind{"clock-off", true}        // the clock of this node differs from the clocks of the other nodes
 	NameTaken     = Kind{"name-taken", true}       // another live node has the same name

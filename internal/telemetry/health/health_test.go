@@ -38,7 +38,7 @@ func TestAProblemIsLoggedWhenItBeginsAndWhenItEnds(t *testing.T) {
 
 // An operator who reads the name of a problem must find in the manual what to do.
 func TestTheManualExplainsEachProblem(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/operations.md")
+	manual, err := os.ReadFile("../../../docs/how-to/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestTheManualExplainsEachProblem(t *testing.T) {
 			status = 503
 		}
 		if row := fmt.Sprintf("| `%s` | %d |", kind.Name, status); !strings.Contains(string(manual), row) {
-			t.Errorf("docs/operations.md has no row %q", row)
+			t.Errorf("docs/how-to/troubleshooting.md has no row %q", row)
 		}
 	}
 }

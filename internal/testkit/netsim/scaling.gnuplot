@@ -1,4 +1,4 @@
-# Draws bin/scaling.md, which TestScaling writes, to docs/scaling.svg. docs/scaling.md explains the processor time.
+# Draws bin/scaling.md, which TestScaling writes, to docs/images/scaling.svg. docs/design/scaling.md explains the processor time.
 set terminal svg size 960,720 background "white" font "sans-serif,13"
 set output chart
 set multiplot layout 2,2

@@ -27,7 +27,7 @@ const (
 	maxAnswer      = 20 * time.Second // how long a server may take for its answers
 )
 
-// onPurpose lists what klatch answers in another way than Redis, and why. docs/redis.md has the same list.
+// onPurpose lists what klatch answers in another way than Redis, and why. docs/reference/redis.md has the same list.
 var onPurpose = []struct {
 	reason string
 	is     func(command []string, redis, klatch reply) bool

@@ -6,7 +6,7 @@
 {{- end }}
 {{- $current := int $installed.replicas }}
 {{- if and (gt (int $replicas) 0) (gt (sub $current (int $replicas)) 1) }}
-{{- fail (printf "replicas: going from %d to %d nodes at once can lose the quorum; remove one node at a time, see docs/kubernetes.md" $current (int $replicas)) }}
+{{- fail (printf "replicas: going from %d to %d nodes at once can lose the quorum; remove one node at a time, see docs/how-to/kubernetes.md" $current (int $replicas)) }}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
