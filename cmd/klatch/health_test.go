@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 func TestHealthExitsByWhatTheNodeAnswers(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // sessionCookie has the value <secret>~<version>.<route>.

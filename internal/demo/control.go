@@ -6,9 +6,9 @@ import (
 	"errors"
 	"net/http"
 
-	"klatch/internal/server/inbound"
-	"klatch/internal/server/problem"
 	"klatch/internal/server/readable"
+	"klatch/internal/web/inbound"
+	"klatch/internal/web/problem"
 )
 
 // control returns the handler of the control port:

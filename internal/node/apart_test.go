@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"klatch/httpcache"
-	"klatch/internal/server/inbound"
 	"klatch/internal/tenant"
+	"klatch/internal/web/inbound"
 	"klatch/store/memory"
 )
 

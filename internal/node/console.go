@@ -15,9 +15,9 @@ import (
 	"klatch/httpcache"
 	"klatch/internal/server/console"
 	"klatch/internal/server/proxy"
-	"klatch/internal/server/traffic"
 	"klatch/internal/sys/platform"
 	"klatch/internal/telemetry/vitals"
+	"klatch/internal/web/traffic"
 )
 
 // describeTimeout limits how long the store may take to describe itself.

@@ -4,8 +4,8 @@ import (
 	"strconv"
 
 	"klatch/internal/server/proxy"
-	"klatch/internal/server/traffic"
 	"klatch/internal/telemetry/metrics"
+	"klatch/internal/web/traffic"
 )
 
 var (

@@ -10,7 +10,7 @@ import (
 
 	"klatch/internal/server/console"
 	"klatch/internal/server/proxy"
-	"klatch/internal/server/traffic"
+	"klatch/internal/web/traffic"
 	"klatch/proto"
 	"klatch/store"
 )

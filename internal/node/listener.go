@@ -17,8 +17,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"klatch/internal/server/pace"
-	"klatch/internal/server/traffic"
 	"klatch/internal/sys/platform"
+	"klatch/internal/web/traffic"
 )
 
 // listener is one HTTP server of the node.

@@ -10,10 +10,10 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/server/access"
 	"klatch/internal/server/redis"
-	"klatch/internal/server/traffic"
 	"klatch/internal/sys/platform"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/tenant"
+	"klatch/internal/web/traffic"
 )
 
 // redisListener serves the clients of Redis. The zero value is for a node without such a listener.

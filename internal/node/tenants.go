@@ -14,12 +14,12 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/server/api"
-	"klatch/internal/server/inbound"
-	"klatch/internal/server/problem"
 	"klatch/internal/server/proxy"
-	"klatch/internal/server/traffic"
 	"klatch/internal/sys/authority"
 	"klatch/internal/tenant"
+	"klatch/internal/web/inbound"
+	"klatch/internal/web/problem"
+	"klatch/internal/web/traffic"
 	"klatch/session"
 	"klatch/store"
 )

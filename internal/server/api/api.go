@@ -19,11 +19,11 @@ import (
 	"klatch/internal/membership/keyring"
 	"klatch/internal/record/coherence"
 	"klatch/internal/server/access"
-	"klatch/internal/server/inbound"
-	"klatch/internal/server/problem"
 	"klatch/internal/server/readable"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/logtail"
+	"klatch/internal/web/inbound"
+	"klatch/internal/web/problem"
 )
 
 // requestTimeout limits one request. The time in which the request waits for a lock does not count.

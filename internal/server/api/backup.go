@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // backupTimeout limits how long the copy of a store may take.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"klatch/cluster"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 	"klatch/store"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/record/coherence"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // startCheck starts a check on all nodes. The check compares copies in memory with the store.

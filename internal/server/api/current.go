@@ -3,7 +3,7 @@ package api
 import (
 	"net/http"
 
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 	"klatch/session"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"klatch/internal/events"
 	"klatch/internal/server/access"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 	"klatch/proto"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record/once"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"

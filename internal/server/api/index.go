@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"klatch/docs"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // getIndex returns a handler that says what this address is, to callers who know only the address. It needs no token, because it is the same on all nodes.

@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 	"klatch/session"
 )
 

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 
 	"klatch/internal/membership/keyring"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // getKeyring sends the fingerprints of the secrets that each node accepts.

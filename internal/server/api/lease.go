@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 	"klatch/proto"
 	"klatch/session"
 )

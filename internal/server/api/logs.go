@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"klatch/internal/server/problem"
 	"klatch/internal/telemetry/logtail"
+	"klatch/internal/web/problem"
 )
 
 // getLogs answers with the last lines of the logs of all nodes.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"klatch/internal/server/access"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // call is a request from a known caller.

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // deviceBody is one session of a principal in an answer.

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"klatch/internal/server/problem"
 	"klatch/internal/sys/clock"
+	"klatch/internal/web/problem"
 )
 
 // maxProfileSeconds limits a profile of the processor.

@@ -3,8 +3,8 @@ package api
 import (
 	"net/http"
 
-	"klatch/internal/server/problem"
 	"klatch/internal/server/proxy"
+	"klatch/internal/web/problem"
 )
 
 // purge removes pages from the caches of all nodes. It then sends events to the clients that follow the URLs or the principal.

@@ -12,7 +12,7 @@ import (
 
 	"klatch/internal/record/near"
 	"klatch/internal/record/once"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 	"klatch/proto"
 	"klatch/session"
 )

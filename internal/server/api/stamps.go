@@ -8,7 +8,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 	"klatch/store"
 )
 

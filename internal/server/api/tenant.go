@@ -7,9 +7,9 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record/near"
 	"klatch/internal/record/once"
-	"klatch/internal/server/problem"
-	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
+	"klatch/internal/web/problem"
+	"klatch/internal/web/traffic"
 	"klatch/session"
 )
 

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"klatch/internal/server/access"
-	"klatch/internal/server/problem"
 	"klatch/internal/tenant"
+	"klatch/internal/web/problem"
 	"klatch/proto"
 )
 

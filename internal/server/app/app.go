@@ -27,8 +27,8 @@ import (
 	"strconv"
 	"time"
 
-	"klatch/internal/server/problem"
 	"klatch/internal/sys/clock"
+	"klatch/internal/web/problem"
 	"klatch/session"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store/memory"

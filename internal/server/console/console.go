@@ -10,9 +10,9 @@ import (
 	"klatch/internal/events"
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
-	"klatch/internal/server/inbound"
-	"klatch/internal/server/problem"
 	"klatch/internal/server/proxy"
+	"klatch/internal/web/inbound"
+	"klatch/internal/web/problem"
 	"klatch/proto"
 )
 

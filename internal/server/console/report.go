@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"klatch/internal/server/proxy"
-	"klatch/internal/server/traffic"
 	"klatch/internal/telemetry/vitals"
+	"klatch/internal/web/traffic"
 )
 
 // The methods of the questions that consoles ask other nodes: see cluster.Cluster.Ask.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/server/traffic"
+	"klatch/internal/web/traffic"
 )
 
 // slowRequest is a row of the page Requests.

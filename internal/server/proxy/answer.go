@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/httpcache"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // answer writes a response from memory. It clears found before a long write, so that a slow client does not keep the object

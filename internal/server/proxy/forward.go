@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // forward answers a miss. [httputil.ReverseProxy] handles the protocol, and calls [Proxy.RoundTrip] to get the response.

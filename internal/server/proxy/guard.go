@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // The origin must answer exactly the request that the cache key describes. Otherwise a client could make the cache store another page

@@ -14,8 +14,8 @@ import (
 
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
-	"klatch/internal/server/problem"
 	"klatch/internal/sys/clock"
+	"klatch/internal/web/problem"
 )
 
 // Purge says which stored responses to remove. A response is removed if at least one of the fields selects it.

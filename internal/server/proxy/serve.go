@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"klatch/httpcache"
-	"klatch/internal/server/problem"
+	"klatch/internal/web/problem"
 )
 
 // Serve answers a request for a site. It answers from memory if the policy allows that, and otherwise asks the origin.

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"sync/atomic"
 
-	"klatch/internal/server/inbound"
 	"klatch/internal/server/pace"
+	"klatch/internal/web/inbound"
 )
 
 // upload is the body of a request.

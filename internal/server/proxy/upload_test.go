@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/server/inbound"
+	"klatch/internal/web/inbound"
 )
 
 // exchange sends the text of a request, and returns the answer. It reports whether the server has then closed the connection.

@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/keyspace"
-	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
+	"klatch/internal/web/traffic"
 )
 
 // Options configure a [Server]. Login and Logger are required.

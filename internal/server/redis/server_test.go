@@ -15,9 +15,9 @@ import (
 	"go.uber.org/zap/zaptest"
 
 	"klatch/internal/keyspace"
-	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/web/traffic"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"klatch/internal/keyspace"
-	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
+	"klatch/internal/web/traffic"
 	"klatch/store"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 
 	"klatch/internal/keyspace"
-	"klatch/internal/server/traffic"
 	"klatch/internal/tenant"
+	"klatch/internal/web/traffic"
 	"klatch/store/memory"
 )
 

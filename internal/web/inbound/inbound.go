@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"strings"
 
-	"klatch/internal/server/problem"
 	"klatch/internal/sys/authority"
+	"klatch/internal/web/problem"
 )
 
 // Check refuses requests with an invalid host, and the methods TRACE and CONNECT. It changes Request.Host to the form that

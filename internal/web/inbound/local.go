@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"net/netip"
 
-	"klatch/internal/server/problem"
 	"klatch/internal/sys/authority"
+	"klatch/internal/web/problem"
 )
 
 // LocalOnly accepts a request only if its host is one of these:
