@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/secret"
 	"klatch/internal/server/access"
+	"klatch/internal/sys/atomicfile"
 )
 
 const (
@@ -115,7 +116,7 @@ func provisionSecrets(dir string, getenv func(string) string, report io.Writer) 
 	}
 	for _, w := range writes {
 		path := filepath.Join(dir, w.name)
-		if err := secret.WriteFile(path, []byte(w.text+"\n"), w.mode); err != nil {
+		if err := atomicfile.WriteFile(path, []byte(w.text+"\n"), w.mode); err != nil {
 			return fmt.Errorf("write %s: %w", path, err)
 		}
 		fmt.Fprintln(report, w.verb, path)

@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/atomicfile"
 	"klatch/store"
 )
 
@@ -69,7 +69,7 @@ func (n *Node) expectStore(e expectedStore) {
 	if path == "" || n.config.recallStore().id == e.id {
 		return
 	}
-	if err := secret.WriteFile(path, []byte(e.String()+"\n"), 0o600); err != nil {
+	if err := atomicfile.WriteFile(path, []byte(e.String()+"\n"), 0o600); err != nil {
 		n.logger.Warn("cannot record the ID of the store; after a restart, this node cannot detect whether it was emptied",
 			zap.Error(err))
 	}

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/sys/platform"
+	"klatch/internal/sys/atomicfile"
 )
 
 // FileName is the default name of the secret file.
@@ -40,34 +40,26 @@ func (f File) Load() ([]Secret, error) {
 // Make creates the file with a new secret, and its directory if needed. It reports false if the file exists. If several
 // processes call it at once, one creates the file, and all find the same secret in it.
 func (f File) Make() (made bool, err error) {
-	dir, err := f.prepareDir()
-	if err != nil {
+	if err := f.prepareDir(); err != nil {
 		return false, err
 	}
-	temporary, err := writeTemporary(dir, encodeFile([]Secret{New()}), 0o600)
-	if err != nil {
-		return false, err
-	}
-	defer os.Remove(temporary)
-	switch err := os.Link(temporary, string(f)); { // a link never replaces a file, but a rename would
-	case errors.Is(err, fs.ErrExist):
+	err = atomicfile.WriteNewFile(string(f), encodeFile([]Secret{New()}), 0o600)
+	if errors.Is(err, fs.ErrExist) {
 		return false, nil
-	case err != nil:
-		return false, err
 	}
-	return true, platform.SyncDir(dir)
+	return err == nil, err
 }
 
 // Replace creates or replaces the file, and creates its directory if needed.
 func (f File) Replace(secrets []Secret) error {
-	if _, err := f.prepareDir(); err != nil {
+	if err := f.prepareDir(); err != nil {
 		return err
 	}
-	return WriteFile(string(f), encodeFile(secrets), 0o600)
+	return atomicfile.WriteFile(string(f), encodeFile(secrets), 0o600)
 }
 
 // prepareDir creates the directory of the file, and makes Git ignore the file.
-func (f File) prepareDir() (string, error) {
+func (f File) prepareDir() error {
 	dir, name := filepath.Split(string(f))
 	if dir == "" {
 		dir = "."
@@ -77,9 +69,9 @@ func (f File) prepareDir() (string, error) {
 		ignored = "*" // the directory is for a node, whose sessions are secrets too
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", err
+		return err
 	}
-	return dir, ignoreInGit(dir, ignored)
+	return ignoreInGit(dir, ignored)
 }
 
 // Save replaces the secrets. A process that reads the file at the same time gets either the old secrets or the new ones.
@@ -88,20 +80,7 @@ func (f File) Save(secrets []Secret) error {
 	if err != nil {
 		return err
 	}
-	return WriteFile(path, encodeFile(secrets), 0o600)
-}
-
-// WriteFile creates or replaces a file atomically and durably.
-func WriteFile(path string, text []byte, mode fs.FileMode) error {
-	dir := filepath.Dir(path)
-	temporary, err := writeTemporary(dir, text, mode)
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(temporary, path); err != nil {
-		return errors.Join(err, os.Remove(temporary))
-	}
-	return platform.SyncDir(dir)
+	return atomicfile.WriteFile(path, encodeFile(secrets), 0o600)
 }
 
 func encodeFile(secrets []Secret) []byte {
@@ -110,25 +89,6 @@ func encodeFile(secrets []Secret) []byte {
 		fmt.Fprintln(text, s.Encode())
 	}
 	return text.Bytes()
-}
-
-// writeTemporary writes text into a new file in dir and returns the path of this file.
-func writeTemporary(dir string, text []byte, mode fs.FileMode) (path string, err error) {
-	file, err := os.CreateTemp(dir, "."+FileName+"-*")
-	if err != nil {
-		return "", err
-	}
-	_, err = file.Write(text)
-	if err == nil && mode != 0o600 { // the mode of CreateTemp; some file systems refuse chmod
-		err = file.Chmod(mode)
-	}
-	if err == nil {
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err != nil {
-		return "", errors.Join(err, os.Remove(file.Name()))
-	}
-	return file.Name(), nil
 }
 
 // ignoreInGit adds a line to the .gitignore of a directory.

@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/sys/atomicfile"
 	"klatch/internal/sys/platform"
 )
 
@@ -153,7 +154,7 @@ func createEmpty(path string) error {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, fileMode)
 	if err == nil {
 		dir := filepath.Dir(path)
-		err = errors.Join(file.Close(), syncDir(dir), syncDir(filepath.Dir(dir)))
+		err = errors.Join(file.Close(), atomicfile.SyncDir(dir), atomicfile.SyncDir(filepath.Dir(dir)))
 	}
 	if err != nil {
 		return noAccess(err)
@@ -186,15 +187,6 @@ func protect(path string) error {
 		if err != nil && !ofOtherUser {
 			return noAccess(err)
 		}
-	}
-	return nil
-}
-
-// syncDir makes sure that new files in dir survive a power failure. If the process must not read dir, syncDir does nothing. Then
-// only the journal of the file system protects the new files.
-func syncDir(dir string) error {
-	if err := platform.SyncDir(dir); !errors.Is(err, fs.ErrPermission) {
-		return err
 	}
 	return nil
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"go.uber.org/zap"
+
+	"klatch/internal/sys/atomicfile"
 )
 
 // An orphan is a write-ahead log or rollback journal that was separated from its database. It may contain acknowledged
@@ -41,7 +43,7 @@ func setAside(path string, log logScan, logger *zap.Logger) error {
 	}
 	logger.Warn("moved a log aside, because it was written for another database file",
 		zap.String("log", path), zap.String("moved_to", orphan))
-	return syncDir(filepath.Dir(path))
+	return atomicfile.SyncDir(filepath.Dir(path))
 }
 
 // saveLog copies an open log that has lost its name, unless db contains all of it. It returns the path of the copy.
@@ -56,19 +58,16 @@ func saveLog(file *os.File, db database) (string, error) {
 
 // copyFile creates or replaces the file at path atomically and durably.
 func copyFile(from *os.File, path string) error {
-	temporary, err := os.CreateTemp(filepath.Dir(path), ".log-*")
+	// The temporary name must not look like a stray log.
+	file, err := atomicfile.CreatePending(filepath.Dir(path), ".log-*")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(temporary.Name())
-	_, err = io.Copy(temporary, io.NewSectionReader(from, 0, math.MaxInt64))
-	if err := errors.Join(err, temporary.Sync(), temporary.Close()); err != nil {
+	defer file.Cleanup()
+	if _, err := io.Copy(file, io.NewSectionReader(from, 0, math.MaxInt64)); err != nil {
 		return err
 	}
-	if err := os.Rename(temporary.Name(), path); err != nil {
-		return err
-	}
-	return syncDir(filepath.Dir(path))
+	return file.Rename(path)
 }
 
 // strayLogs returns the logs beside path that have no database: orphans, and logs whose database was renamed.

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"klatch/internal/secret"
+	"klatch/internal/sys/atomicfile"
 	"klatch/internal/testkit"
 )
 
@@ -53,7 +54,7 @@ func (s moveSite) dir(n *node) string {
 func copyInto(t *testing.T, from, to string, names ...string) {
 	for _, name := range names {
 		text, err := os.ReadFile(filepath.Join(from, name))
-		check(t, err, os.MkdirAll(to, 0o700), secret.WriteFile(filepath.Join(to, name), text, 0o600))
+		check(t, err, os.MkdirAll(to, 0o700), atomicfile.WriteFile(filepath.Join(to, name), text, 0o600))
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"klatch/internal/secret"
+	"klatch/internal/sys/atomicfile"
 	"klatch/internal/testkit/netns"
 )
 
@@ -148,7 +149,7 @@ func (s *site) check(err error) {
 func (s *site) write(path string, lines ...string) {
 	s.t.Helper()
 	s.check(os.MkdirAll(filepath.Dir(path), 0o700))
-	s.check(secret.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+	s.check(atomicfile.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 }
 
 // sleep pauses the operator, and ends the test if a check has failed.

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // functions can be called in the templates of all pages.
@@ -35,11 +37,7 @@ func amount(n float64) string {
 	case n < 9.95 && n != math.Trunc(n):
 		return strconv.FormatFloat(n, 'f', 1, 64)
 	}
-	digits := strconv.FormatFloat(n, 'f', 0, 64)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits
+	return humanize.Commaf(math.RoundToEven(n))
 }
 
 // size writes a size, such as 83 MB.

@@ -1,14 +1,13 @@
 package backup
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 
-	"klatch/internal/sys/platform"
+	"klatch/internal/sys/atomicfile"
 )
 
 const (
@@ -26,12 +25,11 @@ func Save(path string, write func(io.Writer) error) (saved string, summary Summa
 	if isOtherFile(path) {
 		return "", summary, fmt.Errorf("%s exists and is not a backup, so it is not replaced: choose another name", path)
 	}
-	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*"+temporarySuffix)
+	file, err := atomicfile.CreatePending(filepath.Dir(path), filepath.Base(path)+".*"+temporarySuffix)
 	if err != nil {
 		return "", summary, err
 	}
-	defer os.Remove(file.Name())
-	defer file.Close()
+	defer file.Cleanup()
 	if err := write(file); err != nil {
 		return "", summary, err
 	}
@@ -44,13 +42,10 @@ func Save(path string, write func(io.Writer) error) (saved string, summary Summa
 	if summary.Damage != "" {
 		path += incompleteSuffix
 	}
-	if err := errors.Join(file.Sync(), file.Close()); err != nil {
+	if err := file.Rename(path); err != nil {
 		return "", summary, err
 	}
-	if err := os.Rename(file.Name(), path); err != nil {
-		return "", summary, err
-	}
-	return path, summary, platform.SyncDir(filepath.Dir(path))
+	return path, summary, nil
 }
 
 // isOtherFile reports whether path has content that does not begin like a backup, such as a SQLite store or a key.

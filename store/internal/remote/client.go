@@ -18,6 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"klatch/internal/sys/atomicfile"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
 	"klatch/store/etcd"
@@ -170,10 +171,7 @@ func (c *Client) Learn(peers []Peer) {
 	}
 	c.noted = addresses
 	path, text := filepath.Join(c.dir, NotesName), []byte(strings.Join(addresses, "\n")+"\n")
-	err := errors.Join(os.MkdirAll(c.dir, 0o700), os.WriteFile(path+".new", text, 0o600))
-	if err == nil {
-		err = os.Rename(path+".new", path)
-	}
+	err := errors.Join(os.MkdirAll(c.dir, 0o700), atomicfile.WriteFile(path, text, 0o600))
 	if err != nil && !c.unsaved {
 		c.logger.Warn("cannot save the addresses of the members: commands on this machine may not find the store",
 			zap.Error(err))
