@@ -25,14 +25,14 @@ type CacheOptions[K comparable, V any] struct {
 	// TTL is how long the cache uses a value. In the last fifth of this time, the next read loads the value again in the background.
 	// Default: until the value is forgotten, for at most 30 days.
 	TTL time.Duration
-	// Outage is how long after TTL the cache still uses a value, if the load of a new one fails or takes more than three seconds.
-	// Default five minutes, at most 15 days. A negative Outage means not at all.
-	Outage time.Duration
+	// StaleIfError is how long after TTL the cache still uses a value, if the load of a new one fails or takes more than three seconds.
+	// Default five minutes, at most 15 days. A negative StaleIfError means not at all.
+	StaleIfError time.Duration
 	// ErrorTTL is how long the cache repeats an error of the function load, including ErrNotFound, before it calls load again.
 	// Default: not at all.
 	ErrorTTL time.Duration
 
-	// Tags returns the tags of a value, for [Cache.ForgetTag]. Default: none.
+	// Tags returns the tags of a value, for [Cache.InvalidateTag]. Default: none.
 	Tags func(key K, value V) []string
 	// LoadMany loads several values at once, for [Cache.GetMany]. A key that is not in the result has no value. Default: GetMany
 	// calls the function load for each key.
@@ -52,13 +52,13 @@ type CacheOptions[K comparable, V any] struct {
 }
 
 // Cache keeps values in the memory of every node, so that a read needs no network. It loads each value once for the whole cluster. When
-// the program changes something, it calls [Cache.Forget], and no node uses the old value any more. A Cache is safe for concurrent use.
+// the program changes something, it calls [Cache.Invalidate], and no node uses the old value any more. A Cache is safe for concurrent use.
 type Cache[K comparable, V any] struct {
 	name, space string // space is the name of the purge stamps in the store
 	load        func(context.Context, K) (V, error)
 	opts        CacheOptions[K, V]
 	hub         *cacheHub
-	stamps      *purge.Register
+	purges      *purge.Register
 	shares      bool   // nodes can send keys and values to each other
 	format      string // stands for K, V and the kind of codec; only caches with the same format share values
 	values      *otter.Cache[K, *cached[V]]
@@ -101,7 +101,7 @@ const (
 //
 // NewCache panics if the node already has a cache of this name, or if only one of Marshal and Unmarshal is set.
 func NewCache[K comparable, V any](node *Node, name string, load func(ctx context.Context, key K) (V, error), opts CacheOptions[K, V]) *Cache[K, V] {
-	opts.Outage = min(max(cmp.Or(opts.Outage, 5*time.Minute), 0), purge.DefaultLifetime/2)
+	opts.StaleIfError = min(max(cmp.Or(opts.StaleIfError, 5*time.Minute), 0), purge.DefaultLifetime/2)
 	if (opts.Marshal == nil) != (opts.Unmarshal == nil) {
 		panic(fmt.Sprintf("klatch: the cache %q needs both Marshal and Unmarshal, or none", name))
 	}
@@ -110,7 +110,7 @@ func NewCache[K comparable, V any](node *Node, name string, load func(ctx contex
 		format, opts.Marshal, opts.Unmarshal = format+"msgpack", marshalValue, unmarshalValue
 	}
 	c := &Cache[K, V]{
-		name: name, space: cacheSpace + name, load: load, opts: opts, hub: node.cacheHub(), stamps: node.node.Stamps(),
+		name: name, space: cacheSpace + name, load: load, opts: opts, hub: node.cacheHub(), purges: node.node.Purges(),
 		shares: travels(reflect.TypeFor[K]()) && opts.Marshal != nil, format: format, loads: map[K]*cacheLoad[V]{},
 	}
 	c.values = otter.Must(&otter.Options[K, *cached[V]]{
@@ -178,7 +178,7 @@ func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *cache
 		return nil
 	}
 	age := clock.Elapsed(found.asOf, now)
-	if age >= found.expires || !c.stamps.Holds(found.checked.Load(), now) && !c.valid(ctx, found) {
+	if age >= found.expires || !c.purges.Holds(found.checked.Load(), now) && !c.valid(ctx, found) {
 		return nil
 	}
 	if age >= found.refresh {
@@ -189,22 +189,22 @@ func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *cache
 
 // valid reports whether a value was not forgotten since its load began. If this node cannot know that, it returns false.
 func (c *Cache[K, V]) valid(ctx context.Context, found *cached[V]) bool {
-	view, err := c.stamps.View(ctx, c.space)
-	if err != nil || !c.stamps.Alive(c.space, found.epoch, found.scopes...) {
+	view, err := c.purges.View(ctx, c.space)
+	if err != nil || !c.purges.Alive(c.space, found.epoch, found.scopes...) {
 		return false
 	}
 	found.checked.Store(view)
 	return true
 }
 
-// Forget makes all nodes forget the values for the keys. Call it after each change of the data that load reads. If it returns nil, no
-// node returns an old value to any read that begins after this moment. If some nodes have not confirmed in time, Forget returns a
-// [*StaleError]. After other errors, call Forget again.
+// Invalidate makes all nodes forget the values for the keys. Call it after each change of the data that load reads. If it returns nil, no
+// node returns an old value to any read that begins after this moment. If some nodes have not confirmed in time, Invalidate returns a
+// [*StaleError]. After other errors, call Invalidate again.
 //
-// Forget also drops the values of keys that differ from these only in pointers, or in times in unexported fields.
+// Invalidate also drops the values of keys that differ from these only in pointers, or in times in unexported fields.
 //
-// Call Forget also if the change has failed. The database may have made it, and lost only its answer.
-func (c *Cache[K, V]) Forget(ctx context.Context, keys ...K) error {
+// Call Invalidate also if the change has failed. The database may have made it, and lost only its answer.
+func (c *Cache[K, V]) Invalidate(ctx context.Context, keys ...K) error {
 	scopes := make([]string, len(keys))
 	for i, key := range keys {
 		scopes[i] = keyScope(key)
@@ -212,9 +212,9 @@ func (c *Cache[K, V]) Forget(ctx context.Context, keys ...K) error {
 	return c.forget(ctx, scopes)
 }
 
-// ForgetTag is like [Cache.Forget] for all values with one of the tags. It also forgets all errors and missing values, because their
+// InvalidateTag is like [Cache.Invalidate] for all values with one of the tags. It also forgets all errors and missing values, because their
 // tags are unknown.
-func (c *Cache[K, V]) ForgetTag(ctx context.Context, tags ...string) error {
+func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags ...string) error {
 	scopes := make([]string, len(tags))
 	for i, tag := range tags {
 		scopes[i] = scope('t', []byte(tag))
@@ -222,13 +222,13 @@ func (c *Cache[K, V]) ForgetTag(ctx context.Context, tags ...string) error {
 	return c.forget(ctx, append(scopes, errorScope))
 }
 
-// ForgetAll is like [Cache.Forget] for all values of the cache.
-func (c *Cache[K, V]) ForgetAll(ctx context.Context) error { return c.forget(ctx, []string{""}) }
+// InvalidateAll is like [Cache.Invalidate] for all values of the cache.
+func (c *Cache[K, V]) InvalidateAll(ctx context.Context) error { return c.forget(ctx, []string{""}) }
 
 func (c *Cache[K, V]) forget(ctx context.Context, scopes []string) error {
 	stale := map[string]bool{}
 	for some := range slices.Chunk(scopes, purge.MaxScopes) {
-		receipt, err := c.stamps.Raise(ctx, c.space, some...)
+		receipt, err := c.purges.Purge(ctx, c.space, some...)
 		if err != nil {
 			return fmt.Errorf("forget values of the cache %s: %w", c.name, err)
 		}

@@ -150,9 +150,9 @@ func TestNoNodeReturnsAForgottenValue(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	for name, forget := range map[string]func(*klatch.Cache[string, price]) error{
-		"by key": func(c *klatch.Cache[string, price]) error { return c.Forget(t.Context(), "tea", "coffee") },
-		"by tag": func(c *klatch.Cache[string, price]) error { return c.ForgetTag(t.Context(), "acme") },
-		"all":    func(c *klatch.Cache[string, price]) error { return c.ForgetAll(t.Context()) },
+		"by key": func(c *klatch.Cache[string, price]) error { return c.Invalidate(t.Context(), "tea", "coffee") },
+		"by tag": func(c *klatch.Cache[string, price]) error { return c.InvalidateTag(t.Context(), "acme") },
+		"all":    func(c *klatch.Cache[string, price]) error { return c.InvalidateAll(t.Context()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -219,7 +219,7 @@ func TestOldValuesStayWhileTheSourceIsDown(t *testing.T) {
 		s.down.Store(false)
 		eventually(t, func() bool { got, err := get(); return err == nil && got.Cents == 8 })
 		s.down.Store(true)
-		if err := cache.Forget(t.Context(), "tea"); err != nil {
+		if err := cache.Invalidate(t.Context(), "tea"); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := get(); !errors.Is(err, errDown) {
@@ -364,7 +364,7 @@ func TestAClosedNodeUsesNoValues(t *testing.T) {
 	if _, err := cache.Get(t.Context(), "tea"); errors.Join(err, all[0].Close()) != nil {
 		t.Fatal(err, all[0].Close())
 	}
-	s.cents.Store(8) // a Forget no longer reaches this node
+	s.cents.Store(8) // a Invalidate no longer reaches this node
 	if got, err := cache.Get(t.Context(), "tea"); err == nil && got.Cents != 8 {
 		t.Errorf("got the old value %v", got)
 	}
@@ -379,7 +379,7 @@ func TestForgetTagAlsoForgetsErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.down.Store(false)
-	if err := cache.ForgetTag(t.Context(), "acme"); err != nil {
+	if err := cache.InvalidateTag(t.Context(), "acme"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := cache.Get(t.Context(), "tea"); err != nil {
@@ -390,7 +390,7 @@ func TestForgetTagAlsoForgetsErrors(t *testing.T) {
 func TestALongOutageDoesNotTurnTheCacheOff(t *testing.T) {
 	t.Parallel()
 	var s source
-	cache := caches(nodes(t, 1), &s, klatch.CacheOptions[string, price]{Outage: 365 * 24 * time.Hour})[0]
+	cache := caches(nodes(t, 1), &s, klatch.CacheOptions[string, price]{StaleIfError: 365 * 24 * time.Hour})[0]
 	for range 2 {
 		if _, err := cache.Get(t.Context(), "tea"); err != nil || s.loads.Load() != 1 {
 			t.Errorf("%d loads, %v", s.loads.Load(), err)

@@ -45,7 +45,7 @@ func TestForgetDropsTheValueOfAnEqualKeyAndNoOther(t *testing.T) {
 
 			version.Store(1)
 			changing.Cents++
-			if err := writer.Forget(t.Context(), keys.forgotten); err != nil {
+			if err := writer.Invalidate(t.Context(), keys.forgotten); err != nil {
 				t.Fatal(err)
 			}
 

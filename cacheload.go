@@ -132,7 +132,7 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, want cacheWant) []*ca
 // justLoaded returns a load that has ended since the reader looked into the memory. It returns nil if there is none.
 func (c *Cache[K, V]) justLoaded(key K, want cacheWant) *cacheLoad[V] {
 	found, ok := c.values.GetIfPresent(key)
-	if !ok || found.asOf.Before(want.since) || !c.stamps.Alive(c.space, found.epoch, found.scopes...) {
+	if !ok || found.asOf.Before(want.since) || !c.purges.Alive(c.space, found.epoch, found.scopes...) {
 		return nil
 	}
 	if age := clock.Elapsed(found.asOf, time.Now()); age >= found.expires || want.maxAge > 0 && age >= want.maxAge {
@@ -159,9 +159,9 @@ func (c *Cache[K, V]) turn(nodes []string, key K) string {
 // run loads values and finishes their loads.
 func (c *Cache[K, V]) run(ctx context.Context, nodes []string, loads map[K]*cacheLoad[V], maxAge time.Duration) {
 	job := cacheJob[K, V]{cache: c, loads: loads, maxAge: maxAge}
-	_, err := c.stamps.View(ctx, c.space)
+	_, err := c.purges.View(ctx, c.space)
 	if job.informed = err == nil; job.informed {
-		job.epoch, err = c.stamps.Current(ctx, c.space)
+		job.epoch, err = c.purges.Current(ctx, c.space)
 	}
 	if job.unsure = err != nil; job.unsure { // what other nodes have in memory may be forgotten already
 		nodes = []string{c.hub.self()}
@@ -202,8 +202,8 @@ func (c *Cache[K, V]) extend(old *cached[V]) *cached[V] {
 	if old == nil || old.err != nil {
 		return nil
 	}
-	age, end := clock.Elapsed(old.asOf, time.Now()), c.lifetime()+c.opts.Outage
-	if age >= end || !c.stamps.Alive(c.space, old.epoch, old.scopes...) {
+	age, end := clock.Elapsed(old.asOf, time.Now()), c.lifetime()+c.opts.StaleIfError
+	if age >= end || !c.purges.Alive(c.space, old.epoch, old.scopes...) {
 		return nil
 	}
 	extended := *old
@@ -213,7 +213,7 @@ func (c *Cache[K, V]) extend(old *cached[V]) *cached[V] {
 
 // lifetime returns how long the cache uses a value.
 func (c *Cache[K, V]) lifetime() time.Duration {
-	longest := purge.DefaultLifetime - c.opts.Outage // there are no older purge stamps
+	longest := purge.DefaultLifetime - c.opts.StaleIfError // there are no older purge stamps
 	if c.opts.TTL <= 0 {
 		return longest
 	}
@@ -225,7 +225,7 @@ func (c *Cache[K, V]) renew(epoch uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, found := range c.values.All() {
-		if found.epoch < epoch && c.stamps.Alive(c.space, found.epoch, found.scopes...) {
+		if found.epoch < epoch && c.purges.Alive(c.space, found.epoch, found.scopes...) {
 			renewed := *found
 			renewed.epoch = epoch
 			c.values.Set(key, &renewed)
@@ -349,7 +349,7 @@ func (j *cacheJob[K, V]) take(key K, answer cacheAnswer, asOf time.Time) bool {
 		return false
 	}
 	j.complete(key, found)
-	if !j.cache.stamps.Alive(j.cache.space, found.epoch, found.scopes...) || found.err == nil && answer.Age >= found.expires {
+	if !j.cache.purges.Alive(j.cache.space, found.epoch, found.scopes...) || found.err == nil && answer.Age >= found.expires {
 		return false
 	}
 	j.finish(key, found)

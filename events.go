@@ -35,22 +35,22 @@ func (n *Node) Events(ctx context.Context, topics ...string) (iter.Seq[Event], e
 	if len(topics) == 0 {
 		return nil, errors.New("klatch: Events needs a topic, such as principal:ann")
 	}
-	follower, err := n.node.Follow(topics...)
+	subscriber, err := n.node.Subscribe(topics...)
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, follower.Close) // also if the caller never ranges over the result
+	stop := context.AfterFunc(ctx, subscriber.Close) // also if the caller never ranges over the result
 	return func(yield func(Event) bool) {
 		defer func() {
 			stop()
-			follower.Close()
+			subscriber.Close()
 		}()
 		for {
-			e, err := follower.Next(ctx)
+			e, err := subscriber.Next(ctx)
 			if errors.Is(err, events.ErrSlow) { // follow again from now, and report the missing events as a reset
-				var again *events.Follower
-				if again, err = n.node.Follow(topics...); err == nil {
-					follower, e = again, events.Event{Reset: true}
+				var again *events.Subscriber
+				if again, err = n.node.Subscribe(topics...); err == nil {
+					subscriber, e = again, events.Event{Reset: true}
 				}
 			}
 			if err != nil || !yield(newEvent(e)) {

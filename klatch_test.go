@@ -131,7 +131,7 @@ func TestShortLivedProgramRevokesSessionsOfARunningOne(t *testing.T) {
 	if got, err := job.Sessions().RevokeAll(ctx, "alice"); err != nil || len(got) != 1 {
 		t.Errorf("RevokeAll() = %v, %v, want the server as unconfirmed", got, err)
 	}
-	stale, ok := errors.AsType[*klatch.StaleError](prices(job).Forget(ctx, "tea"))
+	stale, ok := errors.AsType[*klatch.StaleError](prices(job).Invalidate(ctx, "tea"))
 	if err := job.Close(); !ok || err != nil {
 		t.Fatalf("got a StaleError: %v, want true; Close() = %v", ok, err)
 	}

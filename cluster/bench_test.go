@@ -20,7 +20,7 @@ type arrived struct {
 	at      time.Time
 }
 
-func (a arrivals) Apply(_ proto.Origin, item proto.Item) {
+func (a arrivals) Apply(_ proto.Sender, item proto.Notification) {
 	a <- arrived{item.(proto.Invalidate).Version, time.Now()}
 }
 func (a arrivals) Fence(string) {}
@@ -53,7 +53,7 @@ func benchCluster(b *testing.B, peers int, loss float64) (publisher *testNode, a
 var benchKey = proto.NewKey("tenant", proto.KindSession, "0123456789abcdefghijklmnopqrstu")
 
 // urgent returns an item that is sent at once. So the benchmark does not measure how long an item waits for other items.
-func urgent(version proto.Version) proto.Item {
+func urgent(version proto.Version) proto.Notification {
 	return proto.Invalidate{Key: benchKey, Version: version, Dead: true}
 }
 
@@ -118,7 +118,7 @@ func BenchmarkNewsCost(b *testing.B) {
 		for _, batch := range []int{1, 10, 100} {
 			b.Run(fmt.Sprintf("peers=%d/batch=%d", peers, batch), func(b *testing.B) {
 				publisher, applied := benchCluster(b, peers, 0)
-				items := make([]proto.Item, batch)
+				items := make([]proto.Notification, batch)
 				var version proto.Version
 				begun := processorTime(b)
 				for b.Loop() {
@@ -148,7 +148,7 @@ func processorTime(b *testing.B) time.Duration {
 
 func BenchmarkPublishAlone(b *testing.B) {
 	n := startNode(b, "a", nil)
-	item := proto.Item(invalidate("x"))
+	item := proto.Notification(invalidate("x"))
 	b.ReportAllocs()
 	for b.Loop() {
 		n.Publish(item)

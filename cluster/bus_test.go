@@ -72,7 +72,7 @@ func TestOverflowingQueueMakesPeersRaiseTheFence(t *testing.T) {
 		b := network.start(t, "b", seeds(a))
 		introduced(t, a, b)
 
-		items := make([]proto.Item, maxQueued)
+		items := make([]proto.Notification, maxQueued)
 		for i := range items {
 			items[i] = invalidate("x")
 		}
@@ -95,8 +95,8 @@ func TestOverflowingQueueMakesPeersRaiseTheFence(t *testing.T) {
 func quietReceiver(handler Handler) *receiver {
 	opts := Options{Handler: handler, Logger: zap.NewNop(), Now: func() time.Time { return start }}
 	r := newCluster(opts, self).receiver
-	r.sender.seal = func(message []byte) ([]byte, error) { return message, nil }
-	r.sender.transmit = func([]byte, string) (time.Time, error) { return start, nil }
+	r.broadcaster.seal = func(message []byte) ([]byte, error) { return message, nil }
+	r.broadcaster.transmit = func([]byte, string) (time.Time, error) { return start, nil }
 	r.streams.datagram = func(*memberlist.Node, []byte) error { return nil }
 	return r
 }
@@ -104,7 +104,7 @@ func quietReceiver(handler Handler) *receiver {
 func TestFullInboxRaisesTheFence(t *testing.T) {
 	rec := &recorder{news: map[string]int{}}
 	r := quietReceiver(rec)
-	heartbeat := proto.EncodeMessage(proto.Heartbeat{Origin: alice, Last: 1})
+	heartbeat := proto.EncodeMessage(proto.Heartbeat{Sender: alice, Last: 1})
 	for range maxInbox + 1 {
 		r.enqueueMessage(heartbeat)
 	}
@@ -119,8 +119,8 @@ func TestFullInboxRaisesTheFence(t *testing.T) {
 	}
 }
 
-func batchOf(from proto.Origin, seq uint64, id string) []byte {
-	message, _ := proto.PackBatch(from, seq, [][]byte{proto.EncodeItem(invalidate(id))}, false, proto.MaxMessageBytes)
+func batchOf(from proto.Sender, seq uint64, id string) []byte {
+	message, _ := proto.PackBatch(from, seq, [][]byte{proto.EncodeNotification(invalidate(id))}, false, proto.MaxMessageBytes)
 	return message
 }
 
@@ -159,7 +159,7 @@ func TestWhatArrivedInTimeIsNotMissed(t *testing.T) {
 			rec := &recorder{news: map[string]int{}}
 			r := quietReceiver(rec)
 			r.streams.tasks.Close()
-			r.members.put(&peer{origin: alice, node: &memberlist.Node{}})
+			r.members.put(&peer{sender: alice, node: &memberlist.Node{}})
 			r.handle(arrival{at: start, message: batchOf(alice, 1, "1")})
 			r.handle(arrival{at: start, message: batchOf(alice, 3, "3")})
 			r.repairGaps(start.Add(tt.filled))
@@ -202,24 +202,24 @@ func TestEveryTypeOfMessageIsHandled(t *testing.T) {
 
 func FuzzReceive(f *testing.F) {
 	f.Add(batchOf(alice, 1, "1"))
-	f.Add(proto.EncodeMessage(proto.Heartbeat{Origin: alice, Last: 1 << 63}))
-	f.Add(proto.EncodeMessage(proto.Leave{Origin: self, Last: 3}))
-	f.Add(proto.EncodeMessage(proto.State{Point: proto.Point{Origin: alice, Last: 1}}))
-	f.Add(proto.EncodeMessage(proto.Heartbeat{Origin: alice, Last: 7, To: self.Boot, Sent: 5, Reply: proto.ReplyStream}))
-	f.Add(proto.EncodeMessage(proto.RepairRequest{From: alice, To: self.Boot, Missing: []proto.Range{{First: 0, Last: 1 << 63}}}))
-	f.Add(proto.EncodeMessage(proto.RepairReply{Origin: alice, Batches: [][]byte{batchOf(alice, 6, "6")}, Gone: []proto.Range{{First: 7, Last: 7}}}))
+	f.Add(proto.EncodeMessage(proto.Heartbeat{Sender: alice, Last: 1 << 63}))
+	f.Add(proto.EncodeMessage(proto.Leave{Sender: self, Last: 3}))
+	f.Add(proto.EncodeMessage(proto.State{Point: proto.Point{Sender: alice, Last: 1}}))
+	f.Add(proto.EncodeMessage(proto.Heartbeat{Sender: alice, Last: 7, To: self.Incarnation, Sent: 5, Reply: proto.ReplyStream}))
+	f.Add(proto.EncodeMessage(proto.RepairRequest{From: alice, To: self.Incarnation, Missing: []proto.Range{{First: 0, Last: 1 << 63}}}))
+	f.Add(proto.EncodeMessage(proto.RepairReply{Sender: alice, Batches: [][]byte{batchOf(alice, 6, "6")}, Gone: []proto.Range{{First: 7, Last: 7}}}))
 	f.Add(proto.EncodeMessage(proto.Request{From: alice, ID: 1, Method: "none"}))
 	f.Add(proto.EncodeMessage(proto.Request{From: alice, ID: 1, Method: "none", Reply: proto.ReplyDatagram}))
 	f.Add([]byte{proto.WireVersion, 0x92, 0x63, 0xc0})
 	f.Fuzz(func(t *testing.T, p []byte) {
 		r := quietReceiver(discard{})
 		r.streams.tasks.Close()
-		r.members.put(&peer{origin: alice, node: &memberlist.Node{}})
+		r.members.put(&peer{sender: alice, node: &memberlist.Node{}})
 		r.handle(arrival{at: start, message: batchOf(alice, 5, "5")})
 		r.handle(arrival{at: start, message: p})
 		r.handle(arrival{at: start.Add(time.Second), message: p})
 		r.handle(arrival{at: start.Add(2 * time.Second), gone: &alice})
-		r.origins.contiguous(alice)
+		r.senders.contiguous(alice)
 	})
 }
 
@@ -227,9 +227,9 @@ func FuzzReceive(f *testing.F) {
 // Later correct heartbeats must work again.
 func TestWildHeartbeatsEndByThemselves(t *testing.T) {
 	r := quietReceiver(discard{})
-	r.members.put(&peer{origin: alice, node: &memberlist.Node{}})
+	r.members.put(&peer{sender: alice, node: &memberlist.Node{}})
 	send := func(at time.Time, m proto.Heartbeat) {
-		m.Origin, m.To = alice, self.Boot
+		m.Sender, m.To = alice, self.Incarnation
 		r.handle(arrival{at: at, message: proto.EncodeMessage(m)})
 	}
 	for _, wild := range []proto.Heartbeat{
@@ -247,15 +247,15 @@ func TestWildHeartbeatsEndByThemselves(t *testing.T) {
 		t.Errorf("the next heartbeats echo %d, which was never sent", link.heard)
 	}
 	send(start.Add(3*time.Second), proto.Heartbeat{Last: 3, Sent: 9}) // raises the fence, because batches 1 to 3 are overdue
-	if last := r.origins.contiguous(alice); last != 3 {
+	if last := r.senders.contiguous(alice); last != 3 {
 		t.Errorf("no batch is missing up to %d, want 3", last)
 	}
 }
 
 type discard struct{}
 
-func (discard) Apply(proto.Origin, proto.Item) {}
-func (discard) Fence(string)                   {}
+func (discard) Apply(proto.Sender, proto.Notification) {}
+func (discard) Fence(string)                           {}
 
 func TestConfirmWaitsForEveryPeerAndNamesThoseThatAreSilent(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
@@ -362,7 +362,9 @@ func TestAQuestionThatIsLostIsAskedAgain(t *testing.T) {
 
 func TestFullExchangeCarriesRecentNews(t *testing.T) {
 	t.Parallel()
-	a := startNode(t, "a", func(o *Options) { o.Recent = func() []proto.Item { return []proto.Item{invalidate("long ago")} } })
+	a := startNode(t, "a", func(o *Options) {
+		o.Recent = func() []proto.Notification { return []proto.Notification{invalidate("long ago")} }
+	})
 	b := startNode(t, "b", seeds(a))
 	eventually(t, "b hears it", func() bool { return b.heard("a", "long ago") })
 }

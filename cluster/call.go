@@ -112,10 +112,10 @@ func (c *calls) ask(ctx context.Context, member, method string, body []byte, pat
 	}()
 	failed := make(chan struct{}, 1)
 	question := proto.Request{From: c.self, ID: id, Method: method, Body: body, Reply: path}
-	underWay := path == proto.ReplyDatagram && c.streams.sendDatagram(to, proto.EncodeMessage(question))
+	inFlight := path == proto.ReplyDatagram && c.streams.sendDatagram(to, proto.EncodeMessage(question))
 	question.Reply = proto.ReplyStream
 	send := func() { c.streams.send(to, proto.EncodeMessage(question), func() { failed <- struct{}{} }) }
-	if underWay {
+	if inFlight {
 		defer time.AfterFunc(askAgain, send).Stop()
 	} else {
 		send()

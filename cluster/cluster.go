@@ -18,17 +18,17 @@ import (
 // Cluster is one node's membership and bus. It is safe for concurrent use.
 type Cluster struct {
 	*shared
-	memberlist *memberlist.Memberlist
-	address    string // see Address; copied at the start, because memberlist changes its own value without a lock
-	delegate   *delegate
-	sender     *sender
-	receiver   *receiver
-	lifelines  *lifelines
-	transport  *netTransport // nil if Options.Transport replaces it
-	socket     *Socket       // closed with the cluster; nil if the caller closes it
-	calls      *calls
-	keyring    *memberlist.Keyring
-	memberLog  *logWriter
+	memberlist    *memberlist.Memberlist
+	address       string // see Address; copied at the start, because memberlist changes its own value without a lock
+	delegate      *delegate
+	broadcaster   *broadcaster
+	receiver      *receiver
+	livenessConns *livenessConns
+	transport     *netTransport // nil if Options.Transport replaces it
+	socket        *Socket       // closed with the cluster; nil if the caller closes it
+	calls         *calls
+	keyring       *memberlist.Keyring
+	memberLog     *logWriter
 
 	joiner      *joiner
 	searched    chan struct{}      // closed when each seed has been tried once
@@ -48,12 +48,12 @@ type Cluster struct {
 
 // shared has the parts that sender, receiver, calls and delegate all use.
 type shared struct {
-	self    proto.Origin
+	self    proto.Sender
 	now     func() time.Time
 	log     *zap.Logger
 	ring    *ring
 	health  *peerHealth
-	origins *origins
+	senders *senders
 	members *members
 	streams *streamSender
 	stats   *counters
@@ -77,7 +77,7 @@ func Start(ctx context.Context, opts Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	self := proto.Origin{Node: opts.Name, Boot: opts.Boot}
+	self := proto.Sender{Node: opts.Name, Incarnation: opts.Incarnation}
 	c := newCluster(opts, self)
 
 	conf, err := c.configure(opts)
@@ -88,9 +88,9 @@ func Start(ctx context.Context, opts Options) (*Cluster, error) {
 		return nil, errors.Join(fmt.Errorf("start membership: %w", err), conf.Transport.Shutdown(), c.closeSocket())
 	}
 	c.address = c.memberlist.LocalNode().Address()
-	c.sender.seal, c.sender.transmit = packetSealer(opts.Label, c.keyring), conf.Transport.WriteTo
+	c.broadcaster.seal, c.broadcaster.transmit = packetSealer(opts.Label, c.keyring), conf.Transport.WriteTo
 	c.streams.transmit, c.streams.datagram = c.memberlist.SendReliable, c.memberlist.SendBestEffort
-	c.working.Go(func() { c.sender.run(c.stopWorkers) })
+	c.working.Go(func() { c.broadcaster.run(c.stopWorkers) })
 	c.working.Go(func() { c.receiver.run(c.stopWorkers) })
 	c.search(context.WithoutCancel(ctx), opts)
 	c.log.Info("cluster started", zap.String("name", opts.Name), zap.String("label", opts.Label),
@@ -99,7 +99,7 @@ func Start(ctx context.Context, opts Options) (*Cluster, error) {
 }
 
 // newCluster creates the parts and connects them.
-func newCluster(opts Options, self proto.Origin) *Cluster {
+func newCluster(opts Options, self proto.Sender) *Cluster {
 	health, stats := newPeerHealth(self, opts.Records, opts.Now()), newCounters()
 	parts := &shared{
 		self:    self,
@@ -107,33 +107,33 @@ func newCluster(opts Options, self proto.Origin) *Cluster {
 		log:     opts.Logger,
 		ring:    newRing(self),
 		health:  health,
-		origins: newOrigins(self),
+		senders: newSenders(self),
 		members: newMembers(self, health, opts.Now),
 		streams: newStreamSender(stats),
 		stats:   stats,
 	}
 	c := &Cluster{
 		shared:      parts,
-		sender:      &sender{shared: parts, wake: make(chan struct{}, 1), heartbeats: map[proto.Origin]proto.ReplyPath{}, acks: map[proto.Origin]bool{}},
+		broadcaster: &broadcaster{shared: parts, wake: make(chan struct{}, 1), heartbeats: map[proto.Sender]proto.ReplyPath{}, acks: map[proto.Sender]bool{}},
 		calls:       newCalls(parts, opts.Answer),
 		memberLog:   newLogWriter(opts.Logger, opts.Now, stats),
 		searched:    make(chan struct{}),
 		stopWorkers: make(chan struct{}),
 	}
 	c.receiver = &receiver{
-		shared:  parts,
-		handler: opts.Handler,
-		sender:  c.sender,
-		calls:   c.calls,
-		inbox:   make(chan arrival, maxInbox),
-		clashes: map[proto.Origin]clash{},
+		shared:      parts,
+		handler:     opts.Handler,
+		broadcaster: c.broadcaster,
+		calls:       c.calls,
+		inbox:       make(chan arrival, maxInbox),
+		clashes:     map[proto.Sender]clash{},
 	}
-	silent := func(peer proto.Origin) { c.receiver.enqueue(arrival{silent: &peer}) }
-	c.sender.silent = silent
-	c.lifelines = &lifelines{stop: map[proto.Origin]context.CancelFunc{}, reached: map[proto.Origin]bool{}, ended: silent}
+	silent := func(peer proto.Sender) { c.receiver.enqueue(arrival{silent: &peer}) }
+	c.broadcaster.silent = silent
+	c.livenessConns = &livenessConns{stop: map[proto.Sender]context.CancelFunc{}, reached: map[proto.Sender]bool{}, ended: silent}
 	meta := opts.Meta
 	meta.Started = uint64(opts.Now().UnixMilli())
-	c.delegate = &delegate{shared: parts, sender: c.sender, receiver: c.receiver, lifelines: c.lifelines, recent: opts.Recent, meta: meta}
+	c.delegate = &delegate{shared: parts, broadcaster: c.broadcaster, receiver: c.receiver, livenessConns: c.livenessConns, recent: opts.Recent, meta: meta}
 	return c
 }
 
@@ -144,7 +144,7 @@ func (c *Cluster) configure(opts Options) (*memberlist.Config, error) {
 		return nil, err
 	}
 	conf := memberlist.DefaultLANConfig()
-	conf.Name = bootName(c.self)
+	conf.Name = memberName(c.self)
 	conf.Label = opts.Label
 	conf.Keyring = c.keyring
 	conf.EnableCompression = false
@@ -154,7 +154,7 @@ func (c *Cluster) configure(opts Options) (*memberlist.Config, error) {
 	conf.ProbeTimeout = opts.probeInterval / 2
 	conf.Delegate, conf.Events, conf.Alive = c.delegate, c.delegate, c.delegate
 	conf.DelegateProtocolVersion = delegateProtocolMin // members must all speak it
-	conf.DelegateProtocolMin, conf.DelegateProtocolMax = delegateProtocolMin, lifelineProtocol-1
+	conf.DelegateProtocolMin, conf.DelegateProtocolMax = delegateProtocolMin, livenessProtocol-1
 	conf.Logger = c.memberLog.logger()
 
 	if opts.Transport == nil {
@@ -181,8 +181,8 @@ func (c *Cluster) useSocket(opts Options, conf *memberlist.Config) (err error) {
 		socket.TLS().Close()
 		c.socket = socket
 	}
-	c.transport = newTransport(socket, c.self.Boot, func() *guard { return newGuard(opts.Label, c.keyring) }, c.receiver.enqueueMessage, conf.Logger)
-	c.lifelines.open = c.transport.lifeline
+	c.transport = newTransport(socket, c.self.Incarnation, func() *guard { return newGuard(opts.Label, c.keyring) }, c.receiver.enqueueMessage, conf.Logger)
+	c.livenessConns.open = c.transport.dialLiveness
 	conf.DelegateProtocolMax = delegateProtocolMax
 	conf.Transport = boundedTransport{c.transport}
 	conf.BindPort = int(socket.port())
@@ -209,7 +209,7 @@ func (c *Cluster) search(ctx context.Context, opts Options) {
 
 // Publish sends the items to all live peers. It never blocks. Call it after the store has committed the change. If a message
 // is lost, the peer notices the gap in the numbers. The peer then requests the items again, or raises its fence.
-func (c *Cluster) Publish(items ...proto.Item) { c.sender.publish(items, nil) }
+func (c *Cluster) Publish(items ...proto.Notification) { c.broadcaster.publish(items, nil) }
 
 // UnknownNodes is the name that Confirm returns if this node could not find out yet which other nodes there are.
 const UnknownNodes = "(unknown)"
@@ -219,7 +219,7 @@ const UnknownNodes = "(unknown)"
 //
 // A node that has not confirmed may still be alive and use old copies. This lasts at most three seconds after the last
 // message that the node received from this one. Then the node checks every read against the store.
-func (c *Cluster) Confirm(ctx context.Context, items ...proto.Item) (unconfirmed []string) {
+func (c *Cluster) Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string) {
 	if c.health.alone() {
 		c.Publish(items...)
 		if c.health.alone() { // a peer that joins from now on begins with a fence
@@ -237,7 +237,7 @@ func (c *Cluster) Confirm(ctx context.Context, items ...proto.Item) (unconfirmed
 		}
 	}
 	w := newWaiter()
-	c.sender.publish(items, w)
+	c.broadcaster.publish(items, w)
 	select {
 	case <-w.done:
 	case <-ctx.Done():
@@ -246,15 +246,15 @@ func (c *Cluster) Confirm(ctx context.Context, items ...proto.Item) (unconfirmed
 	return c.health.removeWaiter(w)
 }
 
-// Trusted reports whether copies in memory may be used without checking the store. If Trusted returns false, check every
+// InSync reports whether copies in memory may be used without checking the store. If InSync returns false, check every
 // read against the store. Trusted returns true while this node has all news that the other nodes published more than three
 // seconds ago. With [Options.Records], it must also know who the other nodes are: see [Cluster.StoreDown]. The call takes
 // a few nanoseconds.
-func (c *Cluster) Trusted(now time.Time) bool { return c.health.trusted(now) }
+func (c *Cluster) InSync(now time.Time) bool { return c.health.inSync(now) }
 
 // Present tells the cluster which nodes have a record in the store that has not expired. The parameter at is the time when
-// the caller began to read the records. If [Options.Records] is set, Trusted is false until the first call of Present.
-func (c *Cluster) Present(at time.Time, alive []proto.Origin) {
+// the caller began to read the records. If [Options.Records] is set, InSync is false until the first call of Present.
+func (c *Cluster) Present(at time.Time, alive []proto.Sender) {
 	c.receiver.enqueue(arrival{records: &records{at: at, alive: alive}})
 }
 
@@ -283,28 +283,28 @@ func (c *Cluster) Searched() <-chan struct{} { return c.searched }
 // closed.
 func (c *Cluster) Refused() error { return c.joiner.refused }
 
-// Heard returns the boot number of a live member. It reports false if no live member has this name.
-func (c *Cluster) Heard(name string) (boot uint64, ok bool) {
+// Incarnation returns the boot number of a live member. It reports false if no live member has this name.
+func (c *Cluster) Incarnation(name string) (incarnation uint64, ok bool) {
 	if p := c.members.named(name); p != nil {
-		return p.origin.Boot, true
+		return p.sender.Incarnation, true
 	}
 	return 0, false
 }
 
 // Gone reports whether a boot of a node has certainly ended. There are two such cases: the boot has left on purpose, or a
 // later boot of the same node has replaced it.
-func (c *Cluster) Gone(boot proto.Origin) bool {
+func (c *Cluster) Gone(incarnation proto.Sender) bool {
 	switch {
-	case boot == c.self:
+	case incarnation == c.self:
 		return false
-	case c.origins.left(boot):
+	case c.senders.left(incarnation):
 		return true
-	case c.members.find(boot) != nil:
-		return c.health.ended(boot)
-	case boot.Node == c.self.Node:
+	case c.members.find(incarnation) != nil:
+		return c.health.ended(incarnation)
+	case incarnation.Node == c.self.Node:
 		return true
 	default: // departed is false for an unknown boot, because an unknown boot may be newer than the live member
-		return c.members.named(boot.Node) != nil && c.origins.departed(boot)
+		return c.members.named(incarnation.Node) != nil && c.senders.departed(incarnation)
 	}
 }
 
@@ -381,7 +381,7 @@ func (c *Cluster) isSelf(ctx context.Context, addr netip.AddrPort) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, streamTimeout)
 	defer cancel()
-	conn, err := c.transport.lifeline(ctx, addr, c.self.Boot)
+	conn, err := c.transport.dialLiveness(ctx, addr, c.self.Incarnation)
 	if err != nil {
 		return false
 	}

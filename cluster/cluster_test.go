@@ -58,7 +58,7 @@ func TestNewsThatDoesNotFitOneDatagramComesInSeveral(t *testing.T) {
 		b := network.start(t, "b", seeds(a))
 		introduced(t, a, b)
 
-		items := make([]proto.Item, 200)
+		items := make([]proto.Notification, 200)
 		for i := range items {
 			items[i] = invalidate(fmt.Sprintf("%0100d", i))
 		}
@@ -151,7 +151,7 @@ func TestVanishedMemberRaisesTheFence(t *testing.T) {
 	introduced(t, a, b)
 
 	b.Close()
-	eventually(t, "a raises the fence", func() bool { return a.fenced(FenceVanished) == 1 })
+	eventually(t, "a raises the fence", func() bool { return a.fenced(FenceNodeFailed) == 1 })
 	if _, alive := a.sees("b"); alive || len(a.Members()) != 2 {
 		t.Errorf("members are %+v, want b among them, not alive", a.Members())
 	}
@@ -185,7 +185,7 @@ func TestSecondNodeOfOneNameIsReportedOnce(t *testing.T) {
 		a := network.start(t, "a", nil)
 		b := network.start(t, "b", seeds(a))
 		// If two live nodes have the same name, the node that was heard first keeps the name. So wait until a has heard b.
-		eventually(t, "a has a heartbeat from b", func() bool { return a.Trusted(time.Now()) && len(a.Members()) == 2 })
+		eventually(t, "a has a heartbeat from b", func() bool { return a.InSync(time.Now()) && len(a.Members()) == 2 })
 		second := network.start(t, "b", seeds(a))
 
 		clashes := func() int { return a.logs.FilterMessageSnippet("two live nodes have the same name").Len() }
@@ -213,11 +213,11 @@ func TestStrangersDoNotMerge(t *testing.T) {
 		name       string
 		a, b       func(*Options)
 		want       error
-		byStream   string // the reason that the seed counts in Stats.Strangers after it has refused a TCP message
+		byStream   string // the reason that the seed counts in Stats.Rejected after it has refused a TCP message
 		byDatagram string
 	}{
-		{"other label", label("one"), label("two"), ErrOtherCluster, strangerLabel, strangerLabel},
-		{"other key", key("0123456789abcdef"), key("fedcba9876543210"), ErrOtherKey, strangerKey, strangerKey},
+		{"other label", label("one"), label("two"), ErrOtherCluster, rejectLabel, rejectLabel},
+		{"other key", key("0123456789abcdef"), key("fedcba9876543210"), ErrOtherKey, rejectKey, rejectKey},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -245,7 +245,7 @@ func TestStrangersDoNotMerge(t *testing.T) {
 				t.Errorf("b said %d times that its seed was not joined", refusals())
 			}
 
-			before, streams := a.Stats().Strangers[tt.byDatagram], a.Stats().Strangers[tt.byStream]
+			before, streams := a.Stats().Rejected[tt.byDatagram], a.Stats().Rejected[tt.byStream]
 			if streams < 3 {
 				t.Errorf("a counted %d refused TCP messages for %s, want at least the three joins", streams, tt.byStream)
 			}
@@ -256,7 +256,7 @@ func TestStrangersDoNotMerge(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			eventually(t, "a counts the datagrams", func() bool { return a.Stats().Strangers[tt.byDatagram] >= before+datagrams })
+			eventually(t, "a counts the datagrams", func() bool { return a.Stats().Rejected[tt.byDatagram] >= before+datagrams })
 			lines := map[string]int{}
 			for _, line := range a.logs.FilterMessageSnippet("refused a message").All() {
 				lines[line.ContextMap()["reason"].(string)]++
@@ -273,7 +273,7 @@ func TestANodeWithoutASecretIsNeitherHeardNorLetIn(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
 	conf := memberlist.DefaultLocalConfig()
-	conf.Name, conf.Label, conf.Logger = bootName(proto.Origin{Node: "x", Boot: 1}), defaultLabel, log.New(io.Discard, "", 0)
+	conf.Name, conf.Label, conf.Logger = memberName(proto.Sender{Node: "x", Incarnation: 1}), defaultLabel, log.New(io.Discard, "", 0)
 	conf.BindAddr, conf.BindPort, conf.AdvertisePort = "127.0.0.1", 0, 0
 	conf.DelegateProtocolVersion, conf.DelegateProtocolMin, conf.DelegateProtocolMax = delegateProtocolMax, delegateProtocolMin, delegateProtocolMax
 	stranger, err := memberlist.Create(conf)
@@ -284,15 +284,15 @@ func TestANodeWithoutASecretIsNeitherHeardNorLetIn(t *testing.T) {
 	if n, err := stranger.Join([]string{a.address()}); n != 0 || err == nil {
 		t.Errorf("the stranger joined %d nodes, %v", n, err)
 	}
-	forged := proto.EncodeMessage(proto.State{Items: []proto.Item{invalidate("forged")}})
-	before := a.Stats().Strangers[strangerKey]
+	forged := proto.EncodeMessage(proto.State{Items: []proto.Notification{invalidate("forged")}})
+	before := a.Stats().Rejected[rejectKey]
 	const datagrams = 20
 	for range datagrams {
 		if err := stranger.SendToAddress(memberlist.Address{Addr: a.address()}, forged); err != nil {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "a refuses the datagrams", func() bool { return a.Stats().Strangers[strangerKey] >= before+datagrams })
+	eventually(t, "a refuses the datagrams", func() bool { return a.Stats().Rejected[rejectKey] >= before+datagrams })
 	a.recorder.mu.Lock()
 	defer a.recorder.mu.Unlock()
 	if members := a.Members(); len(members) != 1 || len(a.news) > 0 {
@@ -309,7 +309,7 @@ func TestStartRefusesWhatCannotWork(t *testing.T) {
 		{"no name", func(o *Options) { o.Name = "" }, ErrInvalid},
 		{"bad name", func(o *Options) { o.Name = "Node_1" }, ErrInvalid},
 		{"long name", func(o *Options) { o.Name = strings.Repeat("a", 33) }, ErrInvalid},
-		{"no boot", func(o *Options) { o.Boot = 0 }, ErrInvalid},
+		{"no boot", func(o *Options) { o.Incarnation = 0 }, ErrInvalid},
 		{"no handler", func(o *Options) { o.Handler = nil }, ErrInvalid},
 		{"long label", func(o *Options) { o.Label = strings.Repeat("a", 65) }, ErrInvalid},
 		{"no key", func(o *Options) { o.Keys = nil }, ErrInvalid},
@@ -322,7 +322,7 @@ func TestStartRefusesWhatCannotWork(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			opts := Options{Name: "a", Boot: 1, Bind: "127.0.0.1:0", Handler: &recorder{}, Keys: [][]byte{testKey}}
+			opts := Options{Name: "a", Incarnation: 1, Bind: "127.0.0.1:0", Handler: &recorder{}, Keys: [][]byte{testKey}}
 			tt.change(&opts)
 			c, err := Start(t.Context(), opts)
 			if !errors.Is(err, tt.want) {

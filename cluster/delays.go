@@ -8,9 +8,9 @@ func (c *Cluster) Delays() map[string]time.Duration {
 	c.health.mu.Lock()
 	defer c.health.mu.Unlock()
 	delays := make(map[string]time.Duration, len(c.health.known))
-	for origin, link := range c.health.known {
+	for sender, link := range c.health.known {
 		if link.rtt > 0 && link.silent.IsZero() && link.replaced.IsZero() {
-			delays[origin.Node] = link.rtt / 2
+			delays[sender.Node] = link.rtt / 2
 		}
 	}
 	return delays

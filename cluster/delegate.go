@@ -13,8 +13,8 @@ import (
 const (
 	delegateProtocolMin = 2
 	delegateProtocolMax = 3
-	// lifelineProtocol is the first version whose nodes accept lifelines.
-	lifelineProtocol = 3
+	// livenessProtocol is the first version whose nodes accept lifelines.
+	livenessProtocol = 3
 )
 
 // maxStateItems limits the items that this node sends in a full exchange of states.
@@ -24,10 +24,10 @@ const maxStateItems = 1024
 // only copy and enqueue data. They never call memberlist.
 type delegate struct {
 	*shared
-	sender    *sender
-	receiver  *receiver
-	lifelines *lifelines
-	recent    func() []proto.Item
+	broadcaster   *broadcaster
+	receiver      *receiver
+	livenessConns *livenessConns
+	recent        func() []proto.Notification
 
 	mu   sync.Mutex // guards meta
 	meta proto.NodeMeta
@@ -66,8 +66,8 @@ func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
 // result contains the number of this node's last batch and the items that Options.Recent returns.
 func (d *delegate) LocalState(bool) []byte {
 	// Read the number before the items. Then the items include all news up to this number.
-	own := proto.Point{Origin: d.self, Last: d.ring.number()}
-	var items []proto.Item
+	own := proto.Point{Sender: d.self, Last: d.ring.number()}
+	var items []proto.Notification
 	if d.recent != nil {
 		items = d.recent()
 		items = items[:min(len(items), maxStateItems)]
@@ -80,8 +80,8 @@ func (d *delegate) MergeRemoteState(p []byte, _ bool) { d.receiver.enqueueMessag
 
 // NotifyAlive implements memberlist.AliveDelegate. It refuses nodes that do not run klatch.
 func (d *delegate) NotifyAlive(node *memberlist.Node) error {
-	if _, ok := parseBootName(node.Name); !ok {
-		return errStranger
+	if _, ok := parseMemberName(node.Name); !ok {
+		return errNotKlatch
 	}
 	return nil
 }
@@ -93,9 +93,9 @@ func (d *delegate) NotifyJoin(node *memberlist.Node) {
 		return
 	}
 	d.members.put(p)
-	d.sender.queueHeartbeat(p.origin, proto.ReplyDatagram)
-	if p.origin != d.self {
-		d.lifelines.follow(p)
+	d.broadcaster.queueHeartbeat(p.sender, proto.ReplyDatagram)
+	if p.sender != d.self {
+		d.livenessConns.follow(p)
 	}
 }
 
@@ -109,11 +109,11 @@ func (d *delegate) NotifyUpdate(node *memberlist.Node) {
 // NotifyLeave implements memberlist.EventDelegate. memberlist calls it when a member has left, and also when a member has
 // died. The member left on purpose only if it has sent proto.Leave.
 func (d *delegate) NotifyLeave(node *memberlist.Node) {
-	origin, ok := parseBootName(node.Name)
-	if !ok || origin == d.self {
+	sender, ok := parseMemberName(node.Name)
+	if !ok || sender == d.self {
 		return
 	}
-	d.lifelines.leave(origin)
-	d.members.remove(origin)
-	d.receiver.enqueue(arrival{gone: &origin})
+	d.livenessConns.leave(sender)
+	d.members.remove(sender)
+	d.receiver.enqueue(arrival{gone: &sender})
 }

@@ -10,48 +10,48 @@ import (
 
 // depart runs after memberlist has removed a boot of a node. If the boot is a member again by now, depart does nothing. If
 // the node vanished without sending proto.Leave, it may have published news that has not arrived.
-func (r *receiver) depart(origin proto.Origin, at time.Time) {
-	left := r.origins.left(origin)
-	silent := r.health.isSilent(origin)
-	vanished, ok := r.health.depart(origin, left, at)
+func (r *receiver) depart(sender proto.Sender, at time.Time) {
+	left := r.senders.left(sender)
+	silent := r.health.isSilent(sender)
+	failed, ok := r.health.depart(sender, left, at)
 	if !ok {
 		return
 	}
-	r.origins.depart(origin)
+	r.senders.depart(sender)
 	switch {
-	case vanished:
+	case failed:
 		if !silent { // otherwise silence has said so
-			r.log.Warn("member vanished without leaving", zap.String("member", origin.Node))
+			r.log.Warn("member vanished without leaving", zap.String("member", sender.Node))
 		}
-		r.fenceVanished()
+		r.fenceFailed()
 	case left:
-		r.members.forget(origin)
-		r.log.Info("member left", zap.String("member", origin.Node))
+		r.members.forget(sender)
+		r.log.Info("member left", zap.String("member", sender.Node))
 	default: // the fence was raised when the first message of the new boot arrived
-		r.log.Info("member restarted without leaving", zap.String("member", origin.Node))
+		r.log.Info("member restarted without leaving", zap.String("member", sender.Node))
 	}
 }
 
 // silence runs when the process of a peer has ended, or when the peer has not answered for long. It does not wait until memberlist
 // has removed the peer, which takes up to 14 seconds. If the peer is alive nevertheless, its next answer brings it back, and the
 // mistake has only cost reads of the store.
-func (r *receiver) silence(peer proto.Origin, at time.Time) {
+func (r *receiver) silence(peer proto.Sender, at time.Time) {
 	if !r.health.silence(peer, at) {
 		return
 	}
 	r.members.silence()
 	if !r.health.ended(peer) { // no later boot has replaced it
 		r.log.Warn("member vanished without leaving", zap.String("member", peer.Node))
-		r.fenceVanished()
+		r.fenceFailed()
 	}
 }
 
-// fenceVanished raises the fence for a vanished node, unless the records in the store show later whether the node is dead. Until then,
+// fenceFailed raises the fence for a vanished node, unless the records in the store show later whether the node is dead. Until then,
 // the last proof of the node limits the trust in copies; see trust. So reads from memory go on for some seconds, even if the store
 // pauses because it has lost the same node.
-func (r *receiver) fenceVanished() {
+func (r *receiver) fenceFailed() {
 	if !r.health.records {
-		r.fence(FenceVanished)
+		r.fence(FenceNodeFailed)
 	}
 }
 
@@ -60,8 +60,8 @@ func (r *receiver) fenceVanished() {
 // been dropped too.
 func (r *receiver) recoverDropped() {
 	r.fence(FenceDropped)
-	for _, origin := range r.health.lost() {
-		r.depart(origin, r.now())
+	for _, sender := range r.health.lost() {
+		r.depart(sender, r.now())
 	}
 }
 
@@ -70,17 +70,17 @@ func (r *receiver) recoverDropped() {
 // died.
 func (r *receiver) compareRecords(seen records) {
 	if r.health.lapsed(seen) {
-		r.fence(FenceVanished)
+		r.fence(FenceNodeFailed)
 	}
 	for _, o := range seen.alive {
-		if r.origins.left(o) {
+		if r.senders.left(o) {
 			seen.left = append(seen.left, o)
 		}
 	}
-	r.health.present(seen, func(o proto.Origin) bool {
+	r.health.present(seen, func(o proto.Sender) bool {
 		// If a node has left since the search began, ignore its record: the node deletes the record before it sends
 		// proto.Leave. But if a search that began after proto.Leave still finds a record, the node is alive.
-		return o.Node == r.self.Node || r.origins.leftSince(o, seen.at) || r.members.named(o.Node) != nil
+		return o.Node == r.self.Node || r.senders.leftSince(o, seen.at) || r.members.named(o.Node) != nil
 	})
 }
 
@@ -93,10 +93,10 @@ type clash struct {
 // reportNameClash runs for each heartbeat. It logs a warning, only once, if two live nodes have the same name. After a
 // restart, heartbeats of the earlier boot may still arrive for a moment. If they arrive for more than one second, the
 // earlier boot is a second live node.
-func (r *receiver) reportNameClash(from proto.Origin) {
-	const maxClashes, underWay = 64, time.Second
+func (r *receiver) reportNameClash(from proto.Sender) {
+	const maxClashes, inFlight = 64, time.Second
 	other := r.members.named(from.Node)
-	if from.Node != r.self.Node && (other == nil || other.origin == from) {
+	if from.Node != r.self.Node && (other == nil || other.sender == from) {
 		return
 	}
 	c, heard := r.clashes[from]
@@ -106,7 +106,7 @@ func (r *receiver) reportNameClash(from proto.Origin) {
 			clear(r.clashes)
 		}
 		r.clashes[from] = clash{since: r.now()}
-	case heard && !c.reported && r.now().Sub(c.since) > underWay:
+	case heard && !c.reported && r.now().Sub(c.since) > inFlight:
 		r.clashes[from] = clash{reported: true}
 		r.log.Warn("two live nodes have the same name; the node that started last is not ready: give it another name",
 			zap.String("name", from.Node))

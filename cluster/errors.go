@@ -40,7 +40,7 @@ var (
 	// ErrNotMissed is returned by [Cluster.Forget] if no member knows a vanished node of that name.
 	ErrNotMissed = errors.New("no vanished node has that name")
 
-	errStranger = errors.New("its name is not the name of a klatch node")
+	errNotKlatch = errors.New("its name is not the name of a klatch node")
 
 	// ErrClosed is returned by calls after Close or Leave.
 	ErrClosed = errors.New("the cluster is closed")

@@ -12,7 +12,7 @@ import (
 // printer prints the news.
 type printer struct{}
 
-func (printer) Apply(from proto.Origin, item proto.Item) {
+func (printer) Apply(from proto.Sender, item proto.Notification) {
 	fmt.Println(from, "says", item.(proto.Invalidate).Key.ID, "has changed")
 }
 func (printer) Fence(reason string) { fmt.Println("check copies before their next use:", reason) }
@@ -20,11 +20,11 @@ func (printer) Fence(reason string) { fmt.Println("check copies before their nex
 func ExampleStart() {
 	ctx := context.Background()
 	node, err := cluster.Start(ctx, cluster.Options{
-		Name:    "node-1",
-		Boot:    1 + rand.Uint64N(1<<63),
-		Bind:    "127.0.0.1:0",
-		Handler: printer{},
-		Keys:    [][]byte{make([]byte, 32)}, // random bytes, the same on every node
+		Name:        "node-1",
+		Incarnation: 1 + rand.Uint64N(1<<63),
+		Bind:        "127.0.0.1:0",
+		Handler:     printer{},
+		Keys:        [][]byte{make([]byte, 32)}, // random bytes, the same on every node
 	})
 	if err != nil {
 		fmt.Println(err)

@@ -32,7 +32,7 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 // forget handles the request of Cluster.Forget on this member. The answer is empty if this member knows no vanished node of
 // this name.
 func (c *calls) forget(name string) ([]byte, error) {
-	missed, err := c.members.forgetVanished(name)
+	missed, err := c.members.forgetFailed(name)
 	if !missed {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (c *calls) forget(name string) ([]byte, error) {
 // Unseen returns the names of the nodes that belong to the cluster but send no messages to this node. These are the members
 // that vanished in the last 24 hours, and the nodes with a live record in the store. Forgotten nodes are left out.
 func (c *Cluster) Unseen() []string {
-	names := c.health.unheardNames()
+	names := c.health.unreachableNames()
 	for _, m := range c.Members() {
 		if !m.Alive {
 			names = append(names, m.Name)

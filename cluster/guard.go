@@ -26,13 +26,13 @@ const (
 	kindLabelled   = 244
 )
 
-// kindLifeline is the type of the message that begins a lifeline. memberlist never sees this message.
-const kindLifeline = 200
+// kindLiveness is the type of the message that begins a lifeline. memberlist never sees this message.
+const kindLiveness = 200
 
 // maxStreamBytes is the size of the largest message that this node accepts by TCP. It is larger than the largest reply.
 const maxStreamBytes = 1 << 20
 
-// memberlist writes the text of these errors to its log. strangerLines lists the same text, so that the refused messages
+// memberlist writes the text of these errors to its log. rejectLines lists the same text, so that the refused messages
 // are counted.
 var (
 	errCompressed = errors.New("the message is compressed, which no node does")

@@ -58,7 +58,7 @@ func TestNothingIsUnpacked(t *testing.T) {
 	n := startNode(t, "a", func(o *Options) { o.Keys = [][]byte{key} })
 	label := append([]byte{kindLabelled, byte(len(defaultLabel))}, defaultLabel...)
 	user := func(id string) []byte {
-		message, _ := proto.PackBatch(proto.Origin{Node: "b", Boot: 2}, 1, [][]byte{proto.EncodeItem(invalidate(id))}, false, proto.MaxMessageBytes)
+		message, _ := proto.PackBatch(proto.Sender{Node: "b", Incarnation: 2}, 1, [][]byte{proto.EncodeNotification(invalidate(id))}, false, proto.MaxMessageBytes)
 		return append([]byte{8}, message...)
 	}
 	udp, err := net.Dial("udp", n.address())
@@ -66,7 +66,7 @@ func TestNothingIsUnpacked(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer udp.Close()
-	refused := func() uint64 { return n.Stats().Strangers[strangerUnreadable] }
+	refused := func() uint64 { return n.Stats().Rejected[rejectUnreadable] }
 	for name, message := range map[string][]byte{
 		"packed":                 packed(t, user("packed")),
 		"packed twice":           packed(t, packed(t, user("twice"))),
@@ -118,7 +118,7 @@ func TestAStreamIsBounded(t *testing.T) {
 	if _, err := tcp.Write(binary.BigEndian.AppendUint32(append(label, kindEncrypted), maxStreamBytes+1)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the message is refused before all of it has arrived", func() bool { return n.Stats().Strangers[strangerUnreadable] > 0 })
+	eventually(t, "the message is refused before all of it has arrived", func() bool { return n.Stats().Rejected[rejectUnreadable] > 0 })
 }
 
 // TestStrangersThatSayNothingKeepNoMemberOut opens twice as many connections as a node keeps, and sends nothing on them. A

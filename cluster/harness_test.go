@@ -62,7 +62,7 @@ type recorder struct {
 	fences []string
 }
 
-func (r *recorder) Apply(from proto.Origin, item proto.Item) {
+func (r *recorder) Apply(from proto.Sender, item proto.Notification) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.news[from.Node+" "+item.(proto.Invalidate).Key.ID]++
@@ -128,7 +128,7 @@ func startNode(t testing.TB, name string, change func(*Options)) *testNode {
 	n := &testNode{recorder: &recorder{news: map[string]int{}}, name: name, logs: logs}
 	opts := Options{
 		Name:           name,
-		Boot:           uint64(time.Now().UnixNano()),
+		Incarnation:    uint64(time.Now().UnixNano()),
 		Bind:           testkit.ReserveAddress(t), // peers still dial it after Close
 		Handler:        n.recorder,
 		Keys:           [][]byte{testKey},
@@ -177,13 +177,13 @@ func introduced(t testing.TB, nodes ...*testNode) {
 			}
 			eventually(t, n.name+" knows "+peer.name, func() bool {
 				_, ok := n.sees(peer.name)
-				return ok && n.receiver.origins.knowsNodeNow(peer.name)
+				return ok && n.receiver.senders.knowsNodeNow(peer.name)
 			})
 		}
 	}
 }
 
-func (o *origins) knowsNodeNow(name string) bool {
+func (o *senders) knowsNodeNow(name string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for from := range o.known {

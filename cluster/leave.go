@@ -46,7 +46,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 
 func (c *Cluster) announceLeave(ctx context.Context) error {
 	for range leaveRepeats {
-		if err := c.sender.sendLeave(ctx); err != nil || len(c.members.live()) == 0 {
+		if err := c.broadcaster.sendLeave(ctx); err != nil || len(c.members.live()) == 0 {
 			return err
 		}
 		if err := clock.Sleep(ctx, leavePause); err != nil {
@@ -108,7 +108,7 @@ func (c *Cluster) endSearch() {
 }
 
 func (c *Cluster) stop() error {
-	c.lifelines.close()
+	c.livenessConns.close()
 	close(c.stopWorkers)
 	c.working.Wait()
 	c.calls.close()

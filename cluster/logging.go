@@ -17,9 +17,9 @@ const (
 	// repeatAfter limits repeated warnings of memberlist. If the same warning comes again within this time, it is logged
 	// only at debug level.
 	repeatAfter = time.Minute
-	// strangerAfter is how long further messages from a refused host are counted but not logged. Without this limit, a node
+	// rejectLogInterval is how long further messages from a refused host are counted but not logged. Without this limit, a node
 	// with the wrong label or key would add a log line for each packet.
-	strangerAfter = 6 * time.Hour
+	rejectLogInterval = 6 * time.Hour
 	// maxLines limits the lines that are remembered to recognise repeated lines.
 	maxLines = 256
 )
@@ -47,8 +47,8 @@ func (w *logWriter) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	level, text := parseLine(string(bytes.TrimSpace(p)))
-	if reason, host, ok := strangerOf(text); ok {
-		w.stranger(reason, host, text)
+	if reason, host, ok := parseRejection(text); ok {
+		w.reject(reason, host, text)
 		return len(p), nil
 	}
 	if slices.ContainsFunc(deadPeerLines, func(known string) bool { return strings.HasPrefix(text, known) }) {
@@ -87,14 +87,14 @@ func parseLine(line string) (zapcore.Level, string) {
 	return zapcore.WarnLevel, line
 }
 
-// stranger counts a refused message. It logs only the first message from each host.
-func (w *logWriter) stranger(reason, host, text string) {
-	w.stats.addReason(w.stats.Strangers, reason)
-	if w.repeated(reason+" "+host, strangerAfter) {
+// reject counts a refused message. It logs only the first message from each host.
+func (w *logWriter) reject(reason, host, text string) {
+	w.stats.addReason(w.stats.Rejected, reason)
+	if w.repeated(reason+" "+host, rejectLogInterval) {
 		return
 	}
 	w.log.Warn("refused a message from a node that is not a member; for six hours, further messages from this host are only counted",
-		zap.String("reason", reason), zap.String("from", host), zap.String("refusal", text), zap.String("advice", strangerAdvice[reason]))
+		zap.String("reason", reason), zap.String("from", host), zap.String("refusal", text), zap.String("advice", rejectAdvice[reason]))
 }
 
 // repeated reports whether the same text was logged before, less than the duration lately ago. If not, it remembers the

@@ -38,27 +38,27 @@ const (
 	// forgetApplicationAfter is the same for an application node without a live record in the store. Its replacement
 	// has another name, so it would stay listed. If it was only partitioned, its record leads the others back to it.
 	forgetApplicationAfter = 10 * time.Second
-	// maxVanished is how many vanished members are remembered.
-	maxVanished = 64
+	// maxFailed is how many vanished members are remembered.
+	maxFailed = 64
 )
 
 // peer is one boot of a node. Its fields are never changed, so goroutines can read them without a lock.
 type peer struct {
 	node   *memberlist.Node
-	origin proto.Origin
+	sender proto.Sender
 	meta   proto.NodeMeta
 }
 
 // newPeer copies the node, because memberlist changes the nodes that it hands out.
 func newPeer(node *memberlist.Node) (*peer, bool) {
-	origin, ok := parseBootName(node.Name)
+	sender, ok := parseMemberName(node.Name)
 	if !ok {
 		return nil, false
 	}
 	known := *node
 	// If this release cannot decode the metadata, the peer is still a member, with empty metadata.
 	meta, _ := proto.DecodeNodeMeta(node.Meta)
-	return &peer{node: &known, origin: origin, meta: meta}, true
+	return &peer{node: &known, sender: sender, meta: meta}, true
 }
 
 func (p *peer) address() netip.AddrPort {
@@ -68,7 +68,7 @@ func (p *peer) address() netip.AddrPort {
 
 // laterThan compares two live boots of the same node name by their start times. The later one does not become ready.
 func (p *peer) laterThan(other *peer) bool {
-	return cmp.Or(cmp.Compare(p.meta.Started, other.meta.Started), cmp.Compare(p.origin.Boot, other.origin.Boot)) > 0
+	return cmp.Or(cmp.Compare(p.meta.Started, other.meta.Started), cmp.Compare(p.sender.Incarnation, other.sender.Incarnation)) > 0
 }
 
 // members knows which nodes are alive and which have vanished. memberlist treats each boot of a node as a separate member,
@@ -77,18 +77,18 @@ func (p *peer) laterThan(other *peer) bool {
 // So a lookup by node name returns the boot that joined last. If the earlier boot still answers heartbeats, the lookup
 // returns the earlier boot again.
 type members struct {
-	self   proto.Origin
+	self   proto.Sender
 	now    func() time.Time
 	health *peerHealth // gets every change of the live peers
 
 	peers atomic.Pointer[peers] // the live peers without this node; each change stores a new value
 
-	mu       sync.Mutex // guards all below
-	alive    map[proto.Origin]*peer
-	current  map[string]proto.Origin // by node name: the boot that a lookup by name returns
-	vanished map[string]vanished     // by name
+	mu      sync.Mutex // guards all below
+	alive   map[proto.Sender]*peer
+	current map[string]proto.Sender // by node name: the boot that a lookup by name returns
+	failed  map[string]failed       // by name
 	// forgotten has the silent peers that an operator has forgotten before memberlist has removed them.
-	forgotten map[proto.Origin]bool
+	forgotten map[proto.Sender]bool
 	recorded  []netip.AddrPort // the addresses of nodes that have a live record in the store, but are not members
 
 	// search has a token if there is a new address to look for.
@@ -97,18 +97,18 @@ type members struct {
 
 // peers are the live peers, as a list, by boot and by name.
 type peers struct {
-	all   []*peer
-	boots map[proto.Origin]*peer
-	named map[string]*peer
+	all          []*peer
+	incarnations map[proto.Sender]*peer
+	named        map[string]*peer
 }
 
-type vanished struct {
+type failed struct {
 	peer *peer
 	at   time.Time
 }
 
-func newMembers(self proto.Origin, health *peerHealth, now func() time.Time) *members {
-	m := &members{self: self, now: now, health: health, alive: map[proto.Origin]*peer{}, current: map[string]proto.Origin{}, vanished: map[string]vanished{}, forgotten: map[proto.Origin]bool{}, search: make(chan struct{}, 1)}
+func newMembers(self proto.Sender, health *peerHealth, now func() time.Time) *members {
+	m := &members{self: self, now: now, health: health, alive: map[proto.Sender]*peer{}, current: map[string]proto.Sender{}, failed: map[string]failed{}, forgotten: map[proto.Sender]bool{}, search: make(chan struct{}, 1)}
 	m.peers.Store(&peers{})
 	return m
 }
@@ -120,28 +120,28 @@ func (m *members) live() []*peer { return m.peers.Load().all }
 func (m *members) named(name string) *peer { return m.peers.Load().named[name] }
 
 // find returns the live peer with this origin, or nil.
-func (m *members) find(origin proto.Origin) *peer { return m.peers.Load().boots[origin] }
+func (m *members) find(sender proto.Sender) *peer { return m.peers.Load().incarnations[sender] }
 
 // put adds a live node, or updates its meta.
 func (m *members) put(p *peer) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.alive[p.origin] == nil {
-		m.current[p.origin.Node] = p.origin
+	if m.alive[p.sender] == nil {
+		m.current[p.sender.Node] = p.sender
 	}
-	m.alive[p.origin] = p
-	delete(m.vanished, p.origin.Node)
+	m.alive[p.sender] = p
+	delete(m.failed, p.sender.Node)
 	m.republish()
 }
 
 // claimName lets lookups by the name of a node find this boot of the node. The receiver calls claimName when a heartbeat has shown
 // that the boot is alive.
-func (m *members) claimName(origin proto.Origin) {
+func (m *members) claimName(sender proto.Sender) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.forgotten, origin)
-	if m.alive[origin] != nil {
-		m.current[origin.Node] = origin
+	delete(m.forgotten, sender)
+	if m.alive[sender] != nil {
+		m.current[sender.Node] = sender
 		m.republish()
 	}
 }
@@ -173,42 +173,42 @@ func (m *members) hurry() {
 }
 
 // remove handles the end of a boot. If no other boot of the node is alive, the node counts as vanished.
-func (m *members) remove(origin proto.Origin) {
+func (m *members) remove(sender proto.Sender) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p, ok := m.alive[origin]
+	p, ok := m.alive[sender]
 	if !ok {
 		return
 	}
-	delete(m.alive, origin)
-	if m.current[origin.Node] == origin {
-		delete(m.current, origin.Node)
+	delete(m.alive, sender)
+	if m.current[sender.Node] == sender {
+		delete(m.current, sender.Node)
 		for other := range m.alive {
-			if other.Node == origin.Node {
-				m.current[origin.Node] = other
+			if other.Node == sender.Node {
+				m.current[sender.Node] = other
 			}
 		}
 	}
-	if _, lives := m.current[origin.Node]; !lives && !m.forgotten[origin] {
-		m.vanished[origin.Node] = vanished{p, m.now()}
+	if _, lives := m.current[sender.Node]; !lives && !m.forgotten[sender] {
+		m.failed[sender.Node] = failed{p, m.now()}
 	}
-	delete(m.forgotten, origin)
+	delete(m.forgotten, sender)
 	m.prune()
 	m.republish()
 }
 
 // forget stops the search for a member that left on purpose.
-func (m *members) forget(origin proto.Origin) {
+func (m *members) forget(sender proto.Sender) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if v, ok := m.vanished[origin.Node]; ok && v.peer.origin == origin {
-		delete(m.vanished, origin.Node)
+	if v, ok := m.failed[sender.Node]; ok && v.peer.sender == sender {
+		delete(m.failed, sender.Node)
 	}
 }
 
 // dropPredecessors handles the graceful leave of a node that had restarted after a crash. memberlist may remove the
 // crashed process later, which would then be listed as failed although the node has left.
-func (m *members) dropPredecessors(leaving proto.Origin) {
+func (m *members) dropPredecessors(leaving proto.Sender) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	last := m.alive[leaving]
@@ -219,57 +219,57 @@ func (m *members) dropPredecessors(leaving proto.Origin) {
 	}
 }
 
-// forgetVanished stops the search for a vanished member. missed reports whether a vanished member had this name.
-func (m *members) forgetVanished(name string) (missed bool, err error) {
+// forgetFailed stops the search for a vanished member. missed reports whether a vanished member had this name.
+func (m *members) forgetFailed(name string) (missed bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if origin, known := m.current[name]; known {
-		if !m.health.isSilent(origin) {
+	if sender, known := m.current[name]; known {
+		if !m.health.isSilent(sender) {
 			return false, fmt.Errorf("%w: %s is alive; use klatch leave to end it", ErrAlive, name)
 		}
-		m.forgotten[origin] = true
+		m.forgotten[sender] = true
 		return true, nil
 	}
-	_, missed = m.vanished[name]
-	delete(m.vanished, name)
+	_, missed = m.failed[name]
+	delete(m.failed, name)
 	return missed, nil
 }
 
 // republish updates peers and health after a change. The caller holds the lock, so health receives the changes in the right
 // order.
 func (m *members) republish() {
-	boots := maps.Clone(m.alive)
-	delete(boots, m.self)
+	incarnations := maps.Clone(m.alive)
+	delete(incarnations, m.self)
 	named := make(map[string]*peer, len(m.current))
-	for name, origin := range m.current {
-		if name != m.self.Node && !m.health.isSilent(origin) {
-			named[name] = m.alive[origin]
+	for name, sender := range m.current {
+		if name != m.self.Node && !m.health.isSilent(sender) {
+			named[name] = m.alive[sender]
 		}
 	}
-	m.peers.Store(&peers{all: slices.Collect(maps.Values(boots)), boots: boots, named: named})
-	m.health.follow(boots, m.now())
+	m.peers.Store(&peers{all: slices.Collect(maps.Values(incarnations)), incarnations: incarnations, named: named})
+	m.health.follow(incarnations, m.now())
 }
 
 func (m *members) prune() {
 	var oldest string
-	for name, v := range m.vanished {
+	for name, v := range m.failed {
 		limit := forgetAfter
 		if v.peer.meta.Application && !slices.Contains(m.recorded, v.peer.address()) {
 			limit = forgetApplicationAfter
 		}
 		if m.now().Sub(v.at) > limit {
-			delete(m.vanished, name)
-		} else if oldest == "" || v.at.Before(m.vanished[oldest].at) {
+			delete(m.failed, name)
+		} else if oldest == "" || v.at.Before(m.failed[oldest].at) {
 			oldest = name
 		}
 	}
-	if len(m.vanished) > maxVanished {
-		delete(m.vanished, oldest)
+	if len(m.failed) > maxFailed {
+		delete(m.failed, oldest)
 	}
 }
 
 // startedLater reports whether this node started later than another live boot of the same name.
-func (m *members) startedLater(to proto.Origin) bool {
+func (m *members) startedLater(to proto.Sender) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	own, other := m.alive[m.self], m.alive[to]
@@ -283,11 +283,11 @@ func (m *members) lost() []netip.AddrPort {
 	defer m.mu.Unlock()
 	m.prune()
 	addrs := slices.Clone(m.recorded)
-	for _, v := range m.vanished {
+	for _, v := range m.failed {
 		addrs = append(addrs, v.peer.address())
 	}
-	for origin, p := range m.alive {
-		if m.health.isSilent(origin) && !m.forgotten[origin] {
+	for sender, p := range m.alive {
+		if m.health.isSilent(sender) && !m.forgotten[sender] {
 			addrs = append(addrs, p.address())
 		}
 	}
@@ -311,8 +311,8 @@ func (m *members) has(addr netip.AddrPort) bool {
 }
 
 func (m *members) hasLocked(addr netip.AddrPort) bool {
-	for origin, p := range m.alive {
-		if p.address() == addr && !m.health.isSilent(origin) {
+	for sender, p := range m.alive {
+		if p.address() == addr && !m.health.isSilent(sender) {
 			return true
 		}
 	}
@@ -324,16 +324,16 @@ func (m *members) list() []Member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.prune()
-	members := make([]Member, 0, len(m.current)+len(m.vanished))
-	for name, origin := range m.current {
+	members := make([]Member, 0, len(m.current)+len(m.failed))
+	for name, sender := range m.current {
 		if name == m.self.Node {
-			origin = m.self // also if current has another boot with this node's name
+			sender = m.self // also if current has another boot with this node's name
 		}
-		if p := m.alive[origin]; p != nil && !m.forgotten[origin] {
-			members = append(members, m.member(p, !m.health.isSilent(origin)))
+		if p := m.alive[sender]; p != nil && !m.forgotten[sender] {
+			members = append(members, m.member(p, !m.health.isSilent(sender)))
 		}
 	}
-	for _, v := range m.vanished {
+	for _, v := range m.failed {
 		members = append(members, m.member(v.peer, false))
 	}
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
@@ -341,5 +341,5 @@ func (m *members) list() []Member {
 }
 
 func (m *members) member(p *peer, alive bool) Member {
-	return Member{Name: p.origin.Node, Address: p.address().String(), Meta: p.meta, Self: p.origin == m.self, Alive: alive}
+	return Member{Name: p.sender.Node, Address: p.address().String(), Meta: p.meta, Self: p.sender == m.self, Alive: alive}
 }

@@ -14,20 +14,22 @@ import (
 // Every live peer must have a link, no matter in which order peers join and vanish. Without a link, the node would not
 // notice that the peer is silent.
 func TestEveryLivePeerHasALink(t *testing.T) {
-	earlier, later := proto.Origin{Node: "bob", Boot: 1}, proto.Origin{Node: "bob", Boot: 2}
+	earlier, later := proto.Sender{Node: "bob", Incarnation: 1}, proto.Sender{Node: "bob", Incarnation: 2}
 	type event func(r *receiver)
-	join := func(o proto.Origin) event {
-		return func(r *receiver) { r.members.put(&peer{origin: o, node: &memberlist.Node{}}) }
+	join := func(o proto.Sender) event {
+		return func(r *receiver) { r.members.put(&peer{sender: o, node: &memberlist.Node{}}) }
 	}
-	lose := func(o proto.Origin) event { return func(r *receiver) { r.members.remove(o) } }
-	depart := func(o proto.Origin) event { return func(r *receiver) { r.depart(o, start) } }
-	speak := func(o proto.Origin) event {
-		return func(r *receiver) { r.receiveHeartbeat(proto.Heartbeat{Origin: o, To: self.Boot, Sent: 1}, start) }
+	lose := func(o proto.Sender) event { return func(r *receiver) { r.members.remove(o) } }
+	depart := func(o proto.Sender) event { return func(r *receiver) { r.depart(o, start) } }
+	speak := func(o proto.Sender) event {
+		return func(r *receiver) {
+			r.receiveHeartbeat(proto.Heartbeat{Sender: o, To: self.Incarnation, Sent: 1}, start)
+		}
 	}
 	tests := []struct {
 		name   string
 		events []event
-		named  proto.Origin // the boot that members.named returns at the end
+		named  proto.Sender // the boot that members.named returns at the end
 	}{
 		{"lost and back before depart runs", []event{join(earlier), lose(earlier), join(earlier), depart(earlier)}, earlier},
 		{"lost and back after depart has run", []event{join(earlier), lose(earlier), depart(earlier), join(earlier)}, earlier},
@@ -42,15 +44,15 @@ func TestEveryLivePeerHasALink(t *testing.T) {
 			for i, happens := range tt.events {
 				happens(r)
 				for _, p := range r.members.live() {
-					if link := r.health.known[p.origin]; link == nil || link.lost {
-						t.Errorf("no link to %v after event %d", p.origin, i)
+					if link := r.health.known[p.sender]; link == nil || link.lost {
+						t.Errorf("no link to %v after event %d", p.sender, i)
 					}
 				}
 			}
-			if p := r.members.named("bob"); p == nil || p.origin != tt.named {
+			if p := r.members.named("bob"); p == nil || p.sender != tt.named {
 				t.Errorf("bob is %+v, want %v", p, tt.named)
 			}
-			if r.health.trusted(start) {
+			if r.health.inSync(start) {
 				t.Error("copies are trusted although no heartbeat was answered")
 			}
 		})
@@ -66,7 +68,7 @@ func TestMembersDropFailedApplicationNodes(t *testing.T) {
 		now := start
 		m := newMembers(self, newPeerHealth(self, true, now), func() time.Time { return now })
 		p := &peer{
-			origin: alice, meta: proto.NodeMeta{Application: c.application},
+			sender: alice, meta: proto.NodeMeta{Application: c.application},
 			node: &memberlist.Node{Addr: net.IPv4(10, 0, 0, 1), Port: 7946},
 		}
 		m.put(p)
@@ -84,18 +86,18 @@ func TestMembersDropFailedApplicationNodes(t *testing.T) {
 // Found by make lifecycle: a node crashed, restarted and left before memberlist had removed the crashed process. It
 // stayed listed as failed, which blocked secret rotation.
 func TestMembersDropACrashedProcessWhoseSuccessorHasLeft(t *testing.T) {
-	first, second := proto.Origin{Node: "bob", Boot: 1}, proto.Origin{Node: "bob", Boot: 2}
+	first, second := proto.Sender{Node: "bob", Incarnation: 1}, proto.Sender{Node: "bob", Incarnation: 2}
 	for _, c := range []struct {
-		crashes, leaves proto.Origin
+		crashes, leaves proto.Sender
 		wantListed      bool
 	}{{first, second, false}, {second, first, true}} {
 		r := quietReceiver(discard{})
-		for _, id := range []proto.Origin{first, second} {
-			r.members.put(&peer{origin: id, node: &memberlist.Node{}})
+		for _, id := range []proto.Sender{first, second} {
+			r.members.put(&peer{sender: id, node: &memberlist.Node{}})
 		}
 		r.silence(c.crashes, start)
-		r.receiveLeave(proto.Leave{Origin: c.leaves}, start)
-		for _, id := range []proto.Origin{c.leaves, c.crashes} {
+		r.receiveLeave(proto.Leave{Sender: c.leaves}, start)
+		for _, id := range []proto.Sender{c.leaves, c.crashes} {
 			r.members.remove(id)
 			r.depart(id, start)
 		}

@@ -21,7 +21,7 @@ import (
 // other news waits. If too much news waits, the bus drops some of it and raises the fence.
 type Handler interface {
 	// Apply receives one item of news, and the boot of the node that sent it. The same item may arrive twice.
-	Apply(from proto.Origin, item proto.Item)
+	Apply(from proto.Sender, item proto.Notification)
 	// Fence is called when news may have been lost. The lost news may be about any change that was committed before this
 	// call. So check all older copies with the store before their next use. The reason is one of the Fence constants.
 	Fence(reason string)
@@ -32,12 +32,12 @@ type resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// Options configure a [Cluster]. Name, Boot, Handler and Keys are required.
+// Options configure a [Cluster]. Name, Incarnation, Handler and Keys are required.
 type Options struct {
 	// Name is the name of this node. It must be unique in the cluster: 1 to 32 characters of a-z, 0-9 and '-'.
 	Name string
-	// Boot is a random number that identifies this start of the node. Choose a new one at each start. It must not be 0.
-	Boot uint64
+	// Incarnation is a random number that identifies this start of the node. Choose a new one at each start. It must not be 0.
+	Incarnation uint64
 	// Handler receives the news.
 	Handler Handler
 
@@ -68,7 +68,7 @@ type Options struct {
 	Records bool
 	// Recent returns the news that every node must get, even if it is old. Every full exchange of states includes this news.
 	// Recent must not block. At most 1024 items are sent. Default: no items.
-	Recent func() []proto.Item
+	Recent func() []proto.Notification
 	// Answer answers the requests that members send with [Cluster.Ask]. Default: this node refuses all requests.
 	Answer Answer
 
@@ -122,7 +122,7 @@ func (o Options) complete() (Options, error) {
 	switch {
 	case !nodeName.MatchString(o.Name):
 		return o, fmt.Errorf("%w: node name %q must be 1 to 32 of a-z, 0-9 and '-'", ErrInvalid, o.Name)
-	case o.Boot == 0:
+	case o.Incarnation == 0:
 		return o, fmt.Errorf("%w: Boot must be a random number, new at each start", ErrInvalid)
 	case o.Handler == nil:
 		return o, fmt.Errorf("%w: Handler is required", ErrInvalid)

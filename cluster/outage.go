@@ -19,7 +19,7 @@ import (
 //
 // The lock of peerHealth guards all fields.
 type outage struct {
-	registered map[proto.Origin]bool // the other nodes at the last successful read, without those that have left
+	registered map[proto.Sender]bool // the other nodes at the last successful read, without those that have left
 	failed     time.Time             // when the last failed read began
 	voters     []string              // of the store; nil if the nodes do not hold it
 	// A majority of the voters has confirmed the outage without interruption between these times. Zero if it has not.
@@ -34,7 +34,7 @@ type outage struct {
 func (c *Cluster) StoreDown(at time.Time, voters []string) {
 	if began := c.health.storeDown(at, voters); began {
 		for _, peer := range c.members.live() {
-			c.sender.queueHeartbeat(peer.origin, proto.ReplyDatagram)
+			c.broadcaster.queueHeartbeat(peer.sender, proto.ReplyDatagram)
 		}
 	}
 }
@@ -45,11 +45,11 @@ func (c *Cluster) StoreDown(at time.Time, voters []string) {
 func (c *Cluster) PossibleWriters() []string { return c.health.possibleWriters(c.now()) }
 
 // register notes a successful read of the node records.
-func (o *outage) register(r records, self proto.Origin) {
-	*o = outage{registered: map[proto.Origin]bool{}, failed: o.failed}
-	for _, origin := range r.alive {
-		if origin.Node != self.Node && !slices.Contains(r.left, origin) {
-			o.registered[origin] = true
+func (o *outage) register(r records, self proto.Sender) {
+	*o = outage{registered: map[proto.Sender]bool{}, failed: o.failed}
+	for _, sender := range r.alive {
+		if sender.Node != self.Node && !slices.Contains(r.left, sender) {
+			o.registered[sender] = true
 		}
 	}
 }
@@ -95,24 +95,24 @@ func (h *peerHealth) noteStore(l *link, m proto.Heartbeat, at time.Time) (confir
 
 // joinedInOutage reports whether a peer has just joined during an outage. Such a peer has MaxLag for its first heartbeat,
 // like any other peer for its next one. The caller holds the lock.
-func (h *peerHealth) joinedInOutage(peer proto.Origin, l *link) bool {
+func (h *peerHealth) joinedInOutage(peer proto.Sender, l *link) bool {
 	return h.down() && l.knownUntil.IsZero() && !h.outage.registered[peer]
 }
 
 // confirmations calls visit for each node whose confirmation is needed, with the time of its last one. The caller holds
 // the lock.
-func (h *peerHealth) confirmations(visit func(node proto.Origin, at time.Time)) {
-	for origin, l := range h.known {
+func (h *peerHealth) confirmations(visit func(node proto.Sender, at time.Time)) {
+	for sender, l := range h.known {
 		switch {
-		case h.outage.registered[origin]:
-			visit(origin, l.storeDownAt)
+		case h.outage.registered[sender]:
+			visit(sender, l.storeDownAt)
 		case l.replaced.IsZero():
-			visit(origin, later(l.storeDownAt, l.since))
+			visit(sender, later(l.storeDownAt, l.since))
 		}
 	}
-	for origin := range h.outage.registered {
-		if h.known[origin] == nil {
-			visit(origin, time.Time{})
+	for sender := range h.outage.registered {
+		if h.known[sender] == nil {
+			visit(sender, time.Time{})
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (h *peerHealth) confirmations(visit func(node proto.Origin, at time.Time)) 
 func (h *peerHealth) nodesKnownUntil() time.Time {
 	confirmed := h.outage.failed
 	if h.down() {
-		h.confirmations(func(_ proto.Origin, at time.Time) {
+		h.confirmations(func(_ proto.Sender, at time.Time) {
 			if at.Before(confirmed) {
 				confirmed = at
 			}
@@ -141,8 +141,8 @@ func (h *peerHealth) extendByQuorum(knownUntil time.Time) time.Time {
 	if i := slices.Index(o.voters, h.self.Node); i >= 0 {
 		confirmed[i] = o.failed
 	}
-	for origin, l := range h.known {
-		if i := slices.Index(o.voters, origin.Node); i >= 0 {
+	for sender, l := range h.known {
+		if i := slices.Index(o.voters, sender.Node); i >= 0 {
 			confirmed[i] = later(confirmed[i], l.storeDownAt)
 		}
 	}
@@ -163,15 +163,15 @@ func (h *peerHealth) extendByQuorum(knownUntil time.Time) time.Time {
 func (h *peerHealth) possibleWriters(now time.Time) (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.trusted(now) || h.looked.IsZero() || clock.Elapsed(h.looked, now) < MaxLag {
+	if h.inSync(now) || h.looked.IsZero() || clock.Elapsed(h.looked, now) < MaxLag {
 		return nil
 	}
-	h.confirmations(func(node proto.Origin, at time.Time) {
+	h.confirmations(func(node proto.Sender, at time.Time) {
 		if clock.Elapsed(at, now) >= MaxLag {
 			names = append(names, node.Node)
 		}
 	})
-	for node := range h.unheard {
+	for node := range h.unreachable {
 		names = append(names, node.Node)
 	}
 	slices.Sort(names)

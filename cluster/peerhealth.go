@@ -15,52 +15,52 @@ import (
 // all news that its peers published more than MaxLag ago. For each live peer, a link records up to which time this node has
 // all news of the peer. The type members decides which peers are alive, and calls follow after each change.
 type peerHealth struct {
-	self    proto.Origin
+	self    proto.Sender
 	records bool // true if the caller passes the node records in the store to Cluster.Present
 
 	// checked is closed after the first search for node records, or at once if there are none. Until then, it is not known
 	// whether there are other nodes.
 	checked chan struct{}
 
-	trust atomic.Pointer[trust] // nil if copies must be checked
+	syncState atomic.Pointer[syncState] // nil if copies must be checked
 
 	mu    sync.Mutex             // guards all below
-	known map[proto.Origin]*link // the live peers, and the peers that memberlist has removed but depart has not handled yet
+	known map[proto.Sender]*link // the live peers, and the peers that memberlist has removed but depart has not handled yet
 	// incomplete has the links that wait for missing batches. It is usually empty. So the work for each packet does not grow
 	// with the number of peers.
-	incomplete map[proto.Origin]*link
-	// unheard has the nodes that send nothing to this node but may still write to the store. These are vanished members,
+	incomplete map[proto.Sender]*link
+	// unreachable has the nodes that send nothing to this node but may still write to the store. These are vanished members,
 	// and nodes that have a live record in the store but are not members.
-	unheard map[proto.Origin]unheard
-	looked  time.Time // when the last search for node records began
-	outage  outage
-	waiters []*waiter
+	unreachable map[proto.Sender]unreachable
+	looked      time.Time // when the last search for node records began
+	outage      outage
+	waiters     []*waiter
 
 	accounted   time.Time         // when account last updated bypassed
 	bypassed    time.Duration     // the total time during which copies could not be trusted
 	propagation metrics.Histogram // of the time that packets take to a peer
 }
 
-type unheard struct {
+type unreachable struct {
 	since      time.Time // when the member vanished, or when the search that found the record began
 	knownUntil time.Time // of the link to a vanished member; zero if there was none
 }
 
-// trust holds the lowest knownUntil of all links, including the links to failed members. With node records, it is also
+// syncState holds the lowest knownUntil of all links, including the links to failed members. With node records, it is also
 // limited by the time up to which the set of nodes is known; see outage. alone is set only without node records.
-type trust struct {
+type syncState struct {
 	knownUntil time.Time
 	alone      bool
 }
 
-func (t *trust) holds(now time.Time) bool {
+func (t *syncState) holds(now time.Time) bool {
 	return t != nil && (t.alone || clock.Elapsed(t.knownUntil, now) < MaxLag)
 }
 
-func newPeerHealth(self proto.Origin, records bool, now time.Time) *peerHealth {
+func newPeerHealth(self proto.Sender, records bool, now time.Time) *peerHealth {
 	h := &peerHealth{
 		self: self, records: records, accounted: now, checked: make(chan struct{}),
-		known: map[proto.Origin]*link{}, incomplete: map[proto.Origin]*link{}, unheard: map[proto.Origin]unheard{},
+		known: map[proto.Sender]*link{}, incomplete: map[proto.Sender]*link{}, unreachable: map[proto.Sender]unreachable{},
 	}
 	if !records {
 		close(h.checked)
@@ -69,53 +69,53 @@ func newPeerHealth(self proto.Origin, records bool, now time.Time) *peerHealth {
 	return h
 }
 
-// trusted reports whether copies may be used now without checking the store.
-func (h *peerHealth) trusted(now time.Time) bool { return h.trust.Load().holds(now) }
+// inSync reports whether copies may be used now without checking the store.
+func (h *peerHealth) inSync(now time.Time) bool { return h.syncState.Load().holds(now) }
 
 // restsOn reports whether a link with this knownUntil may be the one that limits the trust. If it is not, a change of the
 // link does not change the trust, and the caller need not call refresh.
 func (h *peerHealth) restsOn(knownUntil time.Time) bool {
-	t := h.trust.Load()
+	t := h.syncState.Load()
 	return t == nil || t.knownUntil.Equal(knownUntil)
 }
 
 // refresh calculates the trust again. The caller holds the lock.
 func (h *peerHealth) refresh() {
 	if h.records && h.looked.IsZero() {
-		h.trust.Store(nil)
+		h.syncState.Store(nil)
 		return
 	}
-	limits := make([]time.Time, 0, len(h.known)+len(h.unheard))
-	for origin, link := range h.known {
-		if link.replaced.IsZero() && !h.joinedInOutage(origin, link) {
+	limits := make([]time.Time, 0, len(h.known)+len(h.unreachable))
+	for sender, link := range h.known {
+		if link.replaced.IsZero() && !h.joinedInOutage(sender, link) {
 			limits = append(limits, link.knownUntil)
 		}
 	}
-	for _, node := range h.unheard {
+	for _, node := range h.unreachable {
 		limits = append(limits, node.knownUntil)
 	}
 	if h.records {
 		limits = append(limits, h.nodesKnownUntil())
 	}
 	if len(limits) == 0 {
-		h.trust.Store(&trust{alone: true})
+		h.syncState.Store(&syncState{alone: true})
 		return
 	}
 	lowest := slices.MinFunc(limits, time.Time.Compare)
 	if lowest.IsZero() {
-		h.trust.Store(nil)
+		h.syncState.Store(nil)
 		return
 	}
-	h.trust.Store(&trust{knownUntil: h.extendByQuorum(lowest)})
+	h.syncState.Store(&syncState{knownUntil: h.extendByQuorum(lowest)})
 }
 
 // follow updates the links after a change in members. Copies are not trusted until each new peer has answered a heartbeat.
 // If a peer is no longer alive, its link stays and still limits the trust until depart has run.
-func (h *peerHealth) follow(live map[proto.Origin]*peer, now time.Time) {
+func (h *peerHealth) follow(live map[proto.Sender]*peer, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for origin, link := range h.known {
-		gone := live[origin] == nil
+	for sender, link := range h.known {
+		gone := live[sender] == nil
 		if link.lost && !gone {
 			// This boot is a member again. Its next heartbeat must count as its first, so that succeed marks the other
 			// boots of this node name as replaced.
@@ -123,14 +123,14 @@ func (h *peerHealth) follow(live map[proto.Origin]*peer, now time.Time) {
 		}
 		link.lost = gone
 	}
-	for origin := range live {
-		if h.known[origin] == nil {
-			h.known[origin] = &link{since: now}
-			if origin.Node == h.self.Node {
-				h.known[origin].replaced = now // this node is the later boot
+	for sender := range live {
+		if h.known[sender] == nil {
+			h.known[sender] = &link{since: now}
+			if sender.Node == h.self.Node {
+				h.known[sender].replaced = now // this node is the later boot
 			}
 		}
-		delete(h.unheard, origin)
+		delete(h.unreachable, sender)
 	}
 	h.refresh()
 }
@@ -138,7 +138,7 @@ func (h *peerHealth) follow(live map[proto.Origin]*peer, now time.Time) {
 // depart removes the link of a lost peer. It reports ok as false if the peer is a member again. It reports vanished as true
 // if the peer did not leave and no later boot has replaced it. Such a peer may still write to the store from the other side
 // of a network split.
-func (h *peerHealth) depart(peer proto.Origin, left bool, now time.Time) (vanished, ok bool) {
+func (h *peerHealth) depart(peer proto.Sender, left bool, now time.Time) (failed, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	link := h.known[peer]
@@ -147,11 +147,11 @@ func (h *peerHealth) depart(peer proto.Origin, left bool, now time.Time) (vanish
 	}
 	delete(h.known, peer)
 	delete(h.incomplete, peer)
-	vanished = !left && link.replaced.IsZero()
-	if vanished && h.records {
-		h.unheard[peer] = unheard{now, link.knownUntil}
+	failed = !left && link.replaced.IsZero()
+	if failed && h.records {
+		h.unreachable[peer] = unreachable{now, link.knownUntil}
 	}
-	if !vanished {
+	if !failed {
 		h.stopWaitingFor(peer)
 	}
 	if left {
@@ -159,7 +159,7 @@ func (h *peerHealth) depart(peer proto.Origin, left bool, now time.Time) (vanish
 	}
 	h.reviveName(peer.Node)
 	h.refresh()
-	return vanished, true
+	return failed, true
 }
 
 // reviveName runs after a boot of a node has gone. If all remaining boots of this node name are marked as replaced, it
@@ -169,9 +169,9 @@ func (h *peerHealth) reviveName(name string) {
 		return // this node itself is the later boot
 	}
 	var over []*link
-	for origin, link := range h.known {
+	for sender, link := range h.known {
 		switch {
-		case origin.Node != name:
+		case sender.Node != name:
 		case link.replaced.IsZero():
 			return
 		default:
@@ -184,19 +184,19 @@ func (h *peerHealth) reviveName(name string) {
 }
 
 // lost returns the peers that memberlist has removed but depart has not handled yet.
-func (h *peerHealth) lost() (peers []proto.Origin) {
+func (h *peerHealth) lost() (peers []proto.Sender) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for origin, link := range h.known {
+	for sender, link := range h.known {
 		if link.lost {
-			peers = append(peers, origin)
+			peers = append(peers, sender)
 		}
 	}
 	return peers
 }
 
 // ended reports whether a later boot has replaced a peer; see link.replaced.
-func (h *peerHealth) ended(peer proto.Origin) bool {
+func (h *peerHealth) ended(peer proto.Sender) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	link := h.known[peer]
@@ -204,23 +204,23 @@ func (h *peerHealth) ended(peer proto.Origin) bool {
 }
 
 // namesakes returns the live peers that have this node's name.
-func (h *peerHealth) namesakes() (peers []proto.Origin) {
+func (h *peerHealth) namesakes() (peers []proto.Sender) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for origin, link := range h.known {
-		if origin.Node == h.self.Node && link.replaced.IsZero() {
-			peers = append(peers, origin)
+	for sender, link := range h.known {
+		if sender.Node == h.self.Node && link.replaced.IsZero() {
+			peers = append(peers, sender)
 		}
 	}
 	return peers
 }
 
-// unheardNames returns the names of the nodes in unheard.
-func (h *peerHealth) unheardNames() (names []string) {
+// unreachableNames returns the names of the nodes in unheard.
+func (h *peerHealth) unreachableNames() (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for origin := range h.unheard {
-		names = append(names, origin.Node)
+	for sender := range h.unreachable {
+		names = append(names, sender.Node)
 	}
 	return names
 }
@@ -230,12 +230,12 @@ func (h *peerHealth) unheardNames() (names []string) {
 func (h *peerHealth) answer(m proto.Heartbeat, at time.Time) (first bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	link := h.known[m.Origin]
+	link := h.known[m.Sender]
 	if link == nil {
 		return false // the sender is not a member yet, or is no longer one
 	}
 	if first = link.heard == 0; first {
-		h.succeed(m.Origin, at)
+		h.succeed(m.Sender, at)
 	}
 	if link.revived(m) {
 		link.replaced, first = time.Time{}, true
@@ -248,14 +248,14 @@ func (h *peerHealth) answer(m proto.Heartbeat, at time.Time) (first bool) {
 		h.refresh()
 	}
 	if len(link.incomplete) > 0 {
-		h.incomplete[m.Origin] = link
+		h.incomplete[m.Sender] = link
 	}
 	if measured {
 		h.propagation.Observe(link.rtt / 2)
 	}
 	for _, w := range h.waiters {
 		if m.Applied >= w.seq {
-			w.confirmed(m.Origin)
+			w.confirmed(m.Sender)
 		}
 	}
 	return first
@@ -263,7 +263,7 @@ func (h *peerHealth) answer(m proto.Heartbeat, at time.Time) (first bool) {
 
 // succeed handles the first heartbeat of a peer. It marks the other boots of the same node name as replaced. If such a boot
 // is still alive, its next answer removes the mark. The caller holds the lock.
-func (h *peerHealth) succeed(peer proto.Origin, at time.Time) {
+func (h *peerHealth) succeed(peer proto.Sender, at time.Time) {
 	for other, link := range h.known {
 		if other.Node == peer.Node && other != peer {
 			link.replaced = at
@@ -274,15 +274,15 @@ func (h *peerHealth) succeed(peer proto.Origin, at time.Time) {
 
 // progress updates the links after batches have arrived or a fence was raised. contiguous returns the highest number up to
 // which no batch of a peer is missing. Batches that a fence covers do not count as missing.
-func (h *peerHealth) progress(contiguous func(proto.Origin) uint64) {
+func (h *peerHealth) progress(contiguous func(proto.Sender) uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	stale := false
-	for origin, link := range h.incomplete {
+	for sender, link := range h.incomplete {
 		before := link.knownUntil
-		link.progress(contiguous(origin))
+		link.progress(contiguous(sender))
 		if len(link.incomplete) == 0 {
-			delete(h.incomplete, origin)
+			delete(h.incomplete, sender)
 		}
 		stale = stale || !link.knownUntil.Equal(before) && h.restsOn(before)
 	}
@@ -294,8 +294,8 @@ func (h *peerHealth) progress(contiguous func(proto.Origin) uint64) {
 // records has the nodes that have a live record in the store.
 type records struct {
 	at    time.Time // when the search began
-	alive []proto.Origin
-	left  []proto.Origin // the nodes in alive that have announced their departure
+	alive []proto.Sender
+	left  []proto.Sender // the nodes in alive that have announced their departure
 }
 
 // lapsed reports whether the record of an unheard node has expired. The caller must then raise the fence before it calls
@@ -303,8 +303,8 @@ type records struct {
 func (h *peerHealth) lapsed(r records) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for origin, node := range h.unheard {
-		if r.at.After(node.since) && !slices.Contains(r.alive, origin) {
+	for sender, node := range h.unreachable {
+		if r.at.After(node.since) && !slices.Contains(r.alive, sender) {
 			return true
 		}
 	}
@@ -313,17 +313,17 @@ func (h *peerHealth) lapsed(r records) bool {
 
 // present updates unheard with the nodes that have a live record in the store. It skips the nodes for which ignore returns
 // true, because their records are out of date.
-func (h *peerHealth) present(r records, ignore func(proto.Origin) bool) {
+func (h *peerHealth) present(r records, ignore func(proto.Sender) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for origin, node := range h.unheard {
-		if r.at.After(node.since) && !slices.Contains(r.alive, origin) {
-			delete(h.unheard, origin)
+	for sender, node := range h.unreachable {
+		if r.at.After(node.since) && !slices.Contains(r.alive, sender) {
+			delete(h.unreachable, sender)
 		}
 	}
-	for _, origin := range r.alive {
-		if _, listed := h.unheard[origin]; h.known[origin] == nil && !listed && !ignore(origin) {
-			h.unheard[origin] = unheard{since: r.at}
+	for _, sender := range r.alive {
+		if _, listed := h.unreachable[sender]; h.known[sender] == nil && !listed && !ignore(sender) {
+			h.unreachable[sender] = unreachable{since: r.at}
 		}
 	}
 	if !h.hasChecked() {
@@ -347,8 +347,8 @@ type outgoing struct {
 func (h *peerHealth) draft(to *peer, path proto.ReplyPath) outgoing {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := outgoing{to: to, heartbeat: proto.Heartbeat{To: to.origin.Boot, Reply: path}, stream: path == proto.ReplyStream}
-	if link := h.known[to.origin]; link != nil {
+	out := outgoing{to: to, heartbeat: proto.Heartbeat{To: to.sender.Incarnation, Reply: path}, stream: path == proto.ReplyStream}
+	if link := h.known[to.sender]; link != nil {
 		out.heartbeat.Echo, out.heardAt = link.heard, link.heardAt
 	}
 	return out
@@ -358,7 +358,7 @@ func (h *peerHealth) draft(to *peer, path proto.ReplyPath) outgoing {
 func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	link := h.known[out.to.origin]
+	link := h.known[out.to.sender]
 	if link == nil {
 		return false
 	}
@@ -377,7 +377,7 @@ func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 
 // wants reports whether to ask a peer for a heartbeat now, and by which path. NoReply means: do not ask. silent is true if the
 // peer has to count as vanished from now on.
-func (h *peerHealth) wants(peer proto.Origin, now time.Time) (path proto.ReplyPath, silent bool) {
+func (h *peerHealth) wants(peer proto.Sender, now time.Time) (path proto.ReplyPath, silent bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if link := h.known[peer]; link != nil && link.replaced.IsZero() {
@@ -387,7 +387,7 @@ func (h *peerHealth) wants(peer proto.Origin, now time.Time) (path proto.ReplyPa
 }
 
 // silence notes that a peer does not answer any more. It reports false if this is known, or if the peer is not a member.
-func (h *peerHealth) silence(peer proto.Origin, now time.Time) bool {
+func (h *peerHealth) silence(peer proto.Sender, now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	link := h.known[peer]
@@ -402,7 +402,7 @@ func (h *peerHealth) silence(peer proto.Origin, now time.Time) bool {
 }
 
 // isSilent reports whether a peer does not answer any more.
-func (h *peerHealth) isSilent(peer proto.Origin) bool {
+func (h *peerHealth) isSilent(peer proto.Sender) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	link := h.known[peer]
@@ -414,7 +414,7 @@ func (h *peerHealth) isSilent(peer proto.Origin) bool {
 func (h *peerHealth) account(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if elapsed := now.Sub(h.accounted); elapsed > 0 && !h.trusted(now) {
+	if elapsed := now.Sub(h.accounted); elapsed > 0 && !h.inSync(now) {
 		h.bypassed += elapsed
 	}
 	h.accounted = now
@@ -445,8 +445,8 @@ func (h *peerHealth) clock() (ahead time.Duration, clocks int) {
 }
 
 // staleness returns the time since this node last had all news of every peer, and whether copies may be trusted.
-func (h *peerHealth) staleness(now time.Time) (bound time.Duration, trusted bool) {
-	t := h.trust.Load()
+func (h *peerHealth) staleness(now time.Time) (bound time.Duration, inSync bool) {
+	t := h.syncState.Load()
 	if t == nil || t.alone {
 		return 0, t != nil
 	}

@@ -17,7 +17,7 @@ type pair struct {
 }
 
 func newPair() *pair {
-	p := &pair{now: start, selfOf: &peer{origin: self}, peerOf: &peer{origin: alice}}
+	p := &pair{now: start, selfOf: &peer{sender: self}, peerOf: &peer{sender: alice}}
 	p.self, p.peer = newPeerHealth(self, false, p.now), newPeerHealth(alice, false, p.now)
 	p.self.follow(live(alice), p.now)
 	p.peer.follow(live(self), p.now)
@@ -25,10 +25,10 @@ func newPair() *pair {
 }
 
 // live returns a map of peers with these origins, as follow expects it.
-func live(origins ...proto.Origin) map[proto.Origin]*peer {
-	peers := map[proto.Origin]*peer{}
-	for _, o := range origins {
-		peers[o] = &peer{origin: o}
+func live(senders ...proto.Sender) map[proto.Sender]*peer {
+	peers := map[proto.Sender]*peer{}
+	for _, o := range senders {
+		peers[o] = &peer{sender: o}
 	}
 	return peers
 }
@@ -37,13 +37,13 @@ func (p *pair) peerNow() time.Time { return p.now.Add(p.ahead) }
 
 // send returns a heartbeat from this node if own is true, otherwise from the peer. last is the sender's last batch number.
 func (p *pair) send(own bool, last uint64) proto.Heartbeat {
-	from, to, now, origin := p.self, p.peerOf, p.now, self
+	from, to, now, sender := p.self, p.peerOf, p.now, self
 	if !own {
-		from, to, now, origin = p.peer, p.selfOf, p.peerNow(), alice
+		from, to, now, sender = p.peer, p.selfOf, p.peerNow(), alice
 	}
 	out := from.draft(to, proto.NoReply)
 	from.complete(&out, now)
-	out.heartbeat.Origin, out.heartbeat.Last = origin, last
+	out.heartbeat.Sender, out.heartbeat.Last = sender, last
 	return out.heartbeat
 }
 
@@ -51,16 +51,16 @@ func (p *pair) send(own bool, last uint64) proto.Heartbeat {
 // the sender.
 func (p *pair) receive(m proto.Heartbeat, contiguous uint64) {
 	to, now := p.self, p.now
-	if m.Origin == self {
+	if m.Sender == self {
 		to, now = p.peer, p.peerNow()
 	}
 	to.answer(m, now)
-	to.progress(func(proto.Origin) uint64 { return contiguous })
+	to.progress(func(proto.Sender) uint64 { return contiguous })
 }
 
 func TestTrustLastsThreeSecondsFromTheOwnHeartbeatThatWasEchoed(t *testing.T) {
 	p := newPair()
-	if p.self.trusted(p.now) {
+	if p.self.inSync(p.now) {
 		t.Fatal("a peer that has not answered is trusted")
 	}
 	own := p.send(true, 0)
@@ -71,10 +71,10 @@ func TestTrustLastsThreeSecondsFromTheOwnHeartbeatThatWasEchoed(t *testing.T) {
 	p.now = p.now.Add(40 * time.Millisecond)
 	p.receive(answer, 0)
 
-	if !p.self.trusted(start.Add(MaxLag - 1)) {
+	if !p.self.inSync(start.Add(MaxLag - 1)) {
 		t.Error("not trusted although the peer has answered")
 	}
-	if p.self.trusted(start.Add(MaxLag)) {
+	if p.self.inSync(start.Add(MaxLag)) {
 		t.Error("trusted three seconds after the heartbeat was sent; only its time counts, not the time of the answer")
 	}
 }
@@ -82,7 +82,7 @@ func TestTrustLastsThreeSecondsFromTheOwnHeartbeatThatWasEchoed(t *testing.T) {
 func TestHeartbeatWithoutEchoGivesNoTrust(t *testing.T) {
 	p := newPair()
 	p.receive(p.send(false, 0), 0)
-	if p.self.trusted(p.now) {
+	if p.self.inSync(p.now) {
 		t.Error("trusted after a heartbeat that may be old, because it echoes none")
 	}
 }
@@ -91,11 +91,11 @@ func TestHeartbeatWhoseNumbersHaveNotArrivedGivesNoTrust(t *testing.T) {
 	p := newPair()
 	p.receive(p.send(true, 0), 0)
 	p.receive(p.send(false, 7), 6)
-	if p.self.trusted(p.now) {
+	if p.self.inSync(p.now) {
 		t.Error("trusted although number 7 is missing")
 	}
-	p.self.progress(func(proto.Origin) uint64 { return 7 })
-	if !p.self.trusted(p.now) {
+	p.self.progress(func(proto.Sender) uint64 { return 7 })
+	if !p.self.inSync(p.now) {
 		t.Error("not trusted although number 7 has arrived")
 	}
 }
@@ -106,10 +106,10 @@ func TestTrustEndsByTheClockThatHasAdvancedFurther(t *testing.T) {
 	p.receive(p.send(true, 0), 0)
 	p.receive(p.send(false, 0), 0)
 	slept := p.now.Add(time.Hour).Round(0) // only the wall clock advances, as when the machine sleeps
-	if p.self.trusted(slept) {
+	if p.self.inSync(slept) {
 		t.Error("trusted after the machine slept")
 	}
-	if !p.self.trusted(p.now.Add(time.Second)) {
+	if !p.self.inSync(p.now.Add(time.Second)) {
 		t.Error("not trusted a second later")
 	}
 }
@@ -153,7 +153,7 @@ func TestClockIsComparedWithTheMedian(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			l := newPeerHealth(self, false, start)
 			for i, offset := range tt.offsets {
-				l.known[proto.Origin{Node: "n", Boot: uint64(i + 1)}] = &link{rtt: time.Millisecond, offset: offset}
+				l.known[proto.Sender{Node: "n", Incarnation: uint64(i + 1)}] = &link{rtt: time.Millisecond, offset: offset}
 			}
 			if ahead, clocks := l.clock(); clocks != len(tt.offsets)+1 || ahead != tt.ahead {
 				t.Errorf("ahead by %v (%d clocks), want %v", ahead, clocks, tt.ahead)
@@ -189,21 +189,21 @@ func TestPeerThatIsNotHeardIsAsked(t *testing.T) {
 }
 
 func TestUnheardNodesTakeTrustAway(t *testing.T) {
-	look := func(after time.Duration, alive ...proto.Origin) records {
+	look := func(after time.Duration, alive ...proto.Sender) records {
 		return records{at: start.Add(after), alive: alive}
 	}
-	onlySelf := func(o proto.Origin) bool { return o == self }
+	onlySelf := func(o proto.Sender) bool { return o == self }
 	tests := []struct {
 		name    string
 		happens func(l *peerHealth)
-		trusted bool
+		inSync  bool
 		lapses  bool // what lapsed must return after ten seconds, when no other node has a record
 	}{
 		{"before the first search for records", func(l *peerHealth) {}, false, false},
 		{"no other node", func(l *peerHealth) { l.present(look(1, self), onlySelf) }, true, false},
 		{"a node that was never a member", func(l *peerHealth) { l.present(look(1, self, bob), onlySelf) }, false, true},
 		{"one whose record is known to be out of date", func(l *peerHealth) {
-			l.present(look(1, self, bob), func(proto.Origin) bool { return true })
+			l.present(look(1, self, bob), func(proto.Sender) bool { return true })
 		}, true, false},
 		{"a member that vanished", func(l *peerHealth) {
 			l.follow(live(bob), start)
@@ -228,14 +228,14 @@ func TestUnheardNodesTakeTrustAway(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			l := newPeerHealth(self, true, start)
 			tt.happens(l)
-			if got := l.trusted(start.Add(time.Second)); got != tt.trusted {
-				t.Errorf("trusted: %v, want %v", got, tt.trusted)
+			if got := l.inSync(start.Add(time.Second)); got != tt.inSync {
+				t.Errorf("trusted: %v, want %v", got, tt.inSync)
 			}
 			later := look(10*time.Second, self)
 			if got := l.lapsed(later); got != tt.lapses {
 				t.Errorf("lapsed: %v, want %v", got, tt.lapses)
 			}
-			if l.present(later, onlySelf); !l.trusted(start.Add(10 * time.Second)) {
+			if l.present(later, onlySelf); !l.inSync(start.Add(10 * time.Second)) {
 				t.Error("not trusted although no other node is left")
 			}
 		})
@@ -246,14 +246,14 @@ func TestUnheardNodesTakeTrustAway(t *testing.T) {
 // later node is a member again, the earlier node must still get the name back.
 func TestAnEarlierNodeKeepsItsNameWhenTheLaterOneComesBack(t *testing.T) {
 	p := newPair()
-	later := proto.Origin{Node: alice.Node, Boot: alice.Boot + 1}
+	later := proto.Sender{Node: alice.Node, Incarnation: alice.Incarnation + 1}
 	both := live(alice, later)
 	p.self.follow(both, p.now)
-	hear := func(from proto.Origin) (named bool) {
+	hear := func(from proto.Sender) (named bool) {
 		p.now = p.now.Add(time.Second)
 		own := p.self.draft(both[from], proto.NoReply)
 		p.self.complete(&own, p.now)
-		return p.self.answer(proto.Heartbeat{Origin: from, Sent: uint64(p.now.UnixMicro()), Echo: own.heartbeat.Sent}, p.now)
+		return p.self.answer(proto.Heartbeat{Sender: from, Sent: uint64(p.now.UnixMicro()), Echo: own.heartbeat.Sent}, p.now)
 	}
 	for _, what := range []string{"at first", "after it was taken for dead"} {
 		if !hear(later) {
@@ -272,7 +272,7 @@ func TestConfirmationsAreCollected(t *testing.T) {
 	p.self.follow(live(alice, bob), p.now)
 	w := newWaiter()
 	p.self.addWaiter(w, 5, p.now)
-	for _, m := range []proto.Heartbeat{{Origin: alice, Applied: 4}, {Origin: alice, Applied: 5}} {
+	for _, m := range []proto.Heartbeat{{Sender: alice, Applied: 4}, {Sender: alice, Applied: 5}} {
 		p.self.answer(m, p.now)
 	}
 	select {

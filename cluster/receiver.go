@@ -16,7 +16,7 @@ const (
 	FenceFirstContact = "first-contact" // first message from a node; this node does not know the earlier news
 	FenceGap          = "gap"           // a batch was lost and could not be repaired
 	FenceDropped      = "dropped"       // news arrived faster than the Handler applied it
-	FenceVanished     = "vanished"      // a node disappeared without leaving
+	FenceNodeFailed   = "vanished"      // a node disappeared without leaving
 )
 
 // maxInbox limits the arrivals that wait in the inbox.
@@ -32,21 +32,21 @@ const maxInbox = 4096
 //	repairGaps          ask for the batches whose numbers are missing, or raise the fence
 type receiver struct {
 	*shared
-	handler Handler
-	sender  *sender
-	calls   *calls
+	handler     Handler
+	broadcaster *broadcaster
+	calls       *calls
 
 	inbox   chan arrival
 	dropped atomic.Bool // an arrival did not fit into the inbox; run calls recoverDropped
-	clashes map[proto.Origin]clash
+	clashes map[proto.Sender]clash
 }
 
 // arrival is an entry of the inbox. Exactly one of message, gone, silent, records and missed is set.
 type arrival struct {
 	at      time.Time
 	message []byte
-	gone    *proto.Origin // a boot that memberlist has removed
-	silent  *proto.Origin // a boot that does not answer, and that memberlist has not removed yet
+	gone    *proto.Sender // a boot that memberlist has removed
+	silent  *proto.Sender // a boot that does not answer, and that memberlist has not removed yet
 	records *records
 	missed  bool // see Cluster.Missed
 }
@@ -83,7 +83,7 @@ func (r *receiver) run(stop <-chan struct{}) {
 		if r.dropped.Swap(false) {
 			r.recoverDropped()
 		}
-		if next, ok := r.origins.next(); ok {
+		if next, ok := r.senders.next(); ok {
 			overdue.Reset(next.Sub(r.now()))
 		}
 	}
@@ -98,7 +98,7 @@ func (r *receiver) handle(a arrival) {
 	case a.records != nil:
 		r.compareRecords(*a.records)
 	case a.missed:
-		r.fence(FenceVanished)
+		r.fence(FenceNodeFailed)
 	default:
 		r.receive(a.message, a.at)
 	}
@@ -115,7 +115,7 @@ func (r *receiver) receive(p []byte, at time.Time) {
 	case proto.Batch:
 		r.receiveBatch(m, at)
 		if m.Confirm {
-			r.sender.queueAck(m.Origin)
+			r.broadcaster.queueAck(m.Sender)
 		}
 	case proto.Heartbeat:
 		r.receiveHeartbeat(m, at)
@@ -135,7 +135,7 @@ func (r *receiver) receive(p []byte, at time.Time) {
 		r.stats.add(&r.stats.Unknown, 1)
 		return
 	}
-	r.health.progress(r.origins.contiguous)
+	r.health.progress(r.senders.contiguous)
 }
 
 // receiveBatch first gives the items to the Handler, and then notes that the batch has arrived. After this note, heartbeats
@@ -150,24 +150,24 @@ func (r *receiver) receiveBatch(b proto.Batch, at time.Time) {
 	}
 	r.stats.add(&r.stats.BatchesReceived, 1)
 	r.stats.add(&r.stats.Unknown, b.Unknown)
-	if b.Origin == r.self {
+	if b.Sender == r.self {
 		return
 	}
-	if r.origins.has(b.Origin, b.Seq) {
+	if r.senders.has(b.Sender, b.Seq) {
 		r.stats.add(&r.stats.Duplicates, 1)
-	} else if r.origins.wasAsked(b.Origin, b.Seq) {
+	} else if r.senders.wasAsked(b.Sender, b.Seq) {
 		r.stats.add(&r.stats.Repairs, 1)
 	}
 	for _, item := range b.Items {
-		r.handler.Apply(b.Origin, item)
+		r.handler.Apply(b.Sender, item)
 	}
 	r.stats.add(&r.stats.ItemsReceived, len(b.Items))
-	r.fenceIfNew(r.origins.batch(b.Origin, b.Seq, at))
+	r.fenceIfNew(r.senders.batch(b.Sender, b.Seq, at))
 }
 
 // repairGaps asks for missing batches. If they have been missing for too long, it raises the fence instead.
 func (r *receiver) repairGaps(now time.Time) {
-	ask, giveUp := r.origins.due(now)
+	ask, giveUp := r.senders.due(now)
 	if giveUp {
 		r.fence(FenceGap)
 		return
@@ -183,9 +183,9 @@ func (r *receiver) fence(reason string) {
 	gaps := 0
 	// After a first contact, continue to repair the gaps: the missing batches may contain events that clients wait for.
 	if reason != FenceFirstContact {
-		gaps = r.origins.closeGaps()
+		gaps = r.senders.closeGaps()
 	}
-	r.health.progress(r.origins.contiguous)
+	r.health.progress(r.senders.contiguous)
 	r.stats.add(&r.stats.Gaps, gaps)
 	r.stats.addReason(r.stats.Fences, reason)
 	r.log.Debug("fence raised", zap.String("reason", reason), zap.Int("gaps", gaps))
@@ -202,47 +202,47 @@ func (r *receiver) fenceIfNew(first bool) {
 // setHighWater notes the last batch number of a sender. During a store outage, a staleness barrier disables the cache
 // until the outage ends. So a node that starts then raises none if it has published nothing and replaces no failed
 // incarnation.
-func (r *receiver) setHighWater(from proto.Origin, last uint64, at time.Time) {
-	if r.origins.setHighWater(from, last, at) && (last > 0 || !r.health.inOutage() || r.origins.replacesFailed(from)) {
+func (r *receiver) setHighWater(from proto.Sender, last uint64, at time.Time) {
+	if r.senders.setHighWater(from, last, at) && (last > 0 || !r.health.inOutage() || r.senders.replacesFailed(from)) {
 		r.fence(FenceFirstContact)
 	}
 }
 
 func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
-	if m.Origin == r.self {
+	if m.Sender == r.self {
 		return
 	}
 	// A peer cannot have applied a batch that this node has never sent.
-	if m.Last > maxNumber || m.To == r.self.Boot && m.Applied > r.ring.number() {
+	if m.Last > maxNumber || m.To == r.self.Incarnation && m.Applied > r.ring.number() {
 		r.stats.add(&r.stats.DecodeErrors, 1)
 		return
 	}
-	r.setHighWater(m.Origin, m.Last, at)
-	if m.To != r.self.Boot {
+	r.setHighWater(m.Sender, m.Last, at)
+	if m.To != r.self.Incarnation {
 		return
 	}
 	if first := r.health.answer(m, at); first {
-		r.members.claimName(m.Origin)
+		r.members.claimName(m.Sender)
 	}
 	if m.Reply != proto.NoReply {
-		r.sender.queueHeartbeat(m.Origin, m.Reply)
+		r.broadcaster.queueHeartbeat(m.Sender, m.Reply)
 	}
-	r.reportNameClash(m.Origin)
+	r.reportNameClash(m.Sender)
 }
 
 func (r *receiver) receiveLeave(m proto.Leave, at time.Time) {
-	if m.Origin != r.self && m.Last <= maxNumber {
-		r.fenceIfNew(r.origins.leave(m.Origin, m.Last, at))
-		r.members.dropPredecessors(m.Origin)
+	if m.Sender != r.self && m.Last <= maxNumber {
+		r.fenceIfNew(r.senders.leave(m.Sender, m.Last, at))
+		r.members.dropPredecessors(m.Sender)
 	}
 }
 
 func (r *receiver) receiveState(m proto.State, at time.Time) {
-	if m.Point.Origin == r.self || m.Point.Last > maxNumber {
+	if m.Point.Sender == r.self || m.Point.Last > maxNumber {
 		return
 	}
 	for _, item := range m.Items {
-		r.handler.Apply(m.Point.Origin, item)
+		r.handler.Apply(m.Point.Sender, item)
 	}
-	r.setHighWater(m.Point.Origin, m.Point.Last, at)
+	r.setHighWater(m.Point.Sender, m.Point.Last, at)
 }

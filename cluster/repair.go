@@ -24,11 +24,11 @@ func (r *receiver) requestRepair(wanted repair) {
 		return // the origin is not a member now; due reports giveUp later
 	}
 	r.stats.add(&r.stats.RepairsAsked, 1)
-	request := proto.RepairRequest{From: r.self, To: to.origin.Boot, Missing: wanted.missing}
+	request := proto.RepairRequest{From: r.self, To: to.sender.Incarnation, Missing: wanted.missing}
 	few := wanted.count <= fewMissing
 	if few {
 		request.Reply = proto.ReplyDatagram
-		r.sender.send(proto.EncodeMessage(request), to)
+		r.broadcaster.send(proto.EncodeMessage(request), to)
 	}
 	if !few || wanted.again {
 		request.Reply = proto.ReplyStream
@@ -39,7 +39,7 @@ func (r *receiver) requestRepair(wanted repair) {
 // answerRepair sends the requested batches to a peer again.
 func (r *receiver) answerRepair(m proto.RepairRequest) {
 	to := r.members.find(m.From)
-	if to == nil || m.To != r.self.Boot {
+	if to == nil || m.To != r.self.Incarnation {
 		return
 	}
 	limit := maxReplyBytes
@@ -51,14 +51,14 @@ func (r *receiver) answerRepair(m proto.RepairRequest) {
 		return
 	}
 	if m.Reply != proto.ReplyDatagram {
-		r.streams.send(to, proto.EncodeMessage(proto.RepairReply{Origin: r.self, Batches: batches, Gone: gone}), nil)
+		r.streams.send(to, proto.EncodeMessage(proto.RepairReply{Sender: r.self, Batches: batches, Gone: gone}), nil)
 		return
 	}
 	for _, batch := range batches {
-		r.sender.send(batch, to)
+		r.broadcaster.send(batch, to)
 	}
 	if len(gone) > 0 {
-		r.sender.send(proto.EncodeMessage(proto.RepairReply{Origin: r.self, Gone: gone}), to)
+		r.broadcaster.send(proto.EncodeMessage(proto.RepairReply{Sender: r.self, Gone: gone}), to)
 	}
 }
 
@@ -68,14 +68,14 @@ func (r *receiver) receiveRepair(m proto.RepairReply, at time.Time) {
 	for _, message := range m.Batches {
 		decoded, err := proto.DecodeMessage(message)
 		batch, ok := decoded.(proto.Batch)
-		if err != nil || !ok || batch.Origin != m.Origin {
+		if err != nil || !ok || batch.Sender != m.Sender {
 			r.stats.add(&r.stats.DecodeErrors, 1)
 			continue
 		}
 		r.receiveBatch(batch, at)
 	}
 	for _, gone := range m.Gone[:min(len(m.Gone), maxGaps+1)] {
-		if r.origins.misses(m.Origin, gone) {
+		if r.senders.misses(m.Sender, gone) {
 			r.fence(FenceGap)
 			return
 		}

@@ -15,7 +15,7 @@ const (
 
 // ring gives each batch of this node its number. It keeps the latest batches, so that peers can request them again.
 type ring struct {
-	origin proto.Origin
+	sender proto.Sender
 
 	mu     sync.Mutex // guards all below
 	last   uint64     // the last number that was used
@@ -30,7 +30,7 @@ type numbered struct {
 	message []byte
 }
 
-func newRing(origin proto.Origin) *ring { return &ring{origin: origin, oldest: 1} }
+func newRing(sender proto.Sender) *ring { return &ring{sender: sender, oldest: 1} }
 
 // number returns the last number that was used.
 func (r *ring) number() uint64 {
@@ -52,7 +52,7 @@ func (r *ring) pack(items [][]byte, confirm bool) (message []byte, packed int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.last++
-	message, packed = proto.PackBatch(r.origin, r.last, items, confirm, proto.MaxMessageBytes)
+	message, packed = proto.PackBatch(r.sender, r.last, items, confirm, proto.MaxMessageBytes)
 	for r.oldest <= r.newest && (r.oldest+maxRecent <= r.last || r.bytes+len(message) > maxRecentBytes) {
 		r.evict(r.oldest)
 	}

@@ -65,14 +65,14 @@ func spans(numbers ...uint64) []proto.Range {
 func packs(n int) func(*ring) {
 	return func(r *ring) {
 		for range n {
-			r.pack([][]byte{proto.EncodeItem(invalidate("x"))}, false)
+			r.pack([][]byte{proto.EncodeNotification(invalidate("x"))}, false)
 		}
 	}
 }
 
 func TestRingIsBounded(t *testing.T) {
 	r := newRing(alice)
-	item := proto.EncodeItem(proto.Stamp{Scope: string(make([]byte, 4000))})
+	item := proto.EncodeNotification(proto.Purge{Scope: string(make([]byte, 4000))})
 	for range 2 * maxRecent {
 		r.pack([][]byte{item}, false)
 	}

@@ -24,12 +24,12 @@ type Stats struct {
 	Unknown        uint64            // messages and items of types that this release does not know
 	DecodeErrors   uint64            // messages that could not be read
 	Fences         map[string]uint64 // by reason
-	Strangers      map[string]uint64 // refused messages from senders that are not members, by reason
+	Rejected       map[string]uint64 // refused messages from senders that are not members, by reason
 
 	// Staleness is the time since this node last had all news of every peer. Trusted is true if copies may be used without
-	// checking the store. Bypassed is the total time during which Trusted was false.
+	// checking the store. Bypassed is the total time during which InSync was false.
 	Staleness time.Duration
-	Trusted   bool
+	InSync    bool
 	Bypassed  time.Duration
 	// Propagation is how long packets take to reach a peer: half of the round-trip time of heartbeats. It does not
 	// include the time that news waits in the queue.
@@ -43,7 +43,7 @@ type counters struct {
 }
 
 func newCounters() *counters {
-	return &counters{Stats: Stats{Fences: map[string]uint64{}, Strangers: map[string]uint64{}}}
+	return &counters{Stats: Stats{Fences: map[string]uint64{}, Rejected: map[string]uint64{}}}
 }
 
 // add adds n to one of the counters.
@@ -67,8 +67,8 @@ func (c *Cluster) Stats() Stats {
 	c.stats.mu.Lock()
 	defer c.stats.mu.Unlock()
 	stats := c.stats.Stats
-	stats.Fences, stats.Strangers = maps.Clone(stats.Fences), maps.Clone(stats.Strangers)
-	stats.Staleness, stats.Trusted = c.health.staleness(now)
+	stats.Fences, stats.Rejected = maps.Clone(stats.Fences), maps.Clone(stats.Rejected)
+	stats.Staleness, stats.InSync = c.health.staleness(now)
 	stats.Bypassed, stats.Propagation = c.health.measured()
 	return stats
 }

@@ -20,12 +20,12 @@ type streamSender struct {
 	tasks    task.Group
 	stats    *counters
 
-	mu       sync.Mutex // guards underWay
-	underWay map[proto.Origin]int
+	mu       sync.Mutex // guards inFlight
+	inFlight map[proto.Sender]int
 }
 
 func newStreamSender(stats *counters) *streamSender {
-	return &streamSender{stats: stats, underWay: map[proto.Origin]int{}}
+	return &streamSender{stats: stats, inFlight: map[proto.Sender]int{}}
 }
 
 // send sends a message in the background. It never blocks. It drops the message if maxStreams messages to this peer are
@@ -33,14 +33,14 @@ func newStreamSender(stats *counters) *streamSender {
 // error, the message may be lost. So the caller must send it again if no answer arrives.
 func (s *streamSender) send(to *peer, message []byte, failed func()) {
 	s.mu.Lock()
-	room := s.underWay[to.origin] < maxStreams
+	room := s.inFlight[to.sender] < maxStreams
 	if room {
-		s.underWay[to.origin]++
+		s.inFlight[to.sender]++
 	}
 	s.mu.Unlock()
 	sent := room && s.tasks.Go(func() {
 		err := s.transmit(to.node, message)
-		s.done(to.origin)
+		s.done(to.sender)
 		if err != nil {
 			s.stats.add(&s.stats.SendErrors, 1)
 			if failed != nil {
@@ -52,7 +52,7 @@ func (s *streamSender) send(to *peer, message []byte, failed func()) {
 	case sent:
 		return
 	case room: // tasks is closed
-		s.done(to.origin)
+		s.done(to.sender)
 	default:
 		s.stats.add(&s.stats.SendErrors, 1)
 	}
@@ -70,10 +70,10 @@ func (s *streamSender) sendDatagram(to *peer, message []byte) bool {
 	return true
 }
 
-func (s *streamSender) done(peer proto.Origin) {
+func (s *streamSender) done(peer proto.Sender) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.underWay[peer]--; s.underWay[peer] == 0 {
-		delete(s.underWay, peer)
+	if s.inFlight[peer]--; s.inFlight[peer] == 0 {
+		delete(s.inFlight, peer)
 	}
 }

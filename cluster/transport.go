@@ -29,28 +29,28 @@ const (
 // KiB for each packet, even for a small one. The garbage collection would then cost more than the rest of the bus.
 // netTransport allocates only the size of the packet.
 type netTransport struct {
-	socket *Socket
-	log    *log.Logger
-	guard  func() *guard
-	boot   uint64 // identifies this start of the node
+	socket      *Socket
+	log         *log.Logger
+	guard       func() *guard
+	incarnation uint64 // identifies this start of the node
 	// deliver gets the datagrams of the bus. memberlist would decrypt them again, and pass them through two more goroutines.
 	deliver func(message []byte)
 
-	packets   chan *memberlist.Packet
-	streams   chan net.Conn
-	ctx       context.Context // ends when Shutdown is called
-	cancel    context.CancelFunc
-	running   sync.WaitGroup
-	held      task.Group   // holds the lifelines of other nodes
-	lifelines atomic.Int32 // how many there are
+	packets       chan *memberlist.Packet
+	streams       chan net.Conn
+	ctx           context.Context // ends when Shutdown is called
+	cancel        context.CancelFunc
+	running       sync.WaitGroup
+	held          task.Group   // holds the lifelines of other nodes
+	livenessConns atomic.Int32 // how many there are
 }
 
 var _ memberlist.Transport = (*netTransport)(nil)
 
 // newTransport begins to read from the socket. If memberlist then fails to start, the caller must call Shutdown, because memberlist
 // does not.
-func newTransport(socket *Socket, boot uint64, guard func() *guard, deliver func([]byte), logger *log.Logger) *netTransport {
-	t := &netTransport{socket: socket, boot: boot, guard: guard, deliver: deliver, log: logger, packets: make(chan *memberlist.Packet, packetsAhead), streams: make(chan net.Conn)}
+func newTransport(socket *Socket, incarnation uint64, guard func() *guard, deliver func([]byte), logger *log.Logger) *netTransport {
+	t := &netTransport{socket: socket, incarnation: incarnation, guard: guard, deliver: deliver, log: logger, packets: make(chan *memberlist.Packet, packetsAhead), streams: make(chan net.Conn)}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.running.Go(t.readPackets)
 	t.running.Go(t.acceptStreams)

@@ -11,20 +11,20 @@ import (
 type waiter struct {
 	done    chan struct{}
 	seq     uint64
-	pending []proto.Origin // peers that have not confirmed
-	silent  []proto.Origin // nodes that the waiter does not wait for, because they send nothing; they count as not confirmed
+	pending []proto.Sender // peers that have not confirmed
+	silent  []proto.Sender // nodes that the waiter does not wait for, because they send nothing; they count as not confirmed
 	over    bool
 }
 
 func newWaiter() *waiter { return &waiter{done: make(chan struct{})} }
 
-func (w *waiter) confirmed(by proto.Origin) {
-	w.pending = slices.DeleteFunc(w.pending, func(o proto.Origin) bool { return o == by })
+func (w *waiter) confirmed(by proto.Sender) {
+	w.pending = slices.DeleteFunc(w.pending, func(o proto.Sender) bool { return o == by })
 	w.closeIfDone()
 }
 
 // giveUp stops waiting for a peer, but counts it as not confirmed.
-func (w *waiter) giveUp(on proto.Origin) {
+func (w *waiter) giveUp(on proto.Sender) {
 	if slices.Contains(w.pending, on) {
 		w.silent = append(w.silent, on)
 		w.confirmed(on)
@@ -44,17 +44,17 @@ func (h *peerHealth) addWaiter(w *waiter, seq uint64, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	w.seq = seq
-	for origin, link := range h.known {
+	for sender, link := range h.known {
 		switch {
 		case link.acked >= seq, !link.replaced.IsZero():
 		case link.suspected(now):
-			w.silent = append(w.silent, origin)
+			w.silent = append(w.silent, sender)
 		default:
-			w.pending = append(w.pending, origin)
+			w.pending = append(w.pending, sender)
 		}
 	}
-	for origin := range h.unheard {
-		w.silent = append(w.silent, origin)
+	for sender := range h.unreachable {
+		w.silent = append(w.silent, sender)
 	}
 	h.waiters = append(h.waiters, w)
 	w.closeIfDone()
@@ -74,7 +74,7 @@ func (h *peerHealth) hasChecked() bool {
 func (h *peerHealth) alone() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.hasChecked() && len(h.known) == 0 && len(h.unheard) == 0
+	return h.hasChecked() && len(h.known) == 0 && len(h.unreachable) == 0
 }
 
 // hasWaiters reports whether a call of Confirm is waiting.
@@ -90,15 +90,15 @@ func (h *peerHealth) removeWaiter(w *waiter) []string {
 	defer h.mu.Unlock()
 	h.waiters = slices.DeleteFunc(h.waiters, func(other *waiter) bool { return other == w })
 	names := make([]string, 0, len(w.pending)+len(w.silent))
-	for _, origin := range append(w.pending, w.silent...) {
-		names = append(names, origin.Node)
+	for _, sender := range append(w.pending, w.silent...) {
+		names = append(names, sender.Node)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
 // stopWaitingFor makes all waiters stop waiting for a peer. The caller holds the lock.
-func (h *peerHealth) stopWaitingFor(peer proto.Origin) {
+func (h *peerHealth) stopWaitingFor(peer proto.Sender) {
 	for _, w := range h.waiters {
 		w.confirmed(peer)
 	}

@@ -40,9 +40,9 @@ type Options struct {
 	// request of a stranger can provoke such an error, and all other clients then get it for this time. Default: 0, so that only
 	// errors about the URL are stored, such as 404; see [AboutRequest].
 	ErrorLifetime time.Duration
-	// Outage is how long a stale response may be used while the origin does not answer at all (RFC 9111, section 4.2.4). If the
-	// response or the request has stale-if-error, Outage is ignored. Default: 5 minutes. Negative: never.
-	Outage time.Duration
+	// StaleIfError is how long a stale response may be used while the origin does not answer at all (RFC 9111, section 4.2.4). If the
+	// response or the request has stale-if-error, StaleIfError is ignored. Default: 5 minutes. Negative: never.
+	StaleIfError time.Duration
 }
 
 // Policy makes the decisions of one cache. It is immutable and safe for concurrent use.
@@ -64,7 +64,7 @@ func New(opts Options) *Policy {
 		opts.MaxHeuristic = 24 * time.Hour
 	}
 	opts.DefaultLifetime = max(opts.DefaultLifetime, 0)
-	opts.Outage = cmp.Or(opts.Outage, 5*time.Minute)
+	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
 	return &Policy{opts}
 }
 

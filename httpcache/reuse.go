@@ -108,7 +108,7 @@ func (p *Policy) OnError(request http.Header, stored *Response, status int, now 
 		window = parseDemand(request).staleIfError
 	}
 	if window == absent && status == 0 {
-		window = p.opts.Outage
+		window = p.opts.StaleIfError
 	}
 	if window > 0 && -stored.TTL(now) <= window {
 		return Use

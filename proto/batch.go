@@ -2,9 +2,9 @@ package proto
 
 // Batch carries news. An origin numbers its batches from 1, without gaps.
 type Batch struct {
-	Origin Origin
+	Sender Sender
 	Seq    uint64
-	Items  []Item
+	Items  []Notification
 	// Confirm asks the receiver for a heartbeat at once. It is true if a caller waits until the items have been applied.
 	Confirm bool
 	// Unknown counts the items that the decoder skipped, because this release does not know their type. It is not sent.
@@ -14,14 +14,14 @@ type Batch struct {
 func (Batch) kind() (number, fields int) { return 1, 5 }
 
 func (b Batch) encode(e *encoder) {
-	e.origin(b.Origin)
+	e.sender(b.Sender)
 	e.uint(b.Seq)
 	e.items(b.Items)
 	e.bool(b.Confirm)
 }
 
 func (Batch) decode(d *decoder) Message {
-	b := Batch{Origin: d.origin(), Seq: d.uint()}
+	b := Batch{Sender: d.sender(), Seq: d.uint()}
 	b.Items, b.Unknown = d.items()
 	b.Confirm = d.bool()
 	return b
@@ -30,16 +30,16 @@ func (Batch) decode(d *decoder) Message {
 // batchOverhead is an upper limit for the size of a batch without its items and without the name of its origin.
 const batchOverhead = 40
 
-// PackBatch makes a [Batch] of items that [EncodeItem] has encoded. It takes items from the start of the list until limit
+// PackBatch makes a [Batch] of items that [EncodeNotification] has encoded. It takes items from the start of the list until limit
 // bytes are full, but at least one item. It returns the message and the number of items in it.
-func PackBatch(origin Origin, seq uint64, items [][]byte, confirm bool, limit int) (message []byte, packed int) {
-	size := batchOverhead + len(origin.Node)
+func PackBatch(sender Sender, seq uint64, items [][]byte, confirm bool, limit int) (message []byte, packed int) {
+	size := batchOverhead + len(sender.Node)
 	for packed < len(items) && (packed == 0 || size+len(items[packed]) <= limit) {
 		size += len(items[packed])
 		packed++
 	}
 	e := newFrame(Batch{})
-	e.origin(origin)
+	e.sender(sender)
 	e.uint(seq)
 	e.array(packed)
 	for _, item := range items[:packed] {
@@ -49,19 +49,19 @@ func PackBatch(origin Origin, seq uint64, items [][]byte, confirm bool, limit in
 	return e.finish(), packed
 }
 
-func (e *encoder) items(items []Item) {
+func (e *encoder) items(items []Notification) {
 	e.array(len(items))
 	for _, item := range items {
-		e.raw(EncodeItem(item))
+		e.raw(EncodeNotification(item))
 	}
 }
 
 // items reads a list of items, and counts the items whose type this release does not know.
-func (d *decoder) items() (items []Item, unknown int) {
+func (d *decoder) items() (items []Notification, unknown int) {
 	n := d.array(0)
-	items = make([]Item, 0, n)
+	items = make([]Notification, 0, n)
 	for range n {
-		item, ok := decodeItem(d)
+		item, ok := decodeNotification(d)
 		switch {
 		case d.err != nil:
 			return nil, 0

@@ -3,7 +3,7 @@ package proto
 // ChangeRecord belongs to the database behind the caching proxy. It stores which node publishes the changes of this
 // database, and up to which position this node has read the change feed.
 type ChangeRecord struct {
-	Holder   Origin  // the node that reads the database's change feed; the zero Origin if no node does
+	Holder   Sender  // the node that reads the database's change feed; the zero Sender if no node does
 	Term     uint64  // grows by one each time another node becomes the holder
 	Sequence string  // the position in the change feed after the last change in this record
 	Last     Version // the version of the last event that was made from the change feed
@@ -35,7 +35,7 @@ func ChangeKey(tenant, database string) Key {
 // Encode returns the msgpack form.
 func (r ChangeRecord) Encode() []byte {
 	e := newRecord(changeSchema, changeRecordFields, newerElements{})
-	e.origin(r.Holder)
+	e.sender(r.Holder)
 	e.uint(r.Term)
 	e.string(r.Sequence)
 	e.version(r.Last)
@@ -53,7 +53,7 @@ func (r ChangeRecord) Encode() []byte {
 // DecodeChangeRecord reads the msgpack form.
 func DecodeChangeRecord(p []byte) (ChangeRecord, error) {
 	d := openRecord(p, changeSchema, olderChangeRecordFields)
-	r := ChangeRecord{Holder: d.origin(), Term: d.uint(), Sequence: d.string(), Last: d.version()}
+	r := ChangeRecord{Holder: d.sender(), Term: d.uint(), Sequence: d.string(), Last: d.version()}
 	r.Pending = list(d, originChangeFields, func(d *decoder) OriginChange {
 		return OriginChange{ID: d.string(), Deleted: d.bool(), Version: d.version()}
 	})

@@ -8,7 +8,7 @@ import (
 
 func sampleChanges() ChangeRecord {
 	return ChangeRecord{
-		Holder: origin, Term: 3, Sequence: "12-g1AAAA", Last: 42,
+		Holder: sender, Term: 3, Sequence: "12-g1AAAA", Last: 42,
 		Pending: []OriginChange{{ID: "cart/ann", Version: 41}, {ID: "cart/bob", Deleted: true, Version: 42}},
 		Created: "1700000000",
 	}

@@ -14,8 +14,8 @@ func Check(key Key, value []byte) error {
 		_, err = DecodeOperation(value)
 	case key.Kind == KindPrincipal:
 		_, err = DecodePrincipal(value)
-	case key.Kind == KindStamps:
-		_, err = DecodeStampRecord(value)
+	case key.Kind == KindPurges:
+		_, err = DecodePurgeRecord(value)
 	case key.Kind == KindOrigin:
 		_, err = DecodeChangeRecord(value)
 	case key == TenantLogKey(key.Tenant):

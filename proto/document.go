@@ -27,7 +27,7 @@ type Document struct {
 	ContentType string
 	Body        []byte // shared by all readers of the record; do not change it
 
-	Readers []Origin  // the nodes that may have a read lease on this version
+	Readers []Sender  // the nodes that may have a read lease on this version
 	Revoked time.Time // when a writer has stopped new read leases; zero if no writer has
 
 	newer newerElements
@@ -61,7 +61,7 @@ func (d *Document) Encode() []byte {
 	e.bytes(d.Body)
 	e.array(2 * len(d.Readers))
 	for _, reader := range d.Readers {
-		e.origin(reader)
+		e.sender(reader)
 	}
 	e.deadline(d.Revoked)
 	e.raw(d.newer.encoded)
@@ -76,7 +76,7 @@ func DecodeDocument(p []byte) (*Document, error) {
 	if d.extra >= readLeaseFields {
 		d.extra -= readLeaseFields
 		for range d.array(0) / 2 {
-			record.Readers = append(record.Readers, d.origin())
+			record.Readers = append(record.Readers, d.sender())
 		}
 		record.Revoked = d.deadline()
 	}
@@ -91,14 +91,14 @@ const (
 
 // Revocation asks a node to end its read leases on some documents.
 type Revocation struct {
-	Reader Origin
+	Reader Sender
 	Keys   []Key
 }
 
 // Encode returns the msgpack form.
 func (r Revocation) Encode() []byte {
 	e := newRecord(revocationSchema, revocationFields, newerElements{})
-	e.origin(r.Reader)
+	e.sender(r.Reader)
 	e.array(len(r.Keys))
 	for _, key := range r.Keys {
 		e.key(key)
@@ -109,7 +109,7 @@ func (r Revocation) Encode() []byte {
 // DecodeRevocation reads the msgpack form.
 func DecodeRevocation(p []byte) (Revocation, error) {
 	d := openRecord(p, revocationSchema, revocationFields)
-	r := Revocation{Reader: d.origin()}
+	r := Revocation{Reader: d.sender()}
 	for range d.array(0) {
 		r.Keys = append(r.Keys, d.key())
 	}

@@ -10,7 +10,7 @@ import (
 
 func sampleDocument() *Document {
 	return &Document{
-		Readers: []Origin{{"n1", 7}}, Revoked: time.UnixMilli(1_700_000_000_000),
+		Readers: []Sender{{"n1", 7}}, Revoked: time.UnixMilli(1_700_000_000_000),
 		Version: 12, Writer: 7, Writes: []Write{{Version: 11, Writer: 3}, {Version: 12, Writer: 7}},
 		ID: "price list/2026", Expires: time.UnixMilli(1_700_000_000_000),
 		ContentType: "text/plain; charset=utf-8", Body: []byte{0, 1, 0xff},
@@ -90,7 +90,7 @@ func TestADocumentOfAReleaseWithoutLeasesIsRead(t *testing.T) {
 }
 
 func FuzzDecodeRevocation(f *testing.F) {
-	f.Add(Revocation{Origin{"n1", 7}, []Key{NewKey("t", KindDocument, "a")}}.Encode())
+	f.Add(Revocation{Sender{"n1", 7}, []Key{NewKey("t", KindDocument, "a")}}.Encode())
 	f.Fuzz(func(t *testing.T, p []byte) {
 		r, err := DecodeRevocation(p)
 		if err != nil {

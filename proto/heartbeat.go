@@ -6,7 +6,7 @@ import "time"
 // follows. It also tells the peer which of the peer's batches have arrived. From Sent, Echo and Held, both nodes calculate
 // how old their knowledge of each other is, as in NTP (RFC 5905, section 8).
 type Heartbeat struct {
-	Origin Origin
+	Sender Sender
 	Last   uint64
 	To     uint64 // the boot of the peer
 	Sent   uint64 // the sender's wall clock in microseconds; each heartbeat to the same peer has a higher value
@@ -32,7 +32,7 @@ const maxMicros = 9e15
 func (Heartbeat) kind() (number, fields int) { return 2, 10 }
 
 func (h Heartbeat) encode(e *encoder) {
-	e.origin(h.Origin)
+	e.sender(h.Sender)
 	e.uint(h.Last)
 	e.uint(h.To)
 	e.uint(h.Sent)
@@ -45,7 +45,7 @@ func (h Heartbeat) encode(e *encoder) {
 
 func (Heartbeat) decode(d *decoder) Message {
 	return Heartbeat{
-		Origin: d.origin(), Last: d.uint(), To: d.uint(), Sent: d.uint(), Echo: d.uint(),
+		Sender: d.sender(), Last: d.uint(), To: d.uint(), Sent: d.uint(), Echo: d.uint(),
 		Held:    time.Duration(min(d.uint(), maxMicros)) * time.Microsecond,
 		Applied: d.uint(), Reply: d.replyPath(),
 		StoreDownFor: time.Duration(min(d.optionalUint(), maxMicros)) * time.Microsecond,

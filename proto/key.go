@@ -18,7 +18,7 @@ const (
 	KindDocument  Kind = 'd'
 	KindTenant    Kind = 't'
 	KindPrincipal Kind = 'p'
-	KindStamps    Kind = 'x'
+	KindPurges    Kind = 'x'
 	KindValue     Kind = 'c' // a value of the Redis protocol
 	KindNode      Kind = 'n'
 	KindOrigin    Kind = 'o' // changes in the database behind the caching proxy
@@ -29,7 +29,7 @@ const (
 
 var kindNames = map[Kind]string{
 	KindSession: "session", KindDocument: "document", KindTenant: "tenant", KindPrincipal: "principal",
-	KindStamps: "stamps", KindValue: "value", KindNode: "node", KindOrigin: "origin", KindOperation: "operation", KindDamaged: "damaged",
+	KindPurges: "stamps", KindValue: "value", KindNode: "node", KindOrigin: "origin", KindOperation: "operation", KindDamaged: "damaged",
 	KindCommit: "commit",
 }
 

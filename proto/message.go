@@ -72,33 +72,33 @@ func DecodeMessage(p []byte) (Message, error) {
 	return nil, fmt.Errorf("%w (%d)", ErrUnknownMessage, received)
 }
 
-// Origin is one boot of a node: the time from one start to the next stop. Each origin numbers its own batches.
-type Origin struct {
-	Node string
-	Boot uint64 // random, new at each start of the node
+// Sender is one boot of a node: the time from one start to the next stop. Each origin numbers its own batches.
+type Sender struct {
+	Node        string
+	Incarnation uint64 // random, new at each start of the node
 }
 
-// origin writes two fields.
-func (e *encoder) origin(o Origin) {
+// sender writes two fields.
+func (e *encoder) sender(o Sender) {
 	e.string(o.Node)
-	e.uint(o.Boot)
+	e.uint(o.Incarnation)
 }
 
-func (d *decoder) origin() Origin { return Origin{Node: d.string(), Boot: d.uint()} }
+func (d *decoder) sender() Sender { return Sender{Node: d.string(), Incarnation: d.uint()} }
 
 // Point says that Last is the highest batch number that an origin has used so far.
 type Point struct {
-	Origin Origin
+	Sender Sender
 	Last   uint64
 }
 
 // point writes three fields.
 func (e *encoder) point(p Point) {
-	e.origin(p.Origin)
+	e.sender(p.Sender)
 	e.uint(p.Last)
 }
 
-func (d *decoder) point() Point { return Point{Origin: d.origin(), Last: d.uint()} }
+func (d *decoder) point() Point { return Point{Sender: d.sender(), Last: d.uint()} }
 
 // Leave is the last message of a node that leaves the cluster on purpose.
 type Leave Point
@@ -111,7 +111,7 @@ func (Leave) decode(d *decoder) Message  { return Leave(d.point()) }
 type State struct {
 	Point Point
 	// Items are news that every node must get, however old they are, such as purge stamps.
-	Items []Item
+	Items []Notification
 }
 
 func (State) kind() (number, fields int) { return 4, 4 }

@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 )
 
-var origin = Origin{Node: "n1", Boot: 1 << 60}
+var sender = Sender{Node: "n1", Incarnation: 1 << 60}
 
 // filled returns a value of the given type. All fields are set, except Unknown, which is not sent.
 func filled(t testing.TB, of reflect.Type) reflect.Value {
@@ -37,8 +37,8 @@ func filled(t testing.TB, of reflect.Type) reflect.Value {
 		}
 	case reflect.Slice:
 		v.Set(reflect.Append(v, filled(t, of.Elem())))
-	case reflect.Interface: // an Item is the only interface in a message
-		v.Set(filled(t, reflect.TypeFor[Stamp]()))
+	case reflect.Interface: // an Notification is the only interface in a message
+		v.Set(filled(t, reflect.TypeFor[Purge]()))
 	case reflect.String:
 		v.SetString("text")
 	case reflect.Bool:
@@ -52,9 +52,9 @@ func filled(t testing.TB, of reflect.Type) reflect.Value {
 }
 
 // allItems returns one item of every type, with all fields set.
-func allItems(t testing.TB) (all []Item) {
-	for _, item := range Items() {
-		all = append(all, filled(t, reflect.TypeOf(item)).Interface().(Item))
+func allItems(t testing.TB) (all []Notification) {
+	for _, item := range Notifications() {
+		all = append(all, filled(t, reflect.TypeOf(item)).Interface().(Notification))
 	}
 	return all
 }
@@ -69,8 +69,8 @@ func allMessages(t testing.TB) (all []Message) {
 
 func TestEveryItemSurvivesTheCodec(t *testing.T) {
 	for _, want := range allItems(t) {
-		message := EncodeMessage(Batch{Origin: origin, Seq: 1, Items: []Item{want}})
-		if got, err := DecodeMessage(message); err != nil || !reflect.DeepEqual(got.(Batch).Items, []Item{want}) {
+		message := EncodeMessage(Batch{Sender: sender, Seq: 1, Items: []Notification{want}})
+		if got, err := DecodeMessage(message); err != nil || !reflect.DeepEqual(got.(Batch).Items, []Notification{want}) {
 			t.Errorf("encoded %#v and decoded %+v, %v: do kind, encode and decode of %T name the same fields in the same order?", want, got, err, want)
 		}
 	}
@@ -97,7 +97,7 @@ func TestEveryTypeIsListedAndHasItsOwnNumber(t *testing.T) {
 		}
 		numbers[place] = name
 	}
-	for _, item := range Items() {
+	for _, item := range Notifications() {
 		number, _ := item.kind()
 		note(item, "item", number)
 	}
@@ -131,18 +131,18 @@ func TestPackBatchMakesABatch(t *testing.T) {
 	items := allItems(t)
 	var encoded [][]byte
 	for _, item := range items {
-		encoded = append(encoded, EncodeItem(item))
+		encoded = append(encoded, EncodeNotification(item))
 	}
-	message, packed := PackBatch(origin, 9, encoded, true, MaxMessageBytes)
-	want := EncodeMessage(Batch{Origin: origin, Seq: 9, Items: items, Confirm: true})
+	message, packed := PackBatch(sender, 9, encoded, true, MaxMessageBytes)
+	want := EncodeMessage(Batch{Sender: sender, Seq: 9, Items: items, Confirm: true})
 	if packed != len(items) || !bytes.Equal(message, want) {
 		t.Errorf("packed %d of %d items into %x, want %x", packed, len(items), message, want)
 	}
 }
 
 func TestBatchesStayWithinTheirBound(t *testing.T) {
-	item := EncodeItem(Invalidate{Key: NewKey("default", KindDocument, strings.Repeat("k", 240)), Version: MaxVersion})
-	long := Origin{Node: strings.Repeat("n", 32), Boot: 1<<64 - 1}
+	item := EncodeNotification(Invalidate{Key: NewKey("default", KindDocument, strings.Repeat("k", 240)), Version: MaxVersion})
+	long := Sender{Node: strings.Repeat("n", 32), Incarnation: 1<<64 - 1}
 	items := slicesRepeat(item, 100)
 	sent := 0
 	for len(items) > 0 {
@@ -169,14 +169,14 @@ func slicesRepeat(p []byte, n int) [][]byte {
 func TestItemsOfALaterReleaseAreSkippedAndCounted(t *testing.T) {
 	known := Invalidate{Key: NewKey("default", KindSession, "abc"), Version: 42}
 	unknown := []byte{0x93, 0x63, 0xa1, 'x', 0x92, 0x01, 0x02} // encodes [99, "x", [1, 2]]
-	longer := append([]byte{0x95}, EncodeItem(known)[1:]...)
+	longer := append([]byte{0x95}, EncodeNotification(known)[1:]...)
 	longer = append(longer, 0xa1, 'y') // adds an element that this release does not know to an Invalidate
-	message, _ := PackBatch(origin, 1, [][]byte{unknown, longer}, false, MaxMessageBytes)
+	message, _ := PackBatch(sender, 1, [][]byte{unknown, longer}, false, MaxMessageBytes)
 	got, err := DecodeMessage(message)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Batch{Origin: origin, Seq: 1, Items: []Item{known}, Unknown: 1}
+	want := Batch{Sender: sender, Seq: 1, Items: []Notification{known}, Unknown: 1}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -193,7 +193,7 @@ func TestMessagesOfALaterReleaseAreKnownAsSuch(t *testing.T) {
 
 func TestHeartbeatDecodesWithoutOptionalFields(t *testing.T) {
 	const required = 9
-	want := Heartbeat{Origin: origin, Last: 7, Reply: ReplyStream}
+	want := Heartbeat{Sender: sender, Last: 7, Reply: ReplyStream}
 	_, fields := want.kind()
 	encoded := EncodeMessage(want)
 	encoded = encoded[:len(encoded)-(fields-required)] // a zero takes one byte
@@ -210,7 +210,7 @@ func FuzzDecodeMessage(f *testing.F) {
 	for _, message := range allMessages(f) {
 		f.Add(EncodeMessage(message))
 	}
-	f.Add(EncodeMessage(Batch{Origin: origin, Seq: 9, Items: allItems(f)}))
+	f.Add(EncodeMessage(Batch{Sender: sender, Seq: 9, Items: allItems(f)}))
 	f.Fuzz(func(t *testing.T, p []byte) {
 		message, err := DecodeMessage(p)
 		if err != nil {

@@ -2,8 +2,8 @@ package proto
 
 // NodeRecord is the record that a node keeps in the store to show that it is alive.
 type NodeRecord struct {
-	Boot    uint64
-	Address string // IP:port at which the node receives messages from other nodes
+	Incarnation uint64
+	Address     string // IP:port at which the node receives messages from other nodes
 }
 
 // NodeIndex lists the names of all nodes that may have a [NodeRecord].
@@ -12,7 +12,7 @@ type NodeIndex struct {
 	// Registrations counts how often a node has added itself, and Recent lists the latest of these nodes, oldest first. They
 	// show a reader the nodes that came and went between two of its reads.
 	Registrations uint64
-	Recent        []Origin
+	Recent        []Sender
 }
 
 const (
@@ -34,7 +34,7 @@ func StoreIDKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, 
 // Encode returns the msgpack form.
 func (r NodeRecord) Encode() []byte {
 	e := newRecord(nodeSchema, nodeRecordFields, newerElements{})
-	e.uint(r.Boot)
+	e.uint(r.Incarnation)
 	e.string(r.Address)
 	return e.finish()
 }
@@ -42,7 +42,7 @@ func (r NodeRecord) Encode() []byte {
 // DecodeNodeRecord reads the msgpack form.
 func DecodeNodeRecord(p []byte) (NodeRecord, error) {
 	d := openRecord(p, nodeSchema, nodeRecordFields)
-	return closeRecord(d, "node record", NodeRecord{Boot: d.uint(), Address: d.string()})
+	return closeRecord(d, "node record", NodeRecord{Incarnation: d.uint(), Address: d.string()})
 }
 
 // Encode returns the msgpack form.
@@ -53,7 +53,7 @@ func (i NodeIndex) Encode() []byte {
 	e.array(len(i.Recent))
 	for _, node := range i.Recent {
 		e.array(2)
-		e.origin(node)
+		e.sender(node)
 	}
 	return e.finish()
 }
@@ -61,9 +61,9 @@ func (i NodeIndex) Encode() []byte {
 // DecodeNodeIndex reads the msgpack form.
 func DecodeNodeIndex(p []byte) (NodeIndex, error) {
 	d := openRecord(p, nodeSchema, olderIndexFields)
-	index := NodeIndex{Names: d.strings(), Recent: []Origin{}}
+	index := NodeIndex{Names: d.strings(), Recent: []Sender{}}
 	if newer := nodeIndexFields - olderIndexFields; d.extra >= newer {
-		index.Registrations, index.Recent = d.uint(), list(d, 2, (*decoder).origin)
+		index.Registrations, index.Recent = d.uint(), list(d, 2, (*decoder).sender)
 		d.extra -= newer
 	}
 	return closeRecord(d, "node index", index)

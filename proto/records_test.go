@@ -10,9 +10,9 @@ import (
 // FuzzDecodeRecords tests the record types that have no fuzz test of their own.
 func FuzzDecodeRecords(f *testing.F) {
 	for _, record := range []interface{ Encode() []byte }{
-		NodeRecord{Boot: 7, Address: "192.0.2.1:7946"},
+		NodeRecord{Incarnation: 7, Address: "192.0.2.1:7946"},
 		&Operation{Content: []byte("hash"), Status: 200, Header: []string{"ETag", `"7"`}, Body: []byte("{}")},
-		NodeIndex{Names: []string{"n1", "n2"}, Registrations: 5, Recent: []Origin{{"n2", 7}}},
+		NodeIndex{Names: []string{"n1", "n2"}, Registrations: 5, Recent: []Sender{{"n2", 7}}},
 		&Principal{Version: 3, Epoch: 2, Sessions: []PrincipalSession{{ID: "a", Label: "phone"}}},
 		&TenantShard{Through: 9, Tenants: sampleTenantLog().Recent},
 		sampleTenantLog().Recent[0],

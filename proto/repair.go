@@ -5,7 +5,7 @@ type Range struct{ First, Last uint64 }
 
 // RepairRequest asks an origin to send missing batches again.
 type RepairRequest struct {
-	From    Origin // the node that misses the batches
+	From    Sender // the node that misses the batches
 	To      uint64 // the boot that sent the batches
 	Missing []Range
 	Reply   ReplyPath // ReplyDatagram asks for each batch as its own datagram; other values ask for a [RepairReply]
@@ -14,20 +14,20 @@ type RepairRequest struct {
 func (RepairRequest) kind() (number, fields int) { return 5, 5 }
 
 func (r RepairRequest) encode(e *encoder) {
-	e.origin(r.From)
+	e.sender(r.From)
 	e.uint(r.To)
 	e.ranges(r.Missing)
 	e.uint(uint64(r.Reply))
 }
 
 func (RepairRequest) decode(d *decoder) Message {
-	return RepairRequest{From: d.origin(), To: d.uint(), Missing: d.ranges(), Reply: d.replyPath()}
+	return RepairRequest{From: d.sender(), To: d.uint(), Missing: d.ranges(), Reply: d.replyPath()}
 }
 
 // RepairReply contains batches that were requested. If a requested batch is neither in Batches nor in Gone, the reply had no
 // room for it. The receiver may request it again.
 type RepairReply struct {
-	Origin  Origin
+	Sender  Sender
 	Batches [][]byte // each in the encoded form in which it was first sent
 	Gone    []Range  // numbers whose batch the origin no longer has or never sent
 }
@@ -35,7 +35,7 @@ type RepairReply struct {
 func (RepairReply) kind() (number, fields int) { return 6, 4 }
 
 func (r RepairReply) encode(e *encoder) {
-	e.origin(r.Origin)
+	e.sender(r.Sender)
 	e.array(len(r.Batches))
 	for _, batch := range r.Batches {
 		e.bytes(batch)
@@ -44,7 +44,7 @@ func (r RepairReply) encode(e *encoder) {
 }
 
 func (RepairReply) decode(d *decoder) Message {
-	reply := RepairReply{Origin: d.origin()}
+	reply := RepairReply{Sender: d.sender()}
 	for range d.array(0) {
 		if d.err != nil {
 			break

@@ -2,7 +2,7 @@ package proto
 
 // Request asks one node for an answer. The sender waits for the [Reply].
 type Request struct {
-	From   Origin
+	From   Sender
 	ID     uint64 // random; the Reply has the same ID
 	Method string
 	Body   []byte
@@ -12,7 +12,7 @@ type Request struct {
 func (Request) kind() (number, fields int) { return 7, 6 }
 
 func (r Request) encode(e *encoder) {
-	e.origin(r.From)
+	e.sender(r.From)
 	e.uint(r.ID)
 	e.string(r.Method)
 	e.bytes(r.Body)
@@ -20,12 +20,12 @@ func (r Request) encode(e *encoder) {
 }
 
 func (Request) decode(d *decoder) Message {
-	return Request{From: d.origin(), ID: d.uint(), Method: d.string(), Body: d.bytes(), Reply: d.replyPath()}
+	return Request{From: d.sender(), ID: d.uint(), Method: d.string(), Body: d.bytes(), Reply: d.replyPath()}
 }
 
 // Reply answers the [Request] with the same ID.
 type Reply struct {
-	From  Origin
+	From  Sender
 	ID    uint64
 	Body  []byte
 	Error string // why the request failed; empty if it succeeded
@@ -34,12 +34,12 @@ type Reply struct {
 func (Reply) kind() (number, fields int) { return 8, 5 }
 
 func (r Reply) encode(e *encoder) {
-	e.origin(r.From)
+	e.sender(r.From)
 	e.uint(r.ID)
 	e.bytes(r.Body)
 	e.string(r.Error)
 }
 
 func (Reply) decode(d *decoder) Message {
-	return Reply{From: d.origin(), ID: d.uint(), Body: d.bytes(), Error: d.string()}
+	return Reply{From: d.sender(), ID: d.uint(), Body: d.bytes(), Error: d.string()}
 }

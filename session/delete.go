@@ -105,7 +105,7 @@ func (m *Manager) delete(ctx context.Context, id string, check func(newest *prot
 				err = cmp.Or(barrier.Wait(ctx), err)
 			}
 		}
-		var news proto.Item = proto.Invalidate{Key: key, Dead: true}
+		var news proto.Notification = proto.Invalidate{Key: key, Dead: true}
 		if known != nil {
 			news = known.endEvent(true)
 		}

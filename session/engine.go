@@ -35,12 +35,12 @@ type Options struct {
 	Serving func(node string) bool
 	// Gone reports whether a node has certainly stopped or left. The leases of such a node are free at once. By default no node
 	// counts as gone, and its leases end by their time to live.
-	Gone func(proto.Origin) bool
+	Gone func(proto.Sender) bool
 
 	NearBytes  uint64        // memory for cached sessions, in bytes. Default 256 MiB
 	MaxAge     time.Duration // this and the next three fields are as in near.Options
 	Outage     time.Duration
-	Trusted    func(now time.Time) bool
+	InSync     func(now time.Time) bool
 	ServeStale func() bool
 
 	Clock *proto.Clock     // makes the versions of all records of the node. Default: a new clock over Now
@@ -86,7 +86,7 @@ func New(opts Options) (*Engine, error) {
 		opts.Serving = func(string) bool { return true }
 	}
 	if opts.Gone == nil {
-		opts.Gone = func(proto.Origin) bool { return false }
+		opts.Gone = func(proto.Sender) bool { return false }
 	}
 	opts.NearBytes = cmp.Or(opts.NearBytes, 256<<20)
 	if opts.Now == nil {
@@ -123,7 +123,7 @@ func newCache[V near.Value](opts *Options, maxBytes uint64, decode func(proto.Ke
 		MaxBytes:   maxBytes,
 		MaxAge:     opts.MaxAge,
 		Outage:     opts.Outage,
-		Trusted:    opts.Trusted,
+		InSync:     opts.InSync,
 		ServeStale: opts.ServeStale,
 		Now:        opts.Now,
 	})
@@ -158,7 +158,7 @@ func (m *Engine) LeaseWait() time.Duration { return m.settings.LeaseWait }
 
 // Apply handles news from another node, for any tenant. It drops old copies and wakes requests that wait for a lease. If another
 // node needs a lease and no request here does, Apply passes the lease on. It ignores news about other kinds of records.
-func (m *Engine) Apply(from proto.Origin, item proto.Item) {
+func (m *Engine) Apply(from proto.Sender, item proto.Notification) {
 	switch it := item.(type) {
 	case proto.Invalidate:
 		switch it.Key.Kind {
@@ -188,7 +188,7 @@ func (m *Engine) Apply(from proto.Origin, item proto.Item) {
 		}
 		m.near.Apply(proto.Invalidate{Key: it.Key, Version: it.Version})
 		if !m.queues.wake(it.Key) && it.Heir == m.opts.Writer {
-			m.of(it.Key).asked(it.Key, proto.Origin{}) // no request waits here any more
+			m.of(it.Key).asked(it.Key, proto.Sender{}) // no request waits here any more
 		}
 	case proto.Waiting:
 		if it.Holder == m.opts.Node && it.Key.Kind == proto.KindSession {

@@ -16,7 +16,7 @@ import (
 func (n *nodes) told() func() []proto.Cause {
 	var mu sync.Mutex // guards causes
 	var causes []proto.Cause
-	n.hear = func(item proto.Item) {
+	n.hear = func(item proto.Notification) {
 		if e, ok := item.(proto.Event); ok {
 			mu.Lock()
 			defer mu.Unlock()

@@ -16,9 +16,9 @@ import (
 // alone is the news publisher of a node without other nodes.
 type alone struct{}
 
-func (alone) Publish(...proto.Item) {}
+func (alone) Publish(...proto.Notification) {}
 
-func (alone) Confirm(context.Context, ...proto.Item) []string { return nil }
+func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 // open takes the place of klatch.Open in these examples. In a program, use klatch.Open and Node.Sessions.
 func open() *session.Engine {

@@ -57,7 +57,7 @@ type Lease struct {
 	busy   chan struct{} // holds an element during a save, a renewal or the release, so that these do not overlap
 	lost   chan struct{} // see Lost; only an operation that holds busy closes it
 	waiter *waiter       // guarded by busy
-	next   proto.Origin  // guarded by busy: the node that gets the lease after this request, if any
+	next   proto.Sender  // guarded by busy: the node that gets the lease after this request, if any
 
 	mu      sync.Mutex // guards the fields below
 	over    bool
@@ -77,7 +77,7 @@ func (m *Manager) Acquire(ctx context.Context, id string, opts LeaseOptions) (*L
 	if err != nil {
 		return nil, err
 	}
-	if waiting := m.askedByStore(locked.Value.record); waiting.Boot != 0 {
+	if waiting := m.askedByStore(locked.Value.record); waiting.Incarnation != 0 {
 		m.queues.addRemote(w.key, waiting)
 	}
 	l := &Lease{
@@ -177,8 +177,8 @@ func (l *Lease) release(ctx context.Context) error {
 
 // handOver decides whether this node keeps the lease, or which node gets it next. If a save fails after the decision, the next
 // call returns the same node.
-func (l *Lease) handOver() (keep bool, next proto.Origin) {
-	if l.next.Boot != 0 {
+func (l *Lease) handOver() (keep bool, next proto.Sender) {
+	if l.next.Incarnation != 0 {
 		return false, l.next
 	}
 	keep, l.next = l.manager.queues.handOver(l.waiter, l.manager.settings.Sticky, l.manager.opts.Now())
@@ -189,7 +189,7 @@ func (l *Lease) handOver() (keep bool, next proto.Origin) {
 type heldLease struct {
 	token      proto.Version // zero for none
 	release    bool
-	nextHolder proto.Origin // the node that gets the released lease, if any
+	nextHolder proto.Sender // the node that gets the released lease, if any
 }
 
 // beginSave starts a save under the lease. It returns the lease data for the write. The caller must call endSave.
@@ -320,7 +320,7 @@ func (m *Engine) ReleaseLease(ctx context.Context, id string, token proto.Versio
 	if !ValidID(id) {
 		return ErrNotFound
 	}
-	return m.changeLease(ctx, m.key(id), token, m.passTo(proto.Origin{}))
+	return m.changeLease(ctx, m.key(id), token, m.passTo(proto.Sender{}))
 }
 
 func clientTTL(asked time.Duration) (time.Duration, error) {

@@ -250,7 +250,9 @@ func TestTheLeaseOfANodeThatHasLeftIsFreeAtOnce(t *testing.T) {
 	left := false
 	onVirtualTime(t, func(o *Options) {
 		o.Sticky = true
-		o.Gone = func(boot proto.Origin) bool { return left && boot == proto.Origin{Node: "n1", Boot: 1} }
+		o.Gone = func(incarnation proto.Sender) bool {
+			return left && incarnation == proto.Sender{Node: "n1", Incarnation: 1}
+		}
 	}, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease, because it is sticky

@@ -205,7 +205,7 @@ func TestTheEndOfAForgottenSessionIsTold(t *testing.T) {
 	var mu sync.Mutex // guards told
 	var told []proto.Event
 	onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Second }, func(t *testing.T, n *nodes) {
-		n.hear = func(item proto.Item) {
+		n.hear = func(item proto.Notification) {
 			mu.Lock()
 			defer mu.Unlock()
 			if e, ok := item.(proto.Event); ok && e.Dead() {

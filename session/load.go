@@ -76,7 +76,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 // get returns a revision that is new enough for want. It fails with ErrNotFound if there is none. If the session has expired or
 // was revoked, get deletes it.
 func (m *Manager) get(ctx context.Context, key proto.Key, want near.Want) (*near.Copy[*revision], error) {
-	var lost proto.Item // the news to send if a delete has succeeded but the answer of the store was lost
+	var lost proto.Notification // the news to send if a delete has succeeded but the answer of the store was lost
 	for {
 		copy, err := m.near.Get(ctx, key, want)
 		if errors.Is(err, store.ErrNotFound) {

@@ -45,7 +45,7 @@ type lockQueue struct {
 	waiters  []*waiter
 	released chan struct{} // gets an element when the lease may have become free, to wake the first waiter
 
-	remote []proto.Origin // other nodes whose requests wait for the lease, in the order in which they asked
+	remote []proto.Sender // other nodes whose requests wait for the lease, in the order in which they asked
 	served int            // how many requests have had the lease while another node waits
 	since  time.Time      // when the first of these requests ended
 }
@@ -137,7 +137,7 @@ func (q *lockQueues) remove(w *waiter) {
 // handOver decides which node gets the lease after the turn of w. This node keeps the lease for its next waiter. With sticky,
 // this node also keeps the lease when no request waits. If another node has waited long enough, that node gets the lease. The
 // other waiting nodes then ask the new holder.
-func (q *lockQueues) handOver(w *waiter, sticky bool, now time.Time) (keep bool, next proto.Origin) {
+func (q *lockQueues) handOver(w *waiter, sticky bool, now time.Time) (keep bool, next proto.Sender) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	queue := w.queue
@@ -160,7 +160,7 @@ func (q *lockQueues) handOver(w *waiter, sticky bool, now time.Time) (keep bool,
 
 // addRemote notes that another node waits for the lease. It returns false if no request of this node will call handOver. Then the
 // caller must pass the lease on itself.
-func (q *lockQueues) addRemote(key proto.Key, node proto.Origin) bool {
+func (q *lockQueues) addRemote(key proto.Key, node proto.Sender) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	queue := q.queues[key]

@@ -16,7 +16,7 @@ import (
 // slowNews delays messages as a cluster does. If no node waits for a message, it is sent later, together with others.
 type slowNews struct{ near.Publisher }
 
-func (s slowNews) Publish(items ...proto.Item) {
+func (s slowNews) Publish(items ...proto.Notification) {
 	for _, item := range items {
 		delay := 300 * time.Microsecond
 		if freed, ok := item.(proto.LeaseFreed); ok && !freed.Awaited {
@@ -96,7 +96,7 @@ func TestANodeThatIsCutOffGetsItsTurns(t *testing.T) {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
 			var apart func() bool
 			onVirtualTime(t, func(o *Options) {
-				o.Sticky, o.Trusted = sticky, func(time.Time) bool { return !apart() }
+				o.Sticky, o.InSync = sticky, func(time.Time) bool { return !apart() }
 			}, func(t *testing.T, n *nodes) {
 				apart = n.apart.Load
 				id := n.create(0, nil).ID()

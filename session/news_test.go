@@ -12,15 +12,15 @@ import (
 )
 
 // mad is a node that sends false news. It serves no requests and writes nothing.
-var mad = proto.Origin{Node: "mad", Boot: 666}
+var mad = proto.Sender{Node: "mad", Incarnation: 666}
 
 // lies returns false news of every kind about a record.
-func lies(key proto.Key) (items []proto.Item) {
+func lies(key proto.Key) (items []proto.Notification) {
 	for _, version := range []proto.Version{0, 1, proto.MaxVersion} {
 		items = append(items,
 			proto.Invalidate{Key: key, Version: version}, proto.Invalidate{Key: key, Version: version, Dead: true},
 			proto.Event{Key: key, Cause: proto.Changed, Version: version, Previous: version},
-			proto.LeaseFreed{Key: key, Version: version, Heir: 1, Awaited: true}, proto.LeaseFreed{Key: key, Version: version, Heir: mad.Boot},
+			proto.LeaseFreed{Key: key, Version: version, Heir: 1, Awaited: true}, proto.LeaseFreed{Key: key, Version: version, Heir: mad.Incarnation},
 		)
 	}
 	return append(items, proto.Touched{Key: key}, proto.Event{Key: key, Cause: proto.Destroyed}, proto.Event{Key: key, Cause: proto.Expired})
@@ -40,7 +40,7 @@ func TestLiesCostReadsAndNothingElse(t *testing.T) {
 		key := n.all[0].key(created.ID())
 		puts := n.store.puts.Load()
 		for _, about := range []proto.Key{
-			key, {}, proto.NewKey("another", proto.KindSession, created.ID()), proto.NewKey(DefaultTenant, proto.KindPrincipal, "ann"), proto.NewKey(DefaultTenant, proto.KindStamps, "stamps"),
+			key, {}, proto.NewKey("another", proto.KindSession, created.ID()), proto.NewKey(DefaultTenant, proto.KindPrincipal, "ann"), proto.NewKey(DefaultTenant, proto.KindPurges, "stamps"),
 		} {
 			n.lie(about)
 			for node := range n.all {
@@ -110,7 +110,7 @@ func TestALeaseIsPassedOnlyToWhoAsks(t *testing.T) {
 			t.Fatal(err)
 		}
 		record, err := proto.DecodeSession(stored.Value)
-		if err != nil || record.Lease == nil || record.Lease.Holder != mad.Node || record.Lease.Writer != mad.Boot {
+		if err != nil || record.Lease == nil || record.Lease.Holder != mad.Node || record.Lease.Writer != mad.Incarnation {
 			t.Errorf("lease %+v, error %v, want the lease of the node that asked", record.Lease, err)
 		}
 		if _, err := n.store.Get(t.Context(), proto.NewKey("t1", proto.KindSession, id)); !errors.Is(err, store.ErrNotFound) {

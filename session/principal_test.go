@@ -363,7 +363,7 @@ func TestFollowersHearOfARevocation(t *testing.T) {
 			}
 		}
 		var ends atomic.Int64
-		n.hear = func(item proto.Item) {
+		n.hear = func(item proto.Notification) {
 			if e, ok := item.(proto.Event); ok && e.Cause == proto.Destroyed && e.Principal == "ann" {
 				ends.Add(1)
 			}

@@ -201,7 +201,7 @@ func (m *Manager) saveLocked(ctx context.Context, s *Session, opts CommitOptions
 
 // revise makes a change on a copy of base. If base is nil, it uses the record of a new session. It returns the changed copy and
 // the news for the other nodes, or nil if there is nothing to write.
-func (m *Manager) revise(s *Session, base *near.Copy[*revision], passive bool, lease heldLease, mutate mutation) (*proto.Session, []proto.Item, error) {
+func (m *Manager) revise(s *Session, base *near.Copy[*revision], passive bool, lease heldLease, mutate mutation) (*proto.Session, []proto.Notification, error) {
 	if s.record.Successor != nil && lease.token == 0 {
 		return nil, nil, ErrReplaced
 	}
@@ -218,7 +218,7 @@ func (m *Manager) revise(s *Session, base *near.Copy[*revision], passive bool, l
 	if err != nil || !changed && !lease.release {
 		return nil, nil, err
 	}
-	var news []proto.Item
+	var news []proto.Notification
 	if changed {
 		news = append(news, m.stampChange(key, next, base == nil))
 	} else {
@@ -258,7 +258,7 @@ func dependsOnRevision(err error) bool {
 }
 
 // writeOnce is like write. If the save must be applied only once, it writes the memory of the operation in the same step.
-func (m *Manager) writeOnce(ctx context.Context, opts *CommitOptions, key proto.Key, base *near.Copy[*revision], record *proto.Session, news ...proto.Item) (*near.Copy[*revision], error) {
+func (m *Manager) writeOnce(ctx context.Context, opts *CommitOptions, key proto.Key, base *near.Copy[*revision], record *proto.Session, news ...proto.Notification) (*near.Copy[*revision], error) {
 	if opts.operation == nil {
 		return m.write(ctx, key, base, record, news...)
 	}
@@ -275,12 +275,12 @@ func (m *Manager) writeOnce(ctx context.Context, opts *CommitOptions, key proto.
 
 // write writes a stamped record to the store. The record replaces base, or is new if base is nil. write keeps a copy in memory
 // and sends news to the other nodes. It fails with store.ErrConflict if the store has another revision than base.
-func (m *Manager) write(ctx context.Context, key proto.Key, base *near.Copy[*revision], record *proto.Session, news ...proto.Item) (*near.Copy[*revision], error) {
+func (m *Manager) write(ctx context.Context, key proto.Key, base *near.Copy[*revision], record *proto.Session, news ...proto.Notification) (*near.Copy[*revision], error) {
 	return m.writeWith(ctx, nil, key, base, record, news...)
 }
 
 // writeWith is like write. The store makes the other changes in the same step.
-func (m *Manager) writeWith(ctx context.Context, others []store.Change, key proto.Key, base *near.Copy[*revision], record *proto.Session, news ...proto.Item) (*near.Copy[*revision], error) {
+func (m *Manager) writeWith(ctx context.Context, others []store.Change, key proto.Key, base *near.Copy[*revision], record *proto.Session, news ...proto.Notification) (*near.Copy[*revision], error) {
 	encoded := record.Encode()
 	if record.Changed == record.Version { // an access or a lease is written even if MaxBytes is lower now
 		if err := m.checkSize(len(encoded)); err != nil {

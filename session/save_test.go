@@ -49,7 +49,7 @@ func TestAWriteOfWhatAnOldCopyHasIsNotTakenForNothing(t *testing.T) {
 func TestCommitWithoutEffectNoticesALostLease(t *testing.T) {
 	for _, sticky := range []bool{false, true} {
 		onVirtualTime(t, func(o *Options) {
-			o.Sticky, o.Gone = sticky, func(proto.Origin) bool { return true } // a lease can be taken over at once
+			o.Sticky, o.Gone = sticky, func(proto.Sender) bool { return true } // a lease can be taken over at once
 		}, func(t *testing.T, n *nodes) {
 			id := n.create(0, map[string]string{"x": "1"}).ID()
 			lease, err := n.all[0].Acquire(t.Context(), id, LeaseOptions{})

@@ -79,8 +79,8 @@ type nodes struct {
 	store *countingStore
 	all   []*Engine
 	cut   atomic.Bool
-	apart atomic.Bool      // the last node gets no news, and its news reaches no other node
-	hear  func(proto.Item) // if set, it is called with all news
+	apart atomic.Bool              // the last node gets no news, and its news reaches no other node
+	hear  func(proto.Notification) // if set, it is called with all news
 
 	secrets secrets
 }
@@ -117,7 +117,7 @@ type wire struct {
 	self  int
 }
 
-func (w wire) Publish(items ...proto.Item) {
+func (w wire) Publish(items ...proto.Notification) {
 	if w.nodes.cut.Load() {
 		return
 	}
@@ -130,13 +130,13 @@ func (w wire) Publish(items ...proto.Item) {
 	for i, m := range w.nodes.all {
 		if i != w.self && !(w.nodes.apart.Load() && (i == last || w.self == last)) {
 			for _, item := range items {
-				m.Apply(proto.Origin{Node: w.nodes.all[w.self].opts.Node, Boot: w.nodes.all[w.self].opts.Writer}, item)
+				m.Apply(proto.Sender{Node: w.nodes.all[w.self].opts.Node, Incarnation: w.nodes.all[w.self].opts.Writer}, item)
 			}
 		}
 	}
 }
 
-func (w wire) Confirm(_ context.Context, items ...proto.Item) []string {
+func (w wire) Confirm(_ context.Context, items ...proto.Notification) []string {
 	w.Publish(items...)
 	return nil
 }

@@ -36,7 +36,7 @@ func TestStatsCountEachLiveSessionOnOneNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		expect("after a logout", 3)
-		m.Apply(proto.Origin{Node: "n2", Boot: 2}, proto.Invalidate{Key: m.key(made[1].ID()), Version: made[1].Version() + 1})
+		m.Apply(proto.Sender{Node: "n2", Incarnation: 2}, proto.Invalidate{Key: m.key(made[1].ID()), Version: made[1].Version() + 1})
 		expect("after a write of another node", 2)
 		made[2].Set("x", Bytes([]byte("y")))
 		if err := m.Commit(t.Context(), made[2], CommitOptions{}); err != nil {

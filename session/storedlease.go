@@ -155,7 +155,7 @@ func (m *Manager) writeLease(ctx context.Context, key proto.Key, copy *near.Copy
 	if lease.Writer != 0 && m.settings.Sticky {
 		next.Route = m.opts.Node
 	}
-	var news proto.Item = proto.Touched{Key: key}
+	var news proto.Notification = proto.Touched{Key: key}
 	if copy.Value.record.Lease != nil {
 		news = proto.Invalidate{Key: key, Version: next.Version} // tells the previous holder that its copy is old
 	}
@@ -213,7 +213,7 @@ func (m *Manager) holds(lease *proto.Lease) bool {
 // expired reports whether another node may take over the lease. The lease has expired if its holder has left or restarted, or has
 // not renewed the lease in time.
 func (m *Manager) expired(key proto.Key, lease *proto.Lease) bool {
-	if lease.Writer != 0 && m.opts.Gone(proto.Origin{Node: lease.Holder, Boot: lease.Writer}) {
+	if lease.Writer != 0 && m.opts.Gone(proto.Sender{Node: lease.Holder, Incarnation: lease.Writer}) {
 		return true
 	}
 	return m.observed.age(key, lease, m.opts.Now()) >= lease.TTL
@@ -295,16 +295,16 @@ func (m *Manager) renew(ttl time.Duration, passive bool) func(*proto.Session) {
 
 // passTo returns a change that gives the lease to another node, or releases it if node is zero. Giving the lease directly saves a
 // write, because the other node does not have to acquire it.
-func (m *Manager) passTo(node proto.Origin) func(*proto.Session) {
+func (m *Manager) passTo(node proto.Sender) func(*proto.Session) {
 	return func(next *proto.Session) {
-		if waiting := m.askedByStore(next); waiting.Boot != 0 {
+		if waiting := m.askedByStore(next); waiting.Incarnation != 0 {
 			node = waiting
 		}
 		next.Lease = nil
-		if node.Boot == 0 {
+		if node.Incarnation == 0 {
 			return
 		}
-		next.Lease = &proto.Lease{Token: next.Version, Holder: node.Node, Writer: node.Boot, TTL: ownLease, Renewed: next.Version}
+		next.Lease = &proto.Lease{Token: next.Version, Holder: node.Node, Writer: node.Incarnation, TTL: ownLease, Renewed: next.Version}
 		if m.settings.Sticky && node.Node != "" {
 			next.Route = node.Node
 		}
@@ -313,7 +313,7 @@ func (m *Manager) passTo(node proto.Origin) func(*proto.Session) {
 
 // leaseNews returns the news for the other nodes after a write that has changed only the lease. had is the lease before the
 // write, or nil.
-func leaseNews(key proto.Key, had *proto.Lease, written *proto.Session) proto.Item {
+func leaseNews(key proto.Key, had *proto.Lease, written *proto.Session) proto.Notification {
 	news := proto.LeaseFreed{Key: key, Version: written.Changed}
 	switch lease := written.Lease; {
 	case lease == nil:
@@ -330,8 +330,8 @@ func leaseNews(key proto.Key, had *proto.Lease, written *proto.Session) proto.It
 //
 // If node is zero, asked releases the lease. This happens after another node has passed its lease to this node, when no request
 // here waits for it any more.
-func (m *Manager) asked(key proto.Key, node proto.Origin) {
-	if node.Boot != 0 && m.queues.addRemote(key, node) {
+func (m *Manager) asked(key proto.Key, node proto.Sender) {
+	if node.Incarnation != 0 && m.queues.addRemote(key, node) {
 		return
 	}
 	m.background(ownLease, func(ctx context.Context) {

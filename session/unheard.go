@@ -13,7 +13,7 @@ import (
 
 // hearsAll reports whether this node hears all live nodes.
 func (m *Manager) hearsAll() bool {
-	return m.opts.Trusted == nil || m.opts.Trusted(m.opts.Now())
+	return m.opts.InSync == nil || m.opts.InSync(m.opts.Now())
 }
 
 // askByStore asks the holder of a lease for it through the store. If another write comes first, the caller asks again after a while.
@@ -33,7 +33,7 @@ func (m *Manager) askByStore(ctx context.Context, key proto.Key) {
 
 // askedByStore returns the node that has asked for a lease of this node through the store. The result has no name, because the
 // record lists only the boots of writers. It is zero if no node has asked.
-func (m *Manager) askedByStore(record *proto.Session) (waiting proto.Origin) {
+func (m *Manager) askedByStore(record *proto.Session) (waiting proto.Sender) {
 	if !m.holds(record.Lease) {
 		return waiting
 	}
@@ -42,11 +42,11 @@ func (m *Manager) askedByStore(record *proto.Session) (waiting proto.Origin) {
 			break
 		}
 		if w.Writer != m.opts.Writer {
-			waiting.Boot = w.Writer
+			waiting.Incarnation = w.Writer
 		}
 	}
-	if waiting.Boot != 0 && m.hearsAll() { // then the write has recorded an access
-		return proto.Origin{}
+	if waiting.Incarnation != 0 && m.hearsAll() { // then the write has recorded an access
+		return proto.Sender{}
 	}
 	return waiting
 }

@@ -60,7 +60,7 @@ func main() {
 		}
 		ctx, sku := context.WithoutCancel(r.Context()), r.PathValue("sku") // go on if the client leaves
 		_, err = db.ExecContext(ctx, "INSERT OR REPLACE INTO prices VALUES (?, ?)", sku, cents)
-		forgot := prices.Forget(ctx, sku) // also after an error, because the database may have lost only its answer
+		forgot := prices.Invalidate(ctx, sku) // also after an error, because the database may have lost only its answer
 		if stale, ok := errors.AsType[*klatch.StaleError](forgot); ok {
 			log.Print(stale) // a node has probably just crashed
 		} else {

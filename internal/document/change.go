@@ -167,7 +167,7 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 	if old != nil {
 		next = old.record.Clone()
 	}
-	var news []proto.Item
+	var news []proto.Notification
 	tell := func(cause proto.Cause) {
 		previous := next.Version
 		next.Stamp(m.opts.Clock.Next(previous), m.opts.Writer)

@@ -13,9 +13,9 @@ import (
 // alone is the News of a node that has no other nodes, so it does nothing. In a cluster, use cluster.Cluster instead.
 type alone struct{}
 
-func (alone) Publish(...proto.Item) {}
+func (alone) Publish(...proto.Notification) {}
 
-func (alone) Confirm(context.Context, ...proto.Item) []string { return nil }
+func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 // The client passes the version that it has read. If another client has changed the document since then, the write fails.
 func ExampleManager() {

@@ -83,7 +83,7 @@ type wire struct {
 	self  int
 }
 
-func (w wire) Publish(items ...proto.Item) {
+func (w wire) Publish(items ...proto.Notification) {
 	for _, item := range items {
 		if event, ok := item.(proto.Event); ok {
 			w.nodes.mu.Lock()
@@ -98,7 +98,7 @@ func (w wire) Publish(items ...proto.Item) {
 	}
 }
 
-func (w wire) Confirm(_ context.Context, items ...proto.Item) []string {
+func (w wire) Confirm(_ context.Context, items ...proto.Notification) []string {
 	w.Publish(items...)
 	return nil
 }

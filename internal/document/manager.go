@@ -31,7 +31,7 @@ type Options struct {
 	NearBytes  uint64                   // memory for all cache entries. Default as in near.Options
 	MaxAge     time.Duration            // maximum age of a cache entry. Default as in near.Options
 	Outage     time.Duration            // see near.Options
-	Trusted    func(now time.Time) bool // see near.Options. Default: always
+	InSync     func(now time.Time) bool // see near.Options. Default: always
 	ServeStale func() bool              // see near.Options. Default: never
 
 	Clock *proto.Clock     // makes the versions of this node. Default: a new clock that reads Now
@@ -80,7 +80,7 @@ func New(opts Options) (*Manager, error) {
 	var err error
 	m.near, err = near.New(near.Options[*revision]{
 		Store: opts.Store, Decode: m.decode, News: opts.News,
-		MaxBytes: opts.NearBytes, MaxAge: opts.MaxAge, Outage: opts.Outage, Trusted: opts.Trusted,
+		MaxBytes: opts.NearBytes, MaxAge: opts.MaxAge, Outage: opts.Outage, InSync: opts.InSync,
 		ServeStale: opts.ServeStale, Now: opts.Now,
 	})
 	if err != nil {
@@ -119,7 +119,7 @@ func (m *Manager) MaxBytes() int { return m.opts.MaxBytes }
 func (m *Manager) Stats() near.Stats { return m.near.Stats() }
 
 // Apply processes a change that another node has reported, for any tenant. It ignores items that are not about documents.
-func (m *Manager) Apply(item proto.Item) {
+func (m *Manager) Apply(item proto.Notification) {
 	if event, ok := item.(proto.Event); ok {
 		item = event.Invalidate()
 	}

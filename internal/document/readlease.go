@@ -45,7 +45,9 @@ const (
 // errLeased means that a change must end the leases of its document first.
 var errLeased = errors.New("the document has read leases")
 
-func (m *Manager) self() proto.Origin { return proto.Origin{Node: m.opts.Node, Boot: m.opts.Writer} }
+func (m *Manager) self() proto.Sender {
+	return proto.Sender{Node: m.opts.Node, Incarnation: m.opts.Writer}
+}
 
 // latest returns the newest revision of a record: from memory if this node has a lease, and otherwise from the store.
 func (m *Manager) latest(ctx context.Context, key proto.Key, now time.Time) (*near.Copy[*revision], error) {
@@ -97,7 +99,7 @@ func (m *Manager) rewrite(ctx context.Context, key proto.Key, base *near.Copy[*r
 // revoke ends all leases on the records of the writes. It marks each record, so that no new lease begins, and makes the marked record
 // the base of its write. Then it waits for the readers. After store.ErrConflict, read the records again.
 func (m *Manager) revoke(ctx context.Context, writes []casput.Write[*revision]) error {
-	held := map[proto.Origin][]proto.Key{}
+	held := map[proto.Sender][]proto.Key{}
 	for i := range writes {
 		w := &writes[i]
 		if !leased(w) {
@@ -127,7 +129,7 @@ func (m *Manager) revoke(ctx context.Context, writes []casput.Write[*revision]) 
 
 // awaitReaders waits until the leases have ended. If a reader was silent, it then removes the readers from the records. Otherwise each
 // attempt would wait again, so a caller with little time, or a transaction with a busy document, would never succeed.
-func (m *Manager) awaitReaders(ctx context.Context, held map[proto.Origin][]proto.Key, writes []casput.Write[*revision]) (err error) {
+func (m *Manager) awaitReaders(ctx context.Context, held map[proto.Sender][]proto.Key, writes []casput.Write[*revision]) (err error) {
 	leases, cancel := context.WithTimeout(ctx, revokeTime)
 	defer cancel()
 	var asking sync.WaitGroup

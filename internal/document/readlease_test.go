@@ -278,8 +278,8 @@ func (p *process) Transact(ctx context.Context, changes []store.Change) ([]store
 	return useStore(p, store.ErrAmbiguous, func() ([]store.CAS, error) { return p.Store.Transact(ctx, changes) })
 }
 
-func (*process) Publish(...proto.Item)                           {}
-func (*process) Confirm(context.Context, ...proto.Item) []string { return nil }
+func (*process) Publish(...proto.Notification)                           {}
+func (*process) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 func (p *process) ask(ctx context.Context, node, method string, body []byte) ([]byte, error) {
 	i, _ := strconv.Atoi(node)

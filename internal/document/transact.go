@@ -148,7 +148,7 @@ func (m *Manager) prepare(ctx context.Context, changes []Change, want near.Want)
 
 // finish sets the timers of documents that expire, and waits for all nodes to drop their copies of deleted documents.
 func (m *Manager) finish(ctx context.Context, changes []Change, t *transaction) (unconfirmed []string) {
-	var deleted []proto.Item
+	var deleted []proto.Notification
 	for i, c := range changes {
 		if c.Delete {
 			deleted = append(deleted, proto.Invalidate{Key: m.key(c.ID), Version: t.written[i].Version})

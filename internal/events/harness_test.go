@@ -16,11 +16,11 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // cluster has the logs of three nodes. Events between the nodes wait in sent until the test delivers them.
 type cluster struct {
-	t     *testing.T
-	boots []proto.Origin
-	logs  []*Log
-	sent  []sent
-	clock *proto.Clock
+	t            *testing.T
+	incarnations []proto.Sender
+	logs         []*Log
+	sent         []sent
+	clock        *proto.Clock
 }
 
 type sent struct {
@@ -33,8 +33,8 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, clock: proto.NewClock(time.Now)}
 		for i := range 3 {
-			c.boots = append(c.boots, proto.Origin{Node: fmt.Sprint("n", i), Boot: uint64(i + 1)})
-			c.logs = append(c.logs, New(c.boots[i], time.Now))
+			c.incarnations = append(c.incarnations, proto.Sender{Node: fmt.Sprint("n", i), Incarnation: uint64(i + 1)})
+			c.logs = append(c.logs, New(c.incarnations[i], time.Now))
 		}
 		defer func() {
 			for _, l := range c.logs {
@@ -69,12 +69,12 @@ func (c *cluster) deliver() {
 func (c *cluster) deliverTo(s sent, nodes ...int) {
 	for _, node := range nodes {
 		if node != s.from {
-			c.logs[node].Receive(c.boots[s.from], s.event)
+			c.logs[node].Receive(c.incarnations[s.from], s.event)
 		}
 	}
 }
 
-func (c *cluster) follow(node int, lastID string, topics ...string) *Follower {
+func (c *cluster) subscribe(node int, lastID string, topics ...string) *Subscriber {
 	c.t.Helper()
 	if len(topics) == 0 {
 		topics = []string{"principal:ann"}
@@ -87,7 +87,7 @@ func (c *cluster) follow(node int, lastID string, topics ...string) *Follower {
 		}
 		parsed = append(parsed, topic)
 	}
-	f, err := c.logs[node].Follow(parsed, lastID)
+	f, err := c.logs[node].Subscribe(parsed, lastID)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func (c *cluster) follow(node int, lastID string, topics ...string) *Follower {
 
 // heard returns the versions of the events that wait for a follower. A reset counts as version 0. lastID is the id of the last
 // event.
-func heard(t *testing.T, f *Follower) (versions []proto.Version, lastID string) {
+func heard(t *testing.T, f *Subscriber) (versions []proto.Version, lastID string) {
 	t.Helper()
 	for len(f.missed) > 0 || len(f.events) > 0 {
 		e, err := f.Next(t.Context())
@@ -108,7 +108,7 @@ func heard(t *testing.T, f *Follower) (versions []proto.Version, lastID string) 
 	return versions, lastID
 }
 
-func expect(t *testing.T, f *Follower, want ...proto.Version) (lastID string) {
+func expect(t *testing.T, f *Subscriber, want ...proto.Version) (lastID string) {
 	t.Helper()
 	got, lastID := heard(t, f)
 	if !slices.Equal(got, want) {

@@ -9,7 +9,7 @@ import (
 // Past is an event that the log still has.
 type Past struct {
 	proto.Event
-	Boot uint64 // of the node that has published it
+	Incarnation uint64 // of the node that has published it
 }
 
 // History returns up to most events of a record, the newest first. The log has only the last few thousand events of all records.
@@ -18,7 +18,7 @@ func (l *Log) History(key proto.Key, most int) (past []Past) {
 	defer l.mu.Unlock()
 	for _, r := range slices.Backward(l.ring) {
 		if r.event.Key == key && len(past) < most {
-			past = append(past, Past{r.event, r.boot})
+			past = append(past, Past{r.event, r.incarnation})
 		}
 	}
 	return past

@@ -18,13 +18,13 @@ type position map[uint64]uint64
 const feed = 0
 
 // has reports whether the position includes the event e of this boot.
-func (p position) has(boot uint64, e proto.Event) bool {
-	return e.Number <= p[boot] || e.OfFeed() && uint64(e.Version) <= p[feed]
+func (p position) has(incarnation uint64, e proto.Event) bool {
+	return e.Number <= p[incarnation] || e.OfFeed() && uint64(e.Version) <= p[feed]
 }
 
 // reach moves the position forward to the event e of this boot.
-func (p position) reach(boot uint64, e proto.Event) {
-	p[boot] = max(p[boot], e.Number)
+func (p position) reach(incarnation uint64, e proto.Event) {
+	p[incarnation] = max(p[incarnation], e.Number)
 	if e.OfFeed() {
 		p[feed] = max(p[feed], uint64(e.Version))
 	}
@@ -36,9 +36,9 @@ const maxPosition = 4096
 // String returns the position as the id of an event: boots and numbers, in base64url.
 func (p position) String() string {
 	var b []byte
-	for _, boot := range slices.Sorted(maps.Keys(p)) {
-		b = binary.BigEndian.AppendUint64(b, boot)
-		b = binary.AppendUvarint(b, p[boot])
+	for _, incarnation := range slices.Sorted(maps.Keys(p)) {
+		b = binary.BigEndian.AppendUint64(b, incarnation)
+		b = binary.AppendUvarint(b, p[incarnation])
 	}
 	return base64.RawURLEncoding.EncodeToString(b)
 }
@@ -54,12 +54,12 @@ func parsePosition(id string) (position, bool) {
 		if len(b) < 9 || len(p) == maxPosition {
 			return nil, false
 		}
-		boot := binary.BigEndian.Uint64(b)
+		incarnation := binary.BigEndian.Uint64(b)
 		number, n := binary.Uvarint(b[8:])
 		if n <= 0 {
 			return nil, false
 		}
-		p[boot] = number
+		p[incarnation] = number
 		b = b[8+n:]
 	}
 	return p, true

@@ -31,19 +31,19 @@ const (
 
 // Log holds the events that this node knows of, from all nodes. It is safe for concurrent use.
 type Log struct {
-	self proto.Origin
+	self proto.Sender
 	now  func() time.Time
 
-	mu        sync.Mutex // guards all below
-	origins   map[uint64]*origin
-	reached   position           // the last released event of each origin
-	recent    map[proto.Key]last // the last released event of each record
-	older     map[proto.Key]last // when recent is full, it becomes older, and a new recent begins
-	ring      []released         // the last released events, oldest first
-	followers map[*Follower]struct{}
-	joined    bool        // whether another node has sent its cursors
-	overdue   *time.Timer // calls giveUp when the first waiting event has waited for maxWait; nil if no event waits
-	closed    bool
+	mu          sync.Mutex // guards all below
+	origins     map[uint64]*origin
+	reached     position           // the last released event of each origin
+	recent      map[proto.Key]last // the last released event of each record
+	older       map[proto.Key]last // when recent is full, it becomes older, and a new recent begins
+	ring        []released         // the last released events, oldest first
+	subscribers map[*Subscriber]struct{}
+	joined      bool        // whether another node has sent its cursors
+	overdue     *time.Timer // calls giveUp when the first waiting event has waited for maxWait; nil if no event waits
+	closed      bool
 }
 
 // origin is one boot of a node: a node that restarts is a new origin.
@@ -58,8 +58,8 @@ type origin struct {
 }
 
 type released struct {
-	boot  uint64
-	event proto.Event
+	incarnation uint64
+	event       proto.Event
 }
 
 // last is the version of the last event of a record. dead says that this event was the end of the record.
@@ -69,10 +69,10 @@ type last struct {
 }
 
 // New returns an empty log for this boot of a node. Call Close when the node stops.
-func New(self proto.Origin, now func() time.Time) *Log {
+func New(self proto.Sender, now func() time.Time) *Log {
 	return &Log{
 		self: self, now: now, origins: map[uint64]*origin{}, reached: position{},
-		recent: map[proto.Key]last{}, followers: map[*Follower]struct{}{},
+		recent: map[proto.Key]last{}, subscribers: map[*Subscriber]struct{}{},
 	}
 }
 
@@ -85,25 +85,25 @@ func (l *Log) Publish(e proto.Event, send func(proto.Event)) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	o := l.origin(l.self.Boot, 1)
+	o := l.origin(l.self.Incarnation, 1)
 	e.Number = o.next + uint64(len(o.held))
 	send(e)
 	o.held = append(o.held, e)
-	l.releaseNext(l.self.Boot, o)
+	l.releaseNext(l.self.Incarnation, o)
 }
 
 // Receive processes an event from another node. The same event may arrive several times.
-func (l *Log) Receive(from proto.Origin, e proto.Event) {
+func (l *Log) Receive(from proto.Sender, e proto.Event) {
 	if e.Number == 0 || e.Number > maxNumber {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.origins[from.Boot] == nil && e.Number > 1 && !l.joined {
-		l.origin(from.Boot, e.Number)
+	if l.origins[from.Incarnation] == nil && e.Number > 1 && !l.joined {
+		l.origin(from.Incarnation, e.Number)
 		l.reset() // the earlier events of this origin are not known
 	}
-	o := l.origin(from.Boot, 1) // start at 1, because the first events of a new node may arrive in the wrong order
+	o := l.origin(from.Incarnation, 1) // start at 1, because the first events of a new node may arrive in the wrong order
 	if o.denies(e.Number) {
 		o.next, o.told, o.came, o.held = e.Number, 0, 0, nil
 		l.reset()
@@ -119,17 +119,17 @@ func (l *Log) Receive(from proto.Origin, e proto.Event) {
 		l.lose()
 	}
 	o.held = slices.Insert(o.held, i, e)
-	l.releaseNext(from.Boot, o)
+	l.releaseNext(from.Incarnation, o)
 }
 
 // Cursors returns the number of the last released event of each origin. A node that has just joined passes these cursors to Join.
-func (l *Log) Cursors() []proto.Item {
+func (l *Log) Cursors() []proto.Notification {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	items := []proto.Item{proto.EventCursor{Boot: l.self.Boot, Number: l.reached[l.self.Boot], Heard: l.now()}}
-	for boot, number := range l.reached {
-		if boot != l.self.Boot && boot != feed {
-			items = append(items, proto.EventCursor{Boot: boot, Number: number, Heard: l.origins[boot].heard})
+	items := []proto.Notification{proto.EventCursor{Incarnation: l.self.Incarnation, Number: l.reached[l.self.Incarnation], LastSeen: l.now()}}
+	for incarnation, number := range l.reached {
+		if incarnation != l.self.Incarnation && incarnation != feed {
+			items = append(items, proto.EventCursor{Incarnation: incarnation, Number: number, LastSeen: l.origins[incarnation].heard})
 		}
 	}
 	return items
@@ -141,30 +141,30 @@ func (l *Log) Cursors() []proto.Item {
 // this number. These events may still arrive. But perhaps the origin did not know this node yet, or took this node for dead, and
 // so did not send them. If the events do not arrive within maxWait, the followers get a reset.
 func (l *Log) Join(told proto.EventCursor) {
-	if told.Boot == feed || told.Boot == l.self.Boot || told.Number > maxNumber {
+	if told.Incarnation == feed || told.Incarnation == l.self.Incarnation || told.Number > maxNumber {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.joined = true
-	if now := l.now(); told.Heard.After(now) {
-		told.Heard = now
+	if now := l.now(); told.LastSeen.After(now) {
+		told.LastSeen = now
 	}
-	o := l.origins[told.Boot]
+	o := l.origins[told.Incarnation]
 	if o == nil {
-		if l.now().Sub(told.Heard) > forgetAfter || len(l.origins) >= maxOrigins {
+		if l.now().Sub(told.LastSeen) > forgetAfter || len(l.origins) >= maxOrigins {
 			return // the origin was silent for too long, or there are too many origins
 		}
 		begin := told.Number
-		if len(l.followers) > 0 {
+		if len(l.subscribers) > 0 {
 			begin = 0
 		}
-		o = l.origin(told.Boot, begin+1)
-		o.heard = told.Heard
-		l.reached[told.Boot] = begin
+		o = l.origin(told.Incarnation, begin+1)
+		o.heard = told.LastSeen
+		l.reached[told.Incarnation] = begin
 	}
-	if told.Heard.After(o.heard) { // the origin is alive, even if it has published nothing
-		o.heard = told.Heard
+	if told.LastSeen.After(o.heard) { // the origin is alive, even if it has published nothing
+		o.heard = told.LastSeen
 	}
 	if o.told = max(o.told, told.Number); o.misses() {
 		l.releaseAll(l.now())
@@ -195,31 +195,31 @@ func (l *Log) Fence() {
 
 // origin returns the state of a boot. first is used only if the boot is new: it is the number of the first event that the log
 // expects. For a new boot, origin also forgets other origins that were silent for longer than forgetAfter.
-func (l *Log) origin(boot, first uint64) *origin {
-	o := l.origins[boot]
+func (l *Log) origin(incarnation, first uint64) *origin {
+	o := l.origins[incarnation]
 	if o == nil {
 		now := l.now()
 		for other, old := range l.origins {
-			if other != l.self.Boot && now.Sub(old.heard) > forgetAfter {
+			if other != l.self.Incarnation && now.Sub(old.heard) > forgetAfter {
 				delete(l.origins, other)
 				delete(l.reached, other)
-				for f := range l.followers {
+				for f := range l.subscribers {
 					delete(f.seen, other)
 				}
 			}
 		}
 		o = &origin{next: first, first: first}
-		l.origins[boot] = o
+		l.origins[incarnation] = o
 	}
 	o.heard = l.now()
 	return o
 }
 
 // releaseNext is called when an event of the origin o has arrived. It releases all events that do not have to wait any more.
-func (l *Log) releaseNext(boot uint64, o *origin) {
+func (l *Log) releaseNext(incarnation uint64, o *origin) {
 	now := l.now()
 	if l.overdue == nil && len(o.held) == 1 && o.held[0].Number == o.next && l.follows(o, now) {
-		l.release(boot, o) // the usual case: no other event waits, so no event can wait for this one
+		l.release(incarnation, o) // the usual case: no other event waits, so no event can wait for this one
 		return
 	}
 	l.releaseAll(now)
@@ -228,9 +228,9 @@ func (l *Log) releaseNext(boot uint64, o *origin) {
 func (l *Log) releaseAll(now time.Time) {
 	for progress := true; progress; {
 		progress = false
-		for boot, o := range l.origins {
+		for incarnation, o := range l.origins {
 			for len(o.held) > 0 && o.held[0].Number == o.next && l.follows(o, now) {
-				l.release(boot, o)
+				l.release(incarnation, o)
 				progress = true
 			}
 		}
@@ -274,36 +274,36 @@ func (l *Log) follows(o *origin, now time.Time) bool {
 }
 
 // release delivers the first held event of an origin to the followers.
-func (l *Log) release(boot uint64, o *origin) {
+func (l *Log) release(incarnation uint64, o *origin) {
 	e := o.held[0]
 	o.held = slices.Delete(o.held, 0, 1)
 	o.next, o.since = e.Number+1, time.Time{}
 	limit := proto.VersionAt(l.now().Add(maxSkew))
 	if e.OfFeed() && e.Version > limit { // a position with this version would hide the next events of the feed
-		l.reached[boot] = e.Number
+		l.reached[incarnation] = e.Number
 		l.reset()
 		return
 	}
-	l.reached.reach(boot, e)
+	l.reached.reach(incarnation, e)
 	if last, known := l.last(e.Key); known && last.covers(e, limit) {
 		return
 	}
 	l.remember(e, limit)
 	if len(l.ring) >= 2*retained {
 		for _, r := range l.ring[:retained] {
-			if o := l.origins[r.boot]; o != nil {
+			if o := l.origins[r.incarnation]; o != nil {
 				o.first = r.event.Number + 1
 			}
 		}
 		l.ring = append(make([]released, 0, 2*retained), l.ring[retained:]...) // a new follower may be reading the old ring
 	}
-	l.ring = append(l.ring, released{boot, e})
-	if len(l.followers) == 0 {
+	l.ring = append(l.ring, released{incarnation, e})
+	if len(l.subscribers) == 0 {
 		return
 	}
 	id := sync.OnceValue(l.reached.String) // made once, because most followers have the same position
-	for f := range l.followers {
-		f.offer(boot, e, l.reached, id)
+	for f := range l.subscribers {
+		f.offer(incarnation, e, l.reached, id)
 	}
 }
 
@@ -368,11 +368,11 @@ func (l *Log) lose() {
 // reset sends a reset to all followers. A client that comes back later with an older id gets a reset too.
 func (l *Log) reset() {
 	l.ring = nil
-	for boot, o := range l.origins {
+	for incarnation, o := range l.origins {
 		o.first = o.next
-		l.reached[boot] = o.next - 1
+		l.reached[incarnation] = o.next - 1
 	}
-	for f := range l.followers {
+	for f := range l.subscribers {
 		f.reset(l.reached)
 	}
 }
@@ -380,10 +380,10 @@ func (l *Log) reset() {
 // has reports whether the ring has all events after the position p.
 func (l *Log) has(p position) bool {
 	if !l.joined && l.unheard(p) {
-		return false // if another node has sent cursors, the events may still arrive; see Follower.resetUnheard
+		return false // if another node has sent cursors, the events may still arrive; see Subscriber.resetUnheard
 	}
-	for boot, o := range l.origins {
-		if p[boot]+1 < o.first {
+	for incarnation, o := range l.origins {
+		if p[incarnation]+1 < o.first {
 			return false
 		}
 	}
@@ -392,8 +392,8 @@ func (l *Log) has(p position) bool {
 
 // unheard reports whether the position p contains an origin that this node does not know.
 func (l *Log) unheard(p position) bool {
-	for boot, number := range p {
-		if boot != feed && number > 0 && l.origins[boot] == nil {
+	for incarnation, number := range p {
+		if incarnation != feed && number > 0 && l.origins[incarnation] == nil {
 			return true
 		}
 	}
@@ -404,7 +404,7 @@ func (l *Log) unheard(p position) bool {
 func (l *Log) CloseTenant(tenant string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for f := range l.followers {
+	for f := range l.subscribers {
 		if slices.ContainsFunc(f.topics, func(t Topic) bool { return t.tenant == tenant }) {
 			f.close(ErrEnded)
 		}
@@ -419,7 +419,7 @@ func (l *Log) Close() {
 	if l.overdue != nil {
 		l.overdue.Stop()
 	}
-	for _, f := range slices.Collect(maps.Keys(l.followers)) {
+	for _, f := range slices.Collect(maps.Keys(l.subscribers)) {
 		f.close(ErrClosed)
 	}
 }

@@ -16,7 +16,7 @@ import (
 // Two nodes change one session in turn. A third node gets the events in the wrong order, and each of them twice.
 func TestEventsOfASessionComeOnceAndInOrder(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
-		f := c.follow(2, "")
+		f := c.subscribe(2, "")
 		var want []proto.Version
 		previous := proto.Version(0)
 		for i := range 20 {
@@ -36,12 +36,12 @@ func TestEventsOfASessionComeOnceAndInOrder(t *testing.T) {
 	})
 }
 
-func TestAFollowerContinuesOnAnotherNode(t *testing.T) {
+func TestASubscriberContinuesOnAnotherNode(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		first := c.publish(0, "s", 0)
 		second := c.publish(1, "other", 0)
 		c.deliver()
-		f := c.follow(0, "")
+		f := c.subscribe(0, "")
 		third := c.publish(1, "s", first)
 		c.deliver()
 		id := expect(t, f, third)
@@ -51,7 +51,7 @@ func TestAFollowerContinuesOnAnotherNode(t *testing.T) {
 		late := c.sent // node 2 gets this event after the follower has connected to it
 		c.sent = nil
 		fifth := c.publish(2, "other", second)
-		f = c.follow(2, id)
+		f = c.subscribe(2, id)
 		expect(t, f, fifth)
 		for _, s := range late {
 			c.deliverTo(s, 1, 2)
@@ -60,20 +60,20 @@ func TestAFollowerContinuesOnAnotherNode(t *testing.T) {
 		f.Close()
 
 		c.deliver()
-		expect(t, c.follow(1, id))
+		expect(t, c.subscribe(1, id))
 	})
 }
 
 // The second node gets an event that the follower has already seen on the first node.
-func TestAFollowerGetsNoEventTwice(t *testing.T) {
+func TestASubscriberGetsNoEventTwice(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		previous := c.publish(0, "s", 0)
 		c.deliver()
-		f := c.follow(0, "")
+		f := c.subscribe(0, "")
 		seen := c.publish(0, "s", previous)
 		id := expect(t, f, seen)
 		f.Close()
-		f = c.follow(1, id)
+		f = c.subscribe(1, id)
 		c.deliver()
 		expect(t, f)
 		next := c.publish(1, "s", seen)
@@ -82,17 +82,17 @@ func TestAFollowerGetsNoEventTwice(t *testing.T) {
 }
 
 // A client has seen events on one node. Then it follows on another node, which has not received all of these events.
-func TestAFollowerIsAheadOfItsNode(t *testing.T) {
+func TestASubscriberIsAheadOfItsNode(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		for _, item := range c.logs[0].Cursors() {
 			c.logs[2].Join(item.(proto.EventCursor))
 		}
 		first := c.publish(1, "s", 0)
-		f := c.follow(1, "")
+		f := c.subscribe(1, "")
 		second := c.publish(1, "s", first)
 		id := expect(t, f, second)
 		f.Close()
-		f = c.follow(2, id)
+		f = c.subscribe(2, id)
 		third := c.publish(1, "s", second)
 		c.deliver()
 		expect(t, f, third)
@@ -103,7 +103,7 @@ func TestAFollowerIsAheadOfItsNode(t *testing.T) {
 // reset.
 func TestANodeThatJoinsKnowsThePositionsOfTheOthers(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
-		f := c.follow(0, "")
+		f := c.subscribe(0, "")
 		first := c.publish(0, "s", 0)
 		id := expect(t, f, first)
 		second := c.publish(0, "s", first)
@@ -111,8 +111,8 @@ func TestANodeThatJoinsKnowsThePositionsOfTheOthers(t *testing.T) {
 		for _, item := range c.logs[0].Cursors() {
 			c.logs[2].Join(item.(proto.EventCursor))
 		}
-		fresh := c.follow(2, "")
-		expect(t, c.follow(2, id), 0)
+		fresh := c.subscribe(2, "")
+		expect(t, c.subscribe(2, id), 0)
 		third := c.publish(0, "s", second)
 		c.deliver()
 		time.Sleep(maxWait) // the event waits for the previous event of the session, which may still arrive
@@ -125,7 +125,7 @@ func TestALostEventCausesAReset(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		previous := c.publish(0, "s", 0)
 		c.deliver()
-		f := c.follow(1, "")
+		f := c.subscribe(1, "")
 		previous = c.publish(0, "s", previous)
 		c.sent = nil // the event is lost
 		last := c.publish(0, "s", previous)
@@ -135,32 +135,32 @@ func TestALostEventCausesAReset(t *testing.T) {
 		synctest.Wait()
 		id := expect(t, f, 0, last)
 		f.Close()
-		expect(t, c.follow(1, id))
-		expect(t, c.follow(1, "nonsense"), 0)
-		expect(t, c.follow(1, position{77: 1}.String()), 0) // a boot that this node does not know
+		expect(t, c.subscribe(1, id))
+		expect(t, c.subscribe(1, "nonsense"), 0)
+		expect(t, c.subscribe(1, position{77: 1}.String()), 0) // a boot that this node does not know
 	})
 }
 
 func TestAnOldIDGetsAReset(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
-		f := c.follow(0, "", "session:a")
+		f := c.subscribe(0, "", "session:a")
 		previous := c.publish(0, "a", 0)
 		id := expect(t, f, previous)
 		f.Close()
 		for range retained - 1 {
 			c.publish(0, "b", 0)
 		}
-		expect(t, c.follow(0, id, "session:a"))
+		expect(t, c.subscribe(0, id, "session:a"))
 		for range 2 * retained {
 			c.publish(0, "b", 0)
 		}
-		expect(t, c.follow(0, id, "session:a"), 0)
+		expect(t, c.subscribe(0, id, "session:a"), 0)
 	})
 }
 
-func TestASlowFollowerIsCutOff(t *testing.T) {
+func TestASlowSubscriberIsCutOff(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
-		slow, quick := c.follow(0, "", "tenant"), c.follow(0, "", "session:x")
+		slow, quick := c.subscribe(0, "", "tenant"), c.subscribe(0, "", "session:x")
 		for range maxAhead + 1 {
 			c.publish(0, "s", 0)
 		}
@@ -182,7 +182,7 @@ func TestASlowFollowerIsCutOff(t *testing.T) {
 
 func TestADeadSessionHasNoMoreEvents(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
-		f := c.follow(0, "", "tenant")
+		f := c.subscribe(0, "", "tenant")
 		version := c.publish(0, "s", 0)
 		key := proto.NewKey("default", proto.KindSession, "s")
 		for range 2 {
@@ -203,19 +203,19 @@ func TestARepeatedChangeOfTheFeedIsDeliveredOnce(t *testing.T) {
 		change := func(id string) proto.Event {
 			return proto.Event{Key: proto.NewKey("default", proto.KindOrigin, id), Cause: proto.Changed, Version: c.clock.Next(0), Principal: "ann"}
 		}
-		f, first, second := c.follow(0, ""), change("cart"), change("list")
+		f, first, second := c.subscribe(0, ""), change("cart"), change("list")
 		c.logs[0].Publish(first, func(proto.Event) {}) // the other nodes do not get this event
 		id := expect(t, f, first.Version)
 		f.Close()
 
-		early := c.follow(2, id)
+		early := c.subscribe(2, id)
 		for _, e := range []proto.Event{first, second} {
 			c.logs[1].Publish(e, func(e proto.Event) { c.sent = append(c.sent, sent{1, e}) })
 		}
 		c.deliver()
 		expect(t, early, second.Version)
-		id = expect(t, c.follow(2, id), second.Version)
-		expect(t, c.follow(1, id))
+		id = expect(t, c.subscribe(2, id), second.Version)
+		expect(t, c.subscribe(1, id))
 	})
 }
 
@@ -266,7 +266,7 @@ func TestAURLMatchesInAnyFormOfEscaping(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			f, err := c.logs[0].Follow([]Topic{topic}, "")
+			f, err := c.logs[0].Subscribe([]Topic{topic}, "")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -305,7 +305,7 @@ func TestEventsOfARecreatedDocumentComeInOrder(t *testing.T) {
 		c.publish(0, "first contact", 0)
 		c.publish(1, "first contact too", 0)
 		c.deliver()
-		follower := c.follow(2, "", "document:a")
+		subscriber := c.subscribe(2, "", "document:a")
 		var want []proto.Version
 		last := proto.Version(0)
 		for round, cause := range []proto.Cause{proto.Created, proto.Destroyed, proto.Created, proto.Expired, proto.Created} {
@@ -317,7 +317,7 @@ func TestEventsOfARecreatedDocumentComeInOrder(t *testing.T) {
 		}
 		slices.Reverse(c.sent)
 		c.deliver()
-		if got, _ := heard(t, follower); !slices.Equal(got, want) {
+		if got, _ := heard(t, subscriber); !slices.Equal(got, want) {
 			t.Errorf("heard %v, want %v", got, want)
 		}
 	})
@@ -338,8 +338,8 @@ func (c *cluster) exchange() {
 // events.
 func (c *cluster) restart(node int) {
 	c.logs[node].Close()
-	c.boots[node].Boot += 100
-	c.logs[node] = New(c.boots[node], time.Now)
+	c.incarnations[node].Incarnation += 100
+	c.logs[node] = New(c.incarnations[node], time.Now)
 	for _, item := range c.logs[(node+1)%3].Cursors() {
 		c.logs[node].Join(item.(proto.EventCursor))
 	}
@@ -347,9 +347,9 @@ func (c *cluster) restart(node int) {
 
 // A client is away while all nodes are replaced. No node knows which events the client has missed, so the client must get a
 // reset.
-func TestAFollowerIsResetAfterAllNodesWereReplaced(t *testing.T) {
+func TestASubscriberIsResetAfterAllNodesWereReplaced(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
-		f := c.follow(0, "")
+		f := c.subscribe(0, "")
 		first := c.publish(0, "s", 0)
 		id := expect(t, f, first)
 		f.Close()
@@ -357,16 +357,16 @@ func TestAFollowerIsResetAfterAllNodesWereReplaced(t *testing.T) {
 		c.deliver()
 		for node := range c.logs {
 			c.logs[node].Close()
-			c.boots[node].Boot += 100
-			c.logs[node] = New(c.boots[node], time.Now)
+			c.incarnations[node].Incarnation += 100
+			c.logs[node] = New(c.incarnations[node], time.Now)
 		}
 		c.exchange()
-		f = c.follow(0, id, "session:s")
+		f = c.subscribe(0, id, "session:s")
 		time.Sleep(maxWait)
 		synctest.Wait()
 		id = expect(t, f, 0)
 		f.Close()
-		f = c.follow(1, id, "session:s")
+		f = c.subscribe(1, id, "session:s")
 		time.Sleep(maxWait)
 		synctest.Wait()
 		expect(t, f)
@@ -398,7 +398,7 @@ func TestAQuietNodeIsNotForgotten(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		first := c.publish(2, "s", 0)
 		c.deliver()
-		f := c.follow(0, "", "session:s")
+		f := c.subscribe(0, "", "session:s")
 		for range 3 {
 			time.Sleep(forgetAfter / 2)
 			c.exchange()
@@ -436,21 +436,21 @@ func TestEventsDoNotWaitIfThereAreManyRecords(t *testing.T) {
 }
 
 // A follower gets at most maxAhead missed events, which limits its memory. If there are more, it gets a reset.
-func TestAFollowerThatMissedManyEventsIsReset(t *testing.T) {
+func TestASubscriberThatMissedManyEventsIsReset(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
-		f := c.follow(0, "", "tenant")
+		f := c.subscribe(0, "", "tenant")
 		id := expect(t, f, c.publish(0, "s", 0))
 		f.Close()
 		var missed []proto.Version
 		for range maxAhead {
 			missed = append(missed, c.publish(0, "s", 0))
 		}
-		expect(t, c.follow(0, id, "tenant"), missed...)
+		expect(t, c.subscribe(0, id, "tenant"), missed...)
 		c.publish(0, "s", 0)
 		last := c.publish(0, "s", 0)
-		back := c.follow(0, id, "tenant")
+		back := c.subscribe(0, id, "tenant")
 		id = expect(t, back, 0)
-		expect(t, c.follow(0, id, "tenant"))
+		expect(t, c.subscribe(0, id, "tenant"))
 		expect(t, back, c.publish(0, "s", last))
 	})
 }
@@ -459,7 +459,7 @@ func TestAFollowerThatMissedManyEventsIsReset(t *testing.T) {
 func TestTheFirstEventsOfANodeMayArriveInAnyOrder(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		c.exchange()
-		f := c.follow(2, "")
+		f := c.subscribe(2, "")
 		var want []proto.Version
 		for i := range 4 {
 			want = append(want, c.publish(1, fmt.Sprint(i), 0))
@@ -478,7 +478,7 @@ func TestACursorMayArriveBeforeTheEvents(t *testing.T) {
 				if known {
 					c.exchange()
 				}
-				f := c.follow(2, "")
+				f := c.subscribe(2, "")
 				want := c.publish(1, "s", 0)
 				c.deliverTo(c.sent[0], 0)
 				c.exchange()
@@ -497,7 +497,7 @@ func TestEventsThatWereNotSentToANewNodeCauseAReset(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, c *cluster) {
 				c.exchange()
-				f := c.follow(2, "")
+				f := c.subscribe(2, "")
 				for i := range told {
 					c.publish(1, fmt.Sprint("heard", i), 0)
 				}
@@ -519,15 +519,15 @@ func TestEventsThatWereNotSentToANewNodeCauseAReset(t *testing.T) {
 	}
 }
 
-func BenchmarkPublishTo1000Followers(b *testing.B) {
-	l := New(proto.Origin{Node: "n1", Boot: 1}, time.Now)
+func BenchmarkPublishTo1000Subscribers(b *testing.B) {
+	l := New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now)
 	defer l.Close()
 	topic, err := ParseTopic("default", "tenant")
 	if err != nil {
 		b.Fatal(err)
 	}
 	for range 1000 {
-		f, err := l.Follow([]Topic{topic}, "")
+		f, err := l.Subscribe([]Topic{topic}, "")
 		if err != nil {
 			b.Fatal(err)
 		}

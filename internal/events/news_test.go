@@ -10,7 +10,7 @@ import (
 )
 
 // hears publishes an event on the second node. The test fails if a follower on the first node does not get this event.
-func (c *cluster) hears(f *Follower, id string) {
+func (c *cluster) hears(f *Subscriber, id string) {
 	c.t.Helper()
 	version := c.publish(1, id, 0)
 	c.deliver()
@@ -25,12 +25,12 @@ func TestAWrongCursorDoesNotStopTheEventsOfANode(t *testing.T) {
 	for _, number := range []uint64{0, 1, 2, 1000, maxNumber, maxNumber + 1, math.MaxUint64} {
 		for _, before := range []bool{true, false} {
 			onVirtualTime(t, func(t *testing.T, c *cluster) {
-				f := c.follow(0, "")
+				f := c.subscribe(0, "")
 				if before {
 					c.hears(f, "a")
 				}
-				for _, boot := range []uint64{feed, c.boots[0].Boot, c.boots[1].Boot, 77} {
-					c.logs[0].Join(proto.EventCursor{Boot: boot, Number: number, Heard: time.Now().Add(1000 * time.Hour)})
+				for _, incarnation := range []uint64{feed, c.incarnations[0].Incarnation, c.incarnations[1].Incarnation, 77} {
+					c.logs[0].Join(proto.EventCursor{Incarnation: incarnation, Number: number, LastSeen: time.Now().Add(1000 * time.Hour)})
 				}
 				time.Sleep(2 * maxWait)
 				c.hears(f, "b")
@@ -59,10 +59,10 @@ func TestEventsWithWrongNumbersHideNoLaterEvents(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, c *cluster) {
-				f := c.follow(0, "")
-				from := c.boots[1]
+				f := c.subscribe(0, "")
+				from := c.incarnations[1]
 				if wild.Number == 1 {
-					from = c.boots[2] // use another origin, because one origin does not use a number twice
+					from = c.incarnations[2] // use another origin, because one origin does not use a number twice
 				}
 				c.logs[0].Receive(from, wild)
 				time.Sleep(2 * maxWait)
@@ -78,12 +78,12 @@ func TestEventsWithWrongNumbersHideNoLaterEvents(t *testing.T) {
 
 func TestTheNumberOfOriginsFromCursorsIsLimited(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
-		for boot := range uint64(100_000) {
-			c.logs[0].Join(proto.EventCursor{Boot: 100 + boot, Number: 1, Heard: time.Now()})
+		for incarnation := range uint64(100_000) {
+			c.logs[0].Join(proto.EventCursor{Incarnation: 100 + incarnation, Number: 1, LastSeen: time.Now()})
 		}
 		if n := len(c.logs[0].origins); n > maxOrigins {
 			t.Errorf("%d origins are part of each id", n)
 		}
-		c.hears(c.follow(0, ""), "a")
+		c.hears(c.subscribe(0, ""), "a")
 	})
 }

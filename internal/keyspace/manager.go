@@ -32,7 +32,7 @@ type Options struct {
 	NearBytes  uint64                   // memory for all cache entries. Default as in near.Options
 	MaxAge     time.Duration            // maximum age of a cache entry. Default as in near.Options
 	Outage     time.Duration            // see near.Options
-	Trusted    func(now time.Time) bool // see near.Options. Default: always
+	InSync     func(now time.Time) bool // see near.Options. Default: always
 	ServeStale func() bool              // see near.Options. Default: never
 
 	Rules []Rule // see Mode
@@ -70,13 +70,13 @@ func New(opts Options) (*Manager, error) {
 	var err error
 	m.near, err = near.New(near.Options[*revision]{
 		Store: opts.Store, Decode: m.decode, Missing: func() *revision { return &revision{record: &Value{}} }, News: opts.News,
-		MaxBytes: opts.NearBytes, MaxAge: opts.MaxAge, Outage: opts.Outage, Trusted: opts.Trusted,
+		MaxBytes: opts.NearBytes, MaxAge: opts.MaxAge, Outage: opts.Outage, InSync: opts.InSync,
 		ServeStale: opts.ServeStale, Now: opts.Now,
 	})
 	if err != nil {
 		return nil, err
 	}
-	if opts.Trusted != nil {
+	if opts.InSync != nil {
 		m.tasks.Go(m.notifyWhileUntrusted)
 	}
 	return m, nil
@@ -109,7 +109,7 @@ func (m *Manager) Close() {
 func (m *Manager) Stats() near.Stats { return m.near.Stats() }
 
 // Apply processes a change that another node has reported, for any tenant. It ignores items that are not about values.
-func (m *Manager) Apply(item proto.Item) {
+func (m *Manager) Apply(item proto.Notification) {
 	if news, ok := item.(proto.Invalidate); ok && news.Key.Kind == proto.KindValue {
 		m.opts.Clock.Observe(news.Version)
 		m.near.Apply(news)

@@ -224,7 +224,7 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) erro
 			}
 			held = key
 		}
-		var news []proto.Item
+		var news []proto.Notification
 		err := u.validate(barrier)
 		if err == nil {
 			news, err = u.commit()
@@ -258,7 +258,7 @@ func (u *Unit) onlyWrite() (key proto.Key, only bool) {
 }
 
 // tell tells this node and the others of changes.
-func (m *Manager) tell(ctx context.Context, news []proto.Item, confirm bool) {
+func (m *Manager) tell(ctx context.Context, news []proto.Notification, confirm bool) {
 	if len(news) == 0 {
 		return
 	}
@@ -295,11 +295,11 @@ func (u *Unit) keepTouches() {
 }
 
 // commit writes the changes, and returns the news of them.
-func (u *Unit) commit() ([]proto.Item, error) {
+func (u *Unit) commit() ([]proto.Notification, error) {
 	m := u.manager
 	var writes []casput.Write[*revision]
 	var checks []store.Change
-	var news []proto.Item
+	var news []proto.Notification
 	for _, v := range u.order {
 		switch {
 		case v.written:
@@ -367,6 +367,6 @@ func (v *usedValue) write(m *Manager, now time.Time, joint bool) casput.Write[*r
 	volatile := v.release && v.now == nil && v.base != nil && v.base.Value.record.Lock && !v.base.Value.record.Expires.IsZero()
 	return casput.Write[*revision]{
 		Key: v.key, Base: v.base, Value: &revision{record: next, size: len(encoded)}, Encoded: encoded, TTL: ttl,
-		Durable: !volatile && (next.Type == 0 || next.Lock), Volatile: volatile, News: []proto.Item{proto.Invalidate{Key: v.key, Version: next.Version}},
+		Durable: !volatile && (next.Type == 0 || next.Lock), Volatile: volatile, News: []proto.Notification{proto.Invalidate{Key: v.key, Version: next.Version}},
 	}
 }

@@ -67,7 +67,7 @@ type wire struct {
 	self  int
 }
 
-func (w wire) Publish(items ...proto.Item) {
+func (w wire) Publish(items ...proto.Notification) {
 	for i, m := range w.nodes.all {
 		for _, item := range items {
 			if i != w.self {
@@ -77,7 +77,7 @@ func (w wire) Publish(items ...proto.Item) {
 	}
 }
 
-func (w wire) Confirm(_ context.Context, items ...proto.Item) []string {
+func (w wire) Confirm(_ context.Context, items ...proto.Notification) []string {
 	w.Publish(items...)
 	return nil
 }

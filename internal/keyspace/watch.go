@@ -33,7 +33,7 @@ const trustCheckEvery = 250 * time.Millisecond
 // would keep them for as long as a partition lasts. It returns when the manager is closed.
 func (m *Manager) notifyWhileUntrusted() {
 	for clock.Sleep(m.life, trustCheckEvery) == nil {
-		if !m.opts.Trusted(m.opts.Now().Add(trustCheckEvery)) {
+		if !m.opts.InSync(m.opts.Now().Add(trustCheckEvery)) {
 			m.watchers.tellAll()
 		}
 	}

@@ -78,7 +78,7 @@ func (r *cacheRig) whole() {
 	r.t.Helper()
 	settled := func() bool {
 		for _, n := range r.nodes {
-			if ready, _ := n.Ready(); !ready || len(n.news.Ready()) != len(r.nodes) || !n.news.Trusted(now()) {
+			if ready, _ := n.Ready(); !ready || len(n.news.Ready()) != len(r.nodes) || !n.news.InSync(now()) {
 				return false
 			}
 		}

@@ -176,7 +176,7 @@ func (e *engine) purge(ctx context.Context, space string, paths []string) error 
 	if err != nil {
 		return err
 	}
-	_, err = e.stamps.Raise(ctx, space, scopes...)
+	_, err = e.purges.Purge(ctx, space, scopes...)
 	return err
 }
 

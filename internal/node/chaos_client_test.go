@@ -117,11 +117,11 @@ func (c *chaosClient) next() string {
 // ask runs an operation on a node and records the answer. If the node is down, the operation fails. If the node crashes during
 // the operation, the client gets no answer.
 func (c *chaosClient) ask(at *chaosNode, o history.Operation, do func(context.Context, *session.Engine) (history.Answer, error)) {
-	c.askBoot(at, at.running(), o, do)
+	c.askEngine(at, at.running(), o, do)
 }
 
-// askBoot is like ask, but for one boot of the node.
-func (c *chaosClient) askBoot(at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Engine) (history.Answer, error)) {
+// askEngine is like ask, but for one boot of the node.
+func (c *chaosClient) askEngine(at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Engine) (history.Answer, error)) {
 	o.Client, o.Node = c.name, at.name
 	pending := c.recorder.Begin(o)
 	if engine == nil {

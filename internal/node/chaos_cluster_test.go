@@ -25,13 +25,13 @@ import (
 // rig is a cluster of complete nodes without HTTP listeners. The network and the store are simulated in memory. The time is
 // virtual, because the rig runs in a bubble of testing/synctest.
 type rig struct {
-	t       *testing.T
-	network *netsim.Network
-	store   *memory.Store
-	nodes   []*chaosNode
-	boots   atomic.Uint64
-	ending  sync.WaitGroup // engines that are closing, and writes that have not reached the store yet
-	sticky  bool           // true: nodes keep the leases of their sessions after a request
+	t            *testing.T
+	network      *netsim.Network
+	store        *memory.Store
+	nodes        []*chaosNode
+	incarnations atomic.Uint64
+	ending       sync.WaitGroup // engines that are closing, and writes that have not reached the store yet
+	sticky       bool           // true: nodes keep the leases of their sessions after a request
 
 	configure func(*Config)   // changes the configuration of each node; may be nil
 	voters    func() []string // see engineOptions
@@ -57,8 +57,8 @@ var simSecret = aSecret(0)
 // chaosEngine is one boot of a node: the node from one start to its next crash or stop.
 type chaosEngine struct {
 	engine
-	store *faultyStore
-	boot  uint64
+	store       *faultyStore
+	incarnation uint64
 }
 
 // newRig starts n nodes and waits until they have heard each other.
@@ -114,21 +114,21 @@ func (c *chaosNode) start() {
 		c.rig.configure(&config)
 	}
 	clock := c.clock // a test may change c.clock before the next boot
-	e := &chaosEngine{store: &faultyStore{store: c.rig.store, node: c}, boot: c.rig.boots.Add(1)}
+	e := &chaosEngine{store: &faultyStore{store: c.rig.store, node: c}, incarnation: c.rig.incarnations.Add(1)}
 	err = e.start(context.Background(), engineOptions{
-		config:    &config,
-		boot:      e.boot,
-		secrets:   secrets,
-		keeper:    keeper,
-		meta:      proto.NodeMeta{Release: "chaos", State: proto.Ready},
-		store:     e.store,
-		records:   e.store,
-		down:      c.down,
-		voters:    c.rig.voters,
-		problems:  health.New(zap.NewNop()),
-		transport: transport,
-		now:       func() time.Time { return time.Now().Add(clock) },
-		logger:    zap.NewNop(),
+		config:      &config,
+		incarnation: e.incarnation,
+		secrets:     secrets,
+		keeper:      keeper,
+		meta:        proto.NodeMeta{Release: "chaos", State: proto.Ready},
+		store:       e.store,
+		records:     e.store,
+		down:        c.down,
+		voters:      c.rig.voters,
+		problems:    health.New(zap.NewNop()),
+		transport:   transport,
+		now:         func() time.Time { return time.Now().Add(clock) },
+		logger:      zap.NewNop(),
 	})
 	if err != nil {
 		c.rig.t.Fatal(err)
@@ -208,7 +208,7 @@ func (r *rig) awaitWhole(within time.Duration) time.Duration {
 	})
 }
 
-func (c *chaosNode) trusts() bool { return c.running().cluster.Trusted(time.Now().Add(c.clock)) }
+func (c *chaosNode) trusts() bool { return c.running().cluster.InSync(time.Now().Add(c.clock)) }
 
 func (c *chaosNode) alive() (n int) {
 	for _, m := range c.running().cluster.Members() {

@@ -72,7 +72,7 @@ func (t *turn) work() {
 // take acquires the lease, for a request or for the client itself.
 func (t *turn) take(request bool) (taken bool) {
 	ttl := 100*time.Millisecond + time.Duration(t.client.rand.Int64N(int64(time.Second)))
-	t.client.askBoot(t.at, t.engine, t.operation(history.Take), func(ctx context.Context, m *session.Engine) (history.Answer, error) {
+	t.client.askEngine(t.at, t.engine, t.operation(history.Take), func(ctx context.Context, m *session.Engine) (history.Answer, error) {
 		var s *session.Session
 		var err error
 		if !request {
@@ -133,7 +133,7 @@ func (t *turn) operation(kind history.Kind) history.Operation {
 func (t *turn) ask(o history.Operation, do func(context.Context, *session.Engine) (history.Answer, error)) {
 	c := t.client
 	if t.lease != nil {
-		c.askBoot(t.at, t.engine, o, do)
+		c.askEngine(t.at, t.engine, o, do)
 		return
 	}
 	c.ask(c.rig.nodes[c.rand.IntN(len(c.rig.nodes))], o, do)
@@ -156,7 +156,7 @@ func (e *chaosEngine) leased(id string) proto.Version {
 	if err != nil {
 		return 0
 	}
-	if s, err := proto.DecodeSession(record.Value); err == nil && s.Lease != nil && s.Lease.Writer == e.boot {
+	if s, err := proto.DecodeSession(record.Value); err == nil && s.Lease != nil && s.Lease.Writer == e.incarnation {
 		return s.Lease.Token
 	}
 	return 0

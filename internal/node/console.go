@@ -106,7 +106,7 @@ func (n *Node) purgePages(ctx context.Context, name string, pages proxy.Purge) (
 	if err != nil {
 		return nil, err
 	}
-	receipt, err := n.stamps.Raise(ctx, found.Space, scopes...)
+	receipt, err := n.purges.Purge(ctx, found.Space, scopes...)
 	if err == nil {
 		n.announce(found.Space, pages.Paths(), "")
 	}

@@ -24,7 +24,7 @@ func TestANodeStartsWithDamagedRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := first.stamps.Raise(t.Context(), session.DefaultTenant, "page"); err != nil {
+	if _, err := first.purges.Purge(t.Context(), session.DefaultTenant, "page"); err != nil {
 		t.Fatal(err)
 	}
 	if err := first.stop(t.Context()); err != nil {
@@ -52,11 +52,11 @@ func TestANodeStartsWithDamagedRecords(t *testing.T) {
 	if devices, err := second.Sessions().Devices(t.Context(), "ann"); err != nil || len(devices) != 1 {
 		t.Errorf("%d devices, %v, want the new one", len(devices), err)
 	}
-	before, err := second.stamps.Heard(t.Context(), session.DefaultTenant)
-	if err != nil || second.stamps.Alive(session.DefaultTenant, 1, "other") {
+	before, err := second.purges.Latest(t.Context(), session.DefaultTenant)
+	if err != nil || second.purges.Alive(session.DefaultTenant, 1, "other") {
 		t.Errorf("a page from before the damage is still used: epoch %d, %v", before, err)
 	}
-	if _, err := second.stamps.Raise(t.Context(), session.DefaultTenant, "page"); err != nil {
+	if _, err := second.purges.Purge(t.Context(), session.DefaultTenant, "page"); err != nil {
 		t.Errorf("a purge: %v", err)
 	}
 	if !second.problems.Has(health.StoreDamaged) {

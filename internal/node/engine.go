@@ -43,7 +43,7 @@ type engine struct {
 	sessions    *session.Engine
 	documents   *document.Manager
 	values      *keyspace.Manager
-	stamps      *purge.Register
+	purges      *purge.Register
 	tenants     *tenantTable
 	onPlainHTTP func(*http.Request)    // logs a warning about cookies without Secure, only once for all tenants
 	requestLog  *zap.Logger            // for the middleware of all tenants; at most 10 equal messages a minute
@@ -61,27 +61,27 @@ type engine struct {
 }
 
 type engineOptions struct {
-	config     *Config
-	boot       uint64 // a random number that identifies this start of the node
-	secrets    []secret.Secret
-	keeper     keyring.Keeper // saves the secrets; nil: the secrets are lost when the process ends
-	meta       proto.NodeMeta
-	store      store.Store          // for sessions, documents and purge stamps
-	records    store.Store          // for the records of nodes; may be the same as store
-	down       func() bool          // reports whether the store is down; nil: the store is never down
-	voters     func() []string      // names the nodes that vote on writes; nil: the nodes do not hold the store
-	restarting func() bool          // see keyring.Options
-	socket     *cluster.Socket      // nil: the node has no network, or transport replaces it
-	transport  memberlist.Transport // nil: the network of socket
-	paused     func() bool          // reports whether this node must not use the store now; nil: never
-	sameStore  func(time.Time) bool // reports whether cached state belongs to the records of the store; nil: always
-	now        func() time.Time
-	logger     *zap.Logger
-	problems   *health.Problems // nil: the node keeps no list
-	console    console.Responder
-	report     func() ([]byte, error) // serves storeReportMethod; nil: the node does not compare itself with its peers
-	tail       *logtail.Ring
-	refuse     func(error) // ends the node, because it must not be in this cluster; nil: the node goes on
+	config      *Config
+	incarnation uint64 // a random number that identifies this start of the node
+	secrets     []secret.Secret
+	keeper      keyring.Keeper // saves the secrets; nil: the secrets are lost when the process ends
+	meta        proto.NodeMeta
+	store       store.Store          // for sessions, documents and purge stamps
+	records     store.Store          // for the records of nodes; may be the same as store
+	down        func() bool          // reports whether the store is down; nil: the store is never down
+	voters      func() []string      // names the nodes that vote on writes; nil: the nodes do not hold the store
+	restarting  func() bool          // see keyring.Options
+	socket      *cluster.Socket      // nil: the node has no network, or transport replaces it
+	transport   memberlist.Transport // nil: the network of socket
+	paused      func() bool          // reports whether this node must not use the store now; nil: never
+	sameStore   func(time.Time) bool // reports whether cached state belongs to the records of the store; nil: always
+	now         func() time.Time
+	logger      *zap.Logger
+	problems    *health.Problems // nil: the node keeps no list
+	console     console.Responder
+	report      func() ([]byte, error) // serves storeReportMethod; nil: the node does not compare itself with its peers
+	tail        *logtail.Ring
+	refuse      func(error) // ends the node, because it must not be in this cluster; nil: the node goes on
 }
 
 // start starts the parts in this order, because most parts need earlier ones. If a part fails, the caller has to stop the parts
@@ -112,8 +112,8 @@ func (e *engine) start(ctx context.Context, opts engineOptions) error {
 }
 
 // self identifies this start of this node.
-func (e *engine) self() proto.Origin {
-	return proto.Origin{Node: e.opts.config.Name, Boot: e.opts.boot}
+func (e *engine) self() proto.Sender {
+	return proto.Sender{Node: e.opts.config.Name, Incarnation: e.opts.incarnation}
 }
 
 // documentsShare divides the memory of the near cache: documents get a quarter of it. If there is a listener for clients of Redis, their
@@ -134,12 +134,12 @@ func (e *engine) startSessions(context.Context) (err error) {
 		Store:      e.opts.store,
 		News:       e.news,
 		Node:       e.opts.config.Name,
-		Writer:     e.opts.boot,
+		Writer:     e.opts.incarnation,
 		Settings:   e.opts.config.Session.Settings,
 		NearBytes:  near.MaxBytes - near.MaxBytes/documentsShare - e.opts.config.valuesBytes(),
 		MaxAge:     near.MaxAge,
 		Outage:     near.outage(),
-		Trusted:    e.news.Trusted,
+		InSync:     e.news.InSync,
 		ServeStale: e.serveStale,
 		Clock:      e.versions,
 		Now:        e.opts.now,
@@ -152,10 +152,10 @@ func (e *engine) startSessions(context.Context) (err error) {
 func (e *engine) startDocuments(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.documents, err = document.New(document.Options{
-		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.boot, MaxBytes: e.opts.config.Session.MaxBytes,
+		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
 		Node: e.opts.config.Name, Ask: e.news.Ask, NearBytes: near.MaxBytes / documentsShare,
 		MaxAge: near.MaxAge, Outage: near.outage(),
-		News: e.news, Trusted: e.news.Trusted, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
+		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
 	return err
 }
@@ -163,22 +163,22 @@ func (e *engine) startDocuments(context.Context) (err error) {
 func (e *engine) startValues(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.values, err = keyspace.New(keyspace.Options{
-		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.boot, MaxBytes: e.opts.config.Session.MaxBytes,
+		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
 		Rules: e.opts.config.RedisConsistency, NearBytes: e.opts.config.valuesBytes(),
 		MaxAge: near.MaxAge, Outage: near.outage(),
-		News: e.news, Trusted: e.news.Trusted, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
+		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
 	return err
 }
 
 func (e *engine) startPurging(context.Context) (err error) {
 	near := e.opts.config.Near
-	e.stamps, err = purge.New(purge.Options{
-		Store: e.opts.store, MaxAge: near.MaxAge, Outage: near.outage(), Renew: e.raiseEpochs,
-		News: e.news, Trusted: e.news.Trusted, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
+	e.purges, err = purge.New(purge.Options{
+		Store: e.opts.store, MaxAge: near.MaxAge, StaleIfError: near.outage(), Renew: e.raiseEpochs,
+		News: e.news, InSync: e.news.InSync, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
 	})
 	if err == nil && e.opts.config.StoreReplaced && e.opts.config.Cache.Disk != "" {
-		e.stamps.PurgeBefore(e.opts.now()) // an older copy of the store has the same ID, but lacks purges
+		e.purges.PurgeBefore(e.opts.now()) // an older copy of the store has the same ID, but lacks purges
 	}
 	return err
 }
@@ -190,20 +190,20 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		transport = cluster.Alone()
 	}
 	e.cluster, err = cluster.Start(ctx, cluster.Options{
-		Name:      config.Name,
-		Label:     config.Cluster,
-		Socket:    e.opts.socket,
-		Seeds:     config.Join,
-		Keys:      secret.GossipKeys(e.opts.secrets),
-		Boot:      e.opts.boot,
-		Meta:      e.opts.meta,
-		Records:   true,
-		Handler:   e.receiver(),
-		Recent:    func() []proto.Item { return append(e.events.Cursors(), e.stamps.Recent()...) },
-		Answer:    e.answer,
-		Transport: transport,
-		Now:       e.opts.now,
-		Logger:    e.opts.logger.Named("cluster"),
+		Name:        config.Name,
+		Label:       config.Cluster,
+		Socket:      e.opts.socket,
+		Seeds:       config.Join,
+		Keys:        secret.GossipKeys(e.opts.secrets),
+		Incarnation: e.opts.incarnation,
+		Meta:        e.opts.meta,
+		Records:     true,
+		Handler:     e.receiver(),
+		Recent:      func() []proto.Notification { return append(e.events.Cursors(), e.purges.Recent()...) },
+		Answer:      e.answer,
+		Transport:   transport,
+		Now:         e.opts.now,
+		Logger:      e.opts.logger.Named("cluster"),
 	})
 	if errors.Is(err, cluster.ErrInvalid) {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
@@ -231,16 +231,16 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 // startLiveness writes the record of this node to the store, and begins to read the records of the other nodes.
 func (e *engine) startLiveness(context.Context) (err error) {
 	e.liveness, err = liveness.Start(liveness.Options{
-		Store:   e.opts.records,
-		Tenant:  session.DefaultTenant,
-		Self:    e.self(),
-		Address: e.cluster.Address(),
-		Heard:   e.cluster.Heard,
-		Report:  e.cluster.Present,
-		Missed:  e.cluster.Missed,
-		Down:    e.storeDown,
-		Unheard: e.seekUnheard,
-		Paused:  e.opts.paused,
+		Store:       e.opts.records,
+		Tenant:      session.DefaultTenant,
+		Self:        e.self(),
+		Address:     e.cluster.Address(),
+		Incarnation: e.cluster.Incarnation,
+		Report:      e.cluster.Present,
+		Missed:      e.cluster.Missed,
+		Down:        e.storeDown,
+		Unreachable: e.seekUnreachable,
+		Paused:      e.opts.paused,
 		Taken: func(by proto.NodeRecord) {
 			if e.opts.refuse != nil {
 				e.opts.refuse(e.nameTaken(by))
@@ -281,7 +281,7 @@ func (e *engine) startProxy(context.Context) (err error) {
 		return nil
 	}
 	e.proxy, err = proxy.New(proxy.Options{
-		Stamps: e.stamps, Peers: e.news, Node: config.Name, Now: e.opts.now, Logger: e.opts.logger,
+		Purges: e.purges, Peers: e.news, Node: config.Name, Now: e.opts.now, Logger: e.opts.logger,
 		Trusted: config.TrustedProxies, Purgers: config.PurgeFrom,
 		Timeout: config.OriginTimeout, MaxConnections: config.OriginConnections,
 		Policy: httpcache.New(config.Cache.Policy), MaxBytes: config.Cache.MaxBytes, MaxObject: config.Cache.MaxObjectBytes,
@@ -403,8 +403,8 @@ func (e *engine) finish() (unsaved error) {
 	if e.values != nil {
 		e.values.Close()
 	}
-	if e.stamps != nil {
-		e.stamps.Close()
+	if e.purges != nil {
+		e.purges.Close()
 	}
 	if e.events != nil {
 		e.events.Close()

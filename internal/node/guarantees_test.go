@@ -58,7 +58,7 @@ func (r *rig) rollBack(to map[proto.Key]string) {
 		e := c.running()
 		n := &Node{logger: zap.NewNop(), problems: health.New(zap.NewNop()), engine: engine{
 			sessions: e.sessions, documents: e.documents, values: e.values,
-			tenants: e.tenants, stamps: e.stamps, events: e.events,
+			tenants: e.tenants, purges: e.purges, events: e.events,
 		}}
 		n.handleRollback(rollback.Event{Lost: time.Now()})
 		if count, warns := n.rollbacks.count.Load(), n.problems.Has(health.StoreRolledBack); count != 1 || !warns {
@@ -130,14 +130,14 @@ func TestGossipOnlyInvalidates(t *testing.T) {
 				keys: slices.SortedFunc(maps.Keys(r.records()), func(a, b proto.Key) int {
 					return strings.Compare(a.Wire(), b.Wire())
 				}),
-				names: []string{"default", "shop", "alice", "n1", "n2", forged},
-				boots: []uint64{r.nodes[0].running().boot, victim.running().boot},
+				names:        []string{"default", "shop", "alice", "n1", "n2", forged},
+				incarnations: []uint64{r.nodes[0].running().incarnation, victim.running().incarnation},
 			}
 			for _, exists := range []bool{true, false} {
 				want := r.records()
 				for range 200 {
 					for range 10 {
-						victim.running().receiver().Apply(proto.Origin{Node: forged, Boot: 666}, l.item())
+						victim.running().receiver().Apply(proto.Sender{Node: forged, Incarnation: 666}, l.item())
 					}
 					time.Sleep(10 * time.Millisecond)
 					victim.wantServed(exceptResponses(kinds), exists)

@@ -118,7 +118,7 @@ func TestARotationLosesNoNewsAndNoNode(t *testing.T) {
 			if secrets, err := node.file.Load(); err != nil || !slices.Equal(secrets, []secret.Secret{fresh}) {
 				t.Errorf("the secret file of %s: %v, %v", node.name, secrets, err)
 			}
-			if strangers := node.bus().Strangers; len(strangers) > 0 {
+			if strangers := node.bus().Rejected; len(strangers) > 0 {
 				t.Errorf("%s counts strangers %v", node.name, strangers)
 			}
 		}

@@ -30,18 +30,18 @@ const forged = "fabricated"
 // not exist.
 type liar struct {
 	*rand.Rand
-	keys  []proto.Key
-	names []string // names of tenants, spaces and nodes, and names that do not exist
-	boots []uint64
+	keys         []proto.Key
+	names        []string // names of tenants, spaces and nodes, and names that do not exist
+	incarnations []uint64
 }
 
-func (l liar) item() proto.Item {
-	items := proto.Items()
+func (l liar) item() proto.Notification {
+	items := proto.Notifications()
 	item := reflect.New(reflect.TypeOf(items[l.IntN(len(items))])).Elem()
 	for i := range item.NumField() {
 		item.Field(i).Set(l.value(item.Field(i).Type()))
 	}
-	return item.Interface().(proto.Item)
+	return item.Interface().(proto.Notification)
 }
 
 func (l liar) value(of reflect.Type) reflect.Value {
@@ -62,7 +62,7 @@ func (l liar) value(of reflect.Type) reflect.Value {
 	case proto.Cause:
 		value = proto.Cause(l.IntN(7))
 	case uint64:
-		value = append([]uint64{0, 1, 2, 3, 1000, math.MaxInt64, math.MaxUint64 - 1, math.MaxUint64}, l.boots...)[l.IntN(8+len(l.boots))]
+		value = append([]uint64{0, 1, 2, 3, 1000, math.MaxInt64, math.MaxUint64 - 1, math.MaxUint64}, l.incarnations...)[l.IntN(8+len(l.incarnations))]
 	default:
 		panic(fmt.Sprintf("nobody knows how to lie with a %v", of))
 	}
@@ -96,23 +96,23 @@ func lieToNodes(r *rig, seed uint64) {
 	check(err)
 	_, _, err = victim.documents.Put(ctx, "doc", document.Draft{Body: []byte("true")}, document.Condition{})
 	check(err)
-	receipt, err := other.stamps.Raise(ctx, "shop", "tag:red")
+	receipt, err := other.purges.Purge(ctx, "shop", "tag:red")
 	check(err)
-	_, err = victim.stamps.Current(ctx, "shop")
+	_, err = victim.purges.Current(ctx, "shop")
 	check(err)
 
 	l := liar{
 		Rand: rand.New(rand.NewPCG(seed, 0)),
 		keys: []proto.Key{
 			{}, proto.NewKey("default", proto.KindSession, free), proto.NewKey("default", proto.KindSession, held), proto.NewKey("default", proto.KindDocument, "doc"),
-			proto.StampsKey("shop"), proto.TenantLogKey("default"), proto.NodeKey("default", "n1"), proto.NewKey(forged, proto.KindSession, free),
+			proto.PurgesKey("shop"), proto.TenantLogKey("default"), proto.NodeKey("default", "n1"), proto.NewKey(forged, proto.KindSession, free),
 			proto.NewKey("default", proto.KindPrincipal, forged), proto.NewKey("default", proto.KindOrigin, "/"+forged),
 		},
-		names: []string{"", "default", "shop", made[0].Space(), "n1", "n2", "tag:red", forged, strings.Repeat(forged, 30)},
-		boots: []uint64{victim.boot, other.boot},
+		names:        []string{"", "default", "shop", made[0].Space(), "n1", "n2", "tag:red", forged, strings.Repeat(forged, 30)},
+		incarnations: []uint64{victim.incarnation, other.incarnation},
 	}
-	mad := proto.Origin{Node: forged, Boot: 666}
-	handler := receiver{victim.sessions, victim.documents, victim.values, victim.tenants, victim.stamps, victim.events}
+	mad := proto.Sender{Node: forged, Incarnation: 666}
+	handler := receiver{victim.sessions, victim.documents, victim.values, victim.tenants, victim.purges, victim.events}
 	for range 20_000 {
 		handler.Apply(mad, l.item())
 		if l.IntN(1000) == 0 {
@@ -132,7 +132,7 @@ func lieToNodes(r *rig, seed uint64) {
 			if site, err := e.tenants.byHost("shop.example"); err != nil || site.Name != "shop" {
 				t.Errorf("%s: the tenant has gone; error %v", n.name, err)
 			}
-			if epoch, err := e.stamps.Current(ctx, "shop"); err != nil || epoch != receipt.Epoch {
+			if epoch, err := e.purges.Current(ctx, "shop"); err != nil || epoch != receipt.Epoch {
 				t.Errorf("%s: epoch %d, error %v, want %d", n.name, epoch, err, receipt.Epoch)
 			}
 			if _, err := e.sessions.Acquire(ctx, held, session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
@@ -142,14 +142,14 @@ func lieToNodes(r *rig, seed uint64) {
 		time.Sleep(61 * time.Second)
 	}
 	check(lease.Release(ctx))
-	next, err := victim.stamps.Raise(ctx, "shop", "tag:red")
+	next, err := victim.purges.Purge(ctx, "shop", "tag:red")
 	check(err)
-	if next.Epoch != receipt.Epoch+1 || other.stamps.Alive("shop", receipt.Epoch, "tag:red") {
+	if next.Epoch != receipt.Epoch+1 || other.purges.Alive("shop", receipt.Epoch, "tag:red") {
 		t.Errorf("the next purge has epoch %d, or kills nothing", next.Epoch)
 	}
 	for _, name := range l.names {
 		for _, kind := range []proto.Kind{
-			proto.KindSession, proto.KindPrincipal, proto.KindDocument, proto.KindValue, proto.KindStamps, proto.KindTenant, proto.KindNode, proto.KindOrigin,
+			proto.KindSession, proto.KindPrincipal, proto.KindDocument, proto.KindValue, proto.KindPurges, proto.KindTenant, proto.KindNode, proto.KindOrigin,
 		} {
 			if name == "" {
 				continue
@@ -176,7 +176,7 @@ func TestAFalseFarewellFreesNoLock(t *testing.T) {
 			t.Fatal(err)
 		}
 		send := r.joinMad(victim)
-		farewell := proto.EncodeMessage(proto.Leave{Origin: proto.Origin{Node: holder.name, Boot: holder.running().boot}, Last: 1 << 40})
+		farewell := proto.EncodeMessage(proto.Leave{Sender: proto.Sender{Node: holder.name, Incarnation: holder.running().incarnation}, Last: 1 << 40})
 		for range 20 {
 			if err := send(farewell); err != nil {
 				t.Fatal(err)

@@ -139,11 +139,11 @@ func (n *Node) writeMetrics(out metrics.Writer) {
 	gauge(tenants, float64(n.tenants.Len()))
 	writeTraffic(n.tenants.traffic, out)
 
-	stamps := n.stamps.Stats()
-	counter(stampsTotal, stamps.Raised, "raised")
-	counter(stampsTotal, stamps.Applied, "applied")
-	counter(stampsTotal, stamps.Compactions, "compacted")
-	counter(stampsReads, stamps.Reads)
+	purges := n.purges.Stats()
+	counter(stampsTotal, purges.Raised, "raised")
+	counter(stampsTotal, purges.Applied, "applied")
+	counter(stampsTotal, purges.Compactions, "compacted")
+	counter(stampsReads, purges.Reads)
 
 	for after, looks := range n.checker.Stats() {
 		counter(coherenceServed, uint64(looks.Served), after.String())
@@ -178,7 +178,7 @@ func (n *Node) writeMetrics(out metrics.Writer) {
 	counter(busRepairs, bus.RepairsAsked, "asked")
 	counter(busRepairs, bus.Repairs, "done")
 	gauge(busStaleness, bus.Staleness.Seconds())
-	gauge(busTrusted, oneIf(bus.Trusted))
+	gauge(busTrusted, oneIf(bus.InSync))
 	out.Counter(busBypass, bus.Bypassed.Seconds())
 	out.Histogram(busPropagation, bus.Propagation)
 	if ahead, clocks := n.cluster.Clock(); clocks > 2 {
@@ -187,7 +187,7 @@ func (n *Node) writeMetrics(out metrics.Writer) {
 	for reason, n := range bus.Fences {
 		counter(busFences, n, reason)
 	}
-	for reason, n := range bus.Strangers {
+	for reason, n := range bus.Rejected {
 		counter(busStrangers, n, reason)
 	}
 }

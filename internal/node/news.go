@@ -29,7 +29,7 @@ type news struct {
 }
 
 // Publish implements near.Publisher. The event log first gives each event a number and passes it to the followers on this node.
-func (n *news) Publish(items ...proto.Item) {
+func (n *news) Publish(items ...proto.Notification) {
 	for _, item := range items {
 		if event, ok := item.(proto.Event); ok {
 			n.events.Publish(event, func(numbered proto.Event) { n.send(numbered) })
@@ -39,16 +39,16 @@ func (n *news) Publish(items ...proto.Item) {
 	}
 }
 
-func (n *news) send(item proto.Item) {
+func (n *news) send(item proto.Notification) {
 	if c := n.cluster.Load(); c != nil {
 		c.Publish(item)
 	}
 }
 
 // Confirm implements near.Publisher.
-func (n *news) Confirm(ctx context.Context, items ...proto.Item) (unconfirmed []string) {
+func (n *news) Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string) {
 	c := n.cluster.Load()
-	confirmed := make([]proto.Item, 0, len(items))
+	confirmed := make([]proto.Notification, 0, len(items))
 	for _, item := range items {
 		if event, ok := item.(proto.Event); ok {
 			n.Publish(event)
@@ -62,25 +62,25 @@ func (n *news) Confirm(ctx context.Context, items ...proto.Item) (unconfirmed []
 	return c.Confirm(ctx, confirmed...)
 }
 
-// Trusted reports whether copies may be used without checking them with the store.
-func (n *news) Trusted(now time.Time) bool {
+// InSync reports whether copies may be used without checking them with the store.
+func (n *news) InSync(now time.Time) bool {
 	if n.sameStore != nil && !n.sameStore(now) {
 		return false
 	}
 	c := n.cluster.Load()
-	return !gossip || c != nil && c.Trusted(now)
+	return !gossip || c != nil && c.InSync(now)
 }
 
 // Gone reports whether a boot (one start of a node) has certainly ended. It returns true only if the cluster knows that the boot
 // has ended and the store has no record of the boot.
-func (n *news) Gone(boot proto.Origin) bool {
-	if _, known := n.ended.Load(boot); known {
+func (n *news) Gone(incarnation proto.Sender) bool {
+	if _, known := n.ended.Load(incarnation); known {
 		return true
 	}
 	c := n.cluster.Load()
-	gone := c != nil && c.Gone(boot) && liveness.Ended(n.records, session.DefaultTenant, boot)
+	gone := c != nil && c.Gone(incarnation) && liveness.Ended(n.records, session.DefaultTenant, incarnation)
 	if gone {
-		n.ended.Store(boot, nil)
+		n.ended.Store(incarnation, nil)
 	}
 	return gone
 }
@@ -118,23 +118,23 @@ type receiver struct {
 	documents *document.Manager
 	values    *keyspace.Manager
 	tenants   *tenantTable
-	stamps    *purge.Register
+	purges    *purge.Register
 	events    *events.Log
 }
 
 var _ cluster.Handler = receiver{}
 
 func (e *engine) receiver() receiver {
-	return receiver{e.sessions, e.documents, e.values, e.tenants, e.stamps, e.events}
+	return receiver{e.sessions, e.documents, e.values, e.tenants, e.purges, e.events}
 }
 
 // Apply implements cluster.Handler.
-func (r receiver) Apply(from proto.Origin, item proto.Item) {
+func (r receiver) Apply(from proto.Sender, item proto.Notification) {
 	r.sessions.Apply(from, item)
 	r.documents.Apply(item)
 	r.values.Apply(item)
 	r.tenants.Apply(item)
-	r.stamps.Apply(item)
+	r.purges.Apply(item)
 	switch it := item.(type) {
 	case proto.Event:
 		r.events.Receive(from, it)
@@ -149,7 +149,7 @@ func (r receiver) Fence(reason string) {
 	r.documents.Fence()
 	r.values.Fence()
 	r.tenants.Fence()
-	r.stamps.Fence()
+	r.purges.Fence()
 	if reason != cluster.FenceFirstContact { // after the first contact with a node, the event log finds missing events itself
 		r.events.Fence()
 	}

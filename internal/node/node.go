@@ -165,10 +165,10 @@ func (n *Node) start(ctx context.Context, release string) error {
 		}
 	}
 	if err := n.engine.start(ctx, engineOptions{
-		config:  &n.config,
-		boot:    rand.Uint64() | 1, // never zero
-		secrets: secrets,
-		keeper:  keeper,
+		config:      &n.config,
+		incarnation: rand.Uint64() | 1, // never zero
+		secrets:     secrets,
+		keeper:      keeper,
 		meta: proto.NodeMeta{
 			Application: n.config.Application,
 			Release:     release, HTTP: n.address("http"), Admin: n.address("admin"), State: proto.Joining,
@@ -300,7 +300,7 @@ func (n *Node) bind() error {
 func (n *Node) serve() {
 	n.api = api.New(api.Options{
 		Tenants: n.tenants, Registry: n.tenants, Guard: n.guard,
-		Events: n.events, Stamps: n.stamps, Keys: n.keys, Checker: n.checker,
+		Events: n.events, Purges: n.purges, Keys: n.keys, Checker: n.checker,
 		PublicHosts: n.namedHosts("http", n.tenants.has), AdminHosts: n.namedHosts("admin", n.tenants.hosts.Has),
 		Overview: func(ctx context.Context) any { return n.console.Summary(ctx) }, Logs: n.cluster,
 		Backup:   n.writeBackup,

@@ -21,7 +21,7 @@ func (e *engine) claimName(ctx context.Context) error {
 		return nil
 	}
 	other, found := liveness.Find(ctx, e.opts.records, session.DefaultTenant, config.Name)
-	if !found || !cluster.Lives(ctx, config.Cluster, secret.GossipKeys(e.opts.secrets), other.Address, other.Boot) {
+	if !found || !cluster.Lives(ctx, config.Cluster, secret.GossipKeys(e.opts.secrets), other.Address, other.Incarnation) {
 		return nil
 	}
 	return e.nameTaken(other)
@@ -46,8 +46,8 @@ func (e *engine) nameTaken(other proto.NodeRecord) error {
 		health.NameTaken.Name, other.Address, e.opts.config.Name)
 }
 
-// seekUnheard looks for the nodes that use the same store but are not members. A node that stays unheard is a problem.
-func (e *engine) seekUnheard(nodes []liveness.Node) {
+// seekUnreachable looks for the nodes that use the same store but are not members. A node that stays unheard is a problem.
+func (e *engine) seekUnreachable(nodes []liveness.Node) {
 	var addresses, living []string
 	for _, n := range nodes {
 		addresses = append(addresses, n.Address)

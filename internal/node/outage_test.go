@@ -64,11 +64,11 @@ func (r *rig) cacheEachKind() []cachedKind {
 			return errRemoved
 		}, func(e *chaosEngine) error { return set(e, nil) }},
 		{"cached response", func(e *chaosEngine) error {
-			if _, err := e.stamps.Heard(ctx, "t"); err != nil || e.stamps.Alive("t", 0, "tag") {
+			if _, err := e.purges.Latest(ctx, "t"); err != nil || e.purges.Alive("t", 0, "tag") {
 				return err
 			}
 			return errRemoved
-		}, func(e *chaosEngine) error { return second(e.stamps.Raise(ctx, "t", "tag")) }},
+		}, func(e *chaosEngine) error { return second(e.purges.Purge(ctx, "t", "tag")) }},
 		{"tenant", func(e *chaosEngine) error {
 			return second(e.tenants.Get(ctx, "shop"))
 		}, func(e *chaosEngine) error { return second(e.tenants.Remove(ctx, "shop", tenant.Condition{})) }},

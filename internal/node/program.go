@@ -49,8 +49,8 @@ func (n *Node) ProxyHandler() http.Handler {
 // Documents returns the documents of the default tenant.
 func (n *Node) Documents() *document.Manager { return n.documents }
 
-// Follow follows topics of the default tenant. events.ParseTopic explains their form.
-func (n *Node) Follow(topics ...string) (*events.Follower, error) {
+// Subscribe follows topics of the default tenant. events.ParseTopic explains their form.
+func (n *Node) Subscribe(topics ...string) (*events.Subscriber, error) {
 	parsed := make([]events.Topic, len(topics))
 	for i, topic := range topics {
 		var err error
@@ -58,7 +58,7 @@ func (n *Node) Follow(topics ...string) (*events.Follower, error) {
 			return nil, err
 		}
 	}
-	return n.events.Follow(parsed, "")
+	return n.events.Subscribe(parsed, "")
 }
 
 // BeginDrain makes the node not ready, and tells the other nodes. The node still answers requests until Run stops it.
@@ -83,8 +83,8 @@ type Caches interface {
 // UseCaches connects the caches of the program with the cluster.
 func (n *Node) UseCaches(c Caches) { n.caches.Store(&c) }
 
-// Stamps returns the purge stamps of all caches.
-func (n *Node) Stamps() *purge.Register { return n.stamps }
+// Purges returns the purge stamps of all caches.
+func (n *Node) Purges() *purge.Register { return n.purges }
 
 // Peers returns the nodes of the cluster.
 func (n *Node) Peers() inquire.Peers { return n.news }

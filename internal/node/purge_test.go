@@ -74,13 +74,13 @@ func (e *edge) keep(at *chaosEngine, scope string, o object) {
 // get returns an object as a caching proxy does. The parameter way is how long the response of the origin takes to arrive. The
 // content of the origin may have changed by then.
 func (e *edge) get(ctx context.Context, at *chaosEngine, scope string, way time.Duration) (content int, err error) {
-	if _, err := at.stamps.Heard(ctx, "shop"); err != nil {
+	if _, err := at.purges.Latest(ctx, "shop"); err != nil {
 		return 0, err
 	}
-	if o, ok := e.kept(at, scope); ok && at.stamps.Alive("shop", o.epoch, scope) {
+	if o, ok := e.kept(at, scope); ok && at.purges.Alive("shop", o.epoch, scope) {
 		return o.content, nil
 	}
-	epoch, err := at.stamps.Current(ctx, "shop")
+	epoch, err := at.purges.Current(ctx, "shop")
 	if err != nil {
 		return 0, err
 	}
@@ -178,7 +178,7 @@ func (o *origin) purge(at *chaosNode, scope string) {
 		return
 	}
 	content := o.change(scope)
-	receipt, err := engine.stamps.Raise(context.Background(), "shop", scope)
+	receipt, err := engine.purges.Purge(context.Background(), "shop", scope)
 	if err != nil || engine.store.dead.Load() {
 		return // the purge has failed, so it guarantees nothing
 	}

@@ -19,8 +19,8 @@ func TestARestartedNodeIsAMemberAtOnceWhateverItsClockSays(t *testing.T) {
 				time.Sleep(300 * time.Millisecond)
 				n2.start()
 				r.await(time.Second, "n1 has the new boot for a member", func() bool {
-					boot, ok := n1.running().cluster.Heard("n2")
-					return ok && boot == n2.running().boot
+					incarnation, ok := n1.running().cluster.Incarnation("n2")
+					return ok && incarnation == n2.running().incarnation
 				})
 				r.awaitWhole(time.Second)
 
@@ -63,8 +63,8 @@ func TestTwoNodesOfOneNameHearEachOtherAndTheLaterIsNotReady(t *testing.T) {
 		r.nodes = r.nodes[:3]
 		r.awaitWhole(time.Second)
 		for _, n := range r.nodes {
-			if boot, _ := n.running().cluster.Heard(first.name); n != first && boot != first.running().boot {
-				t.Errorf("%s has boot %d for %s, which has left", n.name, boot, first.name)
+			if incarnation, _ := n.running().cluster.Incarnation(first.name); n != first && incarnation != first.running().incarnation {
+				t.Errorf("%s has boot %d for %s, which has left", n.name, incarnation, first.name)
 			}
 		}
 	})

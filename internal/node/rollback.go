@@ -24,7 +24,7 @@ type rollbacks struct {
 
 func (n *Node) newRollbackMonitor() *rollback.Monitor {
 	return rollback.New(rollback.Options{
-		Store: n.store, Tenant: session.DefaultTenant, Boot: n.opts.boot, Now: now, Paused: n.observed.Refuses, Handle: n.handleRollback,
+		Store: n.store, Tenant: session.DefaultTenant, Incarnation: n.opts.incarnation, Now: now, Paused: n.observed.Refuses, Handle: n.handleRollback,
 	})
 }
 
@@ -35,7 +35,7 @@ func (n *Node) resetCachedState() { n.rollbacks.Report() }
 func (n *Node) handleRollback(event rollback.Event) {
 	if !event.Lost.IsZero() {
 		// The Go caches and the proxy's memory and disk are valid only with the purge generations.
-		n.stamps.PurgeBefore(event.Lost)
+		n.purges.PurgeBefore(event.Lost)
 	}
 	if event.Past {
 		return

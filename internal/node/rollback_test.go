@@ -56,7 +56,7 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 		noError(t, err)
 		_, err = n.tenants.Get(ctx, "lost")
 		noError(t, err)
-		epoch, err = n.Stamps().Current(ctx, session.DefaultTenant)
+		epoch, err = n.Purges().Current(ctx, session.DefaultTenant)
 		noError(t, err)
 	}
 	p.primary.Stop()
@@ -83,10 +83,10 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 			if n.tenants.Named("lost") != nil {
 				return errors.New("the lost tenant is still served")
 			}
-			_, err := n.Stamps().Heard(ctx, session.DefaultTenant)
+			_, err := n.Purges().Latest(ctx, session.DefaultTenant)
 			return err
 		})
-		if n.Stamps().Alive(session.DefaultTenant, epoch) {
+		if n.Purges().Alive(session.DefaultTenant, epoch) {
 			t.Errorf("%s: an object from before the rollback is valid, want it purged", n.Name())
 		}
 	}
@@ -132,10 +132,10 @@ func TestReplacedStorePurgesTheDiskCache(t *testing.T) {
 			r := makeRig(t, 1, netsim.Options{Seed: anySeed})
 			r.configure = func(c *Config) { c.Cache.Disk, c.StoreReplaced = t.TempDir(), replaced }
 			r.start()
-			stamps := r.nodes[0].running().stamps
-			stamps.PurgeBefore(time.UnixMilli(1)) // the notice of an earlier rollback
-			noError(t, second(stamps.Current(t.Context(), "t")))
-			if got := stamps.Alive("t", 100, "tag"); got == replaced {
+			purges := r.nodes[0].running().purges
+			purges.PurgeBefore(time.UnixMilli(1)) // the notice of an earlier rollback
+			noError(t, second(purges.Current(t.Context(), "t")))
+			if got := purges.Alive("t", 100, "tag"); got == replaced {
 				t.Errorf("Alive() with a replaced store = %v: got %v, want %v", replaced, got, !replaced)
 			}
 		})

@@ -307,7 +307,7 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 	listener = tap(t, secret.GossipKeys(secrets)[0], found)
 	c := &engine{}
 	if err := c.start(t.Context(), engineOptions{
-		config: &config, boot: 3, secrets: secrets, keeper: keeper, meta: proto.NodeMeta{Release: "test", State: proto.Ready},
+		config: &config, incarnation: 3, secrets: secrets, keeper: keeper, meta: proto.NodeMeta{Release: "test", State: proto.Ready},
 		store: opened, records: opened, transport: listener, now: time.Now, logger: logger,
 	}); err != nil {
 		t.Fatal(err)
@@ -326,7 +326,7 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 	<-c.cluster.Searched()
 	for _, n := range []*Node{a, b} { // a node sends its news only to members that it knows
 		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-			if _, ok := n.cluster.Heard("c"); ok {
+			if _, ok := n.cluster.Incarnation("c"); ok {
 				break
 			}
 			if time.Now().After(deadline) {

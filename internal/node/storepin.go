@@ -74,7 +74,7 @@ func (n *Node) adoptRestoredStore(ctx context.Context, found identity) error {
 	case backup.Restoring(w.known.id) || backup.Moved(w.known.id):
 		n.dropCachedRecords() // this node has served nothing, so it has seen no write get lost
 	case backup.Copied(found.id): // no write is lost, but the purge generations are now those of another store
-		n.stamps.PurgeBefore(now())
+		n.purges.PurgeBefore(now())
 		n.dropCachedRecords()
 	default:
 		n.resetCachedState()

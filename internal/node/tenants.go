@@ -175,9 +175,9 @@ func (e *engine) startTenants(context.Context) (err error) {
 		values:  e.values,
 	}}
 	e.tenants.Registry, err = tenant.New(tenant.Options[localTenant]{
-		Store: e.opts.store, Lister: lister, News: e.news, Home: session.DefaultTenant, Writer: e.opts.boot,
+		Store: e.opts.store, Lister: lister, News: e.news, Home: session.DefaultTenant, Writer: e.opts.incarnation,
 		Make: e.newTenant, Ended: e.closeTenant, Check: config.checkTenant,
-		Trusted: e.news.Trusted, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
+		InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 		Logger: logger.Named("tenants"),
 	})
 	return err
@@ -215,7 +215,7 @@ func (e *engine) newTenant(t *tenant.Site[localTenant]) localTenant {
 // closeTenant ends the event streams of a removed tenant, and frees its memory on this node.
 func (e *engine) closeTenant(t *localTenant) {
 	e.events.CloseTenant(t.Space)
-	e.stamps.Forget(t.Space)
+	e.purges.Forget(t.Space)
 	e.tenants.traffic.Forget(t.Space)
 	if p := e.startedProxy(); p != nil {
 		p.Forget(t.Space)

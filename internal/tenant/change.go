@@ -207,7 +207,7 @@ func (r *Registry[T]) updateLog(ctx context.Context, next func(*state[T]) (*prot
 		}
 		encoded := record.Encode()
 		return &casput.Write[*log]{
-			Value: &log{record, len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true, News: []proto.Item{news},
+			Value: &log{record, len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true, News: []proto.Notification{news},
 		}, nil
 	})
 	if err != nil || saved == nil {
@@ -236,7 +236,7 @@ func (l *followedLog[T]) Get(ctx context.Context, _ proto.Key, _ near.Want) (*ne
 	return known.log, nil
 }
 
-func (l *followedLog[T]) Put(ctx context.Context, key proto.Key, value *log, encoded []byte, opts store.PutOptions, news ...proto.Item) (*near.Copy[*log], error) {
+func (l *followedLog[T]) Put(ctx context.Context, key proto.Key, value *log, encoded []byte, opts store.PutOptions, news ...proto.Notification) (*near.Copy[*log], error) {
 	copy, err := l.Cache.Put(ctx, key, value, encoded, opts, news...)
 	if err == nil {
 		l.registry.step(copy)

@@ -24,7 +24,7 @@ type peer struct {
 	self  int
 }
 
-func (p peer) Publish(items ...proto.Item) {
+func (p peer) Publish(items ...proto.Notification) {
 	p.nodes.mu.Lock()
 	defer p.nodes.mu.Unlock()
 	for i, other := range p.nodes.all {
@@ -36,7 +36,7 @@ func (p peer) Publish(items ...proto.Item) {
 	}
 }
 
-func (p peer) Confirm(_ context.Context, items ...proto.Item) []string {
+func (p peer) Confirm(_ context.Context, items ...proto.Notification) []string {
 	p.Publish(items...)
 	return nil
 }

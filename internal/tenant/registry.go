@@ -52,9 +52,9 @@ type Options[T any] struct {
 	// accept each setting that has not changed, even if this release of klatch does not know the setting. A later release may
 	// have written it. Default: all settings are allowed.
 	Check func(settings, known map[string]string) error
-	// Trusted reports whether this node has received all news that the other nodes have sent so far. Default: always true.
-	Trusted func(now time.Time) bool
-	// ServeStale reports whether Get and List may return the known tenants although the store is unavailable and Trusted
+	// InSync reports whether this node has received all news that the other nodes have sent so far. Default: always true.
+	InSync func(now time.Time) bool
+	// ServeStale reports whether Get and List may return the known tenants although the store is unavailable and InSync
 	// returns false. Default: always false.
 	ServeStale func() bool
 
@@ -94,8 +94,8 @@ func New[T any](opts Options[T]) (*Registry[T], error) {
 	if opts.Ended == nil {
 		opts.Ended = func(*T) {}
 	}
-	if opts.Trusted == nil {
-		opts.Trusted = func(time.Time) bool { return true }
+	if opts.InSync == nil {
+		opts.InSync = func(time.Time) bool { return true }
 	}
 	if opts.ServeStale == nil {
 		opts.ServeStale = func() bool { return false }
@@ -192,7 +192,7 @@ func (r *Registry[T]) List(ctx context.Context, after string, most int) (page []
 
 func (r *Registry[T]) newest(ctx context.Context) (*state[T], error) {
 	known, err := r.refresh(ctx)
-	if err != nil && (r.opts.Trusted(r.opts.Now()) || r.opts.ServeStale()) {
+	if err != nil && (r.opts.InSync(r.opts.Now()) || r.opts.ServeStale()) {
 		return r.current.Load(), nil
 	}
 	return known, err
@@ -200,7 +200,7 @@ func (r *Registry[T]) newest(ctx context.Context) (*state[T], error) {
 
 // Apply processes news from another node. It ignores news that is not about tenants. If the news says that a tenant was removed,
 // this node must read the log before it serves the tenant again; see Removal.
-func (r *Registry[T]) Apply(item proto.Item) {
+func (r *Registry[T]) Apply(item proto.Notification) {
 	news, ok := item.(proto.TenantChanged)
 	if !ok {
 		return
@@ -287,7 +287,7 @@ func (r *Registry[T]) pause(failing bool) {
 		case <-ticker.C:
 		}
 		// Look one tick ahead, so that the read begins before the staleness bound is exceeded.
-		unsure := failing || !r.opts.Trusted(r.opts.Now().Add(trustCheckEvery))
+		unsure := failing || !r.opts.InSync(r.opts.Now().Add(trustCheckEvery))
 		if waited >= refreshEvery || unsure && waited >= retryEvery {
 			return
 		}

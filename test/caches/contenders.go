@@ -44,7 +44,7 @@ func startKlatch(ctx context.Context, dir string, s source) cache {
 	writer, reader := klatch.NewCache(a, "c", load, opts), klatch.NewCache(b, "c", load, opts)
 	return cache{
 		get:     func(key string) int64 { return must(reader.Get(ctx, key)) },
-		changed: func(key string) { check(writer.Forget(ctx, key)) },
+		changed: func(key string) { check(writer.Invalidate(ctx, key)) },
 		close:   func() { check(b.Close()); check(a.Close()) },
 	}
 }

@@ -134,9 +134,9 @@ type race struct {
 // nowhere drops all news between the managers. This is the worst case for their near caches.
 type nowhere struct{}
 
-func (nowhere) Publish(...proto.Item) {}
+func (nowhere) Publish(...proto.Notification) {}
 
-func (nowhere) Confirm(context.Context, ...proto.Item) []string { return nil }
+func (nowhere) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 func newRace(t *testing.T) *race {
 	r := &race{T: t, node: startNode(t, cbnode.Options{})}

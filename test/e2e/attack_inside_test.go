@@ -42,13 +42,13 @@ func forgedGossip(t *testing.T, s *site) {
 		return list
 	}
 	before, strangers := tenants(), n.counter("klatch_bus_strangers_total")
-	stranger := proto.Origin{Node: "n2", Boot: 4711}
+	stranger := proto.Sender{Node: "n2", Incarnation: 4711}
 	items := [][]byte{
-		proto.EncodeItem(proto.TenantChanged{Name: "victim", Version: math.MaxInt64, Removed: true}),
-		proto.EncodeItem(proto.Stamp{Tenant: "default", Epoch: math.MaxUint64}),
+		proto.EncodeNotification(proto.TenantChanged{Name: "victim", Version: math.MaxInt64, Removed: true}),
+		proto.EncodeNotification(proto.Purge{Tenant: "default", Epoch: math.MaxUint64}),
 	}
 	batch, _ := proto.PackBatch(stranger, 1, items, true, proto.MaxMessageBytes)
-	for _, message := range [][]byte{batch, proto.EncodeMessage(proto.Leave{Origin: stranger, Last: 1})} {
+	for _, message := range [][]byte{batch, proto.EncodeMessage(proto.Leave{Sender: stranger, Last: 1})} {
 		datagram, err := net.Dial("udp", n.gossip)
 		if err != nil {
 			t.Fatal(err)

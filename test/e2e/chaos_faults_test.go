@@ -48,7 +48,7 @@ var faults = []fault{
 		name: "a process is killed", always: true,
 		inject: func(r *faulty) { r.victim.kill() },
 		seen:   (*faulty).missed,
-		repair: func(r *faulty) { r.victim.boot() },
+		repair: func(r *faulty) { r.victim.incarnation() },
 	},
 	{
 		name:   "a machine is cut off",
@@ -224,7 +224,7 @@ func (r *faulty) stranger(setUp func(*netNode)) {
 	}
 	r.victim = r.nodes[3]
 	setUp(r.victim)
-	r.victim.boot()
+	r.victim.incarnation()
 	r.store = store
 }
 
@@ -236,7 +236,7 @@ func (r *faulty) correct() {
 		r.victim.kill()
 	}
 	r.victim.name, r.victim.clock = "n4", 0
-	r.victim.boot()
+	r.victim.incarnation()
 }
 
 // refuses returns nil if the victim has the problem and is not ready, or did not even start because of it.

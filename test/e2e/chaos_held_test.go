@@ -134,19 +134,19 @@ var heldFaults = []fault{
 		victim: func(r *faulty) *netNode { return r.others()[0] },
 		inject: func(r *faulty) { r.victim.kill() },
 		seen:   (*faulty).missed,
-		repair: func(r *faulty) { r.victim.boot() },
+		repair: func(r *faulty) { r.victim.incarnation() },
 	},
 	{
 		name: "the leader is killed", always: true,
 		inject: func(r *faulty) { r.victim.kill() },
 		seen:   (*faulty).missed,
-		repair: func(r *faulty) { r.victim.boot() },
+		repair: func(r *faulty) { r.victim.incarnation() },
 	},
 	{
 		name:   "the leader is stopped and starts again",
 		inject: func(r *faulty) { r.victim.drain() },
 		seen:   (*faulty).missed,
-		repair: func(r *faulty) { r.victim.boot() },
+		repair: func(r *faulty) { r.victim.incarnation() },
 	},
 	{
 		name:   "the leader is cut off",
@@ -173,7 +173,7 @@ var heldFaults = []fault{
 		name: "the leader loses its data", always: true,
 		inject: func(r *faulty) { r.victim.kill(); r.victim.loseData(r) },
 		seen:   (*faulty).missed,
-		repair: func(r *faulty) { r.victim.boot() },
+		repair: func(r *faulty) { r.victim.incarnation() },
 	},
 	{
 		name: "all nodes are killed and started again",
@@ -182,7 +182,7 @@ var heldFaults = []fault{
 				n.kill()
 			}
 			for _, n := range r.nodes {
-				n.boot()
+				n.incarnation()
 			}
 		},
 		seen:   func(r *faulty) error { return nil },
@@ -226,7 +226,7 @@ func TestChaosHeldGrows(t *testing.T) {
 	r.add("n4")
 	r.add("n5")
 	for _, n := range r.nodes[3:] {
-		n.boot()
+		n.incarnation()
 	}
 	r.voters(5)
 	for len(r.nodes) > 3 {
@@ -293,11 +293,11 @@ func TestChaosHeldIsLinearizable(t *testing.T) {
 
 // briefFaults last for as long as TestChaosHeldIsLinearizable waits.
 var briefFaults = []fault{
-	{name: "kill", inject: func(r *faulty) { r.victim.kill() }, repair: func(r *faulty) { r.victim.boot() }},
+	{name: "kill", inject: func(r *faulty) { r.victim.kill() }, repair: func(r *faulty) { r.victim.incarnation() }},
 	{name: "cut", inject: func(r *faulty) { r.link(r.victim, "down") }, repair: func(r *faulty) { r.link(r.victim, "up") }},
 	{name: "freeze", inject: func(r *faulty) { r.victim.freeze() }, repair: func(r *faulty) { r.victim.thaw() }},
-	{name: "restart", inject: func(r *faulty) { r.victim.drain() }, repair: func(r *faulty) { r.victim.boot() }},
-	{name: "empty", inject: func(r *faulty) { r.victim.kill(); r.victim.loseData(r) }, repair: func(r *faulty) { r.victim.boot() }},
+	{name: "restart", inject: func(r *faulty) { r.victim.drain() }, repair: func(r *faulty) { r.victim.incarnation() }},
+	{name: "empty", inject: func(r *faulty) { r.victim.kill(); r.victim.loseData(r) }, repair: func(r *faulty) { r.victim.incarnation() }},
 	{
 		name: "all",
 		inject: func(r *faulty) {
@@ -307,7 +307,7 @@ var briefFaults = []fault{
 		},
 		repair: func(r *faulty) {
 			for _, n := range r.nodes {
-				n.boot()
+				n.incarnation()
 			}
 		},
 	},

@@ -20,7 +20,7 @@ func TestChaosS6TheWaitersOfAKilledNodeAreCutOff(t *testing.T) {
 	a, b, c := n.nodes[0], n.nodes[1], n.nodes[2]
 	outlive(t, a.node, nodes{b.node, c.node}, func() { split([]*netNode{b}, []*netNode{c}) })
 	n.heal()
-	a.boot()
+	a.incarnation()
 	n.waitWhole()
 }
 

@@ -138,7 +138,7 @@ func rollingRestart(t *testing.T, program string) {
 			for _, node := range n.nodes {
 				node.drain()
 				node.program = binary
-				node.boot()
+				node.incarnation()
 				t.Logf("%s restarted; all nodes knew each other %s after its start", node.name, n.waitWhole().Round(time.Millisecond))
 				time.Sleep(time.Second) // gives HAProxy time to notice that the node is ready
 			}
@@ -164,7 +164,7 @@ func TestChaosS16KillUnderLoad(t *testing.T) {
 		kills = append(kills, time.Now())
 		node.kill()
 		time.Sleep(time.Second)
-		node.boot()
+		node.incarnation()
 		t.Logf("%s was killed and restarted; all nodes knew each other %s after its start", node.name, n.waitWhole().Round(time.Millisecond))
 	}
 	time.Sleep(time.Second)
@@ -217,7 +217,7 @@ func TestChaosFiveFastRestarts(t *testing.T) {
 				if moves {
 					restless.move(10 + i)
 				}
-				restless.boot()
+				restless.incarnation()
 				restless.waitReady()
 				reader := traffic.client("early", restless)
 				for range 20 {
@@ -247,7 +247,7 @@ func TestChaosNewAddressIsSeenSoon(t *testing.T) {
 	node.kill()
 	node.move(20)
 	begin := time.Now()
-	node.boot()
+	node.incarnation()
 	var took time.Duration
 	eventually(t, func() error {
 		for _, other := range n.nodes {
@@ -288,7 +288,7 @@ func TestChaosDrainUnderLoad(t *testing.T) {
 	t.Logf("the node had drained after %s", time.Since(begin).Round(time.Millisecond))
 	time.Sleep(time.Second)
 	rounds, operations := load()
-	n.nodes[2].boot()
+	n.nodes[2].incarnation()
 	n.waitWhole()
 	clients.stop(n)
 	for _, f := range clients.failures {
@@ -320,7 +320,7 @@ func TestChaosRandomKillsAndRestarts(t *testing.T) {
 		}
 		time.Sleep(time.Duration(random.Int64N(int64(2 * time.Second))))
 		for _, v := range victims {
-			n.nodes[v].boot()
+			n.nodes[v].incarnation()
 		}
 	}
 	t.Logf("%d nodes were killed; all nodes knew each other %s after the last start", deaths, n.waitWhole().Round(time.Millisecond))

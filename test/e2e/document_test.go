@@ -76,8 +76,8 @@ func countTogether(t *testing.T, cluster nodes) {
 // events in order.
 func makeAnew(t *testing.T, cluster nodes) {
 	const path, rounds = "/v1/documents/phoenix", 20
-	follower := &device{t: t, topic: "document:phoenix"}
-	leave := follower.connect(cluster[2])
+	subscriber := &device{t: t, topic: "document:phoenix"}
+	leave := subscriber.connect(cluster[2])
 	defer leave()
 	stop := make(chan struct{})
 	var reading sync.WaitGroup
@@ -123,12 +123,12 @@ func makeAnew(t *testing.T, cluster nodes) {
 	close(stop)
 	reading.Wait()
 	eventually(t, func() error {
-		if got := follower.versions(); len(got) < len(want) {
+		if got := subscriber.versions(); len(got) < len(want) {
 			return fmt.Errorf("got %d of %d events", len(got), len(want))
 		}
 		return nil
 	})
-	if got := follower.versions(); !slices.Equal(got, want) {
+	if got := subscriber.versions(); !slices.Equal(got, want) {
 		t.Errorf("the follower got\n%v, want\n%v", got, want)
 	}
 }

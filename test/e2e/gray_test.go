@@ -191,7 +191,7 @@ func (f grayFault) run(t *testing.T) {
 	r.voters(3)
 	r.flags = []string{"--store.voters", "0"}
 	r.add("client")
-	r.nodes[3].boot()
+	r.nodes[3].incarnation()
 	r.waitWhole()
 	leader := r.leader()
 	if r.victim = leader; !f.leader {
@@ -317,6 +317,6 @@ func TestStopWithHungDisk(t *testing.T) {
 	if <-r.victim.ended; r.victim.exit == nil {
 		t.Error("exit status = 0, want a failure")
 	}
-	r.victim.boot()
+	r.victim.incarnation()
 	r.waitWhole()
 }

@@ -45,11 +45,11 @@ type network struct {
 // netNode is a node process in its namespace.
 type netNode struct {
 	*node
-	network *network
-	space   *netns.Namespace
-	host    int // last byte of the node's address
-	dir     string
-	boots   int
+	network      *network
+	space        *netns.Namespace
+	host         int // last byte of the node's address
+	dir          string
+	incarnations int
 }
 
 // startNetwork starts n nodes on one SQLite file. It waits until all nodes are ready and have received messages from
@@ -83,7 +83,7 @@ func (s setUp) start(t *testing.T, n int, flags ...string) *network {
 	}
 	for _, node := range net.nodes {
 		node.program = s.program
-		node.boot()
+		node.incarnation()
 	}
 	t.Cleanup(net.stop)
 	net.waitWhole()
@@ -125,12 +125,12 @@ func (n *netNode) move(host int) {
 	n.api, n.admin, n.app, n.gossip = address+":7070", address+":7071", address+":7072", address+":"+gossipPort
 }
 
-// boot starts the node's process.
-func (n *netNode) boot() {
+// incarnation starts the node's process.
+func (n *netNode) incarnation() {
 	n.t.Helper()
-	n.boots++
+	n.incarnations++
 	n.expectedToDie = false
-	n.log = filepath.Join(n.dir, fmt.Sprintf("%s.%d.log", n.name, n.boots))
+	n.log = filepath.Join(n.dir, fmt.Sprintf("%s.%d.log", n.name, n.incarnations))
 	var seeds []string
 	for _, other := range n.network.nodes {
 		seeds = append(seeds, other.gossip)

@@ -24,7 +24,7 @@ type peers struct {
 	store     *faulty
 	registers []*Register
 	deaf      atomic.Bool // all news is lost
-	untrusted atomic.Bool // Options.Trusted returns false
+	untrusted atomic.Bool // Options.InSync returns false
 }
 
 // line sends the news of one register to the others.
@@ -33,7 +33,7 @@ type line struct {
 	from  int
 }
 
-func (l line) Confirm(_ context.Context, items ...proto.Item) (unconfirmed []string) {
+func (l line) Confirm(_ context.Context, items ...proto.Notification) (unconfirmed []string) {
 	for i, to := range l.peers.registers {
 		switch {
 		case i == l.from:
@@ -85,7 +85,7 @@ func newPeers(t *testing.T, n int, change ...func(*Options)) *peers {
 
 func (p *peers) add(i int, change ...func(*Options)) *Register {
 	p.t.Helper()
-	opts := Options{Store: p.store, News: line{p, i}, Trusted: func(time.Time) bool { return !p.untrusted.Load() }}
+	opts := Options{Store: p.store, News: line{p, i}, InSync: func(time.Time) bool { return !p.untrusted.Load() }}
 	for _, f := range change {
 		f(&opts)
 	}
@@ -109,7 +109,7 @@ func (p *peers) current(i int) (epoch uint64) {
 
 func (p *peers) raise(i int, scopes ...string) Receipt {
 	p.t.Helper()
-	receipt, err := p.registers[i].Raise(p.t.Context(), shop, scopes...)
+	receipt, err := p.registers[i].Purge(p.t.Context(), shop, scopes...)
 	if err != nil {
 		p.t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 // tell sends a register false news, with an epoch that was never raised.
 func tell(r *Register, epoch uint64, scopes ...string) {
 	for _, scope := range scopes {
-		r.Apply(proto.Stamp{Tenant: shop, Scope: scope, Epoch: epoch})
+		r.Apply(proto.Purge{Tenant: shop, Scope: scope, Epoch: epoch})
 	}
 }
 
@@ -41,7 +41,7 @@ func TestNewsRaisesNoEpoch(t *testing.T) {
 
 // Many false stamps only cause a read of the store. They neither fill the memory nor invalidate the cache.
 func TestAFloodOfNewsDropsNothing(t *testing.T) {
-	p := newPeers(t, 1, func(o *Options) { o.MaxStamps = 10 })
+	p := newPeers(t, 1, func(o *Options) { o.MaxGenerations = 10 })
 	r := p.registers[0]
 	known := p.raise(0, "tag:red").Epoch
 	p.current(0)
@@ -52,13 +52,13 @@ func TestAFloodOfNewsDropsNothing(t *testing.T) {
 	if n := len(r.tenants[shop].told); n > 10 {
 		t.Errorf("%d scopes are remembered", n)
 	}
-	if _, err := r.Heard(t.Context(), shop); err != nil || !r.Alive(shop, known, "flood:0", "flood:99999", "tag:red") {
+	if _, err := r.Latest(t.Context(), shop); err != nil || !r.Alive(shop, known, "flood:0", "flood:99999", "tag:red") {
 		t.Errorf("an object is invalid although it was not purged; error %v", err)
 	}
 	if n := p.store.gets.Load() - reads; n > 2 { // one read because there are many stamps, and one before the use
 		t.Errorf("%d reads of the store", n)
 	}
-	r.Apply(proto.Stamp{Tenant: "unknown", Scope: "x", Epoch: 7})
+	r.Apply(proto.Purge{Tenant: "unknown", Scope: "x", Epoch: 7})
 	if len(r.tenants) != 1 {
 		t.Error("a register remembers news of a tenant that had no request")
 	}
@@ -71,7 +71,7 @@ func TestNewsKillsAtOnce(t *testing.T) {
 	reads := p.store.gets.Load()
 	tell(p.registers[1], p.raise(0, "tag:red").Epoch, "tag:red")
 	raised := p.store.gets.Load() - reads
-	if heard, err := p.registers[1].Heard(t.Context(), shop); err != nil || heard <= before || p.registers[1].Alive(shop, before, "tag:red") {
+	if heard, err := p.registers[1].Latest(t.Context(), shop); err != nil || heard <= before || p.registers[1].Alive(shop, before, "tag:red") {
 		t.Errorf("a purged object is used; the highest known epoch is %d, error %v", heard, err)
 	}
 	if n := p.store.gets.Load() - reads - raised; n != 0 {

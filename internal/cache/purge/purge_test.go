@@ -99,7 +99,7 @@ func TestWhatIsKnownAges(t *testing.T) {
 func TestWhatIsKnownIsEnoughForAWhileWithoutTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var down atomic.Bool
-		p := newPeers(t, 1, func(o *Options) { o.Down, o.MaxAge, o.Outage = down.Load, time.Minute, 5*time.Minute })
+		p := newPeers(t, 1, func(o *Options) { o.Down, o.MaxAge, o.StaleIfError = down.Load, time.Minute, 5*time.Minute })
 		before := p.raise(0, "tag:red").Epoch
 		p.current(0)
 		fail := func() error { return store.ErrUnavailable }
@@ -173,13 +173,13 @@ func TestManyReadersShareOneRead(t *testing.T) {
 func TestNewsInAnyOrderAddsUp(t *testing.T) {
 	p := newPeers(t, 1)
 	random := rand.New(rand.NewPCG(1, 0))
-	var news []proto.Item
+	var news []proto.Notification
 	for range 300 {
 		scope := fmt.Sprint("tag:", random.IntN(20))
 		if random.IntN(50) == 0 {
 			scope = whole
 		}
-		news = append(news, proto.Stamp{Tenant: shop, Scope: scope, Epoch: p.raise(0, scope).Epoch})
+		news = append(news, proto.Purge{Tenant: shop, Scope: scope, Epoch: p.raise(0, scope).Epoch})
 	}
 	for range 20 {
 		other := p.add(1)
@@ -237,7 +237,7 @@ func TestConcurrentRaisesOnManyNodesAllCount(t *testing.T) {
 	}
 }
 
-// If the answer of the store is lost, the purge must still take effect. Two calls of Raise must not get the same epoch.
+// If the answer of the store is lost, the purge must still take effect. Two calls of Purge must not get the same epoch.
 func TestAnAmbiguousWriteIsMadeAgain(t *testing.T) {
 	p := newPeers(t, 2)
 	before := p.current(1)
@@ -261,7 +261,7 @@ func TestRaiseWithoutAStore(t *testing.T) {
 	before := p.current(1)
 	down := func() error { return store.ErrUnavailable }
 	p.store.beforeGet.Store(&down)
-	if _, err := p.registers[0].Raise(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrUnavailable) {
+	if _, err := p.registers[0].Purge(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("error %v", err)
 	}
 	if !p.alive(1, before, "tag:red") {
@@ -286,7 +286,7 @@ func TestARaiseThatMayHaveSucceededSaysSo(t *testing.T) {
 		return store.ErrAmbiguous
 	}
 	p.store.afterPut.Store(&lose)
-	if _, err := p.registers[0].Raise(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrUnavailable) {
+	if _, err := p.registers[0].Purge(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("error %v", err)
 	}
 }
@@ -296,7 +296,7 @@ func TestARaiseThatAlwaysLosesIsRefused(t *testing.T) {
 		p := newPeers(t, 1)
 		lose := func(error) error { return store.ErrConflict }
 		p.store.afterPut.Store(&lose)
-		if _, err := p.registers[0].Raise(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrUnavailable) {
+		if _, err := p.registers[0].Purge(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("error %v", err)
 		}
 	})
@@ -307,13 +307,13 @@ func TestAStoreThatWentBackKillsEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2)
 		p.raise(0, "tag:red")
-		yesterday, err := p.store.Get(t.Context(), proto.StampsKey(shop))
+		yesterday, err := p.store.Get(t.Context(), proto.PurgesKey(shop))
 		if err != nil {
 			t.Fatal(err)
 		}
 		before := p.current(1)
 		last := p.raise(0, "tag:green").Epoch
-		if _, err := p.store.Put(t.Context(), proto.StampsKey(shop), yesterday.Value, store.PutOptions{CAS: store.Any, TTL: store.Forever}); err != nil {
+		if _, err := p.store.Put(t.Context(), proto.PurgesKey(shop), yesterday.Value, store.PutOptions{CAS: store.Any, TTL: store.Forever}); err != nil {
 			t.Fatal(err)
 		}
 
@@ -337,12 +337,12 @@ func TestStampsAreDroppedWhenNothingOlderCanLive(t *testing.T) {
 		p.raise(0, "tag:old")
 		time.Sleep(time.Hour + time.Millisecond)
 		p.raise(0, "tag:new")
-		stored, err := p.store.Get(t.Context(), proto.StampsKey(shop))
+		stored, err := p.store.Get(t.Context(), proto.PurgesKey(shop))
 		if err != nil {
 			t.Fatal(err)
 		}
-		record, err := proto.DecodeStampRecord(stored.Value)
-		if err != nil || len(record.Stamps) != 1 || record.Stamps[0].Scope != "tag:new" || record.Floor != 0 {
+		record, err := proto.DecodePurgeRecord(stored.Value)
+		if err != nil || len(record.Generations) != 1 || record.Generations[0].Scope != "tag:new" || record.Floor != 0 {
 			t.Errorf("record %+v, error %v", record, err)
 		}
 		p.registers[1].Fence()
@@ -352,7 +352,7 @@ func TestStampsAreDroppedWhenNothingOlderCanLive(t *testing.T) {
 }
 
 func TestTooManyStampsBecomeOneOfTheTenant(t *testing.T) {
-	p := newPeers(t, 2, func(o *Options) { o.MaxStamps = 10 })
+	p := newPeers(t, 2, func(o *Options) { o.MaxGenerations = 10 })
 	p.current(1)
 	var epochs []uint64
 	for n := range 11 {
@@ -388,7 +388,7 @@ func TestRecentStampsTellANewNode(t *testing.T) {
 		p.raise(0, fmt.Sprint("tag:", n))
 	}
 	recent := p.registers[0].Recent()
-	if len(recent) != maxRecent || !slices.Contains(recent, proto.Item(proto.Stamp{Tenant: shop, Scope: fmt.Sprint("tag:", maxRecent*2-1), Epoch: p.current(0)})) {
+	if len(recent) != maxRecent || !slices.Contains(recent, proto.Notification(proto.Purge{Tenant: shop, Scope: fmt.Sprint("tag:", maxRecent*2-1), Epoch: p.current(0)})) {
 		t.Errorf("%d recent stamps, or not the last", len(recent))
 	}
 }
@@ -402,12 +402,12 @@ func TestRaiseRefuses(t *testing.T) {
 		"too long":  {string(make([]byte, MaxScopeBytes+1))},
 		"one of it": {"tag:red", string(make([]byte, MaxScopeBytes+1))},
 	} {
-		if _, err := r.Raise(t.Context(), shop, scopes...); !errors.Is(err, ErrInvalid) {
+		if _, err := r.Purge(t.Context(), shop, scopes...); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: error %v", name, err)
 		}
 	}
 	r.Close()
-	if _, err := r.Raise(t.Context(), shop, "tag:red"); !errors.Is(err, ErrClosed) {
+	if _, err := r.Purge(t.Context(), shop, "tag:red"); !errors.Is(err, ErrClosed) {
 		t.Errorf("after Close: error %v", err)
 	}
 	if _, err := r.Current(t.Context(), "unknown"); !errors.Is(err, ErrClosed) {
@@ -425,7 +425,7 @@ func TestRaisesThatWaitAreBounded(t *testing.T) {
 		var busy atomic.Int32
 		for n := range maxWaiting + 10 {
 			raisers.Go(func() {
-				_, err := p.registers[0].Raise(t.Context(), shop, fmt.Sprint("tag:", n))
+				_, err := p.registers[0].Purge(t.Context(), shop, fmt.Sprint("tag:", n))
 				if errors.Is(err, ErrBusy) {
 					busy.Add(1)
 				} else if err != nil {

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// MaxScopes is the maximum number of scopes in one call of Raise. MaxScopeBytes is the maximum length of one scope.
+	// MaxScopes is the maximum number of scopes in one call of Purge. MaxScopeBytes is the maximum length of one scope.
 	MaxScopes     = 1024
 	MaxScopeBytes = 128
 
-	// maxWaiting is how many calls of Raise may wait for the store, for each tenant.
+	// maxWaiting is how many calls of Purge may wait for the store, for each tenant.
 	maxWaiting = 1024
 )
 
-// Receipt is the result of Raise.
+// Receipt is the result of Purge.
 type Receipt struct {
 	// Epoch is the new epoch of the tenant. Objects with one of the scopes are invalid if their epoch is lower.
 	Epoch uint64
@@ -29,7 +29,7 @@ type Receipt struct {
 	Unconfirmed []string
 }
 
-// raise is a call of Raise that waits until its scopes are stamped and the other nodes have confirmed.
+// raise is a call of Purge that waits until its scopes are stamped and the other nodes have confirmed.
 type raise struct {
 	scopes  []string
 	receipt Receipt
@@ -37,13 +37,13 @@ type raise struct {
 	done    chan struct{}
 }
 
-// Raise purges scopes: it invalidates all objects with these scopes whose fetch began before now. The empty scope stands for all
+// Purge purges scopes: it invalidates all objects with these scopes whose fetch began before now. The empty scope stands for all
 // objects of the tenant. Raise returns when the stamps are in the store and all live nodes have confirmed them. It waits for the
 // nodes only as long as News.Confirm does. Calls at the same time share one write.
 //
-// Raise fails with ErrInvalid, ErrBusy, ErrClosed or an error of the store. After store.ErrAmbiguous, the stamps may be in the
-// store already, or arrive there later. It is safe to call Raise again.
-func (r *Register) Raise(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
+// Purge fails with ErrInvalid, ErrBusy, ErrClosed or an error of the store. After store.ErrAmbiguous, the stamps may be in the
+// store already, or arrive there later. It is safe to call Purge again.
+func (r *Register) Purge(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
 	if len(scopes) == 0 || len(scopes) > MaxScopes {
 		return Receipt{}, fmt.Errorf("%w: %d scopes: use 1 to %d", ErrInvalid, len(scopes), MaxScopes)
 	}
@@ -83,7 +83,7 @@ func (t *tenant) enqueue(one *raise) (first bool, err error) {
 }
 
 // group removes the next raises from the queue, as many as fit into one write. If the queue is empty, group returns nil. The
-// caller must then stop, because the next call of Raise starts a new goroutine for the queue.
+// caller must then stop, because the next call of Purge starts a new goroutine for the queue.
 func (t *tenant) group() (group []*raise) {
 	t.raising.Lock()
 	defer t.raising.Unlock()
@@ -137,14 +137,14 @@ func (r *Register) commit(t *tenant) {
 // write stamps the scopes in the store and on this node. It returns the news for the other nodes. If the answer of the store is
 // lost, write stamps the scopes again with a higher epoch. This does no harm. News has only an epoch that is certainly in the
 // store. Any other epoch may be used again later, for other scopes.
-func (r *Register) write(t *tenant, scopes []string) (items []proto.Item, epoch uint64, err error) {
+func (r *Register) write(t *tenant, scopes []string) (items []proto.Notification, epoch uint64, err error) {
 	ctx, cancel := context.WithTimeout(r.life, storeTimeout)
 	defer cancel()
-	var before proto.StampRecord
-	next, err := casput.Update(ctx, remembered{r.records, t}, proto.StampsKey(t.name), func(old proto.StampRecord) (*casput.Write[proto.StampRecord], error) {
+	var before proto.PurgeRecord
+	next, err := casput.Update(ctx, remembered{r.records, t}, proto.PurgesKey(t.name), func(old proto.PurgeRecord) (*casput.Write[proto.PurgeRecord], error) {
 		before = old
 		next := r.stamped(old, t, scopes)
-		return &casput.Write[proto.StampRecord]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}, nil
+		return &casput.Write[proto.PurgeRecord]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}, nil
 	})
 	if err != nil {
 		return nil, 0, fmt.Errorf("raise stamps: %w", err)
@@ -161,11 +161,11 @@ func (r *Register) write(t *tenant, scopes []string) (items []proto.Item, epoch 
 // remembered reads and writes the record of a tenant in the store. It keeps the record that this node wrote last, so that the
 // next write needs no read. But it reads the store if news has a higher epoch, or if the caller wants the latest record.
 type remembered struct {
-	casput.Uncached[proto.StampRecord]
+	casput.Uncached[proto.PurgeRecord]
 	tenant *tenant
 }
 
-func (r remembered) Get(ctx context.Context, key proto.Key, want near.Want) (*near.Copy[proto.StampRecord], error) {
+func (r remembered) Get(ctx context.Context, key proto.Key, want near.Want) (*near.Copy[proto.PurgeRecord], error) {
 	t := r.tenant
 	if heard := t.view.Load().heard; t.last != nil && t.last.Value.Epoch >= heard && want.Level != near.Latest {
 		return t.last, nil
@@ -173,49 +173,49 @@ func (r remembered) Get(ctx context.Context, key proto.Key, want near.Want) (*ne
 	return r.Uncached.Get(ctx, key, want)
 }
 
-func (r remembered) Put(ctx context.Context, key proto.Key, value proto.StampRecord, encoded []byte, opts store.PutOptions, news ...proto.Item) (copy *near.Copy[proto.StampRecord], err error) {
+func (r remembered) Put(ctx context.Context, key proto.Key, value proto.PurgeRecord, encoded []byte, opts store.PutOptions, news ...proto.Notification) (copy *near.Copy[proto.PurgeRecord], err error) {
 	r.tenant.last, err = r.Uncached.Put(ctx, key, value, encoded, opts, news...)
 	return r.tenant.last, err
 }
 
 // stamped returns the next record: the scopes get new stamps, and stamps that no object needs any more are removed.
-func (r *Register) stamped(record proto.StampRecord, t *tenant, scopes []string) proto.StampRecord {
+func (r *Register) stamped(record proto.PurgeRecord, t *tenant, scopes []string) proto.PurgeRecord {
 	known, floor := t.known(), r.floor.Load()
-	next := proto.StampRecord{Epoch: max(record.Epoch, known, floor) + 1, Floor: record.Floor}
+	next := proto.PurgeRecord{Epoch: max(record.Epoch, known, floor) + 1, Floor: record.Floor}
 	_, all := slices.BinarySearch(scopes, whole)
 	if all || record.Epoch < known || record.Floor < floor { // the last two mean that the store has lost purges
 		next.Floor = next.Epoch
 		return next
 	}
 	now := r.opts.Now()
-	for _, s := range record.Stamps {
+	for _, s := range record.Generations {
 		_, again := slices.BinarySearch(scopes, s.Scope)
-		if !again && now.Sub(s.Raised) <= r.opts.Lifetime {
-			next.Stamps = append(next.Stamps, s)
+		if !again && now.Sub(s.Time) <= r.opts.Lifetime {
+			next.Generations = append(next.Generations, s)
 		}
 	}
 	for _, scope := range scopes {
-		next.Stamps = append(next.Stamps, proto.ScopeStamp{Scope: scope, Epoch: next.Epoch, Raised: now})
+		next.Generations = append(next.Generations, proto.Generation{Scope: scope, Epoch: next.Epoch, Time: now})
 	}
-	if len(next.Stamps) > r.opts.MaxStamps {
-		next.Floor = next.Stamps[len(next.Stamps)/2].Epoch
-		next.Stamps = slices.DeleteFunc(next.Stamps, func(s proto.ScopeStamp) bool { return s.Epoch <= next.Floor })
+	if len(next.Generations) > r.opts.MaxGenerations {
+		next.Floor = next.Generations[len(next.Generations)/2].Epoch
+		next.Generations = slices.DeleteFunc(next.Generations, func(s proto.Generation) bool { return s.Epoch <= next.Floor })
 		r.stats.compactions.Add(1)
 	}
 	return next
 }
 
-func (r *Register) announce(tenant string, floor uint64, next proto.StampRecord, scopes []string) (items []proto.Item) {
+func (r *Register) announce(tenant string, floor uint64, next proto.PurgeRecord, scopes []string) (items []proto.Notification) {
 	if next.Floor > floor {
-		items = append(items, proto.Stamp{Tenant: tenant, Scope: whole, Epoch: next.Floor})
+		items = append(items, proto.Purge{Tenant: tenant, Scope: whole, Epoch: next.Floor})
 	}
 	if next.Floor < next.Epoch {
 		for _, scope := range scopes {
-			items = append(items, proto.Stamp{Tenant: tenant, Scope: scope, Epoch: next.Epoch})
+			items = append(items, proto.Purge{Tenant: tenant, Scope: scope, Epoch: next.Epoch})
 		}
 	}
 	for _, item := range items {
-		r.recent.add(item.(proto.Stamp))
+		r.recent.add(item.(proto.Purge))
 	}
 	return items
 }

@@ -20,33 +20,33 @@ import (
 type News interface {
 	// Confirm sends the items to all live nodes. It waits, for a limited time, until these nodes have applied the items. It
 	// returns the names of the nodes that have not confirmed in time.
-	Confirm(ctx context.Context, items ...proto.Item) (unconfirmed []string)
+	Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string)
 }
 
 // Options configure a [Register]. Store and News are required.
 type Options struct {
 	Store store.Store
 	News  News
-	// Trusted reports whether this node has received all news that the other nodes have sent so far. While it returns false,
+	// InSync reports whether this node has received all news that the other nodes have sent so far. While it returns false,
 	// every call of Current asks the store. Default: always true.
-	Trusted func(now time.Time) bool
+	InSync func(now time.Time) bool
 
 	// Lifetime is the longest time that a cache may use an object after its fetch. Older stamps are removed, because no object
 	// needs them any more. Default DefaultLifetime.
 	Lifetime time.Duration
-	// MaxStamps is the maximum number of stamps of a tenant. If there are more, one stamp for the whole tenant replaces the older
+	// MaxGenerations is the maximum number of stamps of a tenant. If there are more, one stamp for the whole tenant replaces the older
 	// half. This is called a compaction. Default 4096.
-	MaxStamps int
+	MaxGenerations int
 	// Renew is called before a compaction takes effect on this node. The compaction invalidates all objects with a low epoch,
 	// even if their scopes were not purged. To keep the valid objects of the tenant, Renew should store the new epoch with each
 	// of them. Default: these objects are fetched again.
 	Renew func(tenant string, epoch uint64)
 	// MaxAge is how long a node uses the stamps that it has read. After this time it reads the store again. Default 60 s.
 	MaxAge time.Duration
-	// Outage is how much longer than MaxAge a node uses these stamps while the store is down. Default 5 m.
-	Outage time.Duration
+	// StaleIfError is how much longer than MaxAge a node uses these stamps while the store is down. Default 5 m.
+	StaleIfError time.Duration
 	// Down reports whether the store is known to be unreachable. While Down returns true, requests use the older stamps that
-	// Outage allows, and do not wait for the store. Default: always false.
+	// StaleIfError allows, and do not wait for the store. Default: always false.
 	Down func() bool
 	// ServeStale reports whether older purge generations may be used even if invalidations may be missing. Default:
 	// always false.
@@ -70,7 +70,7 @@ const (
 // Register has the stamps of all tenants on one node. It is safe for concurrent use.
 type Register struct {
 	opts    Options
-	records casput.Uncached[proto.StampRecord]
+	records casput.Uncached[proto.PurgeRecord]
 	fence   atomic.Pointer[time.Time]
 	floor   atomic.Uint64 // see PurgeBefore
 	stats   counters
@@ -89,13 +89,13 @@ func New(opts Options) (*Register, error) {
 	if opts.Store == nil || opts.News == nil {
 		return nil, errors.New("purge: Store and News are required")
 	}
-	if opts.Trusted == nil {
-		opts.Trusted = func(time.Time) bool { return true }
+	if opts.InSync == nil {
+		opts.InSync = func(time.Time) bool { return true }
 	}
 	opts.Lifetime = cmp.Or(opts.Lifetime, DefaultLifetime)
-	opts.MaxStamps = cmp.Or(opts.MaxStamps, 4096)
+	opts.MaxGenerations = cmp.Or(opts.MaxGenerations, 4096)
 	opts.MaxAge = cmp.Or(opts.MaxAge, time.Minute)
-	opts.Outage = cmp.Or(opts.Outage, 5*time.Minute)
+	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
 	if opts.Down == nil {
 		opts.Down = func() bool { return false }
 	}
@@ -107,7 +107,7 @@ func New(opts Options) (*Register, error) {
 	}
 	life, cancel := context.WithCancel(context.Background())
 	return &Register{
-		opts: opts, records: casput.Uncached[proto.StampRecord]{Store: opts.Store, Decode: proto.DecodeStampRecord, Damaged: opts.all},
+		opts: opts, records: casput.Uncached[proto.PurgeRecord]{Store: opts.Store, Decode: proto.DecodePurgeRecord, Damaged: opts.all},
 		life: life, cancel: cancel, tenants: map[string]*tenant{},
 	}, nil
 }
@@ -119,13 +119,13 @@ func (r *Register) Close() {
 	r.Fence() // no more news arrives, so no object may be used any more
 }
 
-// Heard makes sure that this node knows the current stamps. It returns the highest epoch that the node knows, from the store or
-// from news. Call Heard before each use of an object. If Heard fails, do not use any cached object. An object that has
+// Latest makes sure that this node knows the current stamps. It returns the highest epoch that the node knows, from the store or
+// from news. Call Latest before each use of an object. If Latest fails, do not use any cached object. An object that has
 // this epoch is alive. For others, call Alive: stamps may arrive in any order, so the epoch can stay the same although one has arrived.
 //
-// Heard reads the store only if the last read is too old or if news may have been missed. While the store is down, Heard accepts
+// Latest reads the store only if the last read is too old or if news may have been missed. While the store is down, Latest accepts
 // an older read if no invalidation can be missing, because otherwise all requests would go to the origins.
-func (r *Register) Heard(ctx context.Context, tenant string) (epoch uint64, err error) {
+func (r *Register) Latest(ctx context.Context, tenant string) (epoch uint64, err error) {
 	view, err := r.View(ctx, tenant)
 	if err != nil {
 		return 0, err
@@ -140,7 +140,7 @@ type View struct {
 	ended  atomic.Bool
 }
 
-// View is like Heard, but returns the current view. If Alive then returns true for an object, the object stays valid while
+// View is like Latest, but returns the current view. If Alive then returns true for an object, the object stays valid while
 // [Register.Holds] returns true for this view.
 func (r *Register) View(ctx context.Context, tenant string) (*View, error) {
 	t := r.tenant(tenant)
@@ -156,7 +156,7 @@ func (r *Register) Holds(view *View, now time.Time) bool {
 	return view != nil && !view.ended.Load() && r.usable(view.looked, now, r.opts.MaxAge)
 }
 
-// Current is like Heard, but returns the epoch of the store and ignores epochs from news. Call Current before each fetch, and
+// Current is like Latest, but returns the epoch of the store and ignores epochs from news. Call Current before each fetch, and
 // keep the epoch with the object. If stamps have arrived as news since the last read, Current reads the store again.
 func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, err error) {
 	t := r.tenant(tenant)
@@ -177,10 +177,10 @@ func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, er
 func (r *Register) inform(ctx context.Context, t *tenant) error {
 	now := r.opts.Now()
 	looked := t.view.Load().looked
-	if r.usable(looked, now, r.opts.MaxAge) || r.opts.Down() && r.usable(looked, now, r.opts.MaxAge+r.opts.Outage) {
+	if r.usable(looked, now, r.opts.MaxAge) || r.opts.Down() && r.usable(looked, now, r.opts.MaxAge+r.opts.StaleIfError) {
 		return nil
 	}
-	if r.opts.ServeStale() && clock.Elapsed(looked, now) <= r.opts.MaxAge+r.opts.Outage {
+	if r.opts.ServeStale() && clock.Elapsed(looked, now) <= r.opts.MaxAge+r.opts.StaleIfError {
 		return nil
 	}
 	return r.look(ctx, t, now)
@@ -195,11 +195,11 @@ func (r *Register) usable(looked, now time.Time, maxAge time.Duration) bool {
 	if fence := r.fence.Load(); fence != nil && !looked.After(*fence) {
 		return false
 	}
-	return r.opts.Trusted(now)
+	return r.opts.InSync(now)
 }
 
 // Alive reports whether an object is still valid. epoch is the epoch that was kept with the object, and scopes are all its
-// scopes. Alive uses only the stamps that this node already knows, so call Heard or Current first. It neither allocates nor waits
+// scopes. Alive uses only the stamps that this node already knows, so call Latest or Current first. It neither allocates nor waits
 // for the store.
 func (r *Register) Alive(tenant string, epoch uint64, scopes ...string) bool {
 	return r.tenant(tenant).alive(epoch, scopes)
@@ -208,19 +208,19 @@ func (r *Register) Alive(tenant string, epoch uint64, scopes ...string) bool {
 // Apply processes news from another node. A stamp in the news invalidates objects at once, but its epoch is never kept with new
 // objects. Apply ignores news that is not about stamps. It also ignores stamps of a tenant that this node has not served yet,
 // because the first request for this tenant reads the store.
-func (r *Register) Apply(item proto.Item) {
-	stamp, ok := item.(proto.Stamp)
+func (r *Register) Apply(item proto.Notification) {
+	stamp, ok := item.(proto.Purge)
 	if !ok {
 		return
 	}
 	r.mu.RLock()
 	t := r.tenants[stamp.Tenant]
 	r.mu.RUnlock()
-	if t == nil || !t.apply(r.opts.MaxStamps, stamp) {
+	if t == nil || !t.apply(r.opts.MaxGenerations, stamp) {
 		return
 	}
 	r.stats.applied.Add(1)
-	if t.behind(r.opts.MaxStamps / 8) { // read the new stamps before a compaction replaces them in the store
+	if t.behind(r.opts.MaxGenerations / 8) { // read the new stamps before a compaction replaces them in the store
 		r.tasks.Go(func() { _ = r.look(r.life, t, r.opts.Now()) }) // if this fails, the next use reads them
 	}
 }
@@ -251,7 +251,7 @@ func (r *Register) PurgeBefore(lost time.Time) {
 
 // Recent returns the last stamps that this node itself has raised. Nodes send these stamps to each other when they exchange their
 // state.
-func (r *Register) Recent() []proto.Item { return r.recent.items() }
+func (r *Register) Recent() []proto.Notification { return r.recent.items() }
 
 // Forget frees the memory of a tenant that was removed.
 func (r *Register) Forget(tenant string) {
@@ -310,7 +310,7 @@ func (r *Register) read(t *tenant, l *look) error {
 	known := t.known()
 	record, err := r.load(ctx, t.name)
 	if err == nil && record.Floor < r.floor.Load() {
-		if _, err = r.Raise(ctx, t.name, whole); err == nil {
+		if _, err = r.Purge(ctx, t.name, whole); err == nil {
 			record, err = r.load(ctx, t.name)
 		}
 	}
@@ -323,40 +323,40 @@ func (r *Register) read(t *tenant, l *look) error {
 		// The store has lost writes that it had acknowledged. For example, the store was restored from a backup, or a fail-over
 		// has lost the last writes. It is unknown which stamps are missing, so purge the whole tenant. This also raises the epoch
 		// above all lost epochs, so that none of them is used again.
-		r.tasks.Go(func() { _, _ = r.Raise(r.life, t.name, whole) }) // if this fails, the next read tries again
+		r.tasks.Go(func() { _, _ = r.Purge(r.life, t.name, whole) }) // if this fails, the next read tries again
 	}
 	return nil
 }
 
 // renew calls Options.Renew if next, the new record, has a new compaction. Without the stamps that the compaction replaces, the
 // node cannot know which objects are valid. So renew does nothing if this node does not know all these stamps.
-func (r *Register) renew(t *tenant, next proto.StampRecord) {
+func (r *Register) renew(t *tenant, next proto.PurgeRecord) {
 	if epoch := t.known(); r.opts.Renew != nil && t.below(next.Floor) && next.Floor <= epoch {
 		r.opts.Renew(t.name, epoch)
 	}
 }
 
 // load returns a tenant's record from the store, or an empty record if there is none. It replaces a damaged record.
-func (r *Register) load(ctx context.Context, tenant string) (proto.StampRecord, error) {
-	key, damaged := proto.StampsKey(tenant), false
+func (r *Register) load(ctx context.Context, tenant string) (proto.PurgeRecord, error) {
+	key, damaged := proto.PurgesKey(tenant), false
 	records := r.records
-	records.Damaged = func() proto.StampRecord { damaged = true; return r.opts.all() }
+	records.Damaged = func() proto.PurgeRecord { damaged = true; return r.opts.all() }
 	copy, err := records.Get(ctx, key, near.Want{})
 	if damaged {
 		copy, err = records.Put(ctx, key, copy.Value, copy.Value.Encode(), store.PutOptions{CAS: copy.CAS, TTL: store.Forever, Durable: true})
 	}
 	if errors.Is(err, store.ErrNotFound) {
-		return proto.StampRecord{}, nil
+		return proto.PurgeRecord{}, nil
 	}
 	if err != nil {
-		return proto.StampRecord{}, err
+		return proto.PurgeRecord{}, err
 	}
 	return copy.Value, nil
 }
 
 // all returns the record that purges everything. It stands for a damaged record, because it is unknown what that one has purged.
 // Its epoch is above every earlier one: epochs count purges, and there is less than one purge in a millisecond.
-func (o *Options) all() proto.StampRecord {
+func (o *Options) all() proto.PurgeRecord {
 	epoch := uint64(o.Now().UnixMilli())
-	return proto.StampRecord{Epoch: epoch, Floor: epoch}
+	return proto.PurgeRecord{Epoch: epoch, Floor: epoch}
 }

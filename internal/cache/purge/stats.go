@@ -7,7 +7,7 @@ type Stats struct {
 	Raised      uint64 // scopes that this node has stamped
 	Applied     uint64 // new stamps that came from other nodes
 	Reads       uint64 // reads of a tenant's stamps from the store
-	Compactions uint64 // compactions of the stamps of a tenant: see Options.MaxStamps
+	Compactions uint64 // compactions of the stamps of a tenant: see Options.MaxGenerations
 }
 
 type counters struct {

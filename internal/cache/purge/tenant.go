@@ -15,7 +15,7 @@ const whole = ""
 
 // tenant has the stamps of one tenant that this node knows.
 //
-// Stamps from the store and stamps from news are kept apart, because news may be false. A false stamp from news invalidates
+// Generations from the store and stamps from news are kept apart, because news may be false. A false stamp from news invalidates
 // objects, which costs only a fetch. But new objects and new stamps never use an epoch from news. If this epoch were false and
 // too high, later purges would not invalidate these objects.
 type tenant struct {
@@ -39,7 +39,7 @@ type tenant struct {
 	queue   []*raise   // calls of Raise that wait to be written
 	busy    bool       // whether a goroutine works on the queue
 
-	last *near.Copy[proto.StampRecord] // the record that this node wrote last; used only by the goroutine that works on the queue
+	last *near.Copy[proto.PurgeRecord] // the record that this node wrote last; used only by the goroutine that works on the queue
 }
 
 // told is a stamp from news.
@@ -93,7 +93,7 @@ func (t *tenant) alive(epoch uint64, scopes []string) bool {
 // apply adds a stamp from news, and reports whether the stamp is new. It does not add a stamp for the whole tenant. Instead, the
 // next use reads the store, so that one false message cannot invalidate the whole cache. The next use also reads the store if
 // there are too many stamps to remember.
-func (t *tenant) apply(maxStamps int, stamp proto.Stamp) bool {
+func (t *tenant) apply(maxStamps int, stamp proto.Purge) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if stamp.Epoch <= t.epoch || stamp.Epoch <= t.told[stamp.Scope].epoch {
@@ -152,20 +152,20 @@ func (t *tenant) raiseFloor(floor uint64) {
 // merge applies a record from the store. news is the value of tenant.news when the read began. Stamps from earlier news are
 // forgotten: they are in the record now, or they were false. A known stamp that is not in the record is forgotten too: no object
 // is old enough to need it.
-func (t *tenant) merge(record proto.StampRecord, news uint64) {
+func (t *tenant) merge(record proto.PurgeRecord, news uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mergeLocked(record, news)
 	t.changed()
 }
 
-func (t *tenant) mergeLocked(record proto.StampRecord, news uint64) {
+func (t *tenant) mergeLocked(record proto.PurgeRecord, news uint64) {
 	for scope, epoch := range t.scopes {
 		if epoch <= record.Epoch {
 			delete(t.scopes, scope)
 		}
 	}
-	for _, s := range record.Stamps {
+	for _, s := range record.Generations {
 		t.scopes[s.Scope] = max(t.scopes[s.Scope], s.Epoch)
 	}
 	t.epoch = max(t.epoch, record.Epoch)
@@ -181,7 +181,7 @@ func (t *tenant) mergeLocked(record proto.StampRecord, news uint64) {
 }
 
 // read applies a record from the store. l is the read that has found this record.
-func (t *tenant) read(record proto.StampRecord, l *look) {
+func (t *tenant) read(record proto.PurgeRecord, l *look) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mergeLocked(record, l.news)

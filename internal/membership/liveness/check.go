@@ -23,15 +23,15 @@ func (p *Monitor) check(began time.Time) error {
 		return err
 	}
 	names := index.Names
-	alive := []proto.Origin{p.opts.Self}
-	var unheard []Node
+	alive := []proto.Sender{p.opts.Self}
+	var unreachable []Node
 	var stale []string
 	for _, name := range names {
 		if name == p.opts.Self.Node {
 			continue
 		}
-		if boot, ok := p.opts.Heard(name); ok {
-			alive = append(alive, proto.Origin{Node: name, Boot: boot})
+		if incarnation, ok := p.opts.Incarnation(name); ok {
+			alive = append(alive, proto.Sender{Node: name, Incarnation: incarnation})
 			delete(p.seen, name)
 			continue
 		}
@@ -41,8 +41,8 @@ func (p *Monitor) check(began time.Time) error {
 			return err
 		case record.CAS != 0 && age <= lapseAfter:
 			decoded, _ := proto.DecodeNodeRecord(record.Value) // if this fails, only the boot is unknown
-			alive = append(alive, proto.Origin{Node: name, Boot: decoded.Boot})
-			unheard = append(unheard, Node{name, decoded.Address, p.seen[name].renewals >= renewalsOfTheLiving})
+			alive = append(alive, proto.Sender{Node: name, Incarnation: decoded.Incarnation})
+			unreachable = append(unreachable, Node{name, decoded.Address, p.seen[name].renewals >= renewalsOfTheLiving})
 		case age > forgetAfter:
 			stale = append(stale, name)
 		}
@@ -51,7 +51,7 @@ func (p *Monitor) check(began time.Time) error {
 		p.opts.Missed()
 	}
 	p.opts.Report(began, alive)
-	p.opts.Unheard(unheard)
+	p.opts.Unreachable(unreachable)
 	maps.DeleteFunc(p.seen, func(name string, _ *observed) bool { return !slices.Contains(names, name) })
 	p.unlisted.Store(!slices.Contains(names, p.opts.Self.Node))
 	p.stale.Store(&stale)
@@ -60,7 +60,7 @@ func (p *Monitor) check(began time.Time) error {
 
 // missed reports whether a node has registered since the previous check and is gone already. It also reports true if the index
 // cannot show that, because it was lost or too many nodes have registered.
-func (p *Monitor) missed(index proto.NodeIndex, alive []proto.Origin) bool {
+func (p *Monitor) missed(index proto.NodeIndex, alive []proto.Sender) bool {
 	before, first := p.registrations, !p.checked
 	p.registrations, p.checked = index.Registrations, true
 	if first {
@@ -70,7 +70,7 @@ func (p *Monitor) missed(index proto.NodeIndex, alive []proto.Origin) bool {
 		return true
 	}
 	added := index.Recent[len(index.Recent)-int(index.Registrations-before):]
-	return slices.ContainsFunc(added, func(node proto.Origin) bool { return !slices.Contains(alive, node) })
+	return slices.ContainsFunc(added, func(node proto.Sender) bool { return !slices.Contains(alive, node) })
 }
 
 // observed is the record of a node that gossip does not hear.

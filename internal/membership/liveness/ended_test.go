@@ -11,8 +11,8 @@ import (
 
 func TestOnlyTheStoreSaysThatABootHasEnded(t *testing.T) {
 	records := memory.New(memory.Options{})
-	boot := proto.Origin{Node: "n1", Boot: 7}
-	if !Ended(records, "t", boot) {
+	incarnation := proto.Sender{Node: "n1", Incarnation: 7}
+	if !Ended(records, "t", incarnation) {
 		t.Error("one without a record has not ended")
 	}
 	put := func(value []byte) {
@@ -24,19 +24,19 @@ func TestOnlyTheStoreSaysThatABootHasEnded(t *testing.T) {
 		value []byte
 		ended bool
 	}{
-		"its own record":               {proto.NodeRecord{Boot: 7}.Encode(), false},
-		"the record of its next boot":  {proto.NodeRecord{Boot: 8}.Encode(), true},
+		"its own record":               {proto.NodeRecord{Incarnation: 7}.Encode(), false},
+		"the record of its next boot":  {proto.NodeRecord{Incarnation: 8}.Encode(), true},
 		"a record that cannot be read": {[]byte("x"), false},
 	} {
 		put(test.value)
-		if Ended(records, "t", boot) != test.ended {
+		if Ended(records, "t", incarnation) != test.ended {
 			t.Errorf("%s: ended is %v", name, !test.ended)
 		}
 	}
 	if err := records.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if Ended(records, "t", boot) {
+	if Ended(records, "t", incarnation) {
 		t.Error("a boot has ended because the store does not answer")
 	}
 }

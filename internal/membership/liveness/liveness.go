@@ -46,22 +46,22 @@ const (
 type Options struct {
 	Store   store.Store
 	Tenant  string       // the first part of the records' keys
-	Self    proto.Origin // this node
+	Self    proto.Sender // this node
 	Address string       // where this node receives messages from other nodes
-	// Heard returns the boot of a node that gossip hears. For any other node, ok is false, and the monitor reads the node's
+	// Incarnation returns the boot of a node that gossip hears. For any other node, ok is false, and the monitor reads the node's
 	// record in the store.
-	Heard func(name string) (boot uint64, ok bool)
+	Incarnation func(name string) (incarnation uint64, ok bool)
 	// Report is called after each successful check. It gets the time when the check began, and the nodes that are alive.
-	Report func(at time.Time, alive []proto.Origin)
+	Report func(at time.Time, alive []proto.Sender)
 	// Missed is called before Report if a node has come and gone since the previous check. It may have written to the store
 	// without sending invalidations. Default: not called.
 	Missed func()
 	// Down is called for each check that fails or stalls, with the time when the check began. A stalled check may still
 	// succeed. Default: not called.
 	Down func(at time.Time)
-	// Unheard is called after each successful check. It gets the nodes that have a live record but that gossip does not hear.
+	// Unreachable is called after each successful check. It gets the nodes that have a live record but that gossip does not hear.
 	// Default: not called.
-	Unheard func([]Node)
+	Unreachable func([]Node)
 	// Paused reports whether this node does not use the store now. Its record is then not renewed. Default: never.
 	Paused func() bool
 	// Taken is called if another live node has the name of this node. This node must then end. Default: not called.
@@ -109,8 +109,8 @@ type Monitor struct {
 
 // Start starts to renew the record of this node and to check the other nodes. It does not wait for the store.
 func Start(opts Options) (*Monitor, error) {
-	if opts.Store == nil || opts.Tenant == "" || opts.Self.Node == "" || opts.Self.Boot == 0 || opts.Heard == nil || opts.Report == nil {
-		return nil, errors.New("liveness: Store, Tenant, Self, Heard and Report are required")
+	if opts.Store == nil || opts.Tenant == "" || opts.Self.Node == "" || opts.Self.Incarnation == 0 || opts.Incarnation == nil || opts.Report == nil {
+		return nil, errors.New("liveness: Store, Tenant, Self, Incarnation and Report are required")
 	}
 	if opts.Missed == nil {
 		opts.Missed = func() {}
@@ -118,8 +118,8 @@ func Start(opts Options) (*Monitor, error) {
 	if opts.Down == nil {
 		opts.Down = func(time.Time) {}
 	}
-	if opts.Unheard == nil {
-		opts.Unheard = func([]Node) {}
+	if opts.Unreachable == nil {
+		opts.Unreachable = func([]Node) {}
 	}
 	if opts.Paused == nil {
 		opts.Paused = func() bool { return false }

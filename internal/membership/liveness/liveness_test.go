@@ -20,18 +20,18 @@ type observer struct {
 	*Monitor
 	mu    sync.Mutex // guards all below
 	hears map[string]uint64
-	alive []proto.Origin
+	alive []proto.Sender
 	looks int
 }
 
 func (o *observer) heard(name string) (uint64, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	boot, ok := o.hears[name]
-	return boot, ok
+	incarnation, ok := o.hears[name]
+	return incarnation, ok
 }
 
-func (o *observer) report(_ time.Time, alive []proto.Origin) {
+func (o *observer) report(_ time.Time, alive []proto.Sender) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.alive, o.looks = alive, o.looks+1
@@ -40,15 +40,15 @@ func (o *observer) report(_ time.Time, alive []proto.Origin) {
 func (o *observer) sees(name string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return slices.ContainsFunc(o.alive, func(origin proto.Origin) bool { return origin.Node == name })
+	return slices.ContainsFunc(o.alive, func(origin proto.Sender) bool { return origin.Node == name })
 }
 
-func start(t *testing.T, backing store.Store, name string, boot uint64) *observer {
+func start(t *testing.T, backing store.Store, name string, incarnation uint64) *observer {
 	t.Helper()
 	o := &observer{hears: map[string]uint64{}}
 	p, err := Start(Options{
-		Store: backing, Tenant: "default", Self: proto.Origin{Node: name, Boot: boot}, Address: "10.0.0.1:7946",
-		Heard: o.heard, Report: o.report,
+		Store: backing, Tenant: "default", Self: proto.Sender{Node: name, Incarnation: incarnation}, Address: "10.0.0.1:7946",
+		Incarnation: o.heard, Report: o.report,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -297,7 +297,7 @@ func TestAMonitorIsReadyAlthoughTheStoreRefusesWrites(t *testing.T) {
 }
 
 func TestMissedDoesNotTrustAnIncompleteIndex(t *testing.T) {
-	alive := []proto.Origin{{Node: "n1", Boot: 1}, {Node: "n2", Boot: 2}}
+	alive := []proto.Sender{{Node: "n1", Incarnation: 1}, {Node: "n2", Incarnation: 2}}
 	// The previous check saw 10 registrations, and all that the index lists are alive.
 	for registrations, want := range map[uint64]bool{9: true, 10: false, 12: false, 13: true} {
 		p := &Monitor{checked: true, registrations: 10}

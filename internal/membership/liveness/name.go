@@ -18,7 +18,7 @@ import (
 func (p *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 	key := proto.NodeKey(p.opts.Tenant, p.opts.Self.Node)
 	put := func(cas store.CAS) (store.CAS, error) {
-		record := proto.NodeRecord{Boot: p.opts.Self.Boot, Address: p.opts.Address}
+		record := proto.NodeRecord{Incarnation: p.opts.Self.Incarnation, Address: p.opts.Address}
 		return p.opts.Store.Put(ctx, key, record.Encode(), store.PutOptions{CAS: cas, TTL: lapseAfter})
 	}
 	first := p.renewed.IsZero()
@@ -32,11 +32,11 @@ func (p *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return 0, err
 	}
-	if other, err := proto.DecodeNodeRecord(found.Value); found.CAS != 0 && err == nil && other.Boot != p.opts.Self.Boot {
+	if other, err := proto.DecodeNodeRecord(found.Value); found.CAS != 0 && err == nil && other.Incarnation != p.opts.Self.Incarnation {
 		switch {
 		case first:
-			p.replaced = other.Boot
-		case other.Boot == p.replaced, clock.Elapsed(p.renewed, now) > lapseAfter:
+			p.replaced = other.Incarnation
+		case other.Incarnation == p.replaced, clock.Elapsed(p.renewed, now) > lapseAfter:
 			p.gone = true
 			p.opts.Taken(other)
 			return 0, nil

@@ -11,14 +11,14 @@ import (
 )
 
 // startNamed starts a monitor of a node with the name n. taken gets the boot that has the name instead.
-func startNamed(t *testing.T, backing store.Store, boot uint64) (m *Monitor, taken chan uint64) {
+func startNamed(t *testing.T, backing store.Store, incarnation uint64) (m *Monitor, taken chan uint64) {
 	t.Helper()
 	taken = make(chan uint64, 1)
 	m, err := Start(Options{
-		Store: backing, Tenant: "default", Self: proto.Origin{Node: "n", Boot: boot}, Address: "10.0.0.1:7946",
-		Heard:  func(string) (uint64, bool) { return 0, false },
-		Report: func(time.Time, []proto.Origin) {},
-		Taken:  func(by proto.NodeRecord) { taken <- by.Boot },
+		Store: backing, Tenant: "default", Self: proto.Sender{Node: "n", Incarnation: incarnation}, Address: "10.0.0.1:7946",
+		Incarnation: func(string) (uint64, bool) { return 0, false },
+		Report:      func(time.Time, []proto.Sender) {},
+		Taken:       func(by proto.NodeRecord) { taken <- by.Incarnation },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestTheSecondLiveNodeOfANameGivesWay(t *testing.T) {
 		if err := second.Leave(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if Ended(backing, "default", proto.Origin{Node: "n", Boot: 1}) {
+		if Ended(backing, "default", proto.Sender{Node: "n", Incarnation: 1}) {
 			t.Error("the second has deleted the record of the first")
 		}
 	})
@@ -53,7 +53,7 @@ func TestANodeThatCrashedIsReplacedAtOnce(t *testing.T) {
 		first, _ := startNamed(t, backing, 1)
 		first.Close()
 		_, gone := startNamed(t, backing, 2)
-		if !Ended(backing, "default", proto.Origin{Node: "n", Boot: 1}) {
+		if !Ended(backing, "default", proto.Sender{Node: "n", Incarnation: 1}) {
 			t.Error("the record is still from the first")
 		}
 		wait(2 * lapseAfter)
@@ -83,12 +83,12 @@ func TestANodeThatWasAwayTooLongHasLostItsName(t *testing.T) {
 func TestANodeThatGossipDoesNotHearIsReportedWithItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
-		unheard := make(chan []Node, 100)
+		unreachable := make(chan []Node, 100)
 		m, err := Start(Options{
-			Store: backing, Tenant: "default", Self: proto.Origin{Node: "a", Boot: 9}, Address: "10.0.0.9:7946",
-			Heard:   func(string) (uint64, bool) { return 0, false },
-			Report:  func(time.Time, []proto.Origin) {},
-			Unheard: func(nodes []Node) { unheard <- nodes },
+			Store: backing, Tenant: "default", Self: proto.Sender{Node: "a", Incarnation: 9}, Address: "10.0.0.9:7946",
+			Incarnation: func(string) (uint64, bool) { return 0, false },
+			Report:      func(time.Time, []proto.Sender) {},
+			Unreachable: func(nodes []Node) { unreachable <- nodes },
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -97,8 +97,8 @@ func TestANodeThatGossipDoesNotHearIsReportedWithItsAddress(t *testing.T) {
 		other, _ := startNamed(t, backing, 1)
 		last := func() (nodes []Node) {
 			wait(checkEvery)
-			for len(unheard) > 0 {
-				nodes = <-unheard
+			for len(unreachable) > 0 {
+				nodes = <-unreachable
 			}
 			return nodes
 		}

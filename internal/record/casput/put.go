@@ -51,7 +51,7 @@ type Write[V any] struct {
 	Durable bool
 	// Volatile is as in store.PutOptions.
 	Volatile bool
-	News     []proto.Item // see near.Cache.Put
+	News     []proto.Notification // see near.Cache.Put
 	// Once makes Put send a new record only once, even if the answer is lost. Set Once if a delete leaves no tombstone. Otherwise
 	// a repeated write could create the record again after another client has deleted the record.
 	Once bool

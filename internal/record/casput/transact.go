@@ -23,7 +23,7 @@ func Transact[V Value](ctx context.Context, records *near.Cache[V], writes []Wri
 	defer cancel()
 	var changes []store.Change
 	var values []V
-	var news []proto.Item
+	var news []proto.Notification
 	for i := range writes {
 		w := &writes[i]
 		defer records.Pending().End(begin(records.Pending(), w))

@@ -36,7 +36,7 @@ func (u Uncached[V]) Get(ctx context.Context, key proto.Key, _ near.Want) (*near
 }
 
 // Put writes the record to the store. It publishes no news.
-func (u Uncached[V]) Put(ctx context.Context, key proto.Key, value V, encoded []byte, opts store.PutOptions, _ ...proto.Item) (*near.Copy[V], error) {
+func (u Uncached[V]) Put(ctx context.Context, key proto.Key, value V, encoded []byte, opts store.PutOptions, _ ...proto.Notification) (*near.Copy[V], error) {
 	cas, err := u.Store.Put(ctx, key, encoded, opts)
 	if err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (u Uncached[V]) Put(ctx context.Context, key proto.Key, value V, encoded []
 }
 
 // Tell does nothing, because no node has copies.
-func (u Uncached[V]) Tell(...proto.Item) {}
+func (u Uncached[V]) Tell(...proto.Notification) {}
 
 // Pending returns nil, because uncached records do not list their writes.
 func (u Uncached[V]) Pending() *near.Pending { return nil }

@@ -17,9 +17,9 @@ import (
 // Records reads and writes the records of one kind. [near.Cache] and [Uncached] implement it.
 type Records[V any] interface {
 	Get(ctx context.Context, key proto.Key, want near.Want) (*near.Copy[V], error)
-	Put(ctx context.Context, key proto.Key, value V, encoded []byte, opts store.PutOptions, news ...proto.Item) (*near.Copy[V], error)
+	Put(ctx context.Context, key proto.Key, value V, encoded []byte, opts store.PutOptions, news ...proto.Notification) (*near.Copy[V], error)
 	// Tell publishes the news of a write whose answer was lost. Put calls it after it has found out that the write was applied.
-	Tell(news ...proto.Item)
+	Tell(news ...proto.Notification)
 	// Pending returns the writes of this node whose outcome is not known yet. It is only needed if V is a [Value].
 	Pending() *near.Pending
 	// Barrier returns a durability barrier for the reads that begin after the call.

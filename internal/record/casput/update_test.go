@@ -46,8 +46,8 @@ func (s *lossyStore) Put(ctx context.Context, key proto.Key, value []byte, opts 
 // silent is a publisher that drops all news.
 type silent struct{}
 
-func (silent) Publish(...proto.Item)                           {}
-func (silent) Confirm(context.Context, ...proto.Item) []string { return nil }
+func (silent) Publish(...proto.Notification)                           {}
+func (silent) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 // document implements Value.
 type document struct{ *proto.Document }

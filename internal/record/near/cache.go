@@ -19,10 +19,10 @@ import (
 // Publisher sends news to the peers.
 type Publisher interface {
 	// Publish must not block.
-	Publish(items ...proto.Item)
+	Publish(items ...proto.Notification)
 	// Confirm publishes the items and waits, for a bounded time, until every peer has applied them. It returns the names of the
 	// nodes that have not confirmed. Such a node soon reads every record from the store instead of using its copies.
-	Confirm(ctx context.Context, items ...proto.Item) (unconfirmed []string)
+	Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string)
 }
 
 // Options configure a [Cache]. Store, Decode and News are required.
@@ -42,9 +42,9 @@ type Options[V Value] struct {
 	MaxAge time.Duration
 	// Outage is added to MaxAge while the store cannot be reached. Default 5 m.
 	Outage time.Duration
-	// Trusted reports whether this node has received all news from its peers. While Trusted returns false, every read goes to the
+	// InSync reports whether this node has received all news from its peers. While InSync returns false, every read goes to the
 	// store. Get calls it for every read, so it must be fast. Default: always true.
-	Trusted func(now time.Time) bool
+	InSync func(now time.Time) bool
 	// ServeStale reports whether Get may return entries that may have missed an invalidation, if it cannot read the store.
 	// The caller of Get must then warn its client that the data may be stale. Default: always false.
 	ServeStale func() bool
@@ -77,8 +77,8 @@ func New[V Value](opts Options[V]) (*Cache[V], error) {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	if opts.Trusted == nil {
-		opts.Trusted = func(time.Time) bool { return true }
+	if opts.InSync == nil {
+		opts.InSync = func(time.Time) bool { return true }
 	}
 	if opts.ServeStale == nil {
 		opts.ServeStale = func() bool { return false }
@@ -193,12 +193,12 @@ func (c *Cache[V]) usable(copy *Copy[V], want Want, now time.Time) bool {
 }
 
 // informed reports whether news would have told this node of a revision that is newer than the copy. This is so if the copy is
-// newer than the fence and Trusted returns true.
+// newer than the fence and InSync returns true.
 func (c *Cache[V]) informed(copy *Copy[V], now time.Time) bool {
 	if fence := c.fence.Load(); fence != nil && !copy.began.After(*fence) {
 		return false
 	}
-	return c.opts.Trusted(now)
+	return c.opts.InSync(now)
 }
 
 // within reports whether a copy is younger than maxAge, has not expired, and is not older than the reader's token.
@@ -241,7 +241,7 @@ func (c *Cache[V]) read(ctx context.Context, key proto.Key, level Level, arrived
 			close(f.done)
 			return f, true
 		}
-		if f := shard.join(key, arrived, since, c.fence.Load(), c.opts.Trusted(arrived)); f != nil {
+		if f := shard.join(key, arrived, since, c.fence.Load(), c.opts.InSync(arrived)); f != nil {
 			c.stats.joins.Add(1)
 			return f, true
 		}

@@ -118,16 +118,16 @@ func (g *gate) readCount() int {
 // recorder is a publisher that keeps the published news for the test.
 type recorder struct {
 	mu    sync.Mutex // guards items
-	items []proto.Item
+	items []proto.Notification
 }
 
-func (r *recorder) Publish(items ...proto.Item) {
+func (r *recorder) Publish(items ...proto.Notification) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.items = append(r.items, items...)
 }
 
-func (r *recorder) Confirm(_ context.Context, items ...proto.Item) []string {
+func (r *recorder) Confirm(_ context.Context, items ...proto.Notification) []string {
 	r.Publish(items...)
 	return []string{"n2"}
 }
@@ -151,7 +151,7 @@ func run(t *testing.T, test func(f *fixture)) {
 		var err error
 		f.cache, err = New(Options[*note]{
 			Store: f.store, Decode: decodeNote, News: f.news,
-			Trusted:    func(time.Time) bool { return !f.distrusted.Load() },
+			InSync:     func(time.Time) bool { return !f.distrusted.Load() },
 			ServeStale: f.down.Load,
 		})
 		if err != nil {

@@ -26,7 +26,7 @@ type port struct {
 	self int
 }
 
-func (p port) Publish(items ...proto.Item) {
+func (p port) Publish(items ...proto.Notification) {
 	for _, item := range items {
 		for i, peer := range p.peers {
 			if i != p.self {
@@ -39,7 +39,7 @@ func (p port) Publish(items ...proto.Item) {
 	}
 }
 
-func (p port) Confirm(_ context.Context, items ...proto.Item) []string {
+func (p port) Confirm(_ context.Context, items ...proto.Notification) []string {
 	p.Publish(items...)
 	return nil
 }

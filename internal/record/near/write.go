@@ -12,10 +12,10 @@ import (
 // caller passes no news, Put publishes an Invalidate. It returns the errors of store.Put. After ErrConflict and ErrAmbiguous, Put
 // drops the copy in memory. After ErrAmbiguous, it publishes no event. If the caller then finds out that the write was applied,
 // it must call Tell.
-func (c *Cache[V]) Put(ctx context.Context, key proto.Key, value V, encoded []byte, opts store.PutOptions, news ...proto.Item) (*Copy[V], error) {
+func (c *Cache[V]) Put(ctx context.Context, key proto.Key, value V, encoded []byte, opts store.PutOptions, news ...proto.Notification) (*Copy[V], error) {
 	if len(news) == 0 {
 		version, _ := value.Stamps()
-		news = []proto.Item{proto.Invalidate{Key: key, Version: version}}
+		news = []proto.Notification{proto.Invalidate{Key: key, Version: version}}
 	}
 	f := c.beginWrite(key)
 	cas, err := c.opts.Store.Put(ctx, key, encoded, opts)
@@ -26,7 +26,7 @@ func (c *Cache[V]) Put(ctx context.Context, key proto.Key, value V, encoded []by
 
 // Transact makes several changes in one step, as store.Store.Transact does. The first changes are a store.Put for each of the values. The
 // others are a store.Check, or change records that no node keeps in memory. Otherwise Transact is like Put.
-func (c *Cache[V]) Transact(ctx context.Context, changes []store.Change, values []V, news ...proto.Item) error {
+func (c *Cache[V]) Transact(ctx context.Context, changes []store.Change, values []V, news ...proto.Notification) error {
 	fills := make([]*fill[V], len(values))
 	for i := range values {
 		fills[i] = c.beginWrite(changes[i].Key)
@@ -81,7 +81,7 @@ func (c *Cache[V]) drop(key proto.Key) {
 }
 
 // tellOutcome publishes the news of a write that has ended with err.
-func (c *Cache[V]) tellOutcome(news []proto.Item, err error) {
+func (c *Cache[V]) tellOutcome(news []proto.Notification, err error) {
 	switch {
 	case err == nil:
 		c.Tell(news...)
@@ -93,11 +93,11 @@ func (c *Cache[V]) tellOutcome(news []proto.Item, err error) {
 }
 
 // Tell publishes news to the peers. Events also go to the clients that follow the record.
-func (c *Cache[V]) Tell(news ...proto.Item) { c.opts.News.Publish(news...) }
+func (c *Cache[V]) Tell(news ...proto.Notification) { c.opts.News.Publish(news...) }
 
 // asInvalidate returns the news to publish if a write may not have been applied. It turns an event into an Invalidate, which only
 // makes other nodes read the record again. An event would tell clients of a change that may not exist.
-func asInvalidate(news proto.Item) proto.Item {
+func asInvalidate(news proto.Notification) proto.Notification {
 	if event, ok := news.(proto.Event); ok {
 		return event.Invalidate()
 	}
@@ -107,7 +107,7 @@ func asInvalidate(news proto.Item) proto.Item {
 // Delete removes the record from the store and from memory, and publishes news to the peers. news must say that the record was
 // deleted and will not come back. Delete publishes an Invalidate instead if news is nil, if there was no record, or if the
 // outcome is unknown.
-func (c *Cache[V]) Delete(ctx context.Context, key proto.Key, cas store.CAS, news proto.Item) error {
+func (c *Cache[V]) Delete(ctx context.Context, key proto.Key, cas store.CAS, news proto.Notification) error {
 	news, err := c.remove(ctx, key, cas, news)
 	if news != nil {
 		c.opts.News.Publish(news)
@@ -118,7 +118,7 @@ func (c *Cache[V]) Delete(ctx context.Context, key proto.Key, cas store.CAS, new
 // DeleteConfirmed deletes like Delete, and then waits, for a bounded time, until every peer has dropped its copy. It returns the
 // names of the nodes that have not confirmed. If the outcome of the delete is unknown, it does not wait. The store makes the other
 // changes in the same step.
-func (c *Cache[V]) DeleteConfirmed(ctx context.Context, key proto.Key, cas store.CAS, news proto.Item, others ...store.Change) (unconfirmed []string, err error) {
+func (c *Cache[V]) DeleteConfirmed(ctx context.Context, key proto.Key, cas store.CAS, news proto.Notification, others ...store.Change) (unconfirmed []string, err error) {
 	news, err = c.remove(ctx, key, cas, news, others...)
 	switch {
 	case news == nil:
@@ -131,7 +131,7 @@ func (c *Cache[V]) DeleteConfirmed(ctx context.Context, key proto.Key, cas store
 }
 
 // remove deletes a record from the store and drops the copy. It returns the news to publish, or nil if the record still exists.
-func (c *Cache[V]) remove(ctx context.Context, key proto.Key, cas store.CAS, news proto.Item, others ...store.Change) (proto.Item, error) {
+func (c *Cache[V]) remove(ctx context.Context, key proto.Key, cas store.CAS, news proto.Notification, others ...store.Change) (proto.Notification, error) {
 	var err error
 	if len(others) == 0 {
 		err = c.opts.Store.Delete(ctx, key, cas)

@@ -151,7 +151,7 @@ func TestATenantThatIsNotThereLooksLikeOneOfOthers(t *testing.T) {
 func TestAStreamOfEventsEndsWithItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		guard, headers := callers(t, "read:shop")
-		log := events.New(proto.Origin{Node: "n1", Boot: 1}, time.Now)
+		log := events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now)
 		defer log.Close()
 		a := New(Options{Tenants: sites{"shop": {Name: "shop", Space: "shop"}}, Guard: guard, Events: log, Node: &fakeNode{}, Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/events?topic=tenant", nil)

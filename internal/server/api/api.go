@@ -53,7 +53,7 @@ type Options struct {
 	Tenants    Tenants
 	Registry   Registry // changes tenants
 	Events     *events.Log
-	Stamps     *purge.Register
+	Purges     *purge.Register
 	Keys       *keyring.Rotation
 	Checker    *coherence.Checker
 	Node       Node

@@ -50,9 +50,9 @@ func (n *fakeNode) DescribeStore(context.Context) string { return "The data is o
 
 type alone struct{}
 
-func (alone) Publish(...proto.Item) {}
+func (alone) Publish(...proto.Notification) {}
 
-func (alone) Confirm(context.Context, ...proto.Item) []string { return nil }
+func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 func (alone) Members() []cluster.Member {
 	return []cluster.Member{
 		{Name: "n1", Address: "127.0.0.1:1", Meta: proto.NodeMeta{State: proto.Ready}, Self: true, Alive: true},
@@ -135,7 +135,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(registry.Close)
-	r.api = New(Options{Tenants: served, Registry: registry, Events: events.New(proto.Origin{Node: "n1", Boot: 1}, time.Now), Stamps: register, Announce: r.announce, Node: r.node, Problems: r.problems, Membership: alone{}, Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+	r.api = New(Options{Tenants: served, Registry: registry, Events: events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now), Purges: register, Announce: r.announce, Node: r.node, Problems: r.problems, Membership: alone{}, Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
 	t.Cleanup(func() { r.manager.Close() })
 	r.server = netsim.NewServer(t, r.api.Admin())
 	return r

@@ -53,12 +53,12 @@ func (a tenantAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	follower, err := a.Events.Follow(topics, r.Header.Get("Last-Event-ID"))
+	subscriber, err := a.Events.Subscribe(topics, r.Header.Get("Last-Event-ID"))
 	if err != nil {
 		problem.NoEvents(err).Write(w)
 		return
 	}
-	defer follower.Close()
+	defer subscriber.Close()
 	r, cancel := within(w, r, forever)
 	defer cancel()
 	w.Header().Set("Content-Type", "text/event-stream")
@@ -70,7 +70,7 @@ func (a tenantAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	}}
 	err = stream.write(": klatch\nretry: 1000\n\n")
 	for err == nil {
-		err = stream.next(r.Context(), follower)
+		err = stream.next(r.Context(), subscriber)
 	}
 }
 
@@ -87,10 +87,10 @@ type eventStream struct {
 var errEnded = errors.New("the token of the caller was deleted")
 
 // next waits for an event and writes it. If there is no event for the time heartbeat, next writes an empty comment.
-func (s eventStream) next(ctx context.Context, follower *events.Follower) error {
+func (s eventStream) next(ctx context.Context, subscriber *events.Subscriber) error {
 	waiting, cancel := context.WithTimeout(ctx, heartbeat)
 	defer cancel()
-	e, err := follower.Next(waiting)
+	e, err := subscriber.Next(waiting)
 	switch {
 	case err != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
 		return s.write(": \n\n")

@@ -45,7 +45,7 @@ func (a tenantAPI) raiseStamps(w http.ResponseWriter, r *http.Request) {
 
 // raise purges the scopes and then calls the function then. It answers with a receiptBody.
 func (a tenantAPI) raise(w http.ResponseWriter, r *http.Request, scopes []string, then func()) {
-	receipt, err := a.Stamps.Raise(r.Context(), a.Space, scopes...)
+	receipt, err := a.Purges.Purge(r.Context(), a.Space, scopes...)
 	if err != nil {
 		raiseProblem(err).Write(w)
 		return
@@ -88,7 +88,7 @@ func (a tenantAPI) getStamps(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	query := r.URL.Query()
-	epoch, err := a.Stamps.Current(r.Context(), a.Space)
+	epoch, err := a.Purges.Current(r.Context(), a.Space)
 	if err != nil {
 		problem.Of(err).Write(w)
 		return
@@ -100,7 +100,7 @@ func (a tenantAPI) getStamps(w http.ResponseWriter, r *http.Request) {
 			problem.BadRequest("Query parameter fetched: %.32s is not an epoch. Send the decimal number from an earlier answer.", query.Get("fetched")).Write(w)
 			return
 		}
-		answer["alive"] = a.Stamps.Alive(a.Space, fetched, query["scope"]...)
+		answer["alive"] = a.Purges.Alive(a.Space, fetched, query["scope"]...)
 	} else if query.Has("scope") {
 		problem.BadRequest("Query parameter scope also needs fetched, the epoch in which the object was fetched.").Write(w)
 		return

@@ -16,9 +16,9 @@ import (
 
 type alone struct{}
 
-func (alone) Publish(...proto.Item) {}
+func (alone) Publish(...proto.Notification) {}
 
-func (alone) Confirm(context.Context, ...proto.Item) []string { return nil }
+func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 type reply struct {
 	Node, Session, Version string

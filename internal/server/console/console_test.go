@@ -68,7 +68,7 @@ func (f *fakeCluster) Ask(_ context.Context, member, method string, body []byte)
 		Drain:       func() { f.drained = append(f.drained, member) },
 		SetLogLevel: func(string) error { return nil },
 		Queue: func(context.Context, Subject) (Queue, error) {
-			return Queue{Boot: uint64(member[1] - '0'), Requests: 2}, nil
+			return Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
 		},
 		Copies: func(context.Context, Subject) ([]proxy.Copy, error) { return nil, nil },
 		Slow:   func(context.Context, Subject) ([]traffic.SlowRequest, error) { return nil, context.DeadlineExceeded },
@@ -98,8 +98,8 @@ func (f *fakeCluster) ByHost(host string) (*api.Tenant, error) {
 // alone is the news of a node without peers.
 type alone struct{}
 
-func (alone) Publish(...proto.Item)                           {}
-func (alone) Confirm(context.Context, ...proto.Item) []string { return nil }
+func (alone) Publish(...proto.Notification)                           {}
+func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 func newSessions(t *testing.T) *session.Engine {
 	t.Helper()
@@ -134,7 +134,7 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 	}
 	f := &fakeCluster{sessions: newSessions(t)}
 	c := New(Options{
-		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f, Events: events.New(proto.Origin{}, time.Now), Purge: f.purge,
+		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f, Events: events.New(proto.Sender{}, time.Now), Purge: f.purge,
 		Look: func(context.Context, string, string) (Cached, error) {
 			return Cached{Status: 200, Reason: "private"}, nil
 		},

@@ -25,8 +25,8 @@ const (
 
 // Queue says how many requests of one node have the lock of a session or wait for it.
 type Queue struct {
-	Boot     uint64 `json:"boot"` // leases and events name the node by this number
-	Requests int    `json:"requests"`
+	Incarnation uint64 `json:"boot"` // leases and events name the node by this number
+	Requests    int    `json:"requests"`
 }
 
 // sessionDetails is what the cluster knows about one session.
@@ -81,7 +81,7 @@ func (d *sessionDetails) Holder() string {
 func (d *sessionDetails) Waiting() (texts []string) {
 	for _, answer := range d.Queues.Answers {
 		waiting := answer.Value.Requests
-		if d.Lease == nil || d.Lease.Writer == answer.Value.Boot {
+		if d.Lease == nil || d.Lease.Writer == answer.Value.Incarnation {
 			waiting-- // the first request of this queue runs
 		}
 		if waiting > 0 {
@@ -92,14 +92,14 @@ func (d *sessionDetails) Waiting() (texts []string) {
 }
 
 // NodeName returns the name of the node with this boot. It is empty if the node has not answered, or has started again.
-func (d *sessionDetails) NodeName(boot uint64) string {
-	name, _ := d.nodeOf(boot)
+func (d *sessionDetails) NodeName(incarnation uint64) string {
+	name, _ := d.nodeOf(incarnation)
 	return name
 }
 
-func (d *sessionDetails) nodeOf(boot uint64) (name string, queue Queue) {
+func (d *sessionDetails) nodeOf(incarnation uint64) (name string, queue Queue) {
 	for _, answer := range d.Queues.Answers {
-		if answer.Value.Boot == boot {
+		if answer.Value.Incarnation == incarnation {
 			return answer.Node, answer.Value
 		}
 	}

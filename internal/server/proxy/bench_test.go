@@ -23,7 +23,7 @@ func (d *discard) WriteHeader(int)             {}
 // alone implements purge.News for a single node. There are no other nodes, so Confirm returns at once.
 type alone struct{}
 
-func (alone) Confirm(context.Context, ...proto.Item) []string { return nil }
+func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 // BenchmarkMiss measures a request that the origin answers. It includes net/http, and the origin.
 func BenchmarkMiss(b *testing.B) {
@@ -62,12 +62,12 @@ func BenchmarkHit(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer register.Close()
-			p := newProxy(b, cacheable(strings.Repeat("x", 1024)), func(o *Options) { o.Stamps = register })
+			p := newProxy(b, cacheable(strings.Repeat("x", 1024)), func(o *Options) { o.Purges = register })
 			request := httptest.NewRequest(http.MethodGet, "http://shop.example/products/7?color=red", nil)
 			request.RemoteAddr = "127.0.0.1:1"
 			p.ServeHTTP(httptest.NewRecorder(), request)
 			if purged {
-				if _, err := register.Raise(b.Context(), "shop", "tag:other"); err != nil {
+				if _, err := register.Purge(b.Context(), "shop", "tag:other"); err != nil {
 					b.Fatal(err)
 				}
 			}

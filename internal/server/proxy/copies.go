@@ -28,7 +28,7 @@ type Copy struct {
 // The disk cannot list the variants of a URL. So Copies looks there only for the variants in memory, and for the variant of a request
 // without any fields.
 func (p *Proxy) Copies(ctx context.Context, tenant string, target *url.URL) ([]Copy, error) {
-	epoch, err := p.opts.Stamps.Current(ctx, tenant)
+	epoch, err := p.opts.Purges.Current(ctx, tenant)
 	if err != nil {
 		return nil, fmt.Errorf("reading the purges: %w", err)
 	}

@@ -51,13 +51,13 @@ func TestOnlyResponsesWithHitsAreWrittenToTheDisk(t *testing.T) {
 
 func TestARestartFindsResponsesOnTheDiskUnlessTheyWerePurgedOrTheStoreIsAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		stamps := &fakeStamps{scopes: map[string]uint64{}}
+		purges := &fakePurges{scopes: map[string]uint64{}}
 		dir := t.TempDir()
 		start := func(storeID string) *testProxy {
 			return newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Vary", "Accept-Language")
 				cacheable("in "+r.Header.Get("Accept-Language"))(w, r)
-			}, onDisk(dir, storeID), func(o *Options) { o.Stamps, o.Details = stamps, true })
+			}, onDisk(dir, storeID), func(o *Options) { o.Purges, o.Details = purges, true })
 		}
 		first := start("one")
 		for _, path := range []string{"/kept", "/purged"} {
@@ -69,7 +69,7 @@ func TestARestartFindsResponsesOnTheDiskUnlessTheyWerePurgedOrTheStoreIsAnother(
 			t.Fatalf("%d responses were written, want 4", n)
 		}
 		first.Close()
-		if _, err := stamps.Raise(t.Context(), "shop", "url:/purged"); err != nil {
+		if _, err := purges.Purge(t.Context(), "shop", "url:/purged"); err != nil {
 			t.Fatal(err)
 		}
 

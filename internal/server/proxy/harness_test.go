@@ -21,25 +21,25 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeStamps implements Stamps for a single node, without a store.
-type fakeStamps struct {
+// fakePurges implements Purges for a single node, without a store.
+type fakePurges struct {
 	mu     sync.Mutex // guards all fields below
 	epoch  uint64
 	scopes map[string]uint64 // the epoch of the last purge of each scope
-	slow   []string          // the nodes that Raise returns as unconfirmed
+	slow   []string          // the nodes that Purge returns as unconfirmed
 }
 
-func (s *fakeStamps) Current(context.Context, string) (uint64, error) {
+func (s *fakePurges) Current(context.Context, string) (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.epoch, nil
 }
 
-func (s *fakeStamps) Heard(ctx context.Context, tenant string) (uint64, error) {
+func (s *fakePurges) Latest(ctx context.Context, tenant string) (uint64, error) {
 	return s.Current(ctx, tenant)
 }
 
-func (s *fakeStamps) Alive(_ string, epoch uint64, scopes ...string) bool {
+func (s *fakePurges) Alive(_ string, epoch uint64, scopes ...string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, scope := range scopes {
@@ -50,7 +50,7 @@ func (s *fakeStamps) Alive(_ string, epoch uint64, scopes ...string) bool {
 	return epoch >= s.scopes[allScope]
 }
 
-func (s *fakeStamps) Raise(_ context.Context, _ string, scopes ...string) (purge.Receipt, error) {
+func (s *fakePurges) Purge(_ context.Context, _ string, scopes ...string) (purge.Receipt, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.epoch++
@@ -119,7 +119,7 @@ func newProxyFor(t testing.TB, target *url.URL, options ...func(*Options)) *test
 	t.Helper()
 	here := []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32"), netip.MustParsePrefix("::1/128")}
 	opts := Options{
-		Stamps: &fakeStamps{scopes: map[string]uint64{}}, Node: "n1", Trusted: here, Purgers: here,
+		Purges: &fakePurges{scopes: map[string]uint64{}}, Node: "n1", Trusted: here, Purgers: here,
 	}
 	for _, option := range options {
 		option(&opts)
@@ -141,23 +141,23 @@ func cacheable(body string) http.HandlerFunc {
 	}
 }
 
-// tenantStamps implements Stamps for several tenants.
-type tenantStamps map[string]*fakeStamps
+// tenantPurges implements Purges for several tenants.
+type tenantPurges map[string]*fakePurges
 
-func (s tenantStamps) Current(ctx context.Context, tenant string) (uint64, error) {
+func (s tenantPurges) Current(ctx context.Context, tenant string) (uint64, error) {
 	return s[tenant].Current(ctx, tenant)
 }
 
-func (s tenantStamps) Heard(ctx context.Context, tenant string) (uint64, error) {
+func (s tenantPurges) Latest(ctx context.Context, tenant string) (uint64, error) {
 	return s[tenant].Current(ctx, tenant)
 }
 
-func (s tenantStamps) Alive(tenant string, epoch uint64, scopes ...string) bool {
+func (s tenantPurges) Alive(tenant string, epoch uint64, scopes ...string) bool {
 	return s[tenant].Alive(tenant, epoch, scopes...)
 }
 
-func (s tenantStamps) Raise(ctx context.Context, tenant string, scopes ...string) (purge.Receipt, error) {
-	return s[tenant].Raise(ctx, tenant, scopes...)
+func (s tenantPurges) Purge(ctx context.Context, tenant string, scopes ...string) (purge.Receipt, error) {
+	return s[tenant].Purge(ctx, tenant, scopes...)
 }
 
 // set adds header fields, given as "Name: value".

@@ -48,10 +48,10 @@ func (f *fakePeers) Ask(_ context.Context, member, method string, body []byte) (
 func threeProxies(t *testing.T, origin http.HandlerFunc, options ...func(*Options)) (nodes map[string]*testProxy, mute func(name string)) {
 	nodes = map[string]*testProxy{}
 	var muted atomic.Pointer[string]
-	common := &fakeStamps{scopes: map[string]uint64{}}
+	common := &fakePurges{scopes: map[string]uint64{}}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		nodes[name] = newSimulatedProxy(t, origin, append([]func(*Options){func(o *Options) {
-			o.Node, o.Stamps, o.Peers = name, common, &fakePeers{name, nodes, &muted}
+			o.Node, o.Purges, o.Peers = name, common, &fakePeers{name, nodes, &muted}
 		}}, options...)...)
 	}
 	return nodes, func(name string) { muted.Store(&name) }
@@ -113,7 +113,7 @@ func TestANodeThatDoesNotAnswerDelaysNoRequest(t *testing.T) {
 
 func TestCacheStatusNamesTheNodesThatHaveNotConfirmedAPurge(t *testing.T) {
 	for details, want := range map[bool]string{true: `klatch-n1; fwd=method; detail="unconfirmed by n2 n3"`, false: "klatch; fwd=method"} {
-		p := newProxy(t, cacheable("x"), func(o *Options) { o.Stamps.(*fakeStamps).slow, o.Details = []string{"n2", "n3"}, details })
+		p := newProxy(t, cacheable("x"), func(o *Options) { o.Purges.(*fakePurges).slow, o.Details = []string{"n2", "n3"}, details })
 		if got := ask(p, http.MethodPut, "http://shop.example/a").Header().Get("Cache-Status"); got != want {
 			t.Errorf("the writer gets %s, want %s", got, want)
 		}
@@ -191,7 +191,7 @@ func TestTenantsShareNothing(t *testing.T) {
 		sites[tenant] = &Site{Tenant: tenant, Origin: origin}
 	}
 	p := newProxy(t, nil, func(o *Options) {
-		o.Stamps = tenantStamps{"a": {scopes: map[string]uint64{}}, "b": {scopes: map[string]uint64{}}}
+		o.Purges = tenantPurges{"a": {scopes: map[string]uint64{}}, "b": {scopes: map[string]uint64{}}}
 	})
 	p.siteOf = func(r *http.Request) *Site { return cmp.Or(sites[r.Header.Get("Tenant")], &Site{}) }
 	as := func(tenant, method string) *httptest.ResponseRecorder {

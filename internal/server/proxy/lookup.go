@@ -24,7 +24,7 @@ type lookupResult struct {
 func (p *Proxy) lookup(r *http.Request, site *Site) lookupResult {
 	found := lookupResult{key: cacheKey{site.Tenant, httpcache.Key(p.schemeOf(r), r.Host, r.URL)}, now: p.opts.Now()}
 	var err error
-	if found.heard, err = p.opts.Stamps.Heard(r.Context(), site.Tenant); err != nil {
+	if found.heard, err = p.opts.Purges.Latest(r.Context(), site.Tenant); err != nil {
 		return found.withoutPurges()
 	}
 	found.known = true
@@ -44,7 +44,7 @@ func (p *Proxy) lookup(r *http.Request, site *Site) lookupResult {
 		found.decision.Forward = httpcache.VaryMiss
 	}
 	if found.decision.Action != httpcache.Use {
-		if found.epoch, err = p.opts.Stamps.Current(r.Context(), site.Tenant); err != nil {
+		if found.epoch, err = p.opts.Purges.Current(r.Context(), site.Tenant); err != nil {
 			return found.withoutPurges()
 		}
 	}
@@ -75,10 +75,10 @@ func (p *Proxy) checkPurged(found *lookupResult) {
 
 // softPurged reports whether a soft purge has made an object stale.
 func (p *Proxy) softPurged(o *object) bool {
-	return !p.opts.Stamps.Alive(o.counts.tenant, o.softEpoch.Load(), o.softScopes...)
+	return !p.opts.Purges.Alive(o.counts.tenant, o.softEpoch.Load(), o.softScopes...)
 }
 
 // alive returns false if this node knows of a purge that removes the object.
 func (p *Proxy) alive(o *object) bool {
-	return p.opts.Stamps.Alive(o.counts.tenant, o.epoch.Load(), o.scopes...)
+	return p.opts.Purges.Alive(o.counts.tenant, o.epoch.Load(), o.scopes...)
 }

@@ -18,26 +18,26 @@ import (
 	"klatch/internal/sys/task"
 )
 
-// Stamps record the purges of all tenants. [purge.Register] implements this interface and describes its methods.
-type Stamps interface {
-	Heard(ctx context.Context, tenant string) (epoch uint64, err error)
+// Purges record the purges of all tenants. [purge.Register] implements this interface and describes its methods.
+type Purges interface {
+	Latest(ctx context.Context, tenant string) (epoch uint64, err error)
 	Current(ctx context.Context, tenant string) (epoch uint64, err error)
 	Alive(tenant string, epoch uint64, scopes ...string) bool
-	Raise(ctx context.Context, tenant string, scopes ...string) (purge.Receipt, error)
+	Purge(ctx context.Context, tenant string, scopes ...string) (purge.Receipt, error)
 }
 
-var _ Stamps = (*purge.Register)(nil)
+var _ Purges = (*purge.Register)(nil)
 
 // Options configure a [Proxy]. Stamps and Node are required.
 type Options struct {
-	Stamps Stamps
+	Purges Purges
 	Node   string // the name of this node
 
 	// Peers are the nodes that share their fetches with this one. Default: none.
 	Peers inquire.Peers
 	// Disk keeps responses on this node's disk, so that it has them after a restart. Default: only memory is used.
 	Disk filecache.Options
-	// StoreID returns the id of the store behind Stamps. It is required with Disk.
+	// StoreID returns the id of the store behind Purges. It is required with Disk.
 	StoreID func(context.Context) (string, error)
 	// Trusted are the networks of the proxies in front of this one. These proxies may send the address and scheme of the
 	// client. Default: none.
@@ -70,7 +70,7 @@ type Options struct {
 }
 
 func (o Options) withDefaults() (Options, error) {
-	if o.Stamps == nil || o.Node == "" {
+	if o.Purges == nil || o.Node == "" {
 		return o, errors.New("proxy: Stamps and Node are required")
 	}
 	if o.Policy == nil {

@@ -33,7 +33,7 @@ type Purge struct {
 // ErrPurge is returned for a purge that names no responses, or that has an invalid URL or path.
 var ErrPurge = errors.New("invalid purge")
 
-// Scopes returns the scopes to pass to [Stamps].Raise.
+// Scopes returns the scopes to pass to [Purges].Purge.
 func (g Purge) Scopes() ([]string, error) {
 	soft := ""
 	if g.Soft {
@@ -117,7 +117,7 @@ func (p *Proxy) purge(w http.ResponseWriter, r *http.Request, site *Site) {
 		}.Write(w)
 		return
 	}
-	receipt, err := p.opts.Stamps.Raise(r.Context(), site.Tenant, scopeOfURL("", r.URL))
+	receipt, err := p.opts.Purges.Purge(r.Context(), site.Tenant, scopeOfURL("", r.URL))
 	if err != nil {
 		problem.Of(err).Write(w)
 		return
@@ -155,7 +155,7 @@ func (p *Proxy) invalidate(m *miss, response *http.Response) (detail string) {
 	}
 	scopes = scopes[:min(len(scopes), purge.MaxScopes)]
 	// The write has happened, so the purge must not end when the client leaves.
-	receipt, err := p.opts.Stamps.Raise(context.WithoutCancel(client.Context()), tenant, scopes...)
+	receipt, err := p.opts.Purges.Purge(context.WithoutCancel(client.Context()), tenant, scopes...)
 	if err == nil {
 		p.announceChange(tenant, paths)
 		if len(receipt.Unconfirmed) == 0 {
@@ -193,7 +193,7 @@ func (p *Proxy) retryPurge(ctx context.Context, tenant string, scopes, paths []s
 	defer cancel()
 	defer context.AfterFunc(p.life, cancel)()
 	for clock.Sleep(ctx, purgePause) == nil {
-		if _, err := p.opts.Stamps.Raise(ctx, tenant, scopes...); err == nil {
+		if _, err := p.opts.Purges.Purge(ctx, tenant, scopes...); err == nil {
 			p.announceChange(tenant, paths)
 			return
 		}

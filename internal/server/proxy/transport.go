@@ -261,8 +261,8 @@ func (p *Proxy) answersWaiting(m *miss, r *wholeResponse) bool {
 // arrives, its tags and groups are unknown. In that case, aliveSince checks only the purges of its URL and path.
 func (p *Proxy) aliveSince(epoch uint64, key cacheKey, response *httpcache.Response) bool {
 	target := key.parse()
-	return p.opts.Stamps.Alive(key.tenant, epoch, scopesOf("", target, response)...) &&
-		p.opts.Stamps.Alive(key.tenant, epoch, scopesOf(softPrefix, target, response)...)
+	return p.opts.Purges.Alive(key.tenant, epoch, scopesOf("", target, response)...) &&
+		p.opts.Purges.Alive(key.tenant, epoch, scopesOf(softPrefix, target, response)...)
 }
 
 // awaitWhole waits for the whole body if the request is conditional or asks for a range. Only a stored response can answer such

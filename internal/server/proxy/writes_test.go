@@ -20,7 +20,7 @@ import (
 // toPeer passes the stamps of one node directly to the other node, without a network.
 type toPeer struct{ other **purge.Register }
 
-func (l toPeer) Confirm(_ context.Context, items ...proto.Item) []string {
+func (l toPeer) Confirm(_ context.Context, items ...proto.Notification) []string {
 	for _, item := range items {
 		(*l.other).Apply(item)
 	}
@@ -38,7 +38,7 @@ func TestWritesDropNoOtherPages(t *testing.T) {
 		for i := range nodes {
 			var err error
 			registers[i], err = purge.New(purge.Options{
-				Store: truth, News: toPeer{&registers[1-i]}, MaxStamps: 256,
+				Store: truth, News: toPeer{&registers[1-i]}, MaxGenerations: 256,
 				Renew: func(tenant string, epoch uint64) { nodes[i].RaiseEpochs(tenant, epoch) },
 			})
 			if err != nil {
@@ -48,7 +48,7 @@ func TestWritesDropNoOtherPages(t *testing.T) {
 			nodes[i] = newSimulatedProxy(t, func(w http.ResponseWriter, _ *http.Request) {
 				set(w.Header(), "Cache-Control: max-age=3600")
 				_, _ = io.WriteString(w, fmt.Sprint(content.Load())) // fails only if the proxy is gone
-			}, func(o *Options) { o.Node, o.Stamps = fmt.Sprint("n", i+1), registers[i] })
+			}, func(o *Options) { o.Node, o.Purges = fmt.Sprint("n", i+1), registers[i] })
 		}
 		const pages = 20
 		page := func(i int) string { return fmt.Sprint("http://shop.example/page/", i) }
@@ -122,7 +122,7 @@ func TestWritesToOtherURLsLetRequestsShareAFetch(t *testing.T) {
 				}
 				get()
 				synctest.Wait()
-				if _, err := p.opts.Stamps.Raise(t.Context(), "shop", test.purge); err != nil {
+				if _, err := p.opts.Purges.Purge(t.Context(), "shop", test.purge); err != nil {
 					t.Fatal(err)
 				}
 				get()

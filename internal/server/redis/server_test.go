@@ -28,8 +28,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // alone is the news of a node without others.
 type alone struct{}
 
-func (alone) Publish(...proto.Item)                           {}
-func (alone) Confirm(context.Context, ...proto.Item) []string { return nil }
+func (alone) Publish(...proto.Notification)                           {}
+func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 // testClient is a client that sends and compares the bytes of the protocol.
 type testClient struct {

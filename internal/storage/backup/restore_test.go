@@ -226,9 +226,9 @@ func TestRestoreReplaceRaisesVersionsOfEveryKind(t *testing.T) {
 				return min(l.Compacted, l.Recent[0].Version)
 			},
 		},
-		proto.StampsKey("default"): {
-			func(v proto.Version) []byte { return proto.StampRecord{Epoch: uint64(v)}.Encode() },
-			func(b []byte) proto.Version { r, _ := proto.DecodeStampRecord(b); return proto.Version(r.Floor) },
+		proto.PurgesKey("default"): {
+			func(v proto.Version) []byte { return proto.PurgeRecord{Epoch: uint64(v)}.Encode() },
+			func(b []byte) proto.Version { r, _ := proto.DecodePurgeRecord(b); return proto.Version(r.Floor) },
 		},
 	}
 	s, seen := used(t), proto.VersionAt(time.Now().Add(time.Hour))
@@ -236,7 +236,7 @@ func TestRestoreReplaceRaisesVersionsOfEveryKind(t *testing.T) {
 		put(t, s, key, kind.encode(2), store.Forever)
 	}
 	file := taken(t, s)
-	kinds[proto.StampsKey("first purged after the backup")] = kinds[proto.StampsKey("default")]
+	kinds[proto.PurgesKey("first purged after the backup")] = kinds[proto.PurgesKey("default")]
 	for key, kind := range kinds {
 		put(t, s, key, kind.encode(seen), store.Forever)
 	}

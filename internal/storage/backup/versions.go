@@ -51,8 +51,8 @@ func (v *versions) observe(key proto.Key, stored []byte) {
 		if key == proto.TenantLogKey(key.Tenant) {
 			version = decoded(proto.DecodeTenantLog(value)).Version
 		}
-	case proto.KindStamps:
-		if stamps, err := proto.DecodeStampRecord(value); err == nil {
+	case proto.KindPurges:
+		if stamps, err := proto.DecodePurgeRecord(value); err == nil {
 			v.replaced[key] = stamps.Epoch
 		}
 	case proto.KindOrigin:
@@ -81,10 +81,10 @@ func (v *versions) next(key proto.Key, restored proto.Version) proto.Version {
 // purgeAll returns a record that purges all cached responses of a tenant, if key names a replaced record of purges.
 func (v *versions) purgeAll(key proto.Key) (value []byte, ok bool) {
 	epoch, ok := v.replaced[key]
-	if !ok || key.Kind != proto.KindStamps {
+	if !ok || key.Kind != proto.KindPurges {
 		return nil, false
 	}
-	return proto.StampRecord{Epoch: epoch + 1, Floor: epoch + 1}.Encode(), true
+	return proto.PurgeRecord{Epoch: epoch + 1, Floor: epoch + 1}.Encode(), true
 }
 
 // renew returns a record with a new version. Leases are not restored, because their holders have lost them. A record
@@ -115,14 +115,14 @@ func (v *versions) renew(key proto.Key, value []byte) []byte {
 		}
 	case proto.KindTenant:
 		return v.renewTenants(key, value)
-	case proto.KindStamps:
-		if stamps, err := proto.DecodeStampRecord(value); err == nil {
+	case proto.KindPurges:
+		if stamps, err := proto.DecodePurgeRecord(value); err == nil {
 			epoch := max(stamps.Epoch, v.replaced[key]) + 1
-			return proto.StampRecord{Epoch: epoch, Floor: epoch}.Encode()
+			return proto.PurgeRecord{Epoch: epoch, Floor: epoch}.Encode()
 		}
 	case proto.KindOrigin:
 		if feed, err := proto.DecodeChangeRecord(value); err == nil {
-			feed.Holder, feed.Term = proto.Origin{}, max(feed.Term, v.replaced[key])
+			feed.Holder, feed.Term = proto.Sender{}, max(feed.Term, v.replaced[key])
 			return feed.Encode()
 		}
 	}

@@ -30,10 +30,10 @@ const (
 
 // Options configure a [Monitor]. All are required.
 type Options struct {
-	Store  store.Store // the driver itself, because wrappers hide its lineage
-	Tenant string      // the first part of the keys
-	Boot   uint64      // identifies this start of the node
-	Now    func() time.Time
+	Store       store.Store // the driver itself, because wrappers hide its lineage
+	Tenant      string      // the first part of the keys
+	Incarnation uint64      // identifies this start of the node
+	Now         func() time.Time
 	// Paused reports whether the node must not use the store now.
 	Paused func() bool
 	// Handle is called for each event, never concurrently. It must not block or call the Monitor.
@@ -73,7 +73,7 @@ type Monitor struct {
 func New(opts Options) *Monitor {
 	return &Monitor{
 		opts:      opts,
-		markerKey: proto.NewKey(opts.Tenant, proto.KindNode, "#marker-"+strconv.FormatUint(opts.Boot, 36)),
+		markerKey: proto.NewKey(opts.Tenant, proto.KindNode, "#marker-"+strconv.FormatUint(opts.Incarnation, 36)),
 		noticeKey: proto.NewKey(opts.Tenant, proto.KindNode, "#rollback"),
 	}
 }

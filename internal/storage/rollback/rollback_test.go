@@ -49,7 +49,7 @@ func TestMonitorTellsAllNodes(t *testing.T) {
 			var monitors []*Monitor
 			join := func() {
 				n := &flaky{Store: shared, random: rand.New(rand.NewPCG(seed, 1))}
-				m := New(Options{Store: n, Tenant: "t", Boot: random.Uint64(), Now: time.Now, Paused: func() bool { return false }, Handle: func(e Event) {
+				m := New(Options{Store: n, Tenant: "t", Incarnation: random.Uint64(), Now: time.Now, Paused: func() bool { return false }, Handle: func(e Event) {
 					if e.Lost.IsZero() {
 						n.failedOver.Add(1)
 					} else if !e.Past {

@@ -21,7 +21,7 @@ type listener struct {
 	fences int
 }
 
-func (l *listener) Apply(from proto.Origin, item proto.Item) {
+func (l *listener) Apply(from proto.Sender, item proto.Notification) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.news[from.Node+" "+item.(proto.Invalidate).Key.ID]++
@@ -56,13 +56,13 @@ func start(t testing.TB, network *netsim.Network, i int) *member {
 	}
 	m := &member{listener: &listener{news: map[string]int{}}, name: fmt.Sprintf("n%d", i), addr: netsim.Addr(i)}
 	m.Cluster, err = cluster.Start(t.Context(), cluster.Options{
-		Name:      m.name,
-		Boot:      uint64(i),
-		Handler:   m.listener,
-		Keys:      [][]byte{testKey},
-		Transport: transport,
-		Seeds:     []string{netsim.Addr(1).String()},
-		Meta:      proto.NodeMeta{Release: "test"},
+		Name:        m.name,
+		Incarnation: uint64(i),
+		Handler:     m.listener,
+		Keys:        [][]byte{testKey},
+		Transport:   transport,
+		Seeds:       []string{netsim.Addr(1).String()},
+		Meta:        proto.NodeMeta{Release: "test"},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +151,7 @@ func TestANodeThatIsCutOffVanishesWithinFiveSeconds(t *testing.T) {
 		a, cut := members[0], members[2]
 		whole := func() bool {
 			for _, m := range members {
-				if m.alive() != 3 || !m.Trusted(time.Now()) {
+				if m.alive() != 3 || !m.InSync(time.Now()) {
 					return false
 				}
 			}
@@ -192,7 +192,7 @@ func TestALostBatchComesAgainByDatagramAndByStreamWhereThatIsInVain(t *testing.T
 			a, b := start(t, network, 1), start(t, network, 2)
 			defer stop(a, b)
 			await(t, 30*time.Second, "both trust each other", func() bool {
-				return a.alive() == 2 && b.alive() == 2 && a.Trusted(time.Now()) && b.Trusted(time.Now())
+				return a.alive() == 2 && b.alive() == 2 && a.InSync(time.Now()) && b.InSync(time.Now())
 			})
 			time.Sleep(5 * time.Second)
 
@@ -226,7 +226,7 @@ func TestLostBatchesComeAgainWhileANodeJoins(t *testing.T) {
 		members := []*member{a, b}
 		defer func() { stop(members...) }()
 		await(t, 30*time.Second, "both trust each other", func() bool {
-			return a.alive() == 2 && b.alive() == 2 && a.Trusted(time.Now()) && b.Trusted(time.Now())
+			return a.alive() == 2 && b.alive() == 2 && a.InSync(time.Now()) && b.InSync(time.Now())
 		})
 
 		seen := map[string]bool{}
@@ -271,9 +271,9 @@ func TestMembersThatLeaveDoNotWaitForEachOther(t *testing.T) {
 			}
 			defer stop(all...)
 			await(t, 30*time.Second, "all trust each other", func() bool {
-				return !slices.ContainsFunc(all, func(m *member) bool { return m.alive() != members || !m.Trusted(time.Now()) })
+				return !slices.ContainsFunc(all, func(m *member) bool { return m.alive() != members || !m.InSync(time.Now()) })
 			})
-			fences := all[members-1].Stats().Fences[cluster.FenceVanished]
+			fences := all[members-1].Stats().Fences[cluster.FenceNodeFailed]
 
 			begin := time.Now()
 			var left sync.WaitGroup
@@ -290,7 +290,7 @@ func TestMembersThatLeaveDoNotWaitForEachOther(t *testing.T) {
 			}
 			for _, m := range all[leaving:] {
 				await(t, time.Second, m.name+" knows who has left", func() bool { return len(m.Members()) == members-leaving })
-				if now := m.Stats().Fences[cluster.FenceVanished]; now != fences {
+				if now := m.Stats().Fences[cluster.FenceNodeFailed]; now != fences {
 					t.Errorf("%s treats a member that left as vanished", m.name)
 				}
 			}

@@ -115,7 +115,7 @@ func (w *witness) expect(v proto.Version) {
 }
 
 // Apply implements cluster.Handler.
-func (w *witness) Apply(_ proto.Origin, item proto.Item) {
+func (w *witness) Apply(_ proto.Sender, item proto.Notification) {
 	v := item.(proto.Invalidate).Version
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -168,13 +168,13 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 		w := &witness{due: map[proto.Version]bool{}}
 		s.news = append(s.news, w)
 		c, err := cluster.Start(t.Context(), cluster.Options{
-			Name:      fmt.Sprint("n", i+1),
-			Boot:      uint64(i + 1),
-			Handler:   w,
-			Keys:      [][]byte{testKey},
-			Transport: transport,
-			Seeds:     []string{netsim.Addr(1).String()},
-			Meta:      proto.NodeMeta{Release: "test"},
+			Name:        fmt.Sprint("n", i+1),
+			Incarnation: uint64(i + 1),
+			Handler:     w,
+			Keys:        [][]byte{testKey},
+			Transport:   transport,
+			Seeds:       []string{netsim.Addr(1).String()},
+			Meta:        proto.NodeMeta{Release: "test"},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -184,7 +184,7 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 	}
 	await(t, 2*time.Minute, "all are members and trust each other", func() bool {
 		for _, c := range s.clusters {
-			if len(c.Members()) != nodes || !c.Trusted(time.Now()) {
+			if len(c.Members()) != nodes || !c.InSync(time.Now()) {
 				return false
 			}
 		}
@@ -257,7 +257,7 @@ func (s *scaled) sample(m *measured) {
 	for _, c := range s.clusters {
 		stats := c.Stats()
 		m.bounds = append(m.bounds, stats.Staleness)
-		if !stats.Trusted {
+		if !stats.InSync {
 			m.untrusted++
 		}
 	}

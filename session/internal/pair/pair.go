@@ -29,14 +29,14 @@ type peer struct {
 }
 
 // Publish implements near.Publisher.
-func (p peer) Publish(items ...proto.Item) {
+func (p peer) Publish(items ...proto.Notification) {
 	for _, item := range items {
-		p.engines[p.other].Apply(proto.Origin{Node: fmt.Sprintf("n%d", 2-p.other), Boot: uint64(2 - p.other)}, item)
+		p.engines[p.other].Apply(proto.Sender{Node: fmt.Sprintf("n%d", 2-p.other), Incarnation: uint64(2 - p.other)}, item)
 	}
 }
 
 // Confirm implements near.Publisher.
-func (p peer) Confirm(_ context.Context, items ...proto.Item) []string {
+func (p peer) Confirm(_ context.Context, items ...proto.Notification) []string {
 	p.Publish(items...)
 	return nil
 }

@@ -107,7 +107,7 @@ func (t *term) warnAnew() {
 // record, release does nothing.
 func (t *term) release() error {
 	next := t.record
-	next.Holder = proto.Origin{}
+	next.Holder = proto.Sender{}
 	if err := t.write(next); err != nil && !errors.Is(err, errTaken) {
 		return err
 	}
@@ -187,7 +187,7 @@ func (t *term) takeOn(first row, more <-chan row) error {
 // publish purges the URLs of the saved changes and then publishes their events.
 func (t *term) publish() error {
 	var purged []string
-	var news []proto.Item
+	var news []proto.Notification
 	for _, c := range t.record.Pending {
 		urls, principal, ok := t.opts.Mapping.of(c.ID)
 		if !ok {

@@ -33,7 +33,7 @@ const (
 type News interface {
 	// Confirm sends the items to all live nodes. It waits, for a limited time, until these nodes have confirmed. It returns the
 	// names of the nodes that have not confirmed in time.
-	Confirm(ctx context.Context, items ...proto.Item) (unconfirmed []string)
+	Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string)
 }
 
 // Options configure a [Watcher]. All but Client, Logger and Now are required.
@@ -42,10 +42,10 @@ type Options struct {
 	Mapping  *Mapping
 	Store    store.Store
 	Tenant   string
-	Self     proto.Origin // this node
+	Self     proto.Sender // this node
 	// Gone reports whether a node has certainly stopped. If so, this node takes over the record at once. Otherwise it waits until
 	// the record was not renewed for lapseAfter.
-	Gone func(proto.Origin) bool
+	Gone func(proto.Sender) bool
 	// Purge removes the URLs from the caches of all nodes. If urls is empty, it removes everything. It returns when the nodes
 	// know of the purge.
 	Purge func(ctx context.Context, urls []string) error
@@ -75,7 +75,7 @@ type Watcher struct {
 
 // Start starts a watcher in the background. It does not wait for the store or the database. Stop the watcher with Close.
 func Start(opts Options) (*Watcher, error) {
-	if opts.Database == nil || opts.Mapping == nil || opts.Store == nil || opts.Tenant == "" || opts.Self.Boot == 0 ||
+	if opts.Database == nil || opts.Mapping == nil || opts.Store == nil || opts.Tenant == "" || opts.Self.Incarnation == 0 ||
 		opts.Gone == nil || opts.Purge == nil || opts.News == nil || opts.Clock == nil || opts.Stats == nil {
 		return nil, errors.New("changefeed: Database, Mapping, Store, Tenant, Self, Gone, Purge, News, Clock and Stats are required")
 	}
@@ -150,7 +150,7 @@ func (w *Watcher) take() (*term, error) {
 		return nil, err
 	}
 	holder := t.record.Holder
-	if holder.Boot != 0 && holder != w.opts.Self && !w.opts.Gone(holder) && w.seen.Age(t.cas, w.opts.Now()) <= lapseAfter {
+	if holder.Incarnation != 0 && holder != w.opts.Self && !w.opts.Gone(holder) && w.seen.Age(t.cas, w.opts.Now()) <= lapseAfter {
 		return nil, nil
 	}
 	if err := t.begin(); err != nil {

@@ -37,7 +37,7 @@ func (w *witness) purge(_ context.Context, urls []string) error {
 }
 
 // Confirm implements News.
-func (w *witness) Confirm(_ context.Context, items ...proto.Item) []string {
+func (w *witness) Confirm(_ context.Context, items ...proto.Notification) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, item := range items {
@@ -70,7 +70,7 @@ func newStage(t *testing.T, d *database) *stage {
 	return &stage{t: t, database: d, store: held}
 }
 
-func (s *stage) start(boot uint64, with store.Store) (*Watcher, *witness) {
+func (s *stage) start(incarnation uint64, with store.Store) (*Watcher, *witness) {
 	s.t.Helper()
 	mapping, err := NewMapping(`(?P<user>[^:]*):?.*`, []string{"/shop/$0"}, "$user")
 	if err != nil {
@@ -78,9 +78,9 @@ func (s *stage) start(boot uint64, with store.Store) (*Watcher, *witness) {
 	}
 	seen := &witness{}
 	w, err := Start(Options{
-		Database: &url.URL{Scheme: "http", Host: "couch", Path: "/shop", User: url.UserPassword("a", fmt.Sprint(boot))}, Mapping: mapping,
-		Store: with, Tenant: "default", Self: proto.Origin{Node: fmt.Sprintf("n%d", boot), Boot: boot},
-		Gone:  func(o proto.Origin) bool { _, gone := s.gone.Load(o.Boot); return gone },
+		Database: &url.URL{Scheme: "http", Host: "couch", Path: "/shop", User: url.UserPassword("a", fmt.Sprint(incarnation))}, Mapping: mapping,
+		Store: with, Tenant: "default", Self: proto.Sender{Node: fmt.Sprintf("n%d", incarnation), Incarnation: incarnation},
+		Gone:  func(o proto.Sender) bool { _, gone := s.gone.Load(o.Incarnation); return gone },
 		Purge: seen.purge, News: seen, Clock: proto.NewClock(time.Now), Stats: &Stats{}, Client: &http.Client{Transport: s.database},
 	})
 	if err != nil {

@@ -12,10 +12,10 @@ import (
 
 // queueHeartbeat may run at the same time as a round. If both used the same map, the race detector would report an error.
 func TestHeartbeatsMayBeAskedForDuringARound(t *testing.T) {
-	other := proto.Origin{Node: "b", Boot: 2}
-	s := quietReceiver(discard{}).sender
+	other := proto.Sender{Node: "b", Incarnation: 2}
+	s := quietReceiver(discard{}).broadcaster
 	s.now = time.Now
-	s.members.put(&peer{origin: other, node: &memberlist.Node{}})
+	s.members.put(&peer{sender: other, node: &memberlist.Node{}})
 	// On a slow machine, the sender may also send heartbeats by TCP, because the peer has been silent for long.
 	s.streams.transmit = s.streams.datagram
 	defer s.streams.tasks.Close()

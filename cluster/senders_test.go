@@ -9,21 +9,21 @@ import (
 )
 
 var (
-	self  = proto.Origin{Node: "self", Boot: 1}
-	alice = proto.Origin{Node: "alice", Boot: 1}
-	bob   = proto.Origin{Node: "bob", Boot: 1}
+	self  = proto.Sender{Node: "self", Incarnation: 1}
+	alice = proto.Sender{Node: "alice", Incarnation: 1}
+	bob   = proto.Sender{Node: "bob", Incarnation: 1}
 	start = time.Unix(1000, 0)
 )
 
 func TestFirstContactOncePerOrigin(t *testing.T) {
-	o := newOrigins(self)
+	o := newSenders(self)
 	if first := o.batch(alice, 17, start); !first {
 		t.Error("an unknown origin was not reported as a first contact")
 	}
 	if first := o.batch(alice, 18, start); first {
 		t.Error("a known origin was reported as a first contact")
 	}
-	if first := o.setHighWater(proto.Origin{Node: "alice", Boot: 2}, 0, start); !first {
+	if first := o.setHighWater(proto.Sender{Node: "alice", Incarnation: 2}, 0, start); !first {
 		t.Error("a new boot was not reported as a first contact")
 	}
 	if first := o.batch(alice, 19, start); first {
@@ -37,19 +37,19 @@ func TestFirstContactOncePerOrigin(t *testing.T) {
 func TestGapIsAskedForAfterTheGraceAndGivenUpAfterTheTimeForRepair(t *testing.T) {
 	tests := []struct {
 		name   string
-		arrive func(o *origins)
+		arrive func(o *senders)
 		want   bool
 	}{
-		{"nothing missing", func(o *origins) { o.batch(alice, 11, start) }, false},
-		{"batch skipped", func(o *origins) { o.batch(alice, 12, start) }, true},
-		{"batch late", func(o *origins) { o.batch(alice, 12, start); o.batch(alice, 11, start) }, false},
-		{"last batch lost, then a heartbeat", func(o *origins) { o.setHighWater(alice, 11, start) }, true},
-		{"last batch lost, then the origin left", func(o *origins) { o.leave(alice, 11, start) }, true},
-		{"covered by a fence", func(o *origins) { o.batch(alice, 12, start); o.closeGaps() }, false},
+		{"nothing missing", func(o *senders) { o.batch(alice, 11, start) }, false},
+		{"batch skipped", func(o *senders) { o.batch(alice, 12, start) }, true},
+		{"batch late", func(o *senders) { o.batch(alice, 12, start); o.batch(alice, 11, start) }, false},
+		{"last batch lost, then a heartbeat", func(o *senders) { o.setHighWater(alice, 11, start) }, true},
+		{"last batch lost, then the origin left", func(o *senders) { o.leave(alice, 11, start) }, true},
+		{"covered by a fence", func(o *senders) { o.batch(alice, 12, start); o.closeGaps() }, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			o := newOrigins(self)
+			o := newSenders(self)
 			o.setHighWater(alice, 10, start)
 			tt.arrive(o)
 
@@ -69,12 +69,12 @@ func TestGapIsAskedForAfterTheGraceAndGivenUpAfterTheTimeForRepair(t *testing.T)
 func TestWhatCannotBeRepairedIsGivenUpAfterTheGrace(t *testing.T) {
 	tests := []struct {
 		name   string
-		arrive func(o *origins)
+		arrive func(o *senders)
 		after  time.Duration
 	}{
-		{"the origin has ended", func(o *origins) { o.leave(alice, 11, start); o.depart(alice) }, grace},
-		{"too many numbers", func(o *origins) { o.setHighWater(alice, 11+maxMissing, start) }, 0},
-		{"too many gaps", func(o *origins) {
+		{"the origin has ended", func(o *senders) { o.leave(alice, 11, start); o.depart(alice) }, grace},
+		{"too many numbers", func(o *senders) { o.setHighWater(alice, 11+maxMissing, start) }, 0},
+		{"too many gaps", func(o *senders) {
 			for i := range uint64(maxGaps + 1) {
 				o.batch(alice, 12+2*i, start)
 			}
@@ -82,7 +82,7 @@ func TestWhatCannotBeRepairedIsGivenUpAfterTheGrace(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			o := newOrigins(self)
+			o := newSenders(self)
 			o.setHighWater(alice, 10, start)
 			tt.arrive(o)
 			if _, giveUp := o.due(start.Add(tt.after)); !giveUp {
@@ -93,7 +93,7 @@ func TestWhatCannotBeRepairedIsGivenUpAfterTheGrace(t *testing.T) {
 }
 
 func TestRepairIsAskedForWithGrowingPauses(t *testing.T) {
-	o := newOrigins(self)
+	o := newSenders(self)
 	o.setHighWater(alice, 10, start)
 	o.setHighWater(alice, 12, start)
 	var asked []time.Duration
@@ -115,30 +115,30 @@ func TestRepairIsAskedForWithGrowingPauses(t *testing.T) {
 func TestDepart(t *testing.T) {
 	tests := []struct {
 		name   string
-		arrive func(o *origins)
+		arrive func(o *senders)
 		polite bool
 	}{
-		{"never heard", func(o *origins) {}, false},
-		{"did not leave", func(o *origins) { o.batch(alice, 1, start) }, false},
-		{"left", func(o *origins) { o.batch(alice, 1, start); o.leave(alice, 1, start) }, true},
-		{"leave message overtook the last batch", func(o *origins) {
+		{"never heard", func(o *senders) {}, false},
+		{"did not leave", func(o *senders) { o.batch(alice, 1, start) }, false},
+		{"left", func(o *senders) { o.batch(alice, 1, start); o.leave(alice, 1, start) }, true},
+		{"leave message overtook the last batch", func(o *senders) {
 			o.batch(alice, 1, start)
 			o.leave(alice, 2, start)
 			o.batch(alice, 2, start)
 		}, true},
-		{"news after the leave message", func(o *origins) {
+		{"news after the leave message", func(o *senders) {
 			o.batch(alice, 1, start)
 			o.leave(alice, 1, start)
 			o.batch(alice, 2, start)
 		}, false},
-		{"news after the leave message overtook it", func(o *origins) {
+		{"news after the leave message overtook it", func(o *senders) {
 			o.batch(alice, 2, start)
 			o.leave(alice, 1, start)
 		}, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			o := newOrigins(self)
+			o := newSenders(self)
 			tt.arrive(o)
 			if got := o.left(alice); got != tt.polite {
 				t.Errorf("left: got %v, want %v", got, tt.polite)
@@ -148,7 +148,7 @@ func TestDepart(t *testing.T) {
 }
 
 func TestReturnedOriginGoesOnWhereItWas(t *testing.T) {
-	o := newOrigins(self)
+	o := newSenders(self)
 	o.batch(alice, 1, start)
 	o.depart(alice)
 	if o.batch(alice, 2, start) {
@@ -160,15 +160,15 @@ func TestReturnedOriginGoesOnWhereItWas(t *testing.T) {
 }
 
 func TestOriginsAreBounded(t *testing.T) {
-	o := newOrigins(self)
+	o := newSenders(self)
 	o.batch(alice, 1, start)
-	for i := range 2 * maxOrigins {
+	for i := range 2 * maxSenders {
 		name := fmt.Sprintf("pod-%d", i)
-		o.batch(proto.Origin{Node: name, Boot: 1}, 1, start.Add(time.Duration(i)))
-		o.depart(proto.Origin{Node: name, Boot: 1})
+		o.batch(proto.Sender{Node: name, Incarnation: 1}, 1, start.Add(time.Duration(i)))
+		o.depart(proto.Sender{Node: name, Incarnation: 1})
 	}
-	if len(o.known) > maxOrigins {
-		t.Errorf("%d origins are remembered, at most %d should be", len(o.known), maxOrigins)
+	if len(o.known) > maxSenders {
+		t.Errorf("%d origins are remembered, at most %d should be", len(o.known), maxSenders)
 	}
 	if first := o.batch(alice, 2, start); first {
 		t.Error("a live member was forgotten before the ended ones")
@@ -179,7 +179,7 @@ func TestOriginsAreBounded(t *testing.T) {
 // of the origin.
 func TestWildNumbersAreForgotten(t *testing.T) {
 	for _, wild := range []uint64{1 << 20, maxNumber} {
-		o := newOrigins(self)
+		o := newSenders(self)
 		o.setHighWater(alice, 10, start)
 		o.setHighWater(alice, wild, start)
 		if _, giveUp := o.due(start); !giveUp {

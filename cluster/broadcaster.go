@@ -25,14 +25,14 @@ const heartbeatEvery = time.Second
 // the first item is sent at once.
 const linger = 20 * time.Millisecond
 
-// sender puts this node's news into numbered batches. It sends the batches and the heartbeats to every live peer. Only one
+// broadcaster puts this node's news into numbered batches. It sends the batches and the heartbeats to every live peer. Only one
 // goroutine sends. Items that are published during a send go into the next batch together.
-type sender struct {
+type broadcaster struct {
 	*shared
 	seal     func(message []byte) (packet []byte, err error)
 	transmit func(packet []byte, address string) (time.Time, error)
 
-	silent func(proto.Origin) // called if a peer has not answered for long
+	silent func(proto.Sender) // called if a peer has not answered for long
 
 	wake chan struct{} // has one token when there is work
 
@@ -43,8 +43,8 @@ type sender struct {
 	urgent     bool                             // a client may be waiting for the effect of an item in the queue
 	lingering  bool                             // run has seen the queue and waits for more items
 	waiters    []*waiter                        // calls of Confirm that wait for items in the queue
-	heartbeats map[proto.Origin]proto.ReplyPath // peers that get a heartbeat at once, by datagram or by TCP
-	acks       map[proto.Origin]bool            // peers that wait until this node confirms their batches
+	heartbeats map[proto.Sender]proto.ReplyPath // peers that get a heartbeat at once, by datagram or by TCP
+	acks       map[proto.Sender]bool            // peers that wait until this node confirms their batches
 	leaving    []chan<- struct{}                // each is closed when proto.Leave has been sent
 
 	// Only the goroutine of run uses these.
@@ -54,7 +54,7 @@ type sender struct {
 }
 
 // publish queues the items. It never blocks. If w is not nil, w.done is closed when the peers have confirmed the items.
-func (s *sender) publish(items []proto.Item, w *waiter) {
+func (s *broadcaster) publish(items []proto.Notification, w *waiter) {
 	if len(items) == 0 && w == nil {
 		return
 	}
@@ -69,13 +69,13 @@ func (s *sender) publish(items []proto.Item, w *waiter) {
 	}
 	encoded := make([][]byte, len(items))
 	for i, item := range items {
-		encoded[i] = proto.EncodeItem(item)
+		encoded[i] = proto.EncodeNotification(item)
 	}
 	s.mu.Lock()
 	room := min(maxQueued-len(s.queue), len(encoded))
 	s.queue = append(s.queue, encoded[:room]...)
 	s.overflowed = s.overflowed || room < len(encoded)
-	s.urgent = s.urgent || w != nil || slices.ContainsFunc(items, proto.Item.Urgent)
+	s.urgent = s.urgent || w != nil || slices.ContainsFunc(items, proto.Notification.Urgent)
 	if w != nil {
 		s.waiters = append(s.waiters, w)
 	}
@@ -91,7 +91,7 @@ func (s *sender) publish(items []proto.Item, w *waiter) {
 
 // queueHeartbeat makes the sender send a heartbeat to a peer at once. It never blocks. Call it if the peer has asked for a
 // heartbeat, or if the peer is new and was added to members.
-func (s *sender) queueHeartbeat(peer proto.Origin, path proto.ReplyPath) {
+func (s *broadcaster) queueHeartbeat(peer proto.Sender, path proto.ReplyPath) {
 	s.mu.Lock()
 	s.heartbeats[peer] = max(s.heartbeats[peer], path)
 	s.mu.Unlock()
@@ -99,7 +99,7 @@ func (s *sender) queueHeartbeat(peer proto.Origin, path proto.ReplyPath) {
 }
 
 // queueAck makes the sender confirm all batches of a peer that this node has applied. It never blocks.
-func (s *sender) queueAck(peer proto.Origin) {
+func (s *broadcaster) queueAck(peer proto.Sender) {
 	s.mu.Lock()
 	s.acks[peer] = true
 	s.mu.Unlock()
@@ -108,20 +108,20 @@ func (s *sender) queueAck(peer proto.Origin) {
 
 // sendAcks sends the confirmations. Each is a heartbeat without an echo. With an echo, it would promise that all news of this node has
 // been sent. Then each logout in the cluster would make every node send its queue to every other node.
-func (s *sender) sendAcks() {
+func (s *broadcaster) sendAcks() {
 	s.mu.Lock()
 	peers := slices.Collect(maps.Keys(s.acks))
 	clear(s.acks)
 	s.mu.Unlock()
-	for _, origin := range peers {
-		if to := s.members.find(origin); to != nil {
-			s.sendHeartbeat(outgoing{to: to, heartbeat: proto.Heartbeat{To: origin.Boot}})
+	for _, sender := range peers {
+		if to := s.members.find(sender); to != nil {
+			s.sendHeartbeat(outgoing{to: to, heartbeat: proto.Heartbeat{To: sender.Incarnation}})
 		}
 	}
 }
 
 // sendLeave sends everything in the queue, and then proto.Leave. It returns when both have been sent.
-func (s *sender) sendLeave(ctx context.Context) error {
+func (s *broadcaster) sendLeave(ctx context.Context) error {
 	sent := make(chan struct{})
 	s.mu.Lock()
 	s.leaving = append(s.leaving, sent)
@@ -135,14 +135,14 @@ func (s *sender) sendLeave(ctx context.Context) error {
 	}
 }
 
-func (s *sender) signal() {
+func (s *broadcaster) signal() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (s *sender) run(stop <-chan struct{}) {
+func (s *broadcaster) run(stop <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -163,7 +163,7 @@ func (s *sender) run(stop <-chan struct{}) {
 }
 
 // lingers returns how long the sender may wait for more items before it sends the queue.
-func (s *sender) lingers() (wait time.Duration) {
+func (s *broadcaster) lingers() (wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.urgent && len(s.heartbeats) == 0 && len(s.leaving) == 0 {
@@ -174,12 +174,12 @@ func (s *sender) lingers() (wait time.Duration) {
 }
 
 // pause returns how long the sender may sleep if nothing wakes it.
-func (s *sender) pause() time.Duration {
+func (s *broadcaster) pause() time.Duration {
 	return max(min(s.nextHeartbeats().Sub(s.now()), askEvery), 0)
 }
 
 // nextHeartbeats returns when all peers get their next heartbeat.
-func (s *sender) nextHeartbeats() time.Time {
+func (s *broadcaster) nextHeartbeats() time.Time {
 	next := s.lastHeartbeats.Add(heartbeatEvery)
 	if s.step < len(heartbeatAfter) {
 		if early := s.lastBatch.Add(heartbeatAfter[s.step]); early.Before(next) {
@@ -190,13 +190,13 @@ func (s *sender) nextHeartbeats() time.Time {
 }
 
 // round sends the queue and the heartbeats that are due.
-func (s *sender) round() {
+func (s *broadcaster) round() {
 	now := s.now()
 	s.health.account(now)
 	s.mu.Lock()
-	var asked map[proto.Origin]proto.ReplyPath // taken from s.heartbeats, which gets a new map
+	var asked map[proto.Sender]proto.ReplyPath // taken from s.heartbeats, which gets a new map
 	if len(s.heartbeats) > 0 {
-		asked, s.heartbeats = s.heartbeats, map[proto.Origin]proto.ReplyPath{}
+		asked, s.heartbeats = s.heartbeats, map[proto.Sender]proto.ReplyPath{}
 	}
 	s.mu.Unlock()
 	// Draft the heartbeats before taking the queue. Then the batch number in the heartbeats includes everything that was
@@ -220,7 +220,7 @@ func (s *sender) round() {
 		s.sendHeartbeat(m)
 	}
 	if len(leaving) > 0 {
-		s.sendAll(proto.EncodeMessage(proto.Leave{Origin: s.self, Last: s.ring.number()}))
+		s.sendAll(proto.EncodeMessage(proto.Leave{Sender: s.self, Last: s.ring.number()}))
 	}
 	for _, sent := range leaving {
 		close(sent)
@@ -234,7 +234,7 @@ func (s *sender) round() {
 
 // draft begins the heartbeats that are due. A peer gets a heartbeat if the peer has asked for one, or if the peer has been
 // silent for long. At the times that nextHeartbeats returns, all peers get a heartbeat.
-func (s *sender) draft(asked map[proto.Origin]proto.ReplyPath, now time.Time) []outgoing {
+func (s *broadcaster) draft(asked map[proto.Sender]proto.ReplyPath, now time.Time) []outgoing {
 	all := !now.Before(s.nextHeartbeats())
 	waiting := all && s.health.hasWaiters()
 	if all {
@@ -243,14 +243,14 @@ func (s *sender) draft(asked map[proto.Origin]proto.ReplyPath, now time.Time) []
 	}
 	var heartbeats []outgoing
 	for _, peer := range s.members.live() {
-		path, silent := s.health.wants(peer.origin, now)
+		path, silent := s.health.wants(peer.sender, now)
 		if silent {
-			s.silent(peer.origin)
+			s.silent(peer.sender)
 		}
 		if waiting {
 			path = max(path, proto.ReplyDatagram)
 		}
-		answer, ok := asked[peer.origin]
+		answer, ok := asked[peer.sender]
 		if !ok && !all && path == proto.NoReply {
 			continue
 		}
@@ -261,9 +261,9 @@ func (s *sender) draft(asked map[proto.Origin]proto.ReplyPath, now time.Time) []
 	return heartbeats
 }
 
-func (s *sender) sendHeartbeat(m outgoing) {
-	m.heartbeat.Origin, m.heartbeat.Last = s.self, s.ring.number()
-	m.heartbeat.Applied = s.origins.contiguous(m.to.origin)
+func (s *broadcaster) sendHeartbeat(m outgoing) {
+	m.heartbeat.Sender, m.heartbeat.Last = s.self, s.ring.number()
+	m.heartbeat.Applied = s.senders.contiguous(m.to.sender)
 	if !s.health.complete(&m, s.now()) {
 		return
 	}
@@ -276,7 +276,7 @@ func (s *sender) sendHeartbeat(m outgoing) {
 	s.send(message, m.to)
 }
 
-func (s *sender) sendBatches(items [][]byte, confirm bool) {
+func (s *broadcaster) sendBatches(items [][]byte, confirm bool) {
 	for len(items) > 0 {
 		message, packed := s.ring.pack(items, confirm)
 		items = items[packed:]
@@ -288,7 +288,7 @@ func (s *sender) sendBatches(items [][]byte, confirm bool) {
 }
 
 // send sends a datagram to the peers. It encrypts the message once for all of them; memberlist would do so for each.
-func (s *sender) send(message []byte, peers ...*peer) {
+func (s *broadcaster) send(message []byte, peers ...*peer) {
 	packet, err := s.seal(message)
 	if err != nil {
 		s.stats.add(&s.stats.SendErrors, len(peers))
@@ -301,4 +301,4 @@ func (s *sender) send(message []byte, peers ...*peer) {
 	}
 }
 
-func (s *sender) sendAll(message []byte) { s.send(message, s.members.live()...) }
+func (s *broadcaster) sendAll(message []byte) { s.send(message, s.members.live()...) }

@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	// ErrSlow is returned to a follower that does not read its events in time. The client may call Follow again with its last id.
+	// ErrSlow is returned to a follower that does not read its events in time. The client may call Subscribe again with its last id.
 	ErrSlow = errors.New("the follower is too slow")
 	// ErrClosed is returned when the log is closed, for example because its node drains.
 	ErrClosed = errors.New("the node publishes no more events")
@@ -24,34 +24,34 @@ var (
 const (
 	// maxAhead is how many events may wait for one follower.
 	maxAhead = 256
-	// maxFollowers is the maximum number of followers on a node.
-	maxFollowers = 10_000
+	// maxSubscribers is the maximum number of followers on a node.
+	maxSubscribers = 10_000
 )
 
 // Event is an event for a follower, or a reset.
 type Event struct {
 	proto.Event
-	ID string // to get the later events, pass this id to Follow on any node
+	ID string // to get the later events, pass this id to Subscribe on any node
 	// Reset says that events may be missing, and that the client must read the records again. A reset contains no event.
 	Reset bool
 }
 
-// Follower receives the events of its topics.
-type Follower struct {
+// Subscriber receives the events of its topics.
+type Subscriber struct {
 	log    *Log
 	topics []Topic
-	seen   position // the client's position when it called Follow; events up to here are not delivered again
-	missed []Event  // the events between seen and the call of Follow; only Next uses them
+	seen   position // the client's position when it called Subscribe; events up to here are not delivered again
+	missed []Event  // the events between seen and the call of Subscribe; only Next uses them
 
 	events chan Event // closed when the follower ends
 	err    error      // why the follower ended; set before events is closed
 }
 
-// Follow starts to deliver the events of the topics. lastID is the id of the last event that the client has seen, or empty. If
+// Subscribe starts to deliver the events of the topics. lastID is the id of the last event that the client has seen, or empty. If
 // there is a lastID, the follower first gets the events after it. If this node does not have all of them, the follower gets a
 // reset.
-func (l *Log) Follow(topics []Topic, lastID string) (*Follower, error) {
-	f := &Follower{log: l, topics: topics, events: make(chan Event, maxAhead)}
+func (l *Log) Subscribe(topics []Topic, lastID string) (*Subscriber, error) {
+	f := &Subscriber{log: l, topics: topics, events: make(chan Event, maxAhead)}
 	ring, at, err := l.admit(f, lastID)
 	if err != nil {
 		return nil, err
@@ -62,16 +62,16 @@ func (l *Log) Follow(topics []Topic, lastID string) (*Follower, error) {
 
 // admit adds a follower. If the client continues from a valid id, admit returns the recent events and the position in this id.
 // Otherwise it returns nil. The events in the returned slice do not change any more.
-func (l *Log) admit(f *Follower, lastID string) (ring []released, at position, err error) {
+func (l *Log) admit(f *Subscriber, lastID string) (ring []released, at position, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case l.closed:
 		return nil, nil, ErrClosed
-	case len(l.followers) >= maxFollowers:
+	case len(l.subscribers) >= maxSubscribers:
 		return nil, nil, ErrBusy
 	}
-	l.followers[f] = struct{}{}
+	l.subscribers[f] = struct{}{}
 	if lastID == "" {
 		return nil, nil, nil
 	}
@@ -89,11 +89,11 @@ func (l *Log) admit(f *Follower, lastID string) (ring []released, at position, e
 
 // catchUp collects the events that the client has missed. ring has the recent events of this node, and at is the position of the
 // client. If the client has missed too many events, it gets a reset instead.
-func (f *Follower) catchUp(ring []released, at position) {
+func (f *Subscriber) catchUp(ring []released, at position) {
 	tooMuch := false
 	for _, r := range ring {
-		seen := at.has(r.boot, r.event)
-		at.reach(r.boot, r.event)
+		seen := at.has(r.incarnation, r.event)
+		at.reach(r.incarnation, r.event)
 		if seen || tooMuch || !f.covers(r.event) {
 			continue
 		}
@@ -107,7 +107,7 @@ func (f *Follower) catchUp(ring []released, at position) {
 }
 
 // Next waits for the next event. It fails with ErrSlow, ErrEnded or ErrClosed, or with the cause of ctx when ctx ends.
-func (f *Follower) Next(ctx context.Context) (Event, error) {
+func (f *Subscriber) Next(ctx context.Context) (Event, error) {
 	if len(f.missed) > 0 {
 		e := f.missed[0]
 		f.missed = f.missed[1:]
@@ -125,7 +125,7 @@ func (f *Follower) Next(ctx context.Context) (Event, error) {
 }
 
 // Close ends the follower.
-func (f *Follower) Close() {
+func (f *Subscriber) Close() {
 	f.log.mu.Lock()
 	defer f.log.mu.Unlock()
 	f.close(ErrClosed)
@@ -133,23 +133,23 @@ func (f *Follower) Close() {
 
 // resetUnheard resets a follower if its position names an origin that this node still does not know. This node then cannot know
 // which later events of that origin the client has missed.
-func (f *Follower) resetUnheard() {
+func (f *Subscriber) resetUnheard() {
 	f.log.mu.Lock()
 	defer f.log.mu.Unlock()
-	if _, ok := f.log.followers[f]; ok && f.log.unheard(f.seen) {
+	if _, ok := f.log.subscribers[f]; ok && f.log.unheard(f.seen) {
 		f.reset(f.log.reached)
 	}
 }
 
-func (f *Follower) covers(e proto.Event) bool {
+func (f *Subscriber) covers(e proto.Event) bool {
 	return slices.ContainsFunc(f.topics, func(t Topic) bool { return t.covers(e) })
 }
 
 // offer delivers an event, unless the client has seen it or does not follow its topic. id returns the id of the event for clients
-// that have called Follow without an id. For other clients, offer makes an id that also contains their earlier position. The
+// that have called Subscribe without an id. For other clients, offer makes an id that also contains their earlier position. The
 // caller holds the lock of the log, here and in all functions below.
-func (f *Follower) offer(boot uint64, e proto.Event, reached position, id func() string) {
-	if f.seen.has(boot, e) || !f.covers(e) {
+func (f *Subscriber) offer(incarnation uint64, e proto.Event, reached position, id func() string) {
+	if f.seen.has(incarnation, e) || !f.covers(e) {
 		return
 	}
 	if len(f.seen) > 0 {
@@ -158,21 +158,21 @@ func (f *Follower) offer(boot uint64, e proto.Event, reached position, id func()
 	f.push(Event{Event: e, ID: id()})
 }
 
-func (f *Follower) reset(reached position) {
+func (f *Subscriber) reset(reached position) {
 	f.seen = nil
 	f.push(Event{Reset: true, ID: reached.String()})
 }
 
 // position returns the follower's position: what this node has released, and what the client has seen on other nodes.
-func (f *Follower) position(reached position) position {
+func (f *Subscriber) position(reached position) position {
 	at := maps.Clone(reached)
-	for boot, number := range f.seen {
-		at[boot] = max(at[boot], number)
+	for incarnation, number := range f.seen {
+		at[incarnation] = max(at[incarnation], number)
 	}
 	return at
 }
 
-func (f *Follower) push(e Event) {
+func (f *Subscriber) push(e Event) {
 	select {
 	case f.events <- e:
 	default:
@@ -180,9 +180,9 @@ func (f *Follower) push(e Event) {
 	}
 }
 
-func (f *Follower) close(err error) {
-	if _, ok := f.log.followers[f]; ok {
-		delete(f.log.followers, f)
+func (f *Subscriber) close(err error) {
+	if _, ok := f.log.subscribers[f]; ok {
+		delete(f.log.subscribers, f)
 		f.err = err
 		close(f.events)
 	}

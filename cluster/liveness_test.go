@@ -17,7 +17,7 @@ func TestAnEndedProcessIsKnownAtOnce(t *testing.T) {
 	a := startNode(t, "a", func(o *Options) { withoutProbes(o); o.Now = func() time.Time { return now } })
 	b := startNode(t, "b", func(o *Options) { seeds(a)(o); withoutProbes(o) })
 	introduced(t, a, b)
-	eventually(t, "both have a lifeline", func() bool { return a.lifelinesHeld() == 1 && b.lifelinesHeld() == 1 })
+	eventually(t, "both have a lifeline", func() bool { return a.livenessConnsHeld() == 1 && b.livenessConnsHeld() == 1 })
 
 	b.Close()
 	eventually(t, "b has vanished", func() bool { _, alive := a.sees("b"); return !alive })
@@ -44,8 +44,8 @@ func TestAProcessIsKnownToHaveEndedIfAnotherHasItsAddress(t *testing.T) {
 	})
 }
 
-// lifelinesHeld returns how many other nodes have a lifeline to this one.
-func (n *testNode) lifelinesHeld() int { return int(n.transport.lifelines.Load()) }
+// livenessConnsHeld returns how many other nodes have a lifeline to this one.
+func (n *testNode) livenessConnsHeld() int { return int(n.transport.livenessConns.Load()) }
 
 func TestANodeLearnsThatItsAddressIsWrong(t *testing.T) {
 	t.Parallel()
@@ -56,18 +56,18 @@ func TestANodeLearnsThatItsAddressIsWrong(t *testing.T) {
 		t.Errorf("a is said to be out of reach of %v", got)
 	}
 	c := startNode(t, "c", seeds(a))
-	eventually(t, "a and c reach each other", func() bool { return a.lifelineSays("c") && c.lifelineSays("a") })
+	eventually(t, "a and c reach each other", func() bool { return a.livenessSays("c") && c.livenessSays("a") })
 	if got := c.Unreached(); len(got) > 0 {
 		t.Errorf("c is said to be out of reach of %v", got)
 	}
 }
 
-// lifelineSays reports whether a peer has said that it reaches this node.
-func (n *testNode) lifelineSays(peer string) bool {
-	n.lifelines.mu.Lock()
-	defer n.lifelines.mu.Unlock()
-	for origin, reached := range n.lifelines.reached {
-		if origin.Node == peer && reached {
+// livenessSays reports whether a peer has said that it reaches this node.
+func (n *testNode) livenessSays(peer string) bool {
+	n.livenessConns.mu.Lock()
+	defer n.livenessConns.mu.Unlock()
+	for sender, reached := range n.livenessConns.reached {
+		if sender.Node == peer && reached {
 			return true
 		}
 	}

@@ -5,16 +5,16 @@ import (
 	"testing"
 )
 
-func TestFollowLimitsSubscribers(t *testing.T) {
+func TestSubscribeLimitsSubscribers(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
-		var last *Follower
+		var last *Subscriber
 		for range 10_000 {
-			last = c.follow(0, "")
+			last = c.subscribe(0, "")
 		}
-		if _, err := c.logs[0].Follow(last.topics, ""); !errors.Is(err, ErrBusy) {
+		if _, err := c.logs[0].Subscribe(last.topics, ""); !errors.Is(err, ErrBusy) {
 			t.Errorf("Follow() beyond the limit = %v, want ErrBusy", err)
 		}
 		last.Close()
-		c.follow(0, "")
+		c.subscribe(0, "")
 	})
 }

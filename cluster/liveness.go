@@ -22,17 +22,17 @@ import (
 // address that the node announces. Then nothing is sent. If the process of the peer dies,
 // its operating system closes the connection at once. If the machine dies or is cut off, the connection shows nothing. Then the
 // heartbeats stop, see link.silent.
-type lifelines struct {
+type livenessConns struct {
 	// open opens a lifeline. It is nil if the transport has none.
-	open func(ctx context.Context, to netip.AddrPort, boot uint64) (net.Conn, error)
+	open func(ctx context.Context, to netip.AddrPort, incarnation uint64) (net.Conn, error)
 	// ended is called if the process of a peer has ended. It must not block.
-	ended func(proto.Origin)
+	ended func(proto.Sender)
 
 	tasks task.Group
 
 	mu      sync.Mutex // guards all below
-	stop    map[proto.Origin]context.CancelFunc
-	reached map[proto.Origin]bool // whether a peer reaches this node; only peers that have said so
+	stop    map[proto.Sender]context.CancelFunc
+	reached map[proto.Sender]bool // whether a peer reaches this node; only peers that have said so
 }
 
 const (
@@ -54,22 +54,22 @@ const (
 var errEnded = errors.New("its process has ended")
 
 // follow begins to keep a lifeline to a new peer. It never blocks.
-func (l *lifelines) follow(p *peer) {
-	if l.open == nil || p.node.DMax < lifelineProtocol {
+func (l *livenessConns) follow(p *peer) {
+	if l.open == nil || p.node.DMax < livenessProtocol {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.stop[p.origin] != nil {
+	if l.stop[p.sender] != nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	l.stop[p.origin] = cancel
+	l.stop[p.sender] = cancel
 	l.tasks.Go(func() { l.keep(ctx, p) })
 }
 
 // leave closes the lifeline to a peer that is no longer a member.
-func (l *lifelines) leave(peer proto.Origin) {
+func (l *livenessConns) leave(peer proto.Sender) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if stop := l.stop[peer]; stop != nil {
@@ -78,7 +78,7 @@ func (l *lifelines) leave(peer proto.Origin) {
 	}
 }
 
-func (l *lifelines) close() {
+func (l *livenessConns) close() {
 	l.mu.Lock()
 	for _, stop := range l.stop {
 		stop()
@@ -89,7 +89,7 @@ func (l *lifelines) close() {
 
 // keep holds a lifeline to a peer until ctx ends. It opens a new one each time that the lifeline breaks. If this fails, the
 // process of the peer has ended.
-func (l *lifelines) keep(ctx context.Context, p *peer) {
+func (l *livenessConns) keep(ctx context.Context, p *peer) {
 	pause := reopenAfter
 	for broken, told := false, false; ctx.Err() == nil; {
 		within := streamTimeout
@@ -97,11 +97,11 @@ func (l *lifelines) keep(ctx context.Context, p *peer) {
 			within = reopenWithin
 		}
 		opening, cancel := context.WithTimeout(ctx, within)
-		conn, err := l.open(opening, p.address(), p.origin.Boot)
+		conn, err := l.open(opening, p.address(), p.sender.Incarnation)
 		cancel()
 		if err == nil {
 			began := time.Now()
-			l.listen(ctx, conn, p.origin)
+			l.listen(ctx, conn, p.sender)
 			broken, told = true, false
 			if time.Since(began) > time.Second {
 				pause = reopenAfter
@@ -109,7 +109,7 @@ func (l *lifelines) keep(ctx context.Context, p *peer) {
 			}
 		} else if (broken || errors.Is(err, errEnded)) && !told && ctx.Err() == nil {
 			// Say it only once. If the peer answers heartbeats nevertheless, a firewall refuses its connections.
-			l.ended(p.origin)
+			l.ended(p.sender)
 			broken, told = false, true
 		}
 		_ = clock.Sleep(ctx, pause)
@@ -119,7 +119,7 @@ func (l *lifelines) keep(ctx context.Context, p *peer) {
 
 // listen notes what a peer says on its lifeline. It returns when the peer has closed the connection, or when ctx ends. It closes the
 // connection.
-func (l *lifelines) listen(ctx context.Context, conn net.Conn, peer proto.Origin) {
+func (l *livenessConns) listen(ctx context.Context, conn net.Conn, peer proto.Sender) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	_ = conn.SetDeadline(time.Time{})
@@ -129,7 +129,7 @@ func (l *lifelines) listen(ctx context.Context, conn net.Conn, peer proto.Origin
 		if err != nil {
 			delete(l.reached, peer)
 		} else {
-			l.reached[peer] = said[0] == lifelineReached
+			l.reached[peer] = said[0] == livenessReached
 		}
 		l.mu.Unlock()
 		if err != nil {
@@ -139,7 +139,7 @@ func (l *lifelines) listen(ctx context.Context, conn net.Conn, peer proto.Origin
 }
 
 // unreached returns the names of the peers that cannot reach this node. It returns none if at least one peer can.
-func (l *lifelines) unreached() (names []string) {
+func (l *livenessConns) unreached() (names []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for peer, reached := range l.reached {
@@ -154,7 +154,7 @@ func (l *lifelines) unreached() (names []string) {
 
 // Unreached returns the names of the members that cannot connect to this node at [Cluster.Address]. It returns none if at least one
 // member can. Then the other members have a problem, and not this node.
-func (c *Cluster) Unreached() []string { return c.lifelines.unreached() }
+func (c *Cluster) Unreached() []string { return c.livenessConns.unreached() }
 
 // greeting is the message that begins a lifeline.
 type greeting struct {
@@ -164,12 +164,12 @@ type greeting struct {
 }
 
 func (g greeting) encode() []byte {
-	return append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{kindLifeline}, g.to), g.from), g.address...)
+	return append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{kindLiveness}, g.to), g.from), g.address...)
 }
 
 // decodeGreeting reports false if the message does not begin a lifeline.
 func decodeGreeting(message []byte) (g greeting, ok bool) {
-	if len(message) < 17 || message[0] != kindLifeline {
+	if len(message) < 17 || message[0] != kindLiveness {
 		return g, false
 	}
 	return greeting{binary.BigEndian.Uint64(message[1:]), binary.BigEndian.Uint64(message[9:]), string(message[17:])}, true
@@ -177,14 +177,14 @@ func decodeGreeting(message []byte) (g greeting, ok bool) {
 
 // What a node says on a lifeline.
 const (
-	lifelineHeld      = 1 // the lifeline stays open
-	lifelineOther     = 2 // another start of the node, or another node, has this address now
-	lifelineReached   = 3 // the address in the greeting leads back to the node that has opened the lifeline
-	lifelineUnreached = 4 // it does not
+	livenessHeld      = 1 // the lifeline stays open
+	livenessOther     = 2 // another start of the node, or another node, has this address now
+	livenessReached   = 3 // the address in the greeting leads back to the node that has opened the lifeline
+	livenessUnreached = 4 // it does not
 )
 
 // Lives reports whether a node answers at address (IP:port) and has not restarted since boot. Pass the label and the keys of the cluster.
-func Lives(ctx context.Context, label string, keys [][]byte, address string, boot uint64) bool {
+func Lives(ctx context.Context, label string, keys [][]byte, address string, incarnation uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, livesWithin)
 	defer cancel()
 	addr, err := netip.ParseAddrPort(address)
@@ -195,7 +195,7 @@ func Lives(ctx context.Context, label string, keys [][]byte, address string, boo
 	if err != nil {
 		return false
 	}
-	conn, err := openLifeline(ctx, newGuard(cmp.Or(label, defaultLabel), ring), addr, greeting{to: boot})
+	conn, err := openLiveness(ctx, newGuard(cmp.Or(label, defaultLabel), ring), addr, greeting{to: incarnation})
 	if err != nil {
 		return false
 	}
@@ -203,13 +203,13 @@ func Lives(ctx context.Context, label string, keys [][]byte, address string, boo
 	return true
 }
 
-// lifeline opens a lifeline from this node.
-func (t *netTransport) lifeline(ctx context.Context, to netip.AddrPort, boot uint64) (net.Conn, error) {
-	return openLifeline(ctx, t.guard(), to, greeting{boot, t.boot, t.socket.Address()})
+// dialLiveness opens a lifeline from this node.
+func (t *netTransport) dialLiveness(ctx context.Context, to netip.AddrPort, incarnation uint64) (net.Conn, error) {
+	return openLiveness(ctx, t.guard(), to, greeting{incarnation, t.incarnation, t.socket.Address()})
 }
 
-// openLifeline opens a lifeline to a boot of a node. It returns errEnded if this boot has ended.
-func openLifeline(ctx context.Context, guard *guard, to netip.AddrPort, hello greeting) (net.Conn, error) {
+// openLiveness opens a lifeline to a boot of a node. It returns errEnded if this boot has ended.
+func openLiveness(ctx context.Context, guard *guard, to netip.AddrPort, hello greeting) (net.Conn, error) {
 	message, err := guard.seal(hello.encode())
 	if err != nil {
 		return nil, err
@@ -229,7 +229,7 @@ func openLifeline(ctx context.Context, guard *guard, to netip.AddrPort, hello gr
 			_, err = conn.Read(answer)
 		}
 	}
-	if err == nil && answer[0] == lifelineOther {
+	if err == nil && answer[0] == livenessOther {
 		err = errEnded
 	}
 	if err != nil {
@@ -241,25 +241,25 @@ func openLifeline(ctx context.Context, guard *guard, to netip.AddrPort, hello gr
 // hold answers the message that begins a lifeline, and then keeps the connection until the other node or Shutdown closes it. It
 // reports false if there are too many lifelines.
 func (t *netTransport) hold(conn net.Conn, hello greeting) bool {
-	if t.lifelines.Add(1) > maxHeld {
-		t.lifelines.Add(-1)
+	if t.livenessConns.Add(1) > maxHeld {
+		t.livenessConns.Add(-1)
 		return false
 	}
 	started := t.held.Go(func() {
-		defer t.lifelines.Add(-1)
+		defer t.livenessConns.Add(-1)
 		defer conn.Close()
 		defer context.AfterFunc(t.ctx, func() { conn.Close() })()
-		if hello.to != t.boot {
-			_, _ = conn.Write([]byte{lifelineOther})
+		if hello.to != t.incarnation {
+			_, _ = conn.Write([]byte{livenessOther})
 			return
 		}
-		if _, err := conn.Write([]byte{lifelineHeld}); err != nil || conn.SetDeadline(time.Time{}) != nil || !t.reachBack(conn, hello) {
+		if _, err := conn.Write([]byte{livenessHeld}); err != nil || conn.SetDeadline(time.Time{}) != nil || !t.reachBack(conn, hello) {
 			return
 		}
 		_, _ = conn.Read(make([]byte, 1)) // returns when the other node closes the lifeline
 	})
 	if !started {
-		t.lifelines.Add(-1)
+		t.livenessConns.Add(-1)
 	}
 	return started
 }
@@ -273,15 +273,15 @@ func (t *netTransport) reachBack(conn net.Conn, hello greeting) bool {
 	}
 	for failed := 0; ; failed++ {
 		ctx, cancel := context.WithTimeout(t.ctx, streamTimeout)
-		back, err := openLifeline(ctx, t.guard(), addr, greeting{to: hello.from})
+		back, err := openLiveness(ctx, t.guard(), addr, greeting{to: hello.from})
 		cancel()
-		outcome := byte(lifelineUnreached)
+		outcome := byte(livenessUnreached)
 		if err == nil {
 			back.Close()
-			outcome = lifelineReached
+			outcome = livenessReached
 		}
-		if outcome == lifelineReached || failed > 0 {
-			if _, err := conn.Write([]byte{outcome}); err != nil || outcome == lifelineReached {
+		if outcome == livenessReached || failed > 0 {
+			if _, err := conn.Write([]byte{outcome}); err != nil || outcome == livenessReached {
 				return err == nil
 			}
 		}

@@ -5,29 +5,29 @@ import (
 	"time"
 )
 
-// Item is one piece of news for the other nodes, such as [Invalidate]. A node applies each item when it arrives. Items may
+// Notification is one piece of news for the other nodes, such as [Invalidate]. A node applies each item when it arrives. Items may
 // arrive twice and in any order, and the result is the same.
-type Item interface {
+type Notification interface {
 	// Urgent reports whether a client on another node may be waiting for this item. An urgent item is sent at once. Other
 	// items may wait a few milliseconds, so that several items share a datagram.
 	Urgent() bool
 
-	kind() (number, fields int) // the number of the type in the encoded form, and how many fields encode writes
-	encode(e *encoder)          // writes the fields
-	decode(d *decoder) Item     // reads the fields in the same order and returns a new item; it does not use the receiver
+	kind() (number, fields int)     // the number of the type in the encoded form, and how many fields encode writes
+	encode(e *encoder)              // writes the fields
+	decode(d *decoder) Notification // reads the fields in the same order and returns a new item; it does not use the receiver
 }
 
 // Items returns an empty item of every type. Tests use it to cover all types.
-func Items() []Item {
-	return []Item{
-		Invalidate{}, Touched{}, Stamp{}, LeaseFreed{}, Waiting{}, Event{}, EventCursor{}, TenantChanged{},
+func Notifications() []Notification {
+	return []Notification{
+		Invalidate{}, Touched{}, Purge{}, LeaseFreed{}, Waiting{}, Event{}, EventCursor{}, TenantChanged{},
 	}
 }
 
-var itemTypes = Items()
+var notificationTypes = Notifications()
 
-// EncodeItem returns the msgpack form of one item, ready for [PackBatch].
-func EncodeItem(item Item) []byte {
+// EncodeNotification returns the msgpack form of one item, ready for [PackBatch].
+func EncodeNotification(item Notification) []byte {
 	e := newEncoder()
 	number, fields := item.kind()
 	e.array(1 + fields)
@@ -36,11 +36,11 @@ func EncodeItem(item Item) []byte {
 	return e.finish()
 }
 
-// decodeItem reads one item. If this release does not know the type, it skips the item and reports false.
-func decodeItem(d *decoder) (Item, bool) {
+// decodeNotification reads one item. If this release does not know the type, it skips the item and reports false.
+func decodeNotification(d *decoder) (Notification, bool) {
 	elements := d.array(1)
 	received := d.uint()
-	for _, t := range itemTypes {
+	for _, t := range notificationTypes {
 		if number, fields := t.kind(); uint64(number) == received {
 			item := t.decode(d)
 			d.skipNewer(elements, 1+fields)
@@ -59,7 +59,7 @@ type Invalidate struct {
 	Dead    bool
 }
 
-// Urgent implements [Item].
+// Urgent implements [Notification].
 func (i Invalidate) Urgent() bool { return i.Dead }
 
 func (Invalidate) kind() (number, fields int) { return 1, 3 }
@@ -70,7 +70,7 @@ func (i Invalidate) encode(e *encoder) {
 	e.bool(i.Dead)
 }
 
-func (Invalidate) decode(d *decoder) Item {
+func (Invalidate) decode(d *decoder) Notification {
 	return Invalidate{Key: d.key(), Version: d.version(), Dead: d.bool()}
 }
 
@@ -78,34 +78,34 @@ func (Invalidate) decode(d *decoder) Item {
 // session's content has not changed.
 type Touched struct{ Key Key }
 
-// Urgent implements [Item].
+// Urgent implements [Notification].
 func (Touched) Urgent() bool { return false }
 
-func (Touched) kind() (number, fields int) { return 2, 1 }
-func (t Touched) encode(e *encoder)        { e.key(t.Key) }
-func (Touched) decode(d *decoder) Item     { return Touched{Key: d.key()} }
+func (Touched) kind() (number, fields int)     { return 2, 1 }
+func (t Touched) encode(e *encoder)            { e.key(t.Key) }
+func (Touched) decode(d *decoder) Notification { return Touched{Key: d.key()} }
 
-// Stamp announces a purge. An object of Tenant with this Scope, such as a tag, is invalid if its fetch began in a purge
+// Purge announces a purge. An object of Tenant with this Scope, such as a tag, is invalid if its fetch began in a purge
 // epoch lower than Epoch.
-type Stamp struct {
+type Purge struct {
 	Tenant string
 	Scope  string
 	Epoch  uint64
 }
 
-// Urgent implements [Item].
-func (Stamp) Urgent() bool { return true }
+// Urgent implements [Notification].
+func (Purge) Urgent() bool { return true }
 
-func (Stamp) kind() (number, fields int) { return 3, 3 }
+func (Purge) kind() (number, fields int) { return 3, 3 }
 
-func (s Stamp) encode(e *encoder) {
+func (s Purge) encode(e *encoder) {
 	e.string(s.Tenant)
 	e.string(s.Scope)
 	e.uint(s.Epoch)
 }
 
-func (Stamp) decode(d *decoder) Item {
-	return Stamp{Tenant: d.string(), Scope: d.string(), Epoch: d.uint()}
+func (Purge) decode(d *decoder) Notification {
+	return Purge{Tenant: d.string(), Scope: d.string(), Epoch: d.uint()}
 }
 
 // LeaseFreed says that a node has released the lease on the session with this Key. Version is the version of the session's
@@ -117,7 +117,7 @@ type LeaseFreed struct {
 	Awaited bool   // a client on another node is waiting for the lease
 }
 
-// Urgent implements [Item].
+// Urgent implements [Notification].
 func (l LeaseFreed) Urgent() bool { return l.Awaited }
 
 func (LeaseFreed) kind() (number, fields int) { return 4, 4 }
@@ -129,7 +129,7 @@ func (l LeaseFreed) encode(e *encoder) {
 	e.bool(l.Awaited)
 }
 
-func (LeaseFreed) decode(d *decoder) Item {
+func (LeaseFreed) decode(d *decoder) Notification {
 	return LeaseFreed{Key: d.key(), Version: d.version(), Heir: d.uint(), Awaited: d.bool()}
 }
 
@@ -140,7 +140,7 @@ type Waiting struct {
 	Holder string
 }
 
-// Urgent implements [Item].
+// Urgent implements [Notification].
 func (Waiting) Urgent() bool { return true }
 
 func (Waiting) kind() (number, fields int) { return 5, 2 }
@@ -150,7 +150,7 @@ func (w Waiting) encode(e *encoder) {
 	e.string(w.Holder)
 }
 
-func (Waiting) decode(d *decoder) Item { return Waiting{Key: d.key(), Holder: d.string()} }
+func (Waiting) decode(d *decoder) Notification { return Waiting{Key: d.key(), Holder: d.string()} }
 
 // Event says what happened to a session, to a document, or to data in the database behind the caching proxy. Near caches
 // treat an Event as an [Invalidate]. Clients receive the Event if they follow the record, its Principal or one of its URLs.
@@ -169,7 +169,7 @@ type Event struct {
 	URLs []string
 }
 
-// Urgent implements [Item].
+// Urgent implements [Notification].
 func (e Event) Urgent() bool { return e.Dead() || e.Key.Kind == KindOrigin }
 
 func (Event) kind() (number, fields int) { return 6, 7 }
@@ -184,7 +184,7 @@ func (e Event) encode(to *encoder) {
 	to.strings(e.URLs)
 }
 
-func (Event) decode(d *decoder) Item {
+func (Event) decode(d *decoder) Notification {
 	return Event{
 		Number: d.uint(), Key: d.key(), Cause: Cause(min(d.uint(), 255)),
 		Version: d.version(), Previous: d.version(), Principal: d.string(), URLs: d.strings(),
@@ -223,24 +223,24 @@ func (c Cause) String() string { return nameOf(causeNames, c, "cause") }
 // EventCursor says how many events a boot of a node has published, as far as the sender knows. A node that has just joined
 // needs this number to notice if it misses a later event of this boot.
 type EventCursor struct {
-	Boot   uint64
-	Number uint64
-	Heard  time.Time // when the sender last heard from this boot; receivers forget a boot that has been silent for long
+	Incarnation uint64
+	Number      uint64
+	LastSeen    time.Time // when the sender last heard from this boot; receivers forget a boot that has been silent for long
 }
 
-// Urgent implements [Item].
+// Urgent implements [Notification].
 func (EventCursor) Urgent() bool { return true }
 
 func (EventCursor) kind() (number, fields int) { return 7, 3 }
 
 func (c EventCursor) encode(e *encoder) {
-	e.uint(c.Boot)
+	e.uint(c.Incarnation)
 	e.uint(c.Number)
-	e.time(c.Heard)
+	e.time(c.LastSeen)
 }
 
-func (EventCursor) decode(d *decoder) Item {
-	return EventCursor{Boot: d.uint(), Number: d.uint(), Heard: d.time()}
+func (EventCursor) decode(d *decoder) Notification {
+	return EventCursor{Incarnation: d.uint(), Number: d.uint(), LastSeen: d.time()}
 }
 
 // TenantChanged says that a tenant was created, changed or removed. The [TenantLog] now has this Version or a higher one.
@@ -250,7 +250,7 @@ type TenantChanged struct {
 	Removed bool
 }
 
-// Urgent implements [Item].
+// Urgent implements [Notification].
 func (TenantChanged) Urgent() bool { return true }
 
 func (TenantChanged) kind() (number, fields int) { return 8, 3 }
@@ -261,6 +261,6 @@ func (t TenantChanged) encode(e *encoder) {
 	e.bool(t.Removed)
 }
 
-func (TenantChanged) decode(d *decoder) Item {
+func (TenantChanged) decode(d *decoder) Notification {
 	return TenantChanged{Name: d.string(), Version: d.version(), Removed: d.bool()}
 }
