@@ -1,9 +1,12 @@
 package klatch
 
-import "klatch/internal/testkit/netsim"
+import (
+	"klatch/cluster"
+	"klatch/internal/testkit/netsim"
+)
 
 // Members returns the names of the nodes that serve requests.
-func Members(n *Node) []string { return n.node.Peers().Ready() }
+func Members(n *Node) []string { return cluster.Ready(n.node.Peers()) }
 
 // OpenOn is like Open, but the node gossips on a simulated network.
 func OpenOn(transport *netsim.Transport, config Config) (*Node, error) {

@@ -35,9 +35,6 @@ type Node struct {
 	once  sync.Once
 
 	requests atomic.Int64 // requests that Middleware serves at this moment
-
-	cachesOnce sync.Once
-	caches     *cacheHub // use the method cacheHub
 }
 
 func init() { front.New = func(n *node.Node) any { return &Node{node: n} } }

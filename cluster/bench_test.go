@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -166,19 +165,17 @@ func BenchmarkTrackerInOrder(b *testing.B) {
 	}
 }
 
-// BenchmarkAsk measures a request and its reply, by TCP and by datagram.
-func BenchmarkAsk(b *testing.B) {
-	asker := startNode(b, "a", nil)
-	asked := startNode(b, "b", func(o *Options) {
-		seeds(asker)(o)
-		o.Answer = func(_ context.Context, from, _ string, _ []byte) ([]byte, error) { return []byte(from), nil }
-	})
-	introduced(b, asker, asked)
-	for name, ask := range map[string]func(context.Context, string, string, []byte) ([]byte, error){"stream": asker.Ask, "datagram": asker.Inquire} {
+// BenchmarkCall measures a request and its reply, over TCP and over UDP.
+func BenchmarkCall(b *testing.B) {
+	client, mux := startNode(b, "a", nil), new(Mux)
+	Handle(mux, echoOverTCP, echo)
+	introduced(b, client, startNode(b, "b", func(o *Options) { seeds(client)(o); o.Mux = mux }))
+	text := string(make([]byte, 100))
+	for name, method := range map[string]Method[string, string]{"stream": echoOverTCP, "datagram": echoOverUDP} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := ask(b.Context(), "b", "who", make([]byte, 100)); err != nil {
+				if _, err := Call(b.Context(), client, "b", method, text); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -1,13 +1,9 @@
 package cluster
 
 import (
-	"bytes"
-	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -290,69 +286,6 @@ func TestConfirmedBatchThatWasLostIsRepairedMeanwhile(t *testing.T) {
 		unconfirmed := a.Confirm(t.Context(), invalidate("lost"))
 		if len(unconfirmed) != 0 || !b.heard("a", "lost") {
 			t.Errorf("unconfirmed by %v; b has heard it: %v", unconfirmed, b.heard("a", "lost"))
-		}
-		if a.faults.dropped.Load() == 0 {
-			t.Error("dropped 0 packets, want at least 1")
-		}
-	})
-}
-
-func TestAsk(t *testing.T) {
-	simulate(t, func(t *testing.T, network *testNetwork) {
-		a := network.start(t, "a", nil)
-		b := network.start(t, "b", func(o *Options) {
-			seeds(a)(o)
-			o.Answer = func(ctx context.Context, from, method string, body []byte) ([]byte, error) {
-				switch method {
-				case "echo":
-					return append([]byte(from+" says "), body...), nil
-				case "hang":
-					<-ctx.Done()
-					return nil, ctx.Err()
-				default:
-					return nil, fmt.Errorf("unknown method %q", method)
-				}
-			}
-		})
-		introduced(t, a, b)
-
-		if got, err := a.Ask(t.Context(), "b", "echo", []byte("hello")); err != nil || string(got) != "a says hello" {
-			t.Errorf("got %q, %v", got, err)
-		}
-		_, err := a.Ask(t.Context(), "b", "sing", nil)
-		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), `unknown method "sing"`) {
-			t.Errorf("an unknown method: %v", err)
-		}
-		if _, err := b.Ask(t.Context(), "a", "echo", nil); !errors.Is(err, ErrRefused) {
-			t.Errorf("a node without Answer: %v", err)
-		}
-		if _, err := a.Ask(t.Context(), "c", "echo", nil); !errors.Is(err, ErrUnreachable) {
-			t.Errorf("an unknown member: %v", err)
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		defer cancel()
-		if _, err := a.Ask(ctx, "b", "hang", nil); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a member that does not answer: %v", err)
-		}
-	})
-}
-
-func TestAQuestionThatIsLostIsAskedAgain(t *testing.T) {
-	simulate(t, func(t *testing.T, network *testNetwork) {
-		a := network.start(t, "a", nil)
-		b := network.start(t, "b", func(o *Options) {
-			seeds(a)(o)
-			o.Answer = func(_ context.Context, from, _ string, body []byte) ([]byte, error) {
-				return append([]byte(from), body...), nil
-			}
-		})
-		introduced(t, a, b)
-		for _, size := range []int{10, proto.MaxMessageBytes, 100 << 10} {
-			body := bytes.Repeat([]byte("x"), size)
-			a.faults.drop("who")
-			if got, err := a.Inquire(t.Context(), "b", "who", body); err != nil || string(got) != "a"+string(body) {
-				t.Errorf("%d bytes: got %d, %v", size, len(got), err)
-			}
 		}
 		if a.faults.dropped.Load() == 0 {
 			t.Error("dropped 0 packets, want at least 1")

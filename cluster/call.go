@@ -4,193 +4,323 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 )
 
 const (
-	// maxAnswers is how many requests this node answers at the same time. It refuses further requests with ErrBusy.
-	maxAnswers = 32
-	// maxCallBytes is the largest body of a request or a reply.
-	maxCallBytes = 256 << 10
-	// askAgain is how long to wait for the reply to a request by datagram. After this time, the request is sent a second
-	// time, by TCP.
-	askAgain = 10 * time.Millisecond
+	// maxHandlers limits the handlers that run at once, and maxLongCalls those that have called Detach. Further
+	// requests are refused with ErrBusy.
+	maxHandlers  = 32
+	maxLongCalls = 4096
+	// maxRequestBytes is the largest encoded request.
+	maxRequestBytes = 256 << 10
+	// maxInLane limits the messages in flight in one lane, well below maxStreams.
+	maxInLane = 3
+
+	// retryOverTCP is how long a request sent by UDP waits for its reply before it is sent again over TCP.
+	retryOverTCP = 10 * time.Millisecond
+	// busyBackoff is the pause before a request to a busy member is repeated.
+	busyBackoff = 3 * time.Millisecond
+	// pollLongCall is how often the request of a long call is repeated, to detect a failed member or a lost reply.
+	pollLongCall = time.Second
+	// suspendLane is how long calls fail fast after a member has missed an AckTimeout.
+	suspendLane = time.Second
 )
 
-// Answer handles a request from another member or from this node. If Answer returns an error, the member that sent the
-// request receives the error's text.
-type Answer func(ctx context.Context, from string, method string, body []byte) ([]byte, error)
-
-// Reply is one member's answer to [Cluster.AskAll].
-type Reply struct {
-	Member string
-	Body   []byte
-	Err    error // the same errors as from [Cluster.Ask]
-}
-
-// calls sends requests to single nodes and answers the requests of other nodes.
+// calls is the client and the server side of RPC.
 type calls struct {
 	*shared
-	answer Answer
+	mux *Mux
 
-	ctx       context.Context // ends when the cluster closes
-	cancel    context.CancelFunc
-	answering sync.WaitGroup
-	busy      atomic.Int32 // how many requests this node is answering
+	ctx      context.Context // ends when the cluster closes
+	cancel   context.CancelFunc
+	serving  sync.WaitGroup
+	handlers atomic.Int32 // running, and not detached
 
-	mu      sync.Mutex // guards pending
-	pending map[uint64]chan proto.Reply
+	mu       sync.Mutex                  // guards all below
+	pending  map[uint64]chan proto.Reply // outgoing calls, by ID
+	detached map[uint64]bool             // incoming long calls, by ID
+	lanes    map[laneKey]*lane
 }
 
-func newCalls(parts *shared, answer Answer) *calls {
+// A lane paces the traffic of one service to one peer. Without it, a burst of cache misses would overflow the peer's
+// inbox and the TCP streams, which also carry heartbeats.
+type lane struct {
+	slots    chan struct{}             // one element for each message in flight
+	failedAt atomic.Pointer[time.Time] // when the peer last missed an AckTimeout
+}
+
+type laneKey struct {
+	peer    proto.Sender
+	service string // empty for the replies to long calls
+}
+
+// call is an outgoing call.
+type call struct {
+	to      *peer
+	method  MethodSpec
+	request proto.Request
+	replies chan proto.Reply
+}
+
+func newCalls(parts *shared, mux *Mux) *calls {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &calls{shared: parts, answer: answer, ctx: ctx, cancel: cancel, pending: map[uint64]chan proto.Reply{}}
-}
-
-// Ask sends a request to a live member and returns its answer. The member may be this node. Set a deadline on ctx, because
-// Ask has no time limit of its own.
-//
-// Ask returns ErrUnreachable if no live member has this name, or if the network fails. If the member answers with an error,
-// Ask returns ErrRefused with the text of this error. If ctx ends first, Ask returns the error of ctx.
-func (c *Cluster) Ask(ctx context.Context, member, method string, body []byte) ([]byte, error) {
-	return c.calls.ask(ctx, member, method, body, proto.ReplyStream)
-}
-
-// Inquire is like [Cluster.Ask], but the request may reach the member twice. Inquire is faster than Ask, because it needs
-// no TCP connection.
-func (c *Cluster) Inquire(ctx context.Context, member, method string, body []byte) ([]byte, error) {
-	return c.calls.ask(ctx, member, method, body, proto.ReplyDatagram)
-}
-
-// AskAll sends the same request to all live members at once, this node included. It returns one reply for each member,
-// sorted by name.
-func (c *Cluster) AskAll(ctx context.Context, method string, body []byte) []Reply {
-	var replies []Reply
-	for _, m := range c.Members() {
-		if m.Alive {
-			replies = append(replies, Reply{Member: m.Name})
-		}
+	return &calls{
+		shared: parts, mux: mux, ctx: ctx, cancel: cancel,
+		pending: map[uint64]chan proto.Reply{}, detached: map[uint64]bool{}, lanes: map[laneKey]*lane{},
 	}
-	var asking sync.WaitGroup
-	for i := range replies {
-		r := &replies[i]
-		asking.Go(func() { r.Body, r.Err = c.calls.ask(ctx, r.Member, method, body, proto.ReplyStream) })
-	}
-	asking.Wait()
-	return replies
 }
 
-func (c *calls) ask(ctx context.Context, member, method string, body []byte, path proto.ReplyPath) ([]byte, error) {
-	if len(body) > maxCallBytes {
-		return nil, fmt.Errorf("ask %s: the request has %d bytes, at most %d are allowed", member, len(body), maxCallBytes)
+// Invoke implements [Caller]. Use [Call] instead.
+func (c *Cluster) Invoke(ctx context.Context, member string, method MethodSpec, request []byte) ([]byte, error) {
+	if len(request) > maxRequestBytes {
+		return nil, fmt.Errorf("the request has %d bytes, at most %d are allowed", len(request), maxRequestBytes)
 	}
 	if member == c.self.Node {
-		reply, err := c.serve(ctx, member, method, body)
+		reply, err := c.calls.mux.Serve(context.WithValue(ctx, detachKey{}, nil), method.Name, request)
 		if err != nil {
-			err = fmt.Errorf("ask %s: %w: %w", member, ErrRefused, err)
+			return nil, fmt.Errorf("%w: %w", ErrRefused, err)
 		}
-		return reply, err
+		return reply, nil
 	}
 	to := c.members.named(member)
 	if to == nil {
-		return nil, fmt.Errorf("ask %s: %w: no live member has this name", member, ErrUnreachable)
+		return nil, fmt.Errorf("%w: no live member has this name", ErrUnreachable)
 	}
-	id := rand.Uint64() // random, so another node cannot guess the ID and send a false reply
-	replied := make(chan proto.Reply, 1)
+	reply, err := c.calls.invoke(ctx, to, method, request)
+	switch {
+	case err != nil:
+		return nil, err
+	case reply.Status == proto.ReplyBusy:
+		return nil, fmt.Errorf("%w: %w", ErrRefused, ErrBusy)
+	case reply.Error != "":
+		return nil, fmt.Errorf("%w: %s", ErrRefused, reply.Error)
+	}
+	return reply.Body, nil
+}
+
+// invoke carries out a call to a peer, and returns the final reply.
+func (c *calls) invoke(ctx context.Context, to *peer, method MethodSpec, body []byte) (proto.Reply, error) {
+	id := rand.Uint64() // random, so that no other node can forge the reply
+	call := &call{
+		to: to, method: method, request: proto.Request{From: c.self, ID: id, Method: method.Name, Body: body},
+		replies: make(chan proto.Reply, 4), // an acknowledgement and a reply, each of which may arrive twice
+	}
 	c.mu.Lock()
-	c.pending[id] = replied
+	c.pending[id] = call.replies
 	c.mu.Unlock()
 	defer func() {
 		c.mu.Lock()
 		delete(c.pending, id)
 		c.mu.Unlock()
 	}()
-	failed := make(chan struct{}, 1)
-	question := proto.Request{From: c.self, ID: id, Method: method, Body: body, Reply: path}
-	inFlight := path == proto.ReplyDatagram && c.streams.sendDatagram(to, proto.EncodeMessage(question))
-	question.Reply = proto.ReplyStream
-	send := func() { c.streams.send(to, proto.EncodeMessage(question), func() { failed <- struct{}{} }) }
-	if inFlight {
-		defer time.AfterFunc(askAgain, send).Stop()
+
+	send := c.roundTrip
+	if method.AckTimeout > 0 {
+		send = c.pacedRoundTrip
+	}
+	for {
+		reply, err := send(ctx, call)
+		if err == nil && reply.Status == proto.ReplyPending {
+			reply, err = c.awaitFinal(ctx, call)
+		}
+		if err != nil || reply.Status != proto.ReplyPending {
+			return reply, err
+		}
+	}
+}
+
+// roundTrip sends the request, and returns the first reply.
+func (c *calls) roundTrip(ctx context.Context, call *call) (proto.Reply, error) {
+	message := func(path proto.ReplyPath) []byte {
+		request := call.request
+		request.Reply = path
+		return proto.EncodeMessage(request)
+	}
+	failed := make(chan struct{})
+	overTCP := func() { c.streams.send(call.to, message(proto.ReplyStream), func() { close(failed) }) }
+	if call.method.Idempotent && c.streams.sendDatagram(call.to, message(proto.ReplyDatagram)) {
+		defer time.AfterFunc(retryOverTCP, overTCP).Stop()
 	} else {
-		send()
+		overTCP()
 	}
 	select {
-	case reply := <-replied:
-		if reply.Error == ErrBusy.Error() {
-			return nil, fmt.Errorf("ask %s: %w: %w", member, ErrRefused, ErrBusy)
-		}
-		if reply.Error != "" {
-			return nil, fmt.Errorf("ask %s: %w: %s", member, ErrRefused, reply.Error)
-		}
-		return reply.Body, nil
+	case reply := <-call.replies:
+		return reply, nil
 	case <-failed:
-		return nil, fmt.Errorf("ask %s: %w", member, ErrUnreachable)
+		return proto.Reply{}, ErrUnreachable
 	case <-ctx.Done():
-		return nil, fmt.Errorf("ask %s: %w", member, ctx.Err())
+		return proto.Reply{}, ctx.Err()
 	case <-c.ctx.Done():
-		return nil, fmt.Errorf("ask %s: %w", member, ErrClosed)
+		return proto.Reply{}, ErrClosed
 	}
 }
 
-// receiveRequest answers a request in a new goroutine.
-func (c *calls) receiveRequest(m proto.Request) {
-	to := c.members.find(m.From)
-	if to == nil {
-		return
+// pacedRoundTrip is roundTrip for a method with an AckTimeout.
+func (c *calls) pacedRoundTrip(parent context.Context, call *call) (proto.Reply, error) {
+	service, _, _ := strings.Cut(call.method.Name, ".")
+	lane := c.lane(call.to, service)
+	if at := lane.failedAt.Load(); at != nil && c.now().Sub(*at) < suspendLane {
+		return proto.Reply{}, fmt.Errorf("%w: a recent call has failed", ErrUnreachable)
 	}
-	reply := func(body []byte, err error) {
-		r := proto.Reply{From: c.self, ID: m.ID, Body: body}
-		if err != nil {
-			r.Body, r.Error = nil, err.Error()
-		}
-		message := proto.EncodeMessage(r)
-		if m.Reply != proto.ReplyDatagram || !c.streams.sendDatagram(to, message) {
-			c.streams.send(to, message, nil)
-		}
+	ctx, cancel := context.WithTimeout(parent, call.method.AckTimeout)
+	defer cancel()
+	if err := lane.acquire(ctx); err != nil {
+		return proto.Reply{}, err
 	}
-	if c.busy.Load() >= maxAnswers { // no other goroutine increases busy, so it cannot exceed maxAnswers
-		reply(nil, ErrBusy)
-		return
+	defer lane.release()
+	reply, err := c.roundTrip(ctx, call)
+	for err == nil && reply.Status == proto.ReplyBusy && clock.Sleep(ctx, busyBackoff) == nil {
+		reply, err = c.roundTrip(ctx, call)
 	}
-	c.busy.Add(1)
-	c.answering.Go(func() {
-		defer c.busy.Add(-1)
-		reply(c.serve(c.ctx, m.From.Node, m.Method, m.Body))
-	})
+	if err != nil && parent.Err() == nil {
+		lane.failedAt.Store(new(c.now()))
+	}
+	return reply, err
 }
 
-// serve answers one request on this node. It handles requests with forgetMethod itself, and passes all other requests to
-// the Answer function.
-func (c *calls) serve(ctx context.Context, from, method string, body []byte) ([]byte, error) {
-	switch {
-	case method == forgetMethod:
-		return c.forget(string(body))
-	case c.answer == nil:
-		return nil, errors.New("this node answers no requests")
-	default:
-		return c.answer(ctx, from, method, body)
+// awaitFinal waits for the final reply of a long call. It returns a pending reply if it is time to poll.
+func (c *calls) awaitFinal(ctx context.Context, call *call) (proto.Reply, error) {
+	poll := time.NewTimer(pollLongCall)
+	defer poll.Stop()
+	for {
+		select {
+		case reply := <-call.replies:
+			if reply.Status == proto.ReplyFinal {
+				return reply, nil
+			}
+		case <-poll.C:
+			return proto.Reply{Status: proto.ReplyPending}, nil
+		case <-ctx.Done():
+			return proto.Reply{}, ctx.Err()
+		case <-c.ctx.Done():
+			return proto.Reply{}, ErrClosed
+		}
 	}
 }
 
 func (c *calls) receiveReply(m proto.Reply) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if replied, ok := c.pending[m.ID]; ok {
-		select {
-		case replied <- m:
-		default: // the reply came twice
-		}
+	select {
+	case c.pending[m.ID] <- m:
+	default: // the call has ended, or this is a duplicate
 	}
 }
 
-// close waits until no request is being answered. The receiver must have stopped.
+// lane returns the lane of a service to a peer.
+func (c *calls) lane(to *peer, service string) *lane {
+	key := laneKey{to.sender, service}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lanes[key] == nil {
+		maps.DeleteFunc(c.lanes, func(k laneKey, _ *lane) bool { return c.members.find(k.peer) == nil })
+		c.lanes[key] = &lane{slots: make(chan struct{}, maxInLane)}
+	}
+	return c.lanes[key]
+}
+
+func (l *lane) acquire(ctx context.Context) error {
+	select {
+	case l.slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (l *lane) release() { <-l.slots }
+
+// receiveRequest serves a request in a new goroutine. It never blocks.
+func (c *calls) receiveRequest(m proto.Request) {
+	from := c.members.find(m.From)
+	if from == nil {
+		return
+	}
+	c.mu.Lock()
+	polled := c.detached[m.ID]
+	c.mu.Unlock()
+	switch {
+	case polled:
+		c.reply(from, m, proto.Reply{Status: proto.ReplyPending})
+	case c.handlers.Load() >= maxHandlers: // only this goroutine increments the count
+		c.reply(from, m, proto.Reply{Status: proto.ReplyBusy})
+	default:
+		c.handlers.Add(1)
+		c.serving.Go(func() { c.serve(from, m) })
+	}
+}
+
+// serve runs the handler of a request, and sends its reply.
+func (c *calls) serve(from *peer, m proto.Request) {
+	detached := false
+	detach := func() error {
+		if detached {
+			return nil
+		}
+		c.mu.Lock()
+		if detached = len(c.detached) < maxLongCalls; detached {
+			c.detached[m.ID] = true
+		}
+		c.mu.Unlock()
+		if !detached {
+			return ErrBusy
+		}
+		c.handlers.Add(-1)
+		c.reply(from, m, proto.Reply{Status: proto.ReplyPending})
+		return nil
+	}
+	body, err := c.mux.Serve(context.WithValue(c.ctx, detachKey{}, detach), m.Method, m.Body)
+	reply := proto.Reply{From: c.self, ID: m.ID, Body: body}
+	if err != nil {
+		reply.Error = err.Error()
+	}
+	if detached {
+		c.finishLongCall(from, reply)
+		return
+	}
+	if errors.Is(err, ErrBusy) && !errors.Is(err, ErrRefused) { // from Detach, not from a nested call
+		reply.Status = proto.ReplyBusy
+	}
+	c.reply(from, m, reply)
+	c.handlers.Add(-1)
+}
+
+// reply sends a reply by the path that the request asks for. It never blocks.
+func (c *calls) reply(to *peer, m proto.Request, reply proto.Reply) {
+	reply.From, reply.ID = c.self, m.ID
+	message := proto.EncodeMessage(reply)
+	if m.Reply != proto.ReplyDatagram || !c.streams.sendDatagram(to, message) {
+		c.streams.send(to, message, nil)
+	}
+}
+
+// finishLongCall sends the final reply of a long call. It uses TCP, because the caller would notice a lost datagram
+// only at its next poll. If the reply is lost nevertheless, that poll runs the handler again.
+func (c *calls) finishLongCall(to *peer, reply proto.Reply) {
+	ctx, cancel := context.WithTimeout(c.ctx, pollLongCall)
+	defer cancel()
+	if lane := c.lane(to, ""); ctx.Err() == nil && lane.acquire(ctx) == nil {
+		if err := c.streams.transmit(to.node, proto.EncodeMessage(reply)); err != nil {
+			c.stats.add(&c.stats.SendErrors, 1)
+		}
+		lane.release()
+	}
+	c.mu.Lock()
+	delete(c.detached, reply.ID)
+	c.mu.Unlock()
+}
+
+// close cancels the handlers and waits for them. The receiver must have stopped.
 func (c *calls) close() {
 	c.cancel()
-	c.answering.Wait()
+	c.serving.Wait()
 }

@@ -79,6 +79,7 @@ func Start(ctx context.Context, opts Options) (*Cluster, error) {
 	}
 	self := proto.Sender{Node: opts.Name, Incarnation: opts.Incarnation}
 	c := newCluster(opts, self)
+	Handle(opts.Mux, forgetMethod, c.serveForget)
 
 	conf, err := c.configure(opts)
 	if err != nil {
@@ -115,7 +116,7 @@ func newCluster(opts Options, self proto.Sender) *Cluster {
 	c := &Cluster{
 		shared:      parts,
 		broadcaster: &broadcaster{shared: parts, wake: make(chan struct{}, 1), heartbeats: map[proto.Sender]proto.ReplyPath{}, acks: map[proto.Sender]bool{}},
-		calls:       newCalls(parts, opts.Answer),
+		calls:       newCalls(parts, opts.Mux),
 		memberLog:   newLogWriter(opts.Logger, opts.Now, stats),
 		searched:    make(chan struct{}),
 		stopWorkers: make(chan struct{}),

@@ -11,7 +11,7 @@ var (
 	ErrAdvertise = errors.New("no address to advertise")
 
 	// ErrUnreachable is returned by [Cluster.Join] if no node answers at an address, or if the name cannot be resolved.
-	// [Cluster.Ask] returns the same error if the member cannot be reached.
+	// [Call] returns the same error if the member cannot be reached.
 	ErrUnreachable = errors.New("not reachable")
 
 	// ErrSelf is returned by [Cluster.Join] if the address is the address of this node itself.
@@ -27,11 +27,11 @@ var (
 	// ErrOtherRelease is returned by [Cluster.Join] if the two nodes have no protocol version in common.
 	ErrOtherRelease = errors.New("the releases of the two nodes have no protocol version in common")
 
-	// ErrRefused is returned by [Cluster.Ask] if the member answers with an error.
+	// ErrRefused is returned by [Call] if the member replies with an error.
 	ErrRefused = errors.New("the member refused")
 
-	// ErrBusy is returned by [Cluster.Ask], together with ErrRefused, if the member is already answering too many requests.
-	// Ask again after a few milliseconds.
+	// ErrBusy is returned by [Call], together with ErrRefused, if the member is serving too many requests. Retry after
+	// a few milliseconds.
 	ErrBusy = errors.New("busy: too many requests at once")
 
 	// ErrAlive is returned by [Cluster.Forget] if the node is a live member.

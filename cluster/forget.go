@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// forgetMethod is the method of the request to forget a member. The body is the member's name.
-const forgetMethod = "cluster/forget"
+// forgetMethod takes the name of a member, and reports whether a failed member had that name.
+var forgetMethod = Method[string, bool]{Name: "cluster.forget"}
 
 // Forget makes all members forget a vanished node that will not return. The members then stop searching and waiting for
 // this node. Forget returns ErrAlive if any member still has contact with the node. It returns ErrNotMissed if no member
@@ -19,9 +19,9 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	}
 	var failed error
 	missed := false
-	for _, r := range c.AskAll(ctx, forgetMethod, []byte(name)) {
+	for _, r := range CallAll(ctx, c, forgetMethod, name) {
 		failed = errors.Join(failed, r.Err)
-		missed = missed || len(r.Body) > 0
+		missed = missed || r.Value
 	}
 	if failed == nil && !missed {
 		return fmt.Errorf("%w: %.40q", ErrNotMissed, name)
@@ -29,14 +29,8 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	return failed
 }
 
-// forget handles the request of Cluster.Forget on this member. The answer is empty if this member knows no vanished node of
-// this name.
-func (c *calls) forget(name string) ([]byte, error) {
-	missed, err := c.members.forgetFailed(name)
-	if !missed {
-		return nil, err
-	}
-	return []byte("forgotten"), nil
+func (c *Cluster) serveForget(_ context.Context, name string) (bool, error) {
+	return c.members.forgetFailed(name)
 }
 
 // Unseen returns the names of the nodes that belong to the cluster but send no messages to this node. These are the members

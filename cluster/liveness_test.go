@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -24,8 +25,8 @@ func TestAnEndedProcessIsKnownAtOnce(t *testing.T) {
 	if unconfirmed := a.Confirm(t.Context(), invalidate("1")); len(unconfirmed) != 1 {
 		t.Errorf("unconfirmed are %v, want b", unconfirmed)
 	}
-	if _, err := a.Ask(t.Context(), "b", "anything", nil); err == nil {
-		t.Error("b can still be asked")
+	if _, err := Call(t.Context(), a, "b", echoOverTCP, "hello"); !errors.Is(err, ErrUnreachable) {
+		t.Errorf("Call(b) = %v, want %v", err, ErrUnreachable)
 	}
 }
 

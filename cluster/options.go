@@ -69,8 +69,9 @@ type Options struct {
 	// Recent returns the news that every node must get, even if it is old. Every full exchange of states includes this news.
 	// Recent must not block. At most 1024 items are sent. Default: no items.
 	Recent func() []proto.Notification
-	// Answer answers the requests that members send with [Cluster.Ask]. Default: this node refuses all requests.
-	Answer Answer
+	// Mux serves the RPCs of the members. Start adds the handlers of this package, so a Mux can serve only one Cluster.
+	// Default: an empty one.
+	Mux *Mux
 
 	// rejoinInterval is the time between two attempts to join the seeds and the vanished members. Each pause is up to a
 	// fifth longer or shorter, at random. Default 15 s.
@@ -112,6 +113,7 @@ func (o Options) complete() (Options, error) {
 	o.probeInterval = cmp.Or(o.probeInterval, time.Second)
 	o.Meta.State = cmp.Or(o.Meta.State, proto.Joining)
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
+	o.Mux = cmp.Or(o.Mux, new(Mux))
 	if o.Now == nil {
 		o.Now = time.Now
 	}

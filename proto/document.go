@@ -83,35 +83,3 @@ func DecodeDocument(p []byte) (*Document, error) {
 	record.newer = d.newer()
 	return closeRecord(d, "document record", record)
 }
-
-const (
-	revocationSchema = 1
-	revocationFields = 4
-)
-
-// Revocation asks a node to end its read leases on some documents.
-type Revocation struct {
-	Reader Sender
-	Keys   []Key
-}
-
-// Encode returns the msgpack form.
-func (r Revocation) Encode() []byte {
-	e := newRecord(revocationSchema, revocationFields, newerElements{})
-	e.sender(r.Reader)
-	e.array(len(r.Keys))
-	for _, key := range r.Keys {
-		e.key(key)
-	}
-	return e.finish()
-}
-
-// DecodeRevocation reads the msgpack form.
-func DecodeRevocation(p []byte) (Revocation, error) {
-	d := openRecord(p, revocationSchema, revocationFields)
-	r := Revocation{Reader: d.sender()}
-	for range d.array(0) {
-		r.Keys = append(r.Keys, d.key())
-	}
-	return closeRecord(d, "revocation", r)
-}

@@ -88,16 +88,3 @@ func TestADocumentOfAReleaseWithoutLeasesIsRead(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
-
-func FuzzDecodeRevocation(f *testing.F) {
-	f.Add(Revocation{Sender{"n1", 7}, []Key{NewKey("t", KindDocument, "a")}}.Encode())
-	f.Fuzz(func(t *testing.T, p []byte) {
-		r, err := DecodeRevocation(p)
-		if err != nil {
-			return
-		}
-		if again, err := DecodeRevocation(r.Encode()); err != nil || !reflect.DeepEqual(again, r) {
-			t.Errorf("%+v became %+v, %v", r, again, err)
-		}
-	})
-}

@@ -1,6 +1,6 @@
 package proto
 
-// Request asks one node for an answer. The sender waits for the [Reply].
+// Request is the request of an RPC.
 type Request struct {
 	From   Sender
 	ID     uint64 // random; the Reply has the same ID
@@ -23,23 +23,38 @@ func (Request) decode(d *decoder) Message {
 	return Request{From: d.sender(), ID: d.uint(), Method: d.string(), Body: d.bytes(), Reply: d.replyPath()}
 }
 
-// Reply answers the [Request] with the same ID.
+// Reply is a reply to the [Request] with the same ID.
 type Reply struct {
-	From  Sender
-	ID    uint64
-	Body  []byte
-	Error string // why the request failed; empty if it succeeded
+	From   Sender
+	ID     uint64
+	Body   []byte
+	Error  string // why the request failed; empty if it succeeded
+	Status ReplyStatus
 }
 
-func (Reply) kind() (number, fields int) { return 8, 5 }
+// ReplyStatus says whether a [Reply] is the result of its request.
+type ReplyStatus uint8
+
+// The statuses of a reply.
+const (
+	ReplyFinal   ReplyStatus = 0 // Body or Error is the result
+	ReplyPending ReplyStatus = 1 // the request is being served, and a final reply will follow
+	ReplyBusy    ReplyStatus = 2 // the request was not served, and may be repeated
+)
+
+func (Reply) kind() (number, fields int) { return 8, 6 }
 
 func (r Reply) encode(e *encoder) {
 	e.sender(r.From)
 	e.uint(r.ID)
 	e.bytes(r.Body)
 	e.string(r.Error)
+	e.uint(uint64(r.Status))
 }
 
 func (Reply) decode(d *decoder) Message {
-	return Reply{From: d.sender(), ID: d.uint(), Body: d.bytes(), Error: d.string()}
+	return Reply{
+		From: d.sender(), ID: d.uint(), Body: d.bytes(), Error: d.string(),
+		Status: ReplyStatus(min(d.optionalUint(), uint64(ReplyBusy))),
+	}
 }

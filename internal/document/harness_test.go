@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"klatch/cluster"
 	"klatch/internal/record/near"
 	"klatch/proto"
 	"klatch/store"
@@ -103,13 +104,18 @@ func (w wire) Confirm(_ context.Context, items ...proto.Notification) []string {
 	return nil
 }
 
-func (n *nodes) ask(_ context.Context, node, method string, body []byte) ([]byte, error) {
+func (n *nodes) Invoke(ctx context.Context, node string, method cluster.MethodSpec, body []byte) ([]byte, error) {
 	if n.cut.Load() {
 		return nil, errors.New("cut off")
 	}
 	i, _ := strconv.Atoi(node)
-	_, err := n.all[i].Answer(method, body)
-	return nil, err
+	return serveRPC(ctx, n.all[i], method, body)
+}
+
+func serveRPC(ctx context.Context, m *Manager, method cluster.MethodSpec, body []byte) ([]byte, error) {
+	var mux cluster.Mux
+	m.Register(&mux)
+	return mux.Serve(ctx, method.Name, body)
 }
 
 // onVirtualTime runs a test with three nodes in virtual time. At the end, every copy in memory must have the same version as the
@@ -119,7 +125,7 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &nodes{t: t, store: &faultyStore{Store: memory.New(memory.Options{})}, all: make([]*Manager, 3)}
 		for i := range n.all {
-			m, err := New(Options{Store: n.store, News: wire{n, i}, Node: strconv.Itoa(i), Ask: n.ask, Tenant: "t", Writer: uint64(i + 1), MaxBytes: 1000})
+			m, err := New(Options{Store: n.store, News: wire{n, i}, Node: strconv.Itoa(i), Peers: n, Tenant: "t", Writer: uint64(i + 1), MaxBytes: 1000})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -2,11 +2,11 @@ package document
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"klatch/cluster"
 	"klatch/internal/record/damage"
 	"klatch/internal/record/near"
 	"klatch/internal/record/once"
@@ -24,8 +24,8 @@ type Options struct {
 	Writer uint64 // identifies this run of the node: a new number at each start
 
 	Node string // the name of this node
-	// Ask sends a request to [Manager.Answer] of a node, which may be this one. Default: only this node answers.
-	Ask func(ctx context.Context, node, method string, body []byte) ([]byte, error)
+	// Peers carries the requests to end read leases. Default: this node is alone.
+	Peers cluster.Caller
 
 	MaxBytes   int                      // size limit of one body. Default 1 MiB
 	NearBytes  uint64                   // memory for all cache entries. Default as in near.Options
@@ -71,12 +71,6 @@ func New(opts Options) (*Manager, error) {
 	}
 	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
 	m := &Manager{opts, &shared{working: make(chan struct{}, maxWorking)}}
-	if opts.Ask == nil {
-		m.opts.Ask = func(_ context.Context, _, method string, body []byte) ([]byte, error) {
-			_, err := m.Answer(method, body)
-			return nil, err
-		}
-	}
 	var err error
 	m.near, err = near.New(near.Options[*revision]{
 		Store: opts.Store, Decode: m.decode, News: opts.News,

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"klatch/cluster"
 	"klatch/internal/record/casput"
 	"klatch/internal/record/near"
 	"klatch/internal/sys/clock"
@@ -38,9 +39,15 @@ const (
 	abandonedAfter = 2 * casput.Timeout
 	// expiryMargin is how long before its expiry a document has no leases any more. So its tombstone need not wait for readers.
 	expiryMargin = 10 * time.Second
-
-	methodRevoke = "document.revoke" // the body is a proto.Revocation
 )
+
+// revocation is the request to a reader to end its leases on some documents.
+type revocation struct {
+	Reader proto.Sender
+	Keys   []proto.Key
+}
+
+var revokeMethod = cluster.Method[revocation, struct{}]{Name: "document.revoke", Idempotent: true}
 
 // errLeased means that a change must end the leases of its document first.
 var errLeased = errors.New("the document has read leases")
@@ -134,7 +141,7 @@ func (m *Manager) awaitReaders(ctx context.Context, held map[proto.Sender][]prot
 	defer cancel()
 	var asking sync.WaitGroup
 	for reader, keys := range held {
-		asking.Go(func() { m.askReader(leases, proto.Revocation{Reader: reader, Keys: keys}) })
+		asking.Go(func() { m.askReader(leases, revocation{Reader: reader, Keys: keys}) })
 	}
 	if asking.Wait(); leases.Err() == nil {
 		return nil
@@ -167,10 +174,10 @@ func (m *Manager) stopGrants(ctx context.Context, w *casput.Write[*revision]) (e
 }
 
 // askReader returns when a reader has dropped its copies, or when ctx ends.
-func (m *Manager) askReader(ctx context.Context, r proto.Revocation) {
+func (m *Manager) askReader(ctx context.Context, r revocation) {
 	for confirmed := false; !confirmed && ctx.Err() == nil; {
 		attempt, cancel := context.WithTimeout(ctx, askAgain)
-		_, err := m.opts.Ask(attempt, r.Reader.Node, methodRevoke, r.Encode())
+		_, err := m.callRevoke(attempt, r)
 		if confirmed = err == nil; !confirmed {
 			_ = clock.Sleep(attempt, askAgain/10) // the node may only be busy
 		}
@@ -178,20 +185,22 @@ func (m *Manager) askReader(ctx context.Context, r proto.Revocation) {
 	}
 }
 
-// Answer answers the request of a writer to end leases. handled is false for other requests.
-func (m *Manager) Answer(method string, body []byte) (handled bool, err error) {
-	if method != methodRevoke {
-		return false, nil
+func (m *Manager) callRevoke(ctx context.Context, r revocation) (struct{}, error) {
+	if m.opts.Peers == nil {
+		return m.serveRevoke(ctx, r)
 	}
-	r, err := proto.DecodeRevocation(body)
-	if err != nil {
-		return true, err
-	}
+	return cluster.Call(ctx, m.opts.Peers, r.Reader.Node, revokeMethod, r)
+}
+
+// Register adds the RPC handler that ends read leases to mux.
+func (m *Manager) Register(mux *cluster.Mux) { cluster.Handle(mux, revokeMethod, m.serveRevoke) }
+
+func (m *Manager) serveRevoke(_ context.Context, r revocation) (struct{}, error) {
 	if r.Reader != m.self() {
-		return true, errors.New("the leases belong to another process with this name, which may still run")
+		return struct{}{}, errors.New("the leases belong to another process with this name, which may still run")
 	}
 	for _, key := range r.Keys {
 		m.near.Apply(proto.Invalidate{Key: key, Dead: true}) // reads of the store that are under way keep no copy either
 	}
-	return true, nil
+	return struct{}{}, nil
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"klatch/cluster"
 	"klatch/internal/record/near"
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -178,7 +179,7 @@ func (s *simulation) start(node int) {
 	began, percent := time.Now(), time.Duration(98+2*s.draw(3))
 	var err error
 	p.manager, err = New(Options{
-		Store: p, News: p, Ask: p.ask, Tenant: "t", Node: strconv.Itoa(node), Writer: uint64(s.numbers.Add(1)),
+		Store: p, News: p, Peers: p, Tenant: "t", Node: strconv.Itoa(node), Writer: uint64(s.numbers.Add(1)),
 		Now: func() time.Time { return began.Add(time.Since(began) * percent / 100) },
 	})
 	if err != nil {
@@ -281,11 +282,11 @@ func (p *process) Transact(ctx context.Context, changes []store.Change) ([]store
 func (*process) Publish(...proto.Notification)                           {}
 func (*process) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
-func (p *process) ask(ctx context.Context, node, method string, body []byte) ([]byte, error) {
+func (p *process) Invoke(ctx context.Context, node string, method cluster.MethodSpec, body []byte) ([]byte, error) {
 	i, _ := strconv.Atoi(node)
 	if to := p.sim.processes[i].Load(); p.travel() && p.reaches(to) {
-		if _, err := to.manager.Answer(method, body); p.travel() && to.reaches(p) {
-			return nil, err
+		if reply, err := serveRPC(ctx, to.manager, method, body); p.travel() && to.reaches(p) {
+			return reply, err
 		}
 	}
 	<-ctx.Done()

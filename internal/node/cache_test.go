@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/cluster"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/cachetest"
 )
@@ -78,7 +79,7 @@ func (r *cacheRig) whole() {
 	r.t.Helper()
 	settled := func() bool {
 		for _, n := range r.nodes {
-			if ready, _ := n.Ready(); !ready || len(n.news.Ready()) != len(r.nodes) || !n.news.InSync(now()) {
+			if ready, _ := n.Ready(); !ready || len(cluster.Ready(n.news)) != len(r.nodes) || !n.news.InSync(now()) {
 				return false
 			}
 		}

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 
 	"klatch/cluster"
@@ -10,15 +9,15 @@ import (
 	"klatch/proto"
 )
 
-// storeReportMethod is the RPC that returns an observe.Report.
-const storeReportMethod = "store/report"
+// storeReportMethod returns how well the store works for a node.
+var storeReportMethod = cluster.Method[struct{}, observe.Report]{Name: "store.report", Idempotent: true}
 
 // storeReport serves storeReportMethod.
-func (n *Node) storeReport() ([]byte, error) {
+func (n *Node) storeReport(context.Context, struct{}) (observe.Report, error) {
 	report := n.observed.Report()
 	ready, _ := n.Ready()
 	report.Ready = report.Ready && ready
-	return json.Marshal(report)
+	return report, nil
 }
 
 // storePeers implements observe.Peers.
@@ -38,10 +37,6 @@ func (p storePeers) Names() []string {
 }
 
 // Report implements observe.Peers.
-func (p storePeers) Report(ctx context.Context, name string) (report observe.Report, err error) {
-	reply, err := p.cluster.Inquire(ctx, name, storeReportMethod, nil)
-	if err == nil {
-		err = json.Unmarshal(reply, &report)
-	}
-	return report, err
+func (p storePeers) Report(ctx context.Context, name string) (observe.Report, error) {
+	return cluster.Call(ctx, p.cluster, name, storeReportMethod, struct{}{})
 }

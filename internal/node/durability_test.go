@@ -109,7 +109,7 @@ func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 			return err
 		},
 		"purge": func(ctx context.Context, n *Node) error {
-			_, err := n.Purges().Purge(ctx, session.DefaultTenant, "tag")
+			_, err := n.purges.Purge(ctx, session.DefaultTenant, "tag")
 			return err
 		},
 		"Idempotency-Key": func(ctx context.Context, n *Node) error {

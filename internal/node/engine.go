@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -15,6 +13,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/httpcache"
+	"klatch/internal/cache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/document"
 	"klatch/internal/events"
@@ -23,11 +22,9 @@ import (
 	"klatch/internal/membership/liveness"
 	"klatch/internal/record/coherence"
 	"klatch/internal/secret"
-	"klatch/internal/server/console"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/proxy/changefeed"
 	"klatch/internal/telemetry/health"
-	"klatch/internal/telemetry/logtail"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
@@ -45,10 +42,11 @@ type engine struct {
 	values      *keyspace.Manager
 	purges      *purge.Register
 	tenants     *tenantTable
-	onPlainHTTP func(*http.Request)    // logs a warning about cookies without Secure, only once for all tenants
-	requestLog  *zap.Logger            // for the middleware of all tenants; at most 10 equal messages a minute
-	proxy       *proxy.Proxy           // nil if the node has no proxy
-	caches      atomic.Pointer[Caches] // nil if the program has none
+	onPlainHTTP func(*http.Request) // logs a warning about cookies without Secure, only once for all tenants
+	requestLog  *zap.Logger         // for the middleware of all tenants; at most 10 equal messages a minute
+	proxy       *proxy.Proxy        // nil if the node has no proxy
+	caches      *cache.Hub
+	mux         cluster.Mux
 	cluster     *cluster.Cluster
 	keys        *keyring.Rotation
 	checker     *coherence.Checker
@@ -56,8 +54,8 @@ type engine struct {
 	feedStats   changefeed.Stats
 	unfollow    func() // stops following the change feeds; nil before the node follows them
 
-	answering chan struct{} // closed once this node can answer requests of its peers
-	finished  bool          // true after the first call of finish; later calls do nothing
+	joined   chan struct{} // closed once the cluster has started
+	finished bool          // true after the first call of finish; later calls do nothing
 }
 
 type engineOptions struct {
@@ -77,18 +75,16 @@ type engineOptions struct {
 	sameStore   func(time.Time) bool // reports whether cached state belongs to the records of the store; nil: always
 	now         func() time.Time
 	logger      *zap.Logger
-	problems    *health.Problems // nil: the node keeps no list
-	console     console.Responder
-	report      func() ([]byte, error) // serves storeReportMethod; nil: the node does not compare itself with its peers
-	tail        *logtail.Ring
-	refuse      func(error) // ends the node, because it must not be in this cluster; nil: the node goes on
+	problems    *health.Problems   // nil: the node keeps no list
+	register    func(*cluster.Mux) // adds further RPC handlers once the cluster has started; nil: none
+	refuse      func(error)        // ends the node, because it must not be in this cluster; nil: the node goes on
 }
 
 // start starts the parts in this order, because most parts need earlier ones. If a part fails, the caller has to stop the parts
 // that have started.
 func (e *engine) start(ctx context.Context, opts engineOptions) error {
 	e.opts = opts
-	e.answering = make(chan struct{})
+	e.joined = make(chan struct{})
 	e.versions = proto.NewClock(opts.now)
 	e.events = events.New(e.self(), opts.now)
 	e.news = &news{events: e.events, records: opts.records, sameStore: opts.sameStore}
@@ -153,7 +149,7 @@ func (e *engine) startDocuments(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.documents, err = document.New(document.Options{
 		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
-		Node: e.opts.config.Name, Ask: e.news.Ask, NearBytes: near.MaxBytes / documentsShare,
+		Node: e.opts.config.Name, Peers: e.news, NearBytes: near.MaxBytes / documentsShare,
 		MaxAge: near.MaxAge, Outage: near.outage(),
 		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
@@ -177,6 +173,7 @@ func (e *engine) startPurging(context.Context) (err error) {
 		Store: e.opts.store, MaxAge: near.MaxAge, StaleIfError: near.outage(), Renew: e.raiseEpochs,
 		News: e.news, InSync: e.news.InSync, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
 	})
+	e.caches = cache.NewHub(e.opts.config.Name, e.news, e.purges)
 	if err == nil && e.opts.config.StoreReplaced && e.opts.config.Cache.Disk != "" {
 		e.purges.PurgeBefore(e.opts.now()) // an older copy of the store has the same ID, but lacks purges
 	}
@@ -200,7 +197,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Records:     true,
 		Handler:     e.receiver(),
 		Recent:      func() []proto.Notification { return append(e.events.Cursors(), e.purges.Recent()...) },
-		Answer:      e.answer,
+		Mux:         &e.mux,
 		Transport:   transport,
 		Now:         e.opts.now,
 		Logger:      e.opts.logger.Named("cluster"),
@@ -221,11 +218,26 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Now:    e.opts.now,
 		Logger: e.opts.logger.Named("coherence"),
 	})
-	close(e.answering)
+	e.registerHandlers()
+	close(e.joined)
 	if gossip {
 		e.news.cluster.Store(e.cluster)
 	}
 	return nil
+}
+
+// registerHandlers lets each service register its RPC handlers.
+func (e *engine) registerHandlers() {
+	e.documents.Register(&e.mux)
+	e.caches.Register(&e.mux)
+	e.keys.Register(&e.mux)
+	e.checker.Register(&e.mux)
+	if e.proxy != nil {
+		e.proxy.Register(&e.mux)
+	}
+	if e.opts.register != nil {
+		e.opts.register(&e.mux)
+	}
 }
 
 // startLiveness writes the record of this node to the store, and begins to read the records of the other nodes.
@@ -258,16 +270,14 @@ func (e *engine) raiseEpochs(tenant string, epoch uint64) {
 	if p := e.startedProxy(); p != nil {
 		p.RaiseEpochs(tenant, epoch)
 	}
-	if caches := e.caches.Load(); caches != nil {
-		(*caches).Renew(tenant, epoch)
-	}
+	e.caches.Renew(tenant, epoch)
 }
 
 // startedProxy returns the proxy. It returns nil if the node has no proxy or is still starting. In both cases there are no
 // cached responses.
 func (e *engine) startedProxy() *proxy.Proxy {
 	select {
-	case <-e.answering:
+	case <-e.joined:
 		return e.proxy
 	default:
 		return nil
@@ -294,42 +304,6 @@ func (e *engine) startProxy(context.Context) (err error) {
 		},
 	})
 	return err
-}
-
-// answer answers a request of another node. It waits until the parts that can answer have started.
-func (e *engine) answer(ctx context.Context, from string, method string, body []byte) ([]byte, error) {
-	select {
-	case <-e.answering:
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	if method == storeReportMethod && e.opts.report != nil {
-		return e.opts.report()
-	}
-	if reply, handled, err := e.keys.Answer(ctx, method, body); handled {
-		return reply, err
-	}
-	if e.proxy != nil {
-		if reply, handled, err := e.proxy.Answer(from, method, body); handled {
-			return reply, err
-		}
-	}
-	if caches := e.caches.Load(); caches != nil && strings.HasPrefix(method, "cache/") {
-		return (*caches).Answer(from, method, body)
-	}
-	if handled, err := e.documents.Answer(method, body); handled {
-		return nil, err
-	}
-	if reply, handled, err := e.checker.Answer(method, body); handled {
-		return reply, err
-	}
-	if reply, handled, err := e.opts.console.Answer(method, body); handled {
-		return reply, err
-	}
-	if reply, handled, err := e.opts.tail.Answer(method, body); handled {
-		return reply, err
-	}
-	return nil, fmt.Errorf("the request %.40q is not known; the release may be older", method)
 }
 
 // leaveTimeout limits how long a node takes to tell the others that it leaves. This time begins after the listeners have closed,
@@ -388,8 +362,8 @@ func (e *engine) finish() (unsaved error) {
 	if e.proxy != nil {
 		e.proxy.Close()
 	}
-	if caches := e.caches.Load(); caches != nil {
-		(*caches).Close()
+	if e.caches != nil {
+		e.caches.Close()
 	}
 	if e.tenants != nil && e.tenants.Registry != nil {
 		e.tenants.Close()

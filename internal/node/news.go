@@ -85,25 +85,20 @@ func (n *news) Gone(incarnation proto.Sender) bool {
 	return gone
 }
 
-// Ready implements inquire.Peers.
-func (n *news) Ready() (names []string) {
+// Members implements cluster.Peers.
+func (n *news) Members() []cluster.Member {
 	if c := n.cluster.Load(); c != nil {
-		for _, m := range c.Members() {
-			if m.Alive && m.Meta.State == proto.Ready {
-				names = append(names, m.Name)
-			}
-		}
+		return c.Members()
 	}
-	return names
+	return nil
 }
 
-// Ask implements inquire.Peers.
-func (n *news) Ask(ctx context.Context, member, method string, body []byte) ([]byte, error) {
-	c := n.cluster.Load()
-	if c == nil {
-		return nil, cluster.ErrUnreachable
+// Invoke implements cluster.Peers.
+func (n *news) Invoke(ctx context.Context, member string, method cluster.MethodSpec, request []byte) ([]byte, error) {
+	if c := n.cluster.Load(); c != nil {
+		return c.Invoke(ctx, member, method, request)
 	}
-	return c.Inquire(ctx, member, method, body) // Inquire may deliver a request twice, which does no harm here
+	return nil, cluster.ErrUnreachable
 }
 
 // Serving reports whether a node accepts requests. Before the cluster has started, it returns true.

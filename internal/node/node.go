@@ -186,10 +186,12 @@ func (n *Node) start(ctx context.Context, release string) error {
 		now:        now,
 		problems:   n.problems,
 		refuse:     n.refuse,
-		console:    n.responder(),
-		report:     n.storeReport,
-		tail:       n.tail,
-		logger:     n.logger,
+		register: func(mux *cluster.Mux) {
+			cluster.Handle(mux, storeReportMethod, n.storeReport)
+			n.responder().Register(mux)
+			n.tail.Register(mux)
+		},
+		logger: n.logger,
 	}); err != nil {
 		return err
 	}

@@ -3,10 +3,10 @@ package node
 import (
 	"net/http"
 
-	"klatch/internal/cache/purge"
+	"klatch/cluster"
+	"klatch/internal/cache"
 	"klatch/internal/document"
 	"klatch/internal/events"
-	"klatch/internal/inquire"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 	"klatch/proto"
@@ -70,21 +70,8 @@ func (n *Node) BeginDrain() {
 	}
 }
 
-// Caches are the caches of a Go program. The same program runs on other nodes, and all its nodes share the work of loading values.
-type Caches interface {
-	// Answer answers a request of another node whose method begins with "cache/". It must not wait for the program.
-	Answer(from, method string, body []byte) ([]byte, error)
-	// Renew is purge.Options.Renew for a cache.
-	Renew(space string, epoch uint64)
-	// Close is called when the node stops.
-	Close()
-}
-
-// UseCaches connects the caches of the program with the cluster.
-func (n *Node) UseCaches(c Caches) { n.caches.Store(&c) }
-
-// Purges returns the purge stamps of all caches.
-func (n *Node) Purges() *purge.Register { return n.purges }
+// Caches returns the hub of the program's caches.
+func (n *Node) Caches() *cache.Hub { return n.caches }
 
 // Peers returns the nodes of the cluster.
-func (n *Node) Peers() inquire.Peers { return n.news }
+func (n *Node) Peers() cluster.Peers { return n.news }

@@ -56,7 +56,7 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 		noError(t, err)
 		_, err = n.tenants.Get(ctx, "lost")
 		noError(t, err)
-		epoch, err = n.Purges().Current(ctx, session.DefaultTenant)
+		epoch, err = n.purges.Current(ctx, session.DefaultTenant)
 		noError(t, err)
 	}
 	p.primary.Stop()
@@ -83,10 +83,10 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 			if n.tenants.Named("lost") != nil {
 				return errors.New("the lost tenant is still served")
 			}
-			_, err := n.Purges().Latest(ctx, session.DefaultTenant)
+			_, err := n.purges.Latest(ctx, session.DefaultTenant)
 			return err
 		})
-		if n.Purges().Alive(session.DefaultTenant, epoch) {
+		if n.purges.Alive(session.DefaultTenant, epoch) {
 			t.Errorf("%s: an object from before the rollback is valid, want it purged", n.Name())
 		}
 	}

@@ -2,7 +2,6 @@ package keyring
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
@@ -14,9 +13,7 @@ import (
 
 // Peers sends requests to the members of the cluster.
 type Peers interface {
-	Ask(ctx context.Context, member, method string, body []byte) ([]byte, error)
-	AskAll(ctx context.Context, method string, body []byte) []cluster.Reply
-	Members() []cluster.Member
+	cluster.Peers
 	Unseen() []string
 }
 
@@ -80,23 +77,22 @@ type Node struct {
 	Restarting bool `json:"restarting,omitempty"`
 }
 
-// These are the methods of the requests between nodes.
-const (
-	methodList   = "keyring/list"
-	methodChange = "keyring/change"
-	methodApply  = "keyring/apply"
+var (
+	listMethod   = cluster.Method[struct{}, report]{Name: "keyring.list"}
+	changeMethod = cluster.Method[Change, changeReply]{Name: "keyring.change"} // coordinates a change on all nodes
+	applyMethod  = cluster.Method[Change, report]{Name: "keyring.apply"}       // changes one node
 )
 
 const (
-	// askTimeout limits one round of requests to all nodes.
-	askTimeout = 3 * time.Second
+	// roundTimeout limits one round of requests to all nodes.
+	roundTimeout = 3 * time.Second
 	// changeTimeout limits a change, which takes two rounds.
 	changeTimeout = 8 * time.Second
 )
 
 // List returns the secrets of all nodes of the cluster, sorted by name.
 func (r *Rotation) List(ctx context.Context) []Node {
-	return r.askAll(ctx, methodList, nil).all()
+	return collect(ctx, r.opts.Peers, listMethod, struct{}{}).all()
 }
 
 // Change carries out one step on all nodes. It returns the secrets that the nodes have after the step. If a node failed
@@ -106,28 +102,20 @@ func (r *Rotation) Change(ctx context.Context, c Change) ([]Node, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	request, err := json.Marshal(c)
-	if err != nil {
-		return nil, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	text, err := r.opts.Peers.Ask(ctx, r.first(), methodChange, request)
+	reply, err := cluster.Call(ctx, r.opts.Peers, r.first(), changeMethod, c)
 	if err != nil {
 		return nil, err
 	}
-	var answer changeAnswer
-	if err := json.Unmarshal(text, &answer); err != nil {
-		return nil, fmt.Errorf("change the secrets: the answer of %s: %w", r.first(), err)
+	if reply.Refused != "" {
+		return nil, refusal(reply.Refused)
 	}
-	if answer.Refused != "" {
-		return nil, refusal(answer.Refused)
-	}
-	return answer.Nodes, nil
+	return reply.Nodes, nil
 }
 
-// changeAnswer is the result of a change, as nodes send it to each other.
-type changeAnswer struct {
+// changeReply is the result of a change, as nodes send it to each other.
+type changeReply struct {
 	Nodes   []Node `json:"nodes,omitempty"`
 	Refused string `json:"refused,omitempty"`
 }
@@ -147,32 +135,22 @@ func (r *Rotation) first() string {
 	return members[slices.IndexFunc(members, func(m cluster.Member) bool { return m.Alive })].Name
 }
 
-// Answer answers a request from another node. It reports handled as false if the method does not belong to this package.
-func (r *Rotation) Answer(ctx context.Context, method string, body []byte) (reply []byte, handled bool, err error) {
-	var c Change
-	if method == methodChange || method == methodApply {
-		if err := json.Unmarshal(body, &c); err != nil {
-			return nil, true, err
-		}
-	}
-	switch method {
-	case methodList:
-		reply, err = json.Marshal(r.own(nil))
-	case methodChange:
-		reply, err = json.Marshal(r.change(ctx, c))
-	case methodApply:
-		reply, err = json.Marshal(r.own(r.apply(c)))
-	default:
-		return nil, false, nil
-	}
-	return reply, true, err
+// Register adds the RPC handlers of r to mux.
+func (r *Rotation) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, listMethod, func(context.Context, struct{}) (report, error) { return r.own(nil), nil })
+	cluster.Handle(mux, applyMethod, func(_ context.Context, c Change) (report, error) {
+		return r.own(r.apply(c)), nil
+	})
+	cluster.Handle(mux, changeMethod, func(ctx context.Context, c Change) (changeReply, error) {
+		return r.change(ctx, c), nil
+	})
 }
 
 // change carries out a step on all nodes, unless guard refuses it.
-func (r *Rotation) change(ctx context.Context, c Change) changeAnswer {
+func (r *Rotation) change(ctx context.Context, c Change) changeReply {
 	r.changing.Lock()
 	defer r.changing.Unlock()
-	view := r.askAll(ctx, methodList, nil)
+	view := collect(ctx, r.opts.Peers, listMethod, struct{}{})
 	var err error
 	if c.Step != Install {
 		c.Fingerprint, err = complete(c.Fingerprint, view.nodes)
@@ -181,13 +159,9 @@ func (r *Rotation) change(ctx context.Context, c Change) changeAnswer {
 		err = c.guard(view.nodes, view.unseen)
 	}
 	if err != nil {
-		return changeAnswer{Refused: err.Error()}
+		return changeReply{Refused: err.Error()}
 	}
-	request, err := json.Marshal(c)
-	if err != nil {
-		return changeAnswer{Refused: err.Error()}
-	}
-	return changeAnswer{Nodes: r.askAll(ctx, methodApply, request).all()}
+	return changeReply{Nodes: collect(ctx, r.opts.Peers, applyMethod, c).all()}
 }
 
 // apply carries out a step on this node, and saves the secrets.
@@ -255,7 +229,7 @@ func (r *Rotation) saved() ([]secret.Secret, error) {
 	return r.opts.Keeper.Load()
 }
 
-// report is a node's answer to the requests methodList and methodApply.
+// report is the reply to listMethod and applyMethod.
 type report struct {
 	Node
 	// Unseen are the members that this node no longer hears. After a restart, a node does not know which members were
@@ -288,21 +262,18 @@ type view struct {
 	unseen []string // the members that some node does not hear; they were not asked
 }
 
-// askAll sends a request to all live nodes.
-func (r *Rotation) askAll(ctx context.Context, method string, body []byte) (v view) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// collect calls a method on all live nodes, and combines their reports.
+func collect[Req any](ctx context.Context, peers Peers, method cluster.Method[Req, report], req Req) (v view) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	for _, reply := range r.opts.Peers.AskAll(ctx, method, body) {
-		var told report
-		if reply.Err == nil {
-			reply.Err = json.Unmarshal(reply.Body, &told)
+	for _, result := range cluster.CallAll(ctx, peers, method, req) {
+		node := result.Value.Node
+		node.Name = result.Member
+		if result.Err != nil {
+			node.Problem = result.Err.Error()
 		}
-		if reply.Err != nil {
-			told = report{Node: Node{Problem: reply.Err.Error()}}
-		}
-		told.Name = reply.Member
-		v.nodes = append(v.nodes, told.Node)
-		v.unseen = append(v.unseen, told.Unseen...)
+		v.nodes = append(v.nodes, node)
+		v.unseen = append(v.unseen, result.Value.Unseen...)
 	}
 	v.unseen = slices.DeleteFunc(v.unseen, func(name string) bool {
 		return slices.ContainsFunc(v.nodes, func(n Node) bool { return n.Name == name })

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -18,18 +17,12 @@ import (
 	"klatch/internal/sys/task"
 )
 
-// Peers are the members of the cluster.
-type Peers interface {
-	// AskAll sends a request to all live members, including this node, and returns their replies.
-	AskAll(ctx context.Context, method string, body []byte) []cluster.Reply
-}
-
 // Options configure a [Checker]. Copies and Peers are required.
 type Options struct {
 	// Copies has one entry for each kind of record. Put the kind with the most copies last. If another kind has too few copies
 	// for its part of the sample, the later kinds supply the rest.
 	Copies []Copies
-	Peers  Peers
+	Peers  cluster.Peers
 	// Rate is how many copies per second the background checks examine. They use the default plan. Default: no background checks.
 	Rate int
 
@@ -60,8 +53,8 @@ const (
 	// maxRunning is how many checks may run at the same time. Their results are kept for keptFor.
 	maxRunning = 4
 	keptFor    = 10 * time.Minute
-	// askTimeout is the time limit for one request to all nodes.
-	askTimeout = 3 * time.Second
+	// callTimeout is the time limit for one request to all nodes.
+	callTimeout = 3 * time.Second
 	// continuously is the time between the starts of two background checks. More checks would cost too much, because each check
 	// visits all keys to draw its sample.
 	continuously = 10 * time.Second
@@ -129,13 +122,9 @@ func (c *Checker) Begin(ctx context.Context, plan Plan) (id string, lasts time.D
 		return "", 0, err
 	}
 	id = rand.Text()
-	body, err := json.Marshal(order{id, plan})
-	if err != nil {
-		return "", 0, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	for _, r := range c.opts.Peers.AskAll(ctx, methodBegin, body) {
+	for _, r := range cluster.CallAll(ctx, c.opts.Peers, beginMethod, order{id, plan}) {
 		err = errors.Join(err, r.Err)
 	}
 	return id, plan.lasts(), err
@@ -143,14 +132,11 @@ func (c *Checker) Begin(ctx context.Context, plan Plan) (id string, lasts time.D
 
 // Results returns the results of a check so far, one for each live node.
 func (c *Checker) Results(ctx context.Context, id string) []NodeResult {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var results []NodeResult
-	for _, r := range c.opts.Peers.AskAll(ctx, methodResult, []byte(id)) {
-		n := NodeResult{Node: r.Member}
-		if r.Err == nil {
-			r.Err = json.Unmarshal(r.Body, &n.Result)
-		}
+	for _, r := range cluster.CallAll(ctx, c.opts.Peers, resultMethod, id) {
+		n := NodeResult{Node: r.Member, Result: r.Value}
 		if r.Err != nil {
 			n.Result = Result{Done: true, Error: r.Err.Error()}
 		}
@@ -159,10 +145,9 @@ func (c *Checker) Results(ctx context.Context, id string) []NodeResult {
 	return results
 }
 
-// The methods of the requests between nodes.
-const (
-	methodBegin  = "coherence/begin"
-	methodResult = "coherence/result"
+var (
+	beginMethod  = cluster.Method[order, struct{}]{Name: "coherence.begin"}
+	resultMethod = cluster.Method[string, Result]{Name: "coherence.result"} // takes the ID of a check
 )
 
 // order is the request to start a check.
@@ -171,25 +156,16 @@ type order struct {
 	Plan Plan   `json:"plan"`
 }
 
-// Answer answers a request of another node. handled is false if the method does not belong to this package.
-func (c *Checker) Answer(method string, body []byte) (reply []byte, handled bool, err error) {
-	switch method {
-	case methodBegin:
-		return nil, true, c.begin(body)
-	case methodResult:
-		reply, err = c.result(string(body))
-		return reply, true, err
-	default:
-		return nil, false, nil
-	}
+// Register adds the RPC handlers of c to mux.
+func (c *Checker) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, beginMethod, func(_ context.Context, o order) (struct{}, error) {
+		return struct{}{}, c.begin(o)
+	})
+	cluster.Handle(mux, resultMethod, c.result)
 }
 
 // begin starts a check on this node.
-func (c *Checker) begin(body []byte) error {
-	var o order
-	if err := json.Unmarshal(body, &o); err != nil {
-		return err
-	}
+func (c *Checker) begin(o order) error {
 	plan, err := o.Plan.complete()
 	if err != nil {
 		return err
@@ -228,12 +204,12 @@ func (c *Checker) forget() {
 	maps.DeleteFunc(c.checks, func(_ string, r *running) bool { return r.result.Done && c.opts.Now().Sub(r.ended) > keptFor })
 }
 
-func (c *Checker) result(id string) ([]byte, error) {
+func (c *Checker) result(_ context.Context, id string) (Result, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r, ok := c.checks[id]
 	if !ok {
-		return nil, ErrUnknown
+		return Result{}, ErrUnknown
 	}
-	return json.Marshal(r.result)
+	return r.result, nil
 }

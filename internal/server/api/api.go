@@ -21,7 +21,6 @@ import (
 	"klatch/internal/server/access"
 	"klatch/internal/server/readable"
 	"klatch/internal/telemetry/health"
-	"klatch/internal/telemetry/logtail"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 )
@@ -72,7 +71,7 @@ type Options struct {
 
 	// Overview returns the body of the answer to GET /v1/overview.
 	Overview func(ctx context.Context) any
-	Logs     logtail.Cluster
+	Logs     cluster.Peers
 
 	Metrics http.Handler // answers GET /metrics on the admin listener
 	Logger  *zap.Logger

@@ -66,7 +66,7 @@ func (c *Console) cache(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	data.Copies = askAll[[]proxy.Copy](r.Context(), c.Cluster, methodCopies, Subject{Tenant: data.Tenant, URL: target.String()})
+	data.Copies = surveyAll(r.Context(), c.Cluster, copiesMethod, Subject{Tenant: data.Tenant, URL: target.String()})
 	for _, answer := range data.Copies.Answers {
 		data.Keepers += min(len(answer.Value), 1)
 	}

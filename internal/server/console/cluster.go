@@ -2,9 +2,7 @@ package console
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
-	"strconv"
 	"sync"
 	"time"
 
@@ -25,8 +23,7 @@ const (
 
 // Cluster is the part of the cluster that the console uses.
 type Cluster interface {
-	Members() []cluster.Member
-	Ask(ctx context.Context, member, method string, body []byte) ([]byte, error)
+	cluster.Peers
 	Forget(ctx context.Context, name string) error
 }
 
@@ -116,13 +113,9 @@ func (all *reports) ask(ctx context.Context, n *node) {
 	if len(n.Samples) > 0 {
 		last = n.Samples[len(n.Samples)-1].Number
 	}
-	reply, err := all.cluster.Ask(ctx, n.Name, methodReport, []byte(strconv.FormatInt(last, 10)))
+	report, err := cluster.Call(ctx, all.cluster, n.Name, reportMethod, last)
 	if err != nil {
 		return
-	}
-	var report Report
-	if json.Unmarshal(reply, &report) != nil {
-		return // another release
 	}
 	report.Samples = vitals.Join(n.Samples, report.Samples)
 	n.Report, n.Reported = report, time.Now()

@@ -52,7 +52,7 @@ func (f *fakeCluster) Members() (members []cluster.Member) {
 	return members
 }
 
-func (f *fakeCluster) Ask(_ context.Context, member, method string, body []byte) ([]byte, error) {
+func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.MethodSpec, body []byte) ([]byte, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	answers := Responder{
@@ -73,8 +73,9 @@ func (f *fakeCluster) Ask(_ context.Context, member, method string, body []byte)
 		Copies: func(context.Context, Subject) ([]proxy.Copy, error) { return nil, nil },
 		Slow:   func(context.Context, Subject) ([]traffic.SlowRequest, error) { return nil, context.DeadlineExceeded },
 	}
-	reply, _, err := answers.Answer(method, body)
-	return reply, err
+	var mux cluster.Mux
+	answers.Register(&mux)
+	return mux.Serve(ctx, m.Name, body)
 }
 
 func (f *fakeCluster) Forget(_ context.Context, name string) error {

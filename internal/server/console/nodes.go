@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"klatch/cluster"
 	"klatch/internal/telemetry/vitals"
 )
 
@@ -76,7 +77,7 @@ func (c *Console) askDrain(query url.Values) (question, error) {
 }
 
 func (c *Console) drain(ctx context.Context, query url.Values) (string, error) {
-	_, err := c.Cluster.Ask(ctx, query.Get("node"), methodDrain, nil)
+	_, err := cluster.Call(ctx, c.Cluster, query.Get("node"), drainMethod, struct{}{})
 	return "", err
 }
 
@@ -110,6 +111,6 @@ func (c *Console) askLogLevel(query url.Values) (question, error) {
 }
 
 func (c *Console) setLogLevel(ctx context.Context, query url.Values) (string, error) {
-	_, err := c.Cluster.Ask(ctx, query.Get("node"), methodLogLevel, []byte(query.Get("level")))
+	_, err := cluster.Call(ctx, c.Cluster, query.Get("node"), logLevelMethod, query.Get("level"))
 	return "", err
 }

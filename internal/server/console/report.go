@@ -2,26 +2,24 @@ package console
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 
+	"klatch/cluster"
 	"klatch/internal/server/proxy"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/web/traffic"
 )
 
-// The methods of the questions that consoles ask other nodes: see cluster.Cluster.Ask.
-const (
-	methodReport   = "console.report"    // the body is the number of the last sample that the asking node has
-	methodDrain    = "console.drain"     // no body
-	methodLogLevel = "console.log-level" // the body is the level
+var (
+	// reportMethod takes the number of the last sample that the caller has.
+	reportMethod   = cluster.Method[int64, Report]{Name: "console.report"}
+	drainMethod    = cluster.Method[struct{}, struct{}]{Name: "console.drain"}
+	logLevelMethod = cluster.Method[string, struct{}]{Name: "console.log-level"}
 
-	// The body of these is a Subject.
-	methodQueue  = "console.queue"
-	methodCopies = "console.copies"
-	methodSlow   = "console.slow"
-	methodUse    = "console.use"
+	queueMethod  = cluster.Method[Subject, Queue]{Name: "console.queue"}
+	copiesMethod = cluster.Method[Subject, []proxy.Copy]{Name: "console.copies"}
+	slowMethod   = cluster.Method[Subject, []traffic.SlowRequest]{Name: "console.slow"}
+	useMethod    = cluster.Method[Subject, Use]{Name: "console.use"}
 )
 
 // Report is what a node says about itself.
@@ -55,29 +53,24 @@ type Responder struct {
 	Use    func(context.Context, Subject) (Use, error)                   // of a tenant
 }
 
-// Answer answers a request of another node. It returns false if the request is not from a console.
-func (r Responder) Answer(method string, body []byte) (reply []byte, handled bool, err error) {
-	switch method {
-	case methodReport:
-		var after int64
-		if err := json.Unmarshal(body, &after); err != nil {
-			return nil, true, fmt.Errorf("the number of the last sample: %w", err)
-		}
-		reply, err = json.Marshal(r.Report(after))
-		return reply, true, err
-	case methodQueue:
-		return answerWith(r.Queue, body)
-	case methodCopies:
-		return answerWith(r.Copies, body)
-	case methodSlow:
-		return answerWith(r.Slow, body)
-	case methodUse:
-		return answerWith(r.Use, body)
-	case methodDrain:
+// Register adds the RPC handlers of r to mux.
+func (r Responder) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, reportMethod, func(_ context.Context, after int64) (Report, error) {
+		return r.Report(after), nil
+	})
+	cluster.Handle(mux, drainMethod, func(context.Context, struct{}) (struct{}, error) {
 		r.Drain()
-		return nil, true, nil
-	case methodLogLevel:
-		return nil, true, r.SetLogLevel(string(body))
-	}
-	return nil, false, nil
+		return struct{}{}, nil
+	})
+	cluster.Handle(mux, logLevelMethod, func(_ context.Context, level string) (struct{}, error) {
+		return struct{}{}, r.SetLogLevel(level)
+	})
+	cluster.Handle(mux, queueMethod, r.Queue)
+	cluster.Handle(mux, slowMethod, r.Slow)
+	cluster.Handle(mux, useMethod, r.Use)
+	cluster.Handle(mux, copiesMethod, func(ctx context.Context, about Subject) ([]proxy.Copy, error) {
+		ctx, cancel := context.WithTimeout(ctx, surveyTimeout) // it may read the store and the disk
+		defer cancel()
+		return r.Copies(ctx, about)
+	})
 }

@@ -27,7 +27,7 @@ func (c *Console) requests(r *http.Request) (any, error) {
 	if _, err := c.Tenants.ByName(tenant); err != nil {
 		return nil, err
 	}
-	all := askAll[[]traffic.SlowRequest](r.Context(), c.Cluster, methodSlow, Subject{Tenant: tenant})
+	all := surveyAll(r.Context(), c.Cluster, slowMethod, Subject{Tenant: tenant})
 	var rows []slowRequest
 	for _, answer := range all.Answers {
 		for _, request := range answer.Value {

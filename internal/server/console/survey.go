@@ -2,10 +2,9 @@ package console
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
-	"sync"
 	"time"
+
+	"klatch/cluster"
 )
 
 // surveyTimeout is how long a page waits for the answers of the nodes.
@@ -29,44 +28,16 @@ type nodeAnswer[T any] struct {
 	Value T
 }
 
-// askAll asks all live nodes at once, this node included.
-func askAll[T any](ctx context.Context, cluster Cluster, method string, about Subject) (s survey[T]) {
+// surveyAll calls a method on all live nodes, including this one.
+func surveyAll[T any](ctx context.Context, peers Cluster, m cluster.Method[Subject, T], about Subject) (s survey[T]) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	body, _ := json.Marshal(about) // strings have no errors
-	members := cluster.Members()
-	values, answered := make([]T, len(members)), make([]bool, len(members))
-	var asking sync.WaitGroup
-	for i, m := range members {
-		if m.Alive {
-			asking.Go(func() {
-				reply, err := cluster.Ask(ctx, m.Name, method, body)
-				answered[i] = err == nil && json.Unmarshal(reply, &values[i]) == nil
-			})
-		}
-	}
-	asking.Wait()
-	for i, m := range members {
-		if answered[i] {
-			s.Answers = append(s.Answers, nodeAnswer[T]{m.Name, values[i]})
-		} else if m.Alive {
-			s.Missing = append(s.Missing, m.Name)
+	for _, r := range cluster.CallAll(ctx, peers, m, about) {
+		if r.Err == nil {
+			s.Answers = append(s.Answers, nodeAnswer[T]{r.Member, r.Value})
+		} else {
+			s.Missing = append(s.Missing, r.Member)
 		}
 	}
 	return s
-}
-
-// answerWith answers a question of askAll. It has the results of [Responder.Answer].
-func answerWith[T any](find func(context.Context, Subject) (T, error), body []byte) (reply []byte, handled bool, err error) {
-	var about Subject
-	if err := json.Unmarshal(body, &about); err != nil {
-		return nil, true, fmt.Errorf("the question of a console: %w", err)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), surveyTimeout)
-	defer cancel()
-	found, err := find(ctx, about)
-	if err == nil {
-		reply, err = json.Marshal(found)
-	}
-	return reply, true, err
 }

@@ -71,7 +71,7 @@ func (c *Console) describeTenant(ctx context.Context, name string) (_ *tenantDet
 		details.Hosts, space = record.Hosts, record.Space()
 	}
 	details.Settings = c.Settings(record)
-	details.Use = askAll[Use](ctx, c.Cluster, methodUse, Subject{Tenant: name})
+	details.Use = surveyAll(ctx, c.Cluster, useMethod, Subject{Tenant: name})
 	if details.Sessions, err = c.CountSessions(ctx, space); err != nil {
 		details.Sessions = -1 // the rest of the page needs no store
 	}

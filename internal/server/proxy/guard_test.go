@@ -212,9 +212,9 @@ func TestAResponseThatVariesByCookieStaysOnItsNode(t *testing.T) {
 		request := httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
 		set(request.Header, "Cookie: secret=1")
 		nodes["n1"].ServeHTTP(httptest.NewRecorder(), request)
-		q := question{Tenant: "shop", Key: "http://shop.example/", Credentials: httpcache.Known}
-		if given := nodes["n1"].serveToPeer("n2", q); given[0] != replyNothing {
-			t.Errorf("another node is given %q", given)
+		q := peerRequest{Tenant: "shop", Key: "http://shop.example/", Credentials: httpcache.Known}
+		if got, err := nodes["n1"].serveToPeer(t.Context(), q); err != nil || got.Kind != replyNothing {
+			t.Errorf("serveToPeer = %q, %v, want nothing", got.Record, err)
 		}
 		again := httptest.NewRecorder()
 		if nodes["n1"].ServeHTTP(again, request); !strings.Contains(again.Header().Get("Cache-Status"), "; hit") {

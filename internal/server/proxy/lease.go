@@ -1,8 +1,7 @@
 package proxy
 
 import (
-	"encoding/binary"
-	"errors"
+	"context"
 	"hash/maphash"
 	"sync"
 
@@ -17,18 +16,8 @@ const maxLeases = 1 << 17
 // fetches. Unlike the lease of a session, it is not a lock: if the holder does not answer quickly, the other nodes fetch the
 // object themselves.
 type lease struct {
-	number uint64
-	node   string
-}
-
-func (l lease) encode() []byte { return append(binary.AppendUvarint(nil, l.number), l.node...) }
-
-func decodeLease(text []byte) (lease, error) {
-	number, n := binary.Uvarint(text)
-	if n <= 0 {
-		return lease{}, errors.New("malformed lease")
-	}
-	return lease{number, string(text[n:])}, nil
+	Number uint64
+	Node   string
 }
 
 // leases are the leases that this node has granted.
@@ -50,17 +39,17 @@ func newLeases() *leases {
 //
 // If the holder no longer has the object, the asking node asks again, with the number of the holder's lease in q.Not. The asking
 // node then gets a new lease too.
-func (l *leases) grant(q question, from string) lease {
+func (l *leases) grant(_ context.Context, q peerRequest) (lease, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	object := maphash.Comparable(l.seed, [3]string{q.Tenant, q.Key, q.Variant})
 	if known, ok := l.granted.Get(object); ok {
-		if known := known.(lease); known.node != from && known.number != q.Not {
-			return known
+		if known := known.(lease); known.Node != q.Node && known.Number != q.Not {
+			return known, nil
 		}
 	}
 	l.last++
-	granted := lease{l.last, from}
+	granted := lease{l.last, q.Node}
 	l.granted.Add(object, granted)
-	return granted
+	return granted, nil
 }

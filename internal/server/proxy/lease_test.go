@@ -3,8 +3,8 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -15,32 +15,31 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"klatch/cluster"
+	"klatch/proto"
 )
 
-// fakePeers implements Peers for proxies in one process. The node that mute names does not answer.
+// fakePeers implements cluster.Peers for proxies in one process. The node that mute names is unreachable.
 type fakePeers struct {
-	self  string
 	nodes map[string]*testProxy
 	mute  *atomic.Pointer[string]
 }
 
-func (f *fakePeers) Ready() (names []string) {
-	for name := range f.nodes {
-		names = append(names, name)
+func (f *fakePeers) Members() (members []cluster.Member) {
+	for _, name := range slices.Sorted(maps.Keys(f.nodes)) {
+		members = append(members, cluster.Member{Name: name, Alive: true, Meta: proto.NodeMeta{State: proto.Ready}})
 	}
-	slices.Sort(names)
-	return names
+	return members
 }
 
-func (f *fakePeers) Ask(_ context.Context, member, method string, body []byte) ([]byte, error) {
+func (f *fakePeers) Invoke(ctx context.Context, member string, m cluster.MethodSpec, body []byte) ([]byte, error) {
 	if mute := f.mute.Load(); mute != nil && *mute == member {
-		return nil, errors.New("no answer")
+		return nil, cluster.ErrUnreachable
 	}
-	reply, handled, err := f.nodes[member].Answer(f.self, method, body)
-	if !handled {
-		return nil, fmt.Errorf("%s is not handled", method)
-	}
-	return reply, err
+	var mux cluster.Mux
+	f.nodes[member].Register(&mux)
+	return mux.Serve(ctx, m.Name, body)
 }
 
 // threeProxies returns three nodes with the same stamps and the same origin. After a call of mute, the named node does not answer
@@ -51,7 +50,7 @@ func threeProxies(t *testing.T, origin http.HandlerFunc, options ...func(*Option
 	common := &fakePurges{scopes: map[string]uint64{}}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		nodes[name] = newSimulatedProxy(t, origin, append([]func(*Options){func(o *Options) {
-			o.Node, o.Purges, o.Peers = name, common, &fakePeers{name, nodes, &muted}
+			o.Node, o.Purges, o.Peers = name, common, &fakePeers{nodes, &muted}
 		}}, options...)...)
 	}
 	return nodes, func(name string) { muted.Store(&name) }

@@ -2,9 +2,11 @@ package proxy
 
 import (
 	"bytes"
+	"context"
 	"net/http"
 	"sync"
 
+	"klatch/cluster"
 	"klatch/httpcache"
 )
 
@@ -23,7 +25,7 @@ func (p *Proxy) replace(key cacheKey, old, next *object) {
 	}
 	p.memory.drop(key, old)
 	p.removeFromDisk(key, old.variant, old)
-	p.removeFromPeers(question{Tenant: key.tenant, Key: key.url, Variant: old.variant})
+	p.removeFromPeers(peerRequest{Tenant: key.tenant, Key: key.url, Variant: old.variant})
 }
 
 // isFresh reports whether a response may answer a request now, without any question to the origin.
@@ -31,23 +33,23 @@ func (p *Proxy) isFresh(o *object) bool {
 	return p.opts.Policy.Reuse(http.MethodGet, nil, o.Response, p.opts.Now()).Action == httpcache.Use
 }
 
-// removeFromPeers removes one variant of a URL from the other nodes. It returns when they have done it, or after askTime.
-func (p *Proxy) removeFromPeers(q question) {
+// removeFromPeers removes one variant of a URL from the other nodes. It returns when they have done it, or after ackTimeout.
+func (p *Proxy) removeFromPeers(q peerRequest) {
 	if p.opts.Peers == nil {
 		return
 	}
 	var asking sync.WaitGroup
-	for _, node := range p.opts.Peers.Ready() {
+	for _, node := range cluster.Ready(p.opts.Peers) {
 		if node != p.opts.Node {
 			// If a node does not answer, it may use the response until its lifetime ends, as a cache without other nodes would.
-			asking.Go(func() { _, _ = p.ask(p.life, node, methodRemove, q) })
+			asking.Go(func() { _, _ = cluster.Call(p.life, p.opts.Peers, node, removeMethod, q) })
 		}
 	}
 	asking.Wait()
 }
 
 // removeForPeer removes one variant of a URL from this node, because another node has learned that it is outdated.
-func (p *Proxy) removeForPeer(q question) {
+func (p *Proxy) removeForPeer(_ context.Context, q peerRequest) (struct{}, error) {
 	var removed []*object
 	if e := p.memory.get(q.cacheKey()); e != nil {
 		for _, o := range e.objects {
@@ -58,6 +60,7 @@ func (p *Proxy) removeForPeer(q question) {
 		}
 	}
 	p.removeFromDisk(q.cacheKey(), q.Variant, removed...)
+	return struct{}{}, nil
 }
 
 // removeFromDisk removes one variant of a URL from the disk. The objects may still be in the queue of the disk tier, which then

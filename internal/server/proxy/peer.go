@@ -3,34 +3,29 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
-	"encoding/json"
-	"fmt"
-	"strings"
 	"time"
 
+	"klatch/cluster"
 	"klatch/httpcache"
-	"klatch/internal/inquire"
 	"klatch/proto"
 )
 
-// Nodes share their fetches like this:
+// Nodes share their fetches, so that the origin sees one request for a cold object:
 //
-//  1. A node that needs an object asks for the lease to fetch it (methodLead). For each URL, one member grants the leases.
-//  2. If another node has the lease, the answer names this holder. The asking node asks the holder for the object (methodJoin).
-//  3. If the holder is still fetching the object, it answers replyLater, and sends the object later (methodGive).
+//  1. A node that needs an object calls leaseMethod on the owner of the URL.
+//  2. If another node holds the lease, the caller gets the object from it with fetchMethod. This is a long call if the
+//     holder is still fetching.
 //
-// A lease does not expire. It ends when a node asks the holder, and the holder no longer has the object. The asking node then
-// gets the lease.
+// A lease does not expire. It passes to the first caller that finds that the holder no longer has the object.
+var (
+	leaseMethod  = cluster.Method[peerRequest, lease]{Name: "proxy.lease", Idempotent: true, AckTimeout: ackTimeout}
+	fetchMethod  = cluster.Method[peerRequest, peerReply]{Name: "proxy.fetch", Idempotent: true, AckTimeout: ackTimeout}
+	removeMethod = cluster.Method[peerRequest, struct{}]{Name: "proxy.remove", Idempotent: true, AckTimeout: ackTimeout}
+)
+
 const (
-	methodLead = "proxy/lead"
-	methodJoin = "proxy/join"
-	methodGive = "proxy/give"
-
-	methodRemove = "proxy/remove" // removes an outdated response; see outdated.go
-
-	// askTime is the timeout of one question to another node.
-	askTime = 250 * time.Millisecond
+	// ackTimeout is how long a peer may take to respond before the request goes to the origin instead.
+	ackTimeout = 250 * time.Millisecond
 	// maxWait is the longest wait for an object that another node is fetching.
 	maxWait = 3 * time.Second
 	// maxPeerObject is the largest object, in bytes, that nodes send to each other. Each node fetches larger objects from the
@@ -42,28 +37,33 @@ const (
 	maxHolders = 3
 )
 
-// The first byte of an answer to methodJoin, and of the reply that methodGive delivers.
-const (
-	replyObject    = 'o' // a record with the object follows
-	replyVaries    = 'v' // the node has other variants; a record with only the Vary field follows
-	replyNothing   = 'n' // the node has no object for this request
-	replyNotShared = 'p' // responses for this URL are not shared: fetch for each request
-	replyLater     = 'l' // methodGive will deliver the object
-)
-
-// question is the body of methodLead, methodJoin and methodRemove.
-type question struct {
-	Tenant string `json:"tenant"`
-	Key    string `json:"key"`
-	Epoch  uint64 `json:"epoch"` // the purge epoch when the asking node began its fetch
-	// Credentials are the credentials of the client's request.
-	Credentials httpcache.Credentials `json:"credentials,omitempty"`
-	Variant     string                `json:"variant,omitempty"` // as httpcache.Response.Variant returns it; empty if unknown
-	Not         uint64                `json:"not,omitempty"`     // methodLead: the number of a lease whose holder has no object
-	Wait        uint64                `json:"wait,omitempty"`    // methodJoin: the number that methodGive must send with the object
+// peerReply is the reply to fetchMethod.
+type peerReply struct {
+	Kind   replyKind
+	Record []byte // an encoded proto.HTTPObject
 }
 
-func (q question) cacheKey() cacheKey { return cacheKey{q.Tenant, q.Key} }
+type replyKind uint8
+
+const (
+	replyNothing   replyKind = iota // the node has no object for this request
+	replyObject                     // Record is the object
+	replyVaries                     // the node has other variants; Record has only the Vary field
+	replyNotShared                  // responses for this URL are not shared: fetch for each request
+)
+
+// peerRequest names an object in a call to a peer.
+type peerRequest struct {
+	Node        string // the caller
+	Tenant      string
+	Key         string
+	Variant     string                // as httpcache.Response.Variant returns it; empty if unknown
+	Epoch       uint64                // the purge epoch when the caller began its fetch
+	Credentials httpcache.Credentials // of the client's request
+	Not         uint64                // for leaseMethod: the number of a lease whose holder has no object
+}
+
+func (q peerRequest) cacheKey() cacheKey { return cacheKey{q.Tenant, q.Key} }
 
 // fetchFromPeer returns an object that another node has or is fetching. If it returns nil, this node must ask the origin. It
 // returns errNotShared if another node has found that responses for the URL are not shared.
@@ -71,26 +71,26 @@ func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*obje
 	if p.opts.Peers == nil || m.local {
 		return nil, nil
 	}
-	members := p.opts.Peers.Ready()
+	members := cluster.Ready(p.opts.Peers)
 	if len(members) < 2 {
 		return nil, nil
 	}
 	request := m.client.Header
-	q := question{Tenant: m.key.tenant, Key: m.key.url, Epoch: epoch, Credentials: m.credentials, Variant: m.variant}
+	q := peerRequest{
+		Node: p.opts.Node, Tenant: m.key.tenant, Key: m.key.url, Variant: m.variant,
+		Epoch: epoch, Credentials: m.credentials,
+	}
+	owner := cluster.Owner(members, m.key.tenant+m.key.url)
 	for range maxHolders {
-		answer, err := p.ask(ctx, inquire.Turn(members, m.key.tenant+m.key.url), methodLead, q)
-		if err != nil {
-			return nil, nil // the node that grants the lease is slow or gone
-		}
-		holder, err := decodeLease(answer)
-		if err != nil || holder.node == p.opts.Node {
+		holder, err := cluster.Call(ctx, p.opts.Peers, owner, leaseMethod, q)
+		if err != nil || holder.Node == p.opts.Node { // on an error, the owner is slow or gone
 			return nil, nil
 		}
-		kind, record := p.askHolder(ctx, holder.node, q)
+		kind, record := p.fetchFromHolder(ctx, holder.Node, q)
 		if kind == replyVaries {
 			if variant, _ := p.opts.Policy.VariantFor(request, record.Header["Vary"]); variant != q.Variant {
 				q.Variant = variant
-				kind, record = p.askHolder(ctx, holder.node, q)
+				kind, record = p.fetchFromHolder(ctx, holder.Node, q)
 			}
 		}
 		switch kind {
@@ -103,89 +103,74 @@ func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*obje
 		case replyNotShared:
 			return nil, errNotShared
 		}
-		q.Not = holder.number
+		q.Not = holder.Number
 	}
 	return nil, nil
 }
 
-// Answer answers a request from the proxy of another node. It never waits for an origin. If the method is for another part of the node,
-// handled is false.
-func (p *Proxy) Answer(from, method string, body []byte) (reply []byte, handled bool, err error) {
-	if !strings.HasPrefix(method, "proxy/") {
-		return nil, false, nil
+// fetchFromHolder calls fetchMethod. It returns the kind of the reply, and its record if it has one.
+func (p *Proxy) fetchFromHolder(ctx context.Context, holder string, q peerRequest) (replyKind, proto.HTTPObject) {
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
+	defer cancel()
+	var record proto.HTTPObject
+	reply, err := cluster.Call(ctx, p.opts.Peers, holder, fetchMethod, q)
+	if reply.Kind == replyObject || reply.Kind == replyVaries {
+		record, err = proto.DecodeHTTPObject(reply.Record)
 	}
-	if method == methodGive {
-		number, n := binary.Uvarint(body)
-		if n <= 0 || n == len(body) {
-			return nil, true, fmt.Errorf("%s: malformed", method)
-		}
-		p.peers.Deliver(number, body[n:])
-		return nil, true, nil
+	if err != nil {
+		return replyNothing, record
 	}
-	var q question
-	if err := json.Unmarshal(body, &q); err != nil {
-		return nil, true, fmt.Errorf("%s: %w", method, err)
-	}
-	switch method {
-	case methodLead:
-		return p.leases.grant(q, from).encode(), true, nil
-	case methodJoin:
-		return p.serveToPeer(from, q), true, nil
-	case methodRemove:
-		p.removeForPeer(q)
-		return nil, true, nil
-	default:
-		return nil, true, fmt.Errorf("unknown request %.40q; this node's release may be older", method)
-	}
+	return reply.Kind, record
 }
 
-// serveToPeer returns the reply to a node that asks for an object. If this node is still fetching the object, the reply is
-// replyLater. The object then follows by methodGive.
-func (p *Proxy) serveToPeer(to string, q question) []byte {
+// Register adds the RPC handlers of p to mux.
+func (p *Proxy) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, leaseMethod, p.leases.grant)
+	cluster.Handle(mux, fetchMethod, p.serveToPeer)
+	cluster.Handle(mux, removeMethod, p.removeForPeer)
+}
+
+// serveToPeer serves fetchMethod. If this node is still fetching the object, it waits for it.
+func (p *Proxy) serveToPeer(ctx context.Context, q peerRequest) (peerReply, error) {
 	// A flight stores its object before it closes. So in this order, one of the two is found.
 	f := cmp.Or(p.flights.get(flightKey{cacheKey: q.cacheKey(), variant: q.Variant}), p.flights.get(flightKey{cacheKey: q.cacheKey()}))
 	stored := p.storedForPeer(q)
-	if f == nil || stored[0] == replyObject || f.epoch < q.Epoch && !p.aliveSince(f.epoch, q.cacheKey(), &httpcache.Response{}) {
-		return stored
+	if f == nil || stored.Kind == replyObject || f.epoch < q.Epoch && !p.aliveSince(f.epoch, q.cacheKey(), &httpcache.Response{}) {
+		return stored, nil
 	}
-	started := p.tasks.Go(func() {
-		if wait(p.life, f.finished) != nil {
-			return
-		}
-		reply := p.fetchedForPeer(f, q)
-		ctx, cancel := context.WithTimeout(p.life, maxWait)
-		defer cancel()
-		// If the message is lost, the other node fetches the object itself.
-		_, _ = p.peers.Send(ctx, to, methodGive, append(binary.AppendUvarint(nil, q.Wait), reply...))
-	})
-	if !started {
-		return []byte{replyNothing}
+	if err := cluster.Detach(ctx); err != nil {
+		return peerReply{}, err
 	}
-	return []byte{replyLater}
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
+	defer cancel()
+	if err := wait(ctx, f.finished); err != nil {
+		return peerReply{}, err
+	}
+	return p.fetchedForPeer(f, q), nil
 }
 
 // storedForPeer returns the reply with the object that is in memory now, or replyNothing or replyNotShared.
-func (p *Proxy) storedForPeer(q question) []byte {
+func (p *Proxy) storedForPeer(q peerRequest) peerReply {
 	e, now := p.memory.get(q.cacheKey()), p.opts.Now()
-	reply := []byte{replyNothing}
+	reply := peerReply{Kind: replyNothing}
 	if e == nil {
 		return reply
 	}
 	for _, o := range e.objects {
 		if o.TTL(now) > 0 && !o.VariesByCredentials() && p.alive(o) && !p.softPurged(o) {
-			if reply = replyWith(o, q); reply[0] == replyObject {
+			if reply = replyWith(o, q); reply.Kind == replyObject {
 				return reply
 			}
 		}
 	}
 	if e.notShared(q.Credentials, now) {
-		return []byte{replyNotShared}
+		return peerReply{Kind: replyNotShared}
 	}
 	return reply
 }
 
 // fetchedForPeer returns the reply from a flight that has finished. It waits for the rest of the body.
-func (p *Proxy) fetchedForPeer(f *flight, q question) []byte {
+func (p *Proxy) fetchedForPeer(f *flight, q peerRequest) peerReply {
 	separate := f.separate
 	switch r := f.result.(type) {
 	case *wholeResponse:
@@ -198,22 +183,22 @@ func (p *Proxy) fetchedForPeer(f *flight, q question) []byte {
 			return p.streamedForPeer(f, r, q)
 		}
 	case *staleResponse:
-		return []byte{replyNothing}
+		return peerReply{Kind: replyNothing}
 	case nil:
 		if f.err != errNotShared {
-			return []byte{replyNothing}
+			return peerReply{Kind: replyNothing}
 		}
 	}
 	if q.Credentials >= separate {
-		return []byte{replyNotShared}
+		return peerReply{Kind: replyNotShared}
 	}
-	return []byte{replyNothing}
+	return peerReply{Kind: replyNothing}
 }
 
 // streamedForPeer returns the reply from a flight whose body is still arriving. It does not wait long for the body, because the
 // other node could stream the response from the origin meanwhile.
-func (p *Proxy) streamedForPeer(f *flight, r *streamingResponse, q question) []byte {
-	if refusal := refusalFor(r.stored, r.original.ContentLength, q); refusal != nil {
+func (p *Proxy) streamedForPeer(f *flight, r *streamingResponse, q peerRequest) peerReply {
+	if refusal, refused := refusalFor(r.stored, r.original.ContentLength, q); refused {
 		return refusal
 	}
 	ctx, cancel := context.WithTimeout(p.life, bodyTime)
@@ -221,44 +206,30 @@ func (p *Proxy) streamedForPeer(f *flight, r *streamingResponse, q question) []b
 	if r.body.arrives(ctx, maxPeerObject) && wait(ctx, f.done) == nil && f.kept != nil {
 		return replyWith(f.kept, q)
 	}
-	return []byte{replyNothing}
+	return peerReply{Kind: replyNothing}
 }
 
 // replyWith returns the reply with an object.
-func replyWith(o *object, q question) []byte {
-	if refusal := refusalFor(o.Response, int64(len(o.body)), q); refusal != nil {
+func replyWith(o *object, q peerRequest) peerReply {
+	if refusal, refused := refusalFor(o.Response, int64(len(o.body)), q); refused {
 		return refusal
 	}
-	return append([]byte{replyObject}, o.record(q.Key).Encode()...)
+	return peerReply{Kind: replyObject, Record: o.record(q.Key).Encode()}
 }
 
-// refusalFor returns the reply if a response is not handed over, and otherwise nil. If the other node needs another variant, the
-// reply has the Vary field.
-func refusalFor(r *httpcache.Response, length int64, q question) []byte {
+// refusalFor reports whether a response is withheld from a peer, and returns the reply for that case. If the peer needs
+// another variant, the reply has the Vary field.
+func refusalFor(r *httpcache.Response, length int64, q peerRequest) (refusal peerReply, refused bool) {
 	switch {
 	case staysHere(r, length):
-		return []byte{replyNothing}
+		return peerReply{Kind: replyNothing}, true
 	case r.Variant() != q.Variant:
-		return append([]byte{replyVaries}, varyMarker(q.Key, r).Encode()...)
+		return peerReply{Kind: replyVaries, Record: varyMarker(q.Key, r).Encode()}, true
 	}
-	return nil
+	return peerReply{}, false
 }
 
 // staysHere reports whether a node does not hand over a response: it is too large, or it is for one user.
 func staysHere(r *httpcache.Response, length int64) bool {
 	return length+int64(r.Size()) > maxPeerObject || r.VariesByCredentials()
-}
-
-// decodeReply returns the kind of a reply, and its record if it has one.
-func decodeReply(reply []byte) (kind byte, record proto.HTTPObject) {
-	if len(reply) == 0 {
-		return replyNothing, record
-	}
-	if kind = reply[0]; kind == replyObject || kind == replyVaries {
-		var err error
-		if record, err = proto.DecodeHTTPObject(reply[1:]); err != nil {
-			return replyNothing, record
-		}
-	}
-	return kind, record
 }

@@ -72,20 +72,15 @@ func TestNodesDoNotWaitForLargeObjects(t *testing.T) {
 				defer asking.Wait()
 				defer close(rest)
 				asking.Go(func() { ask(nodes["n1"], http.MethodGet, target) })
-				q := question{Tenant: "shop", Key: target}
+				q := peerRequest{Tenant: "shop", Key: target}
 				synctest.Wait() // n1 has the first part of the body
-				number, delivered := nodes["n2"].peers.Expect()
-				q.Wait = number
-				if answer := nodes["n1"].serveToPeer("n2", q); answer[0] != replyLater {
-					t.Fatalf("n1 answers %q", answer)
+				began := time.Now()
+				reply, err := nodes["n1"].serveToPeer(t.Context(), q)
+				if err != nil || reply.Kind != replyNothing {
+					t.Errorf("serveToPeer = %d bytes, %v, want nothing", len(reply.Record), err)
 				}
-				select {
-				case reply := <-delivered:
-					if reply[0] != replyNothing {
-						t.Errorf("n1 sends %d bytes", len(reply))
-					}
-				case <-time.After(bodyTime + time.Millisecond):
-					t.Error("n1 lets another node wait")
+				if took := time.Since(began); took > bodyTime {
+					t.Errorf("serveToPeer took %v, want at most %v", took, bodyTime)
 				}
 			})
 		})

@@ -11,9 +11,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/cluster"
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
-	"klatch/internal/inquire"
 	"klatch/internal/server/proxy/filecache"
 	"klatch/internal/sys/task"
 )
@@ -28,13 +28,13 @@ type Purges interface {
 
 var _ Purges = (*purge.Register)(nil)
 
-// Options configure a [Proxy]. Stamps and Node are required.
+// Options configure a [Proxy]. Purges and Node are required.
 type Options struct {
 	Purges Purges
 	Node   string // the name of this node
 
 	// Peers are the nodes that share their fetches with this one. Default: none.
-	Peers inquire.Peers
+	Peers cluster.Peers
 	// Disk keeps responses on this node's disk, so that it has them after a restart. Default: only memory is used.
 	Disk filecache.Options
 	// StoreID returns the id of the store behind Purges. It is required with Disk.
@@ -71,7 +71,7 @@ type Options struct {
 
 func (o Options) withDefaults() (Options, error) {
 	if o.Purges == nil || o.Node == "" {
-		return o, errors.New("proxy: Stamps and Node are required")
+		return o, errors.New("proxy: Purges and Node are required")
 	}
 	if o.Policy == nil {
 		o.Policy = httpcache.New(httpcache.Options{})
@@ -120,7 +120,6 @@ type Proxy struct {
 	sending   budget // for bodies that clients read
 	reverse   *httputil.ReverseProxy
 	origin    originTransport
-	peers     *inquire.Client
 	leases    *leases
 	counts    sync.Map // *counts by tenant
 
@@ -152,7 +151,7 @@ func New(opts Options) (*Proxy, error) {
 	p := &Proxy{
 		opts: opts, name: name, via: "1.1 " + node, answerVia: []string{"1.1 " + name},
 		memory: memory, flights: flights{open: map[flightKey]*flight{}}, origin: newOriginTransport(opts.Timeout, opts.MaxConnections),
-		peers: inquire.New(opts.Peers, askTime, opts.Now), leases: newLeases(),
+		leases:     newLeases(),
 		refreshing: make(chan struct{}, maxBackground), purging: make(chan struct{}, maxBackground),
 	}
 	p.receiving.release(int64(opts.MaxBytes))

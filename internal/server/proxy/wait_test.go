@@ -128,7 +128,7 @@ func TestNoNodeWaitsForWhatAnotherWillNotHandOver(t *testing.T) {
 						arriving := body
 						response.ContentLength, response.Body = -1, io.NopCloser(&arriving)
 						return response
-					}, func(o *Options) { o.Node, o.Peers = name, &fakePeers{name, nodes, &muted} })
+					}, func(o *Options) { o.Node, o.Peers = name, &fakePeers{nodes, &muted} })
 				}
 				var asking sync.WaitGroup
 				defer asking.Wait()

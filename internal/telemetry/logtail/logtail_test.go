@@ -17,12 +17,13 @@ type rings map[string]*Ring
 
 func (rings) Members() []cluster.Member { return []cluster.Member{{Name: "n1"}, {Name: "n2"}} }
 
-func (all rings) Ask(_ context.Context, member, method string, body []byte) ([]byte, error) {
+func (all rings) Invoke(ctx context.Context, member string, method cluster.MethodSpec, body []byte) ([]byte, error) {
 	if all[member] == nil {
 		return nil, cluster.ErrUnreachable
 	}
-	reply, _, err := all[member].Answer(method, body)
-	return reply, err
+	var mux cluster.Mux
+	all[member].Register(&mux)
+	return mux.Serve(ctx, method.Name, body)
 }
 
 func (all rings) start(name string) *zap.Logger {

@@ -3,10 +3,8 @@ package logtail
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -14,19 +12,14 @@ import (
 )
 
 const (
-	// methodRead asks a node for its lines. The body is the position after which they begin.
-	methodRead = "log.read"
-	// askTimeout is how long a node may take to answer. The lines of the other nodes wait for it.
-	askTimeout = 2 * time.Second
+	// callTimeout is how long a node may take to reply. The lines of the other nodes wait for it.
+	callTimeout = 2 * time.Second
 	// maxPositions is the number of positions above which Read forgets nodes that have left.
 	maxPositions = 128
 )
 
-// Cluster is the part of the cluster that [Read] uses.
-type Cluster interface {
-	Members() []cluster.Member
-	Ask(ctx context.Context, member, method string, body []byte) ([]byte, error)
-}
+// readMethod returns the lines of a node after a position.
+var readMethod = cluster.Method[int64, excerpt]{Name: "log.read"}
 
 // Positions say how far a client has read the log of each node. The client keeps them, so it can go on at any node.
 type Positions map[string]int64
@@ -39,50 +32,44 @@ type Page struct {
 	Silent []string  `json:"silent,omitempty"` // the nodes that have not answered
 }
 
-// Answer answers a request of [Read]. It returns false for other requests.
-func (r *Ring) Answer(method string, body []byte) (reply []byte, handled bool, err error) {
-	if method != methodRead {
-		return nil, false, nil
-	}
-	position, err := strconv.ParseInt(string(body), 10, 64)
-	if err != nil {
-		return nil, true, fmt.Errorf("the position in the log: %w", err)
-	}
-	reply, err = json.Marshal(r.after(position))
-	return reply, true, err
+// Register adds the RPC handler behind [Read] to mux.
+func (r *Ring) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, readMethod, func(_ context.Context, position int64) (excerpt, error) {
+		return r.after(position), nil
+	})
 }
 
 // Read returns the lines of all nodes after their positions. A node without a position gives all lines that it has.
-func Read(ctx context.Context, nodes Cluster, after Positions) Page {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func Read(ctx context.Context, peers cluster.Peers, after Positions) Page {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	members := nodes.Members()
-	answers := make([]*excerpt[Line], len(members))
-	var asking sync.WaitGroup
+	members := peers.Members()
+	results := make([]cluster.Result[excerpt], len(members))
+	var wg sync.WaitGroup
 	for i, m := range members {
-		asking.Go(func() {
-			var answer excerpt[Line]
-			reply, err := nodes.Ask(ctx, m.Name, methodRead, strconv.AppendInt(nil, after[m.Name], 10))
-			if err == nil && json.Unmarshal(reply, &answer) == nil {
-				answers[i] = &answer
-			}
-		})
+		r := &results[i]
+		r.Member = m.Name
+		wg.Go(func() { r.Value, r.Err = cluster.Call(ctx, peers, m.Name, readMethod, after[m.Name]) })
 	}
-	asking.Wait()
+	wg.Wait()
 
 	page := Page{Lines: []Line{}, Next: Positions{}}
 	if len(after) <= maxPositions {
 		maps.Copy(page.Next, after) // a node that has just started does not know all members yet
 	}
-	for i, m := range members {
-		answer := answers[i]
-		if answer == nil {
-			page.Next[m.Name], page.Silent = after[m.Name], append(page.Silent, m.Name)
+	for _, r := range results {
+		if r.Err != nil {
+			page.Next[r.Member], page.Silent = after[r.Member], append(page.Silent, r.Member)
 			continue
 		}
-		page.Next[m.Name], page.Lost = answer.End, page.Lost+answer.Lost
-		for _, line := range answer.Lines {
-			line.Node = m.Name
+		page.Next[r.Member], page.Lost = r.Value.End, page.Lost+r.Value.Lost
+		for _, encoded := range r.Value.Lines {
+			var line Line
+			if err := json.Unmarshal(encoded, &line); err != nil {
+				page.Lost++
+				continue
+			}
+			line.Node = r.Member
 			page.Lines = append(page.Lines, line)
 		}
 	}

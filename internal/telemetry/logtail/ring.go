@@ -67,21 +67,21 @@ func (r *Ring) add(line json.RawMessage) {
 }
 
 // excerpt is the part of one node's log after a position. L is a Line, or its JSON.
-type excerpt[L any] struct {
-	Lines []L   `json:"lines"`
-	Lost  int64 `json:"lost"` // how many lines after the position the ring no longer has
-	End   int64 `json:"end"`
+type excerpt struct {
+	Lines []json.RawMessage // each an encoded Line
+	Lost  int64             // how many lines after the position the ring no longer has
+	End   int64
 }
 
 // after returns the lines after a position. If the position is not from this ring, it returns all lines.
-func (r *Ring) after(position int64) excerpt[json.RawMessage] {
+func (r *Ring) after(position int64) excerpt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	oldest := r.end - int64(len(r.lines))
 	if position < r.start || position > r.end {
 		position = oldest
 	}
-	return excerpt[json.RawMessage]{Lines: slices.Clone(r.lines[max(0, position-oldest):]), Lost: max(0, oldest-position), End: r.end}
+	return excerpt{Lines: slices.Clone(r.lines[max(0, position-oldest):]), Lost: max(0, oldest-position), End: r.end}
 }
 
 // core writes the entries of a logger to a ring.

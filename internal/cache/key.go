@@ -1,13 +1,18 @@
-package klatch
+package cache
 
 import (
 	"reflect"
 	"time"
+
+	"github.com/vmihailenco/msgpack/v5"
 )
 
 // keyScope returns the purge scope of a key. Equal keys must have the same scope on every node, or Forget would miss a value. Different
 // keys may share a scope: then Forget only drops too much.
-func keyScope(key any) string { return scope('k', pack(identity(reflect.ValueOf(key)))) }
+func keyScope(key any) string {
+	packed, _ := msgpack.Marshal(identity(reflect.ValueOf(key))) // an identity has only basic types
+	return scope('k', packed)
+}
 
 // identity returns the parts of a key that == compares and that mean the same in every process. msgpack alone would not do: it leaves
 // out unexported fields, and follows pointers to things that can change.

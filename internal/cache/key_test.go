@@ -1,4 +1,4 @@
-package klatch_test
+package cache
 
 import (
 	"context"
@@ -7,11 +7,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"klatch"
 )
 
-func TestForgetDropsTheValueOfAnEqualKeyAndNoOther(t *testing.T) {
+func TestInvalidateDropsOnlyEqualKeys(t *testing.T) {
 	t.Parallel()
 	type private struct {
 		shop string
@@ -19,8 +17,8 @@ func TestForgetDropsTheValueOfAnEqualKeyAndNoOther(t *testing.T) {
 		day  time.Time
 	}
 	type public struct{ Item any }
-	all, now, changing, ip := nodes(t, 2), time.Now(), &price{}, netip.MustParseAddr
-	for name, keys := range map[string]struct{ read, forgotten, other any }{
+	all, now, changing, ip := newHubs(t, 2), time.Now(), &price{}, netip.MustParseAddr
+	for name, keys := range map[string]struct{ read, invalidated, other any }{
 		"unexported fields": {private{"a", 1, now}, private{"a", 1, now.Round(0)}, private{"a", 2, now}},
 		"zero with a sign":  {public{0.0}, public{math.Copysign(0, -1)}, public{0.5}},
 		"pointer":           {changing, changing, "tea"},
@@ -32,8 +30,8 @@ func TestForgetDropsTheValueOfAnEqualKeyAndNoOther(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var version atomic.Int64
 			load := func(context.Context, any) (int64, error) { return version.Load(), nil }
-			reader := klatch.NewCache(all[0], name, load, klatch.CacheOptions[any, int64]{})
-			writer := klatch.NewCache(all[1], name, load, klatch.CacheOptions[any, int64]{})
+			reader := New(all[0], name, load, Options[any, int64]{})
+			writer := New(all[1], name, load, Options[any, int64]{})
 			expect := func(key any, want int64) {
 				t.Helper()
 				if got, err := reader.Get(t.Context(), key); err != nil || got != want {
@@ -45,7 +43,7 @@ func TestForgetDropsTheValueOfAnEqualKeyAndNoOther(t *testing.T) {
 
 			version.Store(1)
 			changing.Cents++
-			if err := writer.Invalidate(t.Context(), keys.forgotten); err != nil {
+			if _, err := writer.Invalidate(t.Context(), []any{keys.invalidated}); err != nil {
 				t.Fatal(err)
 			}
 

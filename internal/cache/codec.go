@@ -1,4 +1,4 @@
-package klatch
+package cache
 
 import (
 	"bytes"
@@ -53,8 +53,8 @@ func partsOf(t reflect.Type) (parts []reflect.Type) {
 	return parts
 }
 
-// travels reports whether marshalValue keeps all of a value of type t. outer are the types that contain t.
-func travels(t reflect.Type, outer ...reflect.Type) bool {
+// portable reports whether marshalValue keeps all of a value of type t. outer are the types that contain t.
+func portable(t reflect.Type, outer ...reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Chan, reflect.Func, reflect.Interface, reflect.UnsafePointer, reflect.Complex64, reflect.Complex128, reflect.Uintptr:
 		return false
@@ -68,7 +68,7 @@ func travels(t reflect.Type, outer ...reflect.Type) bool {
 	if slices.Contains(outer, t) {
 		return false // the value may have a cycle
 	}
-	return !slices.ContainsFunc(partsOf(t), func(part reflect.Type) bool { return !travels(part, append(outer, t)...) })
+	return !slices.ContainsFunc(partsOf(t), func(part reflect.Type) bool { return !portable(part, append(outer, t)...) })
 }
 
 // isOpaque reports whether t is a struct that only its own methods can encode.
@@ -123,8 +123,8 @@ func encodeValue(e *msgpack.Encoder, v reflect.Value) (err error) {
 		return errors.Join(e.Encode(v.Len()), forEach(v.Len(), v.Index, encode))
 	}
 	err = e.Encode(v.Len())
-	for entry := v.MapRange(); err == nil && entry.Next(); {
-		err = errors.Join(encode(entry.Key()), encode(entry.Value()))
+	for iter := v.MapRange(); err == nil && iter.Next(); {
+		err = errors.Join(encode(iter.Key()), encode(iter.Value()))
 	}
 	return err
 }
@@ -157,8 +157,8 @@ func decodeValue(d *msgpack.Decoder, v reflect.Value) error {
 	switch {
 	case err != nil || count < 0:
 		return err
-	case count > maxCacheAnswer:
-		return fmt.Errorf("%d elements do not fit into an answer", count)
+	case count > maxReplyBytes:
+		return fmt.Errorf("%d elements do not fit into a reply", count)
 	case kind == reflect.Pointer:
 		v.Set(reflect.New(t.Elem()))
 		return decode(v.Elem())
@@ -200,7 +200,7 @@ func encodeOpaque(e *msgpack.Encoder, v reflect.Value) error {
 	own, arrives := reflect.New(v.Type()), reflect.New(v.Type()).Interface() // the methods may need a pointer
 	own.Elem().Set(v)
 	packed, err := msgpack.Marshal(own.Interface())
-	if err != nil || unpack(packed, arrives) != nil || !reflect.DeepEqual(own.Interface(), arrives) {
+	if err != nil || msgpack.Unmarshal(packed, arrives) != nil || !reflect.DeepEqual(own.Interface(), arrives) {
 		return fmt.Errorf("the encoding of %s does not keep this value", v.Type())
 	}
 	return e.Encode(msgpack.RawMessage(packed))
@@ -233,7 +233,7 @@ func decodeTime(d *msgpack.Decoder) (at time.Time, err error) {
 		zones.Store(name, zone)
 	}
 	at = at.In(zone.(*time.Location))
-	if _, here := at.Zone(); here != offset {
+	if _, local := at.Zone(); local != offset {
 		return at, fmt.Errorf("the time zone %s has another offset on this machine", name)
 	}
 	return at, nil

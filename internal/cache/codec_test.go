@@ -1,4 +1,4 @@
-package klatch_test
+package cache
 
 import (
 	"context"
@@ -11,22 +11,20 @@ import (
 	"testing/synctest"
 	"time"
 	_ "time/tzdata"
-
-	"klatch"
 )
 
 // expectShared checks that one node loads the value, and that it arrives unchanged on the other.
-func expectShared[V any](t *testing.T, all []*klatch.Node, name string, value V) {
+func expectShared[V any](t *testing.T, all []*Hub, name string, value V) {
 	t.Helper()
 	expectLoads(t, all, name, value, 1)
 }
 
-func expectLoads[V any](t *testing.T, all []*klatch.Node, name string, value V, want int64) {
+func expectLoads[V any](t *testing.T, all []*Hub, name string, value V, want int64) {
 	t.Helper()
 	var loads atomic.Int64
 	load := func(context.Context, int) (V, error) { loads.Add(1); return value, nil }
-	var opts klatch.CacheOptions[int, V]
-	for _, cache := range []*klatch.Cache[int, V]{klatch.NewCache(all[0], name, load, opts), klatch.NewCache(all[1], name, load, opts)} {
+	var opts Options[int, V]
+	for _, cache := range []*Cache[int, V]{New(all[0], name, load, opts), New(all[1], name, load, opts)} {
 		if got, err := cache.Get(t.Context(), 1); err != nil || !reflect.DeepEqual(got, value) {
 			t.Errorf("%s: got %#v (%v), want %#v", name, got, err, value)
 		}
@@ -40,7 +38,7 @@ type password string
 
 func (password) MarshalText() ([]byte, error) { return []byte("***"), nil }
 
-func TestValuesArriveUnchanged(t *testing.T) {
+func TestCodecPreservesValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type Base struct{ ID int }
 		type row struct {
@@ -53,7 +51,7 @@ func TestValuesArriveUnchanged(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		all, day := simulatedNodes(t, 2), time.Date(2026, 3, 1, 0, 0, 0, 5, time.UTC)
+		all, day := newHubs(t, 2), time.Date(2026, 3, 1, 0, 0, 0, 5, time.UTC)
 
 		expectShared(t, all, "zones", []time.Time{{}, day, day.Local(), day.In(tokyo), day.In(time.FixedZone("", 7200)), day.In(time.FixedZone("CET", 3600))})
 		expectShared(t, all, "time in a map", map[string]*sql.NullTime{"a": {Time: day, Valid: true}, "b": nil})
@@ -67,13 +65,13 @@ func TestValuesArriveUnchanged(t *testing.T) {
 	})
 }
 
-func TestANewReleaseGetsNoValuesOfTheOldType(t *testing.T) {
+func TestCacheRejectsValuesOfAnotherType(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type before struct{ Cents int }
 		type after struct{ Cents, Tax int }
-		all := simulatedNodes(t, 2)
-		klatch.NewCache(all[0], "prices", func(context.Context, int) (before, error) { return before{100}, nil }, klatch.CacheOptions[int, before]{})
-		cache := klatch.NewCache(all[1], "prices", func(context.Context, int) (after, error) { return after{100, 19}, nil }, klatch.CacheOptions[int, after]{})
+		all := newHubs(t, 2)
+		New(all[0], "prices", func(context.Context, int) (before, error) { return before{100}, nil }, Options[int, before]{})
+		cache := New(all[1], "prices", func(context.Context, int) (after, error) { return after{100, 19}, nil }, Options[int, after]{})
 
 		for key := range 30 {
 			if got, err := cache.Get(t.Context(), key); err != nil || got.Tax != 19 {

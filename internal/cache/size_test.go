@@ -1,4 +1,4 @@
-package klatch
+package cache
 
 import (
 	"reflect"
@@ -12,7 +12,7 @@ type tree struct {
 	Data     []byte
 }
 
-func TestTheSizeOfAValueIncludesWhatItPointsTo(t *testing.T) {
+func TestSizeOfFollowsPointers(t *testing.T) {
 	data := make([]byte, 1<<20)
 	root := &tree{}
 	root.Children = []*tree{{Parent: root, Data: data}}
@@ -27,14 +27,14 @@ func TestTheSizeOfAValueIncludesWhatItPointsTo(t *testing.T) {
 	}
 }
 
-func TestOnlyValuesTravelThatArriveWhole(t *testing.T) {
+func TestPortableRejectsLossyTypes(t *testing.T) {
 	type dated struct {
 		time.Time // its MarshalBinary leaves cents out
 		cents     int
 	}
 	type pair struct{ A, B struct{ At time.Time } }
 	for value, want := range map[any]bool{dated{cents: 1}: false, &dated{}: false, &tree{}: false, pair{}: true} {
-		if travels(reflect.TypeOf(value)) != want {
+		if portable(reflect.TypeOf(value)) != want {
 			t.Errorf("%T: want %v", value, want)
 		}
 	}

@@ -1,19 +1,19 @@
-package inquire
+package cluster
 
 import (
 	"fmt"
 	"testing"
 )
 
-func TestKeysAreSpreadOverTheMembers(t *testing.T) {
+func TestOwnerSpreadsKeysEvenly(t *testing.T) {
 	members := []string{"n1", "n2", "n3"}
 	owned, moved := map[string]int{}, 0
 	const keys = 3000
 	for i := range keys {
 		key := fmt.Sprint("http://shop.example/products/", i)
-		before := Turn(members, key)
+		before := Owner(members, key)
 		owned[before]++
-		if after := Turn(members[:2], key); before != "n3" && after != before {
+		if after := Owner(members[:2], key); before != "n3" && after != before {
 			moved++
 		}
 	}

@@ -1,0 +1,154 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+)
+
+var (
+	echoOverTCP = Method[string, string]{Name: "test.echo"}
+	echoOverUDP = Method[string, string]{Name: "test.echo", Idempotent: true}
+	// sleep replies after the given time. longSleep detaches first.
+	sleep     = Method[time.Duration, struct{}]{Name: "test.sleep", Idempotent: true, AckTimeout: time.Second}
+	longSleep = Method[time.Duration, struct{}]{Name: "test.long-sleep", Idempotent: true, AckTimeout: time.Second}
+)
+
+func echo(_ context.Context, text string) (string, error) {
+	if text == "" {
+		return "", errors.New("nothing to echo")
+	}
+	return text, nil
+}
+
+// rpcPair starts the client a and the server b. runs counts the runs of the handler of longSleep.
+func rpcPair(t *testing.T, network *testNetwork) (a, b *testNode, runs *atomic.Int32) {
+	mux, runs := new(Mux), new(atomic.Int32)
+	Handle(mux, echoOverTCP, echo)
+	Handle(mux, sleep, func(ctx context.Context, d time.Duration) (struct{}, error) {
+		return struct{}{}, clock.Sleep(ctx, d)
+	})
+	Handle(mux, longSleep, func(ctx context.Context, d time.Duration) (struct{}, error) {
+		runs.Add(1)
+		if err := Detach(ctx); err != nil {
+			return struct{}{}, err
+		}
+		return struct{}{}, clock.Sleep(ctx, d)
+	})
+	a = network.start(t, "a", nil)
+	b = network.start(t, "b", func(o *Options) { seeds(a)(o); o.Mux = mux })
+	introduced(t, a, b)
+	return a, b, runs
+}
+
+func TestCallErrors(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a, b, _ := rpcPair(t, network)
+		for _, test := range []struct {
+			from     Caller
+			to, text string
+			want     error
+			wantText string
+		}{
+			{a, "b", "", ErrRefused, "nothing to echo"},
+			{b, "b", "", ErrRefused, "nothing to echo"},
+			{b, "a", "hello", ErrRefused, `unknown method "test.echo"`},
+			{a, "c", "hello", ErrUnreachable, "call test.echo on c"},
+		} {
+			_, err := Call(t.Context(), test.from, test.to, echoOverTCP, test.text)
+			if !errors.Is(err, test.want) || !strings.Contains(err.Error(), test.wantText) {
+				t.Errorf("Call(%s, %q) = %v, want %v with %q", test.to, test.text, err, test.want, test.wantText)
+			}
+		}
+		_, err := Call(t.Context(), a, "b", Method[[]int, string](echoOverTCP), []int{1})
+		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "decode string") {
+			t.Errorf("Call with another request type = %v, want a decoding error", err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		if _, err := Call(ctx, a, "b", sleep, time.Hour); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Call of a hanging handler = %v, want %v", err, context.DeadlineExceeded)
+		}
+	})
+}
+
+func TestCallAllReturnsOneResultPerMember(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a, _, _ := rpcPair(t, network)
+		got := CallAll(t.Context(), a, echoOverTCP, "hello")
+		if len(got) != 2 || !errors.Is(got[0].Err, ErrRefused) || got[1] != (Result[string]{"b", "hello", nil}) {
+			t.Errorf("CallAll = %v, want a refusal from a and hello from b", got)
+		}
+	})
+}
+
+func TestCallRetriesLostDatagram(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a, _, _ := rpcPair(t, network)
+		a.faults.drop(echoOverUDP.Name)
+		for _, size := range []int{10, proto.MaxMessageBytes, 100 << 10} {
+			text := strings.Repeat("x", size)
+			if got, err := Call(t.Context(), a, "b", echoOverUDP, text); err != nil || got != text {
+				t.Errorf("Call with %d bytes = %d bytes, %v, want the same text", size, len(got), err)
+			}
+		}
+		if a.faults.dropped.Load() == 0 {
+			t.Error("dropped 0 packets, want at least 1")
+		}
+	})
+}
+
+func TestCallFailsFastAfterMissedAckTimeout(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a, _, _ := rpcPair(t, network)
+		if _, err := Call(t.Context(), a, "b", sleep, time.Hour); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("first Call = %v, want %v", err, context.DeadlineExceeded)
+		}
+		if _, err := Call(t.Context(), a, "b", sleep, 0); !errors.Is(err, ErrUnreachable) {
+			t.Errorf("second Call = %v, want %v", err, ErrUnreachable)
+		}
+		time.Sleep(suspendLane)
+		if _, err := Call(t.Context(), a, "b", sleep, 0); err != nil {
+			t.Errorf("Call after the suspension = %v, want nil", err)
+		}
+	})
+}
+
+func TestLongCallsOutlastAckTimeoutAndHandlerLimit(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a, _, runs := rpcPair(t, network)
+		const calls, duration = 2 * maxHandlers, 3500 * time.Millisecond
+		began := time.Now()
+		var wg sync.WaitGroup
+		for range calls {
+			wg.Go(func() {
+				if _, err := Call(t.Context(), a, "b", longSleep, duration); err != nil {
+					t.Errorf("Call = %v, want nil", err)
+				}
+			})
+		}
+		wg.Wait()
+		if took, want := time.Since(began), duration+pollLongCall/2; took > want || runs.Load() != calls {
+			t.Errorf("got %d handler runs in %v, want %d within %v", runs.Load(), took, calls, want)
+		}
+	})
+}
+
+func TestLongCallFailsWhenMemberCrashes(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a, b, _ := rpcPair(t, network)
+		time.AfterFunc(pollLongCall/2, func() { b.Close() })
+		began := time.Now()
+		_, err := Call(t.Context(), a, "b", longSleep, time.Hour)
+		if took, want := time.Since(began), 2*pollLongCall+longSleep.AckTimeout; err == nil || took > want {
+			t.Errorf("Call = %v after %v, want an error within %v", err, took, want)
+		}
+	})
+}

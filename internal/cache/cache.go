@@ -1,0 +1,223 @@
+// Package cache implements the read-through cache behind klatch.Cache, which documents its behavior.
+//
+// Each node keeps its own entries. On a miss, the node calls the owner of the key (see [cluster.Owner]), which loads
+// the value once and returns it to all nodes that need it. If that fails, the node loads the value itself.
+// Invalidations are purges: see package purge.
+package cache
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/maypok86/otter/v2"
+
+	"klatch/internal/cache/purge"
+	"klatch/internal/document"
+	"klatch/internal/sys/clock"
+)
+
+// Options configure a [Cache]. klatch.Options has the same fields, and documents them.
+type Options[K comparable, V any] struct {
+	TTL          time.Duration
+	StaleIfError time.Duration
+	ErrorTTL     time.Duration
+	Tags         func(key K, value V) []string
+	LoadMany     func(ctx context.Context, keys []K) (map[K]V, error)
+	Marshal      func(value any) ([]byte, error)
+	Unmarshal    func(data []byte, value any) error
+	MaxBytes     uint64
+}
+
+// ErrNotFound is what a load function returns for a key without a value.
+var ErrNotFound = document.ErrNotFound
+
+// Cache is one node's part of a named cache. It is safe for concurrent use.
+type Cache[K comparable, V any] struct {
+	name, space string // space is the name of the purge generations in the store
+	load        func(context.Context, K) (V, error)
+	opts        Options[K, V]
+	hub         *Hub
+	purges      *purge.Register
+	shares      bool   // nodes can send keys and values to each other
+	format      string // stands for K, V and the kind of codec; only caches with the same format share values
+	values      *otter.Cache[K, *entry[V]]
+
+	mu    sync.Mutex // guards loads, and the order of writes to values
+	loads map[K]*flight[V]
+}
+
+// entry is a value in memory, or an error in its place.
+type entry[V any] struct {
+	value  V
+	err    error
+	scopes []string
+	size   int
+	// checked has the last view of the purge generations in which the value was valid. Copies of this struct share it.
+	checked *atomic.Pointer[purge.View]
+
+	epoch   uint64        // the purge epoch before the load began
+	asOf    time.Time     // when the load began
+	refresh time.Duration // the age from which on a read loads the value again in the background
+	expires time.Duration // the age at which the value ends
+}
+
+// spacePrefix begins the names under which the store has the purge generations of caches. No tenant has such a name.
+const spacePrefix = "cache:"
+
+// defaultMaxBytes is the default of Options.MaxBytes. entryOverhead is about how much memory a value needs in addition to its size.
+const (
+	defaultMaxBytes = 64 << 20
+	entryOverhead   = 250
+)
+
+// New adds a cache to a hub. It panics if the name is taken, or if only one of Marshal and Unmarshal is set.
+func New[K comparable, V any](
+	hub *Hub, name string, load func(context.Context, K) (V, error), opts Options[K, V],
+) *Cache[K, V] {
+	opts.StaleIfError = min(max(cmp.Or(opts.StaleIfError, 5*time.Minute), 0), purge.DefaultLifetime/2)
+	if (opts.Marshal == nil) != (opts.Unmarshal == nil) {
+		panic(fmt.Sprintf("klatch: the cache %q needs both Marshal and Unmarshal, or none", name))
+	}
+	format := fingerprint(reflect.TypeFor[K](), reflect.TypeFor[V]())
+	if opts.Marshal == nil && portable(reflect.TypeFor[V]()) {
+		format, opts.Marshal, opts.Unmarshal = format+"msgpack", marshalValue, unmarshalValue
+	}
+	c := &Cache[K, V]{
+		name: name, space: spacePrefix + name, load: load, opts: opts, hub: hub, purges: hub.purges,
+		shares: portable(reflect.TypeFor[K]()) && opts.Marshal != nil, format: format, loads: map[K]*flight[V]{},
+	}
+	c.values = otter.Must(&otter.Options[K, *entry[V]]{
+		MaximumWeight: cmp.Or(opts.MaxBytes, defaultMaxBytes),
+		Weigher: func(key K, v *entry[V]) uint32 {
+			return uint32(min(sizeOf(key)+sizeOf(v.scopes)+v.size+entryOverhead, 1<<31))
+		},
+	})
+	c.hub.add(name, c)
+	return c
+}
+
+// Get returns the value for the key, from memory if possible. Otherwise it loads the value, and returns the error of load.
+func (c *Cache[K, V]) Get(ctx context.Context, key K) (V, error) {
+	now := time.Now()
+	found := c.inMemory(ctx, key, now)
+	if found == nil {
+		loaded, err := c.await(ctx, []K{key}, want{}, now)
+		if err != nil {
+			var none V
+			return none, err
+		}
+		found = loaded[0]
+	}
+	return found.value, found.err
+}
+
+// GetMany returns the values for the keys that have one. If some cannot be loaded, it returns the others and an error.
+func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
+	now, values := time.Now(), make(map[K]V, len(keys))
+	var missing []K
+	var failed error
+	take := func(key K, found *entry[V]) {
+		if found.err == nil {
+			values[key] = found.value
+		} else if !errors.Is(found.err, ErrNotFound) {
+			failed = errors.Join(failed, fmt.Errorf("%v: %w", key, found.err))
+		}
+	}
+	for _, key := range keys {
+		if found := c.inMemory(ctx, key, now); found != nil {
+			take(key, found)
+		} else {
+			missing = append(missing, key)
+		}
+	}
+	if len(missing) == 0 {
+		return values, failed
+	}
+	loaded, err := c.await(ctx, missing, want{}, now)
+	if err != nil {
+		return values, errors.Join(failed, err)
+	}
+	for i, found := range loaded {
+		take(missing[i], found)
+	}
+	return values, failed
+}
+
+// inMemory returns a value that may be used, or nil. Near the end of its time, it starts to load the next one.
+func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *entry[V] {
+	found, ok := c.values.GetIfPresent(key)
+	if !ok {
+		return nil
+	}
+	age := clock.Elapsed(found.asOf, now)
+	if age >= found.expires || !c.purges.Holds(found.checked.Load(), now) && !c.valid(ctx, found) {
+		return nil
+	}
+	if age >= found.refresh {
+		c.begin(ctx, []K{key}, want{maxAge: found.refresh})
+	}
+	return found
+}
+
+// valid reports whether a value was not invalidated since its load began. If this node cannot know that, it returns false.
+func (c *Cache[K, V]) valid(ctx context.Context, found *entry[V]) bool {
+	view, err := c.purges.View(ctx, c.space)
+	if err != nil || !c.purges.Alive(c.space, found.epoch, found.scopes...) {
+		return false
+	}
+	found.checked.Store(view)
+	return true
+}
+
+// Invalidate drops the values for the keys on all nodes. It returns the sorted names of the nodes that have not
+// confirmed in time.
+func (c *Cache[K, V]) Invalidate(ctx context.Context, keys []K) (unconfirmed []string, err error) {
+	scopes := make([]string, len(keys))
+	for i, key := range keys {
+		scopes[i] = keyScope(key)
+	}
+	return c.invalidate(ctx, scopes)
+}
+
+// InvalidateTag is like [Cache.Invalidate] for all values with one of the tags, and for all cached errors.
+func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags []string) (unconfirmed []string, err error) {
+	scopes := make([]string, len(tags))
+	for i, tag := range tags {
+		scopes[i] = scope('t', []byte(tag))
+	}
+	return c.invalidate(ctx, append(scopes, errorScope))
+}
+
+// InvalidateAll is like [Cache.Invalidate] for all values.
+func (c *Cache[K, V]) InvalidateAll(ctx context.Context) (unconfirmed []string, err error) {
+	return c.invalidate(ctx, []string{""})
+}
+
+func (c *Cache[K, V]) invalidate(ctx context.Context, scopes []string) (unconfirmed []string, err error) {
+	for chunk := range slices.Chunk(scopes, purge.MaxScopes) {
+		receipt, err := c.purges.Purge(ctx, c.space, chunk...)
+		if err != nil {
+			return nil, fmt.Errorf("invalidate cache %s: %w", c.name, err)
+		}
+		unconfirmed = append(unconfirmed, receipt.Unconfirmed...)
+	}
+	slices.Sort(unconfirmed)
+	return slices.Compact(unconfirmed), nil
+}
+
+// errorScope is the purge scope of all errors.
+const errorScope = "e"
+
+// scope returns the purge scope of a key or a tag. It is short, and the store does not see the text.
+func scope(kind byte, text []byte) string {
+	sum := sha256.Sum256(text)
+	return string(append([]byte{kind}, sum[:16]...))
+}

@@ -1,0 +1,121 @@
+package cache
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"klatch/cluster"
+	"klatch/internal/cache/purge"
+)
+
+// loadMethod gets values from the owner of their keys. It is a long call if the owner has to load some of them. The
+// timeout is generous, because a second load costs the database more than the wait.
+var loadMethod = cluster.Method[loadRequest, loadReply]{
+	Name: "cache.load", Idempotent: true, AckTimeout: 3 * time.Second,
+}
+
+// maxReplyBytes limits the values in one reply. The caller loads the others itself.
+const maxReplyBytes = 200 << 10
+
+type loadRequest struct {
+	Name   string // of the cache
+	Format string // see Cache.format
+	Keys   [][]byte
+	MaxAge time.Duration // see want
+}
+
+type loadReply struct {
+	Values []peerValue   // in the order of the keys; empty if the node can supply none
+	Took   time.Duration // from the arrival of the request until the ages of the values were measured
+}
+
+// peerValue is the reply for one key.
+type peerValue struct {
+	Kind  valueKind
+	Epoch uint64 // see entry
+	Age   time.Duration
+	Data  []byte
+}
+
+type valueKind uint8
+
+const (
+	kindUnknown valueKind = iota // the caller must load the value itself
+	kindAbsent                   // there is no value for the key
+	kindPresent
+)
+
+// Hub connects the caches of one node with those of its peers. It is safe for concurrent use.
+type Hub struct {
+	self   string
+	peers  cluster.Peers
+	purges *purge.Register
+	life   context.Context // ends with Close
+	end    context.CancelFunc
+
+	mu     sync.RWMutex // guards caches
+	caches map[string]anyCache
+}
+
+// anyCache is a [Cache] of any type.
+type anyCache interface {
+	serve(context.Context, loadRequest) (loadReply, error)
+	renew(epoch uint64)
+}
+
+// NewHub returns the hub of the node with the name self.
+func NewHub(self string, peers cluster.Peers, purges *purge.Register) *Hub {
+	life, end := context.WithCancel(context.Background())
+	return &Hub{self: self, peers: peers, purges: purges, life: life, end: end, caches: map[string]anyCache{}}
+}
+
+// Register adds the RPC handler of h to mux.
+func (h *Hub) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, loadMethod, func(ctx context.Context, req loadRequest) (loadReply, error) {
+		c := h.named(req.Name)
+		if c == nil {
+			return loadReply{}, fmt.Errorf("this node has no cache named %.40q", req.Name)
+		}
+		return c.serve(ctx, req)
+	})
+}
+
+// Renew implements purge.Options.Renew. It ignores a space that belongs to no cache.
+func (h *Hub) Renew(space string, epoch uint64) {
+	if name, ok := strings.CutPrefix(space, spacePrefix); ok {
+		if c := h.named(name); c != nil {
+			c.renew(epoch)
+		}
+	}
+}
+
+// Close cancels the loads in flight. It does not wait for them, because a load function may ignore its context.
+func (h *Hub) Close() { h.end() }
+
+func (h *Hub) add(name string, c anyCache) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.caches[name] != nil {
+		panic(fmt.Sprintf("klatch: this node already has a cache with the name %q", name))
+	}
+	h.caches[name] = c
+}
+
+func (h *Hub) named(name string) anyCache {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.caches[name]
+}
+
+// nodes returns the nodes that can load values. This node is always one of them.
+func (h *Hub) nodes() []string {
+	nodes := cluster.Ready(h.peers)
+	if !slices.Contains(nodes, h.self) {
+		nodes = append(nodes, h.self)
+	}
+	return nodes
+}
