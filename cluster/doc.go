@@ -1,29 +1,114 @@
-// Package cluster provides membership and the bus. On the bus, nodes tell each other which records have changed.
+// Package cluster connects klatch nodes. It provides membership, a bus for notifications such as cache invalidations,
+// and typed RPC, all encrypted and all on one port.
+//
+// The store is the source of truth. Nothing in this package is needed for a write to be correct: a lost, late,
+// duplicated or reordered message costs a store read or a bounded stale read. The package answers one question for the
+// caches above it, [Cluster.InSync]: may a cached record be served without checking the store?
+//
+// # Usage
+//
+//	mux := new(cluster.Mux)
+//	c, err := cluster.Start(ctx, cluster.Options{
+//		Name: "n1", Incarnation: rand.Uint64() | 1, Keys: keys, Seeds: seeds, Handler: handler, Mux: mux,
+//	})
+//	...
+//	defer c.Leave(ctx)
+//
+// The caller has three duties:
+//
+//  1. Call [Cluster.Publish] only after the store has committed the write.
+//  2. Implement [Handler]: apply notifications idempotently, and when the staleness barrier is raised, revalidate all
+//     older cache entries before their next use.
+//  3. Check [Cluster.InSync] before serving from the cache.
 //
 // # Membership
 //
-// memberlist finds the members and notices when they die. A node starts as a cluster of one. Every few seconds, it tries to
-// join its seeds and the members that have vanished. Without these attempts, a network split of more than 30 seconds would
-// be permanent, because memberlist does not reconnect the two sides.
+// memberlist (SWIM: Das, Gupta and Motivala, 2002) discovers members and detects failures. Each start of a node is an
+// incarnation with a random number, and memberlist sees it as a new member. So a restarted node joins at once, at any
+// address, and its messages cannot be confused with those of its predecessor. A [proto.Sender] names one incarnation.
 //
-// # Bus
+// A node starts as a cluster of one, and keeps trying to join its seeds and any failed members. memberlist alone would
+// never heal a network partition that lasts longer than 30 seconds.
 //
-// The sender packs news into batches. It sends each batch as one datagram to every live member at once. It does not use
-// memberlist's broadcast queue, because this queue waits for the next gossip tick. The first item is sent at once. Items
-// that arrive soon after it are sent together.
+// SWIM takes up to 14 seconds to declare a member dead, so two faster detectors run beside it. Each node keeps an idle
+// TCP connection to each peer, the liveness connection, which the peer's kernel closes when the process exits. And a
+// peer that ignores heartbeats for four seconds counts as failed. A false positive costs only store reads.
 //
-// Items may arrive twice and in any order: the result is the same. So a node applies each item when it arrives, without
-// waiting for earlier items. It only needs to find out which batches were lost. Each start of a node is one origin. An
-// origin numbers its batches without gaps.
+// # The bus
 //
-// Sometimes an origin cannot send news, because its queue is full or it has no peer yet. It then skips a number. The other
-// nodes notice the missing number, so they know that they have missed news.
+// Publish queues notifications. One goroutine packs them into batches and sends each batch as a datagram to every live
+// peer, without waiting for a gossip round. The first notification after a pause goes out at once; under load,
+// notifications that are not urgent wait up to 20 ms to share a batch.
 //
-// # Fence
+// Notifications are idempotent and commutative, so a receiver applies them on arrival. It only has to detect loss. For
+// that, each sender numbers its batches consecutively, and heartbeats carry the last number, which reveals a lost batch
+// even if no other follows:
 //
-// A node that may have missed news calls [Handler].Fence. Copies that were read from the store before this call must be
-// checked before their next use. One fence covers all news that is missing at this moment, from all origins. The reason: a
-// node publishes a change only after the store has committed it, so a new read of the store returns the change.
+//	A                              B
+//	|-- Batch 7 ------------------>|  applied
+//	|-- Batch 8 --------x          |
+//	|-- Heartbeat, Last: 8 ------->|  8 is missing; wait 10 ms in case it is only late
+//	|<----------- RepairRequest 8 -|  repeated with backoff, then also over TCP
+//	|-- Batch 8 ------------------>|  applied
 //
-// Correctness never depends on the bus: the store decides, gossip informs.
+// A sender keeps its last 4096 batches for repairs. If it has to drop notifications, because its queue is full or it
+// has no peer yet, it skips a number, so receivers see a gap that cannot be repaired.
+//
+// # The staleness barrier
+//
+// A receiver that may have missed notifications for good raises the staleness barrier. This happens on first contact
+// with a sender, when a gap is not repaired within 500 ms, when the inbox overflows, and when a member fails.
+//
+// One barrier covers everything that is missing at that moment, from all senders. A notification is published only
+// after its write has committed, so any store read that begins after the barrier sees the write.
+//
+// # Bounded staleness
+//
+// Silence proves nothing: a partitioned peer may be writing. So a node needs positive evidence from each peer, and gets
+// it without comparing clocks:
+//
+//  1. At its local time t, A sends a heartbeat to B.
+//  2. B's next heartbeat echoes it, and carries B's last batch number n. B sent it after t.
+//  3. Once A has all of B's batches up to n, it has everything that B published before t.
+//
+// A is in sync while this t is less than [MaxLag] old for every peer. Otherwise its reads go to the store. A cached
+// read is therefore never staler than MaxLag, whatever the network does.
+//
+// "Every peer" must include nodes that gossip has not found, because they can write too. Each node therefore keeps a
+// record in the store, and the caller passes the live records to [Cluster.Present]. A registered node that is
+// unreachable keeps this one out of sync until it responds or its record expires. If the records cannot be read, the
+// node stays in sync only while its peers confirm that the store is down for them too; see [Cluster.StoreDown].
+//
+// [Cluster.Confirm] is a synchronous Publish, for writes such as a logout that should take effect everywhere before
+// they are acknowledged. It waits up to a second for each peer's acknowledgement and names the peers that sent none.
+// These stop serving the old record within MaxLag.
+//
+// # RPC
+//
+// A service declares each [Method] once, registers a handler with [Handle], and uses [Call] or [CallAll]:
+//
+//	var sizeMethod = cluster.Method[string, int]{Name: "files.size", Idempotent: true}
+//
+//	cluster.Handle(mux, sizeMethod, func(ctx context.Context, name string) (int, error) { ... })
+//	size, err := cluster.Call(ctx, c, "n2", sizeMethod, "a.txt")
+//
+// A request is sent once over TCP. If the method is idempotent, a small request goes by UDP instead, and again over
+// TCP if there is no reply within 10 ms.
+//
+// A handler that has to wait, for example for a database, calls [Detach]. The caller then knows that the peer is
+// working on the request, and polls once a second in case the peer fails:
+//
+//	A                              B
+//	|-- Request ------------------>|  the handler calls Detach
+//	|<------------ Reply, pending -|  within the method's AckTimeout
+//	|-- Request, same ID --------->|  not served again
+//	|<------------ Reply, pending -|
+//	|<-------------- Reply, final -|  over TCP
+//
+// Together with [Owner], which assigns each key to a member, this lets a cluster load a missing value once.
+//
+// # Security
+//
+// All traffic is encrypted and authenticated with AES-GCM under shared keys, which [Cluster.SetKeys] rotates. Any node
+// with a key is a full member. There is no plaintext mode.
 package cluster
