@@ -175,7 +175,7 @@ func (s *broadcaster) lingers() (wait time.Duration) {
 
 // pause returns how long the sender may sleep if nothing wakes it.
 func (s *broadcaster) pause() time.Duration {
-	return max(min(s.nextHeartbeats().Sub(s.now()), askEvery), 0)
+	return max(min(s.nextHeartbeats().Sub(s.now()), pollEvery), 0)
 }
 
 // nextHeartbeats returns when all peers get their next heartbeat.
@@ -194,14 +194,14 @@ func (s *broadcaster) round() {
 	now := s.now()
 	s.health.account(now)
 	s.mu.Lock()
-	var asked map[proto.Sender]proto.ReplyPath // taken from s.heartbeats, which gets a new map
+	var requested map[proto.Sender]proto.ReplyPath // taken from s.heartbeats, which gets a new map
 	if len(s.heartbeats) > 0 {
-		asked, s.heartbeats = s.heartbeats, map[proto.Sender]proto.ReplyPath{}
+		requested, s.heartbeats = s.heartbeats, map[proto.Sender]proto.ReplyPath{}
 	}
 	s.mu.Unlock()
 	// Draft the heartbeats before taking the queue. Then the batch number in the heartbeats includes everything that was
 	// published until now.
-	heartbeats := s.draft(asked, now)
+	heartbeats := s.draft(requested, now)
 
 	s.mu.Lock()
 	items, overflowed, waiters, leaving := s.queue, s.overflowed, s.waiters, s.leaving
@@ -234,7 +234,7 @@ func (s *broadcaster) round() {
 
 // draft begins the heartbeats that are due. A peer gets a heartbeat if the peer has asked for one, or if the peer has been
 // silent for long. At the times that nextHeartbeats returns, all peers get a heartbeat.
-func (s *broadcaster) draft(asked map[proto.Sender]proto.ReplyPath, now time.Time) []outgoing {
+func (s *broadcaster) draft(requested map[proto.Sender]proto.ReplyPath, now time.Time) []outgoing {
 	all := !now.Before(s.nextHeartbeats())
 	waiting := all && s.health.hasWaiters()
 	if all {
@@ -250,12 +250,12 @@ func (s *broadcaster) draft(asked map[proto.Sender]proto.ReplyPath, now time.Tim
 		if waiting {
 			path = max(path, proto.ReplyDatagram)
 		}
-		answer, ok := asked[peer.sender]
+		reply, ok := requested[peer.sender]
 		if !ok && !all && path == proto.NoReply {
 			continue
 		}
 		m := s.health.draft(peer, path)
-		m.stream = m.stream || answer == proto.ReplyStream
+		m.stream = m.stream || reply == proto.ReplyStream
 		heartbeats = append(heartbeats, m)
 	}
 	return heartbeats

@@ -34,10 +34,10 @@ func TestHeartbeatsMayBeAskedForDuringARound(t *testing.T) {
 func TestAPeerThatConfirmsBatchesIsNotSuspected(t *testing.T) {
 	l := link{owes: start, acked: 1} // the answer to a heartbeat was lost
 	later := start.Add(suspectAfter)
-	if l.answer(proto.Heartbeat{Sent: 1, Applied: 1}, later); !l.suspected(later) {
+	if l.onHeartbeat(proto.Heartbeat{Sent: 1, Applied: 1}, later); !l.suspected(later) {
 		t.Error("an old confirmation has ended the suspicion")
 	}
-	if l.answer(proto.Heartbeat{Sent: 2, Applied: 2}, later); l.suspected(later) {
+	if l.onHeartbeat(proto.Heartbeat{Sent: 2, Applied: 2}, later); l.suspected(later) {
 		t.Error("the peer is suspected after a new confirmation")
 	}
 }

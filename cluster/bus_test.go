@@ -141,10 +141,10 @@ func TestNewsIsAppliedOnArrival(t *testing.T) {
 func TestWhatArrivedInTimeIsNotMissed(t *testing.T) {
 	// If the missing batch arrives in time, later calls of repairGaps must neither ask for the batch nor raise the fence.
 	tests := []struct {
-		name   string
-		filled time.Duration // how long after the other batches the missing batch arrives
-		asked  uint64
-		fences int
+		name      string
+		filled    time.Duration // how long after the other batches the missing batch arrives
+		requested uint64
+		fences    int
 	}{
 		{"in time", grace - 1, 0, 0},
 		{"late", grace, 1, 0},
@@ -162,8 +162,8 @@ func TestWhatArrivedInTimeIsNotMissed(t *testing.T) {
 			r.handle(arrival{at: start.Add(tt.filled), message: batchOf(alice, 2, "2")})
 			r.repairGaps(start.Add(repairWithin))
 			r.repairGaps(start.Add(time.Hour))
-			if got := r.stats.RepairsAsked; got != tt.asked && tt.fences == 0 {
-				t.Errorf("asked %d times, want %d", got, tt.asked)
+			if got := r.stats.RepairRequests; got != tt.requested && tt.fences == 0 {
+				t.Errorf("asked %d times, want %d", got, tt.requested)
 			}
 			if got := rec.fenced(FenceGap); got != tt.fences {
 				t.Errorf("%d fences for the gap, want %d", got, tt.fences)
@@ -239,8 +239,8 @@ func TestWildHeartbeatsEndByThemselves(t *testing.T) {
 		t.Errorf("%d batches are acknowledged, but none was sent", link.acked)
 	}
 	send(start.Add(2*time.Second), proto.Heartbeat{Last: 3, Sent: 8})
-	if link.heard != 8 {
-		t.Errorf("the next heartbeats echo %d, which was never sent", link.heard)
+	if link.lastSent != 8 {
+		t.Errorf("the next heartbeats echo %d, which was never sent", link.lastSent)
 	}
 	send(start.Add(3*time.Second), proto.Heartbeat{Last: 3, Sent: 9}) // raises the fence, because batches 1 to 3 are overdue
 	if last := r.senders.contiguous(alice); last != 3 {

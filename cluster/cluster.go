@@ -114,8 +114,11 @@ func newCluster(opts Options, self proto.Sender) *Cluster {
 		stats:   stats,
 	}
 	c := &Cluster{
-		shared:      parts,
-		broadcaster: &broadcaster{shared: parts, wake: make(chan struct{}, 1), heartbeats: map[proto.Sender]proto.ReplyPath{}, acks: map[proto.Sender]bool{}},
+		shared: parts,
+		broadcaster: &broadcaster{
+			shared: parts, wake: make(chan struct{}, 1), heartbeats: map[proto.Sender]proto.ReplyPath{},
+			acks: map[proto.Sender]bool{},
+		},
 		calls:       newCalls(parts, opts.Mux),
 		memberLog:   newLogWriter(opts.Logger, opts.Now, stats),
 		searched:    make(chan struct{}),
@@ -131,10 +134,15 @@ func newCluster(opts Options, self proto.Sender) *Cluster {
 	}
 	silent := func(peer proto.Sender) { c.receiver.enqueue(arrival{silent: &peer}) }
 	c.broadcaster.silent = silent
-	c.livenessConns = &livenessConns{stop: map[proto.Sender]context.CancelFunc{}, reached: map[proto.Sender]bool{}, ended: silent}
+	c.livenessConns = &livenessConns{
+		stop: map[proto.Sender]context.CancelFunc{}, reached: map[proto.Sender]bool{}, ended: silent,
+	}
 	meta := opts.Meta
 	meta.Started = uint64(opts.Now().UnixMilli())
-	c.delegate = &delegate{shared: parts, broadcaster: c.broadcaster, receiver: c.receiver, livenessConns: c.livenessConns, recent: opts.Recent, meta: meta}
+	c.delegate = &delegate{
+		shared: parts, broadcaster: c.broadcaster, receiver: c.receiver, livenessConns: c.livenessConns,
+		recent: opts.Recent, meta: meta,
+	}
 	return c
 }
 

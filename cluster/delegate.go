@@ -95,7 +95,7 @@ func (d *delegate) NotifyJoin(node *memberlist.Node) {
 	d.members.put(p)
 	d.broadcaster.queueHeartbeat(p.sender, proto.ReplyDatagram)
 	if p.sender != d.self {
-		d.livenessConns.follow(p)
+		d.livenessConns.track(p)
 	}
 }
 

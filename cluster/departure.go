@@ -99,14 +99,14 @@ func (r *receiver) reportNameClash(from proto.Sender) {
 	if from.Node != r.self.Node && (other == nil || other.sender == from) {
 		return
 	}
-	c, heard := r.clashes[from]
+	c, known := r.clashes[from]
 	switch {
-	case !heard:
+	case !known:
 		if len(r.clashes) >= maxClashes {
 			clear(r.clashes)
 		}
 		r.clashes[from] = clash{since: r.now()}
-	case heard && !c.reported && r.now().Sub(c.since) > inFlight:
+	case known && !c.reported && r.now().Sub(c.since) > inFlight:
 		r.clashes[from] = clash{reported: true}
 		r.log.Warn("two live nodes have the same name; the node that started last is not ready: give it another name",
 			zap.String("name", from.Node))

@@ -57,7 +57,7 @@ func newGuard(label string, ring *memberlist.Keyring) *guard {
 // packet returns an error for a packet that contains a compressed message. If the packet is a message of the bus, packet returns this
 // message, which is valid until the next call. It returns no error for packets that it cannot decrypt, because memberlist refuses
 // them itself.
-func (g *guard) packet(p []byte) (ofBus []byte, err error) {
+func (g *guard) packet(p []byte) (busMessage []byte, err error) {
 	rest, label, err := memberlist.RemoveLabelHeaderFromPacket(p)
 	if err != nil || label != string(g.label) {
 		return nil, nil

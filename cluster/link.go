@@ -13,11 +13,11 @@ import (
 const MaxLag = 3 * time.Second
 
 const (
-	// If knownUntil of a link is longer ago than askAfter, this node asks the peer for a heartbeat. It repeats the request
-	// every askEvery. If knownUntil is longer ago than streamAfter, this node asks by TCP, because datagrams seem to be
+	// If knownUntil of a link is longer ago than pollAfter, this node asks the peer for a heartbeat. It repeats the request
+	// every pollEvery. If knownUntil is longer ago than streamAfter, this node asks by TCP, because datagrams seem to be
 	// lost.
-	askAfter    = 2 * time.Second
-	askEvery    = 100 * time.Millisecond
+	pollAfter   = 2 * time.Second
+	pollEvery   = 100 * time.Millisecond
 	streamAfter = 2500 * time.Millisecond
 	// A peer that owes an answer for suspectAfter is suspected to be dead. No call of Confirm waits for it.
 	suspectAfter = 500 * time.Millisecond
@@ -45,7 +45,7 @@ const (
 type link struct {
 	since      time.Time // when this node first saw the peer as a member
 	knownUntil time.Time // see above; zero if nothing is known yet
-	asked      time.Time // when the peer was last asked for a heartbeat
+	requested  time.Time // when the peer was last asked for a heartbeat
 	owes       time.Time // when the peer was first asked for the heartbeat that it has not answered yet; zero if it owes none
 	silent     time.Time // since when the peer does not answer; zero if it answers. A silent peer counts as vanished
 	lost       bool      // memberlist has removed the peer, but depart has not run yet
@@ -56,8 +56,8 @@ type link struct {
 
 	sent       [sentHeartbeats]sentHeartbeat // the last heartbeats to the peer
 	nSent      int                           // how many heartbeats were sent in all
-	heard      uint64                        // the highest value of the field Sent in the peer's heartbeats
-	heardAt    time.Time
+	lastSent   uint64                        // the highest value of the field Sent in the peer's heartbeats
+	receivedAt time.Time
 	incomplete []incompleteHeartbeat
 
 	// storeDownAt is like knownUntil for the peer's confirmation that it cannot read the store; zero if there is none.
@@ -105,9 +105,9 @@ func (l *link) revived(m proto.Heartbeat) bool {
 	return !l.replaced.IsZero() && ok && !sent.Before(l.replaced)
 }
 
-// speaksAgain reports whether a heartbeat proves that a silent peer is alive: it answers a heartbeat that this node sent after
+// respondsAgain reports whether a heartbeat proves that a silent peer is alive: it answers a heartbeat that this node sent after
 // the peer fell silent.
-func (l *link) speaksAgain(m proto.Heartbeat) bool {
+func (l *link) respondsAgain(m proto.Heartbeat) bool {
 	sent, ok := l.sentAt(m.Echo)
 	return !l.silent.IsZero() && ok && !sent.Before(l.silent)
 }
@@ -126,12 +126,12 @@ func (l *link) fallsSilent(now time.Time) bool {
 	return l.silent.IsZero() && !l.owes.IsZero() && now.Sub(l.owes) >= time.Second && clock.Elapsed(last, now) >= silentAfter
 }
 
-// answer processes a heartbeat from the peer. It reports whether the heartbeat gave a new round-trip time.
-func (l *link) answer(m proto.Heartbeat, at time.Time) (measured bool) {
+// onHeartbeat processes a heartbeat from the peer. It reports whether the heartbeat gave a new round-trip time.
+func (l *link) onHeartbeat(m proto.Heartbeat, at time.Time) (measured bool) {
 	// Normally, only a heartbeat with a higher Sent is newer. But the highest Sent may have been wrong. So after
 	// maxOvertaken, accept a lower Sent too.
-	if m.Sent > l.heard || at.Sub(l.heardAt) > maxOvertaken {
-		l.heard, l.heardAt = m.Sent, at
+	if m.Sent > l.lastSent || at.Sub(l.receivedAt) > maxOvertaken {
+		l.lastSent, l.receivedAt = m.Sent, at
 	}
 	if m.Applied > l.acked { // a confirmation has no echo, but it also shows that the peer hears this node
 		l.acked, l.owes = m.Applied, time.Time{}
@@ -172,12 +172,12 @@ func (l *link) progress(contiguous uint64) {
 
 // wants reports whether to ask the peer for a heartbeat now, and by which path. NoReply means: do not ask.
 func (l *link) wants(now time.Time) proto.ReplyPath {
-	old, stream := clock.Elapsed(l.knownUntil, now) > askAfter, clock.Elapsed(l.knownUntil, now) > streamAfter
+	old, stream := clock.Elapsed(l.knownUntil, now) > pollAfter, clock.Elapsed(l.knownUntil, now) > streamAfter
 	if l.knownUntil.IsZero() {
 		old, stream = true, clock.Elapsed(l.since, now) > introduceBy
 	}
 	switch {
-	case !old || now.Sub(l.asked) < askEvery && now.Sub(l.asked) >= 0:
+	case !old || now.Sub(l.requested) < pollEvery && now.Sub(l.requested) >= 0:
 		return proto.NoReply
 	case stream:
 		return proto.ReplyStream

@@ -53,8 +53,8 @@ const (
 // errEnded means that the process which had an address has ended.
 var errEnded = errors.New("its process has ended")
 
-// follow begins to keep a lifeline to a new peer. It never blocks.
-func (l *livenessConns) follow(p *peer) {
+// track begins to keep a lifeline to a new peer. It never blocks.
+func (l *livenessConns) track(p *peer) {
 	if l.open == nil || p.node.DMax < livenessProtocol {
 		return
 	}
@@ -91,7 +91,7 @@ func (l *livenessConns) close() {
 // process of the peer has ended.
 func (l *livenessConns) keep(ctx context.Context, p *peer) {
 	pause := reopenAfter
-	for broken, told := false, false; ctx.Err() == nil; {
+	for broken, reported := false, false; ctx.Err() == nil; {
 		within := streamTimeout
 		if broken {
 			within = reopenWithin
@@ -102,15 +102,15 @@ func (l *livenessConns) keep(ctx context.Context, p *peer) {
 		if err == nil {
 			began := time.Now()
 			l.listen(ctx, conn, p.sender)
-			broken, told = true, false
+			broken, reported = true, false
 			if time.Since(began) > time.Second {
 				pause = reopenAfter
 				continue
 			}
-		} else if (broken || errors.Is(err, errEnded)) && !told && ctx.Err() == nil {
+		} else if (broken || errors.Is(err, errEnded)) && !reported && ctx.Err() == nil {
 			// Say it only once. If the peer answers heartbeats nevertheless, a firewall refuses its connections.
 			l.ended(p.sender)
-			broken, told = false, true
+			broken, reported = false, true
 		}
 		_ = clock.Sleep(ctx, pause)
 		pause = min(2*pause, maxReopenAfter)
@@ -123,13 +123,13 @@ func (l *livenessConns) listen(ctx context.Context, conn net.Conn, peer proto.Se
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	_ = conn.SetDeadline(time.Time{})
-	for said := make([]byte, 1); ; {
-		_, err := conn.Read(said)
+	for status := make([]byte, 1); ; {
+		_, err := conn.Read(status)
 		l.mu.Lock()
 		if err != nil {
 			delete(l.reached, peer)
 		} else {
-			l.reached[peer] = said[0] == livenessReached
+			l.reached[peer] = status[0] == livenessReached
 		}
 		l.mu.Unlock()
 		if err != nil {
@@ -223,13 +223,13 @@ func openLiveness(ctx context.Context, guard *guard, to netip.AddrPort, hello gr
 		return nil, err
 	}
 	deadline, _ := ctx.Deadline()
-	answer := make([]byte, 1)
+	reply := make([]byte, 1)
 	if err = conn.SetDeadline(deadline); err == nil {
 		if _, err = conn.Write(message); err == nil {
-			_, err = conn.Read(answer)
+			_, err = conn.Read(reply)
 		}
 	}
-	if err == nil && answer[0] == livenessOther {
+	if err == nil && reply[0] == livenessOther {
 		err = errEnded
 	}
 	if err != nil {

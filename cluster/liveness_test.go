@@ -89,7 +89,7 @@ func TestAFalseAlarmEndsWithTheNextAnswer(t *testing.T) {
 	}
 	p.now = p.now.Add(10 * time.Millisecond)
 	p.receive(p.send(true, 0), 0)
-	if first := p.self.answer(p.send(false, 0), p.now); !first || p.self.isSilent(alice) {
+	if first := p.self.onHeartbeat(p.send(false, 0), p.now); !first || p.self.isSilent(alice) {
 		t.Error("alice answers, and still counts as vanished")
 	}
 }

@@ -108,7 +108,11 @@ type failed struct {
 }
 
 func newMembers(self proto.Sender, health *peerHealth, now func() time.Time) *members {
-	m := &members{self: self, now: now, health: health, alive: map[proto.Sender]*peer{}, current: map[string]proto.Sender{}, failed: map[string]failed{}, forgotten: map[proto.Sender]bool{}, search: make(chan struct{}, 1)}
+	m := &members{
+		self: self, now: now, health: health, alive: map[proto.Sender]*peer{},
+		current: map[string]proto.Sender{}, failed: map[string]failed{}, forgotten: map[proto.Sender]bool{},
+		search: make(chan struct{}, 1),
+	}
 	m.peers.Store(&peers{})
 	return m
 }
@@ -247,7 +251,7 @@ func (m *members) republish() {
 		}
 	}
 	m.peers.Store(&peers{all: slices.Collect(maps.Values(incarnations)), incarnations: incarnations, named: named})
-	m.health.follow(incarnations, m.now())
+	m.health.track(incarnations, m.now())
 }
 
 func (m *members) prune() {
@@ -341,5 +345,7 @@ func (m *members) list() []Member {
 }
 
 func (m *members) member(p *peer, alive bool) Member {
-	return Member{Name: p.sender.Node, Address: p.address().String(), Meta: p.meta, Self: p.sender == m.self, Alive: alive}
+	return Member{
+		Name: p.sender.Node, Address: p.address().String(), Meta: p.meta, Self: p.sender == m.self, Alive: alive,
+	}
 }

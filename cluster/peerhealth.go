@@ -109,9 +109,9 @@ func (h *peerHealth) refresh() {
 	h.syncState.Store(&syncState{knownUntil: h.extendByQuorum(lowest)})
 }
 
-// follow updates the links after a change in members. Copies are not trusted until each new peer has answered a heartbeat.
+// track updates the links after a change in members. Copies are not trusted until each new peer has answered a heartbeat.
 // If a peer is no longer alive, its link stays and still limits the trust until depart has run.
-func (h *peerHealth) follow(live map[proto.Sender]*peer, now time.Time) {
+func (h *peerHealth) track(live map[proto.Sender]*peer, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for sender, link := range h.known {
@@ -119,7 +119,7 @@ func (h *peerHealth) follow(live map[proto.Sender]*peer, now time.Time) {
 		if link.lost && !gone {
 			// This boot is a member again. Its next heartbeat must count as its first, so that succeed marks the other
 			// boots of this node name as replaced.
-			link.heard = 0
+			link.lastSent = 0
 		}
 		link.lost = gone
 	}
@@ -225,25 +225,25 @@ func (h *peerHealth) unreachableNames() (names []string) {
 	return names
 }
 
-// answer processes a heartbeat. It reports whether this is the first heartbeat of the peer, or the first one that shows that
+// onHeartbeat processes a heartbeat. It reports whether this is the first heartbeat of the peer, or the first one that shows that
 // a replaced or silent peer is still alive.
-func (h *peerHealth) answer(m proto.Heartbeat, at time.Time) (first bool) {
+func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	link := h.known[m.Sender]
 	if link == nil {
 		return false // the sender is not a member yet, or is no longer one
 	}
-	if first = link.heard == 0; first {
+	if first = link.lastSent == 0; first {
 		h.succeed(m.Sender, at)
 	}
 	if link.revived(m) {
 		link.replaced, first = time.Time{}, true
 	}
-	if link.speaksAgain(m) {
+	if link.respondsAgain(m) {
 		link.silent, first = time.Time{}, true
 	}
-	measured := link.answer(m, at)
+	measured := link.onHeartbeat(m, at)
 	if confirms := h.noteStore(link, m, at); first || confirms {
 		h.refresh()
 	}
@@ -336,10 +336,10 @@ func (h *peerHealth) present(r records, ignore func(proto.Sender) bool) {
 
 // outgoing is a heartbeat that is about to be sent.
 type outgoing struct {
-	to        *peer
-	heartbeat proto.Heartbeat
-	heardAt   time.Time // when the heartbeat that Echo identifies arrived
-	stream    bool
+	to         *peer
+	heartbeat  proto.Heartbeat
+	receivedAt time.Time // when the heartbeat that Echo identifies arrived
+	stream     bool
 }
 
 // draft begins a heartbeat to a peer. It fills in the echo of the peer's last heartbeat. Call draft before taking the news
@@ -347,9 +347,12 @@ type outgoing struct {
 func (h *peerHealth) draft(to *peer, path proto.ReplyPath) outgoing {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := outgoing{to: to, heartbeat: proto.Heartbeat{To: to.sender.Incarnation, Reply: path}, stream: path == proto.ReplyStream}
+	out := outgoing{
+		to: to, heartbeat: proto.Heartbeat{To: to.sender.Incarnation, Reply: path},
+		stream: path == proto.ReplyStream,
+	}
 	if link := h.known[to.sender]; link != nil {
-		out.heartbeat.Echo, out.heardAt = link.heard, link.heardAt
+		out.heartbeat.Echo, out.receivedAt = link.lastSent, link.receivedAt
 	}
 	return out
 }
@@ -364,10 +367,10 @@ func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 	}
 	out.heartbeat.Sent, out.heartbeat.StoreDownFor = link.send(now), h.storeDownFor(now)
 	if out.heartbeat.Echo != 0 {
-		out.heartbeat.Held = now.Sub(out.heardAt)
+		out.heartbeat.Held = now.Sub(out.receivedAt)
 	}
 	if out.heartbeat.Reply != proto.NoReply {
-		link.asked = now
+		link.requested = now
 		if link.owes.IsZero() {
 			link.owes = now
 		}

@@ -19,8 +19,8 @@ type pair struct {
 func newPair() *pair {
 	p := &pair{now: start, selfOf: &peer{sender: self}, peerOf: &peer{sender: alice}}
 	p.self, p.peer = newPeerHealth(self, false, p.now), newPeerHealth(alice, false, p.now)
-	p.self.follow(live(alice), p.now)
-	p.peer.follow(live(self), p.now)
+	p.self.track(live(alice), p.now)
+	p.peer.track(live(self), p.now)
 	return p
 }
 
@@ -54,7 +54,7 @@ func (p *pair) receive(m proto.Heartbeat, contiguous uint64) {
 	if m.Sender == self {
 		to, now = p.peer, p.peerNow()
 	}
-	to.answer(m, now)
+	to.onHeartbeat(m, now)
 	to.progress(func(proto.Sender) uint64 { return contiguous })
 }
 
@@ -67,9 +67,9 @@ func TestTrustLastsThreeSecondsFromTheOwnHeartbeatThatWasEchoed(t *testing.T) {
 	p.now = p.now.Add(40 * time.Millisecond)
 	p.receive(own, 0)
 	p.now = p.now.Add(700 * time.Millisecond)
-	answer := p.send(false, 0)
+	onHeartbeat := p.send(false, 0)
 	p.now = p.now.Add(40 * time.Millisecond)
-	p.receive(answer, 0)
+	p.receive(onHeartbeat, 0)
 
 	if !p.self.inSync(start.Add(MaxLag - 1)) {
 		t.Error("not trusted although the peer has answered")
@@ -116,15 +116,15 @@ func TestTrustEndsByTheClockThatHasAdvancedFurther(t *testing.T) {
 
 func TestHeartbeatsMeasureTheWayAndTheClocks(t *testing.T) {
 	p := newPair()
-	p.self.follow(live(alice, bob), p.now)
+	p.self.track(live(alice, bob), p.now)
 	p.ahead = 5 * time.Second
 	own := p.send(true, 0)
 	p.now = p.now.Add(30 * time.Millisecond)
 	p.receive(own, 0)
 	p.now = p.now.Add(time.Second)
-	answer := p.send(false, 0)
+	onHeartbeat := p.send(false, 0)
 	p.now = p.now.Add(30 * time.Millisecond)
-	p.receive(answer, 0)
+	p.receive(onHeartbeat, 0)
 
 	link := p.self.known[alice]
 	if link.rtt != 60*time.Millisecond || link.offset != p.ahead {
@@ -169,8 +169,8 @@ func TestPeerThatIsNotHeardIsAsked(t *testing.T) {
 		want  proto.ReplyPath
 	}{
 		{0, proto.NoReply},
-		{askAfter, proto.NoReply},
-		{askAfter + 1, proto.ReplyDatagram},
+		{pollAfter, proto.NoReply},
+		{pollAfter + 1, proto.ReplyDatagram},
 		{streamAfter + 1, proto.ReplyStream},
 	}
 	p.receive(p.send(true, 0), 0)
@@ -183,7 +183,7 @@ func TestPeerThatIsNotHeardIsAsked(t *testing.T) {
 	p.now = start.Add(streamAfter + 1)
 	out := p.self.draft(p.peerOf, proto.ReplyStream)
 	p.self.complete(&out, p.now)
-	if got, _ := p.self.wants(alice, p.now.Add(askEvery-1)); got != proto.NoReply {
+	if got, _ := p.self.wants(alice, p.now.Add(pollEvery-1)); got != proto.NoReply {
 		t.Errorf("the peer is asked again at once, by %d", got)
 	}
 }
@@ -206,21 +206,21 @@ func TestUnheardNodesTakeTrustAway(t *testing.T) {
 			l.present(look(1, self, bob), func(proto.Sender) bool { return true })
 		}, true, false},
 		{"a member that vanished", func(l *peerHealth) {
-			l.follow(live(bob), start)
-			l.follow(live(), start)
+			l.track(live(bob), start)
+			l.track(live(), start)
 			l.depart(bob, false, start.Add(1))
 			l.present(look(2, self, bob), onlySelf)
 		}, false, true},
 		{"a member that vanished after the search began", func(l *peerHealth) {
-			l.follow(live(bob), start)
-			l.follow(live(), start)
+			l.track(live(bob), start)
+			l.track(live(), start)
 			l.depart(bob, false, start.Add(2))
 			l.present(look(1, self), onlySelf)
 		}, false, true},
 		{"a member that left", func(l *peerHealth) {
 			l.present(look(1, self), onlySelf)
-			l.follow(live(bob), start)
-			l.follow(live(), start)
+			l.track(live(bob), start)
+			l.track(live(), start)
 			l.depart(bob, true, start.Add(1))
 		}, true, false},
 	}
@@ -248,32 +248,32 @@ func TestAnEarlierNodeKeepsItsNameWhenTheLaterOneComesBack(t *testing.T) {
 	p := newPair()
 	later := proto.Sender{Node: alice.Node, Incarnation: alice.Incarnation + 1}
 	both := live(alice, later)
-	p.self.follow(both, p.now)
-	hear := func(from proto.Sender) (named bool) {
+	p.self.track(both, p.now)
+	touch := func(from proto.Sender) (named bool) {
 		p.now = p.now.Add(time.Second)
 		own := p.self.draft(both[from], proto.NoReply)
 		p.self.complete(&own, p.now)
-		return p.self.answer(proto.Heartbeat{Sender: from, Sent: uint64(p.now.UnixMicro()), Echo: own.heartbeat.Sent}, p.now)
+		return p.self.onHeartbeat(proto.Heartbeat{Sender: from, Sent: uint64(p.now.UnixMicro()), Echo: own.heartbeat.Sent}, p.now)
 	}
 	for _, what := range []string{"at first", "after it was taken for dead"} {
-		if !hear(later) {
+		if !touch(later) {
 			t.Errorf("%s: the heartbeat of the later node does not count as its first", what)
 		}
-		if !hear(alice) {
+		if !touch(alice) {
 			t.Errorf("%s: the earlier node does not get its name back", what)
 		}
-		p.self.follow(live(alice), p.now)
-		p.self.follow(both, p.now)
+		p.self.track(live(alice), p.now)
+		p.self.track(both, p.now)
 	}
 }
 
 func TestConfirmationsAreCollected(t *testing.T) {
 	p := newPair()
-	p.self.follow(live(alice, bob), p.now)
+	p.self.track(live(alice, bob), p.now)
 	w := newWaiter()
 	p.self.addWaiter(w, 5, p.now)
 	for _, m := range []proto.Heartbeat{{Sender: alice, Applied: 4}, {Sender: alice, Applied: 5}} {
-		p.self.answer(m, p.now)
+		p.self.onHeartbeat(m, p.now)
 	}
 	select {
 	case <-w.done:
@@ -286,7 +286,7 @@ func TestConfirmationsAreCollected(t *testing.T) {
 
 	w = newWaiter()
 	p.self.addWaiter(w, 5, p.now)
-	p.self.follow(live(alice), p.now)
+	p.self.track(live(alice), p.now)
 	p.self.depart(bob, true, p.now)
 	<-w.done
 	if got := p.self.removeWaiter(w); len(got) != 0 {

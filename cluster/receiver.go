@@ -124,7 +124,7 @@ func (r *receiver) receive(p []byte, at time.Time) {
 	case proto.State:
 		r.receiveState(m, at)
 	case proto.RepairRequest:
-		r.answerRepair(m)
+		r.serveRepair(m)
 	case proto.RepairReply:
 		r.receiveRepair(m, at)
 	case proto.Request:
@@ -155,7 +155,7 @@ func (r *receiver) receiveBatch(b proto.Batch, at time.Time) {
 	}
 	if r.senders.has(b.Sender, b.Seq) {
 		r.stats.add(&r.stats.Duplicates, 1)
-	} else if r.senders.wasAsked(b.Sender, b.Seq) {
+	} else if r.senders.wasRequested(b.Sender, b.Seq) {
 		r.stats.add(&r.stats.Repairs, 1)
 	}
 	for _, item := range b.Items {
@@ -167,12 +167,12 @@ func (r *receiver) receiveBatch(b proto.Batch, at time.Time) {
 
 // repairGaps asks for missing batches. If they have been missing for too long, it raises the fence instead.
 func (r *receiver) repairGaps(now time.Time) {
-	ask, giveUp := r.senders.due(now)
+	repairs, giveUp := r.senders.due(now)
 	if giveUp {
 		r.fence(FenceGap)
 		return
 	}
-	for _, wanted := range ask {
+	for _, wanted := range repairs {
 		r.requestRepair(wanted)
 	}
 }
@@ -221,7 +221,7 @@ func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 	if m.To != r.self.Incarnation {
 		return
 	}
-	if first := r.health.answer(m, at); first {
+	if first := r.health.onHeartbeat(m, at); first {
 		r.members.claimName(m.Sender)
 	}
 	if m.Reply != proto.NoReply {

@@ -23,7 +23,7 @@ func (r *receiver) requestRepair(wanted repair) {
 	if to == nil {
 		return // the origin is not a member now; due reports giveUp later
 	}
-	r.stats.add(&r.stats.RepairsAsked, 1)
+	r.stats.add(&r.stats.RepairRequests, 1)
 	request := proto.RepairRequest{From: r.self, To: to.sender.Incarnation, Missing: wanted.missing}
 	few := wanted.count <= fewMissing
 	if few {
@@ -36,8 +36,8 @@ func (r *receiver) requestRepair(wanted repair) {
 	}
 }
 
-// answerRepair sends the requested batches to a peer again.
-func (r *receiver) answerRepair(m proto.RepairRequest) {
+// serveRepair sends the requested batches to a peer again.
+func (r *receiver) serveRepair(m proto.RepairRequest) {
 	to := r.members.find(m.From)
 	if to == nil || m.To != r.self.Incarnation {
 		return

@@ -36,14 +36,14 @@ type senders struct {
 
 type sender struct {
 	numbers   tracker
-	saidLeave bool // the origin has sent proto.Leave, and no batch after it
+	sentLeave bool // the origin has sent proto.Leave, and no batch after it
 	departed  bool // the origin left, vanished, or was replaced by a later boot
-	heard     time.Time
+	lastSeen  time.Time
 
-	since time.Time     // when this node noticed that the oldest missing batch is missing
-	ask   time.Time     // when to ask for this batch next
-	pause time.Duration // how long to wait between that request and the next one
-	asked int           // how many requests were sent for this batch
+	since     time.Time     // when this node noticed that the oldest missing batch is missing
+	request   time.Time     // when to ask for this batch next
+	pause     time.Duration // how long to wait between that request and the next one
+	requested int           // how many requests were sent for this batch
 }
 
 // repair lists the batches to request from one origin.
@@ -76,11 +76,11 @@ func (o *senders) has(from proto.Sender, seq uint64) bool {
 func (o *senders) batch(from proto.Sender, seq uint64, at time.Time) (first bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	state, first := o.hear(from, seq, at)
+	state, first := o.touch(from, seq, at)
 	if first {
 		return true
 	}
-	state.saidLeave = state.saidLeave && seq <= state.numbers.top
+	state.sentLeave = state.sentLeave && seq <= state.numbers.top
 	state.numbers.observe(seq, at)
 	o.schedule(state)
 	return false
@@ -94,14 +94,14 @@ func (o *senders) setHighWater(from proto.Sender, last uint64, at time.Time) (fi
 }
 
 func (o *senders) setHighWaterLocked(from proto.Sender, last uint64, at time.Time) (first bool) {
-	state, first := o.hear(from, last, at)
+	state, first := o.touch(from, last, at)
 	if state.numbers.top > maxBehind && last < state.numbers.top-maxBehind {
 		// The number is far too low. Either this heartbeat is wrong, or an earlier message had a number that the origin has
 		// never used. A faulty node may have sent it in the origin's name. So start again from the number in this heartbeat,
 		// and raise the fence.
 		state.numbers, first = trackerFrom(last), true
 	}
-	state.saidLeave = state.saidLeave && last <= state.numbers.top
+	state.sentLeave = state.sentLeave && last <= state.numbers.top
 	state.numbers.setHighWater(last, at)
 	o.schedule(state)
 	return first
@@ -114,7 +114,7 @@ func (o *senders) leave(from proto.Sender, last uint64, at time.Time) (first boo
 	first = o.setHighWaterLocked(from, last, at)
 	state := o.known[from]
 	// If a batch with a higher number has arrived, the origin is still active and has not left.
-	state.saidLeave = last >= state.numbers.top
+	state.sentLeave = last >= state.numbers.top
 	return first
 }
 
@@ -135,22 +135,22 @@ func (o *senders) misses(of proto.Sender, r proto.Range) bool {
 	})
 }
 
-// wasAsked reports whether the batch is still missing and this node has already asked the origin for missing batches. If
+// wasRequested reports whether the batch is still missing and this node has already asked the origin for missing batches. If
 // the batch arrives now, it counts as repaired.
-func (o *senders) wasAsked(of proto.Sender, seq uint64) bool {
+func (o *senders) wasRequested(of proto.Sender, seq uint64) bool {
 	return o.is(of, func(state *sender) bool {
-		return state.asked > 0 && seq <= state.numbers.top && !state.numbers.has(seq)
+		return state.requested > 0 && seq <= state.numbers.top && !state.numbers.has(seq)
 	})
 }
 
 // leftSince reports whether an origin has left on purpose and its last message arrived after the given time.
 func (o *senders) leftSince(of proto.Sender, at time.Time) bool {
-	return o.is(of, func(state *sender) bool { return state.saidLeave && !state.heard.Before(at) })
+	return o.is(of, func(state *sender) bool { return state.sentLeave && !state.lastSeen.Before(at) })
 }
 
 // left reports whether an origin has left on purpose.
 func (o *senders) left(of proto.Sender) bool {
-	return o.is(of, func(state *sender) bool { return state.saidLeave })
+	return o.is(of, func(state *sender) bool { return state.sentLeave })
 }
 
 // departed reports whether an origin has left, vanished, or been replaced by a later boot.
@@ -163,7 +163,7 @@ func (o *senders) replacesFailed(from proto.Sender) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for other, state := range o.known {
-		if other.Node == from.Node && other != from && !state.saidLeave {
+		if other.Node == from.Node && other != from && !state.sentLeave {
 			return true
 		}
 	}
@@ -182,7 +182,7 @@ func (o *senders) depart(from proto.Sender) {
 
 // due returns the batches to request now. It reports giveUp if a batch has been missing for too long, if too many are
 // missing, or if the origin has ended and cannot answer. The caller must then raise the fence.
-func (o *senders) due(now time.Time) (ask []repair, giveUp bool) {
+func (o *senders) due(now time.Time) (request []repair, giveUp bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.check.IsZero() || now.Before(o.check) {
@@ -195,15 +195,15 @@ func (o *senders) due(now time.Time) (ask []repair, giveUp bool) {
 			continue
 		case state.numbers.hopeless(), now.Sub(state.since) >= repairWithin, state.departed && now.Sub(state.since) >= grace:
 			return nil, true
-		case !now.Before(state.ask):
-			ask = append(ask, repair{from, state.numbers.missing(), state.numbers.count(), state.asked > 0})
-			state.ask = now.Add(state.pause)
+		case !now.Before(state.request):
+			request = append(request, repair{from, state.numbers.missing(), state.numbers.count(), state.requested > 0})
+			state.request = now.Add(state.pause)
 			state.pause += state.pause / 2
-			state.asked++
+			state.requested++
 		}
 		o.schedule(state)
 	}
-	return ask, false
+	return request, false
 }
 
 // next returns when to call due next. It reports false if no batch is missing.
@@ -233,9 +233,9 @@ func (o *senders) schedule(state *sender) {
 		return
 	}
 	if since := state.numbers.gaps[0].since; !since.Equal(state.since) {
-		state.since, state.ask, state.pause, state.asked = since, since.Add(grace), 2*grace, 0
+		state.since, state.request, state.pause, state.requested = since, since.Add(grace), 2*grace, 0
 	}
-	at := state.ask
+	at := state.request
 	if giveUp := state.since.Add(repairWithin); giveUp.Before(at) {
 		at = giveUp
 	}
@@ -247,9 +247,9 @@ func (o *senders) schedule(state *sender) {
 	}
 }
 
-// hear returns the state of an origin, and creates it if the origin is new. A new origin starts at the number baseline:
+// touch returns the state of an origin, and creates it if the origin is new. A new origin starts at the number baseline:
 // earlier batches do not count as missing. Earlier boots of the same node are marked as ended.
-func (o *senders) hear(from proto.Sender, baseline uint64, at time.Time) (state *sender, first bool) {
+func (o *senders) touch(from proto.Sender, baseline uint64, at time.Time) (state *sender, first bool) {
 	state, ok := o.known[from]
 	if !ok {
 		for other, earlier := range o.known {
@@ -264,7 +264,7 @@ func (o *senders) hear(from proto.Sender, baseline uint64, at time.Time) (state 
 		o.known[from] = state
 	}
 	state.departed = false
-	state.heard = at
+	state.lastSeen = at
 	return state, !ok
 }
 
@@ -275,7 +275,7 @@ func (o *senders) forgetOne() {
 	var found *sender
 	for from, state := range o.known {
 		if found == nil || state.departed && !found.departed ||
-			state.departed == found.departed && state.heard.Before(found.heard) {
+			state.departed == found.departed && state.lastSeen.Before(found.lastSeen) {
 			least, found = from, state
 		}
 	}

@@ -96,18 +96,18 @@ func TestRepairIsAskedForWithGrowingPauses(t *testing.T) {
 	o := newSenders(self)
 	o.setHighWater(alice, 10, start)
 	o.setHighWater(alice, 12, start)
-	var asked []time.Duration
+	var requested []time.Duration
 	for after := time.Duration(0); after < repairWithin; after += time.Millisecond {
 		if ask, _ := o.due(start.Add(after)); len(ask) > 0 {
-			asked = append(asked, after)
+			requested = append(requested, after)
 		}
 	}
-	if len(asked) != 7 || asked[0] != grace {
-		t.Fatalf("asked after %v, want seven requests, the first after %v", asked, grace)
+	if len(requested) != 7 || requested[0] != grace {
+		t.Fatalf("asked after %v, want seven requests, the first after %v", requested, grace)
 	}
-	for i := 2; i < len(asked); i++ {
-		if before, pause := asked[i-1]-asked[i-2], asked[i]-asked[i-1]; pause <= before {
-			t.Errorf("asked after %v: the pause of %v is not longer than the one before, %v", asked, pause, before)
+	for i := 2; i < len(requested); i++ {
+		if before, pause := requested[i-1]-requested[i-2], requested[i]-requested[i-1]; pause <= before {
+			t.Errorf("asked after %v: the pause of %v is not longer than the one before, %v", requested, pause, before)
 		}
 	}
 }

@@ -18,7 +18,7 @@ type Stats struct {
 	SendDrops      uint64            // items that did not fit into the queue; peers notice a gap
 	ReceiveDrops   uint64            // arrivals that did not fit into the inbox
 	Gaps           uint64            // ranges of missing batches that were not repaired; a fence was raised instead
-	RepairsAsked   uint64            // requests for missing batches
+	RepairRequests uint64            // requests for missing batches
 	Repairs        uint64            // missing batches that arrived after a request
 	Duplicates     uint64            // batches that had arrived before
 	Unknown        uint64            // messages and items of types that this release does not know

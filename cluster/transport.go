@@ -50,7 +50,10 @@ var _ memberlist.Transport = (*netTransport)(nil)
 // newTransport begins to read from the socket. If memberlist then fails to start, the caller must call Shutdown, because memberlist
 // does not.
 func newTransport(socket *Socket, incarnation uint64, guard func() *guard, deliver func([]byte), logger *log.Logger) *netTransport {
-	t := &netTransport{socket: socket, incarnation: incarnation, guard: guard, deliver: deliver, log: logger, packets: make(chan *memberlist.Packet, packetsAhead), streams: make(chan net.Conn)}
+	t := &netTransport{
+		socket: socket, incarnation: incarnation, guard: guard, deliver: deliver, log: logger,
+		packets: make(chan *memberlist.Packet, packetsAhead), streams: make(chan net.Conn),
+	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.running.Go(t.readPackets)
 	t.running.Go(t.acceptStreams)
@@ -66,12 +69,12 @@ func (t *netTransport) readPackets() {
 			t.failed("reading a UDP packet", err)
 			continue
 		}
-		switch ofBus, err := guard.packet(buffer[:n]); {
+		switch busMessage, err := guard.packet(buffer[:n]); {
 		case n == 0:
 		case err != nil:
 			t.log.Printf("[WARN] memberlist: dropped a packet: %v from=%s", err, from)
-		case ofBus != nil:
-			t.deliver(ofBus)
+		case busMessage != nil:
+			t.deliver(busMessage)
 		default:
 			select {
 			case t.packets <- &memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: net.UDPAddrFromAddrPort(from), Timestamp: at}:

@@ -215,7 +215,9 @@ const (
 	Rotated   Cause = 5 // the session has a new id; the old id still works for a short time
 )
 
-var causeNames = map[Cause]string{Created: "created", Changed: "changed", Destroyed: "destroyed", Expired: "expired", Rotated: "rotated"}
+var causeNames = map[Cause]string{
+	Created: "created", Changed: "changed", Destroyed: "destroyed", Expired: "expired", Rotated: "rotated",
+}
 
 // String returns the name of the cause that clients see.
 func (c Cause) String() string { return nameOf(causeNames, c, "cause") }

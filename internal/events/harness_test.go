@@ -94,9 +94,9 @@ func (c *cluster) subscribe(node int, lastID string, topics ...string) *Subscrib
 	return f
 }
 
-// heard returns the versions of the events that wait for a follower. A reset counts as version 0. lastID is the id of the last
+// received returns the versions of the events that wait for a follower. A reset counts as version 0. lastID is the id of the last
 // event.
-func heard(t *testing.T, f *Subscriber) (versions []proto.Version, lastID string) {
+func received(t *testing.T, f *Subscriber) (versions []proto.Version, lastID string) {
 	t.Helper()
 	for len(f.missed) > 0 || len(f.events) > 0 {
 		e, err := f.Next(t.Context())
@@ -110,7 +110,7 @@ func heard(t *testing.T, f *Subscriber) (versions []proto.Version, lastID string
 
 func expect(t *testing.T, f *Subscriber, want ...proto.Version) (lastID string) {
 	t.Helper()
-	got, lastID := heard(t, f)
+	got, lastID := received(t, f)
 	if !slices.Equal(got, want) {
 		t.Errorf("heard %v, want %v", got, want)
 	}

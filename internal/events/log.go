@@ -21,8 +21,8 @@ const (
 	maxRecent = 1 << 15
 	// forgetAfter is how long an origin may be silent before the log forgets it. New ids then do not contain this origin.
 	forgetAfter = time.Hour
-	// If the log knows maxOrigins origins, Join adds no more.
-	maxOrigins = 512
+	// If the log knows maxSenders origins, Join adds no more.
+	maxSenders = 512
 	// maxNumber is higher than any number that a healthy node can reach. Higher numbers are ignored.
 	maxNumber = 1 << 56
 	// maxSkew is the largest difference between the clocks of two ready nodes.
@@ -35,7 +35,7 @@ type Log struct {
 	now  func() time.Time
 
 	mu          sync.Mutex // guards all below
-	origins     map[uint64]*origin
+	senders     map[uint64]*sender
 	reached     position           // the last released event of each origin
 	recent      map[proto.Key]last // the last released event of each record
 	older       map[proto.Key]last // when recent is full, it becomes older, and a new recent begins
@@ -46,15 +46,15 @@ type Log struct {
 	closed      bool
 }
 
-// origin is one boot of a node: a node that restarts is a new origin.
-type origin struct {
-	next  uint64        // the number of the next event to release
-	first uint64        // the ring has all events from this number on
-	came  uint64        // the highest number that has arrived from the origin itself
-	told  uint64        // the highest number in the cursors of other nodes
-	held  []proto.Event // events that wait for earlier events, sorted by number
-	since time.Time     // when the log began to wait for the next event; zero if it does not wait
-	heard time.Time     // when the origin was last known to be alive
+// sender is one boot of a node: a node that restarts is a new origin.
+type sender struct {
+	next     uint64        // the number of the next event to release
+	first    uint64        // the ring has all events from this number on
+	came     uint64        // the highest number that has arrived from the origin itself
+	told     uint64        // the highest number in the cursors of other nodes
+	held     []proto.Event // events that wait for earlier events, sorted by number
+	since    time.Time     // when the log began to wait for the next event; zero if it does not wait
+	lastSeen time.Time     // when the origin was last known to be alive
 }
 
 type released struct {
@@ -71,7 +71,7 @@ type last struct {
 // New returns an empty log for this boot of a node. Call Close when the node stops.
 func New(self proto.Sender, now func() time.Time) *Log {
 	return &Log{
-		self: self, now: now, origins: map[uint64]*origin{}, reached: position{},
+		self: self, now: now, senders: map[uint64]*sender{}, reached: position{},
 		recent: map[proto.Key]last{}, subscribers: map[*Subscriber]struct{}{},
 	}
 }
@@ -85,7 +85,7 @@ func (l *Log) Publish(e proto.Event, send func(proto.Event)) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	o := l.origin(l.self.Incarnation, 1)
+	o := l.sender(l.self.Incarnation, 1)
 	e.Number = o.next + uint64(len(o.held))
 	send(e)
 	o.held = append(o.held, e)
@@ -99,11 +99,11 @@ func (l *Log) Receive(from proto.Sender, e proto.Event) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.origins[from.Incarnation] == nil && e.Number > 1 && !l.joined {
-		l.origin(from.Incarnation, e.Number)
+	if l.senders[from.Incarnation] == nil && e.Number > 1 && !l.joined {
+		l.sender(from.Incarnation, e.Number)
 		l.reset() // the earlier events of this origin are not known
 	}
-	o := l.origin(from.Incarnation, 1) // start at 1, because the first events of a new node may arrive in the wrong order
+	o := l.sender(from.Incarnation, 1) // start at 1, because the first events of a new node may arrive in the wrong order
 	if o.denies(e.Number) {
 		o.next, o.told, o.came, o.held = e.Number, 0, 0, nil
 		l.reset()
@@ -129,7 +129,7 @@ func (l *Log) Cursors() []proto.Notification {
 	items := []proto.Notification{proto.EventCursor{Incarnation: l.self.Incarnation, Number: l.reached[l.self.Incarnation], LastSeen: l.now()}}
 	for incarnation, number := range l.reached {
 		if incarnation != l.self.Incarnation && incarnation != feed {
-			items = append(items, proto.EventCursor{Incarnation: incarnation, Number: number, LastSeen: l.origins[incarnation].heard})
+			items = append(items, proto.EventCursor{Incarnation: incarnation, Number: number, LastSeen: l.senders[incarnation].lastSeen})
 		}
 	}
 	return items
@@ -150,21 +150,21 @@ func (l *Log) Join(told proto.EventCursor) {
 	if now := l.now(); told.LastSeen.After(now) {
 		told.LastSeen = now
 	}
-	o := l.origins[told.Incarnation]
+	o := l.senders[told.Incarnation]
 	if o == nil {
-		if l.now().Sub(told.LastSeen) > forgetAfter || len(l.origins) >= maxOrigins {
+		if l.now().Sub(told.LastSeen) > forgetAfter || len(l.senders) >= maxSenders {
 			return // the origin was silent for too long, or there are too many origins
 		}
 		begin := told.Number
 		if len(l.subscribers) > 0 {
 			begin = 0
 		}
-		o = l.origin(told.Incarnation, begin+1)
-		o.heard = told.LastSeen
+		o = l.sender(told.Incarnation, begin+1)
+		o.lastSeen = told.LastSeen
 		l.reached[told.Incarnation] = begin
 	}
-	if told.LastSeen.After(o.heard) { // the origin is alive, even if it has published nothing
-		o.heard = told.LastSeen
+	if told.LastSeen.After(o.lastSeen) { // the origin is alive, even if it has published nothing
+		o.lastSeen = told.LastSeen
 	}
 	if o.told = max(o.told, told.Number); o.misses() {
 		l.releaseAll(l.now())
@@ -174,12 +174,12 @@ func (l *Log) Join(told proto.EventCursor) {
 // denies reports whether an event with this number shows that o.next is too high. This happens if an earlier message had a wrong
 // number. Usually a number below o.next only means that the same event has arrived again. But o.next is wrong in two cases: the
 // number is higher than all earlier numbers from this origin, or it is more than 2*retained below o.next.
-func (o *origin) denies(number uint64) bool {
+func (o *sender) denies(number uint64) bool {
 	return number < o.next && (number > o.came || o.next-number > 2*retained)
 }
 
 // misses reports whether the next event of the origin exists but has not arrived.
-func (o *origin) misses() bool {
+func (o *sender) misses() bool {
 	if len(o.held) > 0 {
 		return o.held[0].Number > o.next
 	}
@@ -193,30 +193,30 @@ func (l *Log) Fence() {
 	l.reset()
 }
 
-// origin returns the state of a boot. first is used only if the boot is new: it is the number of the first event that the log
+// sender returns the state of a boot. first is used only if the boot is new: it is the number of the first event that the log
 // expects. For a new boot, origin also forgets other origins that were silent for longer than forgetAfter.
-func (l *Log) origin(incarnation, first uint64) *origin {
-	o := l.origins[incarnation]
+func (l *Log) sender(incarnation, first uint64) *sender {
+	o := l.senders[incarnation]
 	if o == nil {
 		now := l.now()
-		for other, old := range l.origins {
-			if other != l.self.Incarnation && now.Sub(old.heard) > forgetAfter {
-				delete(l.origins, other)
+		for other, old := range l.senders {
+			if other != l.self.Incarnation && now.Sub(old.lastSeen) > forgetAfter {
+				delete(l.senders, other)
 				delete(l.reached, other)
 				for f := range l.subscribers {
 					delete(f.seen, other)
 				}
 			}
 		}
-		o = &origin{next: first, first: first}
-		l.origins[incarnation] = o
+		o = &sender{next: first, first: first}
+		l.senders[incarnation] = o
 	}
-	o.heard = l.now()
+	o.lastSeen = l.now()
 	return o
 }
 
 // releaseNext is called when an event of the origin o has arrived. It releases all events that do not have to wait any more.
-func (l *Log) releaseNext(incarnation uint64, o *origin) {
+func (l *Log) releaseNext(incarnation uint64, o *sender) {
 	now := l.now()
 	if l.overdue == nil && len(o.held) == 1 && o.held[0].Number == o.next && l.follows(o, now) {
 		l.release(incarnation, o) // the usual case: no other event waits, so no event can wait for this one
@@ -228,7 +228,7 @@ func (l *Log) releaseNext(incarnation uint64, o *origin) {
 func (l *Log) releaseAll(now time.Time) {
 	for progress := true; progress; {
 		progress = false
-		for incarnation, o := range l.origins {
+		for incarnation, o := range l.senders {
 			for len(o.held) > 0 && o.held[0].Number == o.next && l.follows(o, now) {
 				l.release(incarnation, o)
 				progress = true
@@ -236,7 +236,7 @@ func (l *Log) releaseAll(now time.Time) {
 		}
 	}
 	var next time.Time // when the first of the waiting events has waited for maxWait
-	for _, o := range l.origins {
+	for _, o := range l.senders {
 		if len(o.held) == 0 && !o.misses() {
 			o.since = time.Time{}
 			continue
@@ -260,7 +260,7 @@ func (l *Log) releaseAll(now time.Time) {
 // follows reports whether the first held event of an origin may be released. Usually this event waits until the previous event of
 // the same record was released. It does not wait if the previous event is so old that it was certainly released. No event waits
 // longer than maxWait.
-func (l *Log) follows(o *origin, now time.Time) bool {
+func (l *Log) follows(o *sender, now time.Time) bool {
 	e := o.held[0]
 	last, known := l.last(e.Key)
 	switch {
@@ -274,7 +274,7 @@ func (l *Log) follows(o *origin, now time.Time) bool {
 }
 
 // release delivers the first held event of an origin to the followers.
-func (l *Log) release(incarnation uint64, o *origin) {
+func (l *Log) release(incarnation uint64, o *sender) {
 	e := o.held[0]
 	o.held = slices.Delete(o.held, 0, 1)
 	o.next, o.since = e.Number+1, time.Time{}
@@ -291,7 +291,7 @@ func (l *Log) release(incarnation uint64, o *origin) {
 	l.remember(e, limit)
 	if len(l.ring) >= 2*retained {
 		for _, r := range l.ring[:retained] {
-			if o := l.origins[r.incarnation]; o != nil {
+			if o := l.senders[r.incarnation]; o != nil {
 				o.first = r.event.Number + 1
 			}
 		}
@@ -343,7 +343,7 @@ func (l *Log) giveUp() {
 	}
 	l.overdue = nil
 	now := l.now()
-	for _, o := range l.origins {
+	for _, o := range l.senders {
 		if o.misses() && !o.since.IsZero() && now.Sub(o.since) >= maxWait {
 			l.lose()
 			break
@@ -354,7 +354,7 @@ func (l *Log) giveUp() {
 
 // lose skips the missing events of all origins and resets the followers.
 func (l *Log) lose() {
-	for _, o := range l.origins {
+	for _, o := range l.senders {
 		switch {
 		case len(o.held) > 0:
 			o.next = o.held[0].Number
@@ -368,7 +368,7 @@ func (l *Log) lose() {
 // reset sends a reset to all followers. A client that comes back later with an older id gets a reset too.
 func (l *Log) reset() {
 	l.ring = nil
-	for incarnation, o := range l.origins {
+	for incarnation, o := range l.senders {
 		o.first = o.next
 		l.reached[incarnation] = o.next - 1
 	}
@@ -380,9 +380,9 @@ func (l *Log) reset() {
 // has reports whether the ring has all events after the position p.
 func (l *Log) has(p position) bool {
 	if !l.joined && l.unheard(p) {
-		return false // if another node has sent cursors, the events may still arrive; see Subscriber.resetUnheard
+		return false // if another node has sent cursors, the events may still arrive; see Subscriber.resetUnknown
 	}
-	for incarnation, o := range l.origins {
+	for incarnation, o := range l.senders {
 		if p[incarnation]+1 < o.first {
 			return false
 		}
@@ -393,7 +393,7 @@ func (l *Log) has(p position) bool {
 // unheard reports whether the position p contains an origin that this node does not know.
 func (l *Log) unheard(p position) bool {
 	for incarnation, number := range p {
-		if incarnation != feed && number > 0 && l.origins[incarnation] == nil {
+		if incarnation != feed && number > 0 && l.senders[incarnation] == nil {
 			return true
 		}
 	}

@@ -274,8 +274,8 @@ func TestAURLMatchesInAnyFormOfEscaping(t *testing.T) {
 				c.logs[0].Publish(proto.Event{
 					Key: proto.NewKey("default", proto.KindOrigin, followed+changed), Cause: proto.Changed, Version: 1, URLs: []string{changed},
 				}, func(proto.Event) {})
-				if heard := len(f.events) == 1; heard != (i < 2) {
-					t.Errorf("who follows %s hears of %s: %t", followed, changed, heard)
+				if received := len(f.events) == 1; received != (i < 2) {
+					t.Errorf("who follows %s hears of %s: %t", followed, changed, received)
 				}
 				if len(f.events) > 0 {
 					<-f.events
@@ -317,7 +317,7 @@ func TestEventsOfARecreatedDocumentComeInOrder(t *testing.T) {
 		}
 		slices.Reverse(c.sent)
 		c.deliver()
-		if got, _ := heard(t, subscriber); !slices.Equal(got, want) {
+		if got, _ := received(t, subscriber); !slices.Equal(got, want) {
 			t.Errorf("heard %v, want %v", got, want)
 		}
 	})
@@ -502,7 +502,7 @@ func TestEventsThatWereNotSentToANewNodeCauseAReset(t *testing.T) {
 					c.publish(1, fmt.Sprint("heard", i), 0)
 				}
 				c.deliver()
-				heard(t, f)
+				received(t, f)
 				for i := range 3 {
 					c.publish(1, fmt.Sprint(i), 0)
 				}

@@ -82,7 +82,7 @@ func (l *Log) admit(f *Subscriber, lastID string) (ring []released, at position,
 	}
 	f.seen = maps.Clone(at)
 	if l.unheard(f.seen) {
-		time.AfterFunc(maxWait, f.resetUnheard)
+		time.AfterFunc(maxWait, f.resetUnknown)
 	}
 	return l.ring, at, nil
 }
@@ -131,9 +131,9 @@ func (f *Subscriber) Close() {
 	f.close(ErrClosed)
 }
 
-// resetUnheard resets a follower if its position names an origin that this node still does not know. This node then cannot know
+// resetUnknown resets a follower if its position names an origin that this node still does not know. This node then cannot know
 // which later events of that origin the client has missed.
-func (f *Subscriber) resetUnheard() {
+func (f *Subscriber) resetUnknown() {
 	f.log.mu.Lock()
 	defer f.log.mu.Unlock()
 	if _, ok := f.log.subscribers[f]; ok && f.log.unheard(f.seen) {

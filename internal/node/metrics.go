@@ -175,7 +175,7 @@ func (n *Node) writeMetrics(out metrics.Writer) {
 	counter(busErrors, bus.Unknown, "unknown")
 	counter(busHeartbeats, bus.HeartbeatsSent)
 	counter(busGaps, bus.Gaps)
-	counter(busRepairs, bus.RepairsAsked, "asked")
+	counter(busRepairs, bus.RepairRequests, "asked")
 	counter(busRepairs, bus.Repairs, "done")
 	gauge(busStaleness, bus.Staleness.Seconds())
 	gauge(busTrusted, oneIf(bus.InSync))

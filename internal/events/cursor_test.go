@@ -15,7 +15,7 @@ func (c *cluster) hears(f *Subscriber, id string) {
 	version := c.publish(1, id, 0)
 	c.deliver()
 	time.Sleep(2 * maxWait)
-	if got, _ := heard(c.t, f); !slices.Contains(got, version) {
+	if got, _ := received(c.t, f); !slices.Contains(got, version) {
 		c.t.Errorf("got %v, want %v among them", got, version)
 	}
 }
@@ -36,7 +36,7 @@ func TestAWrongCursorDoesNotStopTheEventsOfANode(t *testing.T) {
 				c.hears(f, "b")
 				c.hears(f, "c")
 				own := c.publish(0, "d", 0)
-				if got, _ := heard(t, f); !slices.Equal(got, []proto.Version{own}) {
+				if got, _ := received(t, f); !slices.Equal(got, []proto.Version{own}) {
 					t.Errorf("after the cursor %d, the follower got %v for the node's own event", number, got)
 				}
 			})
@@ -81,7 +81,7 @@ func TestTheNumberOfOriginsFromCursorsIsLimited(t *testing.T) {
 		for incarnation := range uint64(100_000) {
 			c.logs[0].Join(proto.EventCursor{Incarnation: 100 + incarnation, Number: 1, LastSeen: time.Now()})
 		}
-		if n := len(c.logs[0].origins); n > maxOrigins {
+		if n := len(c.logs[0].senders); n > maxSenders {
 			t.Errorf("%d origins are part of each id", n)
 		}
 		c.hears(c.subscribe(0, ""), "a")
