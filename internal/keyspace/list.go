@@ -10,10 +10,11 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"klatch/internal/record/near"
+	"klatch/internal/sys/singleflight"
+	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -30,11 +31,11 @@ type Entry struct {
 
 // lists has the last list of each database, because a client reads a long list in many parts.
 type lists struct {
-	mu    sync.Mutex // guards all
-	all   map[listKey]*list
-	reads sync.Mutex // one list is read at a time, because it reads all records of the database
-	// started counts the reads. It orders them relative to calls of List, which a coarse clock cannot.
-	started atomic.Uint64
+	mu  sync.Mutex // guards all
+	all map[listKey]*list
+
+	slot   chan struct{}                      // held during a read: each one scans a whole database
+	queued singleflight.Group[listKey, *list] // reads that wait for the slot
 }
 
 type listKey struct {
@@ -42,9 +43,9 @@ type listKey struct {
 	database int
 }
 
+// list is one read of the keys of a database.
 type list struct {
-	began   time.Time // of the read
-	number  uint64    // of the read, from lists.started
+	singleflight.Call
 	entries []Entry
 }
 
@@ -56,16 +57,11 @@ const listAge = time.Minute
 // may be missing, as in Redis. Some stores cannot list their records: then List returns errors.ErrUnsupported.
 func (m *Manager) List(ctx context.Context, database int, after uint64) ([]Entry, error) {
 	arrived, key := m.opts.Now(), listKey{m.opts.Tenant, database}
-	earlier, known := m.lists.started.Load(), m.lists.get(key)
-	if known == nil || arrived.Sub(known.began) > listAge || after == 0 {
-		m.lists.reads.Lock()
-		defer m.lists.reads.Unlock()
-		if known = m.lists.get(key); known == nil || known.number <= earlier {
-			var err error
-			if known, err = m.readList(ctx, database); err != nil {
-				return nil, err
-			}
-			m.lists.set(key, known)
+	known := m.lists.get(key)
+	if known == nil || arrived.Sub(known.Began()) > listAge || after == 0 {
+		var err error
+		if known, err = m.awaitList(ctx, key, arrived); err != nil {
+			return nil, err
 		}
 	}
 	at, found := slices.BinarySearchFunc(known.entries, after, func(e Entry, position uint64) int { return cmp.Compare(e.Position, position) })
@@ -95,18 +91,45 @@ func (l *lists) set(key listKey, read *list) {
 	})
 }
 
-func (m *Manager) readList(ctx context.Context, database int) (*list, error) {
-	read := &list{began: m.opts.Now(), number: m.lists.started.Add(1)}
-	err := m.visit(ctx, database, func(_ proto.Key, v *Value) error {
+// awaitList returns a list that is read after the call. Callers share a read until it gets the slot.
+func (m *Manager) awaitList(ctx context.Context, key listKey, now time.Time) (*list, error) {
+	l, leader := m.lists.queued.Join(key, singleflight.Cutoff{}, func() *list {
+		return &list{Call: singleflight.Begin(now)}
+	})
+	read := func() {
+		m.lists.slot <- struct{}{}
+		defer func() { <-m.lists.slot }()
+		m.lists.queued.Remove(key, l)
+		l.Finish(m.readList(tracing.Continue(m.life, ctx), key, l))
+	}
+	if leader && !m.tasks.Go(read) {
+		read() // fails at once, because m.life has ended
+	}
+	defer tracing.WaitFor(ctx, tracing.Store).End()
+	if err := l.Wait(ctx); err != nil {
+		return nil, fmt.Errorf("%w: listing keys: %w", store.ErrUnavailable, err)
+	}
+	return l, l.Err()
+}
+
+func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
+	ctx, cancel := context.WithTimeout(ctx, listAge)
+	defer cancel()
+	err := m.visit(ctx, key.database, func(_ proto.Key, v *Value) error {
 		sum := sha256.Sum256([]byte(v.Name))
-		read.entries = append(read.entries, Entry{binary.BigEndian.Uint64(sum[:]) | 1, v.Name, v.Type, v.Expires.Add(v.Slack)})
-		if v.Expires.IsZero() {
-			read.entries[len(read.entries)-1].expires = time.Time{}
+		entry := Entry{Position: binary.BigEndian.Uint64(sum[:]) | 1, Name: v.Name, Type: v.Type}
+		if !v.Expires.IsZero() {
+			entry.expires = v.Expires.Add(v.Slack)
 		}
+		l.entries = append(l.entries, entry)
 		return nil
 	})
-	slices.SortFunc(read.entries, func(a, b Entry) int { return cmp.Compare(a.Position, b.Position) })
-	return read, err
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(l.entries, func(a, b Entry) int { return cmp.Compare(a.Position, b.Position) })
+	m.lists.set(key, l)
+	return nil
 }
 
 // visit calls f for each live value of a database.

@@ -64,7 +64,9 @@ func New(opts Options) (*Manager, error) {
 	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
 	m := &Manager{
 		opts: opts, tasks: &task.Group{},
-		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}}, lists: &lists{all: map[listKey]*list{}}, queues: &queues{all: map[proto.Key][]*queued{}},
+		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
+		lists:    &lists{all: map[listKey]*list{}, slot: make(chan struct{}, 1)},
+		queues:   &queues{all: map[proto.Key][]*queued{}},
 	}
 	m.life, m.end = context.WithCancel(context.Background())
 	var err error

@@ -167,7 +167,7 @@ func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, er
 	if !unsure {
 		return epoch, nil
 	}
-	if err := r.look(ctx, t, r.opts.Now()); err != nil {
+	if err := r.refresh(ctx, t, r.opts.Now()); err != nil {
 		return 0, err
 	}
 	return t.known(), nil
@@ -183,7 +183,7 @@ func (r *Register) inform(ctx context.Context, t *tenant) error {
 	if r.opts.ServeStale() && clock.Elapsed(looked, now) <= r.opts.MaxAge+r.opts.StaleIfError {
 		return nil
 	}
-	return r.look(ctx, t, now)
+	return r.refresh(ctx, t, now)
 }
 
 // usable reports whether the last read of the stamps is good enough. looked is when this read began. A read is not usable if it
@@ -221,7 +221,7 @@ func (r *Register) Apply(item proto.Notification) {
 	}
 	r.stats.applied.Add(1)
 	if t.behind(r.opts.MaxGenerations / 8) { // read the new stamps before a compaction replaces them in the store
-		r.tasks.Go(func() { _ = r.look(r.life, t, r.opts.Now()) }) // if this fails, the next use reads them
+		r.tasks.Go(func() { _ = r.refresh(r.life, t, r.opts.Now()) }) // if this fails, the next use reads them
 	}
 }
 
@@ -282,28 +282,23 @@ func (r *Register) tenant(name string) *tenant {
 	return t
 }
 
-// look reads the tenant's record from the store. If a read is already running, look may wait for that read instead; see join.
-func (r *Register) look(ctx context.Context, t *tenant, now time.Time) error {
-	l, created := t.join(r.fence.Load(), now)
-	if created {
-		read := func() {
-			l.err = r.read(t, l)
-			t.endLook(l)
-		}
-		if !r.tasks.Go(read) {
-			l.err = ErrClosed
-			t.endLook(l)
-		}
+// refresh reads the tenant's record from the store, or joins a read in flight.
+func (r *Register) refresh(ctx context.Context, t *tenant, now time.Time) error {
+	call, leader := t.joinRead(r.fence.Load(), now)
+	finish := func(err error) {
+		t.reads.Remove(struct{}{}, call)
+		call.Finish(err)
 	}
-	select {
-	case <-l.done:
-		return l.err
-	case <-ctx.Done():
+	if leader && !r.tasks.Go(func() { finish(r.read(t, call)) }) {
+		finish(ErrClosed)
+	}
+	if call.Wait(ctx) != nil {
 		return errors.Join(store.ErrUnavailable, ctx.Err())
 	}
+	return call.Err()
 }
 
-func (r *Register) read(t *tenant, l *look) error {
+func (r *Register) read(t *tenant, l *read) error {
 	ctx, cancel := context.WithTimeout(r.life, storeTimeout)
 	defer cancel()
 	r.stats.reads.Add(1)

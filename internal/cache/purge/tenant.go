@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"klatch/internal/record/near"
-	"klatch/internal/sys/clock"
+	"klatch/internal/sys/singleflight"
 	"klatch/proto"
 )
 
@@ -21,13 +21,14 @@ const whole = ""
 type tenant struct {
 	name string
 	view atomic.Pointer[View] // replaced under mu after each change of the stamps
+	// reads holds the read of the record that is in flight, unless a purge has overtaken it.
+	reads singleflight.Group[struct{}, *read]
 
 	mu     sync.RWMutex      // guards all below
 	epoch  uint64            // the highest epoch that the store had
 	floor  uint64            // objects with a lower epoch are invalid
 	scopes map[string]uint64 // stamps from the store: the epoch of each scope, if it is above the floor
 	looked time.Time         // when the last successful read began
-	look   *look             // the running read, or nil
 
 	told  map[string]told // stamps from news that were not found in the store yet; the key is the scope
 	heard uint64          // the highest epoch, from the store or from news
@@ -48,12 +49,10 @@ type told struct {
 	news  uint64 // the value of tenant.news after this stamp
 }
 
-// look is a running read of the tenant's record.
-type look struct {
-	began time.Time
-	news  uint64 // the value of tenant.news when the read began
-	done  chan struct{}
-	err   error
+// read is a read of the tenant's record.
+type read struct {
+	singleflight.Call
+	news uint64 // the value of tenant.news when the read began
 }
 
 // changed ends the current view, and begins the next one. The caller holds the lock.
@@ -101,6 +100,7 @@ func (t *tenant) apply(maxStamps int, stamp proto.Purge) bool {
 	}
 	defer t.changed()
 	t.news++
+	t.reads.Forget(struct{}{})
 	if stamp.Scope == whole || len(t.told) >= maxStamps {
 		t.blind, t.looked = t.news, time.Time{} // the next read finds the stamps in the store
 		return true
@@ -118,6 +118,7 @@ func (t *tenant) forgetRead() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.news++
+	t.reads.Forget(struct{}{})
 	t.blind, t.looked = t.news, time.Time{}
 	t.changed()
 }
@@ -181,34 +182,23 @@ func (t *tenant) mergeLocked(record proto.PurgeRecord, news uint64) {
 }
 
 // read applies a record from the store. l is the read that has found this record.
-func (t *tenant) read(record proto.PurgeRecord, l *look) {
+func (t *tenant) read(record proto.PurgeRecord, l *read) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mergeLocked(record, l.news)
-	if l.news >= t.blind && l.began.After(t.looked) {
-		t.looked = l.began
+	if l.news >= t.blind && l.Began().After(t.looked) {
+		t.looked = l.Began()
 	}
 	t.changed()
 }
 
-// join returns the running read of the record, or a new read. If created is true, the caller must carry out the new read. join
-// does not return a running read that began too long ago. It also returns a new read if a fence was raised or news arrived after
-// the running read began.
-func (t *tenant) join(fence *time.Time, now time.Time) (l *look, created bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.look != nil && t.look.news == t.news && clock.Elapsed(t.look.began, now) <= joinWithin && (fence == nil || t.look.began.After(*fence)) {
-		return t.look, false
+// joinRead joins the read in flight if it began recently and after the staleness barrier, which may be nil.
+func (t *tenant) joinRead(barrier *time.Time, now time.Time) (r *read, leader bool) {
+	cutoff := singleflight.Cutoff{MaxAge: joinWithin, Now: now}
+	if barrier != nil {
+		cutoff.After = *barrier
 	}
-	t.look = &look{began: now, news: t.news, done: make(chan struct{})}
-	return t.look, true
-}
-
-func (t *tenant) endLook(l *look) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.look == l {
-		t.look = nil
-	}
-	close(l.done)
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.reads.Join(struct{}{}, cutoff, func() *read { return &read{singleflight.Begin(now), t.news} })
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/sys/clock"
+	"klatch/internal/sys/singleflight"
 	"klatch/internal/sys/task"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -130,7 +131,7 @@ func (c *Cache[V]) Get(ctx context.Context, key proto.Key, want Want) (*Copy[V],
 	if err := f.await(ctx); err != nil {
 		return nil, err
 	}
-	if joined && want.Level == Session && f.below(want.After) && !f.began.After(arrived) {
+	if joined && want.Level == Session && f.below(want.After) && !f.Began().After(arrived) {
 		// The joined read may have begun before the write that the reader's token names. So read again. The second result is
 		// final, because the second read begins after this call.
 		f, _ = c.read(ctx, key, want.Level, c.opts.Now(), arrived)
@@ -138,18 +139,18 @@ func (c *Cache[V]) Get(ctx context.Context, key proto.Key, want Want) (*Copy[V],
 			return nil, err
 		}
 	}
-	if f.err == nil && want.Level != Local && f.below(want.After) {
+	if f.Err() == nil && want.Level != Local && f.below(want.After) {
 		f.copy.refuted.Store(true)
 	}
-	if errors.Is(f.err, store.ErrUnavailable) && want.Level != Latest {
+	if errors.Is(f.Err(), store.ErrUnavailable) && want.Level != Latest {
 		now := c.opts.Now()
 		copy, ok := c.copies.get(key)
 		if ok && (stale || c.informed(copy, now)) && c.within(copy, want, now, c.opts.MaxAge+c.opts.Outage) {
 			return copy.found()
 		}
 	}
-	if f.err != nil {
-		return nil, f.err
+	if f.Err() != nil {
+		return nil, f.Err()
 	}
 	return f.copy.found()
 }
@@ -212,10 +213,10 @@ func (c *Cache[V]) within(copy *Copy[V], want Want, now time.Time, maxAge time.D
 
 // below reports whether the result of a read is older than after, the version that the reader has seen.
 func (f *fill[V]) below(after proto.Version) bool {
-	if errors.Is(f.err, store.ErrNotFound) {
+	if errors.Is(f.Err(), store.ErrNotFound) {
 		return after > 0
 	}
-	if f.err != nil {
+	if f.Err() != nil {
 		return false
 	}
 	_, changed := f.copy.Value.Stamps()
@@ -225,7 +226,10 @@ func (f *fill[V]) below(after proto.Version) bool {
 // await waits for the end of the read. The time counts as a wait for the store, also for a request that has joined the read.
 func (f *fill[V]) await(ctx context.Context) error {
 	defer tracing.WaitFor(ctx, tracing.Store).End()
-	return wait(ctx, f.done)
+	if err := f.Wait(ctx); err != nil {
+		return fmt.Errorf("%w: gave up waiting for the store: %w", store.ErrUnavailable, err)
+	}
+	return nil
 }
 
 // read joins an open read of the key, or begins a new one. If since is set, older results are of no use to the reader. Then read
@@ -235,31 +239,45 @@ func (c *Cache[V]) read(ctx context.Context, key proto.Key, level Level, arrived
 	shard := c.fills.shard(key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
-	if level != Latest {
-		if copy, ok := c.copies.get(key); ok && !since.IsZero() && copy.began.After(since) && c.usable(copy, Want{}, arrived) {
-			f := &fill[V]{began: copy.began, copy: copy, done: make(chan struct{})}
-			close(f.done)
-			return f, true
-		}
-		if f := shard.join(key, arrived, since, c.fence.Load(), c.opts.InSync(arrived)); f != nil {
-			c.stats.joins.Add(1)
+	if level == Latest {
+		shard.reads.Forget(key)
+	} else if !since.IsZero() {
+		if copy, ok := c.copies.get(key); ok && copy.began.After(since) && c.usable(copy, Want{}, arrived) {
+			f := &fill[V]{Call: singleflight.Begin(copy.began), copy: copy}
+			f.Finish(nil)
 			return f, true
 		}
 	}
-	f = shard.begin(key, arrived, true)
+	f, leader := shard.reads.Join(key, c.cutoff(arrived, since), func() *fill[V] { return shard.begin(key, arrived) })
+	if !leader {
+		c.stats.joins.Add(1)
+		return f, true
+	}
 	started := c.reads.Go(func() {
 		ctx, cancel := context.WithTimeout(tracing.Continue(c.life, ctx), readTimeout)
 		defer cancel()
-		f.copy, f.err = c.load(ctx, key, f.began)
+		var err error
+		f.copy, err = c.load(ctx, key, arrived)
 		c.finish(key, f)
-		close(f.done)
+		f.Finish(err)
 	})
 	if !started {
 		shard.close(key, f)
-		f.err = fmt.Errorf("%w: the near cache is closed", store.ErrUnavailable)
-		close(f.done)
+		f.Finish(fmt.Errorf("%w: the near cache is closed", store.ErrUnavailable))
 	}
 	return f, false
+}
+
+// cutoff accepts reads that began after since and after the staleness barrier.
+func (c *Cache[V]) cutoff(now, since time.Time) singleflight.Cutoff {
+	cutoff := singleflight.Cutoff{After: since, Now: now}
+	if barrier := c.fence.Load(); barrier != nil && barrier.After(since) {
+		cutoff.After = *barrier
+	}
+	if !c.opts.InSync(now) {
+		cutoff.MaxAge = joinWithin
+	}
+	return cutoff
 }
 
 // load reads and decodes a record. It turns a panic of Decode into an error, so that no reader waits for ever.
@@ -310,14 +328,5 @@ func (c *Cache[V]) finish(key proto.Key, f *fill[V]) {
 	default:
 		c.copies.drop(key) // the copy in memory is older than this result, and this result may not be kept
 		c.stats.unkept.Add(1)
-	}
-}
-
-func wait(ctx context.Context, done <-chan struct{}) error {
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("%w: gave up waiting for the store: %w", store.ErrUnavailable, context.Cause(ctx))
 	}
 }

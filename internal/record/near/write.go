@@ -52,13 +52,13 @@ func (c *Cache[V]) beginWrite(key proto.Key) *fill[V] {
 	shard := c.fills.shard(key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
-	return shard.begin(key, c.opts.Now(), false)
+	return shard.begin(key, c.opts.Now())
 }
 
 // endWrite keeps the written value in memory, or drops the copy that has become old.
 func (c *Cache[V]) endWrite(key proto.Key, f *fill[V], value V, cas store.CAS, err error) {
 	if err == nil {
-		f.copy = &Copy[V]{Value: value, CAS: cas, began: f.began}
+		f.copy = &Copy[V]{Value: value, CAS: cas, began: f.Began()}
 	}
 	shard := c.fills.shard(key)
 	shard.mu.Lock()

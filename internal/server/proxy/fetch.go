@@ -26,14 +26,14 @@ func (p *Proxy) run(m *miss, f *flight, out *http.Request) {
 	f.cancel = cancel
 	defer context.AfterFunc(p.life, cancel)()
 	defer close(f.done)
-	defer p.flights.close(f)
+	defer p.closeFlight(f)
 	defer p.recoverFlight(f)
 
 	result, err := p.fetch(ctx, m, f, out)
 	switch r := result.(type) {
 	case *ownResponse:
 		context.AfterFunc(out.Context(), cancel) // only this client can use the response, so the fetch ends with its request
-		p.flights.close(f)
+		p.closeFlight(f)
 		f.finish(r, nil)
 	case *streamingResponse:
 		defer cancel()
@@ -42,7 +42,7 @@ func (p *Proxy) run(m *miss, f *flight, out *http.Request) {
 		f.kept = p.receive(m, f, r)
 	default:
 		cancel()
-		p.flights.close(f)
+		p.closeFlight(f)
 		f.finish(result, err)
 	}
 }
@@ -222,7 +222,7 @@ func (p *Proxy) receive(m *miss, f *flight, r *streamingResponse) (kept *object)
 		} else {
 			p.keep(m.key, kept)
 		}
-		p.flights.close(f)
+		p.closeFlight(f)
 		return kept
 	})
 	if r.body.exceeds(p.opts.MaxObject) {

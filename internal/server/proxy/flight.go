@@ -3,9 +3,9 @@ package proxy
 import (
 	"context"
 	"net/http"
-	"sync"
 
 	"klatch/httpcache"
+	"klatch/internal/sys/singleflight"
 )
 
 // flightKey is the key of a flight. Requests with the same key wait for one flight.
@@ -17,13 +17,13 @@ type flightKey struct {
 
 // flight is one fetch, with all requests that wait for it.
 type flight struct {
+	singleflight.Call // finishes when the response headers have arrived; the body may still be streaming
+
 	key    flightKey
 	epoch  uint64 // the purge epoch when the fetch began
 	cancel func() // ends the request to the origin
 
-	finished chan struct{} // closed when result and err are set
-	result   result
-	err      error
+	result result // set before Finish
 	// separate decides what a waiting request does if it cannot use the result. If its credentials are at least as strong as
 	// separate, it fetches its own response. Otherwise it may wait for another flight.
 	separate httpcache.Credentials
@@ -74,49 +74,21 @@ func (*staleResponse) isResult()     {}
 func (*streamingResponse) isResult() {}
 func (*ownResponse) isResult()       {}
 
-// flights has the fetches that other requests can still join.
-type flights struct {
-	mu   sync.Mutex // guards open
-	open map[flightKey]*flight
-}
-
-func newFlight(key flightKey, epoch uint64) *flight {
-	return &flight{key: key, epoch: epoch, separate: httpcache.Authorized, finished: make(chan struct{}), done: make(chan struct{})}
-}
-
-// join returns the flight for a key. If there is none, it makes one and returns first: the caller must run it.
-func (f *flights) join(key flightKey, epoch uint64) (one *flight, first bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if one := f.open[key]; one != nil {
-		return one, false
-	}
-	one = newFlight(key, epoch)
-	f.open[key] = one
-	return one, true
-}
-
-// get returns the flight for a key, or nil.
-func (f *flights) get(key flightKey) *flight {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.open[key]
-}
-
-// close stops other requests from joining a flight. Call it before a client has the whole response. Else its next request could join
-// the same flight, and a reload would get the old page.
-func (f *flights) close(one *flight) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.open[one.key] == one {
-		delete(f.open, one.key)
+func (p *Proxy) newFlight(key flightKey, epoch uint64) *flight {
+	return &flight{
+		Call: singleflight.Begin(p.opts.Now()),
+		key:  key, epoch: epoch, separate: httpcache.Authorized, done: make(chan struct{}),
 	}
 }
+
+// closeFlight stops further requests from joining f. Call it before a client has the whole response: otherwise its
+// next request could join the same flight, and a reload would get the old page.
+func (p *Proxy) closeFlight(f *flight) { p.flights.Remove(f.key, f) }
 
 // finish hands the result, or the error, to all requests that wait.
 func (f *flight) finish(r result, err error) {
-	f.result, f.err = r, err
-	close(f.finished)
+	f.result = r
+	f.Finish(err)
 }
 
 // wait waits until a channel is closed or ctx ends.

@@ -133,7 +133,7 @@ func (p *Proxy) Register(mux *cluster.Mux) {
 // serveToPeer serves fetchMethod. If this node is still fetching the object, it waits for it.
 func (p *Proxy) serveToPeer(ctx context.Context, q peerRequest) (peerReply, error) {
 	// A flight stores its object before it closes. So in this order, one of the two is found.
-	f := cmp.Or(p.flights.get(flightKey{cacheKey: q.cacheKey(), variant: q.Variant}), p.flights.get(flightKey{cacheKey: q.cacheKey()}))
+	f := cmp.Or(p.flights.Get(flightKey{cacheKey: q.cacheKey(), variant: q.Variant}), p.flights.Get(flightKey{cacheKey: q.cacheKey()}))
 	stored := p.storedForPeer(q)
 	if f == nil || stored.Kind == replyObject || f.epoch < q.Epoch && !p.aliveSince(f.epoch, q.cacheKey(), &httpcache.Response{}) {
 		return stored, nil
@@ -143,7 +143,7 @@ func (p *Proxy) serveToPeer(ctx context.Context, q peerRequest) (peerReply, erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	if err := wait(ctx, f.finished); err != nil {
+	if err := f.Wait(ctx); err != nil {
 		return peerReply{}, err
 	}
 	return p.fetchedForPeer(f, q), nil
@@ -185,7 +185,7 @@ func (p *Proxy) fetchedForPeer(f *flight, q peerRequest) peerReply {
 	case *staleResponse:
 		return peerReply{Kind: replyNothing}
 	case nil:
-		if f.err != errNotShared {
+		if f.Err() != errNotShared {
 			return peerReply{Kind: replyNothing}
 		}
 	}

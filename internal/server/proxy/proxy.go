@@ -15,6 +15,7 @@ import (
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/server/proxy/filecache"
+	"klatch/internal/sys/singleflight"
 	"klatch/internal/sys/task"
 )
 
@@ -115,7 +116,7 @@ type Proxy struct {
 
 	memory    memory
 	disk      *diskTier // nil if there is none
-	flights   flights
+	flights   singleflight.Group[flightKey, *flight]
 	receiving budget // for bodies that arrive
 	sending   budget // for bodies that clients read
 	reverse   *httputil.ReverseProxy
@@ -150,7 +151,7 @@ func New(opts Options) (*Proxy, error) {
 	}
 	p := &Proxy{
 		opts: opts, name: name, via: "1.1 " + node, answerVia: []string{"1.1 " + name},
-		memory: memory, flights: flights{open: map[flightKey]*flight{}}, origin: newOriginTransport(opts.Timeout, opts.MaxConnections),
+		memory: memory, origin: newOriginTransport(opts.Timeout, opts.MaxConnections),
 		leases:     newLeases(),
 		refreshing: make(chan struct{}, maxBackground), purging: make(chan struct{}, maxBackground),
 	}

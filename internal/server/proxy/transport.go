@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"klatch/httpcache"
+	"klatch/internal/sys/singleflight"
 	"klatch/internal/telemetry/tracing"
 )
 
@@ -69,10 +70,10 @@ type resumedBody struct {
 func (p *Proxy) share(m *miss, out *http.Request) (*http.Response, error) {
 	key := flightKey{cacheKey: m.key, variant: m.variant}
 	for round := 0; round < maxRounds && !m.fetchAlone; round++ {
-		if old := p.flights.get(key); old != nil && !p.aliveSince(old.epoch, m.key, &httpcache.Response{}) {
-			p.flights.close(old) // a purge has already made its response unusable
+		if old := p.flights.Get(key); old != nil && !p.aliveSince(old.epoch, m.key, &httpcache.Response{}) {
+			p.closeFlight(old) // a purge has already made its response unusable
 		}
-		f, first := p.flights.join(key, m.epoch)
+		f, first := p.flights.Join(key, singleflight.Cutoff{}, func() *flight { return p.newFlight(key, m.epoch) })
 		if first {
 			if key.attempt > 0 {
 				f.separate = httpcache.Anonymous // waiting requests that cannot use this response either fetch their own
@@ -89,7 +90,7 @@ func (p *Proxy) share(m *miss, out *http.Request) (*http.Response, error) {
 			key.attempt++
 		}
 	}
-	return p.startFlight(m, newFlight(key, m.epoch), out)
+	return p.startFlight(m, p.newFlight(key, m.epoch), out)
 }
 
 // worthRetry reports whether a fetch may have failed because of the request that one client sent. If so, the requests that waited for
@@ -130,12 +131,12 @@ func (p *Proxy) startFlight(m *miss, f *flight, out *http.Request) (*http.Respon
 	if err := awaitResult(out.Context(), f); err != nil {
 		return nil, err // the client has gone; the flight continues for the other requests
 	}
-	if errors.Is(f.err, errNotShared) {
+	if errors.Is(f.Err(), errNotShared) {
 		m.fetchAlone = true
-		return p.startFlight(m, newFlight(f.key, m.epoch), out)
+		return p.startFlight(m, p.newFlight(f.key, m.epoch), out)
 	}
-	if f.err != nil {
-		return nil, f.err
+	if f.Err() != nil {
+		return nil, f.Err()
 	}
 	response, status := p.resultForFirst(out.Context(), m, f)
 	m.stored = nil // free its memory: the client may be slow
@@ -147,7 +148,7 @@ func (p *Proxy) startFlight(m *miss, f *flight, out *http.Request) (*http.Respon
 // node.
 func awaitResult(ctx context.Context, f *flight) error {
 	defer tracing.WaitFor(ctx, tracing.Origin).End()
-	return wait(ctx, f.finished)
+	return f.Wait(ctx)
 }
 
 // resultForFirst returns the result of a flight as the response for the request that started it.
@@ -188,8 +189,8 @@ func (p *Proxy) waitForFlight(ctx context.Context, m *miss, f *flight) (*http.Re
 	if err := awaitResult(ctx, f); err != nil {
 		return nil, err
 	}
-	if f.err != nil && !errors.Is(f.err, errNotShared) {
-		return nil, f.err
+	if f.Err() != nil && !errors.Is(f.Err(), errNotShared) {
+		return nil, f.Err()
 	}
 	response := p.resultForWaiting(ctx, m, f)
 	if response == nil {
