@@ -39,3 +39,18 @@ func CheckKey(key proto.Key) error {
 	}
 	return nil
 }
+
+// CheckKeys returns an error for an invalid or repeated key. Every driver calls it first in GetMany.
+func CheckKeys(keys []proto.Key) error {
+	seen := make(map[proto.Key]bool, len(keys))
+	for _, key := range keys {
+		if err := CheckKey(key); err != nil {
+			return err
+		}
+		if seen[key] {
+			return fmt.Errorf("%w: duplicate key %s", ErrInvalid, key)
+		}
+		seen[key] = true
+	}
+	return nil
+}

@@ -1,7 +1,7 @@
 // Package store defines the key/value store that all nodes share. The store always has the current version of a record. The
 // copies in the memory of nodes may be older.
 //
-// A store has four operations: Get, Put, Delete and Transact. Writes use compare-and-swap, so a driver can use any database that
+// A store has five operations: Get, GetMany, Put, Delete and Transact. Writes use compare-and-swap, so a driver can use any database that
 // supports this. If the database cannot change several records in one step, the package intent does it. A program gets a driver by importing its package. A URL selects the store:
 //
 //	import _ "klatch/store/couchbase" // for couchbase://HOST/BUCKET
@@ -64,6 +64,14 @@ type PutOptions struct {
 type Store interface {
 	// Get returns the record of key, or ErrNotFound.
 	Get(ctx context.Context, key proto.Key) (Record, error)
+
+	// GetMany reads a snapshot of the records of keys, which must be distinct: it sees all changes of a transaction or
+	// none. Each record is at the index of its key. A missing record has the CAS Absent. A corrupt record has its CAS
+	// and a nil Value; Get returns the details.
+	//
+	// On a database without multi-record reads, GetMany may miss a record that is created and deleted again during
+	// the call.
+	GetMany(ctx context.Context, keys []proto.Key) ([]Record, error)
 
 	// Put writes value if the record meets the condition opts.CAS, and returns the new CAS. With Absent, it returns ErrConflict
 	// if a record exists. With an exact CAS, it returns ErrConflict if the record has another CAS, and ErrNotFound if there is no

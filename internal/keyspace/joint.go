@@ -1,40 +1,69 @@
 package keyspace
 
 import (
+	"fmt"
+	"maps"
 	"slices"
 	"time"
 
+	"klatch/internal/record/near"
 	"klatch/proto"
 )
 
-// The store changes several values in one step, but a node learns of them one by one. So a reader could get one new value from the store
-// and an old one from memory. To prevent this, each record names its last joint write. A unit that meets a recent one runs again and reads
-// all its values from the store. If it meets no further joint write then, all its reads came after the commits that it has seen.
-//
-// This is read atomic isolation (Bailis et al., "Scalable Atomic Visibility with RAMP Transactions", 2014).
+// The store commits a multi-key write atomically, but a node learns of its values one by one, so a reader could combine
+// a new value from the store with an old one from memory. To prevent this, each record names its last multi-key write.
+// A unit that finds a recent one runs again, on a snapshot of all its keys.
 
 // jointAge is the age of a write after which no node uses an older copy. A write takes five seconds at most, its news three, and clocks
 // differ by two.
 const jointAge = 10 * time.Second
 
-// jointWrites has the version of the last joint write of some values.
-type jointWrites map[proto.Key]proto.Version
+// snapshot holds records that the store had at one moment. A key without a record may map to nil.
+type snapshot map[proto.Key]*near.Copy[*revision]
 
 // Join says that the values of the unit belong together. Units that call Join see all changes of each other or none.
 func (u *Unit) Join() { u.joint = true }
 
-// recentJointWrites returns the joint writes of which the unit may have seen only a part.
-func (u *Unit) recentJointWrites() jointWrites {
+// needsSnapshot reports whether the unit may have seen only a part of a multi-key write.
+func (u *Unit) needsSnapshot() bool {
 	if !u.joint || len(u.order) < 2 || u.checkedByStore() {
-		return nil
+		return false
 	}
-	recent := jointWrites{}
+	var recent, outside bool
 	for _, v := range u.order {
-		if v.base != nil && u.Now.Sub(v.base.Value.record.Joint.Time()) < jointAge {
-			recent[v.key] = v.base.Value.record.Joint
+		_, inside := u.snapshot[v.key]
+		outside = outside || !inside
+		recent = recent || v.base != nil && u.Now.Sub(v.base.Value.record.Joint.Time()) < jointAge
+	}
+	return recent && outside
+}
+
+// snapshotKeys returns the keys that the unit has used, and those of its snapshot. The set only grows, so a script
+// whose keys depend on the values that it reads does not alternate between two snapshots.
+func (u *Unit) snapshotKeys() []proto.Key {
+	keys := slices.Collect(maps.Keys(u.snapshot))
+	for _, v := range u.order {
+		if _, inside := u.snapshot[v.key]; !inside {
+			keys = append(keys, v.key)
 		}
 	}
-	return recent
+	return keys
+}
+
+// readSnapshot makes the unit read these keys from one snapshot of the store.
+func (u *Unit) readSnapshot(keys []proto.Key) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	entries, err := u.manager.near.GetMany(u.ctx, keys)
+	if err != nil {
+		return fmt.Errorf("reading %d values: %w", len(keys), err)
+	}
+	u.snapshot = make(snapshot, len(keys))
+	for i, key := range keys {
+		u.snapshot[key] = entries[i]
+	}
+	return nil
 }
 
 // checkedByStore reports whether the commit fails if any value of the unit is old.

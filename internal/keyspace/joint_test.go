@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"errors"
+	"strconv"
 	"testing"
 	"time"
 
@@ -42,14 +43,39 @@ func TestAReaderSeesAllOfAJointWriteOrNothing(t *testing.T) {
 			got = string(a.Members[0]) + string(b.Members[0])
 			return errors.Join(err1, err2)
 		}
+		if n.do(1, read); got != "22" { // the snapshot precedes the last write
+			t.Errorf("first read = %s, want 22", got)
+		}
 		if n.do(1, read); got != "33" {
-			t.Errorf("read %s", got)
+			t.Errorf("second read = %s, want 33", got)
 		}
 
 		time.Sleep(jointAge)
 		before := n.store.reads.Load()
 		if n.do(1, read); n.store.reads.Load() != before {
 			t.Error("old values were not read from memory")
+		}
+	})
+}
+
+func TestMultiKeyReadIsNotStarvedByWriters(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.setBoth("0")
+		attempts, before := 0, n.store.reads.Load()
+		var got string
+		n.do(1, func(u *Unit) error {
+			u.Join()
+			a, err1 := u.Get(0, []byte("a"))
+			if attempts++; attempts < 100 {
+				n.setBoth(strconv.Itoa(attempts))
+			}
+			b, err2 := u.Get(0, []byte("b"))
+			got = string(a.Members[0]) + " " + string(b.Members[0])
+			return errors.Join(err1, err2)
+		})
+		const wantReads = 4 // the flush marker, two keys, and the snapshot
+		if reads := n.store.reads.Load() - before; got != "1 1" || attempts != 2 || reads != wantReads {
+			t.Errorf("read %q in %d attempts and %d store reads, want %q, 2 and %d", got, attempts, reads, "1 1", wantReads)
 		}
 	})
 }

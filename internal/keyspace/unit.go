@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -20,15 +19,16 @@ type Unit struct {
 	// Now is the time of the unit. All its commands see the same time, and it does not change when the unit runs again.
 	Now time.Time
 
-	ctx     context.Context
-	manager *Manager
-	level   near.Level
-	used    map[unitKey]*usedValue
-	order   []*usedValue // in the order of their first use
-	bytes   int          // of the values that it will write
-	joint   bool         // see Join
-	writing bool         // see Writing
-	writer  bool         // Writing was called with true
+	ctx      context.Context
+	manager  *Manager
+	level    near.Level
+	snapshot snapshot // see needsSnapshot
+	used     map[unitKey]*usedValue
+	order    []*usedValue // in the order of their first use
+	bytes    int          // of the values that it will write
+	joint    bool         // see Join
+	writing  bool         // see Writing
+	writer   bool         // Writing was called with true
 }
 
 // unitKey names a value in a unit.
@@ -151,9 +151,11 @@ func (u *Unit) use(database int, name []byte) (*usedValue, error) {
 	if u.manager.mode(name) == Latest || u.writing && !u.manager.cached(id, u.Now) {
 		want.Level = near.Latest
 	}
-	base, err := u.manager.read(u.ctx, id, want)
-	if err != nil {
-		return nil, err
+	base, ok := u.snapshot[u.manager.key(id)]
+	if !ok {
+		if base, err = u.manager.read(u.ctx, id, want); err != nil {
+			return nil, err
+		}
 	}
 	v := &usedValue{unitKey: unitKey{database, string(name)}, key: u.manager.key(id), base: base, flushed: flushed}
 	v.decides, v.fresh = u.writing, want.Level == near.Latest
@@ -204,18 +206,23 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) erro
 	}
 	defer leave()
 	now := m.opts.Now()
-	var seen jointWrites // by the attempt before
+	var keys []proto.Key // to read from a snapshot
 	for attempt, level := 0, near.Session; ; attempt, level = attempt+1, near.Latest {
 		u := &Unit{Now: now, ctx: ctx, manager: m, level: level, used: map[unitKey]*usedValue{}}
 		barrier := m.near.Barrier()
+		if err := u.readSnapshot(keys); errors.Is(err, store.ErrConflict) {
+			continue // a corrupt record has been replaced
+		} else if err != nil {
+			return err
+		}
 		if err := work(u); err != nil {
 			if errors.Is(err, ErrTooLarge) && level != near.Latest {
 				continue // a stale entry may be larger than the value in the store
 			}
 			return err
 		}
-		if recent := u.recentJointWrites(); len(recent) > 0 && !maps.Equal(recent, seen) {
-			seen = recent
+		if u.needsSnapshot() {
+			keys = u.snapshotKeys()
 			continue
 		}
 		if key, only := u.onlyWrite(); only && held == (proto.Key{}) {

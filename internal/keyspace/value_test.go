@@ -34,6 +34,11 @@ func (s *lossyStore) Get(ctx context.Context, key proto.Key) (store.Record, erro
 	return s.Store.Get(ctx, key)
 }
 
+func (s *lossyStore) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	s.reads.Add(1)
+	return s.Store.GetMany(ctx, keys)
+}
+
 func (s *lossyStore) lose(err error) error {
 	if writes, every := s.writes.Add(1), s.every.Load(); every > 0 && writes%every == 0 && err == nil {
 		return store.ErrAmbiguous

@@ -111,6 +111,19 @@ func (s *faultyStore) Get(ctx context.Context, key proto.Key) (store.Record, err
 	return record, err
 }
 
+// GetMany implements store.Store. The first key decides the fate of the call.
+func (s *faultyStore) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	is := s.node.faults.fate(keys[0], s.node.name)
+	if err := s.refused(ctx, is); err != nil {
+		return nil, err
+	}
+	records, err := s.store.GetMany(ctx, keys)
+	if late := clock.Sleep(ctx, is.there+is.back); late != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrUnavailable, late)
+	}
+	return records, err
+}
+
 // Put implements store.Store.
 func (s *faultyStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	return change(ctx, s, key, func(ctx context.Context) (store.CAS, error) {

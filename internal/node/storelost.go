@@ -231,12 +231,26 @@ type confirmedMisses struct {
 // Get implements store.Store.
 func (c *confirmedMisses) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	record, err := c.Store.Get(ctx, key)
-	if !errors.Is(err, store.ErrNotFound) || key.Kind == proto.KindNode || c.pin.foreign.Load() {
-		return record, err
+	if errors.Is(err, store.ErrNotFound) && key.Kind != proto.KindNode && c.lost(ctx) {
+		return record, fmt.Errorf("get %s: %w", key, errStoreLost)
 	}
+	return record, err
+}
+
+// GetMany implements store.Store.
+func (c *confirmedMisses) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	records, err := c.Store.GetMany(ctx, keys)
+	if slices.ContainsFunc(records, func(r store.Record) bool { return r.CAS == store.Absent }) && c.lost(ctx) {
+		return nil, fmt.Errorf("get %d records: %w", len(keys), errStoreLost)
+	}
+	return records, err
+}
+
+// lost reports whether the store has lost its ID. It reads the ID at most once per missInterval while it is there.
+func (c *confirmedMisses) lost(ctx context.Context) bool {
 	began := now()
-	if next := c.next.Load(); next != nil && began.Before(*next) {
-		return record, err
+	if next := c.next.Load(); c.pin.foreign.Load() || next != nil && began.Before(*next) {
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
@@ -244,11 +258,11 @@ func (c *confirmedMisses) Get(ctx context.Context, key proto.Key) (store.Record,
 	_, automatic := parseAutomaticID(string(id.Value))
 	switch pinned := c.pin.id.Load(); {
 	case errors.Is(failed, store.ErrNotFound), failed == nil && automatic && pinned != nil && *pinned != string(id.Value):
-		return record, fmt.Errorf("get %s: %w", key, errStoreLost)
+		return true
 	case failed != nil: // only the server with the ID may be down
 		c.next.Store(new(now().Add(storeWatchInterval)))
 	default:
 		c.next.Store(new(began.Add(missInterval)))
 	}
-	return record, err
+	return false
 }

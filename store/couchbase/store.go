@@ -26,7 +26,7 @@ var _ store.Store = (*Store)(nil)
 
 // Store is the connection to a cluster. It is safe for concurrent use.
 type Store struct {
-	*intent.Store // has Get, Put, Delete and Transact
+	*intent.Store // has Get, GetMany, Put, Delete and Transact
 
 	opts    Options
 	logger  *zap.Logger

@@ -1,9 +1,11 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -42,6 +44,39 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	}
 	s.deadlines.add(stored, rec.CAS, timeOf(found.Kvs[0].Value))
 	return rec, nil
+}
+
+// GetMany implements store.Store. etcd limits the size of a transaction, so GetMany may send several. They all read
+// the revision of the first.
+func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	if err := store.CheckKeys(keys); err != nil {
+		return nil, err
+	}
+	found := make([]store.Record, 0, len(keys))
+	now, revision := s.opts.Now().UnixMilli(), int64(0)
+	for chunk := range slices.Chunk(keys, 2*store.PortableChanges) {
+		gets := make([]clientv3.Op, len(chunk))
+		for i, key := range chunk {
+			gets[i] = clientv3.OpGet(s.opts.Prefix+records+key.Wire(), clientv3.WithRev(revision))
+		}
+		reply, err := s.txn(ctx, nil, gets...)
+		if err != nil {
+			return nil, fmt.Errorf("get %d records: %w", len(keys), err)
+		}
+		revision = cmp.Or(revision, reply.Header.Revision)
+		for i, response := range reply.Responses {
+			rec := store.Record{CAS: store.Absent}
+			if kvs := response.GetResponseRange().Kvs; len(kvs) > 0 && live(kvs[0], now) {
+				if rec, err = decode(kvs[0]); errors.Is(err, store.ErrDamaged) {
+					rec.Value = nil
+				} else if err != nil {
+					return nil, fmt.Errorf("get %s: %w", chunk[i], err)
+				}
+			}
+			found = append(found, rec)
+		}
+	}
+	return found, nil
 }
 
 // Put implements store.Store. PutOptions.Durable changes nothing, because etcd answers after most members have the write on disk.

@@ -37,12 +37,21 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 	if len(changes) == 0 {
 		return nil, nil
 	}
+	return s.newTransaction(changes).run(ctx)
+}
+
+func (s *Store) newTransaction(changes []store.Change) *transaction {
 	t := &transaction{Store: s, changes: slices.Clone(changes), order: make([]int, len(changes))}
 	for i := range changes {
 		t.order[i] = i
 		t.changes[i].Value = slices.Clone(changes[i].Value) // a write may still run when the caller changes its slice
 	}
 	slices.SortFunc(t.order, func(a, b int) int { return cmp.Compare(changes[a].Key.Wire(), changes[b].Key.Wire()) })
+	return t
+}
+
+// run repeats the transaction until no other one interrupts it, or ctx ends.
+func (t *transaction) run(ctx context.Context) ([]store.CAS, error) {
 	for {
 		written, err := t.try(ctx)
 		if !errors.Is(err, errInterrupted) {
@@ -55,7 +64,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 	}
 }
 
-// transaction is one call of Transact.
+// transaction is one call of Transact or GetMany.
 type transaction struct {
 	*Store
 	changes []store.Change
@@ -121,7 +130,9 @@ func (t *transaction) each(atOnce bool, do func(i int) error) error {
 // onlyChecks reports whether the transaction changes nothing, and names a revision of every record. A record that is absent at both
 // looks may have existed between them.
 func (t *transaction) onlyChecks() bool {
-	return !slices.ContainsFunc(t.changes, func(c store.Change) bool { return c.Verb != store.Check || c.CAS == store.Absent })
+	return !slices.ContainsFunc(t.changes, func(c store.Change) bool {
+		return c.Verb != store.Check || c.CAS == store.Absent || c.CAS == store.Any
+	})
 }
 
 // check reads all records and checks the conditions.

@@ -80,6 +80,26 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	return e.record(), nil
 }
 
+// GetMany implements store.Store.
+func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	if err := store.CheckKeys(keys); err != nil {
+		return nil, err
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if err := s.usable(ctx); err != nil {
+		return nil, fmt.Errorf("get %d records: %w", len(keys), err)
+	}
+	records := make([]store.Record, len(keys))
+	for i, key := range keys {
+		records[i].CAS = store.Absent
+		if e := s.find(key); e != nil {
+			records[i] = e.record()
+		}
+	}
+	return records, nil
+}
+
 // Put implements store.Store.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	if err := store.CheckPut(key, value, opts); err != nil {

@@ -29,6 +29,31 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	return rec, nil
 }
 
+// GetMany implements store.Store. A single statement reads one snapshot.
+func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	if err := store.CheckKeys(keys); err != nil {
+		return nil, err
+	}
+	wires, records := make([][]byte, len(keys)), make([]store.Record, len(keys))
+	for i, key := range keys {
+		wires[i], records[i].CAS = []byte(key.Wire()), store.Absent
+	}
+	err := s.query(ctx, store.MaxValueBytes, func(rows pgx.Rows) error {
+		var position int
+		var record store.Record
+		if err := scan(rows, &record, &position); err != nil {
+			return err
+		}
+		records[position-1] = record
+		return nil
+	}, `SELECT position, cas, value FROM unnest($1::bytea[]) WITH ORDINALITY AS wanted (key, position)
+		JOIN klatch.records USING (key) WHERE `+live, wires)
+	if err != nil {
+		return nil, fmt.Errorf("get %d records: %w", len(keys), err)
+	}
+	return records, nil
+}
+
 // scan reads the columns cas and value, after the given others.
 func scan(rows pgx.Rows, rec *store.Record, others ...any) error {
 	var cas int64

@@ -1,10 +1,12 @@
 package sqlite
 
 import (
+	"context"
 	"errors"
 
 	"github.com/ncruces/go-sqlite3"
 
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -54,6 +56,36 @@ func (r *reader) record(now int64) (rec store.Record, found bool, err error) {
 		rec, err = recordAt(r.get, 0, r.key)
 	}
 	return rec, found, errors.Join(r.get.Err(), r.get.Reset(), err)
+}
+
+// records reads keys in one transaction, as store.Store.GetMany describes.
+func (r *reader) records(keys []proto.Key, now int64) (records []store.Record, err error) {
+	defer func() {
+		r.conn.SetInterrupt(context.Background()) // an open transaction would pin this reader to an old snapshot
+		if !r.conn.GetAutocommit() {
+			err = errors.Join(err, r.conn.Exec("ROLLBACK"))
+		}
+	}()
+	if err := r.conn.Exec("BEGIN"); err != nil {
+		return nil, err
+	}
+	records = make([]store.Record, len(keys))
+	for i, key := range keys {
+		r.key = append(key.AppendPrefix(r.key[:0]), key.ID...)
+		switch record, found, err := r.record(now); {
+		case errors.Is(err, sqlite3.CORRUPT):
+			records[i].CAS = unreadable
+		case errors.Is(err, store.ErrDamaged):
+			records[i].CAS = record.CAS
+		case err != nil:
+			return nil, err
+		case !found:
+			records[i].CAS = store.Absent
+		default:
+			records[i] = record
+		}
+	}
+	return records, nil
 }
 
 // recordAt returns a copy of a record. column is the number of the column cas; the columns sum and value must follow it. If the

@@ -36,6 +36,22 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	return rec, nil
 }
 
+// GetMany implements store.Store.
+func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	if err := store.CheckKeys(keys); err != nil {
+		return nil, err
+	}
+	var records []store.Record
+	err := s.read(ctx, func(r *reader) (err error) {
+		records, err = r.records(keys, s.opts.Now().UnixMilli())
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("get %d records: %w", len(keys), err)
+	}
+	return records, nil
+}
+
 // Put implements store.Store. PutOptions.Durable changes nothing, because every write waits for the disk, except for Volatile ones.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	if err := store.CheckPut(key, value, opts); err != nil {

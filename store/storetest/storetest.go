@@ -49,6 +49,8 @@ func Run(t *testing.T, h Harness) {
 	}
 	parts := []part{
 		{"Get", (*suite).get},
+		{"GetMany", (*suite).getMany},
+		{"GetManyIsSnapshot", (*suite).getManyIsSnapshot},
 		{"PutAny", (*suite).putAny},
 		{"PutAbsent", (*suite).putAbsent},
 		{"PutExact", (*suite).putExact},

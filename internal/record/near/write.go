@@ -17,7 +17,7 @@ func (c *Cache[V]) Put(ctx context.Context, key proto.Key, value V, encoded []by
 		version, _ := value.Stamps()
 		news = []proto.Notification{proto.Invalidate{Key: key, Version: version}}
 	}
-	f := c.beginWrite(key)
+	f := c.beginFill(key)
 	cas, err := c.opts.Store.Put(ctx, key, encoded, opts)
 	c.endWrite(key, f, value, cas, err)
 	c.tellOutcome(news, err)
@@ -29,7 +29,7 @@ func (c *Cache[V]) Put(ctx context.Context, key proto.Key, value V, encoded []by
 func (c *Cache[V]) Transact(ctx context.Context, changes []store.Change, values []V, news ...proto.Notification) error {
 	fills := make([]*fill[V], len(values))
 	for i := range values {
-		fills[i] = c.beginWrite(changes[i].Key)
+		fills[i] = c.beginFill(changes[i].Key)
 	}
 	written, err := c.opts.Store.Transact(ctx, changes)
 	for i, change := range changes {
@@ -47,8 +47,8 @@ func (c *Cache[V]) Transact(ctx context.Context, changes []store.Change, values 
 	return err
 }
 
-// beginWrite opens a fill for a write. The caller must call endWrite with the result of the write.
-func (c *Cache[V]) beginWrite(key proto.Key) *fill[V] {
+// beginFill opens a fill that no reader joins. The caller must call finish, or endWrite for a write.
+func (c *Cache[V]) beginFill(key proto.Key) *fill[V] {
 	shard := c.fills.shard(key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()

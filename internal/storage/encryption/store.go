@@ -33,6 +33,25 @@ func (s Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	return record, err
 }
 
+// GetMany implements store.Store.
+func (s Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	records, err := s.Store.GetMany(ctx, keys)
+	for i, record := range records {
+		if record.Value == nil {
+			continue
+		}
+		value, err := s.Keys().Decrypt(keys[i], record.Value)
+		switch {
+		case errors.Is(err, ErrNoKey):
+			return nil, Refusal(err)
+		case err == nil && value == nil:
+			value = []byte{} // nil would mean corrupt
+		}
+		records[i].Value = value
+	}
+	return records, err
+}
+
 // Refusal turns an [ErrNoKey] into an error that clients may see.
 func Refusal(err error) *store.RefusedError {
 	return &store.RefusedError{Reason: "this node lacks a key of the store: give all nodes the same store-key-file", Cause: err}

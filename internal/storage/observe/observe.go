@@ -121,6 +121,21 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (record store.Record, er
 	return record, err
 }
 
+// GetMany implements store.Store. It counts as one operation, with the kind of its first key.
+func (s *Store) GetMany(ctx context.Context, keys []proto.Key) (records []store.Record, err error) {
+	if len(keys) == 0 {
+		return nil, nil
+	}
+	defer tracing.WaitFor(ctx, tracing.Store).End()
+	ctx, span := tracing.Start(ctx, "store get many")
+	began, err := s.reads.enter()
+	if err == nil {
+		records, err = s.opts.Store.GetMany(ctx, keys)
+	}
+	s.note(ctx, span, s.reads, began, keys[0].Kind, verbGetMany, err)
+	return records, err
+}
+
 // Put implements store.Store.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (cas store.CAS, err error) {
 	defer tracing.WaitFor(ctx, tracing.Store).End()

@@ -13,6 +13,7 @@ type verb int
 
 const (
 	verbGet verb = iota
+	verbGetMany
 	verbPut
 	verbDelete
 	verbTransact
@@ -35,7 +36,7 @@ const (
 )
 
 var (
-	verbNames    = [verbs]string{"get", "put", "delete", "transact", "list"}
+	verbNames    = [verbs]string{"get", "get_many", "put", "delete", "transact", "list"}
 	outcomeNames = [outcomes]string{"ok", "not_found", "conflict", "refused", "unavailable", "ambiguous", "damaged", "full"}
 )
 
@@ -79,7 +80,7 @@ func (s *Store) count(o operation) {
 // Count is the number of operations with the same kind of record, verb and outcome.
 type Count struct {
 	Kind    string // kind of the records: see proto.Kind
-	Verb    string // get, put, delete, transact or list
+	Verb    string // get, get_many, put, delete, transact or list
 	Outcome string // ok, not_found, conflict, refused, unavailable, ambiguous, damaged or full
 	N       uint64
 }
