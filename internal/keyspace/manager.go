@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/record/damage"
 	"klatch/internal/record/near"
+	"klatch/internal/sys/batch"
 	"klatch/internal/sys/task"
 	"klatch/proto"
 	"klatch/store"
@@ -66,7 +67,7 @@ func New(opts Options) (*Manager, error) {
 		opts: opts, tasks: &task.Group{},
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
 		lists:    &lists{all: map[listKey]*list{}, slot: make(chan struct{}, 1)},
-		queues:   &queues{all: map[proto.Key][]*queued{}},
+		queues:   &queues{all: map[proto.Key]*batch.Queue[*queued]{}},
 	}
 	m.life, m.end = context.WithCancel(context.Background())
 	var err error

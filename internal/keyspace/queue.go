@@ -1,86 +1,95 @@
 package keyspace
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"sync"
 
+	"klatch/internal/sys/batch"
 	"klatch/proto"
 )
 
-// maxTogether is how much work is done in one unit at most, so that no client waits for long.
-const maxTogether = 200
+const (
+	// maxBatch limits the work in one unit, so that no client waits for long.
+	maxBatch = 200
+	// maxQueued limits the work that waits for one key. Further writers bypass the queue and compete in the store.
+	maxQueued = 1 << 16
+)
 
-// queues hold work that changes the same value as a write that is under way. Without them, each writer but one would meet a conflict
-// and start again. All work that waits for a value is done in one unit and written at once.
+// queues hold work that changes the same value as a write in flight. Without them, all writers but one would conflict
+// and retry. The oldest waiter leads the next batch: it runs all work in one unit, and commits it in one write.
 type queues struct {
-	mu  sync.Mutex // guards all
-	all map[proto.Key][]*queued
+	mu  sync.Mutex                          // guards all
+	all map[proto.Key]*batch.Queue[*queued] // has each key that is being written; nil until a second writer arrives
 }
 
 // queued is work that waits for a value.
 type queued struct {
-	work func(*Unit) error
-	err  error
-	done chan struct{}
-	lead chan []*queued // gets the work to do for all, and this one is the first
+	batch.Request
+	work  func(*Unit) error
+	err   error
+	leads []*queued // the batch that begins with this work, if Finish was called to make it the leader
 }
 
-// enter begins to write a value. If another writer of this node is writing it, enter returns the place of the work in the queue.
-func (q *queues) enter(key proto.Key, work func(*Unit) error) *queued {
+// enter begins to write a value. If that makes the caller the only writer on this node, first is true, and the caller
+// must call leave. Otherwise enter queues the work and returns it, or returns nil if the queue is full.
+func (q *queues) enter(key proto.Key, work func(*Unit) error) (w *queued, first bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	waiting, busy := q.all[key]
+	queue, busy := q.all[key]
 	if !busy {
 		q.all[key] = nil
-		return nil
+		return nil, true
 	}
-	w := &queued{work: work, done: make(chan struct{}), lead: make(chan []*queued, 1)}
-	q.all[key] = append(waiting, w)
-	return w
+	if queue == nil {
+		queue = batch.New[*queued](batch.Options{Capacity: maxQueued})
+		q.all[key] = queue
+	}
+	w = &queued{work: work}
+	if _, err := queue.Add(w); err != nil {
+		return nil, false
+	}
+	return w, false
 }
 
-// leave ends the write of a value. The first one that waits goes on for all.
+// leave ends the write of a value, and wakes the leader of the next batch.
 func (q *queues) leave(key proto.Key) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	waiting := q.all[key]
-	if len(waiting) == 0 {
+	queue := q.all[key]
+	if queue == nil || queue.Len() == 0 {
 		delete(q.all, key)
 		return
 	}
-	together := waiting[:min(len(waiting), maxTogether)]
-	q.all[key] = waiting[len(together):]
-	together[0].lead <- together
+	n := 0
+	next := queue.Take(nil, func(*queued) bool { n++; return n <= maxBatch })
+	next[0].leads = next
+	next[0].Finish(nil)
 }
 
-// wait waits until the work is done, or does it together with other work.
+// wait returns the result of the work, after running its batch if it is the leader.
 func (w *queued) wait(ctx context.Context, m *Manager, key proto.Key) error {
-	select {
-	case <-w.done:
-		return w.err
-	case together := <-w.lead:
-		m.runTogether(ctx, key, together)
-		return w.err
+	if err := <-w.Done(); w.leads == nil {
+		return err
 	}
+	m.runBatch(ctx, key, w.leads)
+	return <-w.Done()
 }
 
 // errStopped is for work that waited when other work ended by a panic.
 var errStopped = errors.New("other work on the same value has failed, and nothing was changed")
 
-func (m *Manager) runTogether(ctx context.Context, key proto.Key, together []*queued) {
+func (m *Manager) runBatch(ctx context.Context, key proto.Key, works []*queued) {
 	err := errStopped
 	defer func() {
-		for _, each := range together {
-			if each.err == nil {
-				each.err = err
-			}
-			close(each.done)
+		for _, each := range works {
+			each.Finish(cmp.Or(each.err, err))
 		}
 	}()
 	err = m.run(ctx, key, func(u *Unit) error {
-		for _, each := range together {
+		for _, each := range works {
 			before := u.save()
 			if each.err = each.work(u); each.err != nil {
 				u.restore(before)

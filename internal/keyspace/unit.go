@@ -226,10 +226,11 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) erro
 			continue
 		}
 		if key, only := u.onlyWrite(); only && held == (proto.Key{}) {
-			if place := m.queues.enter(key, work); place != nil {
-				return place.wait(ctx, m, key)
+			if waiting, first := m.queues.enter(key, work); waiting != nil {
+				return waiting.wait(ctx, m, key)
+			} else if first {
+				held = key
 			}
-			held = key
 		}
 		var news []proto.Notification
 		err := u.validate(barrier)

@@ -22,12 +22,6 @@ var (
 
 	// errExpired is returned if a write has to be sent again, because an expired record was in its way.
 	errExpired = errors.New("an expired record is in the way")
-
-	// errWithdrawn is the error of a write whose context ended while the write was queued.
-	errWithdrawn = fmt.Errorf("%w: the context ended before the write began", store.ErrUnavailable)
-
-	// errInFlight is the error of a write whose context ended after the write was sent.
-	errInFlight = fmt.Errorf("%w: the context ended before the answer", store.ErrAmbiguous)
 )
 
 // refused returns the error of package store for a request that etcd has certainly not done, and will not do if it is repeated. It

@@ -55,21 +55,21 @@ func (p *proposer) propose(batch []*write, bytes int) (again []*write, err error
 	}
 	for i, w := range batch {
 		if err != nil {
-			w.answer(err)
+			w.Finish(err)
 			continue
 		}
 		switch outcome := p.outcome(w, i, done); outcome {
 		case nil:
 			w.revision = done.revision
 			p.store.noteDeadlines(w)
-			w.answer(nil)
+			w.Finish(nil)
 		case errExpired:
-			if w.requeue() {
+			if w.Unclaim() {
 				w.prepare()
 				again = append(again, w)
 			}
 		default:
-			w.answer(outcome)
+			w.Finish(outcome)
 		}
 	}
 	return again, err
@@ -241,7 +241,7 @@ func (p *proposer) deleteOnly(batch []*write, full error) {
 	refusal := &store.RefusedError{Reason: "etcd is full: delete old keys, compact and defragment it, then disarm its alarm", Cause: full}
 	for _, w := range batch {
 		if w.puts() {
-			w.answer(refusal)
+			w.Finish(refusal)
 			continue
 		}
 		var done *clientv3.TxnResponse
@@ -250,9 +250,9 @@ func (p *proposer) deleteOnly(batch []*write, full error) {
 			return err
 		})
 		if err != nil {
-			w.answer(fmt.Errorf("%w: %v", store.ErrAmbiguous, err))
+			w.Finish(fmt.Errorf("%w: %v", store.ErrAmbiguous, err))
 			continue
 		}
-		w.answer(p.outcome(w, 0, result{answers: done.Responses}))
+		w.Finish(p.outcome(w, 0, result{answers: done.Responses}))
 	}
 }

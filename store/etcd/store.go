@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"klatch/internal/sys/batch"
 	"klatch/internal/sys/clock"
 	"klatch/store"
 )
@@ -44,10 +45,9 @@ type Store struct {
 
 	deadlines deadlines
 
-	queue      chan *write
+	queue      *batch.Queue[*write]
 	closing    context.Context // ends when Close begins
 	close      context.CancelFunc
-	stopped    chan struct{} // closed when the writer has ended
 	background sync.WaitGroup
 }
 
@@ -78,12 +78,11 @@ func New(opts Options) *Store {
 	if opts.Logger == nil {
 		opts.Logger = zap.NewNop()
 	}
-	s := &Store{opts: opts, queue: make(chan *write, queueLength), stopped: make(chan struct{})}
+	s := &Store{opts: opts, queue: batch.New[*write](batch.Options{
+		Capacity: queueLength, NotApplied: store.ErrUnavailable, Ambiguous: store.ErrAmbiguous,
+	})}
 	s.closing, s.close = context.WithCancel(context.Background())
-	s.background.Go(func() {
-		defer close(s.stopped)
-		newWriter(s).run()
-	})
+	s.background.Go(newWriter(s).run)
 	s.background.Go(s.sweep)
 	return s
 }

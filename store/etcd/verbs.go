@@ -130,33 +130,10 @@ func (s *Store) submit(ctx context.Context, w *write) (store.CAS, error) {
 	if err := s.usable(ctx); err != nil {
 		return 0, err
 	}
-	select {
-	case s.queue <- w:
-	case <-ctx.Done():
-		return 0, unavailable(ctx.Err())
-	case <-s.stopped:
-		return 0, errClosed
+	if err := s.queue.Submit(ctx, w); err != nil {
+		return 0, err
 	}
-	select {
-	case <-w.done:
-	case <-ctx.Done():
-		if w.withdraw() {
-			return 0, fmt.Errorf("%w: %w", errWithdrawn, ctx.Err())
-		}
-		select {
-		case <-w.done:
-		default:
-			return 0, fmt.Errorf("%w: %w", errInFlight, ctx.Err())
-		}
-	case <-s.stopped:
-		// The writer has answered every write that it had taken from the queue.
-		select {
-		case <-w.done:
-		default:
-			return 0, errClosed
-		}
-	}
-	return store.CAS(w.revision), w.err
+	return store.CAS(w.revision), nil
 }
 
 // List implements store.Lister. It visits the records in the order of their keys. It reads one page after another, so it may miss

@@ -5,17 +5,19 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"klatch/internal/sys/batch"
 	"klatch/store"
 )
 
 // write changes one record, or several in one step. It is a transaction inside the proposal of its batch.
 type write struct {
+	batch.Request
+
 	changes []change
 	now     int64  // the time by which records are live or expired
 	bytes   int    // of all values
@@ -24,31 +26,7 @@ type write struct {
 	op      clientv3.Op
 	ops     int // how many operations etcd counts in op
 
-	state atomic.Int32
-	done  chan struct{} // receives a value when the fields below are set
-
-	revision int64 // the CAS of all records that were written; 0 after an error
-	err      error
-}
-
-// The states of a write. Each write begins as queued. The writer claims a write before it sends the write. The caller withdraws a
-// write if the caller's context ends. If the write was not claimed then, it is certainly not applied.
-const (
-	queued int32 = iota
-	claimed
-	withdrawn
-)
-
-func (w *write) claim() bool    { return w.state.CompareAndSwap(queued, claimed) }
-func (w *write) withdraw() bool { return w.state.Swap(withdrawn) == queued }
-
-// requeue undoes claim, because the write was not applied. It returns false if the caller has left.
-func (w *write) requeue() bool { return w.state.CompareAndSwap(claimed, queued) }
-
-// answer tells the caller that the result is ready. The writer must not use w afterwards.
-func (w *write) answer(err error) {
-	w.err = err
-	w.done <- struct{}{}
+	revision int64 // the CAS of all records that were written; set before Finish, and 0 after an error
 }
 
 // change is what a write does with one record.
@@ -70,7 +48,7 @@ type change struct {
 // newWrite returns a write of these changes. must says that a Delete without a CAS fails when there is no record.
 func (s *Store) newWrite(ctx context.Context, must bool, changes ...store.Change) *write {
 	now := s.opts.Now()
-	w := &write{changes: make([]change, len(changes)), now: now.UnixMilli(), done: make(chan struct{}, 1)}
+	w := &write{changes: make([]change, len(changes)), now: now.UnixMilli()}
 	for i, c := range changes {
 		to := &w.changes[i]
 		*to = change{verb: c.Verb, cas: c.CAS, must: must && c.Verb == store.Delete}

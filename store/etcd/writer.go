@@ -2,8 +2,9 @@ package etcd
 
 import (
 	"errors"
-	"runtime"
 	"slices"
+
+	"klatch/internal/sys/batch"
 )
 
 const (
@@ -43,7 +44,9 @@ func (w *writer) run() {
 			w.refuse(unavailable(errNoAnswer))
 		}
 	}
-	w.refuse(errClosed)
+	batch.Finish(w.batch, errClosed)
+	batch.Finish(w.held, errClosed)
+	w.store.queue.Close(errClosed)
 }
 
 // gather makes a batch of all waiting writes. It waits for the first one. It returns false if the store is closing.
@@ -60,33 +63,22 @@ func (w *writer) gather() bool {
 	}
 	if len(w.batch) == 0 {
 		select {
-		case next := <-w.store.queue:
-			w.letOthersQueue()
-			w.add(next)
+		case <-w.store.queue.Ready():
+			w.store.queue.Gather(maxOps)
 		case <-w.store.closing.Done():
 			return false
 		}
 	}
 	for len(w.held) < maxOps {
-		select {
-		case next := <-w.store.queue:
-			if !w.add(next) {
-				w.held = append(w.held, next)
-			}
-		default:
-			return w.store.closing.Err() == nil
+		next, ok := w.store.queue.Pop()
+		if !ok {
+			break
+		}
+		if !w.add(next) {
+			w.held = append(w.held, next)
 		}
 	}
 	return w.store.closing.Err() == nil
-}
-
-// letOthersQueue lets other goroutines run, so that they can queue more writes for this batch. It returns when the queue has stopped
-// growing. So a single write hardly waits.
-func (w *writer) letOthersQueue() {
-	for n := -1; n < len(w.store.queue) && n < maxOps; {
-		n = len(w.store.queue)
-		runtime.Gosched()
-	}
 }
 
 // add adds a write to the batch, unless it was withdrawn. It returns false if the write has to wait for the next batch.
@@ -100,7 +92,7 @@ func (w *writer) add(next *write) bool {
 			return false
 		}
 	}
-	if !next.claim() {
+	if !next.Claim() {
 		return true
 	}
 	for i := range next.changes {
@@ -110,7 +102,7 @@ func (w *writer) add(next *write) bool {
 	return true
 }
 
-// dropOvertaken answers the held writes that must fail, because the last batch has changed their record. So of many writes that replace
+// dropOvertaken finishes the held writes that must fail, because the last batch has changed their record. So of many writes that replace
 // the same revision, only one is sent.
 func (w *writer) dropOvertaken() {
 	w.held = slices.DeleteFunc(w.held, func(held *write) bool {
@@ -118,8 +110,8 @@ func (w *writer) dropOvertaken() {
 			c := &held.changes[i]
 			if by := w.keys[c.key]; by != nil && by.revision != 0 {
 				if err := c.overtakenBy(by); err != nil {
-					if held.claim() {
-						held.answer(err)
+					if held.Claim() {
+						held.Finish(err)
 					}
 					return true
 				}
@@ -129,18 +121,9 @@ func (w *writer) dropOvertaken() {
 	})
 }
 
-// refuse answers all waiting writes with the error of the last batch. So no write waits for etcd much longer than one batch does.
+// refuse fails all waiting writes with the error of the last batch, so none waits much longer than one batch does.
 func (w *writer) refuse(err error) {
-	for _, next := range w.held {
-		next.answer(err)
-	}
+	batch.Finish(w.held, err)
 	w.held = nil
-	for {
-		select {
-		case next := <-w.store.queue:
-			next.answer(err)
-		default:
-			return
-		}
-	}
+	batch.Finish(w.store.queue.Take(nil, func(*write) bool { return true }), err)
 }

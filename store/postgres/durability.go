@@ -32,7 +32,7 @@ const isRelaxed = `current_setting('synchronous_commit') IN ('off', 'local')`
 func (s *Store) Barrier() store.Barrier {
 	before := s.dialer.lineage.get()
 	return func(ctx context.Context) error {
-		if err := s.submit(ctx, &write{durable: true, done: make(chan error, 1)}); err != nil {
+		if err := s.submit(ctx, &write{durable: true}); err != nil {
 			return err
 		}
 		if s.dialer.lineage.get() != before {

@@ -29,8 +29,7 @@ const (
 )
 
 var (
-	errClosed   = fmt.Errorf("%w: closed", store.ErrUnavailable)
-	errInFlight = fmt.Errorf("%w: the context ended during the write", store.ErrAmbiguous)
+	errClosed = fmt.Errorf("%w: closed", store.ErrUnavailable)
 	// errLate is the error of a transaction that has reached the server after its deadline, by the clock of the server.
 	errLate = errors.New("the server has received the write too late, or its clock has changed")
 	// errUnconfirmed is the error of a commit that is on the primary alone, although it should also be on a standby.

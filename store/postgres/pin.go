@@ -62,7 +62,7 @@ func refusePinned(writes []*write, pin store.Pin) []*write {
 		if w.pin != pin {
 			return false
 		}
-		w.done <- store.ErrReplaced
+		w.Finish(store.ErrReplaced)
 		return true
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"go.uber.org/zap"
 
+	"klatch/internal/sys/batch"
 	"klatch/store"
 )
 
@@ -44,9 +45,8 @@ type Store struct {
 
 	maybeStalled atomic.Bool // a write was ambiguous, so its commit may still wait for a standby
 
-	queue      chan *write
+	queue      *batch.Queue[*write]
 	closing    chan struct{} // closed when Close begins
-	stopped    chan struct{} // closed when the writer has ended and takes no more writes
 	stopSweep  context.CancelFunc
 	background sync.WaitGroup
 	close      func()
@@ -63,9 +63,10 @@ func open(ctx context.Context, c *connector, config *pgxpool.Config, logger *zap
 		timeout: c.timeout,
 		logger:  cmp.Or(logger, zap.NewNop()).Named("postgres"),
 		dialer:  &dialer{config: config.ConnConfig},
-		queue:   make(chan *write, queueLength),
+		queue: batch.New[*write](batch.Options{
+			Capacity: queueLength, NotApplied: store.ErrUnavailable, Ambiguous: store.ErrAmbiguous,
+		}),
 		closing: make(chan struct{}),
-		stopped: make(chan struct{}),
 	}
 	s.close = sync.OnceFunc(s.shutDown)
 	s.dialer.configure(config)
@@ -79,10 +80,7 @@ func open(ctx context.Context, c *connector, config *pgxpool.Config, logger *zap
 		s.reads.Close()
 		return nil, fmt.Errorf("%w: %w", store.ErrInvalid, err)
 	}
-	s.background.Go(func() {
-		defer close(s.stopped)
-		s.write()
-	})
+	s.background.Go(s.write)
 	sweeping, stopSweep := context.WithCancel(context.Background())
 	s.stopSweep = stopSweep
 	s.background.Go(func() { s.sweep(sweeping) })

@@ -2,9 +2,9 @@ package postgres
 
 import (
 	"math/rand/v2"
-	"sync/atomic"
 	"time"
 
+	"klatch/internal/sys/batch"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -12,6 +12,8 @@ import (
 // write is a write in the queue of the writer. It has copies of the caller's arguments, because the caller may return before the
 // writer has finished.
 type write struct {
+	batch.Request
+
 	key     []byte
 	sql     string // empty for a barrier
 	args    []any
@@ -22,24 +24,10 @@ type write struct {
 
 	pin       store.Pin
 	changesID bool // the record is the ID of a store
-
-	state atomic.Int32
-	done  chan error // receives the result
 }
 
-// The states of a write. Each write begins as queued. The writer claims it before it is sent. The caller withdraws it if the caller's
-// context ends before that.
-const (
-	queued int32 = iota
-	claimed
-	withdrawn
-)
-
-func (w *write) claim() bool    { return w.state.CompareAndSwap(queued, claimed) }
-func (w *write) withdraw() bool { return w.state.CompareAndSwap(queued, withdrawn) }
-
 func newPut(key proto.Key, value []byte, opts store.PutOptions) *write {
-	w := &write{key: []byte(key.Wire()), size: len(value), token: newCAS(), durable: opts.Durable, done: make(chan error, 1)}
+	w := &write{key: []byte(key.Wire()), size: len(value), token: newCAS(), durable: opts.Durable}
 	w.changesID = key == proto.StoreIDKey(key.Tenant)
 	value = append([]byte{}, value...) // never nil, which would be NULL
 	w.args = []any{w.key, int64(w.token), value, microseconds(opts.TTL)}
@@ -56,7 +44,7 @@ func newPut(key proto.Key, value []byte, opts store.PutOptions) *write {
 
 // newDelete returns a durable write, because a fail-over must not bring back a deleted record.
 func newDelete(key proto.Key, cas store.CAS) *write {
-	w := &write{key: []byte(key.Wire()), durable: true, done: make(chan error, 1)}
+	w := &write{key: []byte(key.Wire()), durable: true}
 	if cas == store.Any {
 		w.sql, w.args, w.lost = deleteAny, []any{w.key}, store.ErrNotFound
 	} else {

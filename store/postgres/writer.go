@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"strconv"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"klatch/internal/sys/batch"
 	"klatch/store"
 )
 
@@ -25,66 +25,49 @@ const (
 
 // write does all writes of the process, until the store is closing.
 func (s *Store) write() {
+	defer s.queue.Close(errClosed)
 	for {
 		select {
-		case first := <-s.queue:
-			s.writeBatch(first)
+		case <-s.queue.Ready():
+			s.writeBatch()
 		case <-s.closing:
 			return
 		}
 	}
 }
 
-// writeBatch writes the first write and those that are queued by then, in one transaction.
-func (s *Store) writeBatch(first *write) {
-	gather(s.queue)
+// writeBatch commits the queued writes in one transaction.
+func (s *Store) writeBatch() {
+	s.queue.Gather(maxWrites)
 	connecting, cancel := s.limit(context.Background(), 0)
 	defer cancel()
 	conn, err := s.dialer.acquire(connecting, s.writes)
-	batch, size := claim(first, s.queue) // not earlier: callers can still withdraw their writes while the store does not answer
+	// Claim the writes only now, so that callers can withdraw them while the server is unreachable.
+	count, size := 0, 0
+	writes := s.queue.Take(nil, func(w *write) bool {
+		if count >= maxWrites || size >= maxBytes {
+			return false
+		}
+		count, size = count+1, size+w.size
+		return true
+	})
 	if err != nil {
-		answer(batch, err)
+		batch.Finish(writes, err)
 		return
 	}
 	defer conn.Release()
 	ctx, cancel := s.limit(context.Background(), size)
 	defer cancel()
-	changed, err := s.commit(ctx, conn, batch)
+	changed, err := s.commit(ctx, conn, writes)
 	for refused := (pinError{}); errors.As(err, &refused); {
-		batch = refusePinned(batch, refused.pin)
-		changed, err = s.commit(ctx, conn, batch)
+		writes = refusePinned(writes, refused.pin)
+		changed, err = s.commit(ctx, conn, writes)
 	}
 	if err != nil {
-		answer(batch, err)
+		batch.Finish(writes, err)
 		return
 	}
-	s.answerEach(batch, changed)
-}
-
-// gather lets other goroutines run, so that they can queue more writes for this batch. It returns when the queue has stopped growing.
-func gather(queue <-chan *write) {
-	for n := -1; n < len(queue) && n < maxWrites; {
-		n = len(queue)
-		runtime.Gosched()
-	}
-}
-
-// claim returns the first write and the queued writes, without those that were withdrawn, and the size of their values.
-func claim(first *write, queue <-chan *write) (batch []*write, size int) {
-	for next := first; ; {
-		if next.claim() {
-			batch = append(batch, next)
-			size += next.size
-		}
-		if len(batch) >= maxWrites || size >= maxBytes {
-			return batch, size
-		}
-		select {
-		case next = <-queue:
-		default:
-			return batch, size
-		}
-	}
+	s.finishEach(writes, changed)
 }
 
 // commit does the writes in one transaction, and reports which have changed a record.
@@ -118,19 +101,19 @@ func (s *Store) commit(ctx context.Context, conn *pgxpool.Conn, writes []*write)
 // send sends the writes of one transaction.
 func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write, durable bool) (changed []bool, err error) {
 	server := sessionOf(conn.Conn().PgConn())
-	batch := &pgx.Batch{}
-	begin(ctx, batch, server, durable)
-	pins := queuePins(batch, writes)
+	pipeline := &pgx.Batch{}
+	begin(ctx, pipeline, server, durable)
+	pins := queuePins(pipeline, writes)
 	for _, w := range writes {
 		if w.sql != "" {
-			batch.Queue(w.sql, w.args...)
+			pipeline.Queue(w.sql, w.args...)
 		}
 	}
-	batch.Queue(server.end)
+	pipeline.Queue(server.end)
 	server.unconfirmed = false
 	server.writing.Store(true)
 	defer func() { server.writing.Store(conn.Conn().IsClosed()) }()
-	results := conn.SendBatch(ctx, batch)
+	results := conn.SendBatch(ctx, pipeline)
 	if _, err = results.Exec(); code(err) == codeDivisionByZero {
 		err = fmt.Errorf("%w: %w", errLate, err)
 	} else if err == nil {
@@ -171,32 +154,27 @@ const (
 )
 
 // begin queues the first statement of a transaction.
-func begin(ctx context.Context, batch *pgx.Batch, server *session, durable bool) {
+func begin(ctx context.Context, pipeline *pgx.Batch, server *session, durable bool) {
 	sql := checkTime
 	if durable {
 		sql = checkDurably
 	}
 	deadline, _ := ctx.Deadline()
 	lockTimeout := max(1, time.Until(deadline).Milliseconds()/2)
-	batch.Queue(sql, deadline.Add(server.ahead), strconv.FormatInt(lockTimeout, 10))
+	pipeline.Queue(sql, deadline.Add(server.ahead), strconv.FormatInt(lockTimeout, 10))
 }
 
-func answer(batch []*write, err error) {
-	for _, w := range batch {
-		w.done <- err
-	}
-}
-
-// answerEach tells each caller whether its write has changed a record. If only a read can tell why one has not, answerEach does it in
-// the background. The read must be later than the batch: a statement does not see what was committed while it waited for a lock.
-func (s *Store) answerEach(batch []*write, changed []bool) {
+// finishEach reports to each caller whether its write has changed a record. If only a read can explain why one has not,
+// it reads in the background. The read must follow the commit: a statement does not see what was committed while it
+// waited for a lock.
+func (s *Store) finishEach(writes []*write, changed []bool) {
 	var losers []*write
-	for i, w := range batch {
+	for i, w := range writes {
 		switch {
 		case changed[i]:
-			w.done <- nil
+			w.Finish(nil)
 		case w.lost != nil:
-			w.done <- w.lost
+			w.Finish(w.lost)
 		default:
 			losers = append(losers, w)
 		}
@@ -206,7 +184,7 @@ func (s *Store) answerEach(batch []*write, changed []bool) {
 	}
 }
 
-// explainLosses answers writes whose record does not exist, or has another CAS.
+// explainLosses fails writes whose record does not exist, or has another CAS.
 func (s *Store) explainLosses(losers []*write) {
 	keys := make([][]byte, len(losers))
 	for i, w := range losers {
@@ -222,11 +200,11 @@ func (s *Store) explainLosses(losers []*write) {
 	for _, w := range losers {
 		switch {
 		case err != nil:
-			w.done <- err
+			w.Finish(err)
 		case exists[string(w.key)]:
-			w.done <- store.ErrConflict
+			w.Finish(store.ErrConflict)
 		default:
-			w.done <- store.ErrNotFound
+			w.Finish(store.ErrNotFound)
 		}
 	}
 }
@@ -237,31 +215,5 @@ func (s *Store) submit(ctx context.Context, w *write) error {
 		return err
 	}
 	w.pin = store.PinOf(ctx)
-	select {
-	case s.queue <- w:
-	case <-ctx.Done():
-		return unavailable(ctx.Err())
-	case <-s.closing:
-		return errClosed
-	}
-	select {
-	case err := <-w.done:
-		return err
-	case <-ctx.Done():
-		if w.withdraw() {
-			return unavailable(ctx.Err())
-		}
-	case <-s.stopped:
-		// The writer has ended. Before that, it has claimed this write or left it in the queue.
-		if w.withdraw() {
-			return errClosed
-		}
-		return <-w.done
-	}
-	select {
-	case err := <-w.done:
-		return err
-	default:
-		return fmt.Errorf("%w: %w", errInFlight, ctx.Err())
-	}
+	return s.queue.Submit(ctx, w)
 }

@@ -36,12 +36,6 @@ var (
 
 	errClosed = fmt.Errorf("%w: closed", store.ErrUnavailable)
 
-	// errWithdrawn is the error of a write whose context ended while the write was queued.
-	errWithdrawn = fmt.Errorf("%w: the context ended before the write began", store.ErrUnavailable)
-
-	// errInFlight is the error of a write whose context ended during the commit.
-	errInFlight = fmt.Errorf("%w: the context ended during the commit", store.ErrAmbiguous)
-
 	// unreadable is the CAS of a record whose own CAS cannot be read. No record has it.
 	unreadable store.CAS = 1 << 63
 

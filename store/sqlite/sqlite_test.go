@@ -365,7 +365,7 @@ func TestCloseDoesNotWaitForABusyFile(t *testing.T) {
 			failed <- err
 		}()
 	}
-	eventually(t, "the writer waits", func() bool { return s.Stats().BusyWaits > 3 && s.Stats().Queued == writes-1 })
+	eventually(t, "the writer waits", func() bool { return s.Stats().BusyWaits > 3 && s.Stats().Queued == writes })
 	closeStore(t, s)
 	for range writes {
 		if err := <-failed; !errors.Is(err, store.ErrUnavailable) {

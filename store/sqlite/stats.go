@@ -25,6 +25,6 @@ func (s *Store) Stats() Stats {
 	return Stats{
 		Puts: c.puts.Load(), Refused: c.refused.Load(),
 		Withdrawn: c.withdrawn.Load(), Transactions: c.transactions.Load(), Failed: c.failed.Load(),
-		Swept: c.swept.Load(), Sweeps: c.sweeps.Load(), BusyWaits: c.busyWaits.Load(), Queued: len(s.queue),
+		Swept: c.swept.Load(), Sweeps: c.sweeps.Load(), BusyWaits: c.busyWaits.Load(), Queued: s.queue.Len(),
 	}
 }

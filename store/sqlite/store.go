@@ -22,6 +22,7 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
+	"klatch/internal/sys/batch"
 	"klatch/internal/sys/platform"
 	"klatch/store"
 )
@@ -40,10 +41,9 @@ type Store struct {
 	counters counters
 	writes   sync.Pool // *write values that can be used again
 
-	queue   chan *write
+	queue   *batch.Queue[*write]
 	readers chan *reader  // the idle readers
 	closing chan struct{} // closed when Close begins
-	stopped chan struct{} // closed when the writer has ended and takes no more writes
 
 	writer     *writer
 	stopSweep  context.CancelFunc
@@ -58,11 +58,12 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		opts:    opts,
-		queue:   make(chan *write, queueLength),
+		opts: opts,
+		queue: batch.New[*write](batch.Options{
+			Capacity: queueLength, NotApplied: store.ErrUnavailable, Ambiguous: store.ErrAmbiguous,
+		}),
 		readers: make(chan *reader, max(2, runtime.GOMAXPROCS(0))),
 		closing: make(chan struct{}),
-		stopped: make(chan struct{}),
 	}
 	s.writes.New = func() any { return newWrite() }
 	s.close = sync.OnceValue(s.shutDown)
@@ -72,10 +73,7 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 
 	sweepCtx, stopSweep := context.WithCancel(context.Background())
 	s.stopSweep = stopSweep
-	s.background.Go(func() {
-		defer close(s.stopped)
-		s.writer.run()
-	})
+	s.background.Go(s.writer.run)
 	s.background.Go(func() { s.sweep(sweepCtx) })
 	return s, nil
 }

@@ -27,7 +27,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 	}
 	written := make([]store.CAS, len(parts))
 	for i, part := range parts {
-		written[i], _ = s.outcome(part)
+		written[i] = s.recycle(part)
 	}
 	return written, nil
 }

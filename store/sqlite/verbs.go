@@ -7,6 +7,7 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
+	"klatch/internal/sys/batch"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -227,45 +228,23 @@ func (s *Store) submit(ctx context.Context, w *write) (store.CAS, error) {
 		return 0, err
 	}
 	w.pin = store.PinOf(ctx)
-	select {
-	case s.queue <- w:
-	case <-ctx.Done():
-		return 0, unavailable(ctx.Err())
-	case <-s.closing:
-		return 0, errClosed
+	err := s.queue.Submit(ctx, w)
+	switch {
+	case errors.Is(err, batch.ErrWithdrawn):
+		s.counters.withdrawn.Add(1)
+		return 0, err
+	case errors.Is(err, batch.ErrInFlight): // the writer still uses w
+		return 0, err
 	}
-	select {
-	case <-w.done:
-		return s.outcome(w)
-	case <-ctx.Done():
-		if w.withdraw() {
-			s.counters.withdrawn.Add(1)
-			return 0, fmt.Errorf("%w: %w", errWithdrawn, ctx.Err())
-		}
-	case <-s.stopped:
-		// The writer has ended. Before that, it has answered every write that it had claimed.
-		select {
-		case <-w.done:
-			return s.outcome(w)
-		default:
-			return 0, errClosed
-		}
-	}
-	select {
-	case <-w.done:
-		return s.outcome(w)
-	default:
-		// The writer still uses w, so w cannot go back to the pool.
-		return 0, fmt.Errorf("%w: %w", errInFlight, ctx.Err())
-	}
+	return s.recycle(w), err
 }
 
-// outcome returns the result of w and puts w back into the pool.
-func (s *Store) outcome(w *write) (store.CAS, error) {
-	cas, err := w.newCAS, w.err
+// recycle puts a finished write back into the pool, and returns its new CAS.
+func (s *Store) recycle(w *write) store.CAS {
+	cas := w.newCAS
 	w.parts = nil
 	if cap(w.value) <= keptBytes {
 		s.writes.Put(w)
 	}
-	return cas, err
+	return cas
 }

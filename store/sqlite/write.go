@@ -1,9 +1,9 @@
 package sqlite
 
 import (
-	"sync/atomic"
 	"time"
 
+	"klatch/internal/sys/batch"
 	"klatch/store"
 )
 
@@ -20,6 +20,8 @@ const (
 // write is a write in the queue of the writer. It has copies of the caller's arguments, because the caller may return before the
 // writer has finished.
 type write struct {
+	batch.Request
+
 	verb  verb
 	key   []byte
 	value []byte // never nil, because SQLite would store nil as NULL
@@ -32,27 +34,17 @@ type write struct {
 	rows     []int64  // for a sweep: rows to delete if they are still expired
 	parts    []*write // for a transaction: its changes, each with its own result
 
-	state atomic.Int32
-	done  chan struct{} // receives a value when the fields below are set
-
+	// The result, set before Finish.
 	newCAS  store.CAS
 	deleted int // number of rows that a sweep has deleted
 	err     error
 }
 
-// The states of a write. Each write begins as queued. The writer claims a write before it applies the write. The caller withdraws
-// a write if the caller's context ends before that.
-const (
-	queued int32 = iota
-	claimed
-	withdrawn
-)
-
 // keptBytes is the maximum size of a buffer that is kept for the next write.
 const keptBytes = 64 << 10
 
 func newWrite() *write {
-	return &write{value: make([]byte, 0, 1<<10), done: make(chan struct{}, 1)}
+	return &write{value: make([]byte, 0, 1<<10)}
 }
 
 // prepare resets w for a new write. It keeps the buffers.
@@ -60,14 +52,7 @@ func (w *write) prepare(verb verb, cas store.CAS) {
 	w.verb, w.cas, w.ttl, w.rows, w.volatile = verb, cas, 0, nil, false
 	w.key, w.value, w.pin = w.key[:0], w.value[:0], store.Pin{}
 	w.reset()
-	w.state.Store(queued)
 }
 
 // reset removes the result of an earlier attempt.
 func (w *write) reset() { w.newCAS, w.deleted, w.err = 0, 0, nil }
-
-func (w *write) claim() bool    { return w.state.CompareAndSwap(queued, claimed) }
-func (w *write) withdraw() bool { return w.state.CompareAndSwap(queued, withdrawn) }
-
-// answer tells the caller that the result is ready. The writer must not use w afterwards.
-func (w *write) answer() { w.done <- struct{}{} }

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"time"
 
 	"github.com/ncruces/go-sqlite3"
 
+	"klatch/internal/sys/batch"
 	"klatch/store"
 )
 
@@ -33,7 +33,7 @@ type writer struct {
 	dialer   *dialer
 	file     *files
 	now      func() time.Time
-	queue    <-chan *write
+	queue    *batch.Queue[*write]
 	closing  <-chan struct{}
 	counters *counters
 
@@ -45,25 +45,26 @@ type writer struct {
 
 // run does writes until the store is closing. The callers of writes that are still queued then get an error.
 func (w *writer) run() {
+	defer w.queue.Close(errClosed)
 	ticker := time.NewTicker(checkInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
 			_ = w.file.check() // the next write returns the error
-		case first := <-w.queue:
-			w.transact(first)
+		case <-w.queue.Ready():
+			w.transact()
 		case <-w.closing:
 			return
 		}
 	}
 }
 
-func (w *writer) transact(first *write) {
-	w.gather()
-	volatile := first.volatile && len(w.queue) == 0
+func (w *writer) transact() {
+	w.queue.Gather(maxWrites)
+	volatile := w.queue.Len() == 1 && w.queue.Peek().volatile
 	err := w.begin(volatile)
-	w.claim(first, volatile)
+	w.claim(volatile) // not earlier: while begin waits for another process, callers can still withdraw their writes
 	if err == nil {
 		err = w.apply()
 	}
@@ -73,43 +74,25 @@ func (w *writer) transact(first *write) {
 		} else {
 			w.count(write)
 		}
-		write.answer()
+		write.Finish(write.err)
 	}
 	clear(w.batch)
 	w.batch = w.batch[:0]
 }
 
-// gather lets other goroutines run, so that they can queue more writes for this commit. It returns when the queue has stopped
-// growing. So a single write hardly waits.
-func (w *writer) gather() {
-	for n := -1; n < len(w.queue) && n < maxWrites; {
-		n = len(w.queue)
-		runtime.Gosched()
-	}
-}
-
-// claim adds the first write and the queued writes to the batch, without writes that were withdrawn. It is called after the
-// transaction has begun. Until then, the writer may wait for another process, and callers can still withdraw their writes. With alone, it
-// adds no queued writes.
-func (w *writer) claim(first *write, alone bool) {
+// claim fills the batch from the queue. A volatile transaction takes only volatile writes.
+func (w *writer) claim(volatile bool) {
 	writes, bytes := 0, 0
-	for next := first; ; {
-		if next.claim() {
-			w.batch = append(w.batch, next)
-			writes, bytes = writes+1+len(next.parts), bytes+len(next.value)
-			for _, part := range next.parts {
-				bytes += len(part.value)
-			}
+	w.batch = w.queue.Take(w.batch, func(next *write) bool {
+		if writes >= maxWrites || bytes >= maxBytes || volatile && !next.volatile {
+			return false
 		}
-		if alone || writes >= maxWrites || bytes >= maxBytes {
-			return
+		writes, bytes = writes+1+len(next.parts), bytes+len(next.value)
+		for _, part := range next.parts {
+			bytes += len(part.value)
 		}
-		select {
-		case next = <-w.queue:
-		default:
-			return
-		}
-	}
+		return true
+	})
 }
 
 // begin begins a transaction. If it is volatile, its commit does not wait for the disk.
@@ -207,8 +190,7 @@ func (w *writer) resetLog() {
 // applyWithout answers one write with err, and does the rest of the batch in a new transaction. So one record on a damaged page
 // does not fail the writes of all others.
 func (w *writer) applyWithout(i int, err error) error {
-	w.batch[i].err = unavailable(err)
-	w.batch[i].answer()
+	w.batch[i].Finish(unavailable(err))
 	w.batch = slices.Delete(w.batch, i, i+1)
 	for _, write := range w.batch {
 		write.reset()

@@ -2,11 +2,13 @@ package purge
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"klatch/internal/record/casput"
 	"klatch/internal/record/near"
+	"klatch/internal/sys/batch"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -31,10 +33,9 @@ type Receipt struct {
 
 // raise is a call of Purge that waits until its scopes are stamped and the other nodes have confirmed.
 type raise struct {
+	batch.Request
 	scopes  []string
-	receipt Receipt
-	err     error
-	done    chan struct{}
+	receipt Receipt // set before Finish
 }
 
 // Purge purges scopes: it invalidates all objects with these scopes whose fetch began before now. The empty scope stands for all
@@ -53,65 +54,37 @@ func (r *Register) Purge(ctx context.Context, tenant string, scopes ...string) (
 		}
 	}
 	t := r.tenant(tenant)
-	one := &raise{scopes: scopes, done: make(chan struct{})}
-	first, err := t.enqueue(one)
-	if err != nil {
+	one := &raise{scopes: scopes}
+	idle, err := t.queue.Add(one)
+	if errors.Is(err, batch.ErrFull) {
+		return Receipt{}, ErrBusy
+	} else if err != nil {
 		return Receipt{}, err
 	}
-	if first && !r.tasks.Go(func() { r.commit(t) }) {
-		t.fail(ErrClosed)
+	if idle && !r.tasks.Go(func() { r.commit(t) }) {
+		t.queue.Close(ErrClosed)
 	}
 	select {
-	case <-one.done:
-		return one.receipt, one.err
+	case err := <-one.Done():
+		return one.receipt, err
 	case <-ctx.Done():
 		return Receipt{}, fmt.Errorf("raise stamps: %w: %w", store.ErrAmbiguous, ctx.Err())
 	}
 }
 
-// enqueue adds a raise to the queue. If first is true, no goroutine works on the queue, and the caller must start commit.
-func (t *tenant) enqueue(one *raise) (first bool, err error) {
-	t.raising.Lock()
-	defer t.raising.Unlock()
-	if len(t.queue) >= maxWaiting {
-		return false, ErrBusy
-	}
-	t.queue = append(t.queue, one)
-	first = !t.busy
-	t.busy = true
-	return first, nil
-}
-
-// group removes the next raises from the queue, as many as fit into one write. If the queue is empty, group returns nil. The
-// caller must then stop, because the next call of Purge starts a new goroutine for the queue.
-func (t *tenant) group() (group []*raise) {
-	t.raising.Lock()
-	defer t.raising.Unlock()
+// nextBatch takes as many purges from the queue as fit into one write. If there are none, the worker must exit.
+func (t *tenant) nextBatch() []*raise {
 	scopes := 0
-	for _, one := range t.queue {
-		if scopes += len(one.scopes); scopes > MaxScopes {
-			break
-		}
-		group = append(group, one)
-	}
-	t.queue = slices.Delete(t.queue, 0, len(group))
-	t.busy = len(group) > 0
-	return group
-}
-
-func (t *tenant) fail(err error) {
-	for group := t.group(); group != nil; group = t.group() {
-		for _, one := range group {
-			one.err = err
-			close(one.done)
-		}
-	}
+	return t.queue.Take(nil, func(one *raise) bool {
+		scopes += len(one.scopes)
+		return scopes <= MaxScopes
+	})
 }
 
 // commit writes the queued raises, one group after the other. While the nodes confirm one group, commit already writes the next
 // group.
 func (r *Register) commit(t *tenant) {
-	for group := t.group(); group != nil; group = t.group() {
+	for group := t.nextBatch(); group != nil; group = t.nextBatch() {
 		var scopes []string
 		for _, one := range group {
 			scopes = append(scopes, one.scopes...)
@@ -124,8 +97,8 @@ func (r *Register) commit(t *tenant) {
 				unconfirmed = r.opts.News.Confirm(r.life, items...)
 			}
 			for _, one := range group {
-				one.receipt, one.err = Receipt{epoch, unconfirmed}, err
-				close(one.done)
+				one.receipt = Receipt{epoch, unconfirmed}
+				one.Finish(err)
 			}
 		}
 		if !r.tasks.Go(confirm) {

@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/record/casput"
 	"klatch/internal/record/near"
+	"klatch/internal/sys/batch"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/task"
 	"klatch/proto"
@@ -276,6 +277,7 @@ func (r *Register) tenant(name string) *tenant {
 	defer r.mu.Unlock()
 	if t = r.tenants[name]; t == nil {
 		t = &tenant{name: name, scopes: map[string]uint64{}}
+		t.queue = batch.New[*raise](batch.Options{Capacity: maxWaiting})
 		t.view.Store(&View{})
 		r.tenants[name] = t
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"klatch/internal/record/near"
+	"klatch/internal/sys/batch"
 	"klatch/internal/sys/singleflight"
 	"klatch/proto"
 )
@@ -36,9 +37,7 @@ type tenant struct {
 	blind uint64          // the value of news when stamps from news were last dropped; only a later read finds them
 	urged uint64          // epoch+1 at the time when behind last returned true; it prevents a second true for the same epoch
 
-	raising sync.Mutex // guards queue and busy
-	queue   []*raise   // calls of Raise that wait to be written
-	busy    bool       // whether a goroutine works on the queue
+	queue *batch.Queue[*raise] // purges that wait to be written
 
 	last *near.Copy[proto.PurgeRecord] // the record that this node wrote last; used only by the goroutine that works on the queue
 }
