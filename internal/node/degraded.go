@@ -5,25 +5,25 @@ import (
 	"slices"
 
 	"klatch/cluster"
-	"klatch/internal/storage/observe"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 )
 
 // storeReportMethod returns how well the store works for a node.
-var storeReportMethod = cluster.Method[struct{}, observe.Report]{Name: "store.report", Idempotent: true}
+var storeReportMethod = cluster.Method[struct{}, monitor.Report]{Name: "store.report", Idempotent: true}
 
 // storeReport serves storeReportMethod.
-func (n *Node) storeReport(context.Context, struct{}) (observe.Report, error) {
+func (n *Node) storeReport(context.Context, struct{}) (monitor.Report, error) {
 	report := n.observed.Report()
 	ready, _ := n.Ready()
 	report.Ready = report.Ready && ready
 	return report, nil
 }
 
-// storePeers implements observe.Peers.
+// storePeers implements monitor.Peers.
 type storePeers struct{ cluster *cluster.Cluster }
 
-// Names implements observe.Peers. The list begins after this node, so that nodes query different peers.
+// Names implements monitor.Peers. The list begins after this node, so that nodes query different peers.
 func (p storePeers) Names() []string {
 	var before, after []string
 	for _, m := range p.cluster.Members() {
@@ -36,7 +36,7 @@ func (p storePeers) Names() []string {
 	return slices.Concat(after, before)
 }
 
-// Report implements observe.Peers.
-func (p storePeers) Report(ctx context.Context, name string) (observe.Report, error) {
+// Report implements monitor.Peers.
+func (p storePeers) Report(ctx context.Context, name string) (monitor.Report, error) {
 	return cluster.Call(ctx, p.cluster, name, storeReportMethod, struct{}{})
 }

@@ -25,7 +25,7 @@ import (
 	"klatch/internal/server/readable"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/observe"
+	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/logtail"
 	"klatch/internal/telemetry/vitals"
@@ -53,7 +53,7 @@ type Node struct {
 	rotation   atomic.Pointer[keyring.Rotation] // the field keys of the engine, for the store, which opens before the engine
 	store      store.Conn
 	storeKeys  atomic.Pointer[encryption.Keys]
-	observed   *observe.Store
+	observed   *monitor.Store
 	damaged    *damage.Store // encrypts values, and passes all operations to observed
 	disk       storeDisk
 	storeWatch storeWatch
@@ -147,7 +147,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 	if err := n.scheduleBackups(); err != nil {
 		return err
 	}
-	n.observed = observe.New(observe.Options{
+	n.observed = monitor.New(monitor.Options{
 		Store:    n.store,
 		Probe:    proto.NewKey(session.DefaultTenant, proto.KindNode, "#probe-"+n.config.Name),
 		Pin:      n.pin,

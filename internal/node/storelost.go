@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/storage/observe"
+	"klatch/internal/storage/monitor"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -222,7 +222,7 @@ func shellWord(word string) string {
 // their cookies before the next check of the store, and stay logged out when the store is back. Once that check has
 // seen another ID, it decides whether the store may be read.
 type confirmedMisses struct {
-	*observe.Store
+	*monitor.Store
 	raw  store.Store
 	pin  *storePin
 	next atomic.Pointer[time.Time] // misses before this time need no confirmation

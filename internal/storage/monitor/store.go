@@ -3,7 +3,7 @@
 //
 // It judges the store by the operations of the node, and by small records that it writes and reads back at intervals.
 // [Store.Compare] finds out whether the store works worse for this node than for its peers.
-package observe
+package monitor
 
 import (
 	"context"
