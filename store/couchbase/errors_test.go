@@ -41,7 +41,7 @@ func TestWhatFailuresMean(t *testing.T) {
 		"no scope":       {answer(gocb.ErrScopeNotFound), store.ErrUnavailable, store.ErrUnavailable},
 
 		"perhaps sent":           {timeout(gocb.ErrAmbiguousTimeout, "", 0), store.ErrUnavailable, store.ErrAmbiguous},
-		"left by its caller":     {fmt.Errorf("%w: %w", errLeft, context.Canceled), store.ErrUnavailable, store.ErrAmbiguous},
+		"left by its caller":     {fmt.Errorf("%w: %w", errAbandoned, context.Canceled), store.ErrUnavailable, store.ErrAmbiguous},
 		"sent":                   {timeout(gocb.ErrAmbiguousTimeout, "h:11210", 0), store.ErrUnavailable, store.ErrAmbiguous},
 		"sent before":            {timeout(gocb.ErrAmbiguousTimeout, "", 1), store.ErrUnavailable, store.ErrAmbiguous},
 		"unambiguous":            {timeout(gocb.ErrUnambiguousTimeout, "h:11210", 0), store.ErrUnavailable, store.ErrAmbiguous},

@@ -13,11 +13,13 @@ import (
 	"time"
 
 	"github.com/couchbase/gocb/v2"
+
+	"klatch/internal/sys/clock"
 )
 
 const (
-	// probePatience limits how long one probe waits for a connection.
-	probePatience = time.Second
+	// probeTimeout limits how long one probe waits for a connection.
+	probeTimeout = time.Second
 	// manageTimeout limits the creation of a scope or a collection, which is rare and slow.
 	manageTimeout = 10 * time.Second
 	// reconnectPause is the time between two connection attempts of gocb. Its default is 5 s.
@@ -26,8 +28,7 @@ const (
 	queueLength = 4096
 )
 
-// link is the connection to the cluster. Only the goroutine of the breaker uses it. After this goroutine has ended, Close uses
-// it.
+// link is the connection to the cluster. Only the goroutine of maintain uses it, and Close after that.
 type link struct {
 	connStr string
 	options gocb.ClusterOptions
@@ -95,12 +96,44 @@ func (l *link) close() error {
 	return l.cluster.Close(nil)
 }
 
-// probe returns nil if the store answers.
+// maintain probes the cluster until a probe succeeds: at the start, and after each timeout or broken connection. gocb
+// reconnects by itself, but only a probe finds the cause for the log, and creates a missing collection. maintain
+// returns when ctx ends.
+func (s *Store) maintain(ctx context.Context) {
+	for {
+		began := time.Now()
+		err := s.probe(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		s.setStatus(err)
+		if clock.Sleep(ctx, s.opts.ProbeInterval-time.Since(began)) != nil {
+			return
+		}
+		if err == nil {
+			select {
+			case <-s.suspect:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// recheck makes maintain probe the cluster.
+func (s *Store) recheck() {
+	select {
+	case s.suspect <- struct{}{}:
+	default:
+	}
+}
+
+// probe returns nil if the cluster responds.
 func (s *Store) probe(ctx context.Context) error {
 	if err := s.link.connect(s.opts.Bucket); err != nil {
 		return s.explained(err)
 	}
-	err := s.link.bucket.WaitUntilReady(probePatience, &gocb.WaitUntilReadyOptions{
+	err := s.link.bucket.WaitUntilReady(probeTimeout, &gocb.WaitUntilReadyOptions{
 		DesiredState:  gocb.ClusterStateDegraded, // one node that answers is enough
 		ServiceTypes:  []gocb.ServiceType{gocb.ServiceTypeKeyValue},
 		RetryStrategy: failFast{},
@@ -108,7 +141,7 @@ func (s *Store) probe(ctx context.Context) error {
 	})
 	if errors.Is(err, gocb.ErrTimeout) {
 		return fmt.Errorf("%w to %s within %s (the log at level debug has gocb's own reasons): %w",
-			errNoConnection, strings.Join(s.opts.Hosts, ","), probePatience, described(err))
+			errNoConnection, strings.Join(s.opts.Hosts, ","), probeTimeout, described(err))
 	}
 	if err != nil {
 		return s.explained(err)

@@ -64,11 +64,7 @@ type Options struct {
 	// Connections is the number of connections to each node. The default is 4.
 	Connections int
 
-	// BreakerThreshold is how many operations in a row must fail by a time-out or a broken connection before the store counts as
-	// down. Then all operations fail at once, until the store answers again. The default is 5.
-	BreakerThreshold int
-
-	// ProbeInterval is the time between two probes while the store does not answer. The default is 250 ms.
+	// ProbeInterval is the time between two connection checks while the cluster is unreachable. The default is 250 ms.
 	ProbeInterval time.Duration
 
 	// Logger receives errors that are not returned to a caller. The default logs nothing. The client library has only one log for
@@ -116,7 +112,6 @@ func (o Options) withDefaults() (Options, error) {
 	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, 5*time.Second)
 	o.StartWait = cmp.Or(o.StartWait, 2*time.Second)
 	o.Connections = cmp.Or(o.Connections, 4)
-	o.BreakerThreshold = cmp.Or(o.BreakerThreshold, 5)
 	o.ProbeInterval = cmp.Or(o.ProbeInterval, 250*time.Millisecond)
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	return o, o.validate()
@@ -155,8 +150,6 @@ func (o Options) validate() error {
 		return refuse("durable-timeout %s: use at least %s, which the client takes anyway", o.DurableTimeout, durableFloor)
 	case o.Connections < 1 || o.Connections > 64:
 		return refuse("connections %d: use 1 to 64", o.Connections)
-	case o.BreakerThreshold < 1:
-		return refuse("breaker %d: use at least 1", o.BreakerThreshold)
 	}
 	return nil
 }

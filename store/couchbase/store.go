@@ -4,8 +4,8 @@
 // Records are raw binary documents. Their CAS is the CAS of Couchbase. Every write sends the time to live, because a write
 // without it would remove the expiry of the document.
 //
-// The cluster may be down when a Store is opened, or later. Operations then fail at once, and the Store tries to reconnect. A
-// failed write returns store.ErrAmbiguous, unless it is certain that Couchbase has not applied it. See errors.go for all errors.
+// The cluster may be down when a Store is opened, or later. Operations then fail, and the Store reconnects.
+// A failed write returns store.ErrAmbiguous, unless it is certain that Couchbase has not applied it. See errors.go for all errors.
 package couchbase
 
 import (
@@ -30,18 +30,18 @@ type Store struct {
 
 	opts    Options
 	logger  *zap.Logger
-	breaker *breaker
 	link    link
 	lineage lineage
 
-	// collection is set by the first successful probe, before the breaker lets an operation pass. Later probes set it again.
+	// collection is nil until a probe has succeeded. Operations fail at once until then.
 	collection atomic.Pointer[gocb.Collection]
+	status     atomic.Pointer[error] // result of the last probe
+	suspect    chan struct{}         // see recheck
 
-	first     chan error // passes the first clear result of a probe to Open: success or a permanent error
-	settled   bool       // true after first has had a result; only the breaker's goroutine uses settled and lastState
-	lastState string     // the last error in the log, so that observe logs it only once
+	first   chan error // passes the first clear result of a probe to Open: success or a permanent error
+	settled bool       // first has had a result; only the goroutine of maintain uses it
 
-	gate     sync.RWMutex // guards closed; also held during running.Add, so that no operation begins after Close
+	mu       sync.RWMutex // guards closed; also held during running.Add, so that no operation begins after Close
 	closed   bool
 	running  sync.WaitGroup // operations inside gocb
 	stop     context.CancelFunc
@@ -63,11 +63,12 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	}
 	s.Store = intent.New(documents{s})
 	logTo(opts.Logger)
-	s.breaker = newBreaker(opts.BreakerThreshold, opts.ProbeInterval, s.probe, s.observe)
+	s.suspect = make(chan struct{}, 1)
+	s.status.Store(&errConnecting)
 	s.shutDown = sync.OnceValue(s.end)
 	probing, stop := context.WithCancel(context.Background())
 	s.stop = stop
-	s.prober.Go(func() { s.breaker.run(probing) })
+	s.prober.Go(func() { s.maintain(probing) })
 
 	wait := time.NewTimer(opts.StartWait)
 	defer wait.Stop()
@@ -75,7 +76,7 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	case err = <-s.first:
 	case <-wait.C:
 		select {
-		case s.first <- nil: // Open returns without a result; from now on observe logs all errors
+		case s.first <- nil: // Open returns without a result; from now on setStatus logs all errors
 		case err = <-s.first:
 		}
 	case <-ctx.Done():
@@ -88,14 +89,14 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	return s, nil
 }
 
-// Ready returns nil if the store answers, and otherwise the reason why it does not.
+// Ready returns nil if the last probe of the cluster has succeeded, and otherwise its error.
 func (s *Store) Ready() error {
-	s.gate.RLock()
-	defer s.gate.RUnlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	if s.closed {
 		return errClosed
 	}
-	if cause := s.breaker.cause(); cause != nil {
+	if cause := *s.status.Load(); cause != nil {
 		return fmt.Errorf("%w: %s: %w", store.ErrUnavailable, s.opts, cause)
 	}
 	return nil
@@ -107,9 +108,9 @@ func (s *Store) Close() error { return s.shutDown() }
 
 func (s *Store) end() error {
 	s.Store.Close()
-	s.gate.Lock()
+	s.mu.Lock()
 	s.closed = true
-	s.gate.Unlock()
+	s.mu.Unlock()
 	s.stop()
 	s.prober.Wait()
 	s.running.Wait()
@@ -119,9 +120,10 @@ func (s *Store) end() error {
 	return nil
 }
 
-// observe receives the result of each probe. It passes the first clear result to Open: success, or a permanent error. It logs the
-// other results.
-func (s *Store) observe(err error) {
+// setStatus records the result of a probe. It passes the first success or permanent error to Open, and logs other
+// changes.
+func (s *Store) setStatus(err error) {
+	previous := *s.status.Swap(&err)
 	if !s.settled && (err == nil || permanent(err)) {
 		s.settled = true
 		select {
@@ -132,18 +134,13 @@ func (s *Store) observe(err error) {
 		default: // Open has returned
 		}
 	}
-	if err == nil {
-		s.logger.Info("the store answers", zap.Stringer("store", s.opts))
-		s.lastState = ""
-		return
-	}
-	state := err.Error()
 	switch {
-	case state == s.lastState:
+	case fmt.Sprint(err) == fmt.Sprint(previous):
+	case err == nil:
+		s.logger.Info("the store answers", zap.Stringer("store", s.opts))
 	case permanent(err):
 		s.logger.Error("the store cannot be used", zap.Stringer("store", s.opts), zap.Error(err))
 	default:
 		s.logger.Warn("the store does not answer; trying again until it does", zap.Stringer("store", s.opts), zap.Error(err))
 	}
-	s.lastState = state
 }

@@ -25,7 +25,6 @@ var parameters = map[string]func(o *Options, value string) error{
 	"start-wait":      func(o *Options, v string) error { return parseDuration(&o.StartWait, v) },
 	"probe-interval":  func(o *Options, v string) error { return parseDuration(&o.ProbeInterval, v) },
 	"connections":     func(o *Options, v string) error { return parseInt(&o.Connections, v) },
-	"breaker":         func(o *Options, v string) error { return parseInt(&o.BreakerThreshold, v) },
 }
 
 // ParseURL reads couchbase://HOST[:PORT],…/BUCKET?scope=…&collection=…&durability=…&kv-timeout=…, or couchbases:// for TLS. It

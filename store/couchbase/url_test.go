@@ -23,10 +23,10 @@ func TestParseURL(t *testing.T) {
 		"couchbase://h/b?scope=s&collection=c&durability=majority&kv-timeout=250ms": {
 			Hosts: []string{"h"}, Bucket: "b", Scope: "s", Collection: "c", Durability: Majority, KVTimeout: 250 * time.Millisecond,
 		},
-		"couchbases://h/b?ca-file=/etc/ca.pem&network=external&durable-timeout=3s&connect-timeout=4s&start-wait=1s&probe-interval=1s&connections=2&breaker=9": {
+		"couchbases://h/b?ca-file=/etc/ca.pem&network=external&durable-timeout=3s&connect-timeout=4s&start-wait=1s&probe-interval=1s&connections=2": {
 			Hosts: []string{"h"}, Bucket: "b", TLS: true, CAFile: "/etc/ca.pem", Network: "external",
 			DurableTimeout: 3 * time.Second, ConnectTimeout: 4 * time.Second, StartWait: time.Second,
-			ProbeInterval: time.Second, Connections: 2, BreakerThreshold: 9,
+			ProbeInterval: time.Second, Connections: 2,
 		},
 	} {
 		got, err := ParseURL(text)
@@ -51,7 +51,7 @@ func TestURLsThatAreRefused(t *testing.T) {
 		"couchbase://h/b?kv-timeot=1s":          `unknown parameter "kv-timeot"`,
 		"couchbase://h/b?kv-timeout=soon":       "kv-timeout=soon",
 		"couchbase://h/b?kv-timeout=-1s":        "kv-timeout=-1s",
-		"couchbase://h/b?breaker=0":             "breaker=0",
+		"couchbase://h/b?connections=0":         "connections=0",
 		"couchbase://h/b?scope=a&scope=b":       `"scope" needs one value`,
 		"couchbase://h/b?scope=":                `"scope" needs one value`,
 		"couchbase://h/b?a;b":                   "question mark",

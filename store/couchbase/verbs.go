@@ -32,7 +32,7 @@ func (d documents) GetExpiry(ctx context.Context, key proto.Key) (store.Record, 
 
 func (d documents) read(ctx context.Context, key proto.Key, withExpiry bool) (record store.Record, expires time.Time, err error) {
 	id := documentID(key)
-	result, err := carryOut(ctx, d.Store, func() (*gocb.GetResult, error) {
+	result, err := execute(ctx, d.Store, func() (*gocb.GetResult, error) {
 		return d.collection.Load().Get(id, &gocb.GetOptions{Timeout: d.opts.KVTimeout, WithExpiry: withExpiry})
 	})
 	if err != nil {
@@ -93,7 +93,7 @@ type mutation func(gocb.DurabilityLevel, time.Duration) (*gocb.MutationResult, e
 
 // write runs do with the right durability level, and returns the new CAS.
 func (s *Store) write(ctx context.Context, durable bool, do mutation) (store.CAS, error) {
-	result, err := carryOut(ctx, s, func() (*gocb.MutationResult, error) {
+	result, err := execute(ctx, s, func() (*gocb.MutationResult, error) {
 		level := s.opts.Durability.forWrite(durable)
 		if level == gocb.DurabilityLevelNone {
 			return do(level, s.opts.KVTimeout)

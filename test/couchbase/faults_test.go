@@ -29,8 +29,8 @@ const (
 	late      = 250 * time.Millisecond
 )
 
-// faultURL makes the driver notice an outage after two failed operations.
-const faultURL = "kv-timeout=100ms&durability=none&breaker=2&probe-interval=50ms&start-wait=20s"
+// faultURL makes the driver time out and reconnect quickly.
+const faultURL = "kv-timeout=100ms&durability=none&probe-interval=50ms&start-wait=20s"
 
 // TestEveryIncrementCounts runs three session managers, each with its own connection. They increment a counter in one
 // session while the store causes faults. At the end, the counter must include all acknowledged increments. It may also

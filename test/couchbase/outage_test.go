@@ -5,6 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+
+	"klatch/internal/storage/monitor"
+	"klatch/internal/telemetry/health"
 	"klatch/store"
 	"klatch/test/couchbase/cbnode"
 )
@@ -29,7 +33,10 @@ func TestOutageIsNoticedAndEnds(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			node := startNode(t, cbnode.Options{})
-			s := open(t, options(t, node, "kv-timeout=200ms&breaker=3&start-wait=20s"))
+			driver, problems := open(t, options(t, node, "kv-timeout=200ms&start-wait=20s")), health.New(zap.NewNop())
+			s := monitor.New(monitor.Options{Store: driver, Probe: key("probe"), Problems: problems})
+			defer s.Close()
+			sent := func() uint64 { return s.Times()["put"].Count }
 			cas, err := s.Put(t.Context(), key("k"), []byte("v"), hourly(store.Absent))
 			if err != nil {
 				t.Fatal(err)
@@ -42,32 +49,36 @@ func TestOutageIsNoticedAndEnds(t *testing.T) {
 				if _, err := s.Get(t.Context(), key("k")); !errors.Is(err, store.ErrUnavailable) {
 					t.Fatalf("a read during the outage got %v", err)
 				}
-				return s.Ready() != nil
+				return s.Down() && driver.Ready() != nil
+			})
+			eventually(t, "the write breaker opens", func() bool {
+				before := sent()
+				_, err := s.Put(t.Context(), key("other"), nil, hourly(store.Any))
+				return err != nil && sent() == before
 			})
 			t.Logf("the outage was noticed after %s", time.Since(gone))
 
-			// From now on the driver must not send anything.
-			before := s.Stats()
+			// From now on no write may reach the driver.
+			before := sent()
 			for range 100 {
 				if _, err := s.Put(t.Context(), key("k"), []byte("w"), hourly(cas)); !errors.Is(err, store.ErrUnavailable) {
 					t.Fatalf("a write during the outage got %v", err)
 				}
 			}
-			if kept := s.Stats().KeptAway - before.KeptAway; kept != 100 {
-				t.Errorf("only %d of 100 operations failed at once", kept)
+			if got := sent() - before; got != 0 {
+				t.Errorf("%d of 100 writes reached the driver, want 0", got)
 			}
 
 			if err := c.back(node); err != nil {
 				t.Fatal(err)
 			}
 			back := time.Now()
-			eventually(t, "ready again", func() bool { return s.Ready() == nil })
-			t.Logf("the store was used again after %s; %+v", time.Since(back), s.Stats())
+			eventually(t, "ready again", func() bool {
+				return driver.Ready() == nil && !s.Down() && !problems.Has(health.StoreReadOnly)
+			})
+			t.Logf("the store was used again after %s", time.Since(back))
 			if rec, err := s.Get(t.Context(), key("k")); err != nil || string(rec.Value) != "v" || rec.CAS != cas {
 				t.Errorf("%+v, %v", rec, err)
-			}
-			if outages := s.Stats().Outages; outages != 1 {
-				t.Errorf("%d outages were counted, want one", outages)
 			}
 		})
 	}

@@ -13,156 +13,155 @@ import (
 )
 
 const (
-	// lookEvery is how often watch looks whether the store still answers.
-	lookEvery = time.Second
-	// retryAfter is the time between two probes of a store in trouble. So a store that works again is used after this time.
-	retryAfter = 250 * time.Millisecond
-	// probeTimeout is how long the store may take to answer a probe. A slower store counts as one that does not answer.
+	// checkInterval is how often a closed breaker checks that the store is responding.
+	checkInterval = time.Second
+	// retryInterval is the time between two probes of a failing store, and so the delay before it is used again.
+	retryInterval = 250 * time.Millisecond
+	// probeTimeout is how long a probe may take. A slower store counts as unavailable.
 	probeTimeout = 2 * time.Second
-	// maxRunning limits the operations that wait for the store at the same time. Further ones fail at once. Otherwise all requests
-	// would pile up in memory when the store becomes slow.
-	maxRunning = 4096
+	// maxInFlight limits concurrent operations, so that requests do not pile up in memory when the store is slow.
+	maxInFlight = 4096
 )
 
-// errBusy is the error of operations beyond maxRunning.
+// errBusy is the error of operations beyond maxInFlight.
 var errBusy = &store.RefusedError{Reason: "too many requests wait for the store", Cause: errors.New("the store is slow")}
 
-// gate passes operations to the store while the store answers them. There is one gate for reads and one for writes, because a store
-// may answer reads and refuse writes. While a gate is shut, operations fail at once, and only probes reach the store. So no request
-// waits for a store in trouble, and the store is not overrun when it works again.
-type gate struct {
-	idle   time.Duration               // the store is probed if it has answered no operation for this long
-	probe  func(context.Context) error // returns nil if the store answers
+// breaker is a circuit breaker. While it is closed, operations reach the store. While it is open, they fail at once
+// and only probes are sent, so no request waits for a failing store, and the store is not overrun when it recovers.
+// Reads and writes have separate breakers, because a store may serve reads and refuse writes.
+type breaker struct {
+	idle   time.Duration               // the store is probed if no operation has succeeded for this long
+	probe  func(context.Context) error // returns nil if the store responds
 	now    func() time.Time
-	report func() // called when trouble has changed
+	report func() // called when fault has changed
 
-	refusal atomic.Pointer[store.RefusedError] // the error of all operations; nil: none. See Store.Refuse
-	trouble atomic.Pointer[trouble]            // nil: none
-	running atomic.Int32                       // operations that wait for the store
-	// answered is when the last answered operation began, in Unix nanoseconds. The time of its answer would not do: a store that
-	// takes 5 s for each answer may still answer all the time.
-	answered atomic.Int64
-	failed   chan error // gets the error of an operation; watch then probes the store
+	refusal  atomic.Pointer[store.RefusedError] // if set, the error of all operations; see Store.Refuse
+	fault    atomic.Pointer[fault]              // nil while the store is healthy
+	inFlight atomic.Int32
+	// lastSuccess is when the last operation that got a response began, in Unix nanoseconds. The time of the response
+	// would not do: a store with a latency of 5 s may still respond all the time.
+	lastSuccess atomic.Int64
+	failed      chan error // receives the error of an operation; watch then probes the store
 
-	up     chan struct{} // closed when the store has answered for the first time
-	opened bool          // whether up is closed; only the goroutine of watch uses it
+	up     chan struct{} // closed when the store has responded for the first time
+	markUp func()        // closes up, once
 }
 
-// trouble says why the store does not do some or all operations.
-type trouble struct {
+// fault says why some or all operations fail.
+type fault struct {
 	cause error
-	shut  error // the error of all operations; nil: the gate is open, because the store answers probes
+	open  error // the error of all operations; nil if the breaker stays closed, because probes succeed
 }
 
-func newGate(idle time.Duration, probe func(context.Context) error, now func() time.Time, report func()) *gate {
-	return &gate{idle: idle, probe: probe, now: now, report: report, failed: make(chan error, 1), up: make(chan struct{})}
+func newBreaker(idle time.Duration, probe func(context.Context) error, now func() time.Time, report func()) *breaker {
+	up := make(chan struct{})
+	return &breaker{
+		idle: idle, probe: probe, now: now, report: report,
+		failed: make(chan error, 1), up: up, markUp: sync.OnceFunc(func() { close(up) }),
+	}
 }
 
-// enter returns the time if an operation may begin. The caller must then call leave at its end.
-func (g *gate) enter() (began time.Time, err error) {
-	if refusal := g.refusal.Load(); refusal != nil {
+// allow returns the current time if an operation may begin. The caller must then call record when it ends.
+func (b *breaker) allow() (began time.Time, err error) {
+	if refusal := b.refusal.Load(); refusal != nil {
 		return began, refusal
 	}
-	if t := g.trouble.Load(); t != nil && t.shut != nil {
-		return began, t.shut
+	if f := b.fault.Load(); f != nil && f.open != nil {
+		return began, f.open
 	}
-	if g.running.Add(1) > maxRunning {
-		g.running.Add(-1)
-		g.suspect(errBusy)
+	if b.inFlight.Add(1) > maxInFlight {
+		b.inFlight.Add(-1)
+		b.suspect(errBusy)
 		return began, errBusy
 	}
-	return g.now(), nil
+	return b.now(), nil
 }
 
-// leave notes the result of an operation. If the operation failed only because its caller gave up, this says nothing about the
-// store.
-func (g *gate) leave(ctx context.Context, began time.Time, o outcome, err error) {
-	g.running.Add(-1)
+// record takes the outcome of an operation. A failure says nothing about the store if the caller had given up.
+func (b *breaker) record(ctx context.Context, began time.Time, o outcome, err error) {
+	b.inFlight.Add(-1)
 	switch {
 	case o == outcomeRefused, o == outcomeFull: // the operation did not reach the store
 	case o != outcomeUnavailable && o != outcomeAmbiguous:
-		g.answered.Store(began.UnixNano())
+		b.lastSuccess.Store(began.UnixNano())
 	case ctx.Err() == nil:
-		g.suspect(err)
+		b.suspect(err)
 	}
 }
 
 // suspect makes watch probe the store, because an operation has failed.
-func (g *gate) suspect(err error) {
+func (b *breaker) suspect(err error) {
 	select {
-	case g.failed <- err:
+	case b.failed <- err:
 	default:
 	}
 }
 
-// watch probes the store if it was not used for a while, or if an operation has failed. If the store answers neither probes nor
-// operations, watch shuts the gate until it does. It returns when ctx ends.
-func (g *gate) watch(ctx context.Context) {
-	for failure := error(nil); ctx.Err() == nil; failure = g.await(ctx) {
-		began := g.now()
-		if failure != nil || g.silent(began) {
-			err := g.probe(ctx)
-			if err != nil && ctx.Err() == nil && g.answered.Load() < began.UnixNano() {
-				g.shutUntilAnswered(ctx, err)
+// watch probes the store when it is idle or an operation has failed, and trips the breaker if neither probes nor
+// operations succeed. It returns when ctx ends.
+func (b *breaker) watch(ctx context.Context) {
+	for failure := error(nil); ctx.Err() == nil; failure = b.await(ctx) {
+		began := b.now()
+		if failure != nil || b.probeDue(began) {
+			err := b.probe(ctx)
+			if err != nil && ctx.Err() == nil && b.lastSuccess.Load() < began.UnixNano() {
+				b.trip(ctx, err)
 				continue
 			}
 		}
-		// The store may refuse some operations and answer probes: a disk that is nearly full has room for a small record only.
-		var refused *store.RefusedError
-		if errors.As(failure, &refused) {
-			g.set(&trouble{cause: refused})
+		// Probes may succeed while operations are refused: a nearly full disk has room for a small record only.
+		if refused, ok := errors.AsType[*store.RefusedError](failure); ok {
+			b.setFault(&fault{cause: refused})
 		} else {
-			g.set(nil)
+			b.setFault(nil)
 		}
 		if failure != nil {
-			_ = clock.Sleep(ctx, retryAfter) // the loop sees the end of ctx
+			_ = clock.Sleep(ctx, retryInterval) // the loop sees the end of ctx
 		}
 	}
 }
 
-// silent reports whether the store should be probed, because it has answered no operation for too long.
-func (g *gate) silent(now time.Time) bool {
-	since := now.UnixNano() - g.answered.Load()
-	return since >= int64(g.idle) || since >= int64(lookEvery) && g.running.Load() > 0
+// probeDue reports whether no operation has succeeded for too long.
+func (b *breaker) probeDue(now time.Time) bool {
+	since := now.UnixNano() - b.lastSuccess.Load()
+	return since >= int64(b.idle) || since >= int64(checkInterval) && b.inFlight.Load() > 0
 }
 
-// await waits for lookEvery, or until an operation fails. It returns the error of this operation.
-func (g *gate) await(ctx context.Context) error {
-	timer := time.NewTimer(lookEvery)
-	defer timer.Stop()
+// await waits for checkInterval, or until an operation fails. It returns the error of this operation.
+func (b *breaker) await(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
-	case <-timer.C:
-	case err := <-g.failed:
+	case <-time.After(checkInterval):
+	case err := <-b.failed:
 		return err
 	}
 	return nil
 }
 
-// shutUntilAnswered shuts the gate until the store answers a probe. Each probe begins retryAfter after the one before it, even if
-// that one still waits: a store that was frozen may never answer what was sent in this time.
-func (g *gate) shutUntilAnswered(ctx context.Context, cause error) {
+// trip keeps the breaker open until a probe succeeds. It starts a probe every retryInterval, even while earlier ones
+// are in flight: a store that was frozen may never respond to what was sent in the meantime.
+func (b *breaker) trip(ctx context.Context, cause error) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan error)
-	for g.shut(cause); ; {
+	for b.open(cause); ; {
 		probes.Go(func() {
 			select {
-			case results <- g.probe(ctx):
+			case results <- b.probe(ctx):
 			case <-ctx.Done():
 			}
 		})
-		next := time.After(retryAfter)
+		next := time.After(retryInterval)
 		for waiting := true; waiting; {
 			select {
 			case err := <-results:
 				if err == nil {
-					g.set(nil)
+					b.setFault(nil)
 					return
 				}
-				g.shut(err)
+				b.open(err)
 			case <-next:
 				waiting = false
 			case <-ctx.Done():
@@ -172,25 +171,23 @@ func (g *gate) shutUntilAnswered(ctx context.Context, cause error) {
 	}
 }
 
-// shut makes all operations fail with an error that says why.
-func (g *gate) shut(cause error) {
-	t := &trouble{cause: cause}
-	var refused *store.RefusedError
-	if errors.As(cause, &refused) {
-		t.shut = refused
+// open makes all operations fail with an error that gives the cause.
+func (b *breaker) open(cause error) {
+	f := &fault{cause: cause}
+	if refused, ok := errors.AsType[*store.RefusedError](cause); ok {
+		f.open = refused
 	} else {
-		t.shut = fmt.Errorf("%w: %v", store.ErrUnavailable, cause) // not %w: an operation that was not sent is never ambiguous
+		f.open = fmt.Errorf("%w: %v", store.ErrUnavailable, cause) // not %w: an unsent operation is never ambiguous
 	}
-	g.set(t)
+	b.setFault(f)
 }
 
-// set opens the gate if t is nil. Only the goroutine of watch may call it.
-func (g *gate) set(t *trouble) {
-	if old := g.trouble.Swap(t); old != nil || t != nil {
-		g.report()
+// setFault replaces the fault. nil closes the breaker. Only the goroutine of watch may call it.
+func (b *breaker) setFault(f *fault) {
+	if old := b.fault.Swap(f); old != nil || f != nil {
+		b.report()
 	}
-	if t == nil && !g.opened {
-		g.opened = true
-		close(g.up)
+	if f == nil {
+		b.markUp()
 	}
 }

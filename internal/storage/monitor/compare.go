@@ -20,15 +20,15 @@ import (
 const (
 	// slow is the latency from which an operation starts a trial, and from which a probe can count against this node.
 	slow = 500 * time.Millisecond
-	// maxUnproven is how long a node may go without a fast write before it probes. It exceeds lookEvery, so the probes of
+	// maxUnproven is how long a node may go without a fast write before it probes. It exceeds checkInterval, so the probes of
 	// the circuit breaker are enough for an idle node.
-	maxUnproven = lookEvery + outlier.Interval
+	maxUnproven = checkInterval + outlier.Interval
 	// trialTime is how long a node keeps probing after a slow or failed operation, or after a peer's request.
 	trialTime = 3 * time.Second
 	// trialBytes is the size of the records of a trial. They need several packets, so they find a path that drops large ones.
 	trialBytes = 4 << 10
-	// maxWitnesses is how many peers a node queries at a time.
-	maxWitnesses = 3
+	// maxPeers is how many peers a node queries at a time.
+	maxPeers = 3
 	// reportAge is how long a peer's report is valid, from the request.
 	reportAge = time.Second
 	// A degraded node is ready again after its probes have been fast for minRecovery. If the fault was intermittent, a short
@@ -150,7 +150,7 @@ type load struct{ reads, writes, failures int64 }
 
 type received struct {
 	Report
-	asked time.Time
+	requested time.Time
 }
 
 // episode is a period in which this node is degraded.
@@ -164,11 +164,11 @@ type episode struct {
 
 // step runs once per interval. late means that the process was paused or short of CPU time.
 func (c *comparison) step(ctx context.Context, late bool) {
-	now, shut := time.Now(), c.shut()
+	now, outage := time.Now(), c.openCause()
 	cost := c.meter.Read()
-	if shut != nil {
+	if outage != nil {
 		cost = outlier.Failure
-		c.cause.Store(&shut)
+		c.cause.Store(&outage)
 		c.meter.Reset() // the circuit breaker probes now, and knows first when the store is back
 	}
 	c.measured.Add(cost)
@@ -181,11 +181,11 @@ func (c *comparison) step(ctx context.Context, late bool) {
 	c.loads[len(c.loads)-1] = load{c.trial.reads.Load(), c.trial.writes.Load(), c.trial.failures.Load()}
 
 	names := c.peers.Names()
-	witnesses := c.witnesses(names, now)
+	peers := c.selectPeers(names, now)
 	if c.episode == nil {
 		c.detect(now)
 	} else {
-		c.review(now, own, witnesses)
+		c.review(now, own, peers)
 	}
 	median, worst := c.measured.Recent()
 	done := c.load()
@@ -195,9 +195,9 @@ func (c *comparison) step(ctx context.Context, late bool) {
 
 	suspect := c.episode != nil || c.own.Peak() >= slow
 	if suspect {
-		c.ask(ctx, witnesses, now)
+		c.requestReports(ctx, peers, now)
 	}
-	if (suspect || c.due()) && shut == nil && len(names) > 0 && c.meter.InFlight() < probeKeys/2 {
+	if (suspect || c.due()) && outage == nil && len(names) > 0 && c.meter.InFlight() < probeKeys/2 {
 		c.runProbes(ctx)
 	}
 }
@@ -206,13 +206,13 @@ func (c *comparison) step(ctx context.Context, late bool) {
 func (c *comparison) due() bool {
 	now := c.opts.Now().UnixNano()
 	return now < c.trial.until.Load() || now-c.trial.proven.Load() >= int64(maxUnproven) ||
-		c.writes.running.Load() > 0 && now-c.writes.answered.Load() >= int64(lookEvery)
+		c.writes.inFlight.Load() > 0 && now-c.writes.lastSuccess.Load() >= int64(checkInterval)
 }
 
-// shut returns the cause if a circuit breaker is open.
-func (c *comparison) shut() error {
-	for _, g := range []*gate{c.reads, c.writes} {
-		if t := g.trouble.Load(); t != nil && t.shut != nil {
+// openCause returns the cause if a circuit breaker is open.
+func (c *comparison) openCause() error {
+	for _, b := range []*breaker{c.reads, c.writes} {
+		if t := b.fault.Load(); t != nil && t.open != nil {
 			return t.cause
 		}
 	}
@@ -249,23 +249,23 @@ func (c *comparison) runProbes(ctx context.Context) {
 	}
 }
 
-// witnesses returns the peers to query. They change from time to time until one of them is better than this node.
-func (c *comparison) witnesses(names []string, now time.Time) []string {
-	if len(names) <= maxWitnesses {
+// selectPeers returns the peers to query. They change from time to time until one of them is better than this node.
+func (c *comparison) selectPeers(names []string, now time.Time) []string {
+	if len(names) <= maxPeers {
 		return names
 	}
 	peak := c.own.Peak()
 	if name, _ := c.better(now, func(peer received) bool { return 2*peer.Median <= peak }); name != "" || peak < slow {
 		c.rotated = now
 	} else if now.Sub(c.rotated) >= trialTime {
-		c.first, c.rotated = c.first+maxWitnesses, now
+		c.first, c.rotated = c.first+maxPeers, now
 	}
 	first := c.first % len(names)
-	return slices.Concat(names[first:], names[:first])[:maxWitnesses]
+	return slices.Concat(names[first:], names[:first])[:maxPeers]
 }
 
-// ask requests reports without waiting for them.
-func (c *comparison) ask(ctx context.Context, names []string, now time.Time) {
+// requestReports calls peers without waiting for their replies.
+func (c *comparison) requestReports(ctx context.Context, names []string, now time.Time) {
 	for _, name := range names {
 		c.running.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, reportAge)
@@ -273,7 +273,7 @@ func (c *comparison) ask(ctx context.Context, names []string, now time.Time) {
 			report, err := c.peers.Report(ctx, name)
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			if err == nil && now.After(c.reports[name].asked) {
+			if err == nil && now.After(c.reports[name].requested) {
 				c.reports[name] = received{report, now}
 			}
 		})
@@ -285,7 +285,7 @@ func (c *comparison) better(now time.Time, condition func(received) bool) (name 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for from, report := range c.reports {
-		if now.Sub(report.asked) > reportAge {
+		if now.Sub(report.requested) > reportAge {
 			delete(c.reports, from)
 		} else if report.Ready && condition(report) {
 			name = from
@@ -304,7 +304,7 @@ func (c *comparison) detect(now time.Time) {
 		if busy && rate > 2*peer.Rate { // the peer would be no faster with this load
 			return false
 		}
-		return !peer.asked.Before(c.withheld) && c.own.Exceeds(max(slow, outlier.Ratio*peer.Worst))
+		return !peer.requested.Before(c.withheld) && c.own.Exceeds(max(slow, outlier.Ratio*peer.Worst))
 	})
 	switch {
 	case name == "" && now.Sub(c.withheld) >= reportAge:
@@ -324,7 +324,7 @@ func (c *comparison) detect(now time.Time) {
 
 // review ends the episode if this node has recovered, or if no peer is better any more. The conditions are weaker than
 // those of detect, so that readiness does not flap.
-func (c *comparison) review(now time.Time, cost time.Duration, witnesses []string) {
+func (c *comparison) review(now time.Time, cost time.Duration, peers []string) {
 	e := c.episode
 	faster, reports := c.better(now, func(peer received) bool { return 2*peer.Median <= cost })
 	if cost >= slow || cost >= slow/2 && (faster != "" || reports == 0) {
@@ -339,7 +339,7 @@ func (c *comparison) review(now time.Time, cost time.Duration, witnesses []strin
 		e.confirmed = now
 	}
 	limit := maxUnconfirmed
-	if reports > 0 && reports >= len(witnesses) {
+	if reports > 0 && reports >= len(peers) {
 		limit = maxRefuted
 	}
 	if now.Sub(e.bad) >= e.recovery || now.Sub(e.confirmed) >= limit {

@@ -1,8 +1,7 @@
-// Package observe stands between a node and its store. It counts the operations, finds out whether the store does them, and keeps
-// requests from waiting for a store that does not.
+// Package monitor wraps a store with metrics, health probes and a circuit breaker.
 //
-// It judges the store by the operations of the node, and by small records that it writes and reads back at intervals.
-// [Store.Compare] finds out whether the store works worse for this node than for its peers.
+// It judges the store by the operations of the node, and by small probe records that it writes and reads back.
+// [Store.Compare] detects gray failures: a store that works worse for this node than for its peers.
 package monitor
 
 import (
@@ -52,8 +51,8 @@ type Store struct {
 	opts   Options
 	counts sync.Map // number of each operation, as *atomic.Uint64
 	times  [verbs]metrics.Histogram
-	reads  *gate
-	writes *gate
+	reads  *breaker
+	writes *breaker
 	probed atomic.Uint64 // number of keys that the probes have used
 	trial  trial
 
@@ -74,8 +73,8 @@ func New(opts Options) *Store {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	s := &Store{opts: opts, stop: stop}
-	s.reads = newGate(readIdle, s.probe(false, s.probeRead), opts.Now, s.report)
-	s.writes = newGate(writeIdle, s.probe(true, s.probeWrite), opts.Now, s.report)
+	s.reads = newBreaker(readIdle, s.probe(false, s.probeRead), opts.Now, s.report)
+	s.writes = newBreaker(writeIdle, s.probe(true, s.probeWrite), opts.Now, s.report)
 	s.watching.Go(func() { s.reads.watch(ctx) })
 	s.watching.Go(func() { s.writes.watch(ctx) })
 	return s
@@ -91,7 +90,7 @@ func (s *Store) Close() {
 func (s *Store) Down() bool {
 	select {
 	case <-s.reads.up:
-		return s.reads.trouble.Load() != nil
+		return s.reads.fault.Load() != nil
 	default:
 		return true
 	}
@@ -113,11 +112,11 @@ func (s *Store) Refuses() bool { return s.writes.refusal.Load() != nil }
 func (s *Store) Get(ctx context.Context, key proto.Key) (record store.Record, err error) {
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store get")
-	began, err := s.reads.enter()
+	began, err := s.reads.allow()
 	if err == nil {
 		record, err = s.opts.Store.Get(ctx, key)
 	}
-	s.note(ctx, span, s.reads, began, key.Kind, verbGet, err)
+	s.finish(ctx, span, s.reads, began, key.Kind, verbGet, err)
 	return record, err
 }
 
@@ -128,11 +127,11 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) (records []store.
 	}
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store get many")
-	began, err := s.reads.enter()
+	began, err := s.reads.allow()
 	if err == nil {
 		records, err = s.opts.Store.GetMany(ctx, keys)
 	}
-	s.note(ctx, span, s.reads, began, keys[0].Kind, verbGetMany, err)
+	s.finish(ctx, span, s.reads, began, keys[0].Kind, verbGetMany, err)
 	return records, err
 }
 
@@ -140,14 +139,14 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) (records []store.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (cas store.CAS, err error) {
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store put")
-	began, err := s.writes.enter()
+	began, err := s.writes.allow()
 	if err == nil {
 		ctx, err = s.pinned(ctx)
 	}
 	if err == nil {
 		cas, err = s.opts.Store.Put(ctx, key, value, opts)
 	}
-	s.note(ctx, span, s.writes, began, key.Kind, verbPut, err)
+	s.finish(ctx, span, s.writes, began, key.Kind, verbPut, err)
 	return cas, err
 }
 
@@ -155,14 +154,14 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store delete")
-	began, err := s.writes.enter()
+	began, err := s.writes.allow()
 	if err == nil {
 		ctx, err = s.pinned(ctx)
 	}
 	if err == nil {
 		err = s.opts.Store.Delete(ctx, key, cas)
 	}
-	s.note(ctx, span, s.writes, began, key.Kind, verbDelete, err)
+	s.finish(ctx, span, s.writes, began, key.Kind, verbDelete, err)
 	return err
 }
 
@@ -170,7 +169,7 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 func (s *Store) Transact(ctx context.Context, changes []store.Change) (written []store.CAS, err error) {
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store transact")
-	began, err := s.writes.enter()
+	began, err := s.writes.allow()
 	if err == nil {
 		ctx, err = s.pinned(ctx)
 	}
@@ -181,7 +180,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) (written [
 	if len(changes) > 0 {
 		kind = changes[0].Key.Kind
 	}
-	s.note(ctx, span, s.writes, began, kind, verbTransact, err)
+	s.finish(ctx, span, s.writes, began, kind, verbTransact, err)
 	return written, err
 }
 
@@ -193,10 +192,10 @@ func (s *Store) Barrier() store.Barrier {
 	}
 	return func(ctx context.Context) error {
 		defer tracing.WaitFor(ctx, tracing.Store).End()
-		began, err := s.writes.enter()
+		began, err := s.writes.allow()
 		if err == nil {
 			err = barrier(ctx)
-			s.writes.leave(ctx, began, outcomeOf(err), err)
+			s.writes.record(ctx, began, outcomeOf(err), err)
 		}
 		return err
 	}
@@ -213,7 +212,7 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 		return refused
 	})
 	if refused == nil && !errors.Is(err, errors.ErrUnsupported) {
-		s.note(ctx, tracing.Span{}, s.reads, time.Time{}, prefix.Kind, verbList, err)
+		s.finish(ctx, tracing.Span{}, s.reads, time.Time{}, prefix.Kind, verbList, err)
 	}
 	return err
 }
@@ -226,8 +225,11 @@ func (s *Store) pinned(ctx context.Context) (context.Context, error) {
 	return store.WithPin(ctx, pin), err
 }
 
-// note counts an operation, ends its span, and tells its gate how it ended. began is zero if the operation did not pass the gate.
-func (s *Store) note(ctx context.Context, span tracing.Span, g *gate, began time.Time, kind proto.Kind, v verb, err error) {
+// finish counts an operation, ends its span, and records its outcome in the breaker. began is zero if the breaker did
+// not allow the operation.
+func (s *Store) finish(
+	ctx context.Context, span tracing.Span, b *breaker, began time.Time, kind proto.Kind, v verb, err error,
+) {
 	o := outcomeOf(err)
 	s.count(operation{kind, v, o})
 	if o > outcomeConflict {
@@ -235,13 +237,13 @@ func (s *Store) note(ctx context.Context, span tracing.Span, g *gate, began time
 	}
 	span.End()
 	failed := o == outcomeUnavailable || o == outcomeAmbiguous
-	s.trial.count(g == s.writes, failed)
+	s.trial.count(b == s.writes, failed)
 	if !began.IsZero() {
 		now := s.opts.Now()
 		s.times[v].Observe(now.Sub(began))
 		// A caller that gave up says nothing about the store, and only a write that was applied proves that writes work.
-		s.trial.observe(g == s.writes && o == outcomeOK, began, now, failed && ctx.Err() == nil)
-		g.leave(ctx, began, o, err)
+		s.trial.observe(b == s.writes && o == outcomeOK, began, now, failed && ctx.Err() == nil)
+		b.record(ctx, began, o, err)
 	}
 }
 
@@ -307,9 +309,9 @@ func (s *Store) report() {
 	case store.Peered:
 		toCheck = "which of the nodes that have the data run: klatch status names them"
 	}
-	if t := s.reads.trouble.Load(); t != nil {
+	if t := s.reads.fault.Load(); t != nil {
 		down = fmt.Sprintf("the store does not answer, so sessions can only be read, from memory: look at %s (%v)", toCheck, withoutKey(t.cause))
-	} else if t := s.writes.trouble.Load(); t != nil {
+	} else if t := s.writes.fault.Load(); t != nil {
 		var refused *store.RefusedError
 		if errors.As(t.cause, &refused) {
 			readOnly = "sessions can only be read, because " + refused.Reason

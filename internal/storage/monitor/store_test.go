@@ -107,7 +107,7 @@ func put(t *testing.T, s *Store, size int) error {
 	return err
 }
 
-func TestAStoreIsDownUntilItsFirstAnswer(t *testing.T) {
+func TestStoreIsDownUntilFirstResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := &broken{Store: memory.New(memory.Options{})}
 		backing.out.Store(true)
@@ -137,7 +137,7 @@ func TestAnOutageIsNoticedEvenIfTheStoreIsNotUsed(t *testing.T) {
 	})
 }
 
-func TestManyFailuresCauseFewProbes(t *testing.T) {
+func TestBreakerLimitsProbes(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		synctest.Wait()
 		backing.out.Store(true)
@@ -153,7 +153,7 @@ func TestManyFailuresCauseFewProbes(t *testing.T) {
 	})
 }
 
-func TestAFailedOperationCausesAProbe(t *testing.T) {
+func TestBreakerProbesAfterFailure(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		synctest.Wait()
 		backing.out.Store(true)
@@ -168,7 +168,7 @@ func TestAFailedOperationCausesAProbe(t *testing.T) {
 	})
 }
 
-func TestAStoreInUseIsNotProbed(t *testing.T) {
+func TestBreakerDoesNotProbeBusyStore(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		synctest.Wait()
 		asks := backing.asks.Load()
@@ -187,11 +187,11 @@ func TestAStoreInUseIsNotProbed(t *testing.T) {
 	})
 }
 
-func TestAStoreThatRefusesWritesIsReadOnlyUntilItTakesThem(t *testing.T) {
+func TestStoreIsReadOnlyWhileWritesAreRefused(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		refusal := error(errFull)
 		backing.refuses.Store(&refusal)
-		time.Sleep(writeIdle + lookEvery) // no request is needed to notice it
+		time.Sleep(writeIdle + checkInterval) // no request is needed to notice it
 		synctest.Wait()
 		if text := s.problem(health.StoreReadOnly); !strings.Contains(text, "the disk of the store is full") || s.Down() {
 			t.Errorf("the problem is %q; down: %v", text, s.Down())
@@ -204,7 +204,7 @@ func TestAStoreThatRefusesWritesIsReadOnlyUntilItTakesThem(t *testing.T) {
 			t.Errorf("a read: %v", err)
 		}
 		backing.refuses.Store(nil)
-		time.Sleep(retryAfter)
+		time.Sleep(retryInterval)
 		synctest.Wait()
 		if err := put(t, s, 1); err != nil || len(s.opts.Problems.Now()) > 0 {
 			t.Errorf("it takes writes again: %v, %v", err, s.opts.Problems.Now())
@@ -212,7 +212,7 @@ func TestAStoreThatRefusesWritesIsReadOnlyUntilItTakesThem(t *testing.T) {
 	})
 }
 
-func TestAWriteThatWasNotSentIsNeverAmbiguous(t *testing.T) {
+func TestBreakerRejectionIsNotAmbiguous(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		lost := fmt.Errorf("%w: test", store.ErrAmbiguous)
 		backing.refuses.Store(&lost)
@@ -227,7 +227,7 @@ func TestAWriteThatWasNotSentIsNeverAmbiguous(t *testing.T) {
 }
 
 // A disk that is nearly full may have room for the small records of the probes.
-func TestRefusedOperationsAreAProblemAlthoughProbesWork(t *testing.T) {
+func TestStoreReportsRefusalsDespiteProbes(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		backing.full.Store(true)
 		for range 3 {
@@ -252,7 +252,7 @@ func TestRefusedOperationsAreAProblemAlthoughProbesWork(t *testing.T) {
 }
 
 // A full store still saves existing sessions, so it is not read-only.
-func TestAStoreWithoutRoomForNewRecordsIsNotReadOnly(t *testing.T) {
+func TestFullStoreIsNotReadOnly(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		var full error = &store.RefusedError{Reason: "the store is full", Cause: store.ErrFull}
 		backing.refuses.Store(&full)
@@ -296,7 +296,7 @@ func TestASlowStoreHoldsUpFewRequestsAndIsUsedWithinASecondOfItsRecovery(t *test
 
 		load(time.Second)
 		backing.slow.Store(int64(5 * time.Second))
-		load(8 * time.Second) // the last request that waits has begun before the gates were shut
+		load(8 * time.Second) // the last request that waits has begun before the breakers opened
 		if waiting, failing := load(time.Minute); waiting > 0 || failing < 5900 {
 			t.Errorf("%d requests have waited for a store known to be slow, %d have failed", waiting, failing)
 		}
@@ -339,7 +339,7 @@ func TestFewRequestsWaitForAStoreThatHasJustBecomeSlow(t *testing.T) {
 		backing.slow.Store(int64(time.Second))
 		var clients sync.WaitGroup
 		var refused atomic.Int64
-		for range 2 * maxRunning {
+		for range 2 * maxInFlight {
 			clients.Go(func() {
 				if err := put(t, s, 1); errors.Is(err, errBusy) {
 					refused.Add(1)
@@ -347,8 +347,8 @@ func TestFewRequestsWaitForAStoreThatHasJustBecomeSlow(t *testing.T) {
 			})
 		}
 		clients.Wait()
-		if n := refused.Load(); n != maxRunning {
-			t.Errorf("%d of %d writes were refused, want half", n, 2*maxRunning)
+		if n := refused.Load(); n != maxInFlight {
+			t.Errorf("%d of %d writes were refused, want half", n, 2*maxInFlight)
 		}
 	})
 }
@@ -374,7 +374,7 @@ func TestCounts(t *testing.T) {
 	})
 }
 
-func TestAnObservedStoreListsWhereTheStoreDoes(t *testing.T) {
+func TestStoreForwardsList(t *testing.T) {
 	observed(t, func(t *testing.T, _ *broken, s *Store) {
 		if _, err := s.Put(t.Context(), key, nil, store.PutOptions{TTL: time.Hour}); err != nil {
 			t.Fatal(err)
