@@ -43,9 +43,9 @@ type Describer interface {
 
 // Peered is a Conn that keeps its data in the nodes themselves.
 type Peered interface {
-	// Forget removes a node that will not come back from those that have the data. It reports false if there is none of this name that
-	// is away.
-	Forget(ctx context.Context, node string) (bool, error)
+	// RemoveMember removes a failed node from the members of the store. It reports false if no unreachable
+	// member has this name.
+	RemoveMember(ctx context.Context, node string) (bool, error)
 	// Voters returns the names of the nodes that vote on writes, as this node saw them last. It does not block.
 	Voters() []string
 	// Restarting reports whether this node's part of the store has yet to restart with the node's current secrets.

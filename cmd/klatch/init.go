@@ -55,7 +55,7 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
 			if err != nil {
 				return err
 			}
-			founded, err := embedded.Found(dir, secret.File(config.SecretFile), args[1:]...)
+			founded, err := embedded.Bootstrap(dir, secret.File(config.SecretFile), args[1:]...)
 			if err != nil {
 				return err
 			}

@@ -13,7 +13,7 @@ import (
 
 func TestServeHandsOverIfItIsStoppedDuringItsStart(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := embedded.Found(dir, ""); err != nil {
+	if _, err := embedded.Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
 	}
 	config, err := node.ParseConfig(map[string]string{

@@ -36,7 +36,7 @@ func storeURL(opts Options, dir, node string) string {
 // found makes what the nodes need before the first of them starts.
 func found(opts Options, dir string) error {
 	if opts.Store == peered {
-		_, err := embedded.Found(nodeDir(opts, dir, nodeName(1)), "")
+		_, err := embedded.Bootstrap(nodeDir(opts, dir, nodeName(1)), "")
 		return err
 	}
 	_, err := secret.File(secretPath(dir)).Make()

@@ -71,7 +71,7 @@ func (m membership) Forget(ctx context.Context, name string) error {
 	if !ok || err != nil && !errors.Is(err, cluster.ErrNotMissed) {
 		return err
 	}
-	removed, failed := members.Forget(ctx, name)
+	removed, failed := members.RemoveMember(ctx, name)
 	if removed || failed != nil {
 		return failed // the store may know a node that the others no longer miss
 	}

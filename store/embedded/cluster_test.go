@@ -66,7 +66,7 @@ func (c *testCluster) node(name string) *testNode {
 		Voters: c.voters, ReplaceAfter: c.replaceAfter, Problems: health.New(zap.NewNop()),
 	}}
 	if len(c.seeds) == 0 {
-		if _, err := embedded.Found(n.dir, ""); err != nil {
+		if _, err := embedded.Bootstrap(n.dir, ""); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -217,19 +217,19 @@ func TestNodesStartInAnyOrderAndAtOnce(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
-	founder, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
+	bootstrapper, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
 	n2.open()
 	n2.awaitText("waits for its cluster")
 	if _, err := n2.Get(t.Context(), proto.NewKey("t", proto.KindDocument, "a")); !errors.Is(err, store.ErrUnavailable) {
 		t.Fatal(err)
 	}
-	all := []*testNode{founder, n2, n3}
-	founder.open()
+	all := []*testNode{bootstrapper, n2, n3}
+	bootstrapper.open()
 	n3.open()
 	for _, n := range all {
 		n.awaitText(allThree)
 	}
-	founder.put("a", "1")
+	bootstrapper.put("a", "1")
 
 	for _, n := range all {
 		n.close()
@@ -256,8 +256,8 @@ func TestNodesThatWaitForAClusterNoticeThatItIsFounded(t *testing.T) {
 	if _, err := first.Put(t.Context(), key, []byte("v"), store.PutOptions{TTL: store.Forever}); !errors.Is(err, store.ErrUnavailable) {
 		t.Fatalf("a node without a cluster answers a write with %v", err)
 	}
-	if founded, err := embedded.Found(first.dir, secret.File(filepath.Join(t.TempDir(), "secret"))); err != nil || !founded {
-		t.Fatal(founded, err)
+	if created, err := embedded.Bootstrap(first.dir, secret.File(filepath.Join(t.TempDir(), "secret"))); err != nil || !created {
+		t.Fatal(created, err)
 	}
 	second.awaitPut("d", "v")
 }

@@ -14,8 +14,8 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// commandPatience limits how long a command looks for the running nodes.
-const commandPatience = 10 * time.Second
+// commandTimeout limits how long a command looks for the running nodes.
+const commandTimeout = 10 * time.Second
 
 // openForCommand connects to the members on the running nodes. It uses the addresses in the directory of a node.
 func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*Store, error) {
@@ -24,13 +24,13 @@ func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*S
 	if err != nil {
 		return nil, fmt.Errorf("%w: read the secret of the cluster; --secret-file names another file: %w", store.ErrInvalid, err)
 	}
-	noted, err := os.ReadFile(filepath.Join(dir, remote.NotesName))
+	noted, err := os.ReadFile(filepath.Join(dir, remote.MembersFile))
 	if err != nil {
-		return nil, fmt.Errorf("%w: no node has used this directory yet: start one first, or copy the file %s from a node that runs: %w", store.ErrInvalid, remote.NotesName, err)
+		return nil, fmt.Errorf("%w: no node has used this directory yet: start one first, or copy the file %s from a node that runs: %w", store.ErrInvalid, remote.MembersFile, err)
 	}
 	seeds := strings.Fields(string(noted))
 	s := newStore(dir, &store.Peering{Seeds: seeds, Secrets: func() []secret.Secret { return secrets }}, opts)
-	if !s.start(ctx, nil, commandPatience) {
+	if !s.start(ctx, nil, commandTimeout) {
 		return nil, errors.Join(fmt.Errorf("%w: none of the nodes with the data answers (%s): start them, or copy their secret to %s if it has changed", store.ErrUnavailable, strings.Join(seeds, ", "), file), s.Close())
 	}
 	return s, nil

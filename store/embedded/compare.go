@@ -172,7 +172,7 @@ func (s *Store) compareAtStart(ctx context.Context, m *member) comparison {
 	for began := time.Now(); ; {
 		result := s.compare(ctx, m)
 		if result != disputed || len(m.peers(nil)) < 3 || time.Since(began) > aloneAfter ||
-			clock.Sleep(ctx, lookInterval) != nil {
+			clock.Sleep(ctx, checkInterval) != nil {
 			return result
 		}
 	}

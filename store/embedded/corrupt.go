@@ -115,12 +115,12 @@ func (s *Store) setCorrupt(cause error) {
 		"start them. If they cannot, stop all nodes and run klatch store recover %s on a node with intact data, "+
 		"or else here. If no data is intact, that command explains how to restore a backup", cause, s.dir)
 	s.room.corrupt.Store(&text)
-	s.forgetData()
+	s.discardData()
 	s.peering.Problems.Set(health.MemberFailed, text)
 }
 
-// forgetData makes this node report that it has no data.
-func (s *Store) forgetData() {
+// discardData makes this node report that it has no data.
+func (s *Store) discardData() {
 	s.revision.Store(0)
 	s.saved.Store(0)
 	s.served.Store(0)
@@ -156,7 +156,7 @@ func (s *Store) replaceCorrupt(ctx context.Context) {
 		}
 	}
 	s.room.lost.Store(false) // a failed member locks only the files that were moved
-	s.room.resting.Store(false)
+	s.room.suspended.Store(false)
 	s.room.corrupt.Store(nil)
 	s.peering.Problems.Set(health.MemberFailed, "")
 }

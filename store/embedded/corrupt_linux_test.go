@@ -213,10 +213,10 @@ func TestRolledBackVoterDoesNotVote(t *testing.T) {
 		n2.close()
 		n1.awaitPut("a", "acknowledged")
 		n3.want("a", "acknowledged")
-		witness := c.node("app")
-		witness.openClient(n1.peering.Address)
+		observeProgress := c.node("app")
+		observeProgress.openClient(n1.peering.Address)
 		within(t, time.Minute, func() string {
-			seen := witness.Conn.(interface{ Seen() map[uint64]uint64 }).Seen()
+			seen := observeProgress.Conn.(interface{ Seen() map[uint64]uint64 }).Seen()
 			if got := slices.DeleteFunc(slices.Collect(maps.Values(seen)), func(i uint64) bool { return i == 0 }); len(got) < 2 {
 				return fmt.Sprintf("the client has seen %v, want the progress of n1 and n3", seen)
 			}
@@ -232,7 +232,7 @@ func TestRolledBackVoterDoesNotVote(t *testing.T) {
 		n3.awaitCorrupt("rolled back")
 
 		t.Log("all nodes restart, so no node remembers")
-		for _, n := range []*testNode{witness, n2, n3} {
+		for _, n := range []*testNode{observeProgress, n2, n3} {
 			n.close()
 		}
 		var opening sync.WaitGroup

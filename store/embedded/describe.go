@@ -84,10 +84,10 @@ func describe(peers []peer, limit int) string {
 	}
 }
 
-// electionPatience is how long a member may be silent, or the store without a leader, before it counts as a failure.
-const electionPatience = 2 * time.Second
+// electionGrace is how long a member may be silent, or the store without a leader, before it counts as a failure.
+const electionGrace = 2 * time.Second
 
-func isMissing(p peer) bool { return p.Departed || p.Away > electionPatience }
+func isMissing(p peer) bool { return p.Departed || p.Away > electionGrace }
 
 // missing says which members are away, if the store has a quorum but does not survive a further failure because of them.
 func missing(peers []peer) string {

@@ -40,7 +40,7 @@ func mount(t *testing.T, dir, size string) {
 func (n *testNode) mountSmallDisk(t *testing.T, dir string) {
 	t.Helper()
 	mount(t, dir, "700m")
-	if _, err := embedded.Found(n.dir, ""); err != nil {
+	if _, err := embedded.Bootstrap(n.dir, ""); err != nil {
 		t.Fatal(err)
 	}
 }

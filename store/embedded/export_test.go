@@ -18,11 +18,11 @@ import (
 
 // ShrinkLimits makes the upkeep of all members work with little data and in a short time, until the end of the test.
 func ShrinkLimits(t *testing.T) {
-	interval, growth, gain, records, file := upkeepInterval, minGrowth, worthwhile, remote.Capacity, quota
+	interval, growth, gain, records, file := maintenanceInterval, minGrowth, worthwhile, remote.Capacity, quota
 	t.Cleanup(func() {
-		upkeepInterval, minGrowth, worthwhile, remote.Capacity, quota = interval, growth, gain, records, file
+		maintenanceInterval, minGrowth, worthwhile, remote.Capacity, quota = interval, growth, gain, records, file
 	})
-	upkeepInterval, minGrowth, worthwhile, remote.Capacity, quota = 100*time.Millisecond, 1<<18, 1<<20, 4<<20, 16<<20
+	maintenanceInterval, minGrowth, worthwhile, remote.Capacity, quota = 100*time.Millisecond, 1<<18, 1<<20, 4<<20, 16<<20
 }
 
 // BeginCommit takes the lock that the member of a node holds while it writes its file. fail does what etcd does if that write fails.

@@ -71,7 +71,7 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 // catchUp waits until a new member has the data. Meanwhile this node uses the voters, and follows them as they change.
 func (s *Store) catchUp(ctx context.Context, m *member) error {
 	for {
-		attempt, cancel := context.WithTimeout(ctx, s.FindInterval()+lookInterval/2)
+		attempt, cancel := context.WithTimeout(ctx, s.FindInterval()+checkInterval/2)
 		err := m.await(attempt, func() {})
 		cancel()
 		if err == nil || errors.Is(err, errMemberFailed) || ctx.Err() != nil {

@@ -247,7 +247,7 @@ func (h *handover) finish(ctx context.Context, last step) error {
 	}
 	h.logger.Info("this node has handed over its part of the store, and its disk is no longer needed")
 	// A client that knows only members that leave learns the new ones from this node, at its next poll.
-	_ = clock.Sleep(ctx, max(lookInterval+signalSkew-time.Since(*h.leaving.Load()), signalSkew))
+	_ = clock.Sleep(ctx, max(checkInterval+signalSkew-time.Since(*h.leaving.Load()), signalSkew))
 	return nil
 }
 

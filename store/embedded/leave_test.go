@@ -179,7 +179,7 @@ func TestLeaveFailsWithoutAQuorum(t *testing.T) {
 	nodes[1].close()
 	nodes[2].close()
 	nodes[0].awaitProblem(health.NoQuorum, "klatch store recover "+nodes[0].dir)
-	_, err := nodes[0].Conn.(store.Peered).Forget(t.Context(), "n2")
+	_, err := nodes[0].Conn.(store.Peered).RemoveMember(t.Context(), "n2")
 	if refused, ok := errors.AsType[*store.RefusedError](err); !ok || !strings.Contains(refused.Reason, "store recover") {
 		t.Errorf("Forget(n2) = %v, want a refusal that names klatch store recover", err)
 	}

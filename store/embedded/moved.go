@@ -19,8 +19,8 @@ import (
 // has a leader, and it gets no leader if the members do not find each other.
 func (s *Store) moved(ctx context.Context, m *member) map[uint64]string {
 	current := map[string]string{s.peering.Node: s.peering.Address}
-	for _, answer := range s.network.States(ctx, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)) {
-		current[answer.Node] = answer.Address
+	for _, reply := range s.network.States(ctx, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)) {
+		current[reply.Node] = reply.Address
 	}
 	moved := map[uint64]string{}
 	for _, p := range m.peers(nil) {
@@ -47,15 +47,15 @@ func readdress(dir string, moved map[uint64]string, logger *zap.Logger) error {
 }
 
 // announce tells the store the address of this node, if a member has another one in its list.
-func (s *Store) announce(ctx context.Context, m *member, client *clientv3.Client, answers map[string]state) {
+func (s *Store) announce(ctx context.Context, m *member, client *clientv3.Client, replies map[string]state) {
 	self := uint64(m.etcd.Server.MemberID())
-	for _, answer := range answers {
-		for _, p := range answer.Peers {
-			if p.ID != self || p.Address == s.peering.Address || answer.Member == 0 {
+	for _, reply := range replies {
+		for _, p := range reply.Peers {
+			if p.ID != self || p.Address == s.peering.Address || reply.Member == 0 {
 				continue
 			}
 			address := s.peering.Address
-			if slices.ContainsFunc(answer.Peers, func(other peer) bool { return other.Address == address }) {
+			if slices.ContainsFunc(reply.Peers, func(other peer) bool { return other.Address == address }) {
 				if address = alias(address); p.Address == address {
 					continue // until the other member has moved
 				}

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	askInterval = 250 * time.Millisecond
+	pollInterval = 250 * time.Millisecond
 	// aloneAfter is how long a node that starts with data waits for the first answer of another node.
 	aloneAfter = 10 * time.Second
 	// restAfter is how long it waits for the others after the first answer from the same store.
@@ -40,23 +40,23 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 	if len(s.KnownPeers()) == 0 {
 		s.SetPeers(known)
 	}
-	for begun, limit := time.Now(), aloneAfter; ctx.Err() == nil; _ = clock.Sleep(ctx, askInterval) {
+	for begun, limit := time.Now(), aloneAfter; ctx.Err() == nil; _ = clock.Sleep(ctx, pollInterval) {
 		others := remote.Resolve(ctx, append(s.Others(known), s.peering.Seeds...), s.peering.Address)
-		answers := s.network.States(ctx, others)
-		if newer := s.findNewer(answers); newer != "" {
+		replies := s.network.States(ctx, others)
+		if newer := s.findNewer(replies); newer != "" {
 			return s.dropMember(newer)
 		}
-		if original := s.findOriginal(found.member(log.member), answers); original != "" {
+		if original := s.findOriginal(found.member(log.member), replies); original != "" {
 			return s.dropMember(original)
 		}
-		if err := findRollback(found, log, answers); err != nil {
+		if err := findRollback(found, log, replies); err != nil {
 			return err
 		}
-		if time.Since(begun) < aloneAfter && yields(found, log, answers) {
+		if time.Since(begun) < aloneAfter && yields(found, log, replies) {
 			continue
 		}
-		same, serving := s.findSame(answers)
-		if serving || len(answers) == len(others) {
+		same, serving := s.findSame(replies)
+		if serving || len(replies) == len(others) {
 			return nil
 		}
 		if same {
@@ -72,9 +72,9 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 }
 
 // findNewer returns a text that names a node with a newer store, or "".
-func (s *Store) findNewer(answers map[string]state) string {
+func (s *Store) findNewer(replies map[string]state) string {
 	own := s.state()
-	for address, other := range answers {
+	for address, other := range replies {
 		if own.Revision > 0 && other.NewerThan(own) {
 			return fmt.Sprintf("%s at %s has a newer store, from klatch store recover", other.Node, address)
 		}
@@ -84,12 +84,12 @@ func (s *Store) findNewer(answers map[string]state) string {
 
 // findOriginal returns a text that names the node whose data this node has a copy of, or "". An operator may copy the whole directory to
 // another machine. If both nodes used it, each would be the same voter, and acknowledged changes could be lost.
-func (s *Store) findOriginal(self *membership.Member, answers map[string]state) string {
+func (s *Store) findOriginal(self *membership.Member, replies map[string]state) string {
 	if self == nil {
 		return ""
 	}
 	own := s.peering.Node
-	for address, other := range answers {
+	for address, other := range replies {
 		if other.Saved != uint64(self.ID) || other.Node == own {
 			continue
 		}
@@ -102,9 +102,9 @@ func (s *Store) findOriginal(self *membership.Member, answers map[string]state) 
 }
 
 // findSame reports whether another node has data of the same store, and whether such a node serves.
-func (s *Store) findSame(answers map[string]state) (same, serving bool) {
+func (s *Store) findSame(replies map[string]state) (same, serving bool) {
 	own := s.state()
-	for _, other := range answers {
+	for _, other := range replies {
 		if other.Node != own.Node && other.Revision > 0 && !own.NewerThan(other) && !other.NewerThan(own) {
 			same, serving = true, serving || other.Member != 0
 		}
@@ -113,8 +113,8 @@ func (s *Store) findSame(answers map[string]state) (same, serving bool) {
 }
 
 // reportAlone tells operators whether this node serves without knowing that its data is the newest.
-func (s *Store) reportAlone(answers map[string]state) {
-	if same, _ := s.findSame(answers); same {
+func (s *Store) reportAlone(replies map[string]state) {
+	if same, _ := s.findSame(replies); same {
 		s.alone = false
 	}
 	text := ""

@@ -17,7 +17,7 @@ import (
 // checkOwner returns an error if a command runs as another user than the node of dir, usually as root. The node could
 // not read the files that the command creates.
 func checkOwner(dir string, uid int) error {
-	info, err := os.Stat(filepath.Join(dir, remote.NotesName)) // only a node writes this file
+	info, err := os.Stat(filepath.Join(dir, remote.MembersFile)) // only a node writes this file
 	if err != nil {
 		return nil // the caller explains what is missing
 	}

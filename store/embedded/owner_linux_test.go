@@ -18,7 +18,7 @@ const otherUser = 65532
 
 func TestRecoveryRefusesAnotherUserThanTheNodes(t *testing.T) {
 	dir := t.TempDir()
-	notes := filepath.Join(dir, remote.NotesName)
+	notes := filepath.Join(dir, remote.MembersFile)
 	if err := os.WriteFile(notes, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// pairPatience is how long two voters wait for a third one. Two are worse than one: if either fails, no write succeeds.
-	pairPatience = 10 * time.Second
+	// pairGrace is how long two voters wait for a third one. Two are worse than one: if either fails, no write succeeds.
+	pairGrace = 10 * time.Second
 	// restartGrace is how long a member keeps its seat after a graceful stop. A restart within it moves no data. It is
 	// much shorter than store.replace-after, because a node that was stopped on purpose often never returns.
 	restartGrace = 15 * time.Second
@@ -32,9 +32,9 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 	voters, learners := ids(peers, isVoter), ids(peers, isLearner)
 	goneVoters, goneLearners := ids(peers, isVoter, gone), ids(peers, isLearner, gone)
 	ready, absentLearners := ids(peers, isLearner, isSuccessor), ids(peers, isLearner, not(isUp))
-	patience := pairPatience
+	timeout := pairGrace
 	if len(ids(peers, isLearner, stays)) > len(ready) { // one will soon be the third voter
-		patience = joinPatience
+		timeout = joinGrace
 	}
 	// While a voter leaves, the voters do not shrink: the one that is removed might be its successor.
 	settled := len(ids(peers, isVoter, isUp, not(stays))) == 0
@@ -53,7 +53,7 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 		return step{remove: goneLearners[0]}
 	case len(ready) > 0 && len(ids(peers, stays)) > seats(want): // a lost member came back after another one had joined
 		return step{remove: ready[0]}
-	case settled && len(voters) == 2 && even > patience:
+	case settled && len(voters) == 2 && even > timeout:
 		return step{remove: leastNeeded(peers, leader)}
 	}
 	return step{}

@@ -217,7 +217,7 @@ func (m *model) settle() {
 			m.fatalf("the members still change after %d rounds", round)
 		}
 		if round == 5 {
-			m.pass(electionPatience)
+			m.pass(electionGrace)
 		}
 		changed = m.lead(0)
 		for _, n := range m.nodes {

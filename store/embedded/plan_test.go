@@ -27,7 +27,7 @@ func TestPlan(t *testing.T) {
 		"three nodes":                       {peers: []peer{voter(1, 0), learner(2, 0), learner(3, 0)}, want: step{promote: 2}},
 		"the second half of three nodes":    {peers: []peer{voter(1, 0), voter(2, 0), learner(3, 0)}, want: step{promote: 3}},
 		"the third one fails between":       {peers: []peer{voter(1, 0), voter(2, 0), learner(3, short)}, even: short},
-		"the third one needs long to start": {peers: []peer{voter(1, 0), voter(2, 0), behind}, even: 2 * pairPatience},
+		"the third one needs long to start": {peers: []peer{voter(1, 0), voter(2, 0), behind}, even: 2 * pairGrace},
 		"it never gets in step":             {peers: []peer{voter(1, 0), voter(2, 0), behind}, even: long, want: step{remove: 2}},
 		"it stays away":                     {peers: []peer{voter(1, 0), voter(2, 0), learner(3, short)}, even: long, want: step{remove: 2}},
 		"three voters":                      {peers: three},

@@ -20,10 +20,10 @@ func (m *member) alarms() []*etcdserverpb.AlarmMember {
 	return full
 }
 
-// makeRoom does the next step so that etcd takes writes again. It is called at each interval while there are alarms. First the leader
+// reclaimSpace does the next step so that etcd takes writes again. It is called at each interval while there are alarms. First the leader
 // removes all old revisions. Then each member makes its file smaller. It does not wait for the others, because no save succeeds until all
 // have done it. Last, the leader ends the alarms. If the records themselves are too large, this happens after enough have expired.
-func (u *upkeep) makeRoom(ctx context.Context, alarms []*etcdserverpb.AlarmMember, status *clientv3.StatusResponse, leads bool) error {
+func (u *maintenance) reclaimSpace(ctx context.Context, alarms []*etcdserverpb.AlarmMember, status *clientv3.StatusResponse, leads bool) error {
 	if leads {
 		_, err := u.member.client.Compact(ctx, status.Header.Revision, clientv3.WithCompactPhysical())
 		if err != nil && !errors.Is(err, rpctypes.ErrCompacted) {

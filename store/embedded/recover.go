@@ -97,7 +97,7 @@ func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old strin
 	}
 	network := remote.NewNetwork(func() []secret.Secret { return secrets })
 	defer network.Close()
-	for _, other := range network.StatesWithin(ctx, lostAfter, remote.ReadNotes(dir)) {
+	for _, other := range network.StatesWithin(ctx, lostAfter, remote.ReadMembers(dir)) {
 		if other.Revision > 0 {
 			return "", fmt.Errorf("%s still has data: stop it, and run klatch store recover there", other.Node)
 		}
@@ -121,15 +121,15 @@ func checkLost(ctx context.Context, file secret.File, found saved, self types.ID
 	}
 	network := remote.NewNetwork(func() []secret.Secret { return secrets })
 	defer network.Close()
-	answers, own := network.StatesWithin(ctx, lostAfter, addresses(found.peers(""), func(peer) bool { return true })), state{Revision: found.revision}
+	replies, own := network.StatesWithin(ctx, lostAfter, addresses(found.peers(""), func(peer) bool { return true })), state{Revision: found.revision}
 	for _, m := range found.members {
-		answer := answers[addressOf(m)]
+		reply := replies[addressOf(m)]
 		switch {
-		case m.ID == self || answer.Revision == 0:
-		case answer.NewerThan(own):
-			return fmt.Errorf("%s has a newer store: start klatch here, and it joins that store", answer.Node)
+		case m.ID == self || reply.Revision == 0:
+		case reply.NewerThan(own):
+			return fmt.Errorf("%s has a newer store: start klatch here, and it joins that store", reply.Node)
 		case !m.IsLearner:
-			return fmt.Errorf("%s still runs, and may have changes that this machine does not have: let the machines reach each other; only if that cannot be, stop klatch there too", answer.Node)
+			return fmt.Errorf("%s still runs, and may have changes that this machine does not have: let the machines reach each other; only if that cannot be, stop klatch there too", reply.Node)
 		}
 	}
 	return nil

@@ -16,7 +16,7 @@ const removedName = "removed"
 // markRemoved notes that the store has removed the member of this node. If the note is lost in a crash, the member
 // finds no quorum at its next start, and the other nodes notify it again.
 func (s *Store) markRemoved() error {
-	s.forgetData()
+	s.discardData()
 	s.logger.Info("the store has removed the member of this node; its data stays until the node joins again",
 		zap.String("dir", memberDir(s.dir)))
 	return os.WriteFile(filepath.Join(memberDir(s.dir), removedName), []byte(s.peering.Node+"\n"+s.peering.Address), 0o600)

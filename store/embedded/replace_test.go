@@ -203,11 +203,11 @@ func TestAForgottenVoterGivesItsPlaceAtOnce(t *testing.T) {
 	c := newCluster(t)
 	nodes := append(c.start(allThree, "n1", "n2", "n3"), c.start(allFour, "n4")...)
 	nodes[1].close()
-	forgetter := nodes[3].Conn.(store.Peered)
-	if forgotten, err := forgetter.Forget(t.Context(), "n1"); forgotten || err != nil {
+	remover := nodes[3].Conn.(store.Peered)
+	if forgotten, err := remover.RemoveMember(t.Context(), "n1"); forgotten || err != nil {
 		t.Errorf("a live node was forgotten: %v, %v", forgotten, err)
 	}
-	if forgotten, err := forgetter.Forget(t.Context(), "n2"); !forgotten || err != nil {
+	if forgotten, err := remover.RemoveMember(t.Context(), "n2"); !forgotten || err != nil {
 		t.Fatalf("%v, %v", forgotten, err)
 	}
 	nodes[0].awaitText("The data is on n1, n3 and n4; any one of them may fail.")

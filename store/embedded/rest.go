@@ -16,13 +16,13 @@ func (s *Store) rest(ctx context.Context, m *member, all bool, why string) bool 
 		return false
 	}
 	err := exclusively(ctx, m.client, func(ctx context.Context) error {
-		s.room.resting.Store(s.spared(ctx, m, all)) // the other nodes see it before the lock is free
+		s.room.suspended.Store(s.spared(ctx, m, all)) // the other nodes see it before the lock is free
 		return nil
 	})
 	if err != nil {
-		s.room.resting.Store(false)
+		s.room.suspended.Store(false)
 	}
-	if !s.room.resting.Load() {
+	if !s.room.suspended.Load() {
 		return false
 	}
 	s.logger.Warn("this node stops its part of the store for a while and uses the other nodes, because " + why)
@@ -73,11 +73,11 @@ func (s *Store) wake(ctx context.Context) *member {
 	m := s.resume(ctx)
 	if m == nil {
 		if !hasMember(s.dir) { // the data was moved aside, so the node joins like a new one
-			s.room.resting.Store(false)
+			s.room.suspended.Store(false)
 		}
 		return nil
 	}
-	s.room.resting.Store(false)
+	s.room.suspended.Store(false)
 	s.logger.Info("the part of this node in the store works again")
 	return m
 }

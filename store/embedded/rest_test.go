@@ -22,22 +22,22 @@ func TestAMemberStopsOnlyIfTheOthersAreEnough(t *testing.T) {
 		{voters: 5, away: 2},
 	} {
 		var peers []peer
-		answers := map[string]state{}
+		replies := map[string]state{}
 		for i := range c.voters + c.learners {
 			p := peer{ID: uint64(i + 1), Address: fmt.Sprint(i), Learner: i >= c.voters}
 			peers = append(peers, p)
 			if i >= 1+c.away || c.learns {
-				answers[p.Address] = state{Member: p.ID}
+				replies[p.Address] = state{Member: p.ID}
 			}
 		}
 		self := state{Member: 1}
 		if c.learns {
 			self.Member = uint64(len(peers))
 		}
-		if got := spared(peers, self, answers, false); got != c.fullDisk {
+		if got := spared(peers, self, replies, false); got != c.fullDisk {
 			t.Errorf("%+v: with a full disk: %t", c, got)
 		}
-		if got := spared(peers, self, answers, true); got != c.largeFile {
+		if got := spared(peers, self, replies, true); got != c.largeFile {
 			t.Errorf("%+v: with a large file: %t", c, got)
 		}
 	}

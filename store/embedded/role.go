@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// lookInterval is how often a node asks the members how they are.
-	lookInterval = time.Second
+	// checkInterval is how often a node asks the members how they are.
+	checkInterval = time.Second
 	// nearLog is how many entries of the log a learner may be behind when it becomes a voter.
 	nearLog = 1000
-	// joinPatience is how much longer a learner may be silent before its first answer. A start on a busy machine takes some seconds.
-	joinPatience = 30 * time.Second
+	// joinGrace is how much longer a learner may be silent before its first answer. A start on a busy machine takes some seconds.
+	joinGrace = 30 * time.Second
 )
 
 // run plays the roles of this node, one after the other, until ctx ends. m is its member, if it has one. there is called when the
@@ -38,7 +38,7 @@ func (s *Store) run(ctx context.Context, m *member, there func()) {
 			m = s.beClient(ctx, there)
 		}
 		if m == nil {
-			_ = clock.Sleep(ctx, lookInterval)
+			_ = clock.Sleep(ctx, checkInterval)
 			continue
 		}
 		repair := s.beMember(ctx, m, there)
@@ -48,7 +48,7 @@ func (s *Store) run(ctx context.Context, m *member, there func()) {
 		}
 		if err := repair(); err != nil {
 			s.logger.Error("cannot change the data of this node", zap.Error(err))
-			_ = clock.Sleep(ctx, lookInterval)
+			_ = clock.Sleep(ctx, checkInterval)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func (s *Store) resume(ctx context.Context) *member {
 	}
 	m, err := s.startMember(s.peering.Node+"="+peerURL(s.peering.Address), "", embed.ClusterStateFlagExisting)
 	if errors.Is(err, platform.ErrDiskFull) {
-		s.room.resting.Store(true) // use the other nodes until the disk has room
+		s.room.suspended.Store(true) // use the other nodes until the disk has room
 	}
 	if err != nil {
 		s.logger.Error("this node cannot use its data", zap.Error(err))
@@ -84,7 +84,7 @@ func (s *Store) resume(ctx context.Context) *member {
 // dropMember moves the data of this node aside, so that it joins the store anew.
 func (s *Store) dropMember(reason string) error {
 	s.logger.Warn("this node moves its old data away and joins the store anew: "+reason, zap.String("old_data", oldDir(s.dir)))
-	s.forgetData()
+	s.discardData()
 	return moveAside(s.dir, memberDir(s.dir))
 }
 
@@ -115,7 +115,7 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		voters, newest := s.Find(ctx)
 		removed = m.removedFrom(newest)
 		s.announceThrough(ctx, m, voters, newest)
-		if !newest.Leads() && time.Since(began) > electionPatience {
+		if !newest.Leads() && time.Since(began) > electionGrace {
 			self := uint64(m.etcd.Server.MemberID())
 			s.reportNoQuorum(names(m.peers(nil), func(p peer) bool { return !p.Learner && p.ID != self }))
 		}
@@ -137,23 +137,23 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		s.peering.Problems.Set(health.NoQuorum, "")
 		s.Disconnect()
 		there()
-		var upkeep sync.WaitGroup
-		upkeep.Go(func() {
+		var maintenance sync.WaitGroup
+		maintenance.Go(func() {
 			defer cancel()
 			s.keepSmall(ctx, m)
 		})
-		upkeep.Go(func() {
+		maintenance.Go(func() {
 			defer cancel()
 			s.keepComparing(ctx, m, compared)
 		})
-		upkeep.Go(func() { s.watchLeader(ctx, m) })
+		maintenance.Go(func() { s.watchLeader(ctx, m) })
 		newer = s.lead(ctx, m)
 		s.Use(nil, nil)
-		if newer == "" && (s.restarting.Load() || s.room.resting.Load()) {
+		if newer == "" && (s.restarting.Load() || s.room.suspended.Load()) {
 			s.useOtherVoters()
 		}
 		cancel()
-		upkeep.Wait()
+		maintenance.Wait()
 	}
 	if newer != "" {
 		return func() error { return s.dropMember(newer) }
@@ -191,9 +191,9 @@ func (s *Store) reportWaiting() { s.peering.Problems.Set(health.StoreWaiting, s.
 // lead watches the other members until ctx ends or this member must restart. While this member is the leader, it also promotes and
 // replaces members. If another node has a newer store, lead says which one.
 func (s *Store) lead(ctx context.Context, m *member) (newer string) {
-	heard, odd := map[uint64]time.Time{}, time.Now()
+	lastContact, odd := map[uint64]time.Time{}, time.Now()
 	for ctx.Err() == nil && !s.mustRestart(ctx, m) {
-		peers, newer := s.look(ctx, m, heard)
+		peers, newer := s.look(ctx, m, lastContact)
 		if newer != "" || s.room.lost.Load() {
 			return newer
 		}
@@ -201,31 +201,31 @@ func (s *Store) lead(ctx context.Context, m *member) (newer string) {
 			odd = time.Now()
 		}
 		if s.plan(peers, odd) != (step{}) {
-			if err := s.change(ctx, m, heard, odd); err == nil {
+			if err := s.change(ctx, m, lastContact, odd); err == nil {
 				continue
 			} else if ctx.Err() == nil && !s.stopping.Load() {
 				s.logger.Warn("cannot change the members of the store", zap.Error(err))
 			}
 		}
-		_ = clock.Sleep(ctx, lookInterval)
+		_ = clock.Sleep(ctx, checkInterval)
 	}
 	return ""
 }
 
 // look asks all other members how they are. heard has the time of the last answer of each. If one has a newer store, newer says which.
-func (s *Store) look(ctx context.Context, m *member, heard map[uint64]time.Time) (peers []peer, newer string) {
+func (s *Store) look(ctx context.Context, m *member, lastContact map[uint64]time.Time) (peers []peer, newer string) {
 	self := uint64(m.etcd.Server.MemberID())
 	peers = m.peers(nil)
 	others := addresses(peers, func(p peer) bool { return p.ID != self })
 	if s.alone {
 		others = append(others, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)...)
 	}
-	answers := s.network.States(ctx, others)
-	newer = s.findNewer(answers)
-	s.reportAlone(answers)
-	answers[s.peering.Address] = s.state()
-	s.Notice(answers)
-	s.announce(ctx, m, m.client, answers)
+	replies := s.network.States(ctx, others)
+	newer = s.findNewer(replies)
+	s.reportAlone(replies)
+	replies[s.peering.Address] = s.state()
+	s.Notice(replies)
+	s.announce(ctx, m, m.client, replies)
 	applied, now, known := m.etcd.Server.AppliedIndex(), time.Now(), s.KnownPeers()
 	reading, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -240,22 +240,22 @@ func (s *Store) look(ctx context.Context, m *member, heard map[uint64]time.Time)
 		case p.ID == self:
 			p.InStep, p.Leaving = true, s.leaving.Load() != nil
 			p.Departed = p.Departed && p.Leaving
-		case update(p, answers, applied):
-			if before := find(known, p.ID); before.Away >= lookInterval && s.listener != nil { // it has missed two rounds
+		case update(p, replies, applied):
+			if before := find(known, p.ID); before.Away >= checkInterval && s.listener != nil { // it has missed two rounds
 				s.listener.ResetStreams(p.ID)
 			}
-			heard[p.ID] = now
+			lastContact[p.ID] = now
 		default:
-			if heard[p.ID].IsZero() {
-				if heard[p.ID] = now; p.Learner && !p.Departed {
-					heard[p.ID] = now.Add(joinPatience)
+			if lastContact[p.ID].IsZero() {
+				if lastContact[p.ID] = now; p.Learner && !p.Departed {
+					lastContact[p.ID] = now.Add(joinGrace)
 				}
 			}
-			p.Away = max(now.Sub(heard[p.ID]), 1)
+			p.Away = max(now.Sub(lastContact[p.ID]), 1)
 		}
 	}
 	if ctx.Err() == nil && newer == "" { // else the responses are incomplete
-		_, led := remote.Best(answers)
+		_, led := remote.Best(replies)
 		s.Learn(peers)
 		s.report(peers, led)
 	}
@@ -272,9 +272,9 @@ func (s *Store) plan(peers []peer, odd time.Time) step {
 
 // change makes the next change of the members. It plans under the lock, because the previous holder may have changed
 // them, or departed.
-func (s *Store) change(ctx context.Context, m *member, heard map[uint64]time.Time, odd time.Time) error {
+func (s *Store) change(ctx context.Context, m *member, lastContact map[uint64]time.Time, odd time.Time) error {
 	return exclusively(ctx, m.client, func(ctx context.Context) error {
-		peers, _ := s.look(ctx, m, heard)
+		peers, _ := s.look(ctx, m, lastContact)
 		next := s.plan(peers, odd)
 		err := m.do(func() error { return apply(ctx, m.client, next) })
 		if err == nil {
@@ -334,7 +334,7 @@ func (s *Store) find(ctx context.Context) (voters []string, wanted bool) {
 	if newest.Member == 0 {
 		peers := slices.Clone(s.KnownPeers())
 		for i := range peers {
-			peers[i].Away += lookInterval
+			peers[i].Away += checkInterval
 		}
 		s.SetPeers(peers)
 		s.report(peers, false)

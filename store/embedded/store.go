@@ -66,7 +66,7 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		return nil, fmt.Errorf("%w: the recovery of %s has not ended: run klatch store recover %[2]s again", store.ErrInvalid, dir)
 	}
 	noWAL := lostWAL(dir)
-	used := exists(filepath.Join(dir, remote.NotesName))
+	used := exists(filepath.Join(dir, remote.MembersFile))
 	if !hasMember(dir) && !isMarked(dir) && len(p.Seeds) == 0 && !noWAL && !knowsOthers(dir, p.Address) {
 		if used {
 			return nil, fmt.Errorf("%w: %s has lost its data: put it back, or join the other nodes with --join; %s",
@@ -100,11 +100,11 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 
 // knowsOthers reports whether the node at the address self has saved the address of another member.
 func knowsOthers(dir, self string) bool {
-	return slices.ContainsFunc(remote.ReadNotes(dir), func(address string) bool { return address != self })
+	return slices.ContainsFunc(remote.ReadMembers(dir), func(address string) bool { return address != self })
 }
 
 // start begins to play the roles of this node, and waits until the store can be used, at most for patience. It reports whether it can.
-func (s *Store) start(ctx context.Context, first *member, patience time.Duration) bool {
+func (s *Store) start(ctx context.Context, first *member, timeout time.Duration) bool {
 	running, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	if s.listener != nil && s.peering.Voters > 0 {
@@ -115,7 +115,7 @@ func (s *Store) start(ctx context.Context, first *member, patience time.Duration
 	select {
 	case <-there:
 		return true
-	case <-time.After(patience):
+	case <-time.After(timeout):
 	case <-ctx.Done():
 	}
 	return false

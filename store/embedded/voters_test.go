@@ -15,7 +15,7 @@ import (
 
 func TestOpenRefusesZeroVotersWithData(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := Found(dir, ""); err != nil {
+	if _, err := Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
 	}
 	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &store.Peering{Voters: 0}})
@@ -26,11 +26,11 @@ func TestOpenRefusesZeroVotersWithData(t *testing.T) {
 
 func TestOpenAdvisesACommandThatWorksAfterAllDataIsLost(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := Found(dir, ""); err != nil {
+	if _, err := Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
 	}
 	const self = "127.0.0.1:1"
-	if err := errors.Join(unmark(dir), os.WriteFile(filepath.Join(dir, remote.NotesName), []byte(self), 0o600)); err != nil {
+	if err := errors.Join(unmark(dir), os.WriteFile(filepath.Join(dir, remote.MembersFile), []byte(self), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &store.Peering{Address: self, Voters: 3}})

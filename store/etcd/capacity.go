@@ -12,7 +12,7 @@ import (
 // the next compaction. There is no bound if etcd does not report its quota: before release 3.6, or to this user.
 func (r *remote) Capacity(ctx context.Context) (int64, error) {
 	var status *etcdserverpb.StatusResponse
-	err := r.attempt(ctx, maxWait, func(ctx context.Context, client *clientv3.Client) (err error) {
+	err := r.attempt(ctx, operationTimeout, func(ctx context.Context, client *clientv3.Client) (err error) {
 		status, err = etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).Status(ctx, &etcdserverpb.StatusRequest{})
 		return err
 	})

@@ -17,8 +17,8 @@ var (
 	errClosed   = fmt.Errorf("%w: closed", store.ErrUnavailable)
 	errNoClient = errors.New("not connected yet")
 
-	errNoAnswer = errors.New("etcd does not answer")
-	errSlow     = errors.New("no answer in time")
+	errUnreachable = errors.New("etcd does not answer")
+	errSlow        = errors.New("no answer in time")
 
 	// errExpired is returned if a write has to be sent again, because an expired record was in its way.
 	errExpired = errors.New("an expired record is in the way")
@@ -50,7 +50,7 @@ func notSent(err error) bool {
 // notSentTexts are parts of errors that have no type.
 var notSentTexts = []string{"raft proposal dropped", "not supported for learner", "Error while dialing"}
 
-func noAnswer(cause error) error { return unavailable(fmt.Errorf("%w: %w", errNoAnswer, cause)) }
+func unreachable(cause error) error { return unavailable(fmt.Errorf("%w: %w", errUnreachable, cause)) }
 
 // unavailable wraps the error of a read, or of a write that was certainly not applied.
 func unavailable(err error) error { return fmt.Errorf("%w: %w", store.ErrUnavailable, err) }

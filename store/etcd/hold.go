@@ -55,7 +55,7 @@ func (s *Store) hold(ctx context.Context) (revision int64, release func(), err e
 	return revision, func() {
 		stop()
 		renewal.Wait()
-		_ = s.attempt(context.WithoutCancel(ctx), attemptWait, func(ctx context.Context, client *clientv3.Client) error {
+		_ = s.attempt(context.WithoutCancel(ctx), attemptTimeout, func(ctx context.Context, client *clientv3.Client) error {
 			_, err := client.Revoke(ctx, lease)
 			return err
 		})

@@ -37,7 +37,7 @@ type proposer struct {
 // result is what etcd has done with a batch.
 type result struct {
 	revision int64
-	answers  []*etcdserverpb.ResponseOp // nil if the answer was lost, and only the receipt shows that the batch was applied
+	replies  []*etcdserverpb.ResponseOp // nil if the answer was lost, and only the receipt shows that the batch was applied
 }
 
 func newProposer(s *Store) proposer {
@@ -61,7 +61,7 @@ func (p *proposer) propose(batch []*write, bytes int) (again []*write, err error
 		switch outcome := p.outcome(w, i, done); outcome {
 		case nil:
 			w.revision = done.revision
-			p.store.noteDeadlines(w)
+			p.store.cacheDeadlines(w)
 			w.Finish(nil)
 		case errExpired:
 			if w.Unclaim() {
@@ -88,13 +88,13 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 		ops = append(ops, w.op)
 	}
 	ops = append(ops, clientv3.OpPut(p.receipt, p.value()))
-	ctx, cancel := context.WithTimeout(context.Background(), maxWait+extra)
+	ctx, cancel := context.WithTimeout(context.Background(), operationTimeout+extra)
 	defer cancel()
-	answers := make(chan answer)
+	replies := make(chan reply)
 	var err error
 	for ctx.Err() == nil {
-		var a answer
-		a, err = p.attempt(ctx, ops, answers, attemptWait+extra)
+		var a reply
+		a, err = p.attempt(ctx, ops, replies, attemptTimeout+extra)
 		switch {
 		case err == nil && a.Succeeded:
 			p.last, p.unsure = a.Header.Revision, false
@@ -120,7 +120,7 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 			_ = clock.Sleep(ctx, attemptPause) // the loop sees the end of ctx
 		}
 	}
-	return result{}, p.failed(noAnswer(err))
+	return result{}, p.failed(unreachable(err))
 }
 
 // failed returns the error of a batch that was not answered, or refused.
@@ -131,18 +131,18 @@ func (p *proposer) failed(err error) error {
 	return err
 }
 
-// answer is the answer to one attempt.
-type answer struct {
+// reply is the response to one attempt.
+type reply struct {
 	*clientv3.TxnResponse
 	err error
 }
 
 // attempt sends a proposal once more, and returns the next answer to any of the attempts. It returns errSlow if none arrives in time,
 // soon after a change of the leader, or when the store gets another client.
-func (p *proposer) attempt(ctx context.Context, ops []clientv3.Op, answers chan answer, wait time.Duration) (answer, error) {
+func (p *proposer) attempt(ctx context.Context, ops []clientv3.Op, replies chan reply, wait time.Duration) (reply, error) {
 	link := p.store.link.Load()
 	if link == nil {
-		return answer{}, errNoClient
+		return reply{}, errNoClient
 	}
 	var leaderChanged <-chan struct{}
 	if link.leaderChanged != nil {
@@ -153,7 +153,7 @@ func (p *proposer) attempt(ctx context.Context, ops []clientv3.Op, answers chan 
 	p.store.background.Go(func() {
 		done, err := txn.Commit()
 		select {
-		case answers <- answer{done, err}:
+		case replies <- reply{done, err}:
 		case <-ctx.Done():
 		}
 	})
@@ -161,15 +161,15 @@ func (p *proposer) attempt(ctx context.Context, ops []clientv3.Op, answers chan 
 	defer timer.Stop()
 	for {
 		select {
-		case a := <-answers:
+		case a := <-replies:
 			return a, a.err
 		case <-leaderChanged:
 			leaderChanged = nil
 			timer.Reset(leaderWait)
 		case <-link.replaced.Done():
-			return answer{}, errSlow
+			return reply{}, errSlow
 		case <-timer.C:
-			return answer{}, errSlow
+			return reply{}, errSlow
 		}
 	}
 }
@@ -200,15 +200,15 @@ func (p *proposer) note(found []*mvccpb.KeyValue) (number uint64) {
 
 // outcome returns the error of one write of a batch that was applied.
 func (p *proposer) outcome(w *write, i int, done result) error {
-	if done.answers == nil {
+	if done.replies == nil {
 		return p.reconstruct(w, done.revision)
 	}
-	answer := done.answers[i].GetResponseTxn()
-	if answer.Succeeded {
+	reply := done.replies[i].GetResponseTxn()
+	if reply.Succeeded {
 		return nil
 	}
 	return w.check(func(n int, _ string) *mvccpb.KeyValue {
-		return first(answer.Responses[n].GetResponseRange().Kvs)
+		return first(reply.Responses[n].GetResponseRange().Kvs)
 	})
 }
 
@@ -245,7 +245,7 @@ func (p *proposer) deleteOnly(batch []*write, full error) {
 			continue
 		}
 		var done *clientv3.TxnResponse
-		err := p.store.attempt(p.store.closing, attemptWait, func(ctx context.Context, client *clientv3.Client) (err error) {
+		err := p.store.attempt(p.store.closing, attemptTimeout, func(ctx context.Context, client *clientv3.Client) (err error) {
 			done, err = client.Txn(ctx).Then(w.op).Commit()
 			return err
 		})
@@ -253,6 +253,6 @@ func (p *proposer) deleteOnly(batch []*write, full error) {
 			w.Finish(fmt.Errorf("%w: %v", store.ErrAmbiguous, err))
 			continue
 		}
-		w.Finish(p.outcome(w, 0, result{answers: done.Responses}))
+		w.Finish(p.outcome(w, 0, result{replies: done.Responses}))
 	}
 }

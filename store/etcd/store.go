@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// maxWait is how long an operation waits for an answer, with all attempts. The election of a new leader takes up to 1.5 s.
-	maxWait = 4 * time.Second
-	// attemptWait is when an operation is sent again. etcd never answers what was on its way to a leader that has died.
-	attemptWait = time.Second
+	// operationTimeout is how long an operation waits for an answer, with all attempts. The election of a new leader takes up to 1.5 s.
+	operationTimeout = 4 * time.Second
+	// attemptTimeout is when an operation is sent again. etcd never answers what was on its way to a leader that has died.
+	attemptTimeout = time.Second
 	// attemptPause is the time between an error and the next attempt.
 	attemptPause = 20 * time.Millisecond
 )
@@ -124,13 +124,13 @@ func (s *Store) usable(ctx context.Context) error {
 	return nil
 }
 
-// retry calls do until it succeeds, or until ctx or maxWait ends.
+// retry calls do until it succeeds, or until ctx or operationTimeout ends.
 func (s *Store) retry(ctx context.Context, do func(context.Context, *clientv3.Client) error) error {
 	if err := s.usable(ctx); err != nil {
 		return err
 	}
 	began := time.Now()
-	for wait := attemptWait; ; wait = maxWait - attemptWait { // the first attempt may have met a member that is frozen
+	for wait := attemptTimeout; ; wait = operationTimeout - attemptTimeout { // the first attempt may have met a member that is frozen
 		err := s.attempt(ctx, wait, do)
 		switch {
 		case err == nil:
@@ -141,8 +141,8 @@ func (s *Store) retry(ctx context.Context, do func(context.Context, *clientv3.Cl
 			return errClosed
 		case refused(err) != nil:
 			return refused(err)
-		case time.Since(began)+attemptPause > maxWait:
-			return noAnswer(err)
+		case time.Since(began)+attemptPause > operationTimeout:
+			return unreachable(err)
 		}
 		_ = clock.Sleep(ctx, attemptPause) // the next attempt sees the end of ctx
 	}

@@ -171,8 +171,8 @@ func (w *write) check(found func(n int, key string) *mvccpb.KeyValue) error {
 	return result
 }
 
-// noteDeadlines remembers the deadlines of the records that w has written.
-func (s *Store) noteDeadlines(w *write) {
+// cacheDeadlines remembers the deadlines of the records that w has written.
+func (s *Store) cacheDeadlines(w *write) {
 	for i := range w.changes {
 		if c := &w.changes[i]; c.verb == store.Put {
 			s.deadlines.add(c.key, store.CAS(w.revision), c.deadline)

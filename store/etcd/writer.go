@@ -40,8 +40,8 @@ func (w *writer) run() {
 		again, err := w.proposer.propose(w.batch, w.bytes)
 		w.dropOvertaken()
 		w.held = append(again, w.held...)
-		if errors.Is(err, errNoAnswer) {
-			w.refuse(unavailable(errNoAnswer))
+		if errors.Is(err, errUnreachable) {
+			w.refuse(unavailable(errUnreachable))
 		}
 	}
 	batch.Finish(w.batch, errClosed)

@@ -16,7 +16,7 @@ func (s *Store) end(ctx context.Context, c *commit) {
 		return // it may have been decided in the meantime
 	}
 	for _, change := range c.Changes {
-		v, err := s.look(ctx, change.Key)
+		v, err := s.inspect(ctx, change.Key)
 		if err == nil && v.held == c.key {
 			_, err = s.settle(ctx, change.Key, v)
 		}
@@ -29,12 +29,12 @@ func (s *Store) end(ctx context.Context, c *commit) {
 	}
 }
 
-// forget deletes the commit of a transaction that has replaced all its intents. No writer will find it any more, so forget tries
+// deleteCommit deletes the commit of a transaction that has replaced all its intents. No writer will find it any more, so it tries
 // until it succeeds or the Store is closed. After that, only the commit's own time to live is left.
-func (s *Store) forget(c *commit) {
+func (s *Store) deleteCommit(c *commit) {
 	for {
 		err := s.base.Delete(context.WithoutCancel(s.open), c.key, c.cas)
-		if err == nil || changed(err) || clock.Sleep(s.open, patience) != nil {
+		if err == nil || changed(err) || clock.Sleep(s.open, lockTimeout) != nil {
 			return
 		}
 	}

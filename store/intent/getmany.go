@@ -29,7 +29,7 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	for range optimisticReads {
 		records := make([]store.Record, len(keys))
 		err := t.each(true, func(i int) error {
-			v, err := s.look(ctx, keys[i])
+			v, err := s.inspect(ctx, keys[i])
 			if records[i] = v.Record; errors.Is(err, store.ErrDamaged) {
 				records[i].Value, err = nil, nil
 			}
@@ -55,7 +55,7 @@ func (t *transaction) readLocked(ctx context.Context) ([]store.Record, error) {
 	if len(t.changes) > maxChanges {
 		return nil, fmt.Errorf("at most %d can be locked", maxChanges)
 	}
-	t.patient = true
+	t.blocking = true
 	if _, err := t.run(ctx); err != nil {
 		return nil, err
 	}

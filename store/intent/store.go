@@ -7,7 +7,7 @@
 //  4. It replaces the intents by the new records, and deletes the commit.
 //
 // A reader that finds an intent reads the commit too. It returns the old record until the commit is done, and the new one from then
-// on. A writer waits until the transaction has ended. If this takes longer than [patience], the node that runs the transaction has
+// on. A writer waits until the transaction has ended. If this takes longer than [lockTimeout], the node that runs the transaction has
 // probably died. Then the writer completes the transaction, or rolls it back if it is undecided. So a transaction needs no node to
 // survive, and no clocks that agree.
 //
@@ -47,15 +47,15 @@ type Store struct {
 	close   context.CancelFunc
 	running sync.WaitGroup // deletes of commits
 
-	mu  sync.Mutex              // guards met
-	met map[proto.Key]time.Time // when a writer has first waited for a transaction, by the key of its commit
+	mu        sync.Mutex              // guards firstWait
+	firstWait map[proto.Key]time.Time // when a writer has first waited for a transaction, by the key of its commit
 }
 
 var _ store.Store = (*Store)(nil)
 
 // New returns a store with transactions. Call Close at the end, and close the Base after it.
 func New(base Base) *Store {
-	s := &Store{base: base, met: map[proto.Key]time.Time{}}
+	s := &Store{base: base, firstWait: map[proto.Key]time.Time{}}
 	s.open, s.close = context.WithCancel(context.Background())
 	return s
 }
@@ -75,7 +75,7 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	if err != nil || !proto.IsIntent(record.Value) {
 		return record, err
 	}
-	v, err := s.look(ctx, key)
+	v, err := s.inspect(ctx, key)
 	if err == nil && !v.exists() {
 		return store.Record{}, fmt.Errorf("get %s: %w", key, store.ErrNotFound)
 	}

@@ -19,7 +19,7 @@ const (
 	undecidedTTL = 10 * time.Minute
 	// cleanupTime limits how long a transaction takes to put its records in order after it was decided.
 	cleanupTime = 5 * time.Second
-	// maxChanges limits a transaction, because it should end before other writers lose their patience.
+	// maxChanges limits a transaction, because it should end before other writers time out.
 	maxChanges = 1024
 )
 
@@ -60,7 +60,7 @@ func (t *transaction) run(ctx context.Context) ([]store.CAS, error) {
 		if err := clock.Sleep(ctx, pause); err != nil {
 			return nil, fmt.Errorf("transact: %w: %w", store.ErrUnavailable, err)
 		}
-		t.patient = true
+		t.blocking = true
 	}
 }
 
@@ -71,9 +71,9 @@ type transaction struct {
 	order   []int // the indexes of changes, sorted by key
 	views   []view
 	commit  *commit
-	// patient is false for the first attempt, which puts all intents at the same time, and gives up if it meets another transaction.
+	// blocking is false for the first attempt, which puts all intents at the same time, and gives up if it meets another transaction.
 	// Later attempts put them in the order of the keys, and wait. So no two transactions wait for each other.
-	patient bool
+	blocking bool
 }
 
 // try makes one attempt. After errInterrupted, nothing has changed.
@@ -89,7 +89,7 @@ func (t *transaction) try(ctx context.Context) ([]store.CAS, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = t.each(!t.patient, func(i int) error { return t.hold(ctx, i) }); err == nil {
+	if err = t.each(!t.blocking, func(i int) error { return t.hold(ctx, i) }); err == nil {
 		err = t.decide(ctx)
 	}
 	// The rest must also happen if the caller has left.
@@ -139,7 +139,7 @@ func (t *transaction) onlyChecks() bool {
 func (t *transaction) check(ctx context.Context) error {
 	t.views = make([]view, len(t.changes))
 	return t.each(true, func(i int) (err error) {
-		t.views[i], err = t.look(ctx, t.changes[i].Key)
+		t.views[i], err = t.inspect(ctx, t.changes[i].Key)
 		return t.checked(i, err)
 	})
 }
@@ -172,7 +172,7 @@ func (t *transaction) begin(ctx context.Context) (err error) {
 func (t *transaction) hold(ctx context.Context, i int) error {
 	v, key := &t.views[i], t.changes[i].Key
 	for {
-		if t.patient {
+		if t.blocking {
 			var err error
 			*v, err = t.wait(ctx, key)
 			if err := t.checked(i, err); err != nil {
@@ -189,7 +189,7 @@ func (t *transaction) hold(ctx context.Context, i int) error {
 			v.stored = stored
 			return nil
 		case errors.Is(err, store.ErrAmbiguous):
-			now, err := t.look(ctx, key)
+			now, err := t.inspect(ctx, key)
 			if err != nil || now.held != t.commit.key {
 				return errInterrupted
 			}
@@ -197,7 +197,7 @@ func (t *transaction) hold(ctx context.Context, i int) error {
 			return nil
 		case !changed(err):
 			return err
-		case !t.patient:
+		case !t.blocking:
 			return errInterrupted
 		}
 	}
@@ -282,7 +282,7 @@ func (t *transaction) complete(ctx context.Context) []store.CAS {
 		return err
 	})
 	if err == nil {
-		t.running.Go(func() { t.forget(t.commit) })
+		t.running.Go(func() { t.deleteCommit(t.commit) })
 	}
 	return written
 }

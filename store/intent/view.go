@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	// patience is how long a writer waits for the transaction of another writer, which usually takes some milliseconds.
-	patience = time.Second
+	// lockTimeout is how long a writer waits for the transaction of another writer, which usually takes some milliseconds.
+	lockTimeout = time.Second
 	// pause is the first time between two looks at a record that a transaction holds. It doubles up to 16 times its value.
 	pause = 2 * time.Millisecond
-	// maxMet limits how many transactions a Store remembers to measure patience.
-	maxMet = 1000
+	// maxTracked limits how many transactions a Store remembers for lockTimeout.
+	maxTracked = 1000
 )
 
 // view is a record as callers see it. Its CAS is store.Absent if there is none.
@@ -61,8 +61,8 @@ func (v view) after(c proto.CommitChange) view {
 	return v
 }
 
-// look reads a record. If it finds an intent, it also reads the commit.
-func (s *Store) look(ctx context.Context, key proto.Key) (view, error) {
+// inspect reads a record. If it finds an intent, it also reads the commit.
+func (s *Store) inspect(ctx context.Context, key proto.Key) (view, error) {
 	var last store.CAS // of an intent without a commit
 	for {
 		record, expires, err := s.base.GetExpiry(ctx, key)
@@ -138,33 +138,33 @@ func (s *Store) find(ctx context.Context, key proto.Key) (*commit, error) {
 	return c, nil
 }
 
-// wait returns the record as soon as no transaction holds it. It ends a transaction that takes longer than patience.
+// wait returns the record as soon as no transaction holds it. It ends a transaction that takes longer than lockTimeout.
 func (s *Store) wait(ctx context.Context, key proto.Key) (view, error) {
-	for looks := 0; ; looks++ {
-		v, err := s.look(ctx, key)
+	for polls := 0; ; polls++ {
+		v, err := s.inspect(ctx, key)
 		if err != nil || v.commit == nil {
 			return v, err
 		}
-		if s.metFor(v.held) > patience {
+		if s.waitedFor(v.held) > lockTimeout {
 			s.end(ctx, v.commit)
 		}
-		if err := clock.Sleep(ctx, pause<<min(looks, 4)); err != nil {
+		if err := clock.Sleep(ctx, pause<<min(polls, 4)); err != nil {
 			return v, fmt.Errorf("%w: another transaction has not ended: %w", store.ErrUnavailable, err)
 		}
 	}
 }
 
-// metFor returns how long ago a writer of this Store has first waited for a transaction. The writer may have given up since.
-func (s *Store) metFor(commit proto.Key) time.Duration {
+// waitedFor returns how long ago a writer of this Store has first waited for a transaction. The writer may have given up since.
+func (s *Store) waitedFor(commit proto.Key) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	since, ok := s.met[commit]
+	since, ok := s.firstWait[commit]
 	if !ok {
-		if len(s.met) == maxMet {
-			clear(s.met)
+		if len(s.firstWait) == maxTracked {
+			clear(s.firstWait)
 		}
 		since = time.Now()
-		s.met[commit] = since
+		s.firstWait[commit] = since
 	}
 	return time.Since(since)
 }

@@ -26,25 +26,25 @@ const (
 type dialer struct {
 	path     string
 	firstCAS int64 // start value of the CAS counter in a new file
-	patience patience
+	busyWait busyWait
 }
 
-// patience makes an operation wait while another process has locked the file. It replaces SQLite's own busy handler. The pauses
+// busyWait makes an operation wait while another process has locked the file. It replaces SQLite's own busy handler. The pauses
 // of that handler are too long: even the first is longer than a whole transaction.
-type patience struct {
+type busyWait struct {
 	bound   time.Duration   // the maximum time that one operation waits
 	closing <-chan struct{} // closed when the store closes; this ends all waits
 	waits   *atomic.Uint64  // counts the pauses
 }
 
 const (
-	firstNap   = 100 * time.Microsecond
-	longestNap = 3 * time.Millisecond
+	minBackoff = 100 * time.Microsecond
+	maxBackoff = 3 * time.Millisecond
 )
 
 // handler returns a busy handler. SQLite calls the handler when the file is locked. If the handler returns true, SQLite tries
 // again. Each connection needs its own handler, because the handler remembers when the wait has begun.
-func (p patience) handler() func(ctx context.Context, count int) bool {
+func (p busyWait) handler() func(ctx context.Context, count int) bool {
 	var began time.Time
 	return func(ctx context.Context, count int) bool {
 		if count == 0 {
@@ -58,8 +58,8 @@ func (p patience) handler() func(ctx context.Context, count int) bool {
 	}
 }
 
-func (p patience) nap(ctx context.Context, count int) error {
-	timer := time.NewTimer(min(firstNap<<min(count, 10), longestNap))
+func (p busyWait) nap(ctx context.Context, count int) error {
+	timer := time.NewTimer(min(minBackoff<<min(count, 10), maxBackoff))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -73,7 +73,7 @@ func (p patience) nap(ctx context.Context, count int) error {
 
 // retry repeats attempt while the file is locked. Use it where SQLite does not call the busy handler, such as for the change to
 // write-ahead logging.
-func (p patience) retry(ctx context.Context, attempt func() error) error {
+func (p busyWait) retry(ctx context.Context, attempt func() error) error {
 	began := time.Now()
 	for count := 0; ; count++ {
 		err := attempt()
@@ -94,9 +94,9 @@ func (d *dialer) dial(pragmas string) (*sqlite3.Conn, error) {
 		return nil, err
 	}
 	_, err = c.Config(sqlite3.DBCONFIG_ENABLE_TRIGGER, false) // the only trigger is for older releases: see addSum
-	// Closing the last connection checkpoints the log and deletes it by name. See hangUpAll.
+	// Closing the last connection checkpoints the log and deletes it by name. See closeConns.
 	_, noCheckpoint := c.Config(sqlite3.DBCONFIG_NO_CKPT_ON_CLOSE, true)
-	if err := errors.Join(err, noCheckpoint, c.BusyHandler(d.patience.handler()), c.Exec(pragmas)); err != nil {
+	if err := errors.Join(err, noCheckpoint, c.BusyHandler(d.busyWait.handler()), c.Exec(pragmas)); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
@@ -124,8 +124,8 @@ func statements(c *sqlite3.Conn, sql map[**sqlite3.Stmt]string) error {
 	return nil
 }
 
-// hangUp closes a connection and its statements.
-func hangUp(c *sqlite3.Conn) error {
+// closeConn closes a connection and its statements.
+func closeConn(c *sqlite3.Conn) error {
 	for _, stmt := range slices.Collect(c.Stmts()) {
 		// Ignore this error. Close only repeats the error of the statement's last step, and the caller of that step has handled
 		// it.

@@ -50,7 +50,7 @@ func realPath(path string, create bool) (string, error) {
 }
 
 // lockDir serializes Open across processes.
-func lockDir(ctx context.Context, dir string, p patience) (unlock func(), err error) {
+func lockDir(ctx context.Context, dir string, p busyWait) (unlock func(), err error) {
 	p.bound = openQueueTimeout
 	unlock = func() {}
 	err = p.retry(ctx, func() error {

@@ -42,7 +42,7 @@ func newReader(d *dialer) (*reader, error) {
 		&r.get: sqlGet, &r.page: sqlPage, &r.window: sqlWindow, &r.expired: sqlExpired,
 	})
 	if err != nil {
-		return nil, errors.Join(err, hangUp(conn))
+		return nil, errors.Join(err, closeConn(conn))
 	}
 	return r, nil
 }
@@ -121,9 +121,9 @@ func (r *reader) recordsFrom(from, to string, now int64) (page []listed, more bo
 	}
 	for size := 0; r.page.Step(); {
 		wire := r.page.ColumnText(0)
-		record, damage := recordAt(r.page, 1, []byte(wire))
+		record, corruption := recordAt(r.page, 1, []byte(wire))
 		size += len(record.Value)
-		if damage != nil {
+		if corruption != nil {
 			record.Value = nil
 		}
 		page = append(page, listed{wire, record})

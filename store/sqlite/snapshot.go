@@ -37,7 +37,7 @@ func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time
 		return fmt.Errorf("copy the store: %w", unavailable(err))
 	}
 	conn.SetInterrupt(ctx)
-	defer func() { err = errors.Join(err, hangUp(conn)) }()
+	defer func() { err = errors.Join(err, closeConn(conn)) }()
 	if err := conn.Exec("BEGIN"); err != nil {
 		return fmt.Errorf("copy the store: %w", unavailable(err))
 	}
@@ -45,8 +45,8 @@ func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time
 	if err := c.readAll(); err != nil {
 		return err
 	}
-	if c.damaged > 0 {
-		return fmt.Errorf("%w: at least %d records cannot be read", store.ErrDamaged, c.damaged)
+	if c.corrupt > 0 {
+		return fmt.Errorf("%w: at least %d records cannot be read", store.ErrDamaged, c.corrupt)
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ type snapshot struct {
 	now     int64 // in Unix milliseconds
 	visit   func(proto.Key, []byte, time.Time) error
 	after   int64 // the last row that was read or skipped
-	damaged int
+	corrupt int
 }
 
 // readAll visits all records that can be read. A damaged page hides an unknown number of rows. So readAll skips single rows first,
@@ -72,7 +72,7 @@ func (c *snapshot) readAll() error {
 		}
 		if c.after > before || !unreadable {
 			skips, unreadable = 0, true
-			c.damaged++
+			c.corrupt++
 		}
 		step := int64(1) << min(skips/skipsPerStep, 62)
 		if c.after > math.MaxInt64-step {
@@ -110,7 +110,7 @@ func (c *snapshot) visitRow(row *sqlite3.Stmt) error {
 	wire, value := row.ColumnRawText(1), row.ColumnBlob(4, nil)
 	key, err := proto.ParseKey(string(wire))
 	if err != nil || row.ColumnType(3) != sqlite3.NULL && row.ColumnInt64(3) != checksum(wire, value) {
-		c.damaged++
+		c.corrupt++
 		return nil
 	}
 	var expires time.Time

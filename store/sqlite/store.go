@@ -86,24 +86,24 @@ func (s *Store) open(ctx context.Context) (err error) {
 	d := &dialer{
 		path:     s.path,
 		firstCAS: firstCAS(s.opts.Now()),
-		patience: patience{bound: s.opts.BusyTimeout, closing: s.closing, waits: &s.counters.busyWaits},
+		busyWait: busyWait{bound: s.opts.BusyTimeout, closing: s.closing, waits: &s.counters.busyWaits},
 	}
 	s.writer = &writer{dialer: d, now: s.opts.Now, queue: s.queue, closing: s.closing, counters: &s.counters}
 	defer func() {
 		if err != nil {
-			err = openFailed(ctx, errors.Join(err, s.hangUpAll(len(s.readers))))
+			err = openFailed(ctx, errors.Join(err, s.closeConns(len(s.readers))))
 		}
 	}()
-	unlock, err := lockDir(ctx, filepath.Dir(s.path), d.patience)
+	unlock, err := lockDir(ctx, filepath.Dir(s.path), d.busyWait)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	err = d.patience.retry(ctx, func() error { return claimFiles(s.path, !s.opts.MustExist, s.opts.Logger) })
+	err = d.busyWait.retry(ctx, func() error { return claimFiles(s.path, !s.opts.MustExist, s.opts.Logger) })
 	if err != nil {
 		return err
 	}
-	err = d.patience.retry(ctx, func() error {
+	err = d.busyWait.retry(ctx, func() error {
 		s.writer.tx, err = newTransaction(ctx, d)
 		return err
 	})
@@ -137,18 +137,18 @@ func (s *Store) shutDown() error {
 	close(s.closing)
 	s.stopSweep()
 	s.background.Wait()
-	if err := s.hangUpAll(cap(s.readers)); err != nil {
+	if err := s.closeConns(cap(s.readers)); err != nil {
 		return fmt.Errorf("close store %s: %w", s.opts.Path, err)
 	}
 	return nil
 }
 
-// hangUpAll closes the given number of readers, and then the writer. It waits for readers that are in use. The last connection to
+// closeConns closes the given number of readers, and then the writer. It waits for readers that are in use. The last connection to
 // a file must copy the log into the file. Readers cannot write, so the writer must be last.
-func (s *Store) hangUpAll(readers int) error {
+func (s *Store) closeConns(readers int) error {
 	var errs []error
 	for range readers {
-		errs = append(errs, hangUp((<-s.readers).conn))
+		errs = append(errs, closeConn((<-s.readers).conn))
 	}
 	if files := s.writer.file; files != nil {
 		if files.check() == nil && s.writer.tx != nil { // only then may SQLite checkpoint and delete the log

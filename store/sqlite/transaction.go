@@ -58,7 +58,7 @@ func newTransaction(ctx context.Context, d *dialer) (*transaction, error) {
 	conn.SetInterrupt(ctx)
 	defer conn.SetInterrupt(context.Background())
 	if err := prepareFile(conn, d.firstCAS); err != nil {
-		return nil, errors.Join(err, hangUp(conn))
+		return nil, errors.Join(err, closeConn(conn))
 	}
 	tx := &transaction{conn: conn}
 	conn.WALHook(func(_ *sqlite3.Conn, _ string, pages int) error { // replaces the automatic checkpoints
@@ -73,7 +73,7 @@ func newTransaction(ctx context.Context, d *dialer) (*transaction, error) {
 		&tx.current: sqlCurrent, &tx.matches: sqlMatches,
 	})
 	if err != nil {
-		return nil, errors.Join(err, hangUp(conn))
+		return nil, errors.Join(err, closeConn(conn))
 	}
 	return tx, nil
 }

@@ -180,11 +180,11 @@ func (w *writer) committed() error {
 
 // resetLog copies the log into the database and empties it, as far as other connections allow.
 func (w *writer) resetLog() {
-	brief := w.dialer.patience
+	brief := w.dialer.busyWait
 	brief.bound = min(brief.bound, resetTimeout)
 	_ = w.tx.conn.BusyHandler(brief.handler())
 	_, _, _ = w.tx.conn.WALCheckpoint("main", sqlite3.CHECKPOINT_TRUNCATE) // the log stays valid if this fails
-	_ = w.tx.conn.BusyHandler(w.dialer.patience.handler())
+	_ = w.tx.conn.BusyHandler(w.dialer.busyWait.handler())
 }
 
 // applyWithout answers one write with err, and does the rest of the batch in a new transaction. So one record on a damaged page
@@ -208,7 +208,7 @@ func (w *writer) fail(cause error) {
 	if err := w.tx.abandon(); err == nil && errors.Is(cause, sqlite3.BUSY) {
 		return
 	}
-	_ = hangUp(w.tx.conn) // ignore this error, because the callers get the first one
+	_ = closeConn(w.tx.conn) // ignore this error, because the callers get the first one
 	w.tx = nil
 }
 
@@ -217,7 +217,7 @@ func (w *writer) close() error {
 	if w.tx == nil {
 		return nil
 	}
-	return hangUp(w.tx.conn)
+	return closeConn(w.tx.conn)
 }
 
 func (w *writer) count(write *write) {

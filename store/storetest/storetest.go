@@ -30,8 +30,8 @@ type Harness struct {
 	// Rounding is the unit of time to which the driver rounds up a TTL. Zero means a millisecond.
 	Rounding time.Duration
 
-	// Patience limits every wait. The default is 30 s.
-	Patience time.Duration
+	// Timeout limits every wait. The default is 30 s.
+	Timeout time.Duration
 
 	// RepeatsCAS skips the test that a store never uses a CAS twice for a key. Set it only for simulated servers, not for a
 	// driver in production.
@@ -44,8 +44,8 @@ func Run(t *testing.T, h Harness) {
 	if h.Open == nil {
 		t.Fatal("storetest: the harness needs Open")
 	}
-	if h.Patience == 0 {
-		h.Patience = 30 * time.Second
+	if h.Timeout == 0 {
+		h.Timeout = 30 * time.Second
 	}
 	parts := []part{
 		{"Get", (*suite).get},
@@ -88,7 +88,7 @@ func Run(t *testing.T, h Harness) {
 			if h.Advance == nil { // tests that run in parallel must not move each other's clock
 				t.Parallel()
 			}
-			ctx, cancel := context.WithTimeout(context.Background(), 2*h.Patience)
+			ctx, cancel := context.WithTimeout(context.Background(), 2*h.Timeout)
 			t.Cleanup(cancel)
 			s := &suite{T: t, h: h, ctx: ctx, store: h.Open(t)}
 			s.tenant = fmt.Sprintf("suite-%x-%d", time.Now().UnixNano(), suites.Add(1))
@@ -172,9 +172,9 @@ func (s *suite) wantsError(err, want error) {
 // eventually repeats check until it returns true.
 func (s *suite) eventually(what string, check func() bool) {
 	s.Helper()
-	for deadline := time.Now().Add(s.h.Patience); !check(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(s.h.Timeout); !check(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			s.Fatalf("not within %s: %s", s.h.Patience, what)
+			s.Fatalf("not within %s: %s", s.h.Timeout, what)
 		}
 	}
 }

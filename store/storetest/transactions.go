@@ -283,7 +283,7 @@ func (s *suite) transfers() {
 
 // writeSkew lets two transactions run at the same time. Each checks the record that the other one writes. Only one may succeed.
 func (s *suite) writeSkew() {
-	for round, began := 0, time.Now(); round < 4*rounds() && time.Since(began) < s.h.Patience/3; round++ {
+	for round, began := 0, time.Now(); round < 4*rounds() && time.Since(began) < s.h.Timeout/3; round++ {
 		a, b := fmt.Sprint("a", round), fmt.Sprint("b", round)
 		cas := map[string]store.CAS{a: s.put(s.key(a), "on call", hourly(store.Absent)), b: s.put(s.key(b), "on call", hourly(store.Absent))}
 		winners := s.compete(store.ErrConflict, func(i int) error {
@@ -302,7 +302,7 @@ func (s *suite) writeSkew() {
 
 // writeSkewOfAbsent is like writeSkew, for records that do not exist yet.
 func (s *suite) writeSkewOfAbsent() {
-	for round, began := 0, time.Now(); round < 4*rounds() && time.Since(began) < s.h.Patience/3; round++ {
+	for round, began := 0, time.Now(); round < 4*rounds() && time.Since(began) < s.h.Timeout/3; round++ {
 		a, b := fmt.Sprint("a", round), fmt.Sprint("b", round)
 		winners := s.compete(store.ErrConflict, func(i int) error {
 			mine, other := a, b

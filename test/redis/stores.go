@@ -234,7 +234,7 @@ func startCluster(nodes int) func(*system, string) error {
 			own := filepath.Join(dir, fmt.Sprint(i))
 			stores = append(stores, "cluster:"+own)
 			if i == 0 {
-				if _, err := embedded.Found(own, ""); err != nil {
+				if _, err := embedded.Bootstrap(own, ""); err != nil {
 					return err
 				}
 				continue

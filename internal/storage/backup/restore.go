@@ -126,7 +126,7 @@ func (r Restorer) claim(ctx context.Context, to *target, content contents) (mark
 		if err := r.save(ctx, to); err != nil {
 			return fmt.Errorf("save the records of the store before they are replaced: %w; --save-to names another file", err)
 		}
-		return checkRoom(ctx, to.Store, content) // the saved records may be on the disk of the store
+		return checkSpace(ctx, to.Store, content) // the saved records may be on the disk of the store
 	})
 	return cmp.Or(marked, time.Now()), err
 }

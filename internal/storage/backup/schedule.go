@@ -212,7 +212,7 @@ func (s *Schedule) room() (int64, error) {
 	return space.Free - min(space.Total/reserveShare, maxReserve), err
 }
 
-var errNoRoom = errors.New("it would fill the disk: enlarge the disk, or delete old backups and lower backup.keep")
+var errNoSpace = errors.New("it would fill the disk: enlarge the disk, or delete old backups and lower backup.keep")
 
 // boundedWriter fails before it has written more than room bytes.
 type boundedWriter struct {
@@ -222,7 +222,7 @@ type boundedWriter struct {
 
 func (w *boundedWriter) Write(p []byte) (int, error) {
 	if w.room -= int64(len(p)); w.room < 0 {
-		return 0, errNoRoom
+		return 0, errNoSpace
 	}
 	return w.Writer.Write(p)
 }

@@ -108,13 +108,13 @@ func (r Restorer) checkTarget(ctx context.Context, to *target, content contents)
 	if err := r.Keys.CheckAnnounced(ctx, to); err != nil {
 		return fmt.Errorf("--store-key-file must name the key file of the running nodes: %w", err)
 	}
-	if err := checkRoom(ctx, to.Store, content); err != nil {
+	if err := checkSpace(ctx, to.Store, content); err != nil {
 		return err
 	}
 	return checkRecordSize(ctx, to, content.largest)
 }
 
-func checkRoom(ctx context.Context, s store.Store, content contents) error {
+func checkSpace(ctx context.Context, s store.Store, content contents) error {
 	bounded, ok := s.(store.Bounded)
 	if !ok {
 		return nil

@@ -31,8 +31,8 @@ const (
 	// MarkName is the file that makes a node bootstrap a new cluster. It contains its own inode number, so that a
 	// copy of the directory bootstraps nothing.
 	MarkName = "founds-cluster"
-	// NotesName is the file with the last known addresses of the members, for commands and for the next start.
-	NotesName = "members"
+	// MembersFile is the file with the last known addresses of the members, for commands and for the next start.
+	MembersFile = "members"
 )
 
 const (
@@ -57,7 +57,7 @@ type Client struct {
 	full    atomic.Bool            // there is no room for new sessions and documents
 	refuses atomic.Bool            // the disk of a member that the store needs is full
 	remote  *clientv3.Client       // nil while disconnected
-	noted   []string               // the addresses in the file NotesName
+	noted   []string               // the addresses in the file MembersFile
 	unsaved bool                   // the last attempt to write that file failed
 
 	handover bool // Find has returned only voters that are leaving
@@ -71,13 +71,13 @@ type Client struct {
 func NewClient(dir string, peering *store.Peering, opts store.OpenOptions) *Client {
 	return &Client{
 		Store: etcd.New(etcd.Options{Now: opts.Now, Logger: opts.Logger}), Network: NewNetwork(peering.Secrets),
-		dir: dir, peering: peering, logger: opts.Logger, noted: ReadNotes(dir),
+		dir: dir, peering: peering, logger: opts.Logger, noted: ReadMembers(dir),
 	}
 }
 
-// ReadNotes returns the addresses in the file NotesName, if it is readable. They are only hints.
-func ReadNotes(dir string) []string {
-	text, _ := os.ReadFile(filepath.Join(dir, NotesName)) // Learn writes it again
+// ReadMembers returns the addresses in the file MembersFile, if it is readable. They are only hints.
+func ReadMembers(dir string) []string {
+	text, _ := os.ReadFile(filepath.Join(dir, MembersFile)) // Learn writes it again
 	return strings.Fields(string(text))
 }
 
@@ -158,7 +158,7 @@ func (c *Client) Voters() (names []string) {
 // SetPeers sets the result of KnownPeers.
 func (c *Client) SetPeers(peers []Peer) { c.peers.Store(&peers) }
 
-// Learn is like SetPeers. In a node, it also saves the addresses to the file NotesName if they have changed.
+// Learn is like SetPeers. In a node, it also saves the addresses to the file MembersFile if they have changed.
 func (c *Client) Learn(peers []Peer) {
 	c.SetPeers(peers)
 	var addresses []string
@@ -170,7 +170,7 @@ func (c *Client) Learn(peers []Peer) {
 		return
 	}
 	c.noted = addresses
-	path, text := filepath.Join(c.dir, NotesName), []byte(strings.Join(addresses, "\n")+"\n")
+	path, text := filepath.Join(c.dir, MembersFile), []byte(strings.Join(addresses, "\n")+"\n")
 	err := errors.Join(os.MkdirAll(c.dir, 0o700), atomicfile.WriteFile(path, text, 0o600))
 	if err != nil && !c.unsaved {
 		c.logger.Warn("cannot save the addresses of the members: commands on this machine may not find the store",
@@ -187,8 +187,8 @@ func (c *Client) Seen() map[uint64]uint64 {
 	return nil
 }
 
-// witness records how far the members have applied the log. It drops those that have left the store.
-func (c *Client) witness(states map[string]State) {
+// observeProgress records how far the members have applied the log. It drops those that have left the store.
+func (c *Client) observeProgress(states map[string]State) {
 	before, seen := c.Seen(), map[uint64]uint64{}
 	for _, p := range c.KnownPeers() {
 		seen[p.ID] = before[p.ID]

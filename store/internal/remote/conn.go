@@ -105,8 +105,8 @@ func (c *conn) Describe(context.Context) string {
 	return "The data is on " + strings.Join(names, ", ") + ". This node is a client."
 }
 
-// Forget implements store.Peered. A client cannot change the members.
-func (c *conn) Forget(_ context.Context, node string) (bool, error) {
+// RemoveMember implements store.Peered. A client cannot change the members.
+func (c *conn) RemoveMember(_ context.Context, node string) (bool, error) {
 	if slices.ContainsFunc(c.KnownPeers(), func(p Peer) bool { return p.Name == node }) {
 		return false, &store.RefusedError{
 			Reason: fmt.Sprintf("this node is a client, and %s holds data: run klatch forget %[1]s on a server", node),

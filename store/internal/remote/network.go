@@ -105,21 +105,21 @@ func (n *Network) StatesWithin(ctx context.Context, limit time.Duration, address
 	defer cancel()
 	var (
 		asking  sync.WaitGroup
-		mu      sync.Mutex // guards answers
-		answers = make(map[string]State, len(addresses))
+		mu      sync.Mutex // guards replies
+		replies = make(map[string]State, len(addresses))
 	)
 	for _, address := range addresses {
 		asking.Go(func() {
-			var answer State
-			if n.Get(ctx, address, statePath, &answer) == nil {
+			var reply State
+			if n.Get(ctx, address, statePath, &reply) == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				answers[address] = answer
+				replies[address] = reply
 			}
 		})
 	}
 	asking.Wait()
-	return answers
+	return replies
 }
 
 // Get requests a path from the node at address, and decodes the JSON response into reply.

@@ -74,14 +74,14 @@ const RecoveryStep = 1 << 40
 func (s State) NewerThan(other State) bool { return s.Revision-other.Revision > RecoveryStep/2 }
 
 // Best returns the most up-to-date state. led reports whether it comes from the leader.
-func Best(answers map[string]State) (newest State, led bool) {
-	for _, answer := range answers {
-		if newest.NewerThan(answer) {
+func Best(replies map[string]State) (newest State, led bool) {
+	for _, reply := range replies {
+		if newest.NewerThan(reply) {
 			continue
 		}
-		if answer.NewerThan(newest) || answer.Leads() && !newest.Leads() ||
-			answer.Leads() == newest.Leads() && answer.Applied > newest.Applied {
-			newest = answer
+		if reply.NewerThan(newest) || reply.Leads() && !newest.Leads() ||
+			reply.Leads() == newest.Leads() && reply.Applied > newest.Applied {
+			newest = reply
 		}
 	}
 	return newest, newest.Leads()

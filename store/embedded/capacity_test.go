@@ -20,7 +20,7 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 	remote.Capacity = 4 << 20
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	u := upkeep{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
+	u := maintenance{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
 	settle := func() {
 		t.Helper()
 		for range 2 * max(keptIntervals, measureIntervals) {

@@ -11,12 +11,12 @@ import (
 
 var _ store.Peered = (*Store)(nil)
 
-// Forget implements store.Peered. The leader then finds another node for the place, without waiting for store.replace-after.
-func (s *Store) Forget(ctx context.Context, node string) (bool, error) {
+// RemoveMember implements store.Peered. The leader then finds another node for the place, without waiting for store.replace-after.
+func (s *Store) RemoveMember(ctx context.Context, node string) (bool, error) {
 	peers := s.KnownPeers()
-	answers := s.network.States(ctx, s.Others(peers)) // a node that has just crashed is not Away yet
-	answers[s.peering.Address] = s.state()
-	lives := func(p peer) bool { return answers[p.Address].Member == p.ID }
+	replies := s.network.States(ctx, s.Others(peers)) // a node that has just crashed is not Away yet
+	replies[s.peering.Address] = s.state()
+	lives := func(p peer) bool { return replies[p.Address].Member == p.ID }
 	for _, p := range peers {
 		if p.Name != node || lives(p) {
 			continue

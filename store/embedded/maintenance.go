@@ -32,8 +32,8 @@ const (
 var (
 	// snapshotEntries is the number of Raft log entries between two snapshots.
 	snapshotEntries uint64 = 1000
-	// upkeepInterval is how often a member looks at the size of its data.
-	upkeepInterval = 5 * time.Second
+	// maintenanceInterval is how often a member looks at the size of its data.
+	maintenanceInterval = 5 * time.Second
 	// minGrowth is how much the data must grow before old revisions are removed. Their removal reads all data.
 	minGrowth int64 = 64 << 20
 	// worthwhile is how many bytes of the file must be unused before the member stops to make it smaller. This takes about 6 s if 1 GiB
@@ -43,8 +43,8 @@ var (
 	quota int64 = 8 << 30
 )
 
-// upkeep keeps the data of the store small. etcd keeps all old revisions of a record until they are removed.
-type upkeep struct {
+// maintenance keeps the data of the store small. etcd keeps all old revisions of a record until they are removed.
+type maintenance struct {
 	member    *member
 	room      *room
 	minGrowth int64
@@ -57,14 +57,14 @@ type upkeep struct {
 
 // keepSmall looks after the data of this member until ctx ends, or until the member must stop for a while.
 func (s *Store) keepSmall(ctx context.Context, m *member) {
-	u := upkeep{member: m, room: &s.room, minGrowth: minGrowth}
+	u := maintenance{member: m, room: &s.room, minGrowth: minGrowth}
 	defer s.room.used.Store(0)
 	defer s.room.noDisk.Store(false)
 	for looked := time.Now(); clock.Sleep(ctx, diskInterval) == nil; {
 		if s.lacksDisk(ctx, m) {
 			return
 		}
-		if time.Since(looked) < upkeepInterval {
+		if time.Since(looked) < maintenanceInterval {
 			continue
 		}
 		looked = time.Now()
@@ -82,17 +82,17 @@ func (s *Store) keepSmall(ctx context.Context, m *member) {
 }
 
 // work is called at each interval. Only the leader removes old revisions; etcd then does it on all members.
-func (u *upkeep) work(ctx context.Context) error {
+func (u *maintenance) work(ctx context.Context) error {
 	status, err := u.member.status(ctx)
 	if err != nil {
 		return err
 	}
-	leads, patience := status.Leader == status.Header.MemberId, gapIntervals
+	leads, timeout := status.Leader == status.Header.MemberId, gapIntervals
 	if leads {
-		patience = leaderGapIntervals
+		timeout = leaderGapIntervals
 	}
 	if alarms := u.member.alarms(); len(alarms) > 0 {
-		return u.makeRoom(ctx, alarms, status, leads)
+		return u.reclaimSpace(ctx, alarms, status, leads)
 	}
 	u.revisions = append(u.revisions, status.Header.Revision)
 	if unused := status.DbSize - status.DbSizeInUse; unused < worthwhile || unused < status.DbSize/2 {
@@ -100,7 +100,7 @@ func (u *upkeep) work(ctx context.Context) error {
 	} else {
 		u.gaps++
 	}
-	u.sparse = u.gaps >= patience
+	u.sparse = u.gaps >= timeout
 	if len(u.revisions) <= keptIntervals {
 		return nil
 	}

@@ -27,14 +27,14 @@ var errFull = &store.RefusedError{
 }
 
 // Notice takes what the nodes say about the room in the store, and about their progress.
-func (c *Client) Notice(answers map[string]State) {
-	c.witness(answers)
+func (c *Client) Notice(replies map[string]State) {
+	c.observeProgress(replies)
 	refuses := false
-	for _, answer := range answers {
-		refuses = refuses || answer.NoDisk
+	for _, reply := range replies {
+		refuses = refuses || reply.NoDisk
 	}
 	c.refuses.Store(refuses)
-	leader, led := Best(answers)
+	leader, led := Best(replies)
 	if !led || leader.Used == 0 {
 		return
 	}

@@ -22,7 +22,7 @@ import (
 // openAlone opens the store of a node without others.
 func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
 	t.Helper()
-	if _, err := Found(dir, ""); err != nil {
+	if _, err := Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
 	}
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
@@ -45,7 +45,7 @@ func TestManySavesOfTheSameSessionsStaySmall(t *testing.T) {
 	testkit.Integration(t)
 	dir := t.TempDir()
 	s := openAlone(t, dir, zap.NewNop())
-	u := upkeep{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
+	u := maintenance{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
 	var sizes []int64
 	for range 50 {
 		saveEach(t, s, 100, 10<<10)
@@ -105,7 +105,7 @@ func TestABackupEndsWhileManySessionsAreSaved(t *testing.T) {
 	testkit.Integration(t)
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	u := upkeep{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
+	u := maintenance{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
 	const sessions = 100
 	work := func() {
 		for range 3 * keptIntervals {

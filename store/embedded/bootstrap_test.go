@@ -15,8 +15,8 @@ import (
 func TestADirectoryFoundsOneCluster(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "klatch")
 	for i, want := range []bool{true, false} {
-		if founded, err := Found(dir, ""); err != nil || founded != want {
-			t.Fatalf("call %d: %v, %v", i+1, founded, err)
+		if created, err := Bootstrap(dir, ""); err != nil || created != want {
+			t.Fatalf("call %d: %v, %v", i+1, created, err)
 		}
 	}
 	if !isMarked(dir) {
@@ -29,7 +29,7 @@ func TestADirectoryFoundsOneCluster(t *testing.T) {
 
 func TestACopyOfTheDirectoryFoundsNothing(t *testing.T) {
 	dir, other := filepath.Join(t.TempDir(), "klatch"), filepath.Join(t.TempDir(), "klatch")
-	if _, err := Found(dir, ""); err != nil {
+	if _, err := Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command("cp", "-a", dir, other).CombinedOutput(); err != nil {
@@ -38,14 +38,14 @@ func TestACopyOfTheDirectoryFoundsNothing(t *testing.T) {
 	if isMarked(other) {
 		t.Error("the copy founds a second cluster")
 	}
-	if _, err := Found(other, ""); !errors.Is(err, store.ErrInvalid) {
+	if _, err := Bootstrap(other, ""); !errors.Is(err, store.ErrInvalid) {
 		t.Errorf("%v, want a refusal, because the secret belongs to another cluster", err)
 	}
 	if err := os.Remove(filepath.Join(other, secret.FileName)); err != nil {
 		t.Fatal(err)
 	}
-	if founded, err := Found(other, ""); err != nil || !founded || !isMarked(other) {
-		t.Errorf("%v, %v", founded, err)
+	if created, err := Bootstrap(other, ""); err != nil || !created || !isMarked(other) {
+		t.Errorf("%v, %v", created, err)
 	}
 }
 
@@ -64,8 +64,8 @@ func TestASecretThatExistsFoundsOneClusterOnAMachine(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, want := range []bool{true, false} {
-		if founded, err := Found(dirs[0], given, dirs[1]); err != nil || founded != want || !isMarked(dirs[0]) {
-			t.Fatalf("call %d: %v, %v", i+1, founded, err)
+		if created, err := Bootstrap(dirs[0], given, dirs[1]); err != nil || created != want || !isMarked(dirs[0]) {
+			t.Fatalf("call %d: %v, %v", i+1, created, err)
 		}
 	}
 	if after, err := given.Load(); err != nil || after[0] != before[0] {
@@ -73,10 +73,10 @@ func TestASecretThatExistsFoundsOneClusterOnAMachine(t *testing.T) {
 	}
 
 	// The first node has lost its directory, and the second one knows the members.
-	if err := errors.Join(unmark(dirs[0]), os.WriteFile(filepath.Join(dirs[1], remote.NotesName), nil, 0o600)); err != nil {
+	if err := errors.Join(unmark(dirs[0]), os.WriteFile(filepath.Join(dirs[1], remote.MembersFile), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if founded, err := Found(dirs[0], given, dirs[1]); err != nil || founded || isMarked(dirs[0]) {
-		t.Errorf("founded a second cluster: %v, %v", founded, err)
+	if created, err := Bootstrap(dirs[0], given, dirs[1]); err != nil || created || isMarked(dirs[0]) {
+		t.Errorf("founded a second cluster: %v, %v", created, err)
 	}
 }

@@ -165,11 +165,11 @@ func (s *Store) Snapshot(ctx context.Context, visit func(key proto.Key, value []
 		return err
 	}
 	defer release()
-	var damaged error
+	var corrupt error
 	err = s.pages(ctx, "", revision, func(key proto.Key, kv *mvccpb.KeyValue) error {
 		rec, err := decode(kv)
 		if err != nil {
-			damaged = errors.Join(damaged, fmt.Errorf("%s: %w", key, err))
+			corrupt = errors.Join(corrupt, fmt.Errorf("%s: %w", key, err))
 			return nil
 		}
 		return visit(key, rec.Value, expires(kv))
@@ -177,7 +177,7 @@ func (s *Store) Snapshot(ctx context.Context, visit func(key proto.Key, value []
 	if errors.Is(err, rpctypes.ErrCompacted) {
 		err = fmt.Errorf("reading all records took so long that etcd has removed what they were at the beginning: try again when fewer of them change: %w", err)
 	}
-	return errors.Join(err, damaged)
+	return errors.Join(err, corrupt)
 }
 
 const (

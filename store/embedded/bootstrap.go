@@ -15,12 +15,12 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// Found prepares a directory for the first node of a new cluster. It reports false if there is a cluster already: if dir, or one of
+// Bootstrap prepares a directory for the first node of a new cluster. It reports false if there is a cluster already: if dir, or one of
 // others, belongs to a node of it. others are directories of other nodes on this machine.
 //
-// given is the file with the secret of the cluster, and Found makes it if it does not exist. If given is empty, Found makes the secret
+// given is the file with the secret of the cluster, and Bootstrap makes it if it does not exist. If given is empty, it makes the secret
 // in dir.
-func Found(dir string, given secret.File, others ...string) (founded bool, err error) {
+func Bootstrap(dir string, given secret.File, others ...string) (created bool, err error) {
 	file := secretFile(dir, given)
 	_, err = os.Stat(string(file))
 	missing := errors.Is(err, fs.ErrNotExist)
@@ -66,7 +66,7 @@ func isUsed(dir string) (bool, error) {
 	if hasMember(dir) {
 		return true, nil
 	}
-	_, err := os.Stat(filepath.Join(dir, remote.NotesName)) // it stays if the data is lost or moved away
+	_, err := os.Stat(filepath.Join(dir, remote.MembersFile)) // it stays if the data is lost or moved away
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
