@@ -23,7 +23,7 @@ import (
 
 	"klatch/internal/front"
 	"klatch/internal/node"
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 // Node is the node that runs in this program. It is safe for concurrent use.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 // Open starts a node in the program. In a handler, session.From returns the session of the visitor.

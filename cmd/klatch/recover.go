@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store/embedded"
 )
 

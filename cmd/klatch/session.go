@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/session"
 	"klatch/internal/sys/terminal"
-	"klatch/session"
 )
 
 // idsLast moves session ids that begin with a hyphen behind "--". Otherwise they would be parsed as flags. One in 64 ids begins

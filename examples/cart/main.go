@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 var products = []string{"Tea", "Coffee", "Milk & sugar"}

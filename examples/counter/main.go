@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"klatch"
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 func main() {

@@ -13,10 +13,10 @@ import (
 	"klatch/internal/secret"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/proxy/changefeed"
+	"klatch/internal/session"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/task"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // login is the user of a database, or of all databases of a server.

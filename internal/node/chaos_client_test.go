@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"klatch/internal/record/near"
+	"klatch/internal/session"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

@@ -14,10 +14,10 @@ import (
 	"klatch/internal/membership/keyring"
 	"klatch/internal/record/near"
 	"klatch/internal/secret"
+	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 	"klatch/store/memory"
 )

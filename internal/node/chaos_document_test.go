@@ -8,9 +8,9 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record/near"
+	"klatch/internal/session"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // chaosDocuments are the ids of all documents in a run. Clients delete these documents and create them again.

@@ -5,9 +5,9 @@ import (
 	"strconv"
 	"time"
 
+	"klatch/internal/session"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // turn is one use of a session's lease by a client, until the lease is released or has expired. Either a request on one node has

@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"klatch/internal/record/near"
+	"klatch/internal/session"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/history"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
-	"klatch/session"
 )
 
 var (

@@ -11,9 +11,9 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record/coherence"
 	"klatch/internal/record/near"
+	"klatch/internal/session"
 	"klatch/internal/testkit"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

@@ -23,9 +23,9 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/record/near"
 	"klatch/internal/server/proxy/changefeed"
+	"klatch/internal/session"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/tenant"
-	"klatch/session"
 	"klatch/store"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/ncruces/go-sqlite3"
 	"go.uber.org/zap"
 
+	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
-	"klatch/session"
 )
 
 // The disk has changed every record, apart from the tenants. A node must start, and its users must be able to log in.

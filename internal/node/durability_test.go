@@ -15,11 +15,11 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/secret"
+	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
-	"klatch/session"
 	_ "klatch/store/postgres"
 )
 

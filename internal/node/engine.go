@@ -24,9 +24,9 @@ import (
 	"klatch/internal/secret"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/proxy/changefeed"
+	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

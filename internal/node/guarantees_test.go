@@ -16,11 +16,11 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/session"
 	"klatch/internal/storage/rollback"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 // A node has restarted and acquired a lease. Another node does not know of the restart yet. The other node must not take over

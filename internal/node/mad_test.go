@@ -16,10 +16,10 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record/near"
+	"klatch/internal/session"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

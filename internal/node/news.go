@@ -12,8 +12,8 @@ import (
 	"klatch/internal/events"
 	"klatch/internal/keyspace"
 	"klatch/internal/membership/liveness"
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

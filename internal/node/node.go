@@ -23,6 +23,7 @@ import (
 	"klatch/internal/server/console"
 	"klatch/internal/server/pace"
 	"klatch/internal/server/readable"
+	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/monitor"
@@ -31,7 +32,6 @@ import (
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/web/inbound"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

@@ -8,9 +8,9 @@ import (
 	"klatch/cluster"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/secret"
+	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // claimName returns an error if another live node has the name of this node. The record of a node in the store says where it is. If

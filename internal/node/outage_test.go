@@ -13,11 +13,11 @@ import (
 	"klatch/cluster"
 	"klatch/internal/document"
 	"klatch/internal/keyspace"
+	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // cachedKind is one record of a kind that nodes serve from memory.

@@ -7,10 +7,10 @@ import (
 	"klatch/internal/cache"
 	"klatch/internal/document"
 	"klatch/internal/events"
+	"klatch/internal/session"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

@@ -11,11 +11,11 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 	"klatch/store/memory"
 )

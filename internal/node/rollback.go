@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/session"
 	"klatch/internal/storage/rollback"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
-	"klatch/session"
 )
 
 // rollbackWarning is how long a node reports a rollback of its store as a problem.

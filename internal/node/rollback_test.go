@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"klatch/internal/document"
+	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
-	"klatch/session"
 )
 
 // until waits for a check to return nil.

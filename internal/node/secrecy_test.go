@@ -20,8 +20,8 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/internal/secret"
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

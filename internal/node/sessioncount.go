@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/session"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/vitals"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

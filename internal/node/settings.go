@@ -10,8 +10,8 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/internal/record/near"
+	"klatch/internal/session"
 	"klatch/internal/tenant"
-	"klatch/session"
 )
 
 //go:generate go test -run ^TestTheReferenceListsTheSettings$ . -update

@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/session"
+	"klatch/internal/session"
 	"klatch/store"
 	_ "klatch/store/couchbase"
 )

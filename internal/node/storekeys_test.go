@@ -14,10 +14,10 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
+	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 	"klatch/store/memory"
 )

@@ -10,9 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/session"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
-	"klatch/session"
 	"klatch/store"
 )
 

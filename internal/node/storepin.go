@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

@@ -15,12 +15,12 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/server/api"
 	"klatch/internal/server/proxy"
+	"klatch/internal/session"
 	"klatch/internal/sys/authority"
 	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 	"klatch/internal/web/traffic"
-	"klatch/session"
 	"klatch/store"
 )
 

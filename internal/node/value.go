@@ -18,7 +18,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/keyspace"
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 // valueOf returns a [Value] for a field. The function parse reads the text, and valid checks the result. The text accepts

@@ -10,7 +10,7 @@ import (
 	"github.com/gorilla/securecookie"
 	"github.com/gorilla/sessions"
 
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 // Store implements sessions.Store. Change its fields only before the first use. After that it is safe for concurrent use.

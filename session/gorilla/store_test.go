@@ -17,8 +17,8 @@ import (
 	"github.com/gorilla/sessions"
 	"go.uber.org/goleak"
 
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/session/gorilla"
 	"klatch/session/internal/pair"
 	"klatch/store"

@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"reflect"
 
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // entry is one stored value, encoded by gob. Register your own types with gob, as for other stores of gorilla.

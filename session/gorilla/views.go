@@ -7,7 +7,7 @@ import (
 
 	"github.com/gorilla/sessions"
 
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 // view is the klatch session behind a session of gorilla.

@@ -12,7 +12,7 @@ import (
 
 	upstream "github.com/alexedwards/scs/v2"
 
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 // Options configure a [Store]. The zero value fits a SessionManager from scs.New.

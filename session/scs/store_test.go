@@ -18,8 +18,8 @@ import (
 	upstream "github.com/alexedwards/scs/v2"
 	"go.uber.org/goleak"
 
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/session/internal/pair"
 	"klatch/session/scs"
 	"klatch/store"

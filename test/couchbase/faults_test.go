@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"klatch/internal/record/near"
+	"klatch/internal/session"
 	"klatch/internal/testkit"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/test/couchbase/cbnode"
 )
 

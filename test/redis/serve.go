@@ -11,7 +11,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"klatch"
-	"klatch/session"
+	"klatch/internal/session"
 	_ "klatch/store/embedded"
 	_ "klatch/store/postgres"
 )

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/node"
+	"klatch/internal/session"
 	"klatch/internal/tenant"
-	"klatch/session"
 )
 
 // visitors is the number of sessions in each house. It is the same for all houses, so that they differ only in their

@@ -20,7 +20,7 @@ import (
 
 	"klatch"
 	"klatch/internal/demo/casino"
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 //go:embed page

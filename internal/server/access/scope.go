@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"klatch/internal/session"
 	"klatch/internal/tenant"
-	"klatch/session"
 )
 
 // Scope says what a caller may do. Each scope includes all scopes before it.

@@ -25,11 +25,11 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/server/access"
+	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 	"klatch/store/memory"
 )

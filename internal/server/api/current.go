@@ -3,8 +3,8 @@ package api
 import (
 	"net/http"
 
+	"klatch/internal/session"
 	"klatch/internal/web/problem"
-	"klatch/session"
 )
 
 const (

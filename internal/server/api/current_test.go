@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 // browser simulates a browser and the web application that it uses. The application sends the cookie of the browser to the API,

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

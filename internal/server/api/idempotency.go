@@ -14,9 +14,9 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record/once"
+	"klatch/internal/session"
 	"klatch/internal/web/problem"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 	"klatch/store/memory"
 )

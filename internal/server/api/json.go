@@ -15,8 +15,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/session"
 	"klatch/internal/web/problem"
-	"klatch/session"
 )
 
 func (a *API) writeJSON(w http.ResponseWriter, status int, body any) {

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"time"
 
+	"klatch/internal/session"
 	"klatch/internal/web/problem"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // leaseHeader is the header for the token of the caller's lock.

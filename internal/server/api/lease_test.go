@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/server/access"
+	"klatch/internal/session"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 	"klatch/store/memory"
 )

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // mergePatch is a JSON merge patch (RFC 7396) of a session's attributes.

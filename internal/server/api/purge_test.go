@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"klatch/internal/server/proxy/changefeed"
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 )
 
 func TestFollowersHearOfPurges(t *testing.T) {

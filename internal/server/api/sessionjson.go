@@ -8,8 +8,8 @@ import (
 	"github.com/tidwall/gjson"
 	"github.com/tidwall/pretty"
 
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // sessionJSON returns a session for an answer. It leaves out an empty secret.

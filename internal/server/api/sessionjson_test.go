@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 func FuzzAttributesAreShownAsByEncodingJSON(f *testing.F) {

@@ -12,9 +12,9 @@ import (
 
 	"klatch/internal/record/near"
 	"klatch/internal/record/once"
+	"klatch/internal/session"
 	"klatch/internal/web/problem"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // attributes maps the names of all attributes of a session to their values in JSON.

@@ -7,10 +7,10 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record/near"
 	"klatch/internal/record/once"
+	"klatch/internal/session"
 	"klatch/internal/tenant"
 	"klatch/internal/web/problem"
 	"klatch/internal/web/traffic"
-	"klatch/session"
 )
 
 // tenantHeader selects the tenant on the admin listener. The public listener selects it by the host of the request.

@@ -27,9 +27,9 @@ import (
 	"strconv"
 	"time"
 
+	"klatch/internal/session"
 	"klatch/internal/sys/clock"
 	"klatch/internal/web/problem"
-	"klatch/session"
 )
 
 const (

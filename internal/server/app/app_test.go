@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/session"
 	"klatch/internal/web/problem"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store/memory"
 )
 

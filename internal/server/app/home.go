@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"klatch/internal/server/readable"
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 const (

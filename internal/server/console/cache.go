@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"klatch/internal/server/proxy"
+	"klatch/internal/session"
 	"klatch/internal/sys/authority"
-	"klatch/session"
 )
 
 // Cached says what the cache of this node does with a page.

@@ -24,10 +24,10 @@ import (
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
 	"klatch/internal/server/proxy"
+	"klatch/internal/session"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/web/traffic"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store/memory"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"klatch/internal/events"
 	"klatch/internal/server/api"
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 )
 
 const (

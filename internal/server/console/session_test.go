@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/server/access"
-	"klatch/session"
+	"klatch/internal/session"
 )
 
 // logInAnn makes a session of the default tenant.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"klatch/internal/server/api"
-	"klatch/session"
+	"klatch/internal/session"
 	"klatch/store"
 )
 

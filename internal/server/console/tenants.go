@@ -4,9 +4,9 @@ import (
 	"context"
 	"net/http"
 
+	"klatch/internal/session"
 	"klatch/internal/tenant"
 	"klatch/proto"
-	"klatch/session"
 )
 
 // tenantsPerPage is how many tenants the list shows at once.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/session"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

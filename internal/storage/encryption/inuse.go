@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"klatch/internal/record/casput"
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 

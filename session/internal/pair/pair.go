@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 	"klatch/store/memory"
 )

@@ -8,8 +8,8 @@ import (
 	"net/http/httptest"
 	"strconv"
 
+	"klatch/internal/session"
 	"klatch/proto"
-	"klatch/session"
 	"klatch/store/memory"
 )
 
