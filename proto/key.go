@@ -9,6 +9,9 @@ import (
 	"unicode/utf8"
 )
 
+// DefaultTenant is the tenant of requests that match no other tenant. It also holds the records of the cluster itself.
+const DefaultTenant = "default"
+
 // Kind is the type of a record. In the key it is one letter.
 type Kind byte
 

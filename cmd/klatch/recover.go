@@ -11,7 +11,6 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
-	"klatch/internal/session"
 	"klatch/proto"
 	"klatch/store/embedded"
 )
@@ -47,7 +46,7 @@ If the command fails or is broken off, run it again.`,
 			if !yes && !confirmed(cmd.InOrStdin(), out) {
 				return fmt.Errorf("nothing has changed")
 			}
-			if err := recovery.Run(cmd.Context(), proto.StoreIDKey(session.DefaultTenant), zap.NewNop()); err != nil {
+			if err := recovery.Run(cmd.Context(), proto.StoreIDKey(proto.DefaultTenant), zap.NewNop()); err != nil {
 				return fmt.Errorf("%w: correct this, then run the command again", err)
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), "This machine has a new store now. Start klatch here as before. New or emptied machines join it.\n"+

@@ -13,7 +13,6 @@ import (
 	"klatch/internal/secret"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/proxy/changefeed"
-	"klatch/internal/session"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/task"
 	"klatch/proto"
@@ -66,7 +65,7 @@ func (e *engine) followChanges(context.Context) error {
 	}
 	all := feeds{engine: e, logins: logins, watchers: map[*proto.Tenant]*changefeed.Watcher{}}
 	if e.opts.config.Changes.Feed != nil {
-		if all.watchers[nil], err = all.follow(session.DefaultTenant, &e.opts.config.Changes); err != nil {
+		if all.watchers[nil], err = all.follow(proto.DefaultTenant, &e.opts.config.Changes); err != nil {
 			return err
 		}
 	}
@@ -82,7 +81,7 @@ func (e *engine) followChanges(context.Context) error {
 
 // hasFeed reports whether the tenant with this space has a change feed.
 func (e *engine) hasFeed(space string) bool {
-	if space == session.DefaultTenant {
+	if space == proto.DefaultTenant {
 		return e.opts.config.Changes.Feed != nil
 	}
 	site := e.tenants.InSpace(space)

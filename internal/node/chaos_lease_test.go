@@ -151,7 +151,7 @@ func (t *turn) saw(s *session.Session, err error) (history.Answer, error) {
 
 // leased returns the token of the lease that this boot has on a session. It returns zero if the boot has lost the lease.
 func (e *chaosEngine) leased(id string) proto.Version {
-	key := proto.Key{Tenant: session.DefaultTenant, Kind: proto.KindSession, ID: id}
+	key := proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindSession, ID: id}
 	record, err := e.store.store.Get(context.Background(), key)
 	if err != nil {
 		return 0

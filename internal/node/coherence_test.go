@@ -130,7 +130,7 @@ func TestACheckFindsTheCopiesWhoseNewsWasNeverSent(t *testing.T) {
 // writeDocumentUnheard is like writeUnheard, but for a document. If end is true, it deletes the document.
 func (r *rig) writeDocumentUnheard(id string, end bool) {
 	r.t.Helper()
-	key := proto.NewKey(session.DefaultTenant, proto.KindDocument, id)
+	key := proto.NewKey(proto.DefaultTenant, proto.KindDocument, id)
 	record, err := r.store.Get(context.Background(), key)
 	if err != nil {
 		r.t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
+	"klatch/proto"
 )
 
 // The disk has changed every record, apart from the tenants. A node must start, and its users must be able to log in.
@@ -24,7 +25,7 @@ func TestANodeStartsWithDamagedRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := first.purges.Purge(t.Context(), session.DefaultTenant, "page"); err != nil {
+	if _, err := first.purges.Purge(t.Context(), proto.DefaultTenant, "page"); err != nil {
 		t.Fatal(err)
 	}
 	if err := first.stop(t.Context()); err != nil {
@@ -52,11 +53,11 @@ func TestANodeStartsWithDamagedRecords(t *testing.T) {
 	if devices, err := second.Sessions().Devices(t.Context(), "ann"); err != nil || len(devices) != 1 {
 		t.Errorf("%d devices, %v, want the new one", len(devices), err)
 	}
-	before, err := second.purges.Latest(t.Context(), session.DefaultTenant)
-	if err != nil || second.purges.Alive(session.DefaultTenant, 1, "other") {
+	before, err := second.purges.Latest(t.Context(), proto.DefaultTenant)
+	if err != nil || second.purges.Alive(proto.DefaultTenant, 1, "other") {
 		t.Errorf("a page from before the damage is still used: epoch %d, %v", before, err)
 	}
-	if _, err := second.purges.Purge(t.Context(), session.DefaultTenant, "page"); err != nil {
+	if _, err := second.purges.Purge(t.Context(), proto.DefaultTenant, "page"); err != nil {
 		t.Errorf("a purge: %v", err)
 	}
 	if !second.problems.Has(health.StoreDamaged) {

@@ -20,6 +20,7 @@ import (
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
+	"klatch/proto"
 	_ "klatch/store/postgres"
 )
 
@@ -109,7 +110,7 @@ func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 			return err
 		},
 		"purge": func(ctx context.Context, n *Node) error {
-			_, err := n.purges.Purge(ctx, session.DefaultTenant, "tag")
+			_, err := n.purges.Purge(ctx, proto.DefaultTenant, "tag")
 			return err
 		},
 		"Idempotency-Key": func(ctx context.Context, n *Node) error {

@@ -148,7 +148,7 @@ func (e *engine) startSessions(context.Context) (err error) {
 func (e *engine) startDocuments(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.documents, err = document.New(document.Options{
-		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
+		Store: e.opts.store, Tenant: proto.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
 		Node: e.opts.config.Name, Peers: e.news, NearBytes: near.MaxBytes / documentsShare,
 		MaxAge: near.MaxAge, Outage: near.outage(),
 		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
@@ -159,7 +159,7 @@ func (e *engine) startDocuments(context.Context) (err error) {
 func (e *engine) startValues(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.values, err = keyspace.New(keyspace.Options{
-		Store: e.opts.store, Tenant: session.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
+		Store: e.opts.store, Tenant: proto.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
 		Rules: e.opts.config.RedisConsistency, NearBytes: e.opts.config.valuesBytes(),
 		MaxAge: near.MaxAge, Outage: near.outage(),
 		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
@@ -244,7 +244,7 @@ func (e *engine) registerHandlers() {
 func (e *engine) startLiveness(context.Context) (err error) {
 	e.liveness, err = liveness.Start(liveness.Options{
 		Store:       e.opts.records,
-		Tenant:      session.DefaultTenant,
+		Tenant:      proto.DefaultTenant,
 		Self:        e.self(),
 		Address:     e.cluster.Address(),
 		Incarnation: e.cluster.Incarnation,

@@ -78,7 +78,7 @@ func (n *news) Gone(incarnation proto.Sender) bool {
 		return true
 	}
 	c := n.cluster.Load()
-	gone := c != nil && c.Gone(incarnation) && liveness.Ended(n.records, session.DefaultTenant, incarnation)
+	gone := c != nil && c.Gone(incarnation) && liveness.Ended(n.records, proto.DefaultTenant, incarnation)
 	if gone {
 		n.ended.Store(incarnation, nil)
 	}

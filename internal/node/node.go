@@ -149,7 +149,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 	}
 	n.observed = monitor.New(monitor.Options{
 		Store:    n.store,
-		Probe:    proto.NewKey(session.DefaultTenant, proto.KindNode, "#probe-"+n.config.Name),
+		Probe:    proto.NewKey(proto.DefaultTenant, proto.KindNode, "#probe-"+n.config.Name),
 		Pin:      n.pin,
 		Now:      now,
 		Problems: n.problems,

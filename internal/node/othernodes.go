@@ -8,7 +8,6 @@ import (
 	"klatch/cluster"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/secret"
-	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
@@ -20,7 +19,7 @@ func (e *engine) claimName(ctx context.Context) error {
 	if config.Gossip == "" || e.opts.transport != nil {
 		return nil
 	}
-	other, found := liveness.Find(ctx, e.opts.records, session.DefaultTenant, config.Name)
+	other, found := liveness.Find(ctx, e.opts.records, proto.DefaultTenant, config.Name)
 	if !found || !cluster.Lives(ctx, config.Cluster, secret.GossipKeys(e.opts.secrets), other.Address, other.Incarnation) {
 		return nil
 	}

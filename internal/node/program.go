@@ -7,7 +7,6 @@ import (
 	"klatch/internal/cache"
 	"klatch/internal/document"
 	"klatch/internal/events"
-	"klatch/internal/session"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 	"klatch/proto"
@@ -54,7 +53,7 @@ func (n *Node) Subscribe(topics ...string) (*events.Subscriber, error) {
 	parsed := make([]events.Topic, len(topics))
 	for i, topic := range topics {
 		var err error
-		if parsed[i], err = events.ParseTopic(session.DefaultTenant, topic); err != nil {
+		if parsed[i], err = events.ParseTopic(proto.DefaultTenant, topic); err != nil {
 			return nil, err
 		}
 	}

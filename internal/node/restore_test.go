@@ -91,7 +91,7 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	}
 	defer s.Close()
 	setID := func(id string) {
-		if _, err := s.Put(t.Context(), proto.StoreIDKey(session.DefaultTenant), []byte(id), store.PutOptions{TTL: store.Forever}); err != nil {
+		if _, err := s.Put(t.Context(), proto.StoreIDKey(proto.DefaultTenant), []byte(id), store.PutOptions{TTL: store.Forever}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -113,7 +113,7 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	}
 
 	// A second restore removes a session that the running node has cached.
-	if err := s.Delete(t.Context(), proto.NewKey(session.DefaultTenant, proto.KindSession, made.ID()), store.Any); err != nil {
+	if err := s.Delete(t.Context(), proto.NewKey(proto.DefaultTenant, proto.KindSession, made.ID()), store.Any); err != nil {
 		t.Fatal(err)
 	}
 	setID("restored-2")
@@ -190,7 +190,7 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	}
 	setID := func(id string) {
 		opts := store.PutOptions{TTL: store.Forever}
-		if _, err := n.store.Put(t.Context(), proto.StoreIDKey(session.DefaultTenant), []byte(id), opts); err != nil {
+		if _, err := n.store.Put(t.Context(), proto.StoreIDKey(proto.DefaultTenant), []byte(id), opts); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -214,7 +214,7 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	record, err := n.store.Get(t.Context(), proto.NewKey(session.DefaultTenant, proto.KindSession, made.ID()))
+	record, err := n.store.Get(t.Context(), proto.NewKey(proto.DefaultTenant, proto.KindSession, made.ID()))
 	if err != nil || bytes.Contains(record.Value, []byte("write-behind")) {
 		t.Errorf("restored session = %q, %v, want none of the earlier changes", record.Value, err)
 	}
@@ -229,7 +229,7 @@ func TestNodeThatMissesAMoveRefusesReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	opts := store.PutOptions{TTL: store.Forever}
-	if _, err := n.store.Put(t.Context(), proto.StoreIDKey(session.DefaultTenant), []byte("moved-1"), opts); err != nil {
+	if _, err := n.store.Put(t.Context(), proto.StoreIDKey(proto.DefaultTenant), []byte("moved-1"), opts); err != nil {
 		t.Fatal(err)
 	}
 	awaitProblem(t, n, health.StoreMoved, true)

@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/session"
 	"klatch/internal/storage/rollback"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
+	"klatch/proto"
 )
 
 // rollbackWarning is how long a node reports a rollback of its store as a problem.
@@ -24,7 +24,7 @@ type rollbacks struct {
 
 func (n *Node) newRollbackMonitor() *rollback.Monitor {
 	return rollback.New(rollback.Options{
-		Store: n.store, Tenant: session.DefaultTenant, Incarnation: n.opts.incarnation, Now: now, Paused: n.observed.Refuses, Handle: n.handleRollback,
+		Store: n.store, Tenant: proto.DefaultTenant, Incarnation: n.opts.incarnation, Now: now, Paused: n.observed.Refuses, Handle: n.handleRollback,
 	})
 }
 

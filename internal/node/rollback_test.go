@@ -13,6 +13,7 @@ import (
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
+	"klatch/proto"
 )
 
 // until waits for a check to return nil.
@@ -56,7 +57,7 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 		noError(t, err)
 		_, err = n.tenants.Get(ctx, "lost")
 		noError(t, err)
-		epoch, err = n.purges.Current(ctx, session.DefaultTenant)
+		epoch, err = n.purges.Current(ctx, proto.DefaultTenant)
 		noError(t, err)
 	}
 	p.primary.Stop()
@@ -83,10 +84,10 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 			if n.tenants.Named("lost") != nil {
 				return errors.New("the lost tenant is still served")
 			}
-			_, err := n.purges.Latest(ctx, session.DefaultTenant)
+			_, err := n.purges.Latest(ctx, proto.DefaultTenant)
 			return err
 		})
-		if n.purges.Alive(session.DefaultTenant, epoch) {
+		if n.purges.Alive(proto.DefaultTenant, epoch) {
 			t.Errorf("%s: an object from before the rollback is valid, want it purged", n.Name())
 		}
 	}

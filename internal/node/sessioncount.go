@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/session"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/vitals"
 	"klatch/proto"
@@ -33,7 +32,7 @@ func (n *Node) countSessions(ctx context.Context) {
 }
 
 func (n *Node) count(ctx context.Context, counter store.Counter) (sum int, err error) {
-	spaces := []string{session.DefaultTenant}
+	spaces := []string{proto.DefaultTenant}
 	for _, t := range n.tenants.All() {
 		spaces = append(spaces, t.Value().Space)
 	}

@@ -9,12 +9,11 @@ import (
 	"strings"
 
 	"klatch/internal/record/casput"
-	"klatch/internal/session"
 	"klatch/proto"
 	"klatch/store"
 )
 
-var idKey = proto.StoreIDKey(session.DefaultTenant)
+var idKey = proto.StoreIDKey(proto.DefaultTenant)
 
 // storeID returns the random ID of a store, or store.ErrNotFound if it has none. With a first ID, it writes that one
 // instead of failing. The files on a node's own disk are valid only with one store, and the ID shows the node whether

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
@@ -37,7 +36,7 @@ func (p *storePin) holds(now time.Time) bool {
 
 // pin returns the pin for a write. A program may write before its node has identified the store.
 func (n *Node) pin(ctx context.Context) (store.Pin, error) {
-	pin := store.Pin{Tenant: session.DefaultTenant}
+	pin := store.Pin{Tenant: proto.DefaultTenant}
 	if id := n.storePin.id.Load(); id != nil {
 		pin.ID = *id
 		return pin, nil

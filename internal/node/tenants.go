@@ -21,6 +21,7 @@ import (
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 	"klatch/internal/web/traffic"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -136,7 +137,7 @@ func (s *tenantTable) ByName(name string) (*api.Tenant, error) {
 }
 
 func (s *tenantTable) byName(name string) (*localTenant, error) {
-	if name == "" || name == session.DefaultTenant {
+	if name == "" || name == proto.DefaultTenant {
 		return s.unknown, nil
 	}
 	known, err := s.find(s.Named, name)
@@ -168,14 +169,14 @@ func (e *engine) startTenants(context.Context) (err error) {
 	e.tenants = &tenantTable{hosts: config.Hosts, traffic: meter, paused: e.opts.paused, unknown: &localTenant{
 		Tenant: api.Tenant{
 			Middleware: config.middleware(e.requestLog, e.onPlainHTTP),
-			Name:       session.DefaultTenant, Space: session.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
-			Limiter: limiter, Consistency: config.Session.Consistency, Traffic: meter.Tenant(session.DefaultTenant, session.DefaultTenant),
+			Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
+			Limiter: limiter, Consistency: config.Session.Consistency, Traffic: meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
 		},
-		proxied: proxy.Site{Tenant: session.DefaultTenant, Origin: config.Origin},
+		proxied: proxy.Site{Tenant: proto.DefaultTenant, Origin: config.Origin},
 		values:  e.values,
 	}}
 	e.tenants.Registry, err = tenant.New(tenant.Options[localTenant]{
-		Store: e.opts.store, Lister: lister, News: e.news, Home: session.DefaultTenant, Writer: e.opts.incarnation,
+		Store: e.opts.store, Lister: lister, News: e.news, Home: proto.DefaultTenant, Writer: e.opts.incarnation,
 		Make: e.newTenant, Ended: e.closeTenant, Check: config.checkTenant,
 		InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 		Logger: logger.Named("tenants"),

@@ -18,9 +18,6 @@ import (
 	"klatch/store"
 )
 
-// DefaultTenant is the tenant of all requests that belong to no other tenant.
-const DefaultTenant = "default"
-
 // Options configure an [Engine]. Store, News, Node and Writer are required.
 type Options struct {
 	Store  store.Store
@@ -100,7 +97,7 @@ func New(opts Options) (*Engine, error) {
 	}
 	m := &Engine{Manager{&shared{
 		opts: opts, working: make(chan struct{}, maxWorking), writeBehind: newWriteBehind(), queues: newLockQueues(),
-	}, DefaultTenant, opts.Settings.withDefaults()}}
+	}, proto.DefaultTenant, opts.Settings.withDefaults()}}
 	var err error
 	ofPrincipals := opts.NearBytes / principalsShare
 	if m.near, err = newCache(&opts, opts.NearBytes-ofPrincipals, m.decode); err != nil {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/session"
 	"klatch/internal/tenant"
+	"klatch/proto"
 )
 
 // Scope says what a caller may do. Each scope includes all scopes before it.
@@ -52,7 +52,7 @@ func parseGrant(text string) (grant, error) {
 	case one && scope == Metrics:
 		return grant{}, fmt.Errorf("scope %.40q: metrics are always for the whole node; use metrics", text)
 	case one:
-		if err := tenant.CheckName(site); err != nil && site != session.DefaultTenant {
+		if err := tenant.CheckName(site); err != nil && site != proto.DefaultTenant {
 			return grant{}, err
 		}
 		return grant{scope, site}, nil

@@ -122,14 +122,14 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(register.Close)
-	documents, err := document.New(document.Options{Store: r.store, News: alone{}, Tenant: session.DefaultTenant, Writer: writer, MaxBytes: 64 << 10})
+	documents, err := document.New(document.Options{Store: r.store, News: alone{}, Tenant: proto.DefaultTenant, Writer: writer, MaxBytes: 64 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(documents.Close)
-	served := only{&Tenant{Middleware: session.Prepare(session.MiddlewareOptions{}), Space: session.DefaultTenant, Sessions: *r.manager, Documents: documents}}
+	served := only{&Tenant{Middleware: session.Prepare(session.MiddlewareOptions{}), Space: proto.DefaultTenant, Sessions: *r.manager, Documents: documents}}
 	registry, err := tenant.New(tenant.Options[string]{
-		Store: r.store, News: alone{}, Home: session.DefaultTenant, Writer: 1, Make: func(*tenant.Site[string]) string { return "" },
+		Store: r.store, News: alone{}, Home: proto.DefaultTenant, Writer: 1, Make: func(*tenant.Site[string]) string { return "" },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -463,7 +463,7 @@ func TestAPassiveChangeDoesNotExtendTheSession(t *testing.T) {
 func TestADamagedSessionIsAClearError(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{}`)
-	key := proto.NewKey(session.DefaultTenant, proto.KindSession, created.body["id"].(string))
+	key := proto.NewKey(proto.DefaultTenant, proto.KindSession, created.body["id"].(string))
 	if _, err := r.store.Put(t.Context(), key, []byte{1}, store.PutOptions{TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/session"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -124,7 +123,7 @@ func TestBadRequestsForDocumentsAreRefusedAndChangeNothing(t *testing.T) {
 
 func TestADamagedDocumentIsAClearError(t *testing.T) {
 	r := newRig(t)
-	key := proto.NewKey(session.DefaultTenant, proto.KindDocument, "a")
+	key := proto.NewKey(proto.DefaultTenant, proto.KindDocument, "a")
 	if _, err := r.store.Put(t.Context(), key, []byte{1}, store.PutOptions{TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}

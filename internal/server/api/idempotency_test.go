@@ -98,7 +98,7 @@ func TestTheMemoryOfARequestHasNoSecret(t *testing.T) {
 		t.Fatalf("no cookie: %v", changed.header)
 	}
 	found := 0
-	err := store.List(t.Context(), r.store, proto.Key{Tenant: session.DefaultTenant, Kind: proto.KindOperation}, func(_ proto.Key, record store.Record) error {
+	err := store.List(t.Context(), r.store, proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindOperation}, func(_ proto.Key, record store.Record) error {
 		found++
 		if bytes.Contains(record.Value, []byte(secret)) {
 			t.Error("the store has the secret of a cookie")

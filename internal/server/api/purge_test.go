@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"klatch/internal/server/proxy/changefeed"
-	"klatch/internal/session"
 	"klatch/proto"
 )
 
@@ -51,7 +50,7 @@ func TestEventsOfTheOriginNameURLs(t *testing.T) {
 	defer response.Body.Close()
 	versions := proto.NewClock(time.Now)
 	for _, path := range []string{"/other", "/shop/cart"} {
-		r.api.Events.Publish(changefeed.Event(session.DefaultTenant, versions, []string{path}, "ann"), func(proto.Event) {})
+		r.api.Events.Publish(changefeed.Event(proto.DefaultTenant, versions, []string{path}, "ann"), func(proto.Event) {})
 	}
 	lines := bufio.NewScanner(response.Body)
 	for lines.Scan() {

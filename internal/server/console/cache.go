@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"klatch/internal/server/proxy"
-	"klatch/internal/session"
 	"klatch/internal/sys/authority"
+	"klatch/proto"
 )
 
 // Cached says what the cache of this node does with a page.
@@ -119,7 +119,7 @@ func (c *Console) askPurge(query url.Values) (question, error) {
 	purge, text := purgeOf(query)
 	_, err := purge.Scopes()
 	return question{
-		Title: fmt.Sprintf("Purge for the tenant %.64q?", cmp.Or(query.Get("tenant"), session.DefaultTenant)),
+		Title: fmt.Sprintf("Purge for the tenant %.64q?", cmp.Or(query.Get("tenant"), proto.DefaultTenant)),
 		Text:  fmt.Sprintf("%s will leave the caches of all nodes. The next request fetches it from the server.", text),
 		Do:    "Purge",
 	}, err

@@ -86,7 +86,7 @@ func (f *fakeCluster) Forget(_ context.Context, name string) error {
 }
 
 func (f *fakeCluster) ByName(name string) (*api.Tenant, error) {
-	if name = cmp.Or(name, session.DefaultTenant); name == session.DefaultTenant {
+	if name = cmp.Or(name, proto.DefaultTenant); name == proto.DefaultTenant {
 		return &api.Tenant{Name: name, Space: name, Sessions: *f.sessions}, nil
 	}
 	return &api.Tenant{Name: name, Space: name, Sessions: *f.sessions.Tenant(name, session.Settings{})}, nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 
-	"klatch/internal/session"
 	"klatch/internal/tenant"
 	"klatch/proto"
 )
@@ -62,9 +61,9 @@ func (c *Console) tenants(r *http.Request) (any, error) {
 }
 
 func (c *Console) describeTenant(ctx context.Context, name string) (_ *tenantDetails, err error) {
-	details, space := &tenantDetails{Name: name}, session.DefaultTenant
+	details, space := &tenantDetails{Name: name}, proto.DefaultTenant
 	var record *proto.Tenant // the default tenant has none
-	if name != session.DefaultTenant {
+	if name != proto.DefaultTenant {
 		if record, err = c.Registry.Get(ctx, name); err != nil {
 			return nil, err
 		}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/session"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -46,7 +45,7 @@ func Leaving(storeID string) bool { return strings.HasPrefix(storeID, leaving) }
 // partial reports whether a store with this ID has only a part of the records of a restore or a copy.
 func partial(storeID string) bool { return Restoring(storeID) && !strings.HasPrefix(storeID, frozen) }
 
-var idKey = proto.StoreIDKey(session.DefaultTenant)
+var idKey = proto.StoreIDKey(proto.DefaultTenant)
 
 const (
 	// maxFailing is how long a store may be unavailable before a restore or a copy gives up. Nodes that hold the data

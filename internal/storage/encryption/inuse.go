@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"klatch/internal/record/casput"
-	"klatch/internal/session"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -19,9 +18,9 @@ import (
 // ErrPeerKey is an [ErrNoKey] for a key that another live node lacks.
 var ErrPeerKey = fmt.Errorf("%w", ErrNoKey)
 
-var inUse = proto.NodeKey(session.DefaultTenant, "#keys")
+var inUse = proto.NodeKey(proto.DefaultTenant, "#keys")
 
-func keysOf(node string) proto.Key { return proto.NodeKey(session.DefaultTenant, "#keys-"+node) }
+func keysOf(node string) proto.Key { return proto.NodeKey(proto.DefaultTenant, "#keys-"+node) }
 
 // Announce notes in the store that a node uses these keys now.
 func (k Keys) Announce(ctx context.Context, s store.Store, node string) error {
@@ -84,7 +83,7 @@ func CopyInUse(ctx context.Context, from, to store.Store) error {
 
 // eachNode calls visit with the keys of each live node. A node that has just started may not have announced any.
 func eachNode(ctx context.Context, s store.Store, visit func(node string, ids []string) error) error {
-	record, err := s.Get(ctx, proto.NodeIndexKey(session.DefaultTenant))
+	record, err := s.Get(ctx, proto.NodeIndexKey(proto.DefaultTenant))
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	} else if err != nil {
@@ -95,7 +94,7 @@ func eachNode(ctx context.Context, s store.Store, visit func(node string, ids []
 		return err
 	}
 	for _, node := range index.Names {
-		if _, err := s.Get(ctx, proto.NodeKey(session.DefaultTenant, node)); errors.Is(err, store.ErrNotFound) {
+		if _, err := s.Get(ctx, proto.NodeKey(proto.DefaultTenant, node)); errors.Is(err, store.ErrNotFound) {
 			continue
 		}
 		ids, err := readList(ctx, s, keysOf(node))
