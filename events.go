@@ -64,7 +64,7 @@ func newEvent(e events.Event) Event {
 	if e.Reset {
 		return Event{Cause: "reset"}
 	}
-	public := Event{Cause: e.Cause.String(), User: e.Principal, URLs: e.URLs}
+	public := Event{Cause: e.Cause.String(), User: e.User, URLs: e.URLs}
 	switch e.Key.Kind {
 	case proto.KindSession:
 		public.Session, public.Version = e.Key.ID, e.Version

@@ -121,7 +121,7 @@ func TestShortLivedProgramRevokesSessionsOfARunningOne(t *testing.T) {
 		return klatch.NewCache(node, "prices", load, klatch.CacheOptions[string, int64]{})
 	}
 	cache := prices(server)
-	login, err := server.Sessions().Create(ctx, session.Draft{Principal: "alice"})
+	login, err := server.Sessions().Create(ctx, session.Draft{User: "alice"})
 	if _, loadErr := cache.Get(ctx, "tea"); err != nil || loadErr != nil {
 		t.Fatal(err, loadErr)
 	}

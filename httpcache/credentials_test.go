@@ -11,7 +11,7 @@ import (
 func TestAudience(t *testing.T) {
 	credentials := map[Credentials][]string{
 		Anonymous: {"Accept: text/html", "User-Agent: x", "Sec-Fetch-User: ?1", "X-Request-Id: 1", "Cookie: _ga=1; _ga_X=2; consent=yes"},
-		Known:     {"Cookie: _ga=1; user=ann", "Cookie: user=ann", "X-Api-Key: ann", "X-Auth-Token: ann", "Remote-User: ann", "Klatch-Session: ann", "X-Username: ann", "X-Authtoken: ann", "X-Ms-Client-Principal: ann", "X-Sid: ann"},
+		Known:     {"Cookie: _ga=1; user=ann", "Cookie: user=ann", "X-Api-Key: ann", "X-Auth-Token: ann", "Remote-User: ann", "Klatch-Session: ann", "X-Username: ann", "X-Authtoken: ann", "X-Ms-Client-User: ann", "X-Sid: ann"},
 		Authorized: {
 			"Authorization: Basic YW5uOnNlY3JldA==", "Client-Cert: :YW5u:",
 		},

@@ -12,8 +12,8 @@ func Check(key Key, value []byte) error {
 		_, err = DecodeValue(value)
 	case key.Kind == KindOperation:
 		_, err = DecodeOperation(value)
-	case key.Kind == KindPrincipal:
-		_, err = DecodePrincipal(value)
+	case key.Kind == KindUser:
+		_, err = DecodeUser(value)
 	case key.Kind == KindPurges:
 		_, err = DecodePurgeRecord(value)
 	case key.Kind == KindOrigin:

@@ -20,7 +20,7 @@ const (
 	KindSession   Kind = 's'
 	KindDocument  Kind = 'd'
 	KindTenant    Kind = 't'
-	KindPrincipal Kind = 'p'
+	KindUser      Kind = 'p' // called a principal in the HTTP API and in metrics
 	KindPurges    Kind = 'x'
 	KindValue     Kind = 'c' // a value of the Redis protocol
 	KindNode      Kind = 'n'
@@ -31,7 +31,7 @@ const (
 )
 
 var kindNames = map[Kind]string{
-	KindSession: "session", KindDocument: "document", KindTenant: "tenant", KindPrincipal: "principal",
+	KindSession: "session", KindDocument: "document", KindTenant: "tenant", KindUser: "principal",
 	KindPurges: "stamps", KindValue: "value", KindNode: "node", KindOrigin: "origin", KindOperation: "operation", KindDamaged: "damaged",
 	KindCommit: "commit",
 }

@@ -153,7 +153,7 @@ func (w Waiting) encode(e *encoder) {
 func (Waiting) decode(d *decoder) Notification { return Waiting{Key: d.key(), Holder: d.string()} }
 
 // Event says what happened to a session, to a document, or to data in the database behind the caching proxy. Near caches
-// treat an Event as an [Invalidate]. Clients receive the Event if they follow the record, its Principal or one of its URLs.
+// treat an Event as an [Invalidate]. Clients receive the Event if they follow the record, its User or one of its URLs.
 type Event struct {
 	// Number is the number of this event. Each boot of a node numbers its own events, without gaps.
 	Number uint64
@@ -163,7 +163,7 @@ type Event struct {
 	// to order events from different nodes. For a session that has ended, Version is 0. For a deleted document it is not 0,
 	// because a new document may get the same id.
 	Version, Previous Version
-	Principal         string // the user that the session belongs to; empty if there is none
+	User              string // the user that the session belongs to; empty if there is none
 	// URLs are the paths of the responses that contain the changed data. The caching proxies have already dropped these
 	// responses.
 	URLs []string
@@ -180,14 +180,14 @@ func (e Event) encode(to *encoder) {
 	to.uint(uint64(e.Cause))
 	to.version(e.Version)
 	to.version(e.Previous)
-	to.string(e.Principal)
+	to.string(e.User)
 	to.strings(e.URLs)
 }
 
 func (Event) decode(d *decoder) Notification {
 	return Event{
 		Number: d.uint(), Key: d.key(), Cause: Cause(min(d.uint(), 255)),
-		Version: d.version(), Previous: d.version(), Principal: d.string(), URLs: d.strings(),
+		Version: d.version(), Previous: d.version(), User: d.string(), URLs: d.strings(),
 	}
 }
 

@@ -13,7 +13,7 @@ func FuzzDecodeRecords(f *testing.F) {
 		NodeRecord{Incarnation: 7, Address: "192.0.2.1:7946"},
 		&Operation{Content: []byte("hash"), Status: 200, Header: []string{"ETag", `"7"`}, Body: []byte("{}")},
 		NodeIndex{Names: []string{"n1", "n2"}, Registrations: 5, Recent: []Sender{{"n2", 7}}},
-		&Principal{Version: 3, Epoch: 2, Sessions: []PrincipalSession{{ID: "a", Label: "phone"}}},
+		&User{Version: 3, Epoch: 2, Sessions: []UserSession{{ID: "a", Label: "phone"}}},
 		&TenantShard{Through: 9, Tenants: sampleTenantLog().Recent},
 		sampleTenantLog().Recent[0],
 		&Value{Version: 3, Writes: []Write{{Version: 3, Writer: 7}}, Name: "k", Type: HashValue, Lock: true, Changes: []MemberChange{{3, 1, 2, 4}}, Slack: time.Second, Members: [][]byte{{'f'}, {}}},
@@ -25,7 +25,7 @@ func FuzzDecodeRecords(f *testing.F) {
 	f.Fuzz(func(t *testing.T, p []byte) {
 		survives(t, p, DecodeNodeRecord)
 		survives(t, p, DecodeNodeIndex)
-		survives(t, p, DecodePrincipal)
+		survives(t, p, DecodeUser)
 		survives(t, p, DecodeTenantShard)
 		survives(t, p, decodeTenant)
 		survives(t, p, DecodeValue)

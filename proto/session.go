@@ -50,10 +50,10 @@ type Session struct {
 	// FirstIdle is used instead of Idle until the second use of the session. 0 means that Idle is used from the start.
 	FirstIdle time.Duration
 
-	Principal      string // the user that the session belongs to, or empty
-	PrincipalEpoch uint64 // the epoch of the user's record at the login; see [Principal]
-	Route          string // the node that served the session last; the load balancer reads it in the cookie
-	Lease          *Lease // nil if the session is not locked
+	User      string // the user that the session belongs to, or empty
+	UserEpoch uint64 // the epoch of the user's record at the login; see [User]
+	Route     string // the node that served the session last; the load balancer reads it in the cookie
+	Lease     *Lease // nil if the session is not locked
 
 	Attributes Attributes
 
@@ -86,8 +86,8 @@ func (s *Session) Encode() []byte {
 	e.time(s.LastAccess)
 	e.millis(s.Idle)
 	e.millis(s.Absolute)
-	e.string(s.Principal)
-	e.uint(s.PrincipalEpoch)
+	e.string(s.User)
+	e.uint(s.UserEpoch)
 	e.string(s.Route)
 	if s.Lease == nil {
 		e.nil()
@@ -126,10 +126,10 @@ func DecodeSession(p []byte) (*Session, error) {
 		Idle:       d.duration(),
 		Absolute:   d.duration(),
 
-		Principal:      d.string(),
-		PrincipalEpoch: d.uint(),
-		Route:          d.string(),
-		Lease:          decodeLease(d),
+		User:      d.string(),
+		UserEpoch: d.uint(),
+		Route:     d.string(),
+		Lease:     decodeLease(d),
 
 		Attributes: d.attributes(),
 		Successor:  decodeSuccessor(d),

@@ -16,7 +16,7 @@ func sampleSession() *Session {
 		Writes:  []Write{{Version: 11, Writer: 3}, {Version: 12, Writer: 7}},
 		Created: time.UnixMilli(1_700_000_000_000), LastAccess: time.UnixMilli(1_700_000_001_000),
 		Idle: 30 * time.Minute, Absolute: 400 * 24 * time.Hour, FirstIdle: 10 * time.Minute,
-		Principal: "ann", PrincipalEpoch: 4, Route: "n1",
+		User: "ann", UserEpoch: 4, Route: "n1",
 		Lease: &Lease{Token: 12, Holder: "n2", Writer: 7, TTL: 30 * time.Second, Renewed: 14},
 		Attributes: Attributes{}.With(map[string]Attribute{
 			"cart": {Kind: JSON, Data: []byte(`{"n":1e400}`)},
@@ -158,12 +158,12 @@ func FuzzDecodeSession(f *testing.F) {
 	})
 }
 
-func TestPrincipalSurvivesTheCodec(t *testing.T) {
-	want := &Principal{
+func TestUserSurvivesTheCodec(t *testing.T) {
+	want := &User{
 		Version: 12, Epoch: 3,
-		Sessions: []PrincipalSession{{ID: "a", Label: "phone", Bound: time.UnixMilli(1_700_000_000_000)}, {ID: "b", Bound: time.UnixMilli(0)}},
+		Sessions: []UserSession{{ID: "a", Label: "phone", Bound: time.UnixMilli(1_700_000_000_000)}, {ID: "b", Bound: time.UnixMilli(0)}},
 	}
-	got, err := DecodePrincipal(want.Encode())
+	got, err := DecodeUser(want.Encode())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +171,7 @@ func TestPrincipalSurvivesTheCodec(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	want.newer = newerElements{1, []byte{0xa1, 'x'}}
-	if got, err = DecodePrincipal(want.Encode()); err != nil || !bytes.HasSuffix(got.Clone().Encode(), want.newer.encoded) {
+	if got, err = DecodeUser(want.Encode()); err != nil || !bytes.HasSuffix(got.Clone().Encode(), want.newer.encoded) {
 		t.Errorf("an element of a later release is lost: %v", err)
 	}
 }

@@ -6,39 +6,39 @@ import (
 )
 
 const (
-	principalSchema = 1
-	principalFields = 4
-	memberFields    = 3
+	userSchema   = 1
+	userFields   = 4
+	memberFields = 3
 )
 
-// Principal is the record of one user. It lists the user's sessions.
-type Principal struct {
+// User is the record of one user. It lists the user's sessions.
+type User struct {
 	Version Version
 	// Epoch grows each time all sessions of the user are revoked. A session has ended if its login was in an earlier epoch.
 	Epoch uint64
 	// Sessions are the sessions of the user, oldest first. Some may have ended.
-	Sessions []PrincipalSession
+	Sessions []UserSession
 
 	newer newerElements
 }
 
-// PrincipalSession is one session of a user.
-type PrincipalSession struct {
+// UserSession is one session of a user.
+type UserSession struct {
 	ID    string
 	Label string    // the name of the device, so that the user recognises the session
 	Bound time.Time // when the user logged in
 }
 
 // Clone returns a copy that the caller may change.
-func (p *Principal) Clone() *Principal {
+func (p *User) Clone() *User {
 	c := *p
 	c.Sessions = slices.Clone(p.Sessions)
 	return &c
 }
 
 // Encode returns the msgpack form.
-func (p *Principal) Encode() []byte {
-	e := newRecord(principalSchema, principalFields, p.newer)
+func (p *User) Encode() []byte {
+	e := newRecord(userSchema, userFields, p.newer)
 	e.version(p.Version)
 	e.uint(p.Epoch)
 	e.array(len(p.Sessions))
@@ -52,13 +52,13 @@ func (p *Principal) Encode() []byte {
 	return e.finish()
 }
 
-// DecodePrincipal reads the msgpack form.
-func DecodePrincipal(b []byte) (*Principal, error) {
-	d := openRecord(b, principalSchema, principalFields)
-	p := &Principal{Version: d.version(), Epoch: d.uint()}
-	p.Sessions = list(d, memberFields, func(d *decoder) PrincipalSession {
-		return PrincipalSession{ID: d.string(), Label: d.string(), Bound: d.time()}
+// DecodeUser reads the msgpack form.
+func DecodeUser(b []byte) (*User, error) {
+	d := openRecord(b, userSchema, userFields)
+	p := &User{Version: d.version(), Epoch: d.uint()}
+	p.Sessions = list(d, memberFields, func(d *decoder) UserSession {
+		return UserSession{ID: d.string(), Label: d.string(), Bound: d.time()}
 	})
 	p.newer = d.newer()
-	return closeRecord(d, "principal", p)
+	return closeRecord(d, "user", p)
 }

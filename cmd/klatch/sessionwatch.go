@@ -49,11 +49,11 @@ one user, or all. A line has the id of the session and its user; klatch session 
 
 // sessionEvent is a line of klatch session watch.
 type sessionEvent struct {
-	Time      time.Time `json:"time"` // when the event arrived
-	Event     string    `json:"event"`
-	Session   string    `json:"session,omitempty"`
-	Principal string    `json:"principal,omitempty"`
-	Version   string    `json:"version,omitempty"`
+	Time    time.Time `json:"time"` // when the event arrived
+	Event   string    `json:"event"`
+	Session string    `json:"session,omitempty"`
+	User    string    `json:"principal,omitempty"`
+	Version string    `json:"version,omitempty"`
 }
 
 // watch prints the events of a topic that are about sessions, until ctx ends.
@@ -87,7 +87,7 @@ func (c *nodeClient) watch(ctx context.Context, topic string, notes io.Writer) e
 }
 
 func (p *printer) printEvent(e sessionEvent) error {
-	what := strings.TrimSpace(e.Session + "  " + e.Principal)
+	what := strings.TrimSpace(e.Session + "  " + e.User)
 	switch {
 	case e.Event == "reset":
 		what = "some events may be missing here"

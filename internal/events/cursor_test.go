@@ -51,9 +51,9 @@ func TestEventsWithWrongNumbersHideNoLaterEvents(t *testing.T) {
 		"no number":          {Key: key, Version: 1},
 		"the highest number": {Number: math.MaxUint64, Key: key, Version: 1},
 		"a high number":      {Number: maxNumber, Key: key, Version: 1},
-		"a far version":      {Number: 1, Key: key, Cause: proto.Changed, Version: proto.MaxVersion, Principal: "ann"},
+		"a far version":      {Number: 1, Key: key, Cause: proto.Changed, Version: proto.MaxVersion, User: "ann"},
 		"a far one before":   {Number: 1, Key: key, Cause: proto.Changed, Version: 5, Previous: proto.MaxVersion},
-		"a false end":        {Number: 1, Key: key, Cause: proto.Destroyed, Principal: "ann"},
+		"a false end":        {Number: 1, Key: key, Cause: proto.Destroyed, User: "ann"},
 		"nothing at all":     {Number: 1},
 		"a far feed":         {Number: 1, Key: proto.NewKey("default", proto.KindOrigin, "x"), Cause: proto.Changed, Version: proto.MaxVersion},
 	} {

@@ -53,7 +53,7 @@ func (c *cluster) publish(node int, id string, previous proto.Version) proto.Ver
 		cause = proto.Created
 	}
 	c.logs[node].Publish(proto.Event{
-		Key: proto.NewKey("default", proto.KindSession, id), Cause: cause, Version: version, Previous: previous, Principal: "ann",
+		Key: proto.NewKey("default", proto.KindSession, id), Cause: cause, Version: version, Previous: previous, User: "ann",
 	}, func(e proto.Event) { c.sent = append(c.sent, sent{node, e}) })
 	return version
 }

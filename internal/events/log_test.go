@@ -201,7 +201,7 @@ func TestARepeatedChangeOfTheFeedIsDeliveredOnce(t *testing.T) {
 		c.publish(1, "other", 0)
 		c.deliver()
 		change := func(id string) proto.Event {
-			return proto.Event{Key: proto.NewKey("default", proto.KindOrigin, id), Cause: proto.Changed, Version: c.clock.Next(0), Principal: "ann"}
+			return proto.Event{Key: proto.NewKey("default", proto.KindOrigin, id), Cause: proto.Changed, Version: c.clock.Next(0), User: "ann"}
 		}
 		f, first, second := c.subscribe(0, ""), change("cart"), change("list")
 		c.logs[0].Publish(first, func(proto.Event) {}) // the other nodes do not get this event
@@ -225,7 +225,7 @@ func TestTopics(t *testing.T) {
 			t.Errorf("%q: %v", s, err)
 		}
 	}
-	e := proto.Event{Key: proto.NewKey("default", proto.KindDocument, "d:1"), Principal: "ann"}
+	e := proto.Event{Key: proto.NewKey("default", proto.KindDocument, "d:1"), User: "ann"}
 	for s, want := range map[string]bool{"document:d:1": true, "session:d:1": false, "principal:ann": true, "principal:bob": false, "tenant": true} {
 		if topic, err := ParseTopic("default", s); err != nil || topic.covers(e) != want {
 			t.Errorf("%s: %v, %v", s, topic.covers(e), err)

@@ -15,11 +15,11 @@ var ErrTopic = errors.New("unknown topic")
 
 // Topic selects the events of one tenant that a follower gets. Besides tenant, exactly one field is set.
 type Topic struct {
-	tenant    string
-	key       proto.Key // one record
-	principal string    // all sessions of this user
-	url       string    // changed pages of the caching proxy: one path, or with a final * all paths that begin like this
-	all       bool      // all events of the tenant
+	tenant string
+	key    proto.Key // one record
+	user   string    // all sessions of this user
+	url    string    // changed pages of the caching proxy: one path, or with a final * all paths that begin like this
+	all    bool      // all events of the tenant
 }
 
 // ParseTopic reads a topic of a tenant: session:ID, document:ID, principal:NAME, url:PATH, url:PATH* or tenant.
@@ -32,7 +32,7 @@ func ParseTopic(tenant, s string) (Topic, error) {
 	case what == "document" && name != "":
 		t.key = proto.NewKey(tenant, proto.KindDocument, name)
 	case what == "principal" && name != "":
-		t.principal = name
+		t.user = name
 	case what == "url" && strings.HasPrefix(name, "/"):
 		t.url = plainPath(name)
 	case s == "tenant":
@@ -44,7 +44,7 @@ func ParseTopic(tenant, s string) (Topic, error) {
 }
 
 func (t Topic) covers(e proto.Event) bool {
-	return e.Key.Tenant == t.tenant && (t.all || t.key == e.Key || t.principal != "" && t.principal == e.Principal ||
+	return e.Key.Tenant == t.tenant && (t.all || t.key == e.Key || t.user != "" && t.user == e.User ||
 		t.url != "" && slices.ContainsFunc(e.URLs, t.meets))
 }
 

@@ -202,6 +202,6 @@ func scopesOf(paths []string) (scopes []string, err error) {
 }
 
 // announce publishes the event that the responses for paths have changed.
-func (e *engine) announce(space string, paths []string, principal string) {
-	e.news.Publish(changefeed.Event(space, e.versions, paths, principal))
+func (e *engine) announce(space string, paths []string, user string) {
+	e.news.Publish(changefeed.Event(space, e.versions, paths, user))
 }

@@ -126,7 +126,7 @@ func TestWrongChangeFeedsOfTenantsAreRefused(t *testing.T) {
 		settings map[string]string
 		names    string // text in the error; empty: the settings are valid
 	}{
-		{map[string]string{"changes.feed": feed, "changes.match": "([^:]*):.*", "changes.principal": "$1"}, ""},
+		{map[string]string{"changes.feed": feed, "changes.match": "([^:]*):.*", "changes.user": "$1"}, ""},
 		{map[string]string{"changes.feed": "http://127.0.0.1:5984"}, "changes.feed"},
 		{map[string]string{"changes.feed": feed, "changes.match": "("}, "changes.match"},
 		{map[string]string{"changes.match": "a.*"}, "without changes.feed"}, // a tenant does not inherit the feed of the node

@@ -116,12 +116,12 @@ func (c *chaosClient) next() string {
 
 // ask runs an operation on a node and records the answer. If the node is down, the operation fails. If the node crashes during
 // the operation, the client gets no answer.
-func (c *chaosClient) ask(at *chaosNode, o history.Operation, do func(context.Context, *session.Engine) (history.Answer, error)) {
+func (c *chaosClient) ask(at *chaosNode, o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error)) {
 	c.askEngine(at, at.running(), o, do)
 }
 
 // askEngine is like ask, but for one boot of the node.
-func (c *chaosClient) askEngine(at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Engine) (history.Answer, error)) {
+func (c *chaosClient) askEngine(at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error)) {
 	o.Client, o.Node = c.name, at.name
 	pending := c.recorder.Begin(o)
 	if engine == nil {
@@ -186,7 +186,7 @@ func (c *chaosClient) read(at *chaosNode, level string) {
 	if err != nil {
 		c.rig.t.Error(err)
 	}
-	c.ask(at, o, func(ctx context.Context, m *session.Engine) (history.Answer, error) {
+	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
 		return found(m.Load(ctx, id, session.LoadOptions{Level: parsed, After: o.Token}))
 	})
 }
@@ -200,7 +200,7 @@ func (c *chaosClient) write(at *chaosNode, conditional bool) {
 	if conditional && c.tokens[key] > 0 {
 		o.Kind, o.Expect = history.CAS, c.tokens[key]
 	}
-	c.ask(at, o, func(ctx context.Context, m *session.Engine) (history.Answer, error) {
+	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
 		return found(m.Update(ctx, id, session.LoadOptions{}, session.CommitOptions{IfMatch: o.Expect}, func(s *session.Session) error {
 			s.Set("value", session.Bytes([]byte(o.Value)))
 			s.Set(o.Element, session.Bytes(nil))
@@ -222,7 +222,7 @@ func (c *chaosClient) create(at *chaosNode) {
 		c.rig.t.Error(err)
 		return
 	}
-	c.ask(at, o, func(ctx context.Context, m *session.Engine) (history.Answer, error) {
+	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
 		return found(s, m.Commit(ctx, s, session.CommitOptions{}))
 	})
 	if c.tokens[o.Key] > 0 { // other clients may use the session only if it was certainly saved
@@ -242,7 +242,7 @@ func (c *chaosClient) delete(at *chaosNode) {
 
 func (c *chaosClient) end(at *chaosNode, key, id string) {
 	c.keys.bury(key)
-	c.ask(at, history.Operation{Key: key, Kind: history.Delete}, func(ctx context.Context, m *session.Engine) (history.Answer, error) {
+	c.ask(at, history.Operation{Key: key, Kind: history.Delete}, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
 		unconfirmed, err := m.Delete(ctx, id)
 		return history.Answer{Outcome: history.OK, Unconfirmed: unconfirmed}, err
 	})

@@ -58,7 +58,7 @@ func (c *documentClient) step(at *chaosNode, id string) {
 // askDocuments is like ask, but for documents.
 func (c *documentClient) askDocuments(at *chaosNode, o history.Operation, do func(context.Context, *document.Manager) (history.Answer, error)) {
 	engine := at.running()
-	c.askEngine(at, engine, o, func(ctx context.Context, _ *session.Engine) (history.Answer, error) {
+	c.askEngine(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Answer, error) {
 		answer, err := do(ctx, engine.documents)
 		if answer.Outcome == history.OK && answer.Value == "" {
 			c.ended[o.Key] = max(c.ended[o.Key], answer.Version)

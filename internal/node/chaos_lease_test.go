@@ -72,7 +72,7 @@ func (t *turn) work() {
 // take acquires the lease, for a request or for the client itself.
 func (t *turn) take(request bool) (taken bool) {
 	ttl := 100*time.Millisecond + time.Duration(t.client.rand.Int64N(int64(time.Second)))
-	t.client.askEngine(t.at, t.engine, t.operation(history.Take), func(ctx context.Context, m *session.Engine) (history.Answer, error) {
+	t.client.askEngine(t.at, t.engine, t.operation(history.Take), func(ctx context.Context, m *session.Manager) (history.Answer, error) {
 		var s *session.Session
 		var err error
 		if !request {
@@ -100,7 +100,7 @@ func (t *turn) save(release bool) (saved bool) {
 		s.Set("count", session.Bytes(strconv.AppendInt(nil, t.count+1, 10)))
 		return nil
 	}
-	save := func(ctx context.Context, m *session.Engine) (s *session.Session, err error) {
+	save := func(ctx context.Context, m *session.Manager) (s *session.Session, err error) {
 		if t.lease == nil {
 			return m.Update(ctx, t.id, session.LoadOptions{}, session.CommitOptions{Lease: t.token, Release: release}, change)
 		}
@@ -108,7 +108,7 @@ func (t *turn) save(release bool) (saved bool) {
 		_ = change(s)
 		return s, m.Commit(ctx, s, session.CommitOptions{Release: release})
 	}
-	t.ask(o, func(ctx context.Context, m *session.Engine) (history.Answer, error) {
+	t.ask(o, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
 		s, err := save(ctx, m)
 		saved = err == nil
 		return t.saw(s, err)
@@ -117,7 +117,7 @@ func (t *turn) save(release bool) (saved bool) {
 }
 
 func (t *turn) free() {
-	t.ask(t.operation(history.Free), func(ctx context.Context, m *session.Engine) (history.Answer, error) {
+	t.ask(t.operation(history.Free), func(ctx context.Context, m *session.Manager) (history.Answer, error) {
 		if t.lease != nil {
 			return history.Answer{Outcome: history.OK}, t.lease.Release(ctx)
 		}
@@ -130,7 +130,7 @@ func (t *turn) operation(kind history.Kind) history.Operation {
 }
 
 // ask runs an operation on the node that runs the request. If the lease belongs to the client, it uses a random node.
-func (t *turn) ask(o history.Operation, do func(context.Context, *session.Engine) (history.Answer, error)) {
+func (t *turn) ask(o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error)) {
 	c := t.client
 	if t.lease != nil {
 		c.askEngine(t.at, t.engine, o, do)

@@ -128,7 +128,7 @@ type ChangesConfig struct {
 	CredentialsFile string   // for the feeds of all tenants
 	Match           string   // empty: all documents
 	URLs            []string
-	Principal       string
+	User            string
 }
 
 // NearConfig configures the near cache.
@@ -257,7 +257,7 @@ func (c *ChangesConfig) mapping() (*changefeed.Mapping, error) {
 	if len(urls) == 0 {
 		urls = []string{"/" + path.Base(c.Feed.Path) + "/$0"}
 	}
-	m, err := changefeed.NewMapping(cmp.Or(c.Match, ".*"), urls, c.Principal)
+	m, err := changefeed.NewMapping(cmp.Or(c.Match, ".*"), urls, c.User)
 	if err != nil {
 		return nil, fmt.Errorf("--changes.match, --changes.urls: %w", err)
 	}

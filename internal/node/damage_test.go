@@ -21,7 +21,7 @@ func TestANodeStartsWithDamagedRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitState(t, first, "ready")
-	old, err := first.Sessions().Create(t.Context(), session.Draft{Principal: "ann"})
+	old, err := first.Sessions().Create(t.Context(), session.Draft{User: "ann"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestANodeStartsWithDamagedRecords(t *testing.T) {
 	if _, err := second.Sessions().Load(t.Context(), old.ID(), session.LoadOptions{}); !errors.Is(err, session.ErrCorrupt) {
 		t.Errorf("the old session: %v", err)
 	}
-	if _, err := second.Sessions().Create(t.Context(), session.Draft{Principal: "ann"}); err != nil {
+	if _, err := second.Sessions().Create(t.Context(), session.Draft{User: "ann"}); err != nil {
 		t.Errorf("a login: %v", err)
 	}
 	if devices, err := second.Sessions().Devices(t.Context(), "ann"); err != nil || len(devices) != 1 {

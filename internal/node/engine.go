@@ -37,7 +37,7 @@ type engine struct {
 	events      *events.Log
 	news        *news
 	versions    *proto.Clock
-	sessions    *session.Engine
+	sessions    *session.Manager
 	documents   *document.Manager
 	values      *keyspace.Manager
 	purges      *purge.Register

@@ -119,8 +119,8 @@ func TestNoTenantReachesWhatAnotherHas(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sameWords := strings.NewReplacer("ann", "nobody", `"doc"`, `"none"`) // the words of the request
-			as := func(id, secret, cookie, principal, document string) reply {
-				words := strings.NewReplacer("ID", id, "SECRET", secret, "COOKIE", cookie, "USER", principal, "DOC", document)
+			as := func(id, secret, cookie, user, document string) reply {
+				words := strings.NewReplacer("ID", id, "SECRET", secret, "COOKIE", cookie, "USER", user, "DOC", document)
 				headers := make([]string, len(attempt.headers))
 				for i, header := range attempt.headers {
 					headers[i] = words.Replace(header)
@@ -275,7 +275,7 @@ func TestHostsWithoutATenant(t *testing.T) {
 
 func TestATenantHasItsOwnSettings(t *testing.T) {
 	n := startWithTenants(t, func(c *Config) { c.Limits.Rate = 1000 })
-	settings := map[string]string{"session.idle": "7m", "session.per-principal": "1", "session.over-limit": "refuse", "cookie.name": "sid", "cookie.same-site": "strict", "limits.rate": "0.001", "limits.burst": "4"}
+	settings := map[string]string{"session.idle": "7m", "session.per-user": "1", "session.over-limit": "refuse", "cookie.name": "sid", "cookie.same-site": "strict", "limits.rate": "0.001", "limits.burst": "4"}
 	if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}, Settings: settings}); err != nil {
 		t.Fatal(err)
 	}
@@ -283,7 +283,7 @@ func TestATenantHasItsOwnSettings(t *testing.T) {
 		t.Errorf("session.idle: %s", got.text)
 	}
 	if got := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{"principal":"ann"}`); got.status != http.StatusConflict {
-		t.Errorf("session.per-principal: %d %s", got.status, got.text)
+		t.Errorf("session.per-user: %d %s", got.status, got.text)
 	}
 	if got := n.ask(t, "app", "a.example", http.MethodPost, "/app", "").header.Get("Set-Cookie"); !strings.HasPrefix(got, "sid=") || !strings.HasSuffix(got, "SameSite=Strict") {
 		t.Errorf("cookie.*: %s", got)

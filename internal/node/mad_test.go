@@ -106,7 +106,7 @@ func lieToNodes(r *rig, seed uint64) {
 		keys: []proto.Key{
 			{}, proto.NewKey("default", proto.KindSession, free), proto.NewKey("default", proto.KindSession, held), proto.NewKey("default", proto.KindDocument, "doc"),
 			proto.PurgesKey("shop"), proto.TenantLogKey("default"), proto.NodeKey("default", "n1"), proto.NewKey(forged, proto.KindSession, free),
-			proto.NewKey("default", proto.KindPrincipal, forged), proto.NewKey("default", proto.KindOrigin, "/"+forged),
+			proto.NewKey("default", proto.KindUser, forged), proto.NewKey("default", proto.KindOrigin, "/"+forged),
 		},
 		names:        []string{"", "default", "shop", made[0].Space(), "n1", "n2", "tag:red", forged, strings.Repeat(forged, 30)},
 		incarnations: []uint64{victim.incarnation, other.incarnation},
@@ -149,7 +149,7 @@ func lieToNodes(r *rig, seed uint64) {
 	}
 	for _, name := range l.names {
 		for _, kind := range []proto.Kind{
-			proto.KindSession, proto.KindPrincipal, proto.KindDocument, proto.KindValue, proto.KindPurges, proto.KindTenant, proto.KindNode, proto.KindOrigin,
+			proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindValue, proto.KindPurges, proto.KindTenant, proto.KindNode, proto.KindOrigin,
 		} {
 			if name == "" {
 				continue

@@ -109,7 +109,7 @@ func (n *news) Serving(node string) bool {
 
 // receiver passes the news of other nodes to the parts of this node.
 type receiver struct {
-	sessions  *session.Engine
+	sessions  *session.Manager
 	documents *document.Manager
 	values    *keyspace.Manager
 	tenants   *tenantTable

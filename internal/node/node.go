@@ -393,7 +393,7 @@ func (n *Node) address(key string) string {
 }
 
 // Sessions returns the sessions of the default tenant.
-func (n *Node) Sessions() *session.Manager { return &n.sessions.Manager }
+func (n *Node) Sessions() *session.Manager { return n.sessions }
 
 // Name implements api.Node.
 func (n *Node) Name() string { return n.config.Name }

@@ -33,7 +33,7 @@ var errRemoved = errors.New("removed")
 func (r *rig) cacheEachKind() []cachedKind {
 	r.t.Helper()
 	ctx, first := context.Background(), r.nodes[0].running()
-	login, err := first.sessions.Create(ctx, session.Draft{Principal: "alice"})
+	login, err := first.sessions.Create(ctx, session.Draft{User: "alice"})
 	id, key := r.nodes[0].create("v"), []byte("key")
 	set := func(e *chaosEngine, v *keyspace.Value) error {
 		return e.values.Do(ctx, func(u *keyspace.Unit) error { return u.Set(0, key, v) })

@@ -172,7 +172,7 @@ func TestNodesChangeOverToACopyOfTheirStore(t *testing.T) {
 // The restore is over before the node can notice it, as for a node that was paused.
 func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	config := valid()
-	config.Store, config.Session.Saving = "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), session.Async
+	config.Store, config.Session.WriteBehind = "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), true
 	config.SecretFile = filepath.Join(t.TempDir(), "secret")
 	n, err := Start(t.Context(), config, "test", zap.NewNop())
 	if err != nil {

@@ -154,7 +154,7 @@ func (c *Config) checkTenant(texts, before map[string]string) error {
 	config, unknown, err := c.forTenant(texts)
 	_, unusable := config.Changes.mapping()
 	problems := []error{err, config.Cookie.CheckCookie(), unusable}
-	if changes := config.Changes; err == nil && changes.Feed == nil && (changes.Match+changes.Principal != "" || len(changes.URLs) > 0) {
+	if changes := config.Changes; err == nil && changes.Feed == nil && (changes.Match+changes.User != "" || len(changes.URLs) > 0) {
 		problems = append(problems, errors.New("changes.* does nothing without changes.feed: set that too, or leave out the others"))
 	}
 	for _, key := range unknown {

@@ -107,7 +107,7 @@ func (c *Config) groups() []group {
 				Help: "`time` after which a session ends, even if it is in use, or never"},
 			{Key: "session.max-bytes", Default: "1MiB", PerTenant: true, Value: size(&sessions.MaxBytes, 1<<10, 16<<20),
 				Help: "largest size of one session in `bytes`"},
-			{Key: "session.per-principal", Default: "1000", PerTenant: true, Value: number(&sessions.MaxSessions, 1, 10_000),
+			{Key: "session.per-user", Default: "1000", PerTenant: true, Value: number(&sessions.MaxSessions, 1, 10_000),
 				Help: "`number` of sessions that one user may have"},
 			{Key: "session.over-limit", Default: "drop-oldest", PerTenant: true, Value: choice(&sessions.OverLimit, map[string]session.OverLimit{
 				"drop-oldest": session.DropOldest, "refuse": session.Refuse}),
@@ -115,9 +115,8 @@ func (c *Config) groups() []group {
 			{Key: "session.consistency", Default: "session", PerTenant: true, Value: choice(&sessions.Consistency, map[string]near.Level{
 				"local": near.Local, "session": near.Session, "latest": near.Latest}),
 				Help: "default `level` of reads: local, session or latest"},
-			{Key: "session.saving", Default: "sync", PerTenant: true, Value: choice(&sessions.Saving, map[string]session.Saving{
-				"sync": session.Sync, "async": session.Async}),
-				Help: "when a change is answered, by `mode`: sync (once the store has it) or async (at once; a crash may lose it)"},
+			{Key: "session.write-behind", Default: "false", PerTenant: true, Value: yesNo(&sessions.WriteBehind),
+				Help: "acknowledge session writes before the store has them; a crash may lose them"},
 			{Key: "session.conflict", Default: "merge", PerTenant: true, Value: choice(&sessions.Conflict, map[string]session.Conflict{
 				"merge": session.Merge, "strict": session.Strict}),
 				Help: "what happens if two requests change one attribute, by `mode`: merge (the last one wins) or strict (the second one fails)"},
@@ -196,7 +195,7 @@ func (c *Config) groups() []group {
 				Help: "regular `expression` for the ids of documents, with groups for the templates (default: all documents)"},
 			{Key: "changes.urls", PerTenant: true, Needs: []string{"changes.feed"}, Value: list(&changes.URLs, "paths such as /shop/$0", each(isText)),
 				Help: "`templates` of a document's paths (default: /DATABASE/$0)"},
-			{Key: "changes.principal", PerTenant: true, Needs: []string{"changes.feed"}, Value: text(&changes.Principal),
+			{Key: "changes.user", PerTenant: true, Needs: []string{"changes.feed"}, Value: text(&changes.User),
 				Help: "`template` of the user who owns a document, such as $1"},
 		}},
 		{"Tenants and limits", []Setting{

@@ -235,7 +235,7 @@ func (n *Node) Middleware(next http.Handler) http.Handler {
 
 func (n *Node) middleware(next http.Handler) http.Handler {
 	return n.byTenant(func(s *localTenant, w http.ResponseWriter, r *http.Request) {
-		s.Middleware.Serve(&s.Sessions.Manager, next, w, r)
+		s.Middleware.Serve(&s.Sessions, next, w, r)
 	})
 }
 
@@ -249,7 +249,7 @@ func (n *Node) SessionsOf(host string) (*session.Manager, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &found.Sessions.Manager, nil
+	return &found.Sessions, nil
 }
 
 // Tenants returns the registry of tenants. Use it to create, change and remove them.
@@ -271,7 +271,7 @@ func (n *Node) byTenant(serve func(*localTenant, http.ResponseWriter, *http.Requ
 }
 
 // middleware returns the middleware options for a tenant with this configuration.
-func (c *Config) middleware(logger *zap.Logger, onPlainHTTP func(*http.Request)) *session.Prepared {
+func (c *Config) middleware(logger *zap.Logger, onPlainHTTP func(*http.Request)) *session.Middleware {
 	opts := c.Cookie
 	opts.Level, opts.OnPlainHTTP = c.Session.Consistency, onPlainHTTP
 	if c.Session.Locking != session.Exclusive && len(c.Session.Exclusive) > 0 {
@@ -287,7 +287,7 @@ func (c *Config) middleware(logger *zap.Logger, onPlainHTTP func(*http.Request))
 	opts.OnLate = func(r *http.Request) {
 		logger.Warn("a handler changed the session after the response had begun; the change is lost", zap.String("path", r.URL.Path))
 	}
-	return session.Prepare(opts)
+	return session.NewMiddleware(opts)
 }
 
 // warnOnce returns a function that logs a warning only the first time it is called.

@@ -283,7 +283,7 @@ func lifetime(field *time.Duration) Value {
 			return session.Never, nil
 		}
 		return time.ParseDuration(text)
-	}, func(d time.Duration) bool { return session.CheckLimit("", d) == nil })
+	}, func(d time.Duration) bool { return session.CheckTimeout("", d) == nil })
 }
 
 var nodeNamePattern = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)

@@ -88,7 +88,7 @@ func BenchmarkDurableUpdate64Writers(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "updates/s")
 }
 
-func benchManager(b testing.TB, s store.Store) *Engine {
+func benchManager(b testing.TB, s store.Store) *Manager {
 	b.Helper()
 	m, err := New(Options{Store: s, News: wire{nodes: &nodes{}}, Node: "n1", Writer: 1})
 	if err != nil {
@@ -98,7 +98,7 @@ func benchManager(b testing.TB, s store.Store) *Engine {
 	return m
 }
 
-func benchSession(b testing.TB, m *Engine) *Session {
+func benchSession(b testing.TB, m *Manager) *Session {
 	b.Helper()
 	s, err := m.Create(b.Context(), Draft{Attributes: map[string]Value{"x": Bytes(nil), "y": Bytes(make([]byte, 400))}})
 	if err != nil {

@@ -32,7 +32,7 @@ type changeKind uint8
 
 const (
 	setValue changeKind = iota
-	removeValue
+	deleteValue
 	addNumber
 	appendItems
 )
@@ -55,7 +55,7 @@ func (c change) apply(old Value, had bool) (Value, bool) {
 // then returns one change that has the same effect as c followed by next.
 func (c change) then(next change) change {
 	switch {
-	case next.kind == setValue || next.kind == removeValue:
+	case next.kind == setValue || next.kind == deleteValue:
 		return next
 	case c.kind == next.kind:
 		return change{kind: c.kind, sum: plus(c.sum, next.sum), items: append(c.items[:len(c.items):len(c.items)], next.items...)}
@@ -137,7 +137,7 @@ func (m *Manager) merge(s *Session, seen, next *proto.Session, opts CommitOption
 	if opts.visited {
 		next.FirstIdle = 0
 	}
-	changed = s.limits.applyTo(next)
+	changed = s.timeouts.applyTo(next)
 	changed = s.changes.applyTo(next) || changed
 	return changed, checkAttributes(next.Attributes)
 }

@@ -23,22 +23,22 @@ const (
 
 // CheckCookie returns ErrInvalid if browsers would refuse a cookie with these options.
 func (opts *MiddlewareOptions) CheckCookie() error {
-	prepared := Prepare(*opts).opts
-	cookie := http.Cookie{Name: prepared.CookieName, Path: prepared.Path, Domain: prepared.Domain}
+	full := NewMiddleware(*opts).opts
+	cookie := http.Cookie{Name: full.CookieName, Path: full.Path, Domain: full.Domain}
 	if err := cookie.Valid(); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	if opts.Secure == SecureNever && prepared.needsSecure() {
-		return fmt.Errorf("%w: browsers take a cookie %s, or one with SameSite=None, only with Secure: set cookie.secure to auto or always", ErrInvalid, prepared.CookieName)
+	if opts.Secure == SecureNever && full.needsSecure() {
+		return fmt.Errorf("%w: browsers take a cookie %s, or one with SameSite=None, only with Secure: set cookie.secure to auto or always", ErrInvalid, full.CookieName)
 	}
-	if hasPrefix(prepared.CookieName, "__Host-") && (prepared.Path != "/" || prepared.Domain != "") {
-		return fmt.Errorf("%w: browsers take a cookie %s only with the path / and without a domain", ErrInvalid, prepared.CookieName)
+	if hasPrefix(full.CookieName, "__Host-") && (full.Path != "/" || full.Domain != "") {
+		return fmt.Errorf("%w: browsers take a cookie %s only with the path / and without a domain", ErrInvalid, full.CookieName)
 	}
 	return nil
 }
 
 // Cookie returns the session cookie for the answer to r. If s is nil, the cookie deletes the session cookie in the browser.
-func (p *Prepared) Cookie(r *http.Request, s *Session) *http.Cookie { return p.opts.cookie(r, s) }
+func (mw *Middleware) Cookie(r *http.Request, s *Session) *http.Cookie { return mw.opts.cookie(r, s) }
 
 func (opts *MiddlewareOptions) cookie(r *http.Request, s *Session) *http.Cookie {
 	cookie := &http.Cookie{
@@ -60,7 +60,7 @@ func (opts *MiddlewareOptions) cookie(r *http.Request, s *Session) *http.Cookie 
 const maxCookieAge = 400 * 24 * time.Hour
 
 // maxAge returns how many seconds the browser keeps the cookie, or zero if the cookie ends with the browser. It is the time until
-// the absolute limit. The idle limit does not count, because requests extend the session without a new cookie.
+// the absolute timeout. The idle timeout does not count, because requests extend the session without a new cookie.
 func (s *Session) maxAge(now time.Time) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

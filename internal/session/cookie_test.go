@@ -78,9 +78,9 @@ func TestARememberedLoginOutlivesTheBrowser(t *testing.T) {
 		absolute time.Duration
 		want     int // the days of Max-Age
 	}{
-		"not remembered":          {absolute: 30 * day * time.Second},
-		"for the absolute limit":  {remember: true, absolute: 30 * day * time.Second, want: 30},
-		"without an absolute one": {remember: true, want: 400},
+		"not remembered":           {absolute: 30 * day * time.Second},
+		"for the absolute timeout": {remember: true, absolute: 30 * day * time.Second, want: 30},
+		"without an absolute one":  {remember: true, want: 400},
 	} {
 		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 			visit := func(cookie *http.Cookie, do func(*Current, *http.Request) error) *http.Cookie {
@@ -104,11 +104,11 @@ func TestARememberedLoginOutlivesTheBrowser(t *testing.T) {
 				t.Errorf("%s: Max-Age %d before the login", name, cookie.MaxAge)
 			}
 			login := visit(cookie, func(c *Current, r *http.Request) error {
-				return errors.Join(c.SetLimits(Never, tt.absolute), c.Remember(tt.remember), c.Login(r.Context(), "ann"))
+				return errors.Join(c.SetTimeouts(Never, tt.absolute), c.Remember(tt.remember), c.Login(r.Context(), "ann"))
 			})
 			time.Sleep(time.Hour)
 			later := visit(login, func(c *Current, _ *http.Request) error { return c.Set("x", 1) })
-			// After an hour, an absolute limit is an hour nearer.
+			// After an hour, an absolute timeout is an hour nearer.
 			if login.MaxAge != tt.want*day || (later.MaxAge+3600)/day != tt.want {
 				t.Errorf("%s: Max-Age %d and %d, want %d days", name, login.MaxAge, later.MaxAge, tt.want)
 			}

@@ -18,9 +18,9 @@ type Draft struct {
 	// secret to the client. Such a secret must be as hard to guess as 160 random bits.
 	Secret     Secret
 	Attributes map[string]Value
-	Idle       time.Duration // idle limit: at least a second, or Never. Default Settings.Idle
-	Absolute   time.Duration // absolute limit: at least a second, or Never. Default Settings.Absolute
-	Principal  string        // the user, at most 256 bytes; empty for none
+	Idle       time.Duration // idle timeout: at least a second, or Never. Default Settings.Idle
+	Absolute   time.Duration // absolute timeout: at least a second, or Never. Default Settings.Absolute
+	User       string        // the user, at most 256 bytes; empty for none
 	Label      string        // shown in the user's list of sessions, such as the name of a device; at most 256 bytes
 }
 
@@ -42,15 +42,15 @@ func (m *Manager) Create(ctx context.Context, draft Draft) (*Session, error) {
 // Do not show the id or the secret before the first Commit: if the answer of the store is lost, Commit saves the session under
 // another id and secret. If the draft has a Secret, Commit fails with ErrOutcomeUnknown instead.
 func (m *Manager) Start(draft Draft) (*Session, error) {
-	idle, err := limit("idle", draft.Idle, m.settings.Idle)
+	idle, err := resolveTimeout("idle", draft.Idle, m.settings.Idle)
 	if err != nil {
 		return nil, err
 	}
-	absolute, err := limit("absolute", draft.Absolute, m.settings.Absolute)
+	absolute, err := resolveTimeout("absolute", draft.Absolute, m.settings.Absolute)
 	if err != nil {
 		return nil, err
 	}
-	if err := checkPrincipal(draft.Principal, draft.Label); err != nil {
+	if err := checkUser(draft.User, draft.Label); err != nil {
 		return nil, err
 	}
 	secret := draft.Secret
@@ -65,15 +65,15 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 		LastAccess: now,
 		Idle:       idle,
 		Absolute:   absolute,
-		Principal:  draft.Principal,
+		User:       draft.User,
 		Attributes: proto.Attributes{}.With(draft.Attributes, nil),
 	}
 	return &Session{state: state{id: secret.ID(), secret: secret, given: draft.Secret != "", record: record, label: draft.Label}}, nil
 }
 
-func checkPrincipal(name, label string) error {
-	if len(name) > maxPrincipalBytes {
-		return fmt.Errorf("%w: principal of %d bytes, at most %d are allowed", ErrInvalid, len(name), maxPrincipalBytes)
+func checkUser(name, label string) error {
+	if len(name) > maxUserBytes {
+		return fmt.Errorf("%w: user of %d bytes, at most %d are allowed", ErrInvalid, len(name), maxUserBytes)
 	}
 	if len(label) > maxLabelBytes {
 		return fmt.Errorf("%w: label of %d bytes, at most %d are allowed", ErrInvalid, len(label), maxLabelBytes)
@@ -81,22 +81,22 @@ func checkPrincipal(name, label string) error {
 	return nil
 }
 
-// limit returns the value of a limit for the record, where zero means never. asked is the value in the draft. If asked is zero,
-// limit uses fallback, the setting of the manager.
-func limit(name string, asked, fallback time.Duration) (time.Duration, error) {
+// resolveTimeout returns the timeout for the record, where zero means never. asked is the value in the draft. If asked is zero,
+// it uses fallback, the setting of the manager.
+func resolveTimeout(name string, asked, fallback time.Duration) (time.Duration, error) {
 	if asked = cmp.Or(asked, fallback); asked == Never {
 		return 0, nil
 	}
-	return asked, CheckLimit(name, asked)
+	return asked, CheckTimeout(name, asked)
 }
 
-// maxLimit is the longest limit, apart from Never.
-const maxLimit = 100 * 365 * 24 * time.Hour
+// maxTimeout is the longest timeout, apart from Never.
+const maxTimeout = 100 * 365 * 24 * time.Hour
 
-// CheckLimit returns ErrInvalid unless limit is Never or between a second and a hundred years. name stands in the error message.
-func CheckLimit(name string, limit time.Duration) error {
-	if limit != Never && (limit < time.Second || limit > maxLimit) {
-		return fmt.Errorf("%w: %s limit of %s: use 1s to %s, or never", ErrInvalid, name, limit, maxLimit)
+// CheckTimeout returns ErrInvalid unless timeout is Never or between a second and a hundred years. name stands in the error message.
+func CheckTimeout(name string, timeout time.Duration) error {
+	if timeout != Never && (timeout < time.Second || timeout > maxTimeout) {
+		return fmt.Errorf("%w: %s timeout of %s: use 1s to %s, or never", ErrInvalid, name, timeout, maxTimeout)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ const maxNewIDs = 3
 
 // saveNew saves a session for the first time, and puts it on the list of its user.
 func (m *Manager) saveNew(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (*near.Copy[*revision], error) {
-	b := &binding{name: s.record.Principal, secret: s.secret, session: proto.PrincipalSession{ID: s.id, Label: s.label, Bound: s.record.Created}}
+	b := &binding{name: s.record.User, secret: s.secret, session: proto.UserSession{ID: s.id, Label: s.label, Bound: s.record.Created}}
 	for {
 		if b.name != "" {
 			if err := m.bind(ctx, b); err != nil {
@@ -114,7 +114,7 @@ func (m *Manager) saveNew(ctx context.Context, s *Session, opts CommitOptions, m
 				return nil, err
 			}
 			s.record = s.record.Clone()
-			s.record.PrincipalEpoch = b.epoch
+			s.record.UserEpoch = b.epoch
 		}
 		saved, err := m.save(ctx, s, opts, mutate)
 		if err == nil {

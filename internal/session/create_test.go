@@ -27,9 +27,9 @@ func (n *nodes) losePut(which int64) (arrive func()) {
 }
 
 func TestAFirstWriteThatComesAfterTheEndBringsNoSessionBack(t *testing.T) {
-	for name, save := range map[string]func(*testing.T, *Engine, *Session) error{
-		"of a new session": func(t *testing.T, m *Engine, s *Session) error { return m.Commit(t.Context(), s, CommitOptions{}) },
-		"at a login": func(t *testing.T, m *Engine, s *Session) error {
+	for name, save := range map[string]func(*testing.T, *Manager, *Session) error{
+		"of a new session": func(t *testing.T, m *Manager, s *Session) error { return m.Commit(t.Context(), s, CommitOptions{}) },
+		"at a login": func(t *testing.T, m *Manager, s *Session) error {
 			_, err := m.Rotate(t.Context(), s, Login{})
 			return err
 		},
@@ -72,7 +72,7 @@ func TestASessionWhoseSecretIsGivenIsNotSentTwice(t *testing.T) {
 	})
 }
 
-// The first id must not stay in the list of the principal. Otherwise it would count towards the limit.
+// The first id must not stay in the list of the user. Otherwise it would count towards the limit.
 func TestANewSessionThatIsSentUnderAnotherIDIsListedOnce(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions, o.OverLimit = 1, Refuse }, func(t *testing.T, n *nodes) {
 		n.losePut(2) // the first write is the list, the second is the session
@@ -93,12 +93,12 @@ func TestANewSessionThatCannotBeSentAgainEndsNoOther(t *testing.T) {
 			switch {
 			case key.Kind == proto.KindSession && sessions.Add(1) == 1:
 				return 0, store.ErrAmbiguous
-			case key.Kind == proto.KindPrincipal && lists.Add(1) == 2: // for the second attempt
+			case key.Kind == proto.KindUser && lists.Add(1) == 2: // for the second attempt
 				return 0, store.ErrUnavailable
 			}
 			return apply()
 		})
-		if _, err := n.all[0].Create(t.Context(), Draft{Principal: "ann"}); !errors.Is(err, store.ErrUnavailable) {
+		if _, err := n.all[0].Create(t.Context(), Draft{User: "ann"}); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("error %v, want ErrUnavailable", err)
 		}
 		synctest.Wait()

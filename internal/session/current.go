@@ -42,7 +42,7 @@ type Current struct {
 	over    bool      // the answer has begun
 	lastUse time.Time // when the request arrived, or a later time at which it was under way
 
-	part          *underWayPart // guards before and after, its list of requests under way
+	part          *inFlightShard // guards before and after, its list of requests under way
 	before, after *Current
 }
 
@@ -90,7 +90,7 @@ func (c *Current) ID() string {
 // User returns the user that Login was called with, or "" if the visitor is not logged in.
 func (c *Current) User() string {
 	if s := c.use(); s != nil {
-		return s.Principal()
+		return s.User()
 	}
 	return ""
 }
@@ -104,16 +104,16 @@ func (c *Current) Version() proto.Version {
 	return 0
 }
 
-// SetLimits sets how long the session lives. idle is the longest time without a request, and absolute is the total time. Zero
-// leaves a limit as it is, and Never removes it. SetLimits fails with ErrInvalid if a limit is shorter than a second.
-func (c *Current) SetLimits(idle, absolute time.Duration) (err error) {
-	late := c.edit(func(s *Session) { err = s.SetLimits(idle, absolute) })
+// SetTimeouts sets how long the session lives. idle is the longest time without a request, and absolute is the total time. Zero
+// leaves a limit as it is, and Never removes it. SetTimeouts fails with ErrInvalid if a limit is shorter than a second.
+func (c *Current) SetTimeouts(idle, absolute time.Duration) (err error) {
+	late := c.edit(func(s *Session) { err = s.SetTimeouts(idle, absolute) })
 	return cmp.Or(err, late)
 }
 
-// Remember sets whether the browser keeps the session cookie after it is closed, until the absolute limit of the session or for 400
+// Remember sets whether the browser keeps the session cookie after it is closed, until the absolute timeout of the session or for 400
 // days. By default the cookie ends with the browser. Call it before Login, with the answer to "Remember me". The session itself
-// still ends by its limits: set them with SetLimits.
+// still ends by its limits: set them with SetTimeouts.
 func (c *Current) Remember(yes bool) error {
 	return c.edit(func(s *Session) {
 		if s.Remember(yes) && s.stored() != nil {
@@ -135,7 +135,7 @@ func (c *Current) Login(ctx context.Context, user string) error {
 	if err := c.edit(func(*Session) {}); err != nil {
 		return err
 	}
-	if err := c.rotate(Login{Principal: user}); err != nil {
+	if err := c.rotate(Login{User: user}); err != nil {
 		return err
 	}
 	return c.Save(ctx)
@@ -145,7 +145,7 @@ func (c *Current) Login(ctx context.Context, user string) error {
 // these sessions. Values that are set afterwards begin a new session.
 func (c *Current) Logout(ctx context.Context) error {
 	gone := false
-	err := c.beforeAnswer(func() {
+	err := c.beforeResponse(func() {
 		gone = c.manager != nil && c.visited == nil
 		c.end()
 	})
@@ -263,7 +263,7 @@ func (c *Current) edit(change func(*Session)) error {
 	return nil
 }
 
-// begin returns a new session. Until the visitor comes back with the cookie, its idle limit is at most Settings.FirstIdle.
+// begin returns a new session. Until the visitor comes back with the cookie, its idle timeout is at most Settings.FirstIdle.
 func (c *Current) begin(draft Draft) (*Session, error) {
 	s, err := c.manager.Start(draft)
 	if err == nil {
@@ -274,7 +274,7 @@ func (c *Current) begin(draft Draft) (*Session, error) {
 
 // rotate makes the next save give the session a new secret.
 func (c *Current) rotate(login Login) error {
-	return c.beforeAnswer(func() {
+	return c.beforeResponse(func() {
 		if c.session != nil {
 			c.login = &login
 		}
@@ -289,8 +289,8 @@ func (c *Current) end() {
 	c.session, c.login = nil, nil
 }
 
-// beforeAnswer calls do under c.mu. It fails with ErrLate if the answer has begun.
-func (c *Current) beforeAnswer(do func()) error {
+// beforeResponse calls do under c.mu. It fails with ErrLate if the answer has begun.
+func (c *Current) beforeResponse(do func()) error {
 	c.mu.Lock()
 	c.used = true
 	over := c.over
@@ -348,7 +348,7 @@ func (c *Current) close() {
 // another goroutine has changed the session since the last save.
 func (c *Current) finish() (missed bool) {
 	c.over = true
-	c.removeUnderWay()
+	c.removeInFlight()
 	c.unlock()
 	if c.session != nil && c.session == c.visited { // after the save, which has perhaps written the access already
 		copy := c.session.stored()
@@ -448,5 +448,5 @@ func (c *Current) unsaved() bool { return c.ended != nil || c.sessionUnsaved() }
 
 func (c *Current) sessionUnsaved() bool {
 	s := c.session
-	return s != nil && (s.pending() || c.login != nil && (c.login.Principal != "" || s.stored() != nil))
+	return s != nil && (s.pending() || c.login != nil && (c.login.User != "" || s.stored() != nil))
 }

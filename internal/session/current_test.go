@@ -9,7 +9,7 @@ func (c *Current) start(draft Draft) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s, c.beforeAnswer(func() {
+	return s, c.beforeResponse(func() {
 		c.end()
 		c.session = s
 	})

@@ -124,7 +124,7 @@ func (m *Manager) delete(ctx context.Context, id string, check func(newest *prot
 		switch {
 		case err == nil || notFound:
 			m.queues.wake(key) // requests that wait for the lease of this session fail now
-			if known != nil {  // otherwise the next check of the principal's list removes the session
+			if known != nil {  // otherwise the next check of the user's list removes the session
 				m.unlistLater(known)
 			}
 			if notFound && lost == nil {

@@ -11,6 +11,6 @@
 //
 // # Limits
 //
-// A session ends when no request has used it for the idle limit, or at most a tenth of the limit later. This tolerance saves
-// writes: the node does not have to store each access. The absolute limit is exact.
+// A session ends when no request has used it for the idle timeout, or at most a tenth of the limit later. This tolerance saves
+// writes: the node does not have to store each access. The absolute timeout is exact.
 package session

@@ -18,7 +18,7 @@ import (
 	"klatch/store"
 )
 
-// Options configure an [Engine]. Store, News, Node and Writer are required.
+// Options configure a [Manager]. Store, News, Node and Writer are required.
 type Options struct {
 	Store  store.Store
 	News   near.Publisher // sends news of changes to the other nodes
@@ -45,24 +45,20 @@ type Options struct {
 	Rand  io.Reader        // makes the secrets. Default crypto/rand
 }
 
-// Engine is the [Manager] of a klatch node, with the methods that only the node itself needs. Programs get their Manager from
-// klatch.Node.Sessions.
-type Engine struct{ Manager }
-
 // shared is the part that the managers of all tenants on one node share. The key of each record names its tenant.
 type shared struct {
 	opts   Options
 	others sync.Map // the managers that Tenant has made, by tenant
 
-	near       *near.Cache[*revision]
-	principals *near.Cache[*principal]
+	near  *near.Cache[*revision]
+	users *near.Cache[*userRecord]
 
 	working chan struct{} // limits how many background tasks run
 	tasks   task.Group    // the background tasks
 
 	writeBehind    writeBehind
 	pendingTouches pendingTouches
-	underWay       underWay
+	inFlight       inFlight
 	queues         lockQueues
 	observed       observedLeases
 	deadlines      clock.Deadlines[proto.Key]                          // expiry times of the sessions that this node has written
@@ -74,8 +70,8 @@ type shared struct {
 	corrupt        atomic.Uint64 // reads of records that cannot be decoded
 }
 
-// New returns the Engine of one node. The caller must close it. New fails with ErrInvalid if a required option is missing.
-func New(opts Options) (*Engine, error) {
+// New returns the Manager of one node. The caller must close it. New fails with ErrInvalid if a required option is missing.
+func New(opts Options) (*Manager, error) {
 	if opts.Store == nil || opts.News == nil || opts.Node == "" || opts.Writer == 0 {
 		return nil, fmt.Errorf("%w: Store, News, Node and Writer are required", ErrInvalid)
 	}
@@ -95,22 +91,22 @@ func New(opts Options) (*Engine, error) {
 	if opts.Rand == nil {
 		opts.Rand = rand.Reader
 	}
-	m := &Engine{Manager{&shared{
+	m := &Manager{&shared{
 		opts: opts, working: make(chan struct{}, maxWorking), writeBehind: newWriteBehind(), queues: newLockQueues(),
-	}, proto.DefaultTenant, opts.Settings.withDefaults()}}
+	}, proto.DefaultTenant, opts.Settings.withDefaults()}
 	var err error
-	ofPrincipals := opts.NearBytes / principalsShare
-	if m.near, err = newCache(&opts, opts.NearBytes-ofPrincipals, m.decode); err != nil {
+	ofUsers := opts.NearBytes / usersShare
+	if m.near, err = newCache(&opts, opts.NearBytes-ofUsers, m.decode); err != nil {
 		return nil, err
 	}
-	if m.principals, err = newCache(&opts, ofPrincipals, m.decodePrincipal); err != nil {
+	if m.users, err = newCache(&opts, ofUsers, m.decodeUser); err != nil {
 		return nil, err
 	}
 	return m, nil
 }
 
-// principalsShare sets the memory for copies of principals, the records of users: one eighth of NearBytes.
-const principalsShare = 8
+// usersShare sets the memory for copies of users, the records of users: one eighth of NearBytes.
+const usersShare = 8
 
 func newCache[V near.Value](opts *Options, maxBytes uint64, decode func(proto.Key, []byte) (V, error)) (*near.Cache[V], error) {
 	return near.New(near.Options[V]{
@@ -128,12 +124,12 @@ func newCache[V near.Value](opts *Options, maxBytes uint64, decode func(proto.Ke
 
 // StopWaiting makes all requests that wait for a lease fail with ErrLocked, for all tenants. Later requests fail too if they
 // would have to wait. Call it when the node is about to leave. Requests that hold a lease go on.
-func (m *Engine) StopWaiting() { m.queues.stop() }
+func (m *Manager) StopWaiting() { m.queues.stop() }
 
 // Close writes the changes and last accesses that the store does not have yet. Then it ends the managers of all tenants. The
 // error says how many changes are lost. It also says how many sessions may expire early, because their last access could not be
 // written.
-func (m *Engine) Close() error {
+func (m *Manager) Close() error {
 	m.deadlines.Close()
 	m.writeBehind.close()
 	m.tasks.Close()
@@ -143,19 +139,19 @@ func (m *Engine) Close() error {
 	}
 	err = errors.Join(err, m.flush())
 	m.near.Close()
-	m.principals.Close()
+	m.users.Close()
 	return err
 }
 
 // MaxBytes returns the size limit of one stored session.
-func (m *Engine) MaxBytes() int { return m.settings.MaxBytes }
+func (m *Manager) MaxBytes() int { return m.settings.MaxBytes }
 
 // LeaseWait returns how long a request waits for a lease by default.
-func (m *Engine) LeaseWait() time.Duration { return m.settings.LeaseWait }
+func (m *Manager) LeaseWait() time.Duration { return m.settings.LeaseWait }
 
 // Apply handles news from another node, for any tenant. It drops old copies and wakes requests that wait for a lease. If another
 // node needs a lease and no request here does, Apply passes the lease on. It ignores news about other kinds of records.
-func (m *Engine) Apply(from proto.Sender, item proto.Notification) {
+func (m *Manager) Apply(from proto.Sender, item proto.Notification) {
 	switch it := item.(type) {
 	case proto.Invalidate:
 		switch it.Key.Kind {
@@ -166,8 +162,8 @@ func (m *Engine) Apply(from proto.Sender, item proto.Notification) {
 			if it.Dead {
 				m.queues.wake(it.Key)
 			}
-		case proto.KindPrincipal:
-			m.principals.Apply(it)
+		case proto.KindUser:
+			m.users.Apply(it)
 		}
 	case proto.Event:
 		m.Apply(from, it.Invalidate())
@@ -195,15 +191,15 @@ func (m *Engine) Apply(from proto.Sender, item proto.Notification) {
 }
 
 // Fence marks all copies as possibly old. The node compares each copy with the store before its next use.
-func (m *Engine) Fence() {
+func (m *Manager) Fence() {
 	m.near.Fence()
-	m.principals.Fence()
+	m.users.Fence()
 }
 
 // Reset drops all cached sessions and users, and with them the locks that this node holds between requests.
-func (m *Engine) Reset() {
+func (m *Manager) Reset() {
 	m.near.Reset()
-	m.principals.Reset()
+	m.users.Reset()
 }
 
 // Tenant returns the manager of another tenant. To change the settings of a tenant, call Tenant again. The new manager shares
@@ -212,20 +208,20 @@ func (m *Engine) Reset() {
 //
 // name is the prefix of the tenant's keys in the store. Never use the name of a removed tenant again: the new tenant would see
 // the old records.
-func (m *Engine) Tenant(name string, settings Settings) *Engine {
-	other := &Engine{Manager{m.shared, name, settings.withDefaults()}}
-	m.others.Store(name, &other.Manager)
+func (m *Manager) Tenant(name string, settings Settings) *Manager {
+	other := &Manager{m.shared, name, settings.withDefaults()}
+	m.others.Store(name, other)
 	return other
 }
 
 // SetShare reserves memory for the copies of this tenant; see near.Cache.SetShare.
-func (m *Engine) SetShare(maxBytes uint64) error {
-	ofPrincipals := maxBytes / principalsShare
-	return errors.Join(m.near.SetShare(m.tenant, maxBytes-ofPrincipals), m.principals.SetShare(m.tenant, ofPrincipals))
+func (m *Manager) SetShare(maxBytes uint64) error {
+	ofUsers := maxBytes / usersShare
+	return errors.Join(m.near.SetShare(m.tenant, maxBytes-ofUsers), m.users.SetShare(m.tenant, ofUsers))
 }
 
 // Forget frees the memory of a tenant that was removed. Requests that still use its manager can go on.
-func (m *Engine) Forget() error {
+func (m *Manager) Forget() error {
 	m.others.Delete(m.tenant)
 	return m.SetShare(0)
 }

@@ -42,7 +42,7 @@ var (
 	ErrLeaseLost = errors.New("the lease on the session is lost")
 
 	// ErrTooMany is returned at a login if the user already has Settings.MaxSessions sessions, and Settings.OverLimit is Refuse.
-	ErrTooMany = errors.New("the principal has too many sessions")
+	ErrTooMany = errors.New("the user has too many sessions")
 
 	// ErrReadOnly is returned by a save if the request was declared read-only; see MiddlewareOptions.ReadOnly.
 	ErrReadOnly = errors.New("the session was changed in a read-only request")

@@ -21,7 +21,7 @@ func (alone) Publish(...proto.Notification) {}
 func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 // open takes the place of klatch.Open in these examples. In a program, use klatch.Open and Node.Sessions.
-func open() *session.Engine {
+func open() *session.Manager {
 	m, err := session.New(session.Options{Store: memory.New(memory.Options{}), News: alone{}, Node: "n1", Writer: 1})
 	if err != nil {
 		panic(err)
@@ -107,7 +107,7 @@ func ExampleCurrent_Lock() {
 func ExampleManager_Update() {
 	node := open()
 	defer node.Close()
-	m, ctx := &node.Manager, context.Background()
+	m, ctx := node, context.Background()
 
 	s, err := m.Create(ctx, session.Draft{Attributes: map[string]session.Value{"n": session.Bytes([]byte("41"))}})
 	if err != nil {
@@ -135,7 +135,7 @@ func ExampleManager_Update() {
 func ExampleManager_Commit() {
 	node := open()
 	defer node.Close()
-	m, ctx := &node.Manager, context.Background()
+	m, ctx := node, context.Background()
 
 	created, err := m.Create(ctx, session.Draft{})
 	if err != nil {

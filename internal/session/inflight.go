@@ -10,14 +10,14 @@ import (
 // limit, which is a second.
 const checkEvery = 500 * time.Millisecond
 
-// underWay lists the requests whose answers have not begun. It keeps their sessions alive, so that a request can take longer than
-// the idle limit. Nearly all requests end before the first check, so adding and removing a request is cheap. The zero value is
+// inFlight lists the requests whose answers have not begun. It keeps their sessions alive, so that a request can take longer than
+// the idle timeout. Nearly all requests end before the first check, so adding and removing a request is cheap. The zero value is
 // ready to use.
-type underWay struct {
-	parts [16]underWayPart // each request is in a random part, so that requests do not wait for one lock
+type inFlight struct {
+	parts [16]inFlightShard // each request is in a random part, so that requests do not wait for one lock
 }
 
-type underWayPart struct {
+type inFlightShard struct {
 	mu      sync.Mutex // guards the fields below, and before and after of the requests
 	first   *Current
 	timer   *time.Timer // calls check; nil before the first request
@@ -26,7 +26,7 @@ type underWayPart struct {
 	_ [32]byte // fills a cache line, so that two processors do not share it
 }
 
-func (u *underWay) add(c *Current) {
+func (u *inFlight) add(c *Current) {
 	p := &u.parts[rand.IntN(len(u.parts))]
 	c.part = p
 	c.keepAlive(c.lastUse)
@@ -41,7 +41,7 @@ func (u *underWay) add(c *Current) {
 	}
 }
 
-func (c *Current) removeUnderWay() {
+func (c *Current) removeInFlight() {
 	p := c.part
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -57,7 +57,7 @@ func (c *Current) removeUnderWay() {
 }
 
 // wait sets the timer for the next check. The caller holds p.mu.
-func (p *underWayPart) wait() {
+func (p *inFlightShard) wait() {
 	p.running = true
 	if p.timer == nil {
 		p.timer = time.AfterFunc(checkEvery, p.check)
@@ -66,7 +66,7 @@ func (p *underWayPart) wait() {
 	}
 }
 
-func (p *underWayPart) check() {
+func (p *inFlightShard) check() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := p.first; c != nil; c = c.after {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A request under way keeps its session alive, also if it takes much longer than the idle limit.
+// A request under way keeps its session alive, also if it takes much longer than the idle timeout.
 func TestARequestMayTakeLongerThanTheIdleLimit(t *testing.T) {
 	for _, idle := range []time.Duration{time.Second, time.Minute, 30 * time.Minute} {
 		for _, locking := range []Locking{Optimistic, Exclusive} {
@@ -23,11 +23,11 @@ func TestARequestMayTakeLongerThanTheIdleLimit(t *testing.T) {
 					setX("1")(r)
 				})).ServeHTTP(answer, request)
 				if answer.Code != http.StatusOK {
-					t.Fatalf("idle limit %s, %d: status %d", idle, locking, answer.Code)
+					t.Fatalf("idle timeout %s, %d: status %d", idle, locking, answer.Code)
 				}
 				time.Sleep(idle - 10*time.Millisecond)
 				if got := n.value(id, "x"); got != "1" {
-					t.Errorf("idle limit %s: x=%s", idle, got)
+					t.Errorf("idle timeout %s: x=%s", idle, got)
 				}
 				time.Sleep(2 * idle)
 				n.expectGone(1, id) // nothing keeps it alive after the request

@@ -10,16 +10,16 @@ import (
 )
 
 // Sample returns the keys of up to n random sessions in memory.
-func (m *Engine) Sample(n int) []proto.Key { return m.near.Sample(n) }
+func (m *Manager) Sample(n int) []proto.Key { return m.near.Sample(n) }
 
 // Served returns the version that a read would get from memory now. It returns false if the read would ask the store.
-func (m *Engine) Served(key proto.Key) (content proto.Version, ok bool) { return m.near.Served(key) }
+func (m *Manager) Served(key proto.Key) (content proto.Version, ok bool) { return m.near.Served(key) }
 
 // LeaseOf returns the lease that a session had when it was loaded, or nil. The lease may have expired. Do not modify it.
-func (m *Engine) LeaseOf(s *Session) *proto.Lease { return s.shown().Lease }
+func (m *Manager) LeaseOf(s *Session) *proto.Lease { return s.shown().Lease }
 
 // Queued returns how many requests of this node have the lock of a session or wait for it.
-func (m *Engine) Queued(id string) int { return m.queues.length(m.key(id)) }
+func (m *Manager) Queued(id string) int { return m.queues.length(m.key(id)) }
 
 // List calls visit for every live session, in any order. If visit returns an error, List stops and returns this error. List reads
 // the whole store and skips damaged records. It fails with errors.ErrUnsupported if the store cannot list its records.
@@ -37,7 +37,7 @@ func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 }
 
 // Stored returns the version of a session in the store, and false if there is none. It does not use the copies in memory.
-func (m *Engine) Stored(ctx context.Context, key proto.Key) (content proto.Version, ok bool, err error) {
+func (m *Manager) Stored(ctx context.Context, key proto.Key) (content proto.Version, ok bool, err error) {
 	record, err := m.opts.Store.Get(ctx, key)
 	if errors.Is(err, store.ErrNotFound) {
 		return 0, false, nil

@@ -16,7 +16,7 @@ func TestListVisitsTheSessionsThatLive(t *testing.T) {
 		if _, err := m.Create(t.Context(), Draft{Absolute: time.Second}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := m.Create(t.Context(), Draft{Principal: "revoked"}); err != nil {
+		if _, err := m.Create(t.Context(), Draft{User: "revoked"}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := m.RevokeAll(t.Context(), "revoked"); err != nil {

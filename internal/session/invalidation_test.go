@@ -40,7 +40,7 @@ func TestLiesCostReadsAndNothingElse(t *testing.T) {
 		key := n.all[0].key(created.ID())
 		puts := n.store.puts.Load()
 		for _, about := range []proto.Key{
-			key, {}, proto.NewKey("another", proto.KindSession, created.ID()), proto.NewKey(proto.DefaultTenant, proto.KindPrincipal, "ann"), proto.NewKey(proto.DefaultTenant, proto.KindPurges, "stamps"),
+			key, {}, proto.NewKey("another", proto.KindSession, created.ID()), proto.NewKey(proto.DefaultTenant, proto.KindUser, "ann"), proto.NewKey(proto.DefaultTenant, proto.KindPurges, "stamps"),
 		} {
 			n.lie(about)
 			for node := range n.all {

@@ -282,7 +282,7 @@ func (l *Lease) lose() {
 // AcquireForClient locks a session for a client of the HTTP API. It returns the token of the lease. The client sends this token
 // with each change, to any node; see CommitOptions.Lease. The client renews its lease with RenewLease. AcquireForClient fails as
 // Acquire does.
-func (m *Engine) AcquireForClient(ctx context.Context, id string, opts LeaseOptions) (token proto.Version, s *Session, err error) {
+func (m *Manager) AcquireForClient(ctx context.Context, id string, opts LeaseOptions) (token proto.Version, s *Session, err error) {
 	ttl, err := clientTTL(opts.TTL)
 	if err != nil {
 		return 0, nil, err
@@ -304,7 +304,7 @@ func (m *Engine) AcquireForClient(ctx context.Context, id string, opts LeaseOpti
 
 // RenewLease lets a client's lease live for ttl from now, or for 30 s if ttl is zero. It fails with ErrLeaseLost if the lease has
 // ended.
-func (m *Engine) RenewLease(ctx context.Context, id string, token proto.Version, ttl time.Duration) error {
+func (m *Manager) RenewLease(ctx context.Context, id string, token proto.Version, ttl time.Duration) error {
 	ttl, err := clientTTL(ttl)
 	if err != nil {
 		return err
@@ -316,7 +316,7 @@ func (m *Engine) RenewLease(ctx context.Context, id string, token proto.Version,
 }
 
 // ReleaseLease ends a client's lease. It fails with ErrLeaseLost if the lease has ended before.
-func (m *Engine) ReleaseLease(ctx context.Context, id string, token proto.Version) error {
+func (m *Manager) ReleaseLease(ctx context.Context, id string, token proto.Version) error {
 	if !ValidID(id) {
 		return ErrNotFound
 	}

@@ -29,7 +29,7 @@ func TestTheIdleLimitIsNeverEarlyAndAtMostATenthLate(t *testing.T) {
 		}
 		time.Sleep(idle - 20*time.Millisecond) // the last read was 10 ms before the end
 		if _, err := n.all[1].Load(t.Context(), id, LoadOptions{Passive: true}); err != nil {
-			t.Errorf("just inside the idle limit: %v", err)
+			t.Errorf("just inside the idle timeout: %v", err)
 		}
 		time.Sleep(idle/10 + 20*time.Millisecond)
 		for node := range n.all {
@@ -164,7 +164,7 @@ func TestAnAccessIsRecordedAlsoByANodeWhoseCopyIsBehindATouch(t *testing.T) {
 		n.load(1, id) // the last access
 		time.Sleep(idle - time.Millisecond)
 		if _, err := n.all[2].Load(t.Context(), id, LoadOptions{Passive: true}); err != nil {
-			t.Errorf("just inside the idle limit: %v", err)
+			t.Errorf("just inside the idle timeout: %v", err)
 		}
 	})
 }
@@ -225,7 +225,7 @@ func TestTheEndOfAForgottenSessionIsTold(t *testing.T) {
 		time.Sleep(12 * time.Second)
 		mu.Lock()
 		defer mu.Unlock()
-		want := proto.Event{Key: n.all[0].key(s.ID()), Cause: proto.Expired, Previous: s.Version(), Principal: "ann"}
+		want := proto.Event{Key: n.all[0].key(s.ID()), Cause: proto.Expired, Previous: s.Version(), User: "ann"}
 		if len(told) != 1 || !reflect.DeepEqual(told[0], want) {
 			t.Errorf("told %v, want %v", told, want)
 		}
@@ -240,7 +240,7 @@ func TestLimitsCanBeChangedBesideWhatOthersChange(t *testing.T) {
 		id := n.create(0, nil).ID()
 		a, b := n.load(0, id), n.load(1, id)
 		a.Set("a", Bytes([]byte("1")))
-		if err := b.SetLimits(time.Hour, 2*time.Hour); err != nil {
+		if err := b.SetTimeouts(time.Hour, 2*time.Hour); err != nil {
 			t.Fatal(err)
 		}
 		for node, s := range []*Session{a, b} {
@@ -254,7 +254,7 @@ func TestLimitsCanBeChangedBesideWhatOthersChange(t *testing.T) {
 		if s.Idle() != time.Hour || s.Absolute() != 2*time.Hour {
 			t.Errorf("limits %s and %s", s.Idle(), s.Absolute())
 		}
-		if err := s.SetLimits(Never, 0); err != nil {
+		if err := s.SetTimeouts(Never, 0); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := n.all[2].Rotate(t.Context(), s, Login{}); err != nil {
@@ -265,7 +265,7 @@ func TestLimitsCanBeChangedBesideWhatOthersChange(t *testing.T) {
 		}
 		time.Sleep(61 * time.Minute)
 		n.expectGone(1, s.ID())
-		if err := s.SetLimits(time.Millisecond, 0); !errors.Is(err, ErrInvalid) {
+		if err := s.SetTimeouts(time.Millisecond, 0); !errors.Is(err, ErrInvalid) {
 			t.Errorf("a limit of a millisecond: %v", err)
 		}
 	})

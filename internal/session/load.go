@@ -50,7 +50,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	key := m.key(id)
 	now := m.opts.Now()
 	var queued []*batch
-	if m.settings.Saving == Async {
+	if m.settings.WriteBehind {
 		queued = m.writeBehind.unsaved(key)
 	}
 	copy, err := m.get(ctx, key, near.Want{Level: opts.Level, After: opts.After, Arrived: now})
@@ -67,7 +67,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 		m.touch(key, copy, now)
 	}
 	s.state = view(id, copy).state
-	if m.settings.Saving == Async {
+	if m.settings.WriteBehind {
 		m.writeBehind.show(s, queued)
 	}
 	return s, nil
@@ -88,7 +88,7 @@ func (m *Manager) get(ctx context.Context, key proto.Key, want near.Want) (*near
 		if err != nil {
 			return nil, err
 		}
-		if copy.Value.isGrave() {
+		if copy.Value.isTombstone() {
 			return nil, ErrNotFound
 		}
 		revoked, err := m.revoked(ctx, copy.Value, want)

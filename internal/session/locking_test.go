@@ -218,7 +218,7 @@ func TestParallelRequestsUnderLockLoseNothing(t *testing.T) {
 	for name, configure := range map[string]func(*Options){
 		"optimistic": nil,
 		"strict":     func(o *Options) { o.Conflict = Strict },
-		"async":      func(o *Options) { o.Saving = Async },
+		"async":      func(o *Options) { o.WriteBehind = true },
 		"sticky":     func(o *Options) { o.Sticky = true },
 	} {
 		t.Run(name, func(t *testing.T) {

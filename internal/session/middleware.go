@@ -58,18 +58,18 @@ const maxCookies = 4
 // A handler may use its session and its ResponseWriter from several goroutines, also after the handler has returned. Only the map
 // from ResponseWriter.Header needs a lock, like any map.
 func (m *Manager) Middleware(opts MiddlewareOptions) func(http.Handler) http.Handler {
-	prepared := Prepare(opts)
+	mw := NewMiddleware(opts)
 	return func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { prepared.Serve(m, next, w, r) })
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mw.Serve(m, next, w, r) })
 	}
 }
 
-// Prepared are options with their defaults. Only a klatch node needs this type: its requests belong to several tenants, and each
-// tenant has its own manager.
-type Prepared struct{ opts MiddlewareOptions }
+// Middleware holds middleware options with their defaults applied. It is separate from [Manager] because tenants
+// without settings of their own share one Middleware.
+type Middleware struct{ opts MiddlewareOptions }
 
-// Prepare fills in the defaults.
-func Prepare(opts MiddlewareOptions) *Prepared {
+// NewMiddleware applies the defaults to opts.
+func NewMiddleware(opts MiddlewareOptions) *Middleware {
 	if opts.CookieName == "" {
 		opts.CookieName = "klatch"
 	}
@@ -85,7 +85,7 @@ func Prepare(opts MiddlewareOptions) *Prepared {
 	if opts.ReadOnly == nil {
 		opts.ReadOnly = func(*http.Request) bool { return false }
 	}
-	return &Prepared{opts}
+	return &Middleware{opts}
 }
 
 // exchange has what the middleware needs for one request, in one allocation. It cannot come from a pool, because handlers may use its
@@ -93,7 +93,7 @@ func Prepare(opts MiddlewareOptions) *Prepared {
 type exchange struct {
 	context.Context
 	request http.Request // with the exchange as its context
-	answer  answer
+	writer  responseWriter
 	current Current
 	session Session // for the first cookie
 }
@@ -113,17 +113,17 @@ func (e *exchange) String() string { return "context with a klatch session" }
 func (e *exchange) GoString() string { return e.String() }
 
 // Serve is [Manager.Middleware] for one request.
-func (p *Prepared) Serve(m *Manager, next http.Handler, w http.ResponseWriter, r *http.Request) {
-	opts, e := &p.opts, &exchange{Context: r.Context()}
+func (mw *Middleware) Serve(m *Manager, next http.Handler, w http.ResponseWriter, r *http.Request) {
+	opts, e := &mw.opts, &exchange{Context: r.Context()}
 	e.current = Current{manager: m, readOnly: opts.ReadOnly(r), request: r, opts: opts, lastUse: m.opts.Now()}
 	if err := e.current.load(&e.session); err != nil {
 		opts.fail(w, r, err)
 		return
 	}
-	m.underWay.add(&e.current)
+	m.inFlight.add(&e.current)
 	e.request = *r.WithContext(e)
-	e.answer = answer{to: w, request: r, opts: opts, current: &e.current}
-	a := &e.answer
+	e.writer = responseWriter{to: w, request: r, opts: opts, current: &e.current}
+	a := &e.writer
 	if len(w.Header()) > 0 {
 		a.header = maps.Clone(w.Header())
 	}

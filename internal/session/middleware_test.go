@@ -195,7 +195,7 @@ func TestAPanickingHandlerSavesNothing(t *testing.T) {
 }
 
 func TestEndingASessionExpiresTheCookie(t *testing.T) {
-	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) { _ = From(r).beforeAnswer(From(r).end) })
+	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) { _ = From(r).beforeResponse(From(r).end) })
 	before := s.session(t)
 	response, _ := s.get(t, before.Token().Cookie())
 	if cookies := response.Cookies(); len(cookies) != 1 || cookies[0].MaxAge >= 0 {
@@ -227,7 +227,7 @@ func TestTheCookieOfALoginCountsBeforeTheCookieThatItReplaces(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) { user = From(r).User() })
 	login := s.session(t)
 	old := login.Token().Cookie()
-	if _, err := s.nodes.all[0].Rotate(t.Context(), login, Login{Principal: "ann"}); err != nil {
+	if _, err := s.nodes.all[0].Rotate(t.Context(), login, Login{User: "ann"}); err != nil {
 		t.Fatal(err)
 	}
 	if s.get(t, old+"; klatch="+login.Token().Cookie()); user != "ann" {
@@ -245,7 +245,7 @@ func TestWhatComesAfterTheFirstByteFailsInSaveToo(t *testing.T) {
 		"a logout":       func(c *Current, r *http.Request) { _ = c.Logout(r.Context()) },
 		"a value":        func(c *Current, _ *http.Request) { _ = c.Set("y", 1) },
 		"an addition":    func(c *Current, _ *http.Request) { c.Add("y", 1) },
-		"a longer limit": func(c *Current, _ *http.Request) { _ = c.SetLimits(Never, 0) },
+		"a longer limit": func(c *Current, _ *http.Request) { _ = c.SetTimeouts(Never, 0) },
 	} {
 		for _, visited := range []bool{true, false} {
 			s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {

@@ -15,20 +15,20 @@ import (
 )
 
 // misdeeds are wrong uses of a request. Several goroutines of a handler call them, before and after the handler has returned.
-var misdeeds = map[string]func(m *Engine, w http.ResponseWriter, r *http.Request, s *Session){
-	"changes its session": func(_ *Engine, _ http.ResponseWriter, _ *http.Request, s *Session) {
+var misdeeds = map[string]func(m *Manager, w http.ResponseWriter, r *http.Request, s *Session){
+	"changes its session": func(_ *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
 		s.Set("x", Bytes([]byte("stray")))
-		s.Remove("y")
+		s.Delete("y")
 		s.Replace(map[string]Value{"x": Bytes(nil)})
-		_ = s.SetLimits(time.Hour, Never)
+		_ = s.SetTimeouts(time.Hour, Never)
 	},
-	"reads its session": func(_ *Engine, _ http.ResponseWriter, r *http.Request, s *Session) {
+	"reads its session": func(_ *Manager, _ http.ResponseWriter, r *http.Request, s *Session) {
 		for range s.All() {
 			s.Len()
 		}
-		_ = fmt.Sprint(s.Token(), s.Created(), s.LastAccess(), s.Idle(), s.Absolute(), s.Principal(), s, s.Reverted())
+		_ = fmt.Sprint(s.Token(), s.Created(), s.LastAccess(), s.Idle(), s.Absolute(), s.User(), s, s.Reverted())
 	},
-	"writes over what it has read and set": func(_ *Engine, _ http.ResponseWriter, _ *http.Request, s *Session) {
+	"writes over what it has read and set": func(_ *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
 		mine := []byte("0")
 		s.Set("x", Bytes(mine))
 		mine[0]++
@@ -39,15 +39,15 @@ var misdeeds = map[string]func(m *Engine, w http.ResponseWriter, r *http.Request
 			v.Data[0]++
 		}
 	},
-	"begins and ends sessions": func(_ *Engine, _ http.ResponseWriter, r *http.Request, _ *Session) {
+	"begins and ends sessions": func(_ *Manager, _ http.ResponseWriter, r *http.Request, _ *Session) {
 		c := From(r)
 		_, _ = c.start(Draft{})
-		_ = c.rotate(Login{Principal: "ann"})
+		_ = c.rotate(Login{User: "ann"})
 		_ = c.Save(r.Context())
-		_ = c.beforeAnswer(c.end)
+		_ = c.beforeResponse(c.end)
 		_ = c.Save(r.Context())
 	},
-	"goes past the middleware": func(m *Engine, _ http.ResponseWriter, _ *http.Request, s *Session) {
+	"goes past the middleware": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
 		s.Set("z", Bytes([]byte("1")))
 		_ = m.Commit(context.Background(), s, CommitOptions{Wait: -1})
 		_, _ = m.Update(context.Background(), s.ID(), LoadOptions{}, CommitOptions{Wait: -1}, func(other *Session) error {
@@ -57,11 +57,11 @@ var misdeeds = map[string]func(m *Engine, w http.ResponseWriter, r *http.Request
 			return nil
 		})
 	},
-	"rotates and ends past the middleware": func(m *Engine, _ http.ResponseWriter, _ *http.Request, s *Session) {
+	"rotates and ends past the middleware": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
 		_, _ = m.Rotate(context.Background(), s, Login{})
 		_, _ = m.DeleteLoaded(context.Background(), s)
 	},
-	"releases a lease again and again": func(m *Engine, _ http.ResponseWriter, _ *http.Request, s *Session) {
+	"releases a lease again and again": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
 		lease, err := m.Acquire(context.Background(), s.ID(), LeaseOptions{Wait: -1})
 		if err != nil {
 			return
@@ -71,7 +71,7 @@ var misdeeds = map[string]func(m *Engine, w http.ResponseWriter, r *http.Request
 		_ = m.Commit(context.Background(), lease.Session(), CommitOptions{Release: true})
 		_ = lease.Release(context.Background())
 	},
-	"writes its answer": func(_ *Engine, w http.ResponseWriter, _ *http.Request, _ *Session) {
+	"writes its answer": func(_ *Manager, w http.ResponseWriter, _ *http.Request, _ *Session) {
 		fmt.Fprint(w, "stray")
 		w.WriteHeader(http.StatusEarlyHints)
 		_ = http.NewResponseController(w).Flush()
@@ -91,7 +91,7 @@ func TestAHandlerThatMisbehavesHarmsNoOtherRequest(t *testing.T) {
 	}
 }
 
-func misbehave(t *testing.T, locking Locking, version string, do func(*Engine, http.ResponseWriter, *http.Request, *Session)) {
+func misbehave(t *testing.T, locking Locking, version string, do func(*Manager, http.ResponseWriter, *http.Request, *Session)) {
 	n := newNodes(t, func(o *Options) { o.Locking = locking })
 	defer n.close()
 	m := n.all[0]

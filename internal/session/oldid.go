@@ -76,6 +76,6 @@ func (s *Session) recordAfter(saved *near.Copy[*revision]) *proto.Session {
 	}
 	record := s.record.Clone()
 	s.changes.applyTo(record)
-	s.limits.applyTo(record)
+	s.timeouts.applyTo(record)
 	return record
 }

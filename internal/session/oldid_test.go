@@ -112,13 +112,13 @@ func TestClientsThatWaitForALeaseDuringALoginSaveTheirChanges(t *testing.T) {
 				})
 				if err != nil {
 					t.Error(err)
-				} else if saved.ID() != id || saved.Principal() != "" {
+				} else if saved.ID() != id || saved.User() != "" {
 					t.Error("a client that knows the old id sees the session of the login")
 				}
 			})
 		}
 		time.Sleep(time.Second)
-		if _, err := n.all[0].Rotate(t.Context(), login.Session(), Login{Principal: "ann"}); err != nil {
+		if _, err := n.all[0].Rotate(t.Context(), login.Session(), Login{User: "ann"}); err != nil {
 			t.Fatal(err)
 		}
 		n.release(login)
@@ -159,24 +159,24 @@ func TestALoginWhoseAnswerIsLostCanBeRepeated(t *testing.T) {
 		old := n.create(0, map[string]string{"cart": "book"}).ID()
 		first := n.load(0, old)
 		first.Set("account", Bytes([]byte("of ann")))
-		if _, err := n.all[0].Rotate(t.Context(), first, Login{Principal: "ann"}); err != nil {
+		if _, err := n.all[0].Rotate(t.Context(), first, Login{User: "ann"}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
 		again := n.load(1, old)
 		again.Set("x", Bytes([]byte("1")))
-		if _, err := n.all[1].Rotate(t.Context(), again, Login{Principal: "bob"}); err != nil {
+		if _, err := n.all[1].Rotate(t.Context(), again, Login{User: "bob"}); err != nil {
 			t.Fatal(err)
 		}
-		if again.ID() == old || again.ID() == first.ID() || again.Token().Secret.ID() != again.ID() || again.Principal() != "bob" {
-			t.Errorf("the second login got session %s of %q", again.ID(), again.Principal())
+		if again.ID() == old || again.ID() == first.ID() || again.Token().Secret.ID() != again.ID() || again.User() != "bob" {
+			t.Errorf("the second login got session %s of %q", again.ID(), again.User())
 		}
 		n.expectContent(n.load(2, again.ID()), map[string]string{"cart": "book", "x": "1"})
 		n.expectContent(n.load(2, first.ID()), map[string]string{"cart": "book", "account": "of ann"})
 		time.Sleep(rotateGrace)
 		late := &Session{state: again.state}
 		late.id, late.base, late.record = old, first.base, first.record // loaded before the first login, and too slow
-		if _, err := n.all[1].Rotate(t.Context(), late, Login{Principal: "bob"}); !errors.Is(err, ErrGone) {
+		if _, err := n.all[1].Rotate(t.Context(), late, Login{User: "bob"}); !errors.Is(err, ErrGone) {
 			t.Errorf("a login after the old id has ended: %v, want ErrGone", err)
 		}
 	})
@@ -188,7 +188,7 @@ func TestAUserWithOneSessionCanSendALoginSeveralTimes(t *testing.T) {
 		id := n.create(0, map[string]string{"cart": "book"}).ID()
 		logins := []*Session{n.load(0, id), n.load(1, id), n.load(2, id), n.load(0, id)}
 		for i, s := range logins {
-			if _, err := n.all[i%3].Rotate(t.Context(), s, Login{Principal: "ann"}); err != nil {
+			if _, err := n.all[i%3].Rotate(t.Context(), s, Login{User: "ann"}); err != nil {
 				t.Fatalf("login %d: %v", i+1, err)
 			}
 			n.expectContent(n.load(0, s.ID()), map[string]string{"cart": "book"})
@@ -222,8 +222,8 @@ func TestTenLoginsAtOnceAllSucceed(t *testing.T) {
 					token, _ := ParseToken(cookies[0].Value)
 					got := n.load(0, token.Secret.ID())
 					n.expectContent(got, map[string]string{"cart": "book"})
-					if got.Principal() != "ann" {
-						t.Errorf("the session belongs to %q", got.Principal())
+					if got.User() != "ann" {
+						t.Errorf("the session belongs to %q", got.User())
 					}
 				})
 			}
@@ -236,12 +236,12 @@ func TestTenLoginsAtOnceAllSucceed(t *testing.T) {
 // An attacker has planted the cookie of a session, and sends a request that runs while the victim logs in. The save of this request
 // follows the session to its new id. The attacker must not get the new secret by a login or a rotation of his own.
 func TestARequestByAPlantedIDNeverGetsTheSessionOfTheLogin(t *testing.T) {
-	for _, login := range []Login{{}, {Principal: "mallory"}, {Unnamed: true}} {
+	for _, login := range []Login{{}, {User: "mallory"}, {Unnamed: true}} {
 		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 			planted := n.create(0, map[string]string{"x": "0"}).ID()
 			attacker, victim := n.load(1, planted), n.load(0, planted)
 			victim.Set("card", Bytes([]byte("4000")))
-			if _, err := n.all[0].Rotate(t.Context(), victim, Login{Principal: "ann"}); err != nil {
+			if _, err := n.all[0].Rotate(t.Context(), victim, Login{User: "ann"}); err != nil {
 				t.Fatal(err)
 			}
 			attacker.Set("x", Bytes([]byte("1")))
@@ -252,11 +252,11 @@ func TestARequestByAPlantedIDNeverGetsTheSessionOfTheLogin(t *testing.T) {
 			if login == (Login{}) && !errors.Is(err, ErrGone) || login != (Login{}) && err != nil {
 				t.Errorf("rotating as %+v: %v", login, err)
 			}
-			if got := n.load(1, attacker.ID()); attacker.ID() != planted && fmt.Sprint(content(got)) != "map[x:0]" || got.Principal() != login.Principal {
-				t.Errorf("rotating as %+v gave %v of %q", login, content(got), got.Principal())
+			if got := n.load(1, attacker.ID()); attacker.ID() != planted && fmt.Sprint(content(got)) != "map[x:0]" || got.User() != login.User {
+				t.Errorf("rotating as %+v gave %v of %q", login, content(got), got.User())
 			}
-			if got := n.load(2, victim.ID()); got.Principal() != "ann" {
-				t.Errorf("the victim's session belongs to %q", got.Principal())
+			if got := n.load(2, victim.ID()); got.User() != "ann" {
+				t.Errorf("the victim's session belongs to %q", got.User())
 			}
 		})
 	}

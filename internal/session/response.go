@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// answer is the ResponseWriter of a handler. It saves the session when the answer begins.
+// responseWriter is the ResponseWriter of a handler. It saves the session when the answer begins.
 //
 // Several goroutines may use an answer, also after the handler has returned. The ResponseWriter of net/http does not allow this:
 // it may panic and end the process. It may also write into the next answer on the same connection. Behind a balancer, that answer
 // can be for another user.
-type answer struct {
+type responseWriter struct {
 	to      http.ResponseWriter
 	request *http.Request
 	opts    *MiddlewareOptions
@@ -37,141 +37,141 @@ var errReturned = fmt.Errorf("%w: the handler has returned", ErrLate)
 
 // send calls do, which sends something to the client. Before the first call of do, it saves the session. If the save fails, send
 // writes an error page instead, and returns the error. All later calls return the same error.
-func (a *answer) send(do func() error) error {
-	a.sending.Lock()
-	defer a.sending.Unlock()
-	if a.ended {
+func (w *responseWriter) send(do func() error) error {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if w.ended {
 		return errReturned
 	}
-	if !a.begun {
-		a.begun = true
-		a.err = a.begin()
+	if !w.begun {
+		w.begun = true
+		w.err = w.begin()
 	}
-	if a.err != nil {
-		return a.err
+	if w.err != nil {
+		return w.err
 	}
 	return do()
 }
 
-func (a *answer) begin() error {
-	o, err := a.current.saveLast(a.request.Context())
+func (w *responseWriter) begin() error {
+	o, err := w.current.saveLast(w.request.Context())
 	if err != nil {
-		a.opts.fail(a.to, a.request, err)
+		w.opts.fail(w.to, w.request, err)
 		return err
 	}
 	if o.setCookie {
-		a.Header().Add("Set-Cookie", a.opts.cookie(a.request, o.session).String())
+		w.Header().Add("Set-Cookie", w.opts.cookie(w.request, o.session).String())
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.personal = o.personal; a.header == nil {
-		limitCaches(a.to.Header(), a.personal, &a.room)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.personal = o.personal; w.header == nil {
+		limitCaches(w.to.Header(), w.personal, &w.room)
 		return nil
 	}
-	limitCaches(a.header, a.personal, &a.room)
-	a.publish()
+	limitCaches(w.header, w.personal, &w.room)
+	w.publish()
 	return nil
 }
 
-// publish copies the headers of the handler into the answer. The caller holds a.mu.
-func (a *answer) publish() {
-	clear(a.to.Header())
-	maps.Copy(a.to.Header(), a.header)
+// publish copies the headers of the handler into the answer. The caller holds w.mu.
+func (w *responseWriter) publish() {
+	clear(w.to.Header())
+	maps.Copy(w.to.Header(), w.header)
 }
 
 // publishTrailers copies only the trailers. The other headers are already sent, or another middleware has set them. The caller
-// holds a.mu.
-func (a *answer) publishTrailers() {
-	for _, names := range a.header["Trailer"] {
+// holds w.mu.
+func (w *responseWriter) publishTrailers() {
+	for _, names := range w.header["Trailer"] {
 		for name := range strings.SplitSeq(names, ",") {
 			name = http.CanonicalHeaderKey(strings.TrimSpace(name))
-			if values, ok := a.header[name]; ok {
-				a.to.Header()[name] = values
+			if values, ok := w.header[name]; ok {
+				w.to.Header()[name] = values
 			}
 		}
 	}
-	for name, values := range a.header {
+	for name, values := range w.header {
 		if strings.HasPrefix(name, http.TrailerPrefix) {
-			a.to.Header()[name] = values
+			w.to.Header()[name] = values
 		}
 	}
 }
 
 // close is called when the handler has returned. It waits until no other goroutine is sending.
-func (a *answer) close() {
-	a.sending.Lock()
-	defer a.sending.Unlock()
-	a.current.close()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.begun && a.err == nil {
-		a.publishTrailers()
+func (w *responseWriter) close() {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	w.current.close()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.begun && w.err == nil {
+		w.publishTrailers()
 	}
-	a.ended = true
+	w.ended = true
 }
 
 // Header implements http.ResponseWriter. After the handler has returned, changes of the result are not sent.
-func (a *answer) Header() http.Header {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.ended {
+func (w *responseWriter) Header() http.Header {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.ended {
 		return http.Header{}
 	}
-	if a.header == nil {
-		a.header = http.Header{}
-		if a.personal { // a cache inside this middleware must see what was sent
-			limitCaches(a.header, true, new([2]string))
+	if w.header == nil {
+		w.header = http.Header{}
+		if w.personal { // a cache inside this middleware must see what was sent
+			limitCaches(w.header, true, new([2]string))
 		}
 	}
-	return a.header
+	return w.header
 }
 
 // WriteHeader saves the session, then sends the header. Informational answers (1xx) do not save.
-func (a *answer) WriteHeader(status int) {
+func (w *responseWriter) WriteHeader(status int) {
 	if status >= 100 && status < 200 && status != http.StatusSwitchingProtocols {
-		a.inform(status)
+		w.inform(status)
 		return
 	}
-	_ = a.send(func() error {
-		a.to.WriteHeader(status)
+	_ = w.send(func() error {
+		w.to.WriteHeader(status)
 		return nil
 	})
 }
 
-func (a *answer) inform(status int) {
-	a.sending.Lock()
-	defer a.sending.Unlock()
-	if a.ended || a.begun {
+func (w *responseWriter) inform(status int) {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if w.ended || w.begun {
 		return
 	}
-	before := maps.Clone(a.to.Header()) // an error page must not have headers of the handler
-	a.mu.Lock()
-	a.publish()
-	a.mu.Unlock()
-	a.to.WriteHeader(status)
-	clear(a.to.Header())
-	maps.Copy(a.to.Header(), before)
+	before := maps.Clone(w.to.Header()) // an error page must not have headers of the handler
+	w.mu.Lock()
+	w.publish()
+	w.mu.Unlock()
+	w.to.WriteHeader(status)
+	clear(w.to.Header())
+	maps.Copy(w.to.Header(), before)
 }
 
 // Write saves the session before the first byte.
-func (a *answer) Write(p []byte) (n int, err error) {
-	err = a.send(func() error {
-		n, err = a.to.Write(p)
+func (w *responseWriter) Write(p []byte) (n int, err error) {
+	err = w.send(func() error {
+		n, err = w.to.Write(p)
 		return err
 	})
 	return n, err
 }
 
 // FlushError saves the session and flushes. http.ResponseController calls it.
-func (a *answer) FlushError() error { return a.send(http.NewResponseController(a.to).Flush) }
+func (w *responseWriter) FlushError() error { return w.send(http.NewResponseController(w.to).Flush) }
 
 // Flush implements http.Flusher.
-func (a *answer) Flush() { _ = a.FlushError() } // the interface returns no error
+func (w *responseWriter) Flush() { _ = w.FlushError() } // the interface returns no error
 
 // Hijack saves the session and hands over the connection.
-func (a *answer) Hijack() (conn net.Conn, rw *bufio.ReadWriter, err error) {
-	err = a.send(func() error {
-		conn, rw, err = http.NewResponseController(a.to).Hijack()
+func (w *responseWriter) Hijack() (conn net.Conn, rw *bufio.ReadWriter, err error) {
+	err = w.send(func() error {
+		conn, rw, err = http.NewResponseController(w.to).Hijack()
 		return err
 	})
 	return conn, rw, err
@@ -179,25 +179,25 @@ func (a *answer) Hijack() (conn net.Conn, rw *bufio.ReadWriter, err error) {
 
 // SetReadDeadline is for http.ResponseController, like the next two methods. There is no method Unwrap, because a handler could
 // use it to write to the client after close.
-func (a *answer) SetReadDeadline(deadline time.Time) error {
-	return a.control(func(c *http.ResponseController) error { return c.SetReadDeadline(deadline) })
+func (w *responseWriter) SetReadDeadline(deadline time.Time) error {
+	return w.control(func(c *http.ResponseController) error { return c.SetReadDeadline(deadline) })
 }
 
 // SetWriteDeadline also ends a write that is blocked.
-func (a *answer) SetWriteDeadline(deadline time.Time) error {
-	return a.control(func(c *http.ResponseController) error { return c.SetWriteDeadline(deadline) })
+func (w *responseWriter) SetWriteDeadline(deadline time.Time) error {
+	return w.control(func(c *http.ResponseController) error { return c.SetWriteDeadline(deadline) })
 }
 
 // EnableFullDuplex lets the handler read the request while it answers.
-func (a *answer) EnableFullDuplex() error {
-	return a.control((*http.ResponseController).EnableFullDuplex)
+func (w *responseWriter) EnableFullDuplex() error {
+	return w.control((*http.ResponseController).EnableFullDuplex)
 }
 
-func (a *answer) control(do func(*http.ResponseController) error) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.ended {
+func (w *responseWriter) control(do func(*http.ResponseController) error) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.ended {
 		return errReturned
 	}
-	return do(http.NewResponseController(a.to))
+	return do(http.NewResponseController(w.to))
 }

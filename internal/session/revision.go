@@ -8,7 +8,7 @@ import (
 	"klatch/proto"
 )
 
-// idleTolerance sets how late a session may expire: by one tenth of its idle limit. Accesses within this tenth are not written to
+// idleTolerance sets how late a session may expire: by one tenth of its idle timeout. Accesses within this tenth are not written to
 // the store.
 const idleTolerance = 10
 
@@ -46,7 +46,7 @@ func (r *revision) Writes() []proto.Write { return r.record.Writes }
 // Size implements near.Value.
 func (r *revision) Size() int {
 	const structs, perWrite = 304, 16 // TestMemoryOfACachedSession compares the result with the heap
-	return structs + r.record.Attributes.Size() + perWrite*cap(r.record.Writes) + len(r.record.Principal) + len(r.record.Route)
+	return structs + r.record.Attributes.Size() + perWrite*cap(r.record.Writes) + len(r.record.User) + len(r.record.Route)
 }
 
 // Expired implements near.Value.
@@ -92,7 +92,7 @@ func (r *revision) shownUntil() (time.Time, bool) {
 	return deadline, !deadline.IsZero()
 }
 
-// idle returns the idle limit that applies now. Zero means never.
+// idle returns the idle timeout that applies now. Zero means never.
 func (r *revision) idle() time.Duration {
 	if first := r.record.FirstIdle; r.unvisited() && (r.record.Idle == 0 || first < r.record.Idle) {
 		return first
@@ -101,9 +101,9 @@ func (r *revision) idle() time.Duration {
 }
 
 // unvisited reports whether the visitor has neither come back with the cookie nor logged in. Robots never come back, so such a
-// session has a shorter idle limit.
+// session has a shorter idle timeout.
 func (r *revision) unvisited() bool {
-	return r.record.FirstIdle > 0 && r.record.Principal == "" && r.record.Successor == nil
+	return r.record.FirstIdle > 0 && r.record.User == "" && r.record.Successor == nil
 }
 
 // endEvent returns the event for the end of the session. deleted is false if the session has expired.
@@ -112,7 +112,7 @@ func (r *revision) endEvent(deleted bool) proto.Event {
 	if deleted {
 		cause = proto.Destroyed
 	}
-	return proto.Event{Key: r.key, Cause: cause, Previous: r.record.Changed, Principal: r.record.Principal}
+	return proto.Event{Key: r.key, Cause: cause, Previous: r.record.Changed, User: r.record.User}
 }
 
 // claimTouch reports whether the caller must write an access at now to the store. Only one of several callers gets true. If this

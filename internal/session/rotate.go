@@ -17,9 +17,9 @@ const rotateGrace = 10 * time.Second
 
 // Login names the user of a session that gets a new id. The zero value leaves the user as it is.
 type Login struct {
-	Principal string // the user, at most 256 bytes
-	Label     string // as in Draft
-	// Unnamed says that a user has logged in although Principal is empty, because the program keeps the name to itself.
+	User  string // the user, at most 256 bytes
+	Label string // as in Draft
+	// Unnamed says that a user has logged in although User is empty, because the program keeps the name to itself.
 	Unnamed bool
 }
 
@@ -38,7 +38,7 @@ type Login struct {
 // Rotate fails with ErrInvalid if s has no secret, because it was loaded by its id alone; see [Session.Authenticate]. Otherwise it
 // fails as Commit does.
 func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfirmed []string, err error) {
-	if err := checkPrincipal(login.Principal, login.Label); err != nil {
+	if err := checkUser(login.User, login.Label); err != nil {
 		return nil, err
 	}
 	if s.loginBeforeSave(login) { // no client has the secret yet
@@ -63,7 +63,7 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 	}
 	r := &rotation{session: fork, login: login, old: fork.base, lease: fork.lease, binding: &binding{
 		secret:   secret,
-		session:  proto.PrincipalSession{ID: secret.ID(), Label: login.Label, Bound: m.opts.Now()},
+		session:  proto.UserSession{ID: secret.ID(), Label: login.Label, Bound: m.opts.Now()},
 		replaces: fork.base.Value.key.ID,
 	}}
 	err = m.moveToNewID(ctx, r)
@@ -164,7 +164,7 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 			return err
 		}
 		r.session.changes.applyTo(record)
-		r.session.limits.applyTo(record)
+		r.session.timeouts.applyTo(record)
 		if err := checkAttributes(record.Attributes); err != nil {
 			return err
 		}
@@ -189,14 +189,14 @@ func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 		alias.Lease = nil // only clients look for a lease under the old id; nodes use the new record
 	}
 	alias.Successor = &proto.Successor{ID: r.binding.session.ID, Until: m.opts.Now().Add(rotateGrace)}
-	event := proto.Event{Key: key, Cause: proto.Rotated, Version: alias.Version, Previous: alias.Changed, Principal: alias.Principal}
+	event := proto.Event{Key: key, Cause: proto.Rotated, Version: alias.Version, Previous: alias.Changed, User: alias.User}
 	old, err := m.write(ctx, key, r.old, alias, event)
 	if err != nil {
 		return err
 	}
 	r.old = old
 	m.bound(ctx, r.binding)
-	if alias.Principal != r.binding.name {
+	if alias.User != r.binding.name {
 		m.unlistLater(old.Value)
 	}
 	return nil
@@ -205,14 +205,14 @@ func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 // rebind puts the session under its new id on the list of its user. A login gives the session the current epoch of the user.
 // Without a login the session keeps its old epoch, so that an earlier RevokeAll still ends the session.
 func (m *Manager) rebind(ctx context.Context, b *binding, record *proto.Session, login Login) error {
-	if b.name = cmp.Or(login.Principal, record.Principal); b.name == "" {
+	if b.name = cmp.Or(login.User, record.User); b.name == "" {
 		return nil
 	}
 	if err := m.bind(ctx, b); err != nil {
 		return err
 	}
-	if login.Principal != "" {
-		record.Principal, record.PrincipalEpoch = b.name, b.epoch
+	if login.User != "" {
+		record.User, record.UserEpoch = b.name, b.epoch
 	}
 	return nil
 }
@@ -226,7 +226,7 @@ func (s *Session) replaced() bool {
 // loginAgain logs a user in by an id that a rotation has replaced. It makes a new session from the state that the old id still
 // shows, and puts it into s. It fails with ErrGone if the old id shows nothing any more.
 func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error {
-	if login.Principal == "" && !login.Unnamed {
+	if login.User == "" && !login.Unnamed {
 		return ErrReplaced
 	}
 	// The session under the new id may have ended: if users may have one session only, the second of three logins ends the first.
@@ -237,13 +237,13 @@ func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error
 	if err != nil {
 		return err
 	}
-	again, err := m.Start(Draft{Principal: login.Principal, Label: login.Label})
+	again, err := m.Start(Draft{User: login.User, Label: login.Label})
 	if err != nil {
 		return err
 	}
 	shown := old.Value.record
 	again.record.Idle, again.record.Absolute, again.record.Attributes = shown.Idle, shown.Absolute, shown.Attributes
-	again.changes, again.limits = s.changes, s.limits
+	again.changes, again.timeouts = s.changes, s.timeouts
 	if err := m.Commit(ctx, again, CommitOptions{}); err != nil {
 		return err
 	}

@@ -21,22 +21,22 @@ func (n *nodes) rotate(node int, s *Session) {
 	}
 }
 
-// Scenario S13 of test/e2e without principals: requests that run during a login can still save their changes.
+// Scenario S13 of test/e2e without users: requests that run during a login can still save their changes.
 func TestRequestsUnderWayFinishAfterARotation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"}).ID()
-		underWay := make([]*Session, 10)
-		for i := range underWay {
-			underWay[i] = n.load(i%3, old)
+		inFlight := make([]*Session, 10)
+		for i := range inFlight {
+			inFlight[i] = n.load(i%3, old)
 		}
-		login := underWay[0]
+		login := inFlight[0]
 		login.Set("user", Bytes([]byte("ann")))
 		n.rotate(0, login)
 		if login.ID() == old {
 			t.Fatal("the id is the old one")
 		}
 		want := map[string]string{"x": "0", "user": "ann"}
-		for i, s := range underWay[1:] {
+		for i, s := range inFlight[1:] {
 			name := fmt.Sprint("a", i)
 			want[name] = "1"
 			s.Set(name, Bytes([]byte("1")))

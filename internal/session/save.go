@@ -49,7 +49,7 @@ func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) er
 	if fork.base != nil && !fork.hasChanges() && opts.IfMatch == 0 && !opts.Release {
 		return nil
 	}
-	if queued, err := m.saveLater(fork, opts); queued || err != nil {
+	if queued, err := m.enqueueCommit(fork, opts); queued || err != nil {
 		return err
 	}
 	if fork.lease == nil && opts.Lease == 0 {
@@ -242,7 +242,7 @@ func (m *Manager) stamp(record *proto.Session) {
 
 // stampChange makes record a new revision with changed content. It returns the event for clients that follow the session.
 func (m *Manager) stampChange(key proto.Key, record *proto.Session, isNew bool) proto.Event {
-	event := proto.Event{Key: key, Cause: proto.Changed, Previous: record.Changed, Principal: record.Principal}
+	event := proto.Event{Key: key, Cause: proto.Changed, Previous: record.Changed, User: record.User}
 	if isNew {
 		event.Cause, event.Previous = proto.Created, 0
 	}

@@ -76,7 +76,7 @@ func TestUpdateDoesNotDependOnAStaleEntry(t *testing.T) {
 	errPrecondition := errors.New("x is not 2")
 	for name, change := range map[string]func(*Session) error{
 		"set to the cached value":  func(s *Session) error { set("1")(s); return nil },
-		"remove what seems absent": func(s *Session) error { s.Remove("y"); return nil },
+		"remove what seems absent": func(s *Session) error { s.Delete("y"); return nil },
 		"replace by the cached content": func(s *Session) error {
 			s.Replace(map[string]Value{"x": Bytes([]byte("1"))})
 			return nil
@@ -85,7 +85,7 @@ func TestUpdateDoesNotDependOnAStaleEntry(t *testing.T) {
 			if v, _ := s.Get("x"); string(v.Data) != "2" {
 				return errPrecondition
 			}
-			s.Remove("y")
+			s.Delete("y")
 			return nil
 		},
 	} {

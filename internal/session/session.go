@@ -34,21 +34,21 @@ type Session struct {
 }
 
 type state struct {
-	id      string
-	secret  Secret                // empty if the session was loaded by its id alone
-	given   bool                  // the secret comes from Draft.Secret, so a save must not replace it
-	record  *proto.Session        // the revision that the view shows. Other requests use it too, so never modify it
-	base    *near.Copy[*revision] // the stored copy of this revision; nil if the session was never saved
-	changes changes
-	limits  limits
-	lease   *Lease // the lease of the request; nil if it has none
+	id       string
+	secret   Secret                // empty if the session was loaded by its id alone
+	given    bool                  // the secret comes from Draft.Secret, so a save must not replace it
+	record   *proto.Session        // the revision that the view shows. Other requests use it too, so never modify it
+	base     *near.Copy[*revision] // the stored copy of this revision; nil if the session was never saved
+	changes  changes
+	timeouts timeouts
+	lease    *Lease // the lease of the request; nil if it has none
 
 	label    string // the label of a new session; see Draft.Label
 	reverted bool   // changes of earlier requests were lost; see Reverted
 }
 
-// limits are the limits that SetLimits has set in the view. Zero leaves the stored limit as it is.
-type limits struct{ idle, absolute time.Duration }
+// timeouts are the timeouts that SetTimeouts has set in the view. Zero leaves the stored limit as it is.
+type timeouts struct{ idle, absolute time.Duration }
 
 func view(id string, copy *near.Copy[*revision]) *Session {
 	return &Session{state: state{id: id, record: copy.Value.record, base: copy}}
@@ -68,14 +68,14 @@ func (s *Session) fork() *Session {
 func (s *Session) join(fork *Session, before state) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	changes, limits := s.changes, s.limits
+	changes, timeouts := s.changes, s.timeouts
 	s.state = fork.state
 	if s.changes == nil { // the changes of the fork are saved
 		changes = changes.beyond(before.changes)
 	}
 	s.changes = changes
-	if limits != before.limits {
-		s.limits = limits
+	if timeouts != before.timeouts {
+		s.timeouts = timeouts
 	}
 }
 
@@ -88,8 +88,8 @@ func (s *Session) loginBeforeSave(login Login) bool {
 	}
 	s.record = s.record.Clone()
 	s.record.FirstIdle = 0
-	if login.Principal != "" {
-		s.record.Principal, s.label = login.Principal, login.Label
+	if login.User != "" {
+		s.record.User, s.label = login.User, login.Label
 	}
 	return true
 }
@@ -114,7 +114,7 @@ func (s *Session) pending() bool {
 // would fill the store with such sessions.
 func (s *Session) worthSaving() bool {
 	if s.base == nil {
-		return s.record.Principal != "" || s.count() > 0
+		return s.record.User != "" || s.count() > 0
 	}
 	return s.hasChanges()
 }
@@ -123,7 +123,7 @@ func (s *Session) worthSaving() bool {
 func (s *Session) discard() (stored bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.changes, s.limits = nil, limits{}
+	s.changes, s.timeouts = nil, timeouts{}
 	return s.base != nil
 }
 
@@ -196,7 +196,7 @@ func (s *Session) Version() proto.Version { return s.shown().Changed }
 // Created returns when the session was made.
 func (s *Session) Created() time.Time { return s.shown().Created }
 
-// LastAccess returns when the session was used last. The result may be too early by up to a tenth of the idle limit, because the
+// LastAccess returns when the session was used last. The result may be too early by up to a tenth of the idle timeout, because the
 // node does not store each access.
 func (s *Session) LastAccess() time.Time {
 	s.mu.Lock()
@@ -207,43 +207,43 @@ func (s *Session) LastAccess() time.Time {
 	return time.UnixMilli(s.base.Value.touched.Load())
 }
 
-// Idle returns the idle limit; zero means never.
+// Idle returns the idle timeout; zero means never.
 func (s *Session) Idle() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return relimited(s.record.Idle, s.limits.idle)
+	return effectiveTimeout(s.record.Idle, s.timeouts.idle)
 }
 
-// Absolute returns the absolute limit, counted from Created; zero means never.
+// Absolute returns the absolute timeout, counted from Created; zero means never.
 func (s *Session) Absolute() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return relimited(s.record.Absolute, s.limits.absolute)
+	return effectiveTimeout(s.record.Absolute, s.timeouts.absolute)
 }
 
-// SetLimits changes the idle and the absolute limit. Zero leaves a limit as it is, and Never removes it. Any other limit must be
-// between a second and a hundred years, or SetLimits fails with ErrInvalid.
-func (s *Session) SetLimits(idle, absolute time.Duration) error {
-	if err := CheckLimit("idle", cmp.Or(idle, Never)); err != nil {
+// SetTimeouts changes the idle and the absolute timeout. Zero leaves a limit as it is, and Never removes it. Any other limit must be
+// between a second and a hundred years, or SetTimeouts fails with ErrInvalid.
+func (s *Session) SetTimeouts(idle, absolute time.Duration) error {
+	if err := CheckTimeout("idle", cmp.Or(idle, Never)); err != nil {
 		return err
 	}
-	if err := CheckLimit("absolute", cmp.Or(absolute, Never)); err != nil {
+	if err := CheckTimeout("absolute", cmp.Or(absolute, Never)); err != nil {
 		return err
 	}
 	s.modify(func() {
-		s.limits = limits{idle: cmp.Or(idle, s.limits.idle), absolute: cmp.Or(absolute, s.limits.absolute)}
+		s.timeouts = timeouts{idle: cmp.Or(idle, s.timeouts.idle), absolute: cmp.Or(absolute, s.timeouts.absolute)}
 	})
 	return nil
 }
 
-// Principal returns the user of the session, or the empty string.
-func (s *Session) Principal() string { return s.shown().Principal }
+// User returns the user of the session, or the empty string.
+func (s *Session) User() string { return s.shown().User }
 
 // Route returns the name of the node that saved the session last.
 func (s *Session) Route() string { return s.shown().Route }
 
 // Reverted reports whether changes of earlier requests were lost, although their commits had succeeded. This can happen under
-// [Async]. Only one later request gets true.
+// Settings.WriteBehind. Only one later request gets true.
 func (s *Session) Reverted() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -302,8 +302,8 @@ func (s *Session) Set(name string, v Value) {
 	s.change(name, change{value: &v})
 }
 
-// Remove removes an attribute, if there is one.
-func (s *Session) Remove(name string) { s.change(name, change{kind: removeValue}) }
+// Delete removes an attribute, if there is one.
+func (s *Session) Delete(name string) { s.change(name, change{kind: deleteValue}) }
 
 // Add adds n to an attribute that is a whole number. The commit adds n to the newest value, so no addition of a parallel request
 // is lost, also under [Strict]. If the attribute is missing or no whole number, it counts as 0.
@@ -323,10 +323,10 @@ func (s *Session) change(name string, made change) { s.modify(func() { s.addChan
 func (s *Session) Replace(attributes map[string]Value) {
 	s.modify(func() {
 		for name := range s.record.Attributes.All() {
-			s.addChange(name, change{kind: removeValue})
+			s.addChange(name, change{kind: deleteValue})
 		}
 		for name := range s.changes {
-			s.addChange(name, change{kind: removeValue})
+			s.addChange(name, change{kind: deleteValue})
 		}
 		for name, v := range attributes {
 			v = clone(v)
@@ -336,7 +336,7 @@ func (s *Session) Replace(attributes map[string]Value) {
 }
 
 // hasChanges reports whether the view has changes that are not saved.
-func (s *Session) hasChanges() bool { return len(s.changes) > 0 || s.limits != limits{} }
+func (s *Session) hasChanges() bool { return len(s.changes) > 0 || s.timeouts != timeouts{} }
 
 func (s *Session) addChange(name string, made change) {
 	if s.changes == nil {
@@ -357,9 +357,9 @@ func (s *Session) count() int {
 	for name, made := range s.changes {
 		_, had := s.record.Attributes.Get(name)
 		switch {
-		case made.kind != removeValue && !had:
+		case made.kind != deleteValue && !had:
 			n++
-		case made.kind == removeValue && had:
+		case made.kind == deleteValue && had:
 			n--
 		}
 	}
@@ -386,8 +386,8 @@ func (s *Session) attributes() proto.Attributes {
 }
 
 // applyTo sets the limits of a record, and reports whether they were different.
-func (l limits) applyTo(record *proto.Session) bool {
-	idle, absolute := relimited(record.Idle, l.idle), relimited(record.Absolute, l.absolute)
+func (t timeouts) applyTo(record *proto.Session) bool {
+	idle, absolute := effectiveTimeout(record.Idle, t.idle), effectiveTimeout(record.Absolute, t.absolute)
 	if idle == record.Idle && absolute == record.Absolute {
 		return false
 	}
@@ -395,9 +395,9 @@ func (l limits) applyTo(record *proto.Session) bool {
 	return true
 }
 
-// relimited returns the new limit of a session. recorded is the limit in the record, and asked is the argument of SetLimits. In
+// effectiveTimeout returns the new limit of a session. recorded is the limit in the record, and asked is the argument of SetTimeouts. In
 // the result, zero means never.
-func relimited(recorded, asked time.Duration) time.Duration {
+func effectiveTimeout(recorded, asked time.Duration) time.Duration {
 	if asked == 0 {
 		return recorded
 	}

@@ -77,7 +77,7 @@ func (s *countingStore) hook(hook putHook) { s.onPut.Store(&hook) }
 type nodes struct {
 	t     *testing.T
 	store *countingStore
-	all   []*Engine
+	all   []*Manager
 	cut   atomic.Bool
 	apart atomic.Bool              // the last node gets no news, and its news reaches no other node
 	hear  func(proto.Notification) // if set, it is called with all news
@@ -143,7 +143,7 @@ func (w wire) Confirm(_ context.Context, items ...proto.Notification) []string {
 
 func newNodes(t *testing.T, configure func(*Options)) *nodes {
 	t.Helper()
-	n := &nodes{t: t, store: &countingStore{Store: memory.New(memory.Options{})}, all: make([]*Engine, 3)}
+	n := &nodes{t: t, store: &countingStore{Store: memory.New(memory.Options{})}, all: make([]*Manager, 3)}
 	for i := range n.all {
 		opts := Options{Store: n.store, News: wire{n, i}, Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1), Rand: &n.secrets}
 		if configure != nil {
@@ -248,7 +248,7 @@ func TestTheLastWriterOfOneAttributeWins(t *testing.T) {
 		a, b := n.load(0, id), n.load(1, id)
 		a.Set("x", Bytes([]byte("a")))
 		a.Set("y", Bytes([]byte("a")))
-		b.Remove("x")
+		b.Delete("x")
 		for node, s := range []*Session{a, b} {
 			if err := n.all[node].Commit(t.Context(), s, CommitOptions{}); err != nil {
 				t.Fatal(err)
@@ -301,7 +301,7 @@ func TestACommitThatChangesNothingWritesNothing(t *testing.T) {
 		s := n.create(0, map[string]string{"x": "0"})
 		version, puts := s.Version(), n.store.puts.Load()
 		s.Set("x", Bytes([]byte("0")))
-		s.Remove("y")
+		s.Delete("y")
 		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -475,10 +475,10 @@ func TestADamagedRecordSpoilsOnlyItsSession(t *testing.T) {
 func TestSettingsThatNoSessionCanHaveAreRefused(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for name, draft := range map[string]Draft{
-			"idle limit below a second": {Idle: time.Millisecond},
-			"negative absolute limit":   {Absolute: -5 * time.Second},
-			"name too long":             {Attributes: map[string]Value{strings.Repeat("n", 300): {}}},
-			"principal too long":        {Principal: strings.Repeat("p", 300)},
+			"idle timeout below a second": {Idle: time.Millisecond},
+			"negative absolute timeout":   {Absolute: -5 * time.Second},
+			"name too long":               {Attributes: map[string]Value{strings.Repeat("n", 300): {}}},
+			"user too long":               {User: strings.Repeat("p", 300)},
 		} {
 			if _, err := n.all[0].Create(t.Context(), draft); !errors.Is(err, ErrInvalid) {
 				t.Errorf("%s: %v", name, err)

@@ -10,16 +10,16 @@ import (
 // session in memory, and on a node that does not.
 func TestTenantsOfOneNodeAreApart(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Hour }, func(t *testing.T, n *nodes) {
-		owners, strangers := make([]*Engine, len(n.all)), make([]*Engine, len(n.all))
+		owners, strangers := make([]*Manager, len(n.all)), make([]*Manager, len(n.all))
 		for i, m := range n.all {
 			owners[i], strangers[i] = m.Tenant("a", Settings{Idle: time.Minute}), m.Tenant("b", Settings{})
 		}
-		s, err := owners[0].Create(t.Context(), Draft{Principal: "ann", Attributes: map[string]Value{"k": JSON([]byte("1"))}})
+		s, err := owners[0].Create(t.Context(), Draft{User: "ann", Attributes: map[string]Value{"k": JSON([]byte("1"))}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if s.Idle() != time.Minute {
-			t.Errorf("the idle limit is %s, not the tenant's", s.Idle())
+			t.Errorf("the idle timeout is %s, not the tenant's", s.Idle())
 		}
 		lease, err := owners[0].Acquire(t.Context(), s.ID(), LeaseOptions{})
 		if err != nil {
@@ -61,7 +61,7 @@ func TestALeaseIsHandedOverByTheSettingsOfItsTenant(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i, m := range []*Engine{first, second} {
+		for i, m := range []*Manager{first, second} {
 			lease, err := m.Acquire(t.Context(), s.ID(), LeaseOptions{})
 			if err != nil {
 				t.Fatal(err)

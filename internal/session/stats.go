@@ -28,7 +28,7 @@ type Stats struct {
 }
 
 // Stats returns the counts so far.
-func (m *Engine) Stats() Stats {
+func (m *Manager) Stats() Stats {
 	unsaved, reverted := m.writeBehind.count()
 	return Stats{
 		Corrupt: m.corrupt.Load(),

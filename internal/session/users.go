@@ -27,8 +27,8 @@ const (
 )
 
 const (
-	maxPrincipalBytes = 256
-	maxLabelBytes     = 256
+	maxUserBytes  = 256
+	maxLabelBytes = 256
 	// maxListed is the highest value of Settings.MaxSessions, because one record lists all sessions of a user.
 	defaultMaxSessions = 1000
 	maxListed          = 10_000
@@ -45,39 +45,39 @@ const (
 	bindingTime = time.Minute
 )
 
-// principal is the record of one user in the near cache. It lists the sessions of the user.
-type principal struct {
-	record  *proto.Principal
+// userRecord is the record of one user in the near cache. It lists the sessions of the user.
+type userRecord struct {
+	record  *proto.User
 	size    int
 	damaged bool // the stored record cannot be decoded
 }
 
-var _ near.Value = (*principal)(nil)
+var _ near.Value = (*userRecord)(nil)
 
 // Stamps implements near.Value.
-func (p *principal) Stamps() (version, changed proto.Version) {
+func (p *userRecord) Stamps() (version, changed proto.Version) {
 	return p.record.Version, p.record.Version
 }
 
 // Size implements near.Value.
-func (p *principal) Size() int { return 2*p.size + 100 }
+func (p *userRecord) Size() int { return 2*p.size + 100 }
 
 // Expired implements near.Value. The record never expires: it says which sessions are revoked.
-func (p *principal) Expired(time.Time) bool { return false }
+func (p *userRecord) Expired(time.Time) bool { return false }
 
-// decodePrincipal decodes a record. If the record is damaged, all sessions of the user count as revoked, because the record may
+// decodeUser decodes a record. If the record is damaged, all sessions of the user count as revoked, because the record may
 // have revoked any of them. The next login replaces the damaged record.
-func (m *Manager) decodePrincipal(key proto.Key, value []byte) (*principal, error) {
-	record, err := proto.DecodePrincipal(value)
+func (m *Manager) decodeUser(key proto.Key, value []byte) (*userRecord, error) {
+	record, err := proto.DecodeUser(value)
 	if errors.Is(err, proto.ErrCorrupt) {
 		m.corrupt.Add(1)
 		damage.Report(m.opts.Store, key, value, err)
-		return &principal{record: &proto.Principal{}, size: len(value), damaged: true}, nil
+		return &userRecord{record: &proto.User{}, size: len(value), damaged: true}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &principal{record: record, size: len(value)}, nil
+	return &userRecord{record: record, size: len(value)}, nil
 }
 
 // Device is one live session of a user.
@@ -91,7 +91,7 @@ type Device struct {
 
 // Devices returns the live sessions of a user, oldest first. Devices also removes expired sessions from the list.
 func (m *Manager) Devices(ctx context.Context, name string) ([]Device, error) {
-	known, err := m.principal(ctx, name, m.latest())
+	known, err := m.user(ctx, name, m.latest())
 	if err != nil {
 		return nil, err
 	}
@@ -124,8 +124,8 @@ func (m *Manager) Devices(ctx context.Context, name string) ([]Device, error) {
 func (m *Manager) RevokeAll(ctx context.Context, name string) (unconfirmed []string, err error) {
 	ctx, cancel := casput.Follow(ctx)
 	defer cancel()
-	var ended []proto.PrincipalSession
-	revoked, err := m.edit(ctx, name, func(p *proto.Principal) error {
+	var ended []proto.UserSession
+	revoked, err := m.edit(ctx, name, func(p *proto.User) error {
 		ended = append(ended, p.Sessions...) // append, because the store may have applied an earlier attempt
 		p.Epoch++
 		p.Sessions = nil
@@ -135,12 +135,12 @@ func (m *Manager) RevokeAll(ctx context.Context, name string) (unconfirmed []str
 		return nil, err
 	}
 	m.background(clearTimeout, func(ctx context.Context) { m.clear(ctx, ended) })
-	return m.opts.News.Confirm(ctx, proto.Invalidate{Key: m.principalKey(name), Version: revoked.Version}), nil
+	return m.opts.News.Confirm(ctx, proto.Invalidate{Key: m.userKey(name), Version: revoked.Version}), nil
 }
 
 // clear deletes the records of revoked sessions. It reads each session with get, which deletes a revoked session and sends the
 // event. If clear misses a record, the session is still invalid: the next read deletes the record, or the record expires.
-func (m *Manager) clear(ctx context.Context, ended []proto.PrincipalSession) {
+func (m *Manager) clear(ctx context.Context, ended []proto.UserSession) {
 	for _, s := range ended {
 		select {
 		case <-m.writeBehind.closing:
@@ -157,20 +157,20 @@ func (m *Manager) clear(ctx context.Context, ended []proto.PrincipalSession) {
 type binding struct {
 	name    string
 	secret  Secret // the secret of the session
-	session proto.PrincipalSession
+	session proto.UserSession
 	epoch   uint64 // the epoch of the user when the session was added
 	listed  bool
 
 	replaces string // the id of the session before the login, if any
 	// replaced and overLimit are sessions that bind has removed from the list. They end only after the new session is saved.
-	replaced, overLimit []proto.PrincipalSession
+	replaced, overLimit []proto.UserSession
 	abandoned           []string // the ids that the session had in earlier attempts to save it
 }
 
 // bind adds a session to the list. After the session is saved, the caller must call bound. If the save fails, the caller must
 // call unbind.
 func (m *Manager) bind(ctx context.Context, b *binding) error {
-	known, err := m.principal(ctx, b.name, near.Want{Level: near.Session, Arrived: m.opts.Now()})
+	known, err := m.user(ctx, b.name, near.Want{Level: near.Session, Arrived: m.opts.Now()})
 	if err != nil {
 		return err
 	}
@@ -183,11 +183,11 @@ func (m *Manager) bind(ctx context.Context, b *binding) error {
 			gone[listed.ID] = true
 		}
 	}
-	edited, err := m.edit(ctx, b.name, func(p *proto.Principal) error {
-		p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.PrincipalSession) bool {
+	edited, err := m.edit(ctx, b.name, func(p *proto.User) error {
+		p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool {
 			if s.ID == b.replaces {
 				b.session.Label = cmp.Or(b.session.Label, s.Label)
-				b.replaced = []proto.PrincipalSession{s}
+				b.replaced = []proto.UserSession{s}
 			}
 			return gone[s.ID] || s.ID == b.replaces || s.ID == b.session.ID
 		})
@@ -203,16 +203,16 @@ func (m *Manager) bind(ctx context.Context, b *binding) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("binding the session to its principal: %w", err)
+		return fmt.Errorf("binding the session to its user: %w", err)
 	}
 	b.epoch, b.listed = edited.Epoch, true
-	b.overLimit = slices.DeleteFunc(b.overLimit, func(s proto.PrincipalSession) bool { return lists(edited, s.ID) })
+	b.overLimit = slices.DeleteFunc(b.overLimit, func(s proto.UserSession) bool { return lists(edited, s.ID) })
 	return nil
 }
 
 // sample returns the listed sessions that a login checks for expiry. sample chooses sessions at random. If the list is full, it
 // returns more sessions. If the login would otherwise be refused, it returns all sessions.
-func (m *Manager) sample(all []proto.PrincipalSession) []proto.PrincipalSession {
+func (m *Manager) sample(all []proto.UserSession) []proto.UserSession {
 	some := checkedPerLogin
 	if len(all) >= m.settings.MaxSessions {
 		some = checkedWhenFull
@@ -223,15 +223,15 @@ func (m *Manager) sample(all []proto.PrincipalSession) []proto.PrincipalSession 
 	if len(all) <= some {
 		return all
 	}
-	drawn := make([]proto.PrincipalSession, some)
+	drawn := make([]proto.UserSession, some)
 	for i := range drawn {
 		drawn[i] = all[rand.IntN(len(all))]
 	}
 	return drawn
 }
 
-func lists(p *proto.Principal, id string) bool {
-	return slices.ContainsFunc(p.Sessions, func(s proto.PrincipalSession) bool { return s.ID == id })
+func lists(p *proto.User, id string) bool {
+	return slices.ContainsFunc(p.Sessions, func(s proto.UserSession) bool { return s.ID == id })
 }
 
 // bound ends the sessions that are over the limit. Call it after the new session is saved. If a delete fails, bound puts the
@@ -266,13 +266,13 @@ func (m *Manager) unbind(b *binding, err error) (undone <-chan struct{}) {
 // relist corrects the list of a user after a login. off is the id of a session to remove, or empty. back are sessions to put on
 // the list again. They stay off the list if RevokeAll has ended them since. relist works in the background, and closes done at its
 // end.
-func (m *Manager) relist(b *binding, back []proto.PrincipalSession, off string) <-chan struct{} {
+func (m *Manager) relist(b *binding, back []proto.UserSession, off string) <-chan struct{} {
 	done := make(chan struct{})
 	if !m.background(casput.Timeout, func(ctx context.Context) {
 		defer close(done)
 		// If the edit fails, the list may miss a live session, or keep an ended session until the next check.
-		_, _ = m.edit(ctx, b.name, func(p *proto.Principal) error {
-			p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.PrincipalSession) bool {
+		_, _ = m.edit(ctx, b.name, func(p *proto.User) error {
+			p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool {
 				return s.ID == off || slices.Contains(b.abandoned, s.ID)
 			})
 			for _, s := range back {
@@ -291,8 +291,8 @@ func (m *Manager) relist(b *binding, back []proto.PrincipalSession, off string) 
 
 // unlist removes sessions from the list of a user.
 func (m *Manager) unlist(ctx context.Context, name string, ids ...string) error {
-	_, err := m.edit(ctx, name, func(p *proto.Principal) error {
-		p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.PrincipalSession) bool { return slices.Contains(ids, s.ID) })
+	_, err := m.edit(ctx, name, func(p *proto.User) error {
+		p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool { return slices.Contains(ids, s.ID) })
 		return nil
 	})
 	return err
@@ -301,7 +301,7 @@ func (m *Manager) unlist(ctx context.Context, name string, ids ...string) error 
 // unlistLater removes an ended session from the list in the background. If this fails, the next check of the list removes the
 // session.
 func (m *Manager) unlistLater(ended *revision) {
-	if name := ended.record.Principal; name != "" {
+	if name := ended.record.User; name != "" {
 		m.background(casput.Timeout, func(ctx context.Context) { _ = m.unlist(ctx, name, ended.key.ID) })
 	}
 }
@@ -312,36 +312,36 @@ var errListed = errors.New("the session is listed, or was revoked")
 // listAgain puts a live session back on the list of its user. A login takes the sessions that it replaces off the list before it
 // saves the new one. If its node dies in between, they live on.
 func (m *Manager) listAgain(ctx context.Context, live *revision) {
-	name, id := live.record.Principal, live.key.ID
+	name, id := live.record.User, live.key.ID
 	if name == "" {
 		return
 	}
-	if known, err := m.principal(ctx, name, near.Want{Level: near.Local}); err != nil || lists(known, id) {
+	if known, err := m.user(ctx, name, near.Want{Level: near.Local}); err != nil || lists(known, id) {
 		return
 	}
 	if newest, err := m.get(ctx, live.key, m.latest()); err != nil || newest.Value.record.Successor != nil {
 		return // the session has ended, or has a new id
 	}
-	_, _ = m.edit(ctx, name, func(p *proto.Principal) error { // if it fails, the next recorded access tries again
-		if lists(p, id) || p.Epoch > live.record.PrincipalEpoch {
+	_, _ = m.edit(ctx, name, func(p *proto.User) error { // if it fails, the next recorded access tries again
+		if lists(p, id) || p.Epoch > live.record.UserEpoch {
 			return errListed
 		}
-		p.Sessions = append(p.Sessions, proto.PrincipalSession{ID: id, Bound: live.record.Created})
+		p.Sessions = append(p.Sessions, proto.UserSession{ID: id, Bound: live.record.Created})
 		sortByLogin(p)
 		return nil
 	})
 }
 
 // sortByLogin puts the oldest session first.
-func sortByLogin(p *proto.Principal) {
-	slices.SortStableFunc(p.Sessions, func(a, b proto.PrincipalSession) int { return a.Bound.Compare(b.Bound) })
+func sortByLogin(p *proto.User) {
+	slices.SortStableFunc(p.Sessions, func(a, b proto.UserSession) int { return a.Bound.Compare(b.Bound) })
 }
 
-// edit changes the record of a principal. It may call change again although the store has applied the first call, so change must
+// edit changes the record of a user. It may call change again although the store has applied the first call, so change must
 // be safe to repeat.
-func (m *Manager) edit(ctx context.Context, name string, change func(*proto.Principal) error) (*proto.Principal, error) {
-	saved, err := casput.Update(ctx, m.principals, m.principalKey(name), func(old *principal) (*casput.Write[*principal], error) {
-		next := &proto.Principal{}
+func (m *Manager) edit(ctx context.Context, name string, change func(*proto.User) error) (*proto.User, error) {
+	saved, err := casput.Update(ctx, m.users, m.userKey(name), func(old *userRecord) (*casput.Write[*userRecord], error) {
+		next := &proto.User{}
 		if old != nil {
 			next = old.record.Clone()
 		}
@@ -353,8 +353,8 @@ func (m *Manager) edit(ctx context.Context, name string, change func(*proto.Prin
 		}
 		next.Version = m.opts.Clock.Next(next.Version)
 		encoded := next.Encode()
-		return &casput.Write[*principal]{
-			Value: &principal{record: next, size: len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true,
+		return &casput.Write[*userRecord]{
+			Value: &userRecord{record: next, size: len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true,
 		}, nil
 	})
 	if err != nil {
@@ -363,11 +363,11 @@ func (m *Manager) edit(ctx context.Context, name string, change func(*proto.Prin
 	return saved.record, nil
 }
 
-// principal returns the record of a user. It is empty for a user without sessions.
-func (m *Manager) principal(ctx context.Context, name string, want near.Want) (*proto.Principal, error) {
-	copy, err := m.principals.Get(ctx, m.principalKey(name), want)
+// user returns the record of a user. It is empty for a user without sessions.
+func (m *Manager) user(ctx context.Context, name string, want near.Want) (*proto.User, error) {
+	copy, err := m.users.Get(ctx, m.userKey(name), want)
 	if errors.Is(err, store.ErrNotFound) {
-		return &proto.Principal{}, nil
+		return &proto.User{}, nil
 	}
 	if err != nil {
 		return nil, err
@@ -377,13 +377,13 @@ func (m *Manager) principal(ctx context.Context, name string, want near.Want) (*
 
 // revoked reports whether the session was ended by RevokeAll.
 func (m *Manager) revoked(ctx context.Context, r *revision, want near.Want) (bool, error) {
-	if r.record.Principal == "" {
+	if r.record.User == "" {
 		return false, nil
 	}
-	key := m.principalKey(r.record.Principal)
-	known, err := m.principals.Get(ctx, key, near.Want{Level: want.Level, Arrived: want.Arrived})
+	key := m.userKey(r.record.User)
+	known, err := m.users.Get(ctx, key, near.Want{Level: want.Level, Arrived: want.Arrived})
 	if err == nil && known.Value.damaged { // a login may have replaced the damaged record since
-		known, err = m.principals.Get(ctx, key, m.latest())
+		known, err = m.users.Get(ctx, key, m.latest())
 	}
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
@@ -391,9 +391,9 @@ func (m *Manager) revoked(ctx context.Context, r *revision, want near.Want) (boo
 	if err != nil {
 		return false, err
 	}
-	return known.Value.damaged || known.Value.record.Epoch > r.record.PrincipalEpoch, nil
+	return known.Value.damaged || known.Value.record.Epoch > r.record.UserEpoch, nil
 }
 
-func (m *Manager) principalKey(name string) proto.Key {
-	return proto.NewKey(m.tenant, proto.KindPrincipal, name)
+func (m *Manager) userKey(name string) proto.Key {
+	return proto.NewKey(m.tenant, proto.KindUser, name)
 }

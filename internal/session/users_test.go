@@ -17,7 +17,7 @@ import (
 
 func (n *nodes) login(node int, name, label string) *Session {
 	n.t.Helper()
-	s, err := n.all[node].Create(n.t.Context(), Draft{Principal: name, Label: label})
+	s, err := n.all[node].Create(n.t.Context(), Draft{User: name, Label: label})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func (n *nodes) devices(node int, name string) (ids []string) {
 // listed returns how many sessions are in the record of a user, including expired ones.
 func (n *nodes) listed(name string) int {
 	n.t.Helper()
-	p, err := n.all[0].principal(n.t.Context(), name, n.all[0].latest())
+	p, err := n.all[0].user(n.t.Context(), name, n.all[0].latest())
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func (n *nodes) revokeAll(node int, name string) {
 }
 
 // Scenario S14 of test/e2e without the network: all sessions of a user are ended at once.
-func TestRevokingAllEndsEverySessionOfAPrincipal(t *testing.T) {
+func TestRevokingAllEndsEverySessionOfAUser(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var sessions []*Session
 		for i := range 50 {
@@ -67,17 +67,17 @@ func TestRevokingAllEndsEverySessionOfAPrincipal(t *testing.T) {
 				n.load(node, s.ID())
 			}
 		}
-		underWay := make([]*Session, 10)
-		for i := range underWay {
-			underWay[i] = n.load(i%3, sessions[i].ID())
-			underWay[i].Set("x", Bytes([]byte("late")))
+		inFlight := make([]*Session, 10)
+		for i := range inFlight {
+			inFlight[i] = n.load(i%3, sessions[i].ID())
+			inFlight[i].Set("x", Bytes([]byte("late")))
 		}
 		writes := n.store.puts.Load()
 		n.revokeAll(1, "ann")
 		if writes := n.store.puts.Load() - writes; writes != 1 {
 			t.Errorf("%d writes", writes)
 		}
-		for i, s := range underWay { // the store may accept a save, but the session stays revoked
+		for i, s := range inFlight { // the store may accept a save, but the session stays revoked
 			if err := n.all[i%3].Commit(t.Context(), s, CommitOptions{}); err != nil && !errors.Is(err, ErrGone) {
 				t.Error(err)
 			}
@@ -88,7 +88,7 @@ func TestRevokingAllEndsEverySessionOfAPrincipal(t *testing.T) {
 			}
 			n.load(node, others.ID())
 		}
-		if _, err := n.all[2].Rotate(t.Context(), anonymous, Login{Principal: "ann"}); err != nil {
+		if _, err := n.all[2].Rotate(t.Context(), anonymous, Login{User: "ann"}); err != nil {
 			t.Fatal(err)
 		}
 		if got := n.devices(0, "ann"); !slices.Equal(got, []string{anonymous.ID()}) {
@@ -108,7 +108,7 @@ func TestARotationDoesNotOutliveARevocation(t *testing.T) {
 	})
 }
 
-func TestTheListOfAPrincipalHoldsNoDeadSessions(t *testing.T) {
+func TestTheListOfAUserHoldsNoDeadSessions(t *testing.T) {
 	const idle = 10 * time.Minute
 	onVirtualTime(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
 		for i := range 1000 {
@@ -160,7 +160,7 @@ func TestLoginsAndLogoutsOnTwoNodesLeaveTheLivingOnes(t *testing.T) {
 	})
 }
 
-func TestTheSessionsOfAPrincipalCanBeLimited(t *testing.T) {
+func TestTheSessionsOfAUserCanBeLimited(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 3 }, func(t *testing.T, n *nodes) {
 		var ids []string
 		for i := range 5 {
@@ -173,7 +173,7 @@ func TestTheSessionsOfAPrincipalCanBeLimited(t *testing.T) {
 	})
 	onVirtualTime(t, func(o *Options) { o.MaxSessions, o.OverLimit, o.Idle = 1, Refuse, time.Minute }, func(t *testing.T, n *nodes) {
 		first := n.login(0, "ann", "")
-		if _, err := n.all[1].Create(t.Context(), Draft{Principal: "ann"}); !errors.Is(err, ErrTooMany) {
+		if _, err := n.all[1].Create(t.Context(), Draft{User: "ann"}); !errors.Is(err, ErrTooMany) {
 			t.Errorf("a second login: %v", err)
 		}
 		n.load(2, first.ID())
@@ -224,7 +224,7 @@ func TestALoginThatFailsEndsNoSession(t *testing.T) {
 	tooMuch := map[string]Value{"x": Bytes(make([]byte, 5000))}
 	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
-		if _, err := n.all[1].Create(t.Context(), Draft{Principal: "ann", Attributes: tooMuch}); !errors.Is(err, ErrTooLarge) {
+		if _, err := n.all[1].Create(t.Context(), Draft{User: "ann", Attributes: tooMuch}); !errors.Is(err, ErrTooLarge) {
 			t.Fatal(err)
 		}
 		synctest.Wait() // the failed login puts the old session back on the list in the background
@@ -246,10 +246,10 @@ func TestOfTwoLoginsAtOnceTheSecondStays(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		anonymous := n.create(0, nil)
 		first, second := n.load(0, anonymous.ID()), n.load(1, anonymous.ID())
-		if _, err := n.all[0].Rotate(t.Context(), first, Login{Principal: "ann"}); err != nil {
+		if _, err := n.all[0].Rotate(t.Context(), first, Login{User: "ann"}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.all[1].Rotate(t.Context(), second, Login{Principal: "ann"}); err != nil {
+		if _, err := n.all[1].Rotate(t.Context(), second, Login{User: "ann"}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -264,7 +264,7 @@ func TestOfTwoLoginsAtOnceTheSecondStays(t *testing.T) {
 func TestTheListIsRepairedBehindSessionsThatLive(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Minute }, func(t *testing.T, n *nodes) {
 		for range checkedPerLogin {
-			if _, err := n.all[0].Create(t.Context(), Draft{Principal: "ann", Idle: Never}); err != nil {
+			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: Never}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -273,7 +273,7 @@ func TestTheListIsRepairedBehindSessionsThatLive(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := mortal.Create(t.Context(), Draft{Principal: "ann"}); err != nil {
+			if _, err := mortal.Create(t.Context(), Draft{User: "ann"}); err != nil {
 				t.Fatal(err)
 			}
 			mortal.Close()
@@ -298,7 +298,7 @@ func TestADamagedSessionDoesNotHideTheOthers(t *testing.T) {
 }
 
 // If the record of a user is damaged, the user counts as logged out, and can log in again.
-func TestADamagedPrincipalIsLoggedOutAndLogsInAgain(t *testing.T) {
+func TestADamagedUserIsLoggedOutAndLogsInAgain(t *testing.T) {
 	for name, repair := range map[string]func(*nodes){
 		"by the login":       func(*nodes) {},
 		"after a revocation": func(n *nodes) { n.revokeAll(1, "ann") },
@@ -314,7 +314,7 @@ func TestADamagedPrincipalIsLoggedOutAndLogsInAgain(t *testing.T) {
 				n.revokeAll(0, "ann")
 				synctest.Wait()
 				living := n.login(0, "ann", "phone")
-				for key, value := range map[proto.Key][]byte{key: record.Value, n.all[0].principalKey("ann"): []byte("not a record")} {
+				for key, value := range map[proto.Key][]byte{key: record.Value, n.all[0].userKey("ann"): []byte("not a record")} {
 					if _, err := n.store.Store.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour}); err != nil {
 						t.Fatal(err)
 					}
@@ -342,7 +342,7 @@ func TestADamagedPrincipalIsLoggedOutAndLogsInAgain(t *testing.T) {
 }
 
 // There is a default limit, because one record lists all sessions of a user.
-func TestTheSessionsOfAPrincipalAreBoundedByDefault(t *testing.T) {
+func TestTheSessionsOfAUserAreBoundedByDefault(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		oldest := n.login(0, "ann", "")
 		for range defaultMaxSessions {
@@ -358,13 +358,13 @@ func TestTheSessionsOfAPrincipalAreBoundedByDefault(t *testing.T) {
 func TestFollowersHearOfARevocation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for range 3 {
-			if _, err := n.all[0].Create(t.Context(), Draft{Principal: "ann", Idle: Never}); err != nil {
+			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: Never}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		var ends atomic.Int64
 		n.hear = func(item proto.Notification) {
-			if e, ok := item.(proto.Event); ok && e.Cause == proto.Destroyed && e.Principal == "ann" {
+			if e, ok := item.(proto.Event); ok && e.Cause == proto.Destroyed && e.User == "ann" {
 				ends.Add(1)
 			}
 		}
@@ -381,11 +381,11 @@ func TestFollowersHearOfARevocation(t *testing.T) {
 func TestALoginThatDiesHalfWayHidesNoSession(t *testing.T) {
 	for name, login := range map[string]func(*nodes, *Session) error{
 		"a new id for the same session": func(n *nodes, s *Session) error {
-			_, err := n.all[0].Rotate(n.t.Context(), n.load(0, s.ID()), Login{Principal: "ann"})
+			_, err := n.all[0].Rotate(n.t.Context(), n.load(0, s.ID()), Login{User: "ann"})
 			return err
 		},
 		"a login over the limit": func(n *nodes, _ *Session) error {
-			_, err := n.all[0].Create(n.t.Context(), Draft{Principal: "ann"})
+			_, err := n.all[0].Create(n.t.Context(), Draft{User: "ann"})
 			return err
 		},
 	} {

@@ -77,7 +77,7 @@ func (c *Current) Set(name string, value any) error {
 // Delete removes a value. It does nothing if the value is missing.
 func (c *Current) Delete(name string) {
 	if s := c.use(); s != nil {
-		s.Remove(name)
+		s.Delete(name)
 	}
 }
 

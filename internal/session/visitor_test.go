@@ -12,7 +12,7 @@ import (
 )
 
 // visit sends a request through the middleware to a handler. An empty cookie is not sent.
-func visit(m *Engine, cookie string, handler http.HandlerFunc) *http.Response {
+func visit(m *Manager, cookie string, handler http.HandlerFunc) *http.Response {
 	request := httptest.NewRequest(http.MethodGet, "/", nil)
 	if cookie != "" {
 		request.AddCookie(&http.Cookie{Name: "klatch", Value: cookie})
@@ -49,7 +49,7 @@ func TestAnEmptySessionIsNotStored(t *testing.T) {
 func TestTheSessionOfAVisitorWhoNeverComesBackEndsSoon(t *testing.T) {
 	content := Draft{Attributes: map[string]Value{"x": Bytes([]byte("0"))}}
 	user := content
-	user.Principal = "ann"
+	user.User = "ann"
 	look := func(_ http.ResponseWriter, r *http.Request) { From(r).use() }
 	none := func(*nodes, string) {}
 	for name, test := range map[string]struct {

@@ -15,20 +15,6 @@ import (
 	"klatch/store"
 )
 
-// Saving says when a commit returns.
-type Saving uint8
-
-const (
-	// Sync commits return when the store has the change.
-	Sync Saving = iota
-	// Async commits return at once. The node writes the changes to the store afterwards, in their order, several in one write.
-	// Until then, only this node shows the changes. They are lost if the node dies.
-	//
-	// Some changes are always written at once: new, deleted, rotated and locked sessions, changes of limits, and commits with a
-	// condition.
-	Async
-)
-
 const (
 	// maxWriteBehind limits the sessions with changes that are not written yet. If there are more, commits wait for the store.
 	maxWriteBehind = 4096
@@ -36,7 +22,7 @@ const (
 	savePause = 250 * time.Millisecond
 )
 
-// writeBehind holds the changes of Async commits that the store does not have yet.
+// writeBehind holds the changes of write-behind commits that the store does not have yet.
 type writeBehind struct {
 	closing chan struct{} // closed when the node stops; then each change has one last attempt
 	close   func()        // closes closing; safe to call twice
@@ -99,11 +85,11 @@ func (b *backlog) last() *batch {
 	return b.waiting
 }
 
-// saveLater queues the changes of a view for write-behind, and shows them in the view. It returns false if the commit has to
+// enqueueCommit queues the changes of a view for write-behind, and shows them in the view. It returns false if the commit has to
 // write the changes itself.
-func (m *Manager) saveLater(s *Session, opts CommitOptions) (queued bool, err error) {
-	if m.settings.Saving != Async || s.base == nil || s.lease != nil || s.record.Successor != nil ||
-		s.limits != (limits{}) || opts.IfMatch != 0 || opts.Lease != 0 || cmp.Or(opts.Conflict, m.settings.Conflict) != Merge {
+func (m *Manager) enqueueCommit(s *Session, opts CommitOptions) (queued bool, err error) {
+	if !m.settings.WriteBehind || s.base == nil || s.lease != nil || s.record.Successor != nil ||
+		s.timeouts != (timeouts{}) || opts.IfMatch != 0 || opts.Lease != 0 || cmp.Or(opts.Conflict, m.settings.Conflict) != Merge {
 		return false, nil
 	}
 	next := s.record.Clone()
@@ -137,7 +123,7 @@ func (m *Manager) saveLater(s *Session, opts CommitOptions) (queued bool, err er
 // Otherwise the node would write the older queued changes later, and they would replace the newer ones. catchUp does not wait for
 // changes that are queued after the call. The holder of a lease must not call catchUp, because write-behind waits for the lease.
 func (m *Manager) catchUp(ctx context.Context, key proto.Key, wait time.Duration) error {
-	if m.settings.Saving != Async {
+	if !m.settings.WriteBehind {
 		return nil
 	}
 	m.writeBehind.mu.Lock()
@@ -191,9 +177,9 @@ func (w *writeBehind) next(key proto.Key, b *backlog) *batch {
 	return b.saving
 }
 
-// DiscardUnsaved drops the changes of Async commits that the store does not have yet, for all tenants. Call it after a
+// DiscardUnsaved drops the changes of write-behind commits that the store does not have yet, for all tenants. Call it after a
 // restore: the changes belong to the replaced records.
-func (m *Engine) DiscardUnsaved() {
+func (m *Manager) DiscardUnsaved() {
 	w := &m.writeBehind
 	w.mu.Lock()
 	defer w.mu.Unlock()

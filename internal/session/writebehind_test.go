@@ -16,7 +16,7 @@ import (
 	"klatch/store"
 )
 
-func saveLater(o *Options) { o.Saving = Async }
+func withWriteBehind(o *Options) { o.WriteBehind = true }
 
 // slowly makes each write take d.
 func (s *countingStore) slowly(d time.Duration) {
@@ -27,7 +27,7 @@ func (s *countingStore) slowly(d time.Duration) {
 }
 
 func TestALaterSaveIsSeenHereAtOnceAndElsewhereOnceItIsDurable(t *testing.T) {
-	onVirtualTime(t, saveLater, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		created := n.create(0, map[string]string{"x": "0", "y": "0"})
 		n.store.slowly(100 * time.Millisecond)
 		writes := n.store.puts.Load()
@@ -38,7 +38,7 @@ func TestALaterSaveIsSeenHereAtOnceAndElsewhereOnceItIsDurable(t *testing.T) {
 				t.Fatalf("x=%s, want %s", content(s)["x"], want)
 			}
 			s.Set("x", Bytes([]byte(strconv.Itoa(i+1))))
-			s.Remove("y")
+			s.Delete("y")
 			if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
 				t.Fatal(err)
 			}
@@ -61,7 +61,7 @@ func TestALaterSaveIsSeenHereAtOnceAndElsewhereOnceItIsDurable(t *testing.T) {
 }
 
 func TestTheEndOfAManagerSavesWhatWaits(t *testing.T) {
-	onVirtualTime(t, saveLater, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.store.slowly(time.Second)
 		s := n.load(0, id)
@@ -78,7 +78,7 @@ func TestTheEndOfAManagerSavesWhatWaits(t *testing.T) {
 }
 
 func TestWhatIsSavedLaterWaitsForALeaseAlsoWhileTheNodeLeaves(t *testing.T) {
-	onVirtualTime(t, saveLater, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder := n.acquire(1, id)
 		s := n.load(0, id)
@@ -99,7 +99,7 @@ func TestWhatIsSavedLaterWaitsForALeaseAlsoWhileTheNodeLeaves(t *testing.T) {
 
 // A client may keep its lock for longer than the node takes to stop. The node must not drop what it has acknowledged.
 func TestANodeThatLeavesSavesUnderTheLockOfAClient(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { saveLater(o); o.LeaseWait = MaxLeaseWait }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { withWriteBehind(o); o.LeaseWait = MaxLeaseWait }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		token, _, err := n.all[1].AcquireForClient(t.Context(), id, LeaseOptions{TTL: MaxLease})
 		if err != nil {
@@ -126,7 +126,7 @@ func TestANodeThatLeavesSavesUnderTheLockOfAClient(t *testing.T) {
 }
 
 func TestALaterSaveOutlastsAnOutageButNotTheNode(t *testing.T) {
-	onVirtualTime(t, saveLater, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		change := func(value string) {
 			s := n.load(0, id)
@@ -153,7 +153,7 @@ func TestALaterSaveOutlastsAnOutageButNotTheNode(t *testing.T) {
 }
 
 func TestALaterSaveThatIsRefusedIsTold(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { saveLater(o); o.MaxBytes = 2000 }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { withWriteBehind(o); o.MaxBytes = 2000 }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		half := Bytes(make([]byte, 1200))
 		whole := n.load(0, id)
@@ -191,7 +191,7 @@ func TestALaterSaveThatIsRefusedIsTold(t *testing.T) {
 // A commit that writes at once must wait for earlier changes in the queue. Otherwise these older changes would overwrite the new
 // one.
 func TestAChangeUnderAConditionComesAfterThoseBeforeIt(t *testing.T) {
-	onVirtualTime(t, saveLater, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		n.store.slowly(100 * time.Millisecond)
 		for i, opts := range []CommitOptions{{}, {Conflict: Strict}} {
@@ -207,7 +207,7 @@ func TestAChangeUnderAConditionComesAfterThoseBeforeIt(t *testing.T) {
 }
 
 func TestALaterSaveWaitsForALease(t *testing.T) {
-	onVirtualTime(t, saveLater, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder := n.acquire(1, id)
 		s := n.load(0, id)
@@ -224,7 +224,7 @@ func TestALaterSaveWaitsForALease(t *testing.T) {
 
 // Queued changes wait until the holder releases the lease. So the holder must not wait for the queue.
 func TestAHolderDoesNotWaitForLaterSaves(t *testing.T) {
-	onVirtualTime(t, saveLater, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		later := func(name string) {
 			s := n.load(0, id)
@@ -267,7 +267,7 @@ func TestAHolderDoesNotWaitForLaterSaves(t *testing.T) {
 }
 
 func TestASteadyStreamOfLaterSavesHoldsNobodyUp(t *testing.T) {
-	onVirtualTime(t, saveLater, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.store.slowly(5 * time.Millisecond)
 		end := time.Now().Add(time.Second)
@@ -309,7 +309,7 @@ func (s *slowAnswers) Get(ctx context.Context, key proto.Key) (store.Record, err
 func TestALaterSaveIsSeenByAReadThatItOvertakes(t *testing.T) {
 	slow := &slowAnswers{}
 	configure := func(o *Options) {
-		saveLater(o)
+		withWriteBehind(o)
 		slow.Store = o.Store
 		o.Store = slow
 	}
@@ -345,7 +345,7 @@ func (s *noReads) Get(ctx context.Context, key proto.Key) (store.Record, error) 
 func TestALaterAdditionCountsOnceAlsoIfTheAnswerOfTheStoreIsLost(t *testing.T) {
 	outage := &noReads{}
 	configure := func(o *Options) {
-		saveLater(o)
+		withWriteBehind(o)
 		outage.Store = o.Store
 		o.Store = outage
 	}

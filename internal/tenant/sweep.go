@@ -22,7 +22,7 @@ const (
 )
 
 // swept has the kinds of records that a sweep deletes.
-var swept = [...]proto.Kind{proto.KindSession, proto.KindPrincipal, proto.KindDocument, proto.KindOperation, proto.KindValue, proto.KindPurges, proto.KindOrigin, proto.KindDamaged}
+var swept = [...]proto.Kind{proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindOperation, proto.KindValue, proto.KindPurges, proto.KindOrigin, proto.KindDamaged}
 
 // ended returns the definition that replaces the definition of a removed tenant. Without a Lister, this node cannot find the
 // records of the tenant. Then the tenant counts as swept at once.

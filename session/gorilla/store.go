@@ -20,7 +20,7 @@ type Store struct {
 	// Options are copied to new sessions. By default the cookie lives 30 days, and scripts cannot read it. If a client uses TLS,
 	// its cookie is sent only over TLS; see [session.OverTLS]. With Options.Secure, every cookie is sent only over TLS.
 	//
-	// MaxAge is also the idle limit of the session. If it is zero, the setting of the manager applies.
+	// MaxAge is also the idle timeout of the session. If it is zero, the setting of the manager applies.
 	Options *sessions.Options
 
 	sessions *session.Manager
@@ -95,10 +95,10 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	return made, unreadable
 }
 
-// maxRequest is longer than any request. Sessions with a longer idle limit need no keepAlive.
+// maxRequest is longer than any request. Sessions with a longer idle timeout need no keepAlive.
 const maxRequest = 24 * time.Hour
 
-// keepAlive keeps a session alive until its request ends, because a request may take longer than the idle limit. A request without
+// keepAlive keeps a session alive until its request ends, because a request may take longer than the idle timeout. A request without
 // an end, such as a test's, keeps nothing alive.
 func (s *Store) keepAlive(request context.Context, id string, idle time.Duration) {
 	if request.Done() == nil || idle <= 0 || idle > maxRequest {
@@ -156,7 +156,7 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 	}
 	current := known.session
 	if idle := time.Duration(saved.Options.MaxAge) * time.Second; idle != 0 && idle != current.Idle() {
-		if err := current.SetLimits(idle, 0); err != nil {
+		if err := current.SetTimeouts(idle, 0); err != nil {
 			return err
 		}
 	}

@@ -59,7 +59,7 @@ func (v *view) write(values map[any]any) error {
 		}
 		now, has := values[before.Key]
 		if !has {
-			v.session.Remove(name)
+			v.session.Delete(name)
 			delete(v.seen, name)
 		}
 		same[before.Key] = has && reflect.DeepEqual(before.Value, now)

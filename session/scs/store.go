@@ -154,7 +154,7 @@ func (s *Store) create(ctx context.Context, token string, b []byte, l lifetime) 
 		return err
 	}
 	_, latest := l.limits(made.Created())
-	if err := made.SetLimits(0, latest); err != nil {
+	if err := made.SetTimeouts(0, latest); err != nil {
 		return err
 	}
 	made.Set(contentName, session.Bytes(b))
@@ -191,7 +191,7 @@ func (s *Store) update(ctx context.Context, token string, loaded []byte, ours co
 		if limit := current.Absolute(); earliest <= limit && limit <= latest {
 			return nil
 		}
-		return current.SetLimits(0, latest)
+		return current.SetTimeouts(0, latest)
 	})
 	if errors.Is(err, session.ErrNotFound) {
 		return session.ErrGone
@@ -249,7 +249,7 @@ func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 // deadline.
 type lifetime struct{ expiry, deadline time.Time }
 
-// limits returns the shortest and the longest absolute limit that the session may have. created is when the session was made. A
+// limits returns the shortest and the longest absolute timeout that the session may have. created is when the session was made. A
 // stored limit in this range stays as it is, so most requests that change nothing need no write. The range is a tenth of the
 // remaining idle time.
 func (l lifetime) limits(created time.Time) (earliest, latest time.Duration) {

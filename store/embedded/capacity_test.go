@@ -60,7 +60,7 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 		t.Errorf("a new session: %v", err)
 	}
 	saveEach(t, s, 1, 10<<10)
-	if _, err := s.Put(t.Context(), proto.NewKey("t", proto.KindPrincipal, "a"), nil, hourly); err != nil {
+	if _, err := s.Put(t.Context(), proto.NewKey("t", proto.KindUser, "a"), nil, hourly); err != nil {
 		t.Errorf("another record: %v", err)
 	}
 	old, err := s.Get(t.Context(), session(1))

@@ -124,11 +124,11 @@ func TestAStoreAtTheLimitOfEtcdTakesWritesAgainWhenRecordsHaveEnded(t *testing.T
 	nodes := c.start(allThree, "n1", "n2", "n3")
 	n, records := nodes[1], 200
 	n.put("a", "1")
-	if err := n.fill(proto.KindPrincipal, records); err == nil {
+	if err := n.fill(proto.KindUser, records); err == nil {
 		t.Fatal("the store takes more than its limit")
 	}
 	n.want("a", "1")
-	n.empty(proto.KindPrincipal, records)
+	n.empty(proto.KindUser, records)
 	began := time.Now()
 	for _, n := range nodes {
 		within(t, 3*time.Minute, func() string {

@@ -125,7 +125,7 @@ const racers = 3
 type race struct {
 	*testing.T
 	node     *cbnode.Node
-	managers []*session.Engine
+	managers []*session.Manager
 	id       string
 
 	acknowledged, unknown, refused atomic.Int64
@@ -178,7 +178,7 @@ func (r *race) run(disturb func(done <-chan struct{})) {
 	r.Logf("%d acknowledged, %d unknown, %d refused, in %s", r.acknowledged.Load(), r.unknown.Load(), r.refused.Load(), time.Since(began).Round(time.Millisecond))
 }
 
-func (r *race) count(deadline context.Context, m *session.Engine) {
+func (r *race) count(deadline context.Context, m *session.Manager) {
 	next := time.NewTicker(pace)
 	defer next.Stop()
 	for mine := 0; mine < increments; {

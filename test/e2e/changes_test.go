@@ -38,7 +38,7 @@ func openShop(t *testing.T) *shop {
 	base := "http://" + origin.Addresses[0]
 	s := &shop{t: t, database: base + "/shop", revision: map[string]string{}}
 	s.nodes = startNodes(t, 3, "--origin", base, "--cache.default-ttl", "1h",
-		"--changes.feed", s.database, "--changes.match", "([^:]*):.*", "--changes.principal", "$1")
+		"--changes.feed", s.database, "--changes.match", "([^:]*):.*", "--changes.user", "$1")
 	s.watching()
 	return s
 }

@@ -64,5 +64,5 @@ func Run(ctx context.Context, opts Options) (result Result, err error) {
 // a default lifetime.
 func (b *bench) proxies(ctx context.Context, nodes int) (*peers.Cache, error) {
 	return peers.StartKlatch(ctx, nodes, b.origin, keep, "--cache.default-ttl", "1h",
-		"--changes.feed", "http://"+b.origin+"/"+database, "--changes.match", "([^:]*):.*", "--changes.principal", "$1")
+		"--changes.feed", "http://"+b.origin+"/"+database, "--changes.match", "([^:]*):.*", "--changes.user", "$1")
 }

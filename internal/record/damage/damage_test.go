@@ -24,7 +24,7 @@ type rotten struct{ *memory.Store }
 
 func (r rotten) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	record, err := r.Store.Get(ctx, key)
-	if err == nil && key.Kind == proto.KindPrincipal {
+	if err == nil && key.Kind == proto.KindUser {
 		err = store.ErrDamaged
 	}
 	return record, err
@@ -55,7 +55,7 @@ func TestADamagedRecordIsReportedAndCopiedOnce(t *testing.T) {
 		backing := rotten{memory.New(memory.Options{})}
 		s := New(Options{Store: backing, Problems: problems, Logger: zap.New(core)})
 		defer s.Close()
-		user, cart := proto.NewKey("t", proto.KindPrincipal, "ann"), proto.NewKey("t", proto.KindDocument, "cart")
+		user, cart := proto.NewKey("t", proto.KindUser, "ann"), proto.NewKey("t", proto.KindDocument, "cart")
 		for _, key := range []proto.Key{user, cart} {
 			if _, err := s.Put(t.Context(), key, []byte("bytes of "+key.ID), store.PutOptions{TTL: store.Forever}); err != nil {
 				t.Fatal(err)
@@ -79,7 +79,7 @@ func TestADamagedRecordIsReportedAndCopiedOnce(t *testing.T) {
 		if slices.Sort(copies); err != nil || !slices.Equal(copies, []string{"bytes of ann", "bytes of cart"}) {
 			t.Errorf("copies %q, %v", copies, err)
 		}
-		if counts := s.Counts(); logs.Len() != 2 || counts[proto.KindPrincipal] != 3 || counts[proto.KindDocument] != 3 {
+		if counts := s.Counts(); logs.Len() != 2 || counts[proto.KindUser] != 3 || counts[proto.KindDocument] != 3 {
 			t.Errorf("%d log lines, want one for each record; counts %v, want 3", logs.Len(), counts)
 		}
 		if !problems.Has(health.StoreDamaged) {

@@ -58,9 +58,9 @@ type Options struct {
 	Node       Node
 	Problems   *health.Problems
 	Membership Membership
-	// Announce sends an event to all clients that follow one of the URLs. If principal is not empty, clients that follow this
-	// principal get the event too.
-	Announce func(space string, urls []string, principal string)
+	// Announce sends an event to all clients that follow one of the URLs. If user is not empty, clients that follow this
+	// user get the event too.
+	Announce func(space string, urls []string, user string)
 	Guard    *access.Guard
 	// PublicHosts and AdminHosts report whether requests to a listener may name this host. They protect listeners without tokens:
 	// see inbound.LocalOnly. If the function is nil, the listener accepts every host.

@@ -86,15 +86,15 @@ type rig struct {
 	node     *fakeNode
 	problems *health.Problems
 	store    store.Store
-	manager  *session.Engine
+	manager  *session.Manager
 	api      *API
 	server   *httptest.Server
 
-	announced []string // one string for each call of announce: the URLs and the principal
+	announced []string // one string for each call of announce: the URLs and the user
 }
 
-func (r *rig) announce(_ string, urls []string, principal string) {
-	r.announced = append(r.announced, strings.Join(append(urls, principal), " "))
+func (r *rig) announce(_ string, urls []string, user string) {
+	r.announced = append(r.announced, strings.Join(append(urls, user), " "))
 }
 
 func newRig(t *testing.T) *rig {
@@ -127,7 +127,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(documents.Close)
-	served := only{&Tenant{Middleware: session.Prepare(session.MiddlewareOptions{}), Space: proto.DefaultTenant, Sessions: *r.manager, Documents: documents}}
+	served := only{&Tenant{Middleware: session.NewMiddleware(session.MiddlewareOptions{}), Space: proto.DefaultTenant, Sessions: *r.manager, Documents: documents}}
 	registry, err := tenant.New(tenant.Options[string]{
 		Store: r.store, News: alone{}, Home: proto.DefaultTenant, Writer: 1, Make: func(*tenant.Site[string]) string { return "" },
 	})

@@ -36,9 +36,9 @@ func byCookie(handle ofTenant) ofTenant {
 // rotateSession gives a session a new secret and a new id. Only the new cookie contains the secret, not the body of the answer.
 func (a tenantAPI) rotateSession(w http.ResponseWriter, r *http.Request) {
 	var login struct {
-		Principal string `json:"principal"`
-		Label     string `json:"label"`
-		Remember  bool   `json:"remember"`
+		User     string `json:"principal"`
+		Label    string `json:"label"`
+		Remember bool   `json:"remember"`
 	}
 	if !knownParameters(w, r) || r.ContentLength != 0 && !a.readJSON(w, r, &login) {
 		return
@@ -50,7 +50,7 @@ func (a tenantAPI) rotateSession(w http.ResponseWriter, r *http.Request) {
 	}
 	s.Authenticate(a.shown.Secret)
 	s.Remember(login.Remember || a.shown.Remember)
-	unconfirmed, err := a.Sessions.Rotate(r.Context(), s, session.Login{Principal: login.Principal, Label: login.Label})
+	unconfirmed, err := a.Sessions.Rotate(r.Context(), s, session.Login{User: login.User, Label: login.Label})
 	if err != nil {
 		problem.Of(err).Write(w)
 		return

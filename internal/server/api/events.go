@@ -26,10 +26,10 @@ const (
 // eventBody is the data of an event. If a client then reads the session with the header Klatch-After set to Version, it gets at
 // least this change.
 type eventBody struct {
-	Session   string `json:"session,omitempty"`
-	Document  string `json:"document,omitempty"`
-	Principal string `json:"principal,omitempty"`
-	Version   string `json:"version,omitempty"`
+	Session  string `json:"session,omitempty"`
+	Document string `json:"document,omitempty"`
+	User     string `json:"principal,omitempty"`
+	Version  string `json:"version,omitempty"`
 	// URLs are paths whose pages have changed. The caching proxies have already dropped the old pages, so a read after the event
 	// gets the new page.
 	URLs []string `json:"urls,omitempty"`
@@ -99,7 +99,7 @@ func (s eventStream) next(ctx context.Context, subscriber *events.Subscriber) er
 	case e.Reset:
 		return s.write(fmt.Sprintf("event: reset\nid: %s\ndata: {}\n\n", e.ID))
 	}
-	body := eventBody{Principal: e.Principal, URLs: e.URLs}
+	body := eventBody{User: e.User, URLs: e.URLs}
 	if e.Version != 0 && e.Key.Kind != proto.KindOrigin { // events about pages of the origin have no version
 		body.Version = e.Version.String()
 	}

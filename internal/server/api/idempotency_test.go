@@ -306,7 +306,7 @@ func TestARepetitionWhileTheFirstRequestRunsIsToldSo(t *testing.T) {
 
 func TestARepeatedRequestFollowsEarlierChangesThatAreNotSavedYet(t *testing.T) {
 	r := newRig(t)
-	engine := r.manager.Tenant("async", session.Settings{Saving: session.Async, MaxBytes: 64 << 10})
+	engine := r.manager.Tenant("async", session.Settings{WriteBehind: true, MaxBytes: 64 << 10})
 	r.api.Tenants.(only).Sessions = *engine
 	path, created := r.create(`{"attributes":{"n":0}}`)
 	s, err := engine.Load(t.Context(), created.body["id"].(string), session.LoadOptions{})

@@ -28,7 +28,7 @@ const maxPatchDepth = 64
 func (p mergePatch) applyTo(s *session.Session) error {
 	for name, patch := range p {
 		if isNull(patch) {
-			s.Remove(name)
+			s.Delete(name)
 			continue
 		}
 		var target json.RawMessage

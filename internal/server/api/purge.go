@@ -7,11 +7,11 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// purge removes pages from the caches of all nodes. It then sends events to the clients that follow the URLs or the principal.
+// purge removes pages from the caches of all nodes. It then sends events to the clients that follow the URLs or the user.
 func (a tenantAPI) purge(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		proxy.Purge
-		Principal string `json:"principal"` // clients that follow this principal get an event too
+		User string `json:"principal"` // clients that follow this user get an event too
 	}
 	if !knownParameters(w, r) || !a.readJSON(w, r, &body) {
 		return
@@ -22,8 +22,8 @@ func (a tenantAPI) purge(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	a.raise(w, r, scopes, func() {
-		if paths := body.Paths(); len(paths) > 0 || body.Principal != "" {
-			a.Announce(a.Space, paths, body.Principal)
+		if paths := body.Paths(); len(paths) > 0 || body.User != "" {
+			a.Announce(a.Space, paths, body.User)
 		}
 	})
 }

@@ -24,7 +24,7 @@ func sessionJSON(s *session.Session, secret session.Secret) []byte {
 	field("lastAccess", s.LastAccess().UTC().Format(time.RFC3339Nano))
 	field("idle", duration(s.Idle()).String())
 	field("absolute", duration(s.Absolute()).String())
-	field("principal", s.Principal())
+	field("principal", s.User())
 	field("route", s.Route())
 	text = append(appendName(text, "attributes"), '{')
 	for name, v := range s.All() {

@@ -51,7 +51,7 @@ func (a tenantAPI) createSession(w http.ResponseWriter, r *http.Request) {
 		Attributes attributes `json:"attributes"`
 		Idle       duration   `json:"idle"`
 		Absolute   duration   `json:"absolute"`
-		Principal  string     `json:"principal"`
+		User       string     `json:"principal"`
 		Label      string     `json:"label"`
 		Remember   bool       `json:"remember"`
 	}
@@ -62,7 +62,7 @@ func (a tenantAPI) createSession(w http.ResponseWriter, r *http.Request) {
 		Attributes: body.Attributes.values(),
 		Idle:       time.Duration(body.Idle),
 		Absolute:   time.Duration(body.Absolute),
-		Principal:  body.Principal,
+		User:       body.User,
 		Label:      body.Label,
 	})
 	if err != nil {

@@ -19,10 +19,10 @@ const tenantHeader = "Klatch-Tenant"
 // Tenant has the sessions and documents of one tenant. Every request reads the first fields, so they are next to each other in
 // memory: see tenant.Site.
 type Tenant struct {
-	Middleware  *session.Prepared // makes the cookies
-	Limiter     *tenant.Limiter   // limits the requests to this tenant; nil means no limit
-	Sessions    session.Engine    // not a pointer, so that it is in memory next to the other fields
-	Consistency near.Level        // for reads without the parameter consistency
+	Middleware  *session.Middleware // makes the cookies
+	Limiter     *tenant.Limiter     // limits the requests to this tenant; nil means no limit
+	Sessions    session.Manager     // not a pointer, so that it is in memory next to the other fields
+	Consistency near.Level          // for reads without the parameter consistency
 	Documents   *document.Manager
 	Name        string
 	Space       string          // prefix of the tenant's keys, purges and events

@@ -7,7 +7,7 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// deviceBody is one session of a principal in an answer.
+// deviceBody is one session of a user in an answer.
 type deviceBody struct {
 	ID         string `json:"id"`
 	Label      string `json:"label"`

@@ -29,7 +29,7 @@ type reply struct {
 // client keeps the session cookie between requests, as a browser does.
 type client struct {
 	t        *testing.T
-	sessions *session.Engine
+	sessions *session.Manager
 	handler  http.Handler
 	cookie   string
 }

@@ -40,7 +40,7 @@ type fakeCluster struct {
 	forgotten []string
 	purged    []string
 
-	sessions *session.Engine
+	sessions *session.Manager
 }
 
 func (f *fakeCluster) Members() (members []cluster.Member) {
@@ -102,7 +102,7 @@ type alone struct{}
 func (alone) Publish(...proto.Notification)                           {}
 func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
-func newSessions(t *testing.T) *session.Engine {
+func newSessions(t *testing.T) *session.Manager {
 	t.Helper()
 	m, err := session.New(session.Options{Store: memory.New(memory.Options{}), News: alone{}, Node: "n1", Writer: 1})
 	if err != nil {
@@ -323,7 +323,7 @@ func TestOtherSitesCannotUseTheConsole(t *testing.T) {
 func TestAVisitorEndsTheSessionsOfAUser(t *testing.T) {
 	f, server, _ := start(t, "")
 	for _, label := range []string{"phone", "laptop"} {
-		if _, err := f.sessions.Create(t.Context(), session.Draft{Principal: "ann", Label: label}); err != nil {
+		if _, err := f.sessions.Create(t.Context(), session.Draft{User: "ann", Label: label}); err != nil {
 			t.Fatal(err)
 		}
 	}

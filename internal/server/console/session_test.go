@@ -16,7 +16,7 @@ import (
 // logInAnn makes a session of the default tenant.
 func (f *fakeCluster) logInAnn(t *testing.T) *session.Session {
 	t.Helper()
-	s, err := f.sessions.Create(t.Context(), session.Draft{Principal: "ann", Attributes: map[string]session.Value{"cart": session.JSON([]byte(`"<oolong>"`))}})
+	s, err := f.sessions.Create(t.Context(), session.Draft{User: "ann", Attributes: map[string]session.Value{"cart": session.JSON([]byte(`"<oolong>"`))}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -70,7 +70,7 @@ func restore(ctx context.Context, s store.Conn, file []byte) (int, error) {
 var (
 	ofSession  = proto.NewKey("default", proto.KindSession, "abc")
 	ofDocument = proto.NewKey("shop", proto.KindDocument, "price list/ü")
-	ofUser     = proto.NewKey("default", proto.KindPrincipal, "ann")
+	ofUser     = proto.NewKey("default", proto.KindUser, "ann")
 	ofNode     = proto.NodeKey("default", "n1")
 )
 

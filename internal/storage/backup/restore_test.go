@@ -214,8 +214,8 @@ func TestRestoreReplaceRaisesVersionsOfEveryKind(t *testing.T) {
 			func(b []byte) proto.Version { r, _ := proto.DecodeValue(b); return r.Version },
 		},
 		ofUser: {
-			func(v proto.Version) []byte { return (&proto.Principal{Version: v}).Encode() },
-			func(b []byte) proto.Version { p, _ := proto.DecodePrincipal(b); return p.Version },
+			func(v proto.Version) []byte { return (&proto.User{Version: v}).Encode() },
+			func(b []byte) proto.Version { p, _ := proto.DecodeUser(b); return p.Version },
 		},
 		proto.TenantLogKey("default"): {
 			func(v proto.Version) []byte {

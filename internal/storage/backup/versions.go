@@ -45,8 +45,8 @@ func (v *versions) observe(key proto.Key, stored []byte) {
 		version = decoded(proto.DecodeDocument(value)).Version
 	case proto.KindValue:
 		version = decoded(proto.DecodeValue(value)).Version
-	case proto.KindPrincipal:
-		version = decoded(proto.DecodePrincipal(value)).Version
+	case proto.KindUser:
+		version = decoded(proto.DecodeUser(value)).Version
 	case proto.KindTenant:
 		if key == proto.TenantLogKey(key.Tenant) {
 			version = decoded(proto.DecodeTenantLog(value)).Version
@@ -108,8 +108,8 @@ func (v *versions) renew(key proto.Key, value []byte) []byte {
 			r.Changes, r.ChangesAfter = nil, r.Version
 			return r.Encode()
 		}
-	case proto.KindPrincipal:
-		if p, err := proto.DecodePrincipal(value); err == nil {
+	case proto.KindUser:
+		if p, err := proto.DecodeUser(value); err == nil {
 			p.Version = v.next(key, p.Version)
 			return p.Encode()
 		}

@@ -172,8 +172,8 @@ func Of(err error) Problem {
 		p.Name, p.Title = "lease-lost", "The lock on the session is lost"
 		p.Detail = "The lock was released, or not renewed in time. Another client may have changed the session since. Nothing was changed. Lock the session again, and read it."
 	case errors.Is(err, session.ErrTooMany):
-		p.Name, p.Title = "too-many-sessions", "The principal has too many sessions"
-		p.Detail = err.Error() + ". Nothing was changed. End one of them, or raise session.per-principal."
+		p.Name, p.Title = "too-many-sessions", "The user has too many sessions"
+		p.Detail = err.Error() + ". Nothing was changed. End one of them, or raise session.per-user."
 	case errors.Is(err, session.ErrReadOnly):
 		p.Name, p.Title = "read-only", "A read-only request has changed its session"
 		p.Detail = "The setting session.read-only, or the request itself, says that this request changes no session. Nothing was changed."

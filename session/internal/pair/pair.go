@@ -24,7 +24,7 @@ type Nodes [2]*session.Manager
 
 // peer delivers the news of one node to the other node.
 type peer struct {
-	engines *[2]*session.Engine
+	engines *[2]*session.Manager
 	other   int
 }
 
@@ -49,7 +49,7 @@ func New(t testing.TB, on store.Store) *Nodes {
 		t.Cleanup(func() { inMemory.Close() })
 		on = inMemory
 	}
-	nodes, engines := &Nodes{}, [2]*session.Engine{}
+	nodes, engines := &Nodes{}, [2]*session.Manager{}
 	for i := range nodes {
 		m, err := session.New(session.Options{
 			Store: on, News: peer{&engines, 1 - i}, Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
@@ -57,7 +57,7 @@ func New(t testing.TB, on store.Store) *Nodes {
 		if err != nil {
 			t.Fatal(err)
 		}
-		engines[i], nodes[i] = m, &m.Manager
+		engines[i], nodes[i] = m, m
 		t.Cleanup(func() { m.Close() })
 	}
 	return nodes

@@ -50,14 +50,14 @@ func FuzzParseRow(f *testing.F) {
 	})
 }
 
-func TestDocumentsHaveURLsAndAPrincipal(t *testing.T) {
+func TestDocumentsHaveURLsAndAUser(t *testing.T) {
 	for name, c := range map[string]struct {
-		match     string
-		urls      []string
-		principal string
-		id        string
-		want      []string
-		whose     string
+		match string
+		urls  []string
+		user  string
+		id    string
+		want  []string
+		whose string
 	}{
 		"the whole id":         {".*", []string{"/shop/$0"}, "", "a b/c", []string{"/shop/a%20b%2Fc"}, ""},
 		"groups":               {"(?P<user>.+):(?P<what>.+)", []string{"/$what/$user", "/users/${user}/*"}, "$user", "ann smith:cart", []string{"/cart/ann%20smith", "/users/ann%20smith/*"}, "ann smith"},
@@ -66,7 +66,7 @@ func TestDocumentsHaveURLsAndAPrincipal(t *testing.T) {
 		"nobody's concern":     {"user:.*", []string{"/$0"}, "", "_design/views", nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, err := NewMapping(c.match, c.urls, c.principal)
+			m, err := NewMapping(c.match, c.urls, c.user)
 			if err != nil {
 				t.Fatal(err)
 			}

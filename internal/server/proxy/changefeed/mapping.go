@@ -21,15 +21,15 @@ const (
 // Mapping finds the URLs and the user of a document by the document's id. The URLs are paths behind the proxy. In templates, $0
 // is the whole id, and $1 or $user are groups of the expression; see [regexp.Regexp.Expand].
 type Mapping struct {
-	match     *regexp.Regexp
-	urls      []string
-	principal string
+	match *regexp.Regexp
+	urls  []string
+	user  string
 }
 
 // NewMapping returns a mapping for all documents whose id matches the expression. Changes of other documents are ignored. urls
-// has templates for the paths of a document. A path that ends with /* stands for all paths below it. principal is the template
+// has templates for the paths of a document. A path that ends with /* stands for all paths below it. user is the template
 // for the name of the user.
-func NewMapping(match string, urls []string, principal string) (*Mapping, error) {
+func NewMapping(match string, urls []string, user string) (*Mapping, error) {
 	expression, err := regexp.Compile("^(?s:" + match + ")$") // ids may have line breaks
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMapping, err)
@@ -42,11 +42,11 @@ func NewMapping(match string, urls []string, principal string) (*Mapping, error)
 			return nil, fmt.Errorf("%w: %q is not a path, such as /shop/$0", ErrMapping, u)
 		}
 	}
-	return &Mapping{expression, urls, principal}, nil
+	return &Mapping{expression, urls, user}, nil
 }
 
 // of returns the URLs and the user of a document. ok is false if changes of this document are ignored.
-func (m *Mapping) of(id string) (urls []string, principal string, ok bool) {
+func (m *Mapping) of(id string) (urls []string, user string, ok bool) {
 	found := m.match.FindStringSubmatchIndex(id)
 	if found == nil {
 		return nil, "", false
@@ -55,7 +55,7 @@ func (m *Mapping) of(id string) (urls []string, principal string, ok bool) {
 	for _, template := range m.urls {
 		urls = append(urls, string(m.match.ExpandString(nil, template, escaped, at)))
 	}
-	return urls, string(m.match.ExpandString(nil, m.principal, id, found)), true
+	return urls, string(m.match.ExpandString(nil, m.user, id, found)), true
 }
 
 // escapeGroups escapes the matched groups of an id for use in a path. found has the start and the end of each group in id.

@@ -189,7 +189,7 @@ func (t *term) publish() error {
 	var purged []string
 	var news []proto.Notification
 	for _, c := range t.record.Pending {
-		urls, principal, ok := t.opts.Mapping.of(c.ID)
+		urls, user, ok := t.opts.Mapping.of(c.ID)
 		if !ok {
 			continue
 		}
@@ -199,7 +199,7 @@ func (t *term) publish() error {
 			cause = proto.Destroyed
 		}
 		news = append(news, proto.Event{
-			Key: proto.NewKey(t.opts.Tenant, proto.KindOrigin, c.ID), Cause: cause, Version: c.Version, Principal: principal, URLs: named(urls),
+			Key: proto.NewKey(t.opts.Tenant, proto.KindOrigin, c.ID), Cause: cause, Version: c.Version, User: user, URLs: named(urls),
 		})
 	}
 	if len(news) > 0 {

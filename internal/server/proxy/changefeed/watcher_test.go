@@ -42,7 +42,7 @@ func (w *witness) Confirm(_ context.Context, items ...proto.Notification) []stri
 	defer w.mu.Unlock()
 	for _, item := range items {
 		e := item.(proto.Event)
-		w.told = append(w.told, fmt.Sprintf("%s %s %s", e.Cause, strings.Join(e.URLs, " "), e.Principal))
+		w.told = append(w.told, fmt.Sprintf("%s %s %s", e.Cause, strings.Join(e.URLs, " "), e.User))
 		w.versions = append(w.versions, e.Version)
 	}
 	return nil
