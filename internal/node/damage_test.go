@@ -50,7 +50,7 @@ func TestANodeStartsWithDamagedRecords(t *testing.T) {
 	if _, err := second.Sessions().Create(t.Context(), session.Draft{User: "ann"}); err != nil {
 		t.Errorf("a login: %v", err)
 	}
-	if devices, err := second.Sessions().Devices(t.Context(), "ann"); err != nil || len(devices) != 1 {
+	if devices, err := second.Sessions().Users().Devices(t.Context(), "ann"); err != nil || len(devices) != 1 {
 		t.Errorf("%d devices, %v, want the new one", len(devices), err)
 	}
 	before, err := second.purges.Latest(t.Context(), proto.DefaultTenant)

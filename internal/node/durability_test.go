@@ -98,7 +98,7 @@ func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 			return err
 		},
 		"lock": func(ctx context.Context, n *Node) error {
-			_, err := n.Sessions().Acquire(ctx, locked.ID(), session.LeaseOptions{})
+			_, err := n.Sessions().Locker().Acquire(ctx, locked.ID(), session.LeaseOptions{})
 			return err
 		},
 		"document": func(ctx context.Context, n *Node) error {

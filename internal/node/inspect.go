@@ -22,7 +22,7 @@ func (n *Node) lockQueue(_ context.Context, about console.Subject) (console.Queu
 	if err != nil {
 		return console.Queue{}, err
 	}
-	return console.Queue{Incarnation: n.opts.incarnation, Requests: found.Sessions.Queued(about.Session)}, nil
+	return console.Queue{Incarnation: n.opts.incarnation, Requests: found.Sessions.Locker().Queued(about.Session)}, nil
 }
 
 func (n *Node) cachedCopies(ctx context.Context, about console.Subject) ([]proxy.Copy, error) {

@@ -23,12 +23,12 @@ func TestTheLeaseOfARestartedNodeIsLeftToIt(t *testing.T) {
 		holder.crash()
 		r.network.Partition(addrs(holder), addrs(r.nodes[1:]...))
 		holder.start()
-		lease, err := holder.running().sessions.Acquire(context.Background(), id, session.LeaseOptions{})
+		lease, err := holder.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer lease.Release(context.Background())
-		if _, err := other.running().sessions.Acquire(context.Background(), id, session.LeaseOptions{Wait: time.Second}); err == nil {
+		if _, err := other.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{Wait: time.Second}); err == nil {
 			t.Error("another node has taken over the lease of a request that goes on")
 		}
 	})
@@ -39,7 +39,7 @@ func TestTheLeaseOfAKilledNodeIsFreeWhenItIsBack(t *testing.T) {
 	inRig(t, 3, func(r *rig) {
 		holder, other := r.nodes[0], r.nodes[1]
 		id := holder.create("x")
-		late, err := holder.running().sessions.Acquire(context.Background(), id, session.LeaseOptions{})
+		late, err := holder.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -47,7 +47,7 @@ func TestTheLeaseOfAKilledNodeIsFreeWhenItIsBack(t *testing.T) {
 		holder.crash()
 		holder.start()
 		r.awaitWhole(time.Second)
-		next, err := other.running().sessions.Acquire(context.Background(), id, session.LeaseOptions{Wait: -1})
+		next, err := other.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{Wait: -1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func TestANodeThatLeavesSendsAwayWhoWaitsForALease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := n.sessions.AcquireForClient(t.Context(), s.ID(), session.LeaseOptions{TTL: time.Minute}); err != nil {
+	if _, _, err := n.sessions.Locker().AcquireForClient(t.Context(), s.ID(), session.LeaseOptions{TTL: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
 	answered := make(chan error, 1)

@@ -92,7 +92,7 @@ func lieToNodes(r *rig, seed uint64) {
 	made, err := victim.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop", Hosts: []string{"shop.example"}})
 	check(err)
 	free, held := r.nodes[0].create("free"), r.nodes[0].create("held")
-	lease, err := other.sessions.Acquire(ctx, held, session.LeaseOptions{})
+	lease, err := other.sessions.Locker().Acquire(ctx, held, session.LeaseOptions{})
 	check(err)
 	_, _, err = victim.documents.Put(ctx, "doc", document.Draft{Body: []byte("true")}, document.Condition{})
 	check(err)
@@ -135,7 +135,7 @@ func lieToNodes(r *rig, seed uint64) {
 			if epoch, err := e.purges.Current(ctx, "shop"); err != nil || epoch != receipt.Epoch {
 				t.Errorf("%s: epoch %d, error %v, want %d", n.name, epoch, err, receipt.Epoch)
 			}
-			if _, err := e.sessions.Acquire(ctx, held, session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
+			if _, err := e.sessions.Locker().Acquire(ctx, held, session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
 				t.Errorf("%s: a lease that is held is given to another: %v", n.name, err)
 			}
 		}
@@ -171,7 +171,7 @@ func TestAFalseFarewellFreesNoLock(t *testing.T) {
 	inRig(t, 2, func(r *rig) {
 		holder, victim := r.nodes[0], r.nodes[1]
 		id := holder.create("x")
-		lease, err := holder.running().sessions.Acquire(context.Background(), id, session.LeaseOptions{})
+		lease, err := holder.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -182,7 +182,7 @@ func TestAFalseFarewellFreesNoLock(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(10 * time.Millisecond)
-			if _, err := victim.running().sessions.Acquire(context.Background(), id, session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
+			if _, err := victim.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
 				t.Fatalf("the lock is given to another while its holder has it: %v", err)
 			}
 		}

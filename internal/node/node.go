@@ -447,7 +447,7 @@ func (n *Node) stop(ctx context.Context) error {
 			n.console.Close()
 		}
 		if n.sessions != nil {
-			defer time.AfterFunc(lockTimeout, n.sessions.StopWaiting).Stop()
+			defer time.AfterFunc(lockTimeout, n.sessions.Locker().StopWaiting).Stop()
 		}
 		var failures []error
 		for _, l := range n.listeners {

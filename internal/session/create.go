@@ -109,8 +109,8 @@ func (m *Manager) saveNew(ctx context.Context, s *Session, opts CommitOptions, m
 	b := &binding{name: s.record.User, secret: s.secret, session: proto.UserSession{ID: s.id, Label: s.label, Bound: s.record.Created}}
 	for {
 		if b.name != "" {
-			if err := m.bind(ctx, b); err != nil {
-				m.unbind(b, err) // an earlier attempt may have put the session on the list of its user
+			if err := m.Users().bind(ctx, b); err != nil {
+				m.Users().unbind(b, err) // an earlier attempt may have put the session on the list of its user
 				return nil, err
 			}
 			s.record = s.record.Clone()
@@ -118,7 +118,7 @@ func (m *Manager) saveNew(ctx context.Context, s *Session, opts CommitOptions, m
 		}
 		saved, err := m.save(ctx, s, opts, mutate)
 		if err == nil {
-			m.bound(ctx, b)
+			m.Users().bound(ctx, b)
 			return saved, nil
 		}
 		if !s.given {
@@ -126,7 +126,7 @@ func (m *Manager) saveNew(ctx context.Context, s *Session, opts CommitOptions, m
 			s.id, s.secret = b.session.ID, b.secret
 		}
 		if err != nil {
-			m.unbind(b, err)
+			m.Users().unbind(b, err)
 			return nil, err
 		}
 	}

@@ -166,7 +166,7 @@ func (c *Current) LogoutEverywhere(ctx context.Context) error {
 		}
 		// The names of unconfirmed nodes are not needed: after three seconds at the latest, these nodes check each read with the
 		// store.
-		if _, err := c.manager.RevokeAll(ctx, user); err != nil {
+		if _, err := c.manager.Users().RevokeAll(ctx, user); err != nil {
 			return err
 		}
 	}
@@ -204,7 +204,7 @@ func (c *Current) Lock(ctx context.Context) (err error) {
 	case c.lease != nil, c.session == nil, c.session.stored() == nil:
 		return nil
 	}
-	if c.lease, err = c.manager.lock(ctx, c.session); err != nil {
+	if c.lease, err = c.manager.Locker().lock(ctx, c.session); err != nil {
 		return fmt.Errorf("locking the session: %w", err)
 	}
 	return nil

@@ -123,9 +123,9 @@ func (m *Manager) delete(ctx context.Context, id string, check func(newest *prot
 		notFound := errors.Is(err, store.ErrNotFound) || errors.Is(err, ErrNotFound) || errors.Is(err, once.ErrApplied)
 		switch {
 		case err == nil || notFound:
-			m.queues.wake(key) // requests that wait for the lease of this session fail now
-			if known != nil {  // otherwise the next check of the user's list removes the session
-				m.unlistLater(known)
+			m.locks.queues.wake(key) // requests that wait for the lease of this session fail now
+			if known != nil {        // otherwise the next check of the user's list removes the session
+				m.Users().unlistLater(known)
 			}
 			if notFound && lost == nil {
 				return unconfirmed, ErrNotFound

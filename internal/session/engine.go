@@ -13,7 +13,6 @@ import (
 	"klatch/internal/record/near"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/task"
-	"klatch/internal/telemetry/metrics"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -59,14 +58,9 @@ type shared struct {
 	writeBehind    writeBehind
 	pendingTouches pendingTouches
 	inFlight       inFlight
-	queues         lockQueues
-	observed       observedLeases
-	deadlines      clock.Deadlines[proto.Key]                          // expiry times of the sessions that this node has written
-	leases         struct{ taken, waits, refused, lost atomic.Uint64 } // see Stats
-	turnWaits      metrics.Histogram                                   // see Stats, also for the next two
-	leaseWaits     metrics.Histogram
+	locks          lockTable
+	deadlines      clock.Deadlines[proto.Key] // expiry times of the sessions that this node has written
 	created        atomic.Uint64
-	ambiguous      atomic.Uint64 // see noteAmbiguousWrite
 	corrupt        atomic.Uint64 // reads of records that cannot be decoded
 }
 
@@ -92,7 +86,8 @@ func New(opts Options) (*Manager, error) {
 		opts.Rand = rand.Reader
 	}
 	m := &Manager{&shared{
-		opts: opts, working: make(chan struct{}, maxWorking), writeBehind: newWriteBehind(), queues: newLockQueues(),
+		opts: opts, working: make(chan struct{}, maxWorking), writeBehind: newWriteBehind(),
+		locks: lockTable{queues: newLockQueues()},
 	}, proto.DefaultTenant, opts.Settings.withDefaults()}
 	var err error
 	ofUsers := opts.NearBytes / usersShare
@@ -121,10 +116,6 @@ func newCache[V near.Value](opts *Options, maxBytes uint64, decode func(proto.Ke
 		Now:        opts.Now,
 	})
 }
-
-// StopWaiting makes all requests that wait for a lease fail with ErrLocked, for all tenants. Later requests fail too if they
-// would have to wait. Call it when the node is about to leave. Requests that hold a lease go on.
-func (m *Manager) StopWaiting() { m.queues.stop() }
 
 // Close writes the changes and last accesses that the store does not have yet. Then it ends the managers of all tenants. The
 // error says how many changes are lost. It also says how many sessions may expire early, because their last access could not be
@@ -160,7 +151,7 @@ func (m *Manager) Apply(from proto.Sender, item proto.Notification) {
 			m.near.Apply(it)
 			m.deadlines.Yield(it.Key)
 			if it.Dead {
-				m.queues.wake(it.Key)
+				m.locks.queues.wake(it.Key)
 			}
 		case proto.KindUser:
 			m.users.Apply(it)
@@ -168,7 +159,7 @@ func (m *Manager) Apply(from proto.Sender, item proto.Notification) {
 	case proto.Event:
 		m.Apply(from, it.Invalidate())
 		if it.Cause == proto.Rotated { // requests that wait for the lease go on under the new id
-			m.queues.wake(it.Key)
+			m.locks.queues.wake(it.Key)
 		}
 	case proto.Touched:
 		m.deadlines.Yield(it.Key)
@@ -180,12 +171,12 @@ func (m *Manager) Apply(from proto.Sender, item proto.Notification) {
 			return
 		}
 		m.near.Apply(proto.Invalidate{Key: it.Key, Version: it.Version})
-		if !m.queues.wake(it.Key) && it.Heir == m.opts.Writer {
-			m.of(it.Key).asked(it.Key, proto.Sender{}) // no request waits here any more
+		if !m.locks.queues.wake(it.Key) && it.Heir == m.opts.Writer {
+			m.of(it.Key).Locker().handOff(it.Key, proto.Sender{}) // no request waits here any more
 		}
 	case proto.Waiting:
 		if it.Holder == m.opts.Node && it.Key.Kind == proto.KindSession {
-			m.of(it.Key).asked(it.Key, from)
+			m.of(it.Key).Locker().handOff(it.Key, from)
 		}
 	}
 }

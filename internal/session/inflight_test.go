@@ -40,7 +40,7 @@ func TestARequestMayTakeLongerThanTheIdleLimit(t *testing.T) {
 func TestALeaseKeepsItsSessionAlive(t *testing.T) {
 	for _, passive := range []bool{false, true} {
 		onVirtualTime(t, func(o *Options) { o.Idle = 5 * time.Second }, func(t *testing.T, n *nodes) {
-			l, err := n.all[0].Acquire(t.Context(), n.create(0, nil).ID(), LeaseOptions{Passive: passive})
+			l, err := n.all[0].Locker().Acquire(t.Context(), n.create(0, nil).ID(), LeaseOptions{Passive: passive})
 			if err != nil {
 				t.Fatal(err)
 			}

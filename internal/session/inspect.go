@@ -15,12 +15,6 @@ func (m *Manager) Sample(n int) []proto.Key { return m.near.Sample(n) }
 // Served returns the version that a read would get from memory now. It returns false if the read would ask the store.
 func (m *Manager) Served(key proto.Key) (content proto.Version, ok bool) { return m.near.Served(key) }
 
-// LeaseOf returns the lease that a session had when it was loaded, or nil. The lease may have expired. Do not modify it.
-func (m *Manager) LeaseOf(s *Session) *proto.Lease { return s.shown().Lease }
-
-// Queued returns how many requests of this node have the lock of a session or wait for it.
-func (m *Manager) Queued(id string) int { return m.queues.length(m.key(id)) }
-
 // List calls visit for every live session, in any order. If visit returns an error, List stops and returns this error. List reads
 // the whole store and skips damaged records. It fails with errors.ErrUnsupported if the store cannot list its records.
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
@@ -29,7 +23,7 @@ func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 		if err != nil || found.record.Successor != nil || found.Expired(m.opts.Now()) {
 			return nil
 		}
-		if revoked, err := m.revoked(ctx, found, m.latest()); err != nil || revoked {
+		if revoked, err := m.Users().revoked(ctx, found, m.latest()); err != nil || revoked {
 			return err
 		}
 		return visit(view(key.ID, &near.Copy[*revision]{Value: found, CAS: record.CAS}))

@@ -85,7 +85,7 @@ func TestNoLieFreesALease(t *testing.T) {
 		held := n.acquire(0, id)
 		for range 10 {
 			n.lie(key)
-			if _, err := n.all[1].Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
+			if _, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
 				t.Fatalf("error %v, want ErrLocked", err)
 			}
 			time.Sleep(time.Second)

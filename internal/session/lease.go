@@ -33,7 +33,7 @@ type LeaseOptions struct {
 	// Wait is how long to wait while another request has the lease. Zero means Settings.LeaseWait. A negative value means no
 	// wait.
 	Wait time.Duration
-	// TTL is how long a client's lease lives without a renewal. Default 30 s. [Manager.Acquire] ignores TTL, because the node
+	// TTL is how long a client's lease lives without a renewal. Default 30 s. [Locker.Acquire] ignores TTL, because the node
 	// renews the lease.
 	TTL time.Duration
 	// After is the version that the client has seen last. If the copy in memory is older, the node reads the store first. This
@@ -49,7 +49,7 @@ type LeaseOptions struct {
 
 // Lease is a lock on one session: while it lasts, no other request changes the session. Its methods are safe for concurrent use.
 type Lease struct {
-	manager *Manager
+	locker  Locker
 	token   proto.Version
 	session *Session
 	passive bool // see LeaseOptions.Passive
@@ -62,66 +62,6 @@ type Lease struct {
 	mu      sync.Mutex // guards the fields below
 	over    bool
 	renewal *time.Timer
-}
-
-// Acquire locks a session and returns its newest state. It waits while another request has the lock, on this node or another.
-// Requests of one node get the lock in the order in which they came. The caller must call Release. Until then, the node renews
-// the lease.
-//
-// If a login gives the session a new id while Acquire waits, the lease is on the new id. Its session shows the state from before
-// the login, and Commit saves changes into the session of the login.
-//
-// It fails with ErrLocked after LeaseOptions.Wait, with ErrNotFound if there is no such session, or with an error of the store.
-func (m *Manager) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lease, error) {
-	w, locked, err := m.acquire(ctx, id, opts, proto.Lease{Holder: m.opts.Node, Writer: m.opts.Writer, TTL: ownLease})
-	if err != nil {
-		return nil, err
-	}
-	if waiting := m.askedByStore(locked.Value.record); waiting.Incarnation != 0 {
-		m.queues.addRemote(w.key, waiting)
-	}
-	l := &Lease{
-		manager: m, waiter: w, token: locked.Value.record.Lease.Token,
-		session: view(id, locked), passive: opts.Passive, lost: make(chan struct{}), busy: make(chan struct{}, 1),
-	}
-	l.session.lease = l
-	l.mu.Lock()
-	l.renewal = time.AfterFunc(renewEvery, l.renew)
-	l.mu.Unlock()
-	if w.key.ID != id && !opts.saving {
-		before, err := m.loadReplaced(ctx, id)
-		if err != nil {
-			_ = l.Release(ctx) // if it fails, the lease expires
-			return nil, err
-		}
-		l.session.record = before.Value.record
-	}
-	return l, nil
-}
-
-// lock locks the session of a view. The view then shows the newest revision, with its own changes on top.
-func (m *Manager) lock(ctx context.Context, s *Session) (*Lease, error) {
-	before := s.fork()
-	// A login has replaced the id that this view was loaded by. The old id must not give access to the session after the login.
-	if before.record.Successor != nil {
-		return nil, ErrGone
-	}
-	lease, err := m.Acquire(ctx, before.id, LeaseOptions{After: before.record.Changed, loaded: true})
-	if errors.Is(err, ErrNotFound) {
-		err = ErrGone
-	}
-	if err != nil {
-		return nil, err
-	}
-	locked := lease.session
-	if err := m.checkConflict(before, before.record, locked.record, CommitOptions{}); err != nil {
-		_ = lease.Release(ctx) // if it fails, the lease expires
-		return nil, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.base, s.record, s.lease = locked.base, locked.record, lease
-	return lease, nil
 }
 
 // Session returns the locked session. Commit saves it under the lease.
@@ -146,7 +86,7 @@ func (l *Lease) Release(ctx context.Context) error {
 	release := func(ctx context.Context) { released <- l.release(ctx) }
 	// Wait here if ctx cannot end. Also wait here if no background task can start, because the manager is closed or the store is
 	// very slow.
-	if ctx.Done() == nil || !l.manager.background(saveTimeout, release) {
+	if ctx.Done() == nil || !l.locker.m.background(saveTimeout, release) {
 		limited, cancel := context.WithTimeout(ctx, saveTimeout)
 		defer cancel()
 		release(limited)
@@ -168,7 +108,7 @@ func (l *Lease) release(ctx context.Context) error {
 	if keep {
 		return nil
 	}
-	err := l.manager.changeLease(ctx, l.waiter.key, l.token, l.manager.passTo(next))
+	err := l.locker.changeLease(ctx, l.waiter.key, l.token, l.locker.passTo(next))
 	if errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrNotFound) {
 		return nil // there is no lease to release
 	}
@@ -181,7 +121,7 @@ func (l *Lease) handOver() (keep bool, next proto.Sender) {
 	if l.next.Incarnation != 0 {
 		return false, l.next
 	}
-	keep, l.next = l.manager.queues.handOver(l.waiter, l.manager.settings.Sticky, l.manager.opts.Now())
+	keep, l.next = l.locker.queues.handOver(l.waiter, l.locker.m.settings.Sticky, l.locker.m.opts.Now())
 	return keep, l.next
 }
 
@@ -235,7 +175,7 @@ func (l *Lease) finish(over bool) {
 	l.mu.Unlock()
 	<-l.busy
 	if over {
-		l.manager.queues.remove(l.waiter)
+		l.locker.queues.remove(l.waiter)
 	}
 }
 
@@ -244,20 +184,20 @@ func (l *Lease) finish(over bool) {
 func (l *Lease) moveTo(key proto.Key) {
 	if l.begin() {
 		old := l.waiter
-		l.waiter = l.manager.queues.enqueue(key)
-		l.manager.queues.remove(old)
+		l.waiter = l.locker.queues.enqueue(key)
+		l.locker.queues.remove(old)
 		l.finish(false)
 	}
 }
 
 // renew renews the lease in the store, and sets the timer for the next renewal.
 func (l *Lease) renew() {
-	l.manager.background(renewEvery, func(ctx context.Context) {
+	l.locker.m.background(renewEvery, func(ctx context.Context) {
 		if !l.begin() {
 			return
 		}
 		defer l.finish(false)
-		err := l.manager.changeLease(ctx, l.waiter.key, l.token, l.manager.renew(0, l.passive))
+		err := l.locker.changeLease(ctx, l.waiter.key, l.token, l.locker.renewal(0, l.passive))
 		if errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrNotFound) {
 			l.lose()
 		}
@@ -275,60 +215,6 @@ func (l *Lease) lose() {
 	case <-l.lost:
 	default:
 		close(l.lost)
-		l.manager.leases.lost.Add(1)
+		l.locker.counts.lost.Add(1)
 	}
-}
-
-// AcquireForClient locks a session for a client of the HTTP API. It returns the token of the lease. The client sends this token
-// with each change, to any node; see CommitOptions.Lease. The client renews its lease with RenewLease. AcquireForClient fails as
-// Acquire does.
-func (m *Manager) AcquireForClient(ctx context.Context, id string, opts LeaseOptions) (token proto.Version, s *Session, err error) {
-	ttl, err := clientTTL(opts.TTL)
-	if err != nil {
-		return 0, nil, err
-	}
-	w, locked, err := m.acquire(ctx, id, opts, proto.Lease{Holder: m.opts.Node, TTL: ttl})
-	if err != nil {
-		return 0, nil, err
-	}
-	m.queues.remove(w)
-	token = locked.Value.record.Lease.Token
-	if w.key.ID != id {
-		if locked, err = m.lendUnderOldID(ctx, id, locked.Value.record.Lease); err != nil {
-			_ = m.ReleaseLease(ctx, w.key.ID, token) // if it fails, the lease expires
-			return 0, nil, err
-		}
-	}
-	return token, view(id, locked), nil
-}
-
-// RenewLease lets a client's lease live for ttl from now, or for 30 s if ttl is zero. It fails with ErrLeaseLost if the lease has
-// ended.
-func (m *Manager) RenewLease(ctx context.Context, id string, token proto.Version, ttl time.Duration) error {
-	ttl, err := clientTTL(ttl)
-	if err != nil {
-		return err
-	}
-	if !ValidID(id) {
-		return ErrNotFound
-	}
-	return m.changeLease(ctx, m.key(id), token, m.renew(ttl, false))
-}
-
-// ReleaseLease ends a client's lease. It fails with ErrLeaseLost if the lease has ended before.
-func (m *Manager) ReleaseLease(ctx context.Context, id string, token proto.Version) error {
-	if !ValidID(id) {
-		return ErrNotFound
-	}
-	return m.changeLease(ctx, m.key(id), token, m.passTo(proto.Sender{}))
-}
-
-func clientTTL(asked time.Duration) (time.Duration, error) {
-	if asked == 0 {
-		return defaultClientLease, nil
-	}
-	if asked < minClientLease || asked > MaxLease {
-		return 0, fmt.Errorf("%w: time to live %s of a lease: use %s to %s", ErrInvalid, asked, minClientLease, MaxLease)
-	}
-	return asked, nil
 }

@@ -18,7 +18,7 @@ import (
 
 func (n *nodes) acquire(node int, id string) *Lease {
 	n.t.Helper()
-	l, err := n.all[node].Acquire(n.t.Context(), id, LeaseOptions{})
+	l, err := n.all[node].Locker().Acquire(n.t.Context(), id, LeaseOptions{})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func TestExclusiveIncrementsAreAllCountedWithoutAConflict(t *testing.T) {
 func TestALateHolderCanNeitherSaveNorFree(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
-		token, _, err := n.all[0].AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
+		token, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,7 +105,7 @@ func TestALateHolderCanNeitherSaveNorFree(t *testing.T) {
 		if err := n.all[0].Commit(t.Context(), late, CommitOptions{Lease: token, Release: true}); !errors.Is(err, ErrLeaseLost) {
 			t.Errorf("the late save: %v", err)
 		}
-		if err := n.all[0].ReleaseLease(t.Context(), id, token); !errors.Is(err, ErrLeaseLost) {
+		if err := n.all[0].Locker().Release(t.Context(), id, token); !errors.Is(err, ErrLeaseLost) {
 			t.Errorf("the late release: %v", err)
 		}
 		if got := n.value(id, "x"); got != "2" {
@@ -118,7 +118,7 @@ func TestALateHolderCanNeitherSaveNorFree(t *testing.T) {
 func TestAChangeOverALapsedLeaseEndsIt(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
-		token, _, err := n.all[0].AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
+		token, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -414,7 +414,7 @@ func TestTheNumberOfWaitersIsBounded(t *testing.T) {
 		refused := make(chan error, maxWaiting)
 		for range maxWaiting {
 			go func() {
-				_, err := n.all[0].Acquire(t.Context(), id, LeaseOptions{})
+				_, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{})
 				refused <- err
 			}()
 		}
@@ -434,7 +434,7 @@ func TestTheNumberOfWaitersIsBounded(t *testing.T) {
 func TestAClientsLeaseIsRenewedAndFreedThroughAnyNode(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
-		token, _, err := n.all[0].AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
+		token, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -442,7 +442,7 @@ func TestAClientsLeaseIsRenewedAndFreedThroughAnyNode(t *testing.T) {
 		go func() { next <- n.acquire(2, id) }()
 		for i := range 4 {
 			time.Sleep(700 * time.Millisecond)
-			if err := n.all[i%3].RenewLease(t.Context(), id, token, time.Second); err != nil {
+			if err := n.all[i%3].Locker().Renew(t.Context(), id, token, time.Second); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -451,7 +451,7 @@ func TestAClientsLeaseIsRenewedAndFreedThroughAnyNode(t *testing.T) {
 		if err := n.all[1].Commit(t.Context(), s, CommitOptions{Lease: token}); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.all[1].ReleaseLease(t.Context(), id, token); err != nil {
+		if err := n.all[1].Locker().Release(t.Context(), id, token); err != nil {
 			t.Fatal(err)
 		}
 		n.release(<-next)
@@ -467,7 +467,7 @@ func TestAnOwnerKeepsItsLeaseThoughAnotherHasGivenUpWaiting(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease
-		if _, err := n.all[1].Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
+		if _, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * ownLease)

@@ -87,7 +87,7 @@ func TestNobodyBeginsOnALeaseThatWasTakenOver(t *testing.T) {
 		if took := time.Since(begun); took != ownLease {
 			t.Errorf("taken over after %s", took)
 		}
-		if _, err := n.all[0].Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
+		if _, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
 			t.Errorf("while another node has the lease: %v", err)
 		}
 		n.release(next)
@@ -128,7 +128,7 @@ func TestWhoWaitsForADeletedSessionIsToldAtOnce(t *testing.T) {
 		for node := 1; node < 3; node++ {
 			go func() {
 				begun := time.Now()
-				if _, err := n.all[node].Acquire(t.Context(), id, LeaseOptions{}); !errors.Is(err, ErrNotFound) {
+				if _, err := n.all[node].Locker().Acquire(t.Context(), id, LeaseOptions{}); !errors.Is(err, ErrNotFound) {
 					t.Error(err)
 				}
 				told <- time.Since(begun)

@@ -91,7 +91,7 @@ func (m *Manager) get(ctx context.Context, key proto.Key, want near.Want) (*near
 		if copy.Value.isTombstone() {
 			return nil, ErrNotFound
 		}
-		revoked, err := m.revoked(ctx, copy.Value, want)
+		revoked, err := m.Users().revoked(ctx, copy.Value, want)
 		if err != nil {
 			return nil, err
 		}
@@ -104,7 +104,7 @@ func (m *Manager) get(ctx context.Context, key proto.Key, want near.Want) (*near
 		m.deadlines.Yield(key)
 		switch {
 		case err == nil && !revoked:
-			m.unlistLater(copy.Value)
+			m.Users().unlistLater(copy.Value)
 			return nil, ErrNotFound
 		case err == nil || errors.Is(err, store.ErrNotFound):
 			return nil, ErrNotFound

@@ -174,7 +174,7 @@ func TestAPanicFreesTheLease(t *testing.T) {
 			t.Error("the panic was answered")
 		}
 		// This wait is shorter than the time to live. So Acquire succeeds only if the panic has released the lease.
-		l, err := n.all[1].Acquire(t.Context(), id, LeaseOptions{Wait: ownLease / 2})
+		l, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: ownLease / 2})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -264,7 +264,7 @@ func TestLockLastsUntilSave(t *testing.T) {
 		free := func() bool {
 			// The last call may have given up before the lock reached its node. This node then needs a moment to release the
 			// lock.
-			l, err := n.all[1].Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 100 * time.Millisecond})
+			l, err := n.all[1].Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 100 * time.Millisecond})
 			if err == nil {
 				n.release(l)
 			}

@@ -109,7 +109,7 @@ func TestANodeThatIsCutOffGetsItsTurns(t *testing.T) {
 					running.Go(func() {
 						node := client % 3
 						for time.Now().Before(end) {
-							l, err := n.all[node].Acquire(t.Context(), id, LeaseOptions{})
+							l, err := n.all[node].Locker().Acquire(t.Context(), id, LeaseOptions{})
 							if err != nil {
 								refused[node].Add(1)
 								continue
@@ -162,7 +162,7 @@ func TestTheLeaseIsPassedOnWithTheSave(t *testing.T) {
 func TestNobodyWaitsForALeaseOnANodeThatLeaves(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		if _, _, err := n.all[1].AcquireForClient(t.Context(), id, LeaseOptions{TTL: MaxLease}); err != nil {
+		if _, _, err := n.all[1].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: MaxLease}); err != nil {
 			t.Fatal(err)
 		}
 		leaving := n.all[0]

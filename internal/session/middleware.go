@@ -202,7 +202,7 @@ func (c *Current) visit(spare *Session, token Token, exclusive bool) (s *Session
 	m, r, id := c.manager, c.request, token.Secret.ID()
 	if exclusive {
 		readEarly(r)
-		lease, err := m.Acquire(r.Context(), id, LeaseOptions{After: token.Version})
+		lease, err := m.Locker().Acquire(r.Context(), id, LeaseOptions{After: token.Version})
 		if err == nil {
 			lease.session.secret, lease.session.remember = token.Secret, token.Remember
 			return lease.session, nil

@@ -62,7 +62,7 @@ var misdeeds = map[string]func(m *Manager, w http.ResponseWriter, r *http.Reques
 		_, _ = m.DeleteLoaded(context.Background(), s)
 	},
 	"releases a lease again and again": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
-		lease, err := m.Acquire(context.Background(), s.ID(), LeaseOptions{Wait: -1})
+		lease, err := m.Locker().Acquire(context.Background(), s.ID(), LeaseOptions{Wait: -1})
 		if err != nil {
 			return
 		}

@@ -45,14 +45,14 @@ func (m *Manager) checkSuccessor(ctx context.Context, copy *near.Copy[*revision]
 }
 
 // lendUnderOldID lets a client use its lease under the replaced id too, because it does not know the new one.
-func (m *Manager) lendUnderOldID(ctx context.Context, id string, lease *proto.Lease) (*near.Copy[*revision], error) {
-	copy, err := m.loadReplaced(ctx, id)
+func (k Locker) lendUnderOldID(ctx context.Context, id string, lease *proto.Lease) (*near.Copy[*revision], error) {
+	copy, err := k.m.loadReplaced(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	next := m.nextRecord(copy)
+	next := k.m.nextRecord(copy)
 	next.Lease = lease
-	return m.write(ctx, copy.Value.key, copy, next, proto.Invalidate{Key: copy.Value.key, Version: next.Version})
+	return k.m.write(ctx, copy.Value.key, copy, next, proto.Invalidate{Key: copy.Value.key, Version: next.Version})
 }
 
 // saveUnderOldID makes a change in the record under a replaced id too. If it fails, the next request that waits for the lock may

@@ -100,7 +100,7 @@ func TestClientsThatWaitForALeaseDuringALoginSaveTheirChanges(t *testing.T) {
 		for i := range clients {
 			running.Go(func() {
 				m := n.all[i%3]
-				token, s, err := m.AcquireForClient(t.Context(), id, LeaseOptions{})
+				token, s, err := m.Locker().AcquireForClient(t.Context(), id, LeaseOptions{})
 				if err != nil {
 					t.Error(err)
 					return

@@ -110,7 +110,7 @@ func (m *Manager) moveToNewID(ctx context.Context, r *rotation) error {
 		}
 		switch {
 		case errors.Is(err, ErrLocked), overtaken && r.lease == nil && attempt >= maxLostRotations:
-			if r.lease, err = m.Acquire(ctx, r.old.Value.key.ID, LeaseOptions{saving: true}); err != nil {
+			if r.lease, err = m.Locker().Acquire(ctx, r.old.Value.key.ID, LeaseOptions{saving: true}); err != nil {
 				return err
 			}
 			r.old = r.lease.session.base
@@ -136,7 +136,7 @@ func (m *Manager) undoRotation(ctx context.Context, r *rotation, err error) erro
 	if errors.Is(err, ErrNotFound) {
 		err = ErrGone
 	}
-	if undone := m.unbind(r.binding, err); errors.Is(err, ErrGone) {
+	if undone := m.Users().unbind(r.binding, err); errors.Is(err, ErrGone) {
 		<-undone // loginAgain changes the same list
 	}
 	return err
@@ -156,11 +156,11 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 			if r.lease != nil {
 				lease.token = r.lease.token
 			}
-			if err := m.checkLease(r.old.Value.key, record, lease); err != nil {
+			if err := m.Locker().checkLease(r.old.Value.key, record, lease); err != nil {
 				return err
 			}
 		}
-		if err := m.rebind(ctx, r.binding, record, r.login); err != nil {
+		if err := m.Users().rebind(ctx, r.binding, record, r.login); err != nil {
 			return err
 		}
 		r.session.changes.applyTo(record)
@@ -195,20 +195,20 @@ func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 		return err
 	}
 	r.old = old
-	m.bound(ctx, r.binding)
+	m.Users().bound(ctx, r.binding)
 	if alias.User != r.binding.name {
-		m.unlistLater(old.Value)
+		m.Users().unlistLater(old.Value)
 	}
 	return nil
 }
 
 // rebind puts the session under its new id on the list of its user. A login gives the session the current epoch of the user.
 // Without a login the session keeps its old epoch, so that an earlier RevokeAll still ends the session.
-func (m *Manager) rebind(ctx context.Context, b *binding, record *proto.Session, login Login) error {
+func (u UserIndex) rebind(ctx context.Context, b *binding, record *proto.Session, login Login) error {
 	if b.name = cmp.Or(login.User, record.User); b.name == "" {
 		return nil
 	}
-	if err := m.bind(ctx, b); err != nil {
+	if err := u.bind(ctx, b); err != nil {
 		return err
 	}
 	if login.User != "" {

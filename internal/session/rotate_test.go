@@ -172,7 +172,7 @@ func TestALeaseGoesOnAfterARotation(t *testing.T) {
 		n.rotate(0, l.Session())
 		next := l.Session().ID()
 		time.Sleep(2 * ownLease) // the node renews the lease in this time
-		if _, err := n.all[1].Acquire(t.Context(), next, LeaseOptions{Wait: time.Second}); !errors.Is(err, ErrLocked) {
+		if _, err := n.all[1].Locker().Acquire(t.Context(), next, LeaseOptions{Wait: time.Second}); !errors.Is(err, ErrLocked) {
 			t.Errorf("another node acquires the lease: error %v, want ErrLocked", err)
 		}
 		if err := n.commit(l, "x", "1"); err != nil {
@@ -362,7 +362,7 @@ func TestAClientsLeaseIsGoodForASaveAfterARotation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		old := s.ID()
-		token, _, err := n.all[1].AcquireForClient(t.Context(), old, LeaseOptions{})
+		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), old, LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -395,7 +395,7 @@ func TestAClientKeepsItsLeaseThoughTheIDItKnowsIsDead(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 2 * time.Second }, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		old := s.ID()
-		token, _, err := n.all[1].AcquireForClient(t.Context(), old, LeaseOptions{TTL: 20 * time.Second})
+		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), old, LeaseOptions{TTL: 20 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -405,7 +405,7 @@ func TestAClientKeepsItsLeaseThoughTheIDItKnowsIsDead(t *testing.T) {
 			time.Sleep(time.Second)
 			n.load(0, s.ID())
 			if second%15 == 14 {
-				if err := n.all[2].RenewLease(t.Context(), old, token, 20*time.Second); err != nil {
+				if err := n.all[2].Locker().Renew(t.Context(), old, token, 20*time.Second); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -420,10 +420,10 @@ func TestAClientKeepsItsLeaseThoughTheIDItKnowsIsDead(t *testing.T) {
 		if got := n.value(s.ID(), "x"); got != "1" {
 			t.Errorf("x=%q", got)
 		}
-		if err := n.all[0].ReleaseLease(t.Context(), old, token); err != nil {
+		if err := n.all[0].Locker().Release(t.Context(), old, token); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := n.all[2].AcquireForClient(t.Context(), s.ID(), LeaseOptions{Wait: -1}); err != nil {
+		if _, _, err := n.all[2].Locker().AcquireForClient(t.Context(), s.ID(), LeaseOptions{Wait: -1}); err != nil {
 			t.Errorf("acquiring the lease after its release: %v", err)
 		}
 		n.expectGone(2, old)

@@ -24,7 +24,7 @@ type CommitOptions struct {
 	Passive bool
 	// Wait limits how long the save waits if another request has locked the session; see LeaseOptions.
 	Wait time.Duration
-	// Lease is the token of a client's lease, from [Manager.AcquireForClient]. Leave it zero for the session of a [Lease].
+	// Lease is the token of a client's lease, from [Locker.AcquireForClient]. Leave it zero for the session of a [Lease].
 	Lease proto.Version
 	// Release releases the lease in the same write.
 	Release bool
@@ -190,7 +190,7 @@ func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, muta
 
 // saveLocked saves a session that another request has locked. It waits for the lease, and releases it with the save.
 func (m *Manager) saveLocked(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (*near.Copy[*revision], error) {
-	lease, err := m.Acquire(ctx, s.key(m).ID, LeaseOptions{saving: true, loaded: true, Wait: opts.Wait, Passive: opts.Passive, behind: opts.behind})
+	lease, err := m.Locker().Acquire(ctx, s.key(m).ID, LeaseOptions{saving: true, loaded: true, Wait: opts.Wait, Passive: opts.Passive, behind: opts.behind})
 	if err != nil {
 		return nil, err
 	}
@@ -212,7 +212,7 @@ func (m *Manager) revise(s *Session, base *near.Copy[*revision], passive bool, l
 	next := record.Clone()
 	changed, err := mutate(next)
 	if err == nil && (changed || lease.token != 0) {
-		err = m.checkLease(key, next, lease)
+		err = m.Locker().checkLease(key, next, lease)
 	}
 	changed = changed || base == nil
 	if err != nil || !changed && !lease.release {
@@ -229,7 +229,7 @@ func (m *Manager) revise(s *Session, base *near.Copy[*revision], passive bool, l
 	}
 	if lease.release {
 		had := next.Lease
-		m.passTo(lease.nextHolder)(next)
+		m.Locker().passTo(lease.nextHolder)(next)
 		news = append(news, leaseNews(key, had, next))
 	}
 	return next, news, nil
@@ -306,7 +306,7 @@ func (m *Manager) writeWith(ctx context.Context, others []store.Change, key prot
 	case errors.Is(err, store.ErrNotFound):
 		return nil, fmt.Errorf("%w: %w", ErrGone, err)
 	case errors.Is(err, ErrOutcomeUnknown):
-		m.noteAmbiguousWrite(record.Version)
+		m.Locker().noteAmbiguousWrite(record.Version)
 		return nil, err
 	case err != nil:
 		return nil, err
@@ -315,7 +315,7 @@ func (m *Manager) writeWith(ctx context.Context, others []store.Change, key prot
 		saved.Value.superseded = true
 	}
 	if base != nil && base.Value.record.Lease != nil && record.Lease == nil {
-		m.queues.wake(key)
+		m.locks.queues.wake(key)
 	}
 	m.watch(saved.Value)
 	return saved, nil
@@ -340,4 +340,11 @@ func (m *Manager) ttl(r *revision) time.Duration {
 		return store.Forever
 	}
 	return max(deadline.Sub(m.opts.Now()), 0) + ttlSlack
+}
+
+// nextRecord returns a copy of a record, stamped as the next write of this node.
+func (m *Manager) nextRecord(copy *near.Copy[*revision]) *proto.Session {
+	next := copy.Value.record.Clone()
+	m.stamp(next)
+	return next
 }

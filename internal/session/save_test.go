@@ -52,7 +52,7 @@ func TestCommitWithoutEffectNoticesALostLease(t *testing.T) {
 			o.Sticky, o.Gone = sticky, func(proto.Sender) bool { return true } // a lease can be taken over at once
 		}, func(t *testing.T, n *nodes) {
 			id := n.create(0, map[string]string{"x": "1"}).ID()
-			lease, err := n.all[0].Acquire(t.Context(), id, LeaseOptions{})
+			lease, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}

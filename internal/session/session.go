@@ -239,6 +239,9 @@ func (s *Session) SetTimeouts(idle, absolute time.Duration) error {
 // User returns the user of the session, or the empty string.
 func (s *Session) User() string { return s.shown().User }
 
+// Lease returns the lease that the session had when it was loaded, or nil. It may have expired. Do not modify it.
+func (s *Session) Lease() *proto.Lease { return s.shown().Lease }
+
 // Route returns the name of the node that saved the session last.
 func (s *Session) Route() string { return s.shown().Route }
 

@@ -32,13 +32,13 @@ func TestTenantsOfOneNodeAreApart(t *testing.T) {
 			if _, err := m.Delete(t.Context(), s.ID()); err != nil {
 				t.Errorf("%s: deleting a session that it does not have: %v", m.tenant, err)
 			}
-			if err := m.ReleaseLease(t.Context(), s.ID(), lease.token); !errors.Is(err, ErrNotFound) {
+			if err := m.Locker().Release(t.Context(), s.ID(), lease.token); !errors.Is(err, ErrNotFound) {
 				t.Errorf("%s releases its lease: %v", m.tenant, err)
 			}
-			if devices, err := m.Devices(t.Context(), "ann"); err != nil || len(devices) != 0 {
+			if devices, err := m.Users().Devices(t.Context(), "ann"); err != nil || len(devices) != 0 {
 				t.Errorf("%s sees the sessions %v of a user, %v", m.tenant, devices, err)
 			}
-			if _, err := m.RevokeAll(t.Context(), "ann"); err != nil {
+			if _, err := m.Users().RevokeAll(t.Context(), "ann"); err != nil {
 				t.Errorf("%s: revoking the sessions of a user that it does not have: %v", m.tenant, err)
 			}
 		}
@@ -62,7 +62,7 @@ func TestALeaseIsHandedOverByTheSettingsOfItsTenant(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i, m := range []*Manager{first, second} {
-			lease, err := m.Acquire(t.Context(), s.ID(), LeaseOptions{})
+			lease, err := m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}

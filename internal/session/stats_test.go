@@ -60,27 +60,27 @@ func TestStatsShowHowLongRequestsWaitForLocks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		first, err := m.Acquire(t.Context(), s.ID(), LeaseOptions{})
+		first, err := m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if waited := m.Stats().WaitedForTurn; waited.Count != 0 {
 			t.Errorf("%d waits for a free session", waited.Count)
 		}
-		if _, err := m.Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 2 * time.Second}); !errors.Is(err, ErrLocked) {
+		if _, err := m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 2 * time.Second}); !errors.Is(err, ErrLocked) {
 			t.Fatal(err)
 		}
 		if err := first.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		token, _, err := m.AcquireForClient(t.Context(), s.ID(), LeaseOptions{})
+		token, _, err := m.Locker().AcquireForClient(t.Context(), s.ID(), LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := m.Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 3 * time.Second}); !errors.Is(err, ErrLocked) {
+		if _, err := m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 3 * time.Second}); !errors.Is(err, ErrLocked) {
 			t.Fatal(err)
 		}
-		if err := m.ReleaseLease(t.Context(), s.ID(), token); err != nil {
+		if err := m.Locker().Release(t.Context(), s.ID(), token); err != nil {
 			t.Fatal(err)
 		}
 		if s := m.Stats(); s.WaitedForTurn.Count != 1 || s.WaitedForTurn.Sum != 2*time.Second || s.WaitedForLease.Count != 1 || s.WaitedForLease.Sum != 3*time.Second {

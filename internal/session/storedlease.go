@@ -19,25 +19,25 @@ import (
 
 // acquire waits until the request has the turn on this node. Then it waits for the lease in the store. The caller removes the
 // waiter from its queue when the lease has ended.
-func (m *Manager) acquire(ctx context.Context, id string, opts LeaseOptions, lease proto.Lease) (_ *waiter, locked *near.Copy[*revision], err error) {
+func (k Locker) acquire(ctx context.Context, id string, opts LeaseOptions, lease proto.Lease) (_ *waiter, locked *near.Copy[*revision], err error) {
 	if !ValidID(id) {
 		return nil, nil, ErrNotFound
 	}
-	wait := cmp.Or(opts.Wait, m.settings.LeaseWait)
+	wait := cmp.Or(opts.Wait, k.m.settings.LeaseWait)
 	if wait > MaxLeaseWait {
 		return nil, nil, fmt.Errorf("%w: a wait of %s for a lease: use at most %s", ErrInvalid, wait, MaxLeaseWait)
 	}
-	until := m.opts.Now().Add(max(wait, 0))
+	until := k.m.opts.Now().Add(max(wait, 0))
 	if !opts.saving {
-		if err := m.catchUp(ctx, m.key(id), wait); err != nil {
+		if err := k.m.catchUp(ctx, k.m.key(id), wait); err != nil {
 			return nil, nil, err
 		}
 	}
-	stopped := m.queues.stopped
+	stopped := k.queues.stopped
 	if opts.behind {
 		stopped = nil
 	}
-	w, known, err := m.awaitTurn(ctx, m.key(id), until.Sub(m.opts.Now()), stopped)
+	w, known, err := k.awaitHead(ctx, k.m.key(id), until.Sub(k.m.opts.Now()), stopped)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -46,19 +46,19 @@ func (m *Manager) acquire(ctx context.Context, id string, opts LeaseOptions, lea
 	var span tracing.Span
 	defer func() {
 		if !waits.IsZero() {
-			m.leaseWaits.Observe(m.opts.Now().Sub(waits))
+			k.leaseWaits.Observe(k.m.opts.Now().Sub(waits))
 			span.End()
 		}
 		if err != nil && w != nil {
-			m.queues.remove(w)
+			k.queues.remove(w)
 		}
 	}()
 	woken := true
-	for want := (near.Want{Level: near.Session, After: opts.After, Arrived: m.opts.Now()}); ; want = m.latest() {
+	for want := (near.Want{Level: near.Session, After: opts.After, Arrived: k.m.opts.Now()}); ; want = k.m.latest() {
 		w.clearWake() // drop older signals, because tryAcquire reads the lease after them
-		locked, held, err := m.tryAcquire(ctx, w.key, opts.Passive, lease, want)
+		locked, held, err := k.tryAcquire(ctx, w.key, opts.Passive, lease, want)
 		if errors.Is(err, ErrGone) && known {
-			if w, err = m.follow(ctx, w, until.Sub(m.opts.Now()), stopped); err == nil {
+			if w, err = k.follow(ctx, w, until.Sub(k.m.opts.Now()), stopped); err == nil {
 				continue
 			}
 		}
@@ -70,46 +70,46 @@ func (m *Manager) acquire(ctx context.Context, id string, opts LeaseOptions, lea
 			continue
 		}
 		if waits.IsZero() {
-			waits = m.opts.Now()
+			waits = k.m.opts.Now()
 			_, span = tracing.Start(ctx, "wait for a lock")
 		}
-		if woken, err = m.awaitRelease(ctx, w, held, woken, until, stopped); err != nil {
+		if woken, err = k.awaitRelease(ctx, w, held, woken, until, stopped); err != nil {
 			return nil, nil, err
 		}
 	}
 }
 
-// awaitTurn returns when the request has the turn on this node. known is true if the session had this id when the request came.
+// awaitHead returns when the request has the turn on this node. known is true if the session had this id when the request came.
 // If a login replaces the id while the request waits, the request may follow the session to its new id.
-func (m *Manager) awaitTurn(ctx context.Context, key proto.Key, wait time.Duration, stopped <-chan struct{}) (w *waiter, known bool, err error) {
-	if w = m.queues.enqueue(key); w == nil {
+func (k Locker) awaitHead(ctx context.Context, key proto.Key, wait time.Duration, stopped <-chan struct{}) (w *waiter, known bool, err error) {
+	if w = k.queues.enqueue(key); w == nil {
 		err = ErrLocked
 	} else if !w.hasTurn() {
 		_, span := tracing.Start(ctx, "wait for a lock")
-		began := m.opts.Now()
+		began := k.m.opts.Now()
 		defer func() {
-			m.turnWaits.Observe(m.opts.Now().Sub(began))
+			k.queueWaits.Observe(k.m.opts.Now().Sub(began))
 			span.End()
 		}()
-		copy, failed := m.get(ctx, key, near.Want{Level: near.Local, Arrived: m.opts.Now()})
+		copy, failed := k.m.get(ctx, key, near.Want{Level: near.Local, Arrived: k.m.opts.Now()})
 		known = failed == nil && copy.Value.record.Successor == nil
-		err = m.queues.await(ctx, w, wait, stopped)
+		err = k.queues.await(ctx, w, wait, stopped)
 	}
 	if err != nil {
-		m.leases.refused.Add(1)
+		k.counts.refused.Add(1)
 		return nil, false, err
 	}
 	return w, known, nil
 }
 
 // follow lets a request wait for the lock under the new id of its session.
-func (m *Manager) follow(ctx context.Context, w *waiter, wait time.Duration, stopped <-chan struct{}) (*waiter, error) {
-	newest, err := m.newest(ctx, w.key)
-	m.queues.remove(w)
+func (k Locker) follow(ctx context.Context, w *waiter, wait time.Duration, stopped <-chan struct{}) (*waiter, error) {
+	newest, err := k.m.newest(ctx, w.key)
+	k.queues.remove(w)
 	if err != nil {
 		return nil, err
 	}
-	w, _, err = m.awaitTurn(ctx, newest.Value.key, wait, stopped)
+	w, _, err = k.awaitHead(ctx, newest.Value.key, wait, stopped)
 	return w, err
 }
 
@@ -119,25 +119,25 @@ func (m *Manager) follow(ctx context.Context, w *waiter, wait time.Duration, sto
 // If this node still holds the lease from an earlier request, the request uses that lease. This is safe: the caller has the turn,
 // so no other request of this node uses the lease. A lease without a holder's name was passed to this node through the store: it must
 // be written again, so that other nodes know whom to ask.
-func (m *Manager) tryAcquire(ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want near.Want) (locked *near.Copy[*revision], held *proto.Lease, err error) {
-	copy, err := m.get(ctx, key, want)
+func (k Locker) tryAcquire(ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want near.Want) (locked *near.Copy[*revision], held *proto.Lease, err error) {
+	copy, err := k.m.get(ctx, key, want)
 	if err != nil {
 		return nil, nil, err
 	}
 	held = copy.Value.record.Lease
-	own := m.holds(held)
+	own := k.holds(held)
 	switch {
 	case copy.Value.record.Successor != nil:
 		return nil, nil, ErrGone
-	case own && held.Holder != "" && lease.Writer != 0 && uint64(held.Renewed) > m.ambiguous.Load():
+	case own && held.Holder != "" && lease.Writer != 0 && uint64(held.Renewed) > k.ambiguous.Load():
 		if !passive {
-			m.touch(key, copy, want.Arrived)
+			k.m.touch(key, copy, want.Arrived)
 		}
 		return copy, nil, nil
-	case !own && held != nil && !m.expired(key, held):
+	case !own && held != nil && !k.expired(key, held):
 		return nil, held, nil
 	}
-	locked, err = m.writeLease(ctx, key, copy, passive, lease)
+	locked, err = k.writeLease(ctx, key, copy, passive, lease)
 	if errors.Is(err, store.ErrConflict) {
 		return nil, nil, nil
 	}
@@ -145,52 +145,45 @@ func (m *Manager) tryAcquire(ctx context.Context, key proto.Key, passive bool, l
 }
 
 // writeLease writes a new lease into a record. The caller has checked that no other holder has a valid lease.
-func (m *Manager) writeLease(ctx context.Context, key proto.Key, copy *near.Copy[*revision], passive bool, lease proto.Lease) (*near.Copy[*revision], error) {
-	next := m.nextRecord(copy)
+func (k Locker) writeLease(ctx context.Context, key proto.Key, copy *near.Copy[*revision], passive bool, lease proto.Lease) (*near.Copy[*revision], error) {
+	next := k.m.nextRecord(copy)
 	if !passive {
-		next.LastAccess, next.FirstIdle = later(next.LastAccess, m.opts.Now()), 0
+		next.LastAccess, next.FirstIdle = later(next.LastAccess, k.m.opts.Now()), 0
 	}
 	lease.Token, lease.Renewed = next.Version, next.Version
 	next.Lease = &lease
-	if lease.Writer != 0 && m.settings.Sticky {
-		next.Route = m.opts.Node
+	if lease.Writer != 0 && k.m.settings.Sticky {
+		next.Route = k.m.opts.Node
 	}
 	var news proto.Notification = proto.Touched{Key: key}
 	if copy.Value.record.Lease != nil {
 		news = proto.Invalidate{Key: key, Version: next.Version} // tells the previous holder that its copy is old
 	}
-	locked, err := m.write(ctx, key, copy, next, news)
+	locked, err := k.m.write(ctx, key, copy, next, news)
 	if err == nil {
-		m.observed.forget(key)
-		m.leases.taken.Add(1)
+		k.observed.forget(key)
+		k.counts.taken.Add(1)
 	}
 	return locked, err
 }
 
-// nextRecord returns a copy of a record, stamped as the next write of this node.
-func (m *Manager) nextRecord(copy *near.Copy[*revision]) *proto.Session {
-	next := copy.Value.record.Clone()
-	m.stamp(next)
-	return next
-}
-
 // awaitRelease asks the holder for the lease, and waits for news that the lease is free. It returns without an error when the caller
-// must read the lease again: after the news, when the lease expires, or after pollPause. woken is true after the news. At until,
+// must read the lease again: after the news, when the lease expires, or after pollInterval. woken is true after the news. At until,
 // awaitRelease fails with ErrLocked.
-func (m *Manager) awaitRelease(ctx context.Context, w *waiter, held *proto.Lease, wokenBefore bool, until time.Time, stopped <-chan struct{}) (woken bool, err error) {
+func (k Locker) awaitRelease(ctx context.Context, w *waiter, held *proto.Lease, wokenBefore bool, until time.Time, stopped <-chan struct{}) (woken bool, err error) {
 	// Send this news even if the request gives up now. The holder may serve requests from memory without renewing its lease.
 	// It must learn that another node waits, before that node takes over the expired lease.
-	m.opts.News.Publish(proto.Waiting{Key: w.key, Holder: held.Holder})
-	if !m.opts.Now().Before(until) {
-		m.leases.refused.Add(1)
+	k.m.opts.News.Publish(proto.Waiting{Key: w.key, Holder: held.Holder})
+	if !k.m.opts.Now().Before(until) {
+		k.counts.refused.Add(1)
 		return false, ErrLocked
 	}
-	m.leases.waits.Add(1)
-	if !wokenBefore && !m.hearsAll() {
-		m.askByStore(ctx, w.key)
+	k.counts.waits.Add(1)
+	if !wokenBefore && !k.inSync() {
+		k.requestViaStore(ctx, w.key)
 	}
-	now := m.opts.Now()
-	timeout := time.NewTimer(min(held.TTL-m.observed.age(w.key, held, now), m.pollPause(), until.Sub(now)))
+	now := k.m.opts.Now()
+	timeout := time.NewTimer(min(held.TTL-k.observed.age(w.key, held, now), k.pollInterval(), until.Sub(now)))
 	defer timeout.Stop()
 	defer tracing.WaitFor(ctx, tracing.Lock).End()
 	select {
@@ -206,26 +199,26 @@ func (m *Manager) awaitRelease(ctx context.Context, w *waiter, held *proto.Lease
 }
 
 // holds reports whether this node has the lease for its own requests.
-func (m *Manager) holds(lease *proto.Lease) bool {
-	return lease != nil && lease.Writer == m.opts.Writer
+func (k Locker) holds(lease *proto.Lease) bool {
+	return lease != nil && lease.Writer == k.m.opts.Writer
 }
 
 // expired reports whether another node may take over the lease. The lease has expired if its holder has left or restarted, or has
 // not renewed the lease in time.
-func (m *Manager) expired(key proto.Key, lease *proto.Lease) bool {
-	if lease.Writer != 0 && m.opts.Gone(proto.Sender{Node: lease.Holder, Incarnation: lease.Writer}) {
+func (k Locker) expired(key proto.Key, lease *proto.Lease) bool {
+	if lease.Writer != 0 && k.m.opts.Gone(proto.Sender{Node: lease.Holder, Incarnation: lease.Writer}) {
 		return true
 	}
-	return m.observed.age(key, lease, m.opts.Now()) >= lease.TTL
+	return k.observed.age(key, lease, k.m.opts.Now()) >= lease.TTL
 }
 
 // noteAmbiguousWrite remembers a write of this node whose outcome is unknown. The store may still apply this write later, between
 // the read and the save of another request. So no request continues with a lease from before the write. The node must write a new
 // lease first: this changes the record, and the store then refuses the late write.
-func (m *Manager) noteAmbiguousWrite(version proto.Version) {
+func (k Locker) noteAmbiguousWrite(version proto.Version) {
 	for {
-		known := m.ambiguous.Load()
-		if known >= uint64(version) || m.ambiguous.CompareAndSwap(known, uint64(version)) {
+		known := k.ambiguous.Load()
+		if known >= uint64(version) || k.ambiguous.CompareAndSwap(known, uint64(version)) {
 			return
 		}
 	}
@@ -233,12 +226,12 @@ func (m *Manager) noteAmbiguousWrite(version proto.Version) {
 
 // checkLease returns an error if the lease in next forbids the change. It removes an expired lease from next, so that the late
 // holder cannot save any more.
-func (m *Manager) checkLease(key proto.Key, next *proto.Session, under heldLease) error {
+func (k Locker) checkLease(key proto.Key, next *proto.Session, under heldLease) error {
 	switch lease := next.Lease; {
 	case under.token != 0 && (lease == nil || lease.Token != under.token):
 		return ErrLeaseLost
 	case under.token != 0, lease == nil:
-	case !m.holds(lease) && m.expired(key, lease):
+	case !k.holds(lease) && k.expired(key, lease):
 		next.Lease = nil
 	default:
 		return ErrLocked
@@ -248,10 +241,10 @@ func (m *Manager) checkLease(key proto.Key, next *proto.Session, under heldLease
 
 // changeLease applies change to the lease in the record. The content stays the same. It fails with
 // ErrLeaseLost if the record has no lease with this token.
-func (m *Manager) changeLease(ctx context.Context, key proto.Key, token proto.Version, change func(next *proto.Session)) error {
-	want := near.Want{Level: near.Session, Arrived: m.opts.Now()}
+func (k Locker) changeLease(ctx context.Context, key proto.Key, token proto.Version, change func(next *proto.Session)) error {
+	want := near.Want{Level: near.Session, Arrived: k.m.opts.Now()}
 	for {
-		copy, err := m.get(ctx, key, want)
+		copy, err := k.m.get(ctx, key, want)
 		if err != nil {
 			return err
 		}
@@ -259,33 +252,33 @@ func (m *Manager) changeLease(ctx context.Context, key proto.Key, token proto.Ve
 		held := lease != nil && lease.Token == token
 		switch {
 		case copy.Value.record.Successor != nil: // the session has a new id, and its record there has the lease
-			err := m.changeLease(ctx, m.key(copy.Value.record.Successor.ID), token, change)
+			err := k.changeLease(ctx, k.m.key(copy.Value.record.Successor.ID), token, change)
 			if err == nil && held {
-				next := m.nextRecord(copy)
+				next := k.m.nextRecord(copy)
 				change(next)
-				_, _ = m.write(ctx, key, copy, next) // if this write fails, the next renewal repeats it
+				_, _ = k.m.write(ctx, key, copy, next) // if this write fails, the next renewal repeats it
 			}
 			return err
 		case held:
-			next := m.nextRecord(copy)
+			next := k.m.nextRecord(copy)
 			change(next)
-			_, err := m.write(ctx, key, copy, next, leaseNews(key, lease, next))
+			_, err := k.m.write(ctx, key, copy, next, leaseNews(key, lease, next))
 			if !errors.Is(err, store.ErrConflict) {
 				return err
 			}
 		case want.Level == near.Latest:
 			return ErrLeaseLost
 		}
-		want = m.latest()
+		want = k.m.latest()
 	}
 }
 
-// renew returns a change that renews the lease, with a new time to live unless ttl is zero. Unless passive is set, it also records
+// renewal returns a change that renews the lease, with a new time to live unless ttl is zero. Unless passive is set, it also records
 // an access: the holder uses the session, so the session must not expire.
-func (m *Manager) renew(ttl time.Duration, passive bool) func(*proto.Session) {
+func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
 	return func(next *proto.Session) {
 		if !passive {
-			next.LastAccess = later(next.LastAccess, m.opts.Now())
+			next.LastAccess = later(next.LastAccess, k.m.opts.Now())
 		}
 		lease := *next.Lease
 		lease.TTL, lease.Renewed = cmp.Or(ttl, lease.TTL), next.Version
@@ -295,9 +288,9 @@ func (m *Manager) renew(ttl time.Duration, passive bool) func(*proto.Session) {
 
 // passTo returns a change that gives the lease to another node, or releases it if node is zero. Giving the lease directly saves a
 // write, because the other node does not have to acquire it.
-func (m *Manager) passTo(node proto.Sender) func(*proto.Session) {
+func (k Locker) passTo(node proto.Sender) func(*proto.Session) {
 	return func(next *proto.Session) {
-		if waiting := m.askedByStore(next); waiting.Incarnation != 0 {
+		if waiting := k.requesterInStore(next); waiting.Incarnation != 0 {
 			node = waiting
 		}
 		next.Lease = nil
@@ -305,7 +298,7 @@ func (m *Manager) passTo(node proto.Sender) func(*proto.Session) {
 			return
 		}
 		next.Lease = &proto.Lease{Token: next.Version, Holder: node.Node, Writer: node.Incarnation, TTL: ownLease, Renewed: next.Version}
-		if m.settings.Sticky && node.Node != "" {
+		if k.m.settings.Sticky && node.Node != "" {
 			next.Route = node.Node
 		}
 	}
@@ -326,29 +319,29 @@ func leaseNews(key proto.Key, had *proto.Lease, written *proto.Session) proto.No
 	return news
 }
 
-// asked passes a lease of this node to another node that waits for it, as soon as no request on this node needs the lease.
+// handOff passes a lease of this node to another node that waits for it, as soon as no request on this node needs the lease.
 //
-// If node is zero, asked releases the lease. This happens after another node has passed its lease to this node, when no request
+// If node is zero, handOff releases the lease. This happens after another node has passed its lease to this node, when no request
 // here waits for it any more.
-func (m *Manager) asked(key proto.Key, node proto.Sender) {
-	if node.Incarnation != 0 && m.queues.addRemote(key, node) {
+func (k Locker) handOff(key proto.Key, node proto.Sender) {
+	if node.Incarnation != 0 && k.queues.addRemote(key, node) {
 		return
 	}
-	m.background(ownLease, func(ctx context.Context) {
-		w, err := m.queues.acquire(ctx, key, pollEvery, nil)
+	k.m.background(ownLease, func(ctx context.Context) {
+		w, err := k.queues.acquire(ctx, key, pollEvery, nil)
 		if err != nil {
 			return
 		}
-		defer m.queues.remove(w)
-		copy, err := m.get(ctx, key, near.Want{Level: near.Session, Arrived: m.opts.Now()})
+		defer k.queues.remove(w)
+		copy, err := k.m.get(ctx, key, near.Want{Level: near.Session, Arrived: k.m.opts.Now()})
 		if err != nil {
 			return
 		}
 		switch lease := copy.Value.record.Lease; {
 		case lease == nil: // the lease is free, but the other node did not know it yet
-			m.opts.News.Publish(leaseNews(key, nil, copy.Value.record))
-		case m.holds(lease):
-			_ = m.changeLease(ctx, key, lease.Token, m.passTo(node)) // if it fails, the other node asks again
+			k.m.opts.News.Publish(leaseNews(key, nil, copy.Value.record))
+		case k.holds(lease):
+			_ = k.changeLease(ctx, key, lease.Token, k.passTo(node)) // if it fails, the other node asks again
 		}
 	})
 }

@@ -28,7 +28,7 @@ func (m *Manager) touch(key proto.Key, copy *near.Copy[*revision], now time.Time
 	if !m.background(touchTimeout, func(ctx context.Context) {
 		// If the write fails, the next read of the session or Close tries again.
 		if m.writeTouch(ctx, key, copy, unclaim, now) == nil {
-			m.listAgain(ctx, copy.Value)
+			m.Users().repair(ctx, copy.Value)
 		}
 	}) {
 		unclaim()

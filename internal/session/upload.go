@@ -117,7 +117,7 @@ func (u *lockedUpload) lockAgain() (err error) {
 	if c.over || c.session == nil {
 		return nil
 	}
-	if c.lease, err = c.manager.lock(u.ctx, c.session); err != nil {
+	if c.lease, err = c.manager.Locker().lock(u.ctx, c.session); err != nil {
 		return fmt.Errorf("locking the session again after the client had sent nothing for %s: %w", maxStall, err)
 	}
 	if c.used && c.session.Version() != u.yielded {

@@ -45,6 +45,15 @@ const (
 	bindingTime = time.Minute
 )
 
+// UserIndex maps each user of a tenant to that user's sessions. It enforces Settings.MaxSessions, and revokes all
+// sessions of a user with one write by incrementing the epoch in the user's record.
+//
+// A UserIndex is a small handle that is passed by value. It is safe for concurrent use.
+type UserIndex struct{ m *Manager }
+
+// Users returns the user index for the sessions of m.
+func (m *Manager) Users() UserIndex { return UserIndex{m} }
+
 // userRecord is the record of one user in the near cache. It lists the sessions of the user.
 type userRecord struct {
 	record  *proto.User
@@ -90,20 +99,20 @@ type Device struct {
 }
 
 // Devices returns the live sessions of a user, oldest first. Devices also removes expired sessions from the list.
-func (m *Manager) Devices(ctx context.Context, name string) ([]Device, error) {
-	known, err := m.user(ctx, name, m.latest())
+func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
+	known, err := u.get(ctx, name, u.m.latest())
 	if err != nil {
 		return nil, err
 	}
 	devices := []Device{}
 	var dead []string
 	for _, listed := range known.Sessions {
-		s, err := m.Load(ctx, listed.ID, LoadOptions{Passive: true})
+		s, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true})
 		switch {
 		case errors.Is(err, ErrCorrupt): // one damaged session must not hide the others
 			devices = append(devices, Device{ID: listed.ID, Label: listed.Label, Bound: listed.Bound, LastAccess: listed.Bound})
 		case errors.Is(err, ErrNotFound):
-			if m.opts.Now().Sub(listed.Bound) > bindingTime {
+			if u.m.opts.Now().Sub(listed.Bound) > bindingTime {
 				dead = append(dead, listed.ID)
 			}
 		case err != nil:
@@ -114,18 +123,18 @@ func (m *Manager) Devices(ctx context.Context, name string) ([]Device, error) {
 		}
 	}
 	if len(dead) > 0 {
-		err = m.unlist(ctx, name, dead...)
+		err = u.unlist(ctx, name, dead...)
 	}
 	return devices, err
 }
 
 // RevokeAll ends all sessions of a user on all nodes, with one write. Later logins are not affected. RevokeAll waits at most one
 // second for all live nodes to confirm. It returns the names of the nodes that have not confirmed; see Delete.
-func (m *Manager) RevokeAll(ctx context.Context, name string) (unconfirmed []string, err error) {
+func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []string, err error) {
 	ctx, cancel := casput.Follow(ctx)
 	defer cancel()
 	var ended []proto.UserSession
-	revoked, err := m.edit(ctx, name, func(p *proto.User) error {
+	revoked, err := u.update(ctx, name, func(p *proto.User) error {
 		ended = append(ended, p.Sessions...) // append, because the store may have applied an earlier attempt
 		p.Epoch++
 		p.Sessions = nil
@@ -134,20 +143,20 @@ func (m *Manager) RevokeAll(ctx context.Context, name string) (unconfirmed []str
 	if err != nil {
 		return nil, err
 	}
-	m.background(clearTimeout, func(ctx context.Context) { m.clear(ctx, ended) })
-	return m.opts.News.Confirm(ctx, proto.Invalidate{Key: m.userKey(name), Version: revoked.Version}), nil
+	u.m.background(clearTimeout, func(ctx context.Context) { u.clear(ctx, ended) })
+	return u.m.opts.News.Confirm(ctx, proto.Invalidate{Key: u.key(name), Version: revoked.Version}), nil
 }
 
 // clear deletes the records of revoked sessions. It reads each session with get, which deletes a revoked session and sends the
 // event. If clear misses a record, the session is still invalid: the next read deletes the record, or the record expires.
-func (m *Manager) clear(ctx context.Context, ended []proto.UserSession) {
+func (u UserIndex) clear(ctx context.Context, ended []proto.UserSession) {
 	for _, s := range ended {
 		select {
-		case <-m.writeBehind.closing:
+		case <-u.m.writeBehind.closing:
 			return
 		default:
 		}
-		if _, err := m.get(ctx, m.key(s.ID), near.Want{Level: near.Session, Arrived: m.opts.Now()}); errors.Is(err, store.ErrUnavailable) {
+		if _, err := u.m.get(ctx, u.m.key(s.ID), near.Want{Level: near.Session, Arrived: u.m.opts.Now()}); errors.Is(err, store.ErrUnavailable) {
 			return
 		}
 	}
@@ -169,8 +178,8 @@ type binding struct {
 
 // bind adds a session to the list. After the session is saved, the caller must call bound. If the save fails, the caller must
 // call unbind.
-func (m *Manager) bind(ctx context.Context, b *binding) error {
-	known, err := m.user(ctx, b.name, near.Want{Level: near.Session, Arrived: m.opts.Now()})
+func (u UserIndex) bind(ctx context.Context, b *binding) error {
+	known, err := u.get(ctx, b.name, near.Want{Level: near.Session, Arrived: u.m.opts.Now()})
 	if err != nil {
 		return err
 	}
@@ -178,12 +187,12 @@ func (m *Manager) bind(ctx context.Context, b *binding) error {
 	for _, id := range b.abandoned {
 		gone[id] = true
 	}
-	for _, listed := range m.sample(known.Sessions) {
-		if _, err := m.Load(ctx, listed.ID, LoadOptions{Passive: true}); errors.Is(err, ErrNotFound) && m.opts.Now().Sub(listed.Bound) > bindingTime {
+	for _, listed := range u.sample(known.Sessions) {
+		if _, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true}); errors.Is(err, ErrNotFound) && u.m.opts.Now().Sub(listed.Bound) > bindingTime {
 			gone[listed.ID] = true
 		}
 	}
-	edited, err := m.edit(ctx, b.name, func(p *proto.User) error {
+	edited, err := u.update(ctx, b.name, func(p *proto.User) error {
 		p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool {
 			if s.ID == b.replaces {
 				b.session.Label = cmp.Or(b.session.Label, s.Label)
@@ -191,9 +200,9 @@ func (m *Manager) bind(ctx context.Context, b *binding) error {
 			}
 			return gone[s.ID] || s.ID == b.replaces || s.ID == b.session.ID
 		})
-		if over := len(p.Sessions) + 1 - m.settings.MaxSessions; over > 0 {
-			if m.settings.OverLimit == Refuse {
-				return fmt.Errorf("%w: %d are allowed", ErrTooMany, m.settings.MaxSessions)
+		if over := len(p.Sessions) + 1 - u.m.settings.MaxSessions; over > 0 {
+			if u.m.settings.OverLimit == Refuse {
+				return fmt.Errorf("%w: %d are allowed", ErrTooMany, u.m.settings.MaxSessions)
 			}
 			// Append, because an earlier attempt may have removed other sessions before the answer of the store was lost.
 			b.overLimit = append(b.overLimit, p.Sessions[:over]...)
@@ -212,11 +221,11 @@ func (m *Manager) bind(ctx context.Context, b *binding) error {
 
 // sample returns the listed sessions that a login checks for expiry. sample chooses sessions at random. If the list is full, it
 // returns more sessions. If the login would otherwise be refused, it returns all sessions.
-func (m *Manager) sample(all []proto.UserSession) []proto.UserSession {
+func (u UserIndex) sample(all []proto.UserSession) []proto.UserSession {
 	some := checkedPerLogin
-	if len(all) >= m.settings.MaxSessions {
+	if len(all) >= u.m.settings.MaxSessions {
 		some = checkedWhenFull
-		if m.settings.OverLimit == Refuse {
+		if u.m.settings.OverLimit == Refuse {
 			some = len(all)
 		}
 	}
@@ -236,10 +245,10 @@ func lists(p *proto.User, id string) bool {
 
 // bound ends the sessions that are over the limit. Call it after the new session is saved. If a delete fails, bound puts the
 // remaining sessions back on the list, and the next login ends them.
-func (m *Manager) bound(ctx context.Context, b *binding) {
+func (u UserIndex) bound(ctx context.Context, b *binding) {
 	for i, s := range b.overLimit {
-		if _, err := m.Delete(ctx, s.ID); err != nil {
-			m.relist(b, b.overLimit[i:], "")
+		if _, err := u.m.Delete(ctx, s.ID); err != nil {
+			u.relist(b, b.overLimit[i:], "")
 			return
 		}
 	}
@@ -247,7 +256,7 @@ func (m *Manager) bound(ctx context.Context, b *binding) {
 
 // unbind undoes bind after the save has failed with err, because a failed login must not end another session. It works in the
 // background, and closes undone at its end.
-func (m *Manager) unbind(b *binding, err error) (undone <-chan struct{}) {
+func (u UserIndex) unbind(b *binding, err error) (undone <-chan struct{}) {
 	if !b.listed {
 		nothing := make(chan struct{})
 		close(nothing)
@@ -260,18 +269,18 @@ func (m *Manager) unbind(b *binding, err error) (undone <-chan struct{}) {
 	if errors.Is(err, ErrOutcomeUnknown) {
 		unsaved = ""
 	}
-	return m.relist(b, back, unsaved)
+	return u.relist(b, back, unsaved)
 }
 
 // relist corrects the list of a user after a login. off is the id of a session to remove, or empty. back are sessions to put on
 // the list again. They stay off the list if RevokeAll has ended them since. relist works in the background, and closes done at its
 // end.
-func (m *Manager) relist(b *binding, back []proto.UserSession, off string) <-chan struct{} {
+func (u UserIndex) relist(b *binding, back []proto.UserSession, off string) <-chan struct{} {
 	done := make(chan struct{})
-	if !m.background(casput.Timeout, func(ctx context.Context) {
+	if !u.m.background(casput.Timeout, func(ctx context.Context) {
 		defer close(done)
-		// If the edit fails, the list may miss a live session, or keep an ended session until the next check.
-		_, _ = m.edit(ctx, b.name, func(p *proto.User) error {
+		// If the update fails, the list may miss a live session, or keep an ended session until the next check.
+		_, _ = u.update(ctx, b.name, func(p *proto.User) error {
 			p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool {
 				return s.ID == off || slices.Contains(b.abandoned, s.ID)
 			})
@@ -290,8 +299,8 @@ func (m *Manager) relist(b *binding, back []proto.UserSession, off string) <-cha
 }
 
 // unlist removes sessions from the list of a user.
-func (m *Manager) unlist(ctx context.Context, name string, ids ...string) error {
-	_, err := m.edit(ctx, name, func(p *proto.User) error {
+func (u UserIndex) unlist(ctx context.Context, name string, ids ...string) error {
+	_, err := u.update(ctx, name, func(p *proto.User) error {
 		p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool { return slices.Contains(ids, s.ID) })
 		return nil
 	})
@@ -300,29 +309,29 @@ func (m *Manager) unlist(ctx context.Context, name string, ids ...string) error 
 
 // unlistLater removes an ended session from the list in the background. If this fails, the next check of the list removes the
 // session.
-func (m *Manager) unlistLater(ended *revision) {
+func (u UserIndex) unlistLater(ended *revision) {
 	if name := ended.record.User; name != "" {
-		m.background(casput.Timeout, func(ctx context.Context) { _ = m.unlist(ctx, name, ended.key.ID) })
+		u.m.background(casput.Timeout, func(ctx context.Context) { _ = u.unlist(ctx, name, ended.key.ID) })
 	}
 }
 
-// errListed stops an edit that has nothing to add to the list.
+// errListed stops an update that has nothing to add to the list.
 var errListed = errors.New("the session is listed, or was revoked")
 
-// listAgain puts a live session back on the list of its user. A login takes the sessions that it replaces off the list before it
+// repair puts a live session back on the list of its user. A login takes the sessions that it replaces off the list before it
 // saves the new one. If its node dies in between, they live on.
-func (m *Manager) listAgain(ctx context.Context, live *revision) {
+func (u UserIndex) repair(ctx context.Context, live *revision) {
 	name, id := live.record.User, live.key.ID
 	if name == "" {
 		return
 	}
-	if known, err := m.user(ctx, name, near.Want{Level: near.Local}); err != nil || lists(known, id) {
+	if known, err := u.get(ctx, name, near.Want{Level: near.Local}); err != nil || lists(known, id) {
 		return
 	}
-	if newest, err := m.get(ctx, live.key, m.latest()); err != nil || newest.Value.record.Successor != nil {
+	if newest, err := u.m.get(ctx, live.key, u.m.latest()); err != nil || newest.Value.record.Successor != nil {
 		return // the session has ended, or has a new id
 	}
-	_, _ = m.edit(ctx, name, func(p *proto.User) error { // if it fails, the next recorded access tries again
+	_, _ = u.update(ctx, name, func(p *proto.User) error { // if it fails, the next recorded access tries again
 		if lists(p, id) || p.Epoch > live.record.UserEpoch {
 			return errListed
 		}
@@ -337,21 +346,21 @@ func sortByLogin(p *proto.User) {
 	slices.SortStableFunc(p.Sessions, func(a, b proto.UserSession) int { return a.Bound.Compare(b.Bound) })
 }
 
-// edit changes the record of a user. It may call change again although the store has applied the first call, so change must
+// update changes the record of a user. It may call change again although the store has applied the first call, so change must
 // be safe to repeat.
-func (m *Manager) edit(ctx context.Context, name string, change func(*proto.User) error) (*proto.User, error) {
-	saved, err := casput.Update(ctx, m.users, m.userKey(name), func(old *userRecord) (*casput.Write[*userRecord], error) {
+func (u UserIndex) update(ctx context.Context, name string, change func(*proto.User) error) (*proto.User, error) {
+	saved, err := casput.Update(ctx, u.m.users, u.key(name), func(old *userRecord) (*casput.Write[*userRecord], error) {
 		next := &proto.User{}
 		if old != nil {
 			next = old.record.Clone()
 		}
 		if old != nil && old.damaged { // the epoch is lost. A version is higher than any epoch, so all old sessions end
-			next.Epoch = uint64(m.opts.Clock.Next(0))
+			next.Epoch = uint64(u.m.opts.Clock.Next(0))
 		}
 		if err := change(next); err != nil {
 			return nil, err
 		}
-		next.Version = m.opts.Clock.Next(next.Version)
+		next.Version = u.m.opts.Clock.Next(next.Version)
 		encoded := next.Encode()
 		return &casput.Write[*userRecord]{
 			Value: &userRecord{record: next, size: len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true,
@@ -363,9 +372,9 @@ func (m *Manager) edit(ctx context.Context, name string, change func(*proto.User
 	return saved.record, nil
 }
 
-// user returns the record of a user. It is empty for a user without sessions.
-func (m *Manager) user(ctx context.Context, name string, want near.Want) (*proto.User, error) {
-	copy, err := m.users.Get(ctx, m.userKey(name), want)
+// get returns the record of a user. It is empty for a user without sessions.
+func (u UserIndex) get(ctx context.Context, name string, want near.Want) (*proto.User, error) {
+	copy, err := u.m.users.Get(ctx, u.key(name), want)
 	if errors.Is(err, store.ErrNotFound) {
 		return &proto.User{}, nil
 	}
@@ -376,14 +385,14 @@ func (m *Manager) user(ctx context.Context, name string, want near.Want) (*proto
 }
 
 // revoked reports whether the session was ended by RevokeAll.
-func (m *Manager) revoked(ctx context.Context, r *revision, want near.Want) (bool, error) {
+func (u UserIndex) revoked(ctx context.Context, r *revision, want near.Want) (bool, error) {
 	if r.record.User == "" {
 		return false, nil
 	}
-	key := m.userKey(r.record.User)
-	known, err := m.users.Get(ctx, key, near.Want{Level: want.Level, Arrived: want.Arrived})
+	key := u.key(r.record.User)
+	known, err := u.m.users.Get(ctx, key, near.Want{Level: want.Level, Arrived: want.Arrived})
 	if err == nil && known.Value.damaged { // a login may have replaced the damaged record since
-		known, err = m.users.Get(ctx, key, m.latest())
+		known, err = u.m.users.Get(ctx, key, u.m.latest())
 	}
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
@@ -394,6 +403,6 @@ func (m *Manager) revoked(ctx context.Context, r *revision, want near.Want) (boo
 	return known.Value.damaged || known.Value.record.Epoch > r.record.UserEpoch, nil
 }
 
-func (m *Manager) userKey(name string) proto.Key {
-	return proto.NewKey(m.tenant, proto.KindUser, name)
+func (u UserIndex) key(name string) proto.Key {
+	return proto.NewKey(u.m.tenant, proto.KindUser, name)
 }

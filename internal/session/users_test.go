@@ -27,7 +27,7 @@ func (n *nodes) login(node int, name, label string) *Session {
 // devices returns the ids of the sessions that a node lists for a user.
 func (n *nodes) devices(node int, name string) (ids []string) {
 	n.t.Helper()
-	devices, err := n.all[node].Devices(n.t.Context(), name)
+	devices, err := n.all[node].Users().Devices(n.t.Context(), name)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func (n *nodes) devices(node int, name string) (ids []string) {
 // listed returns how many sessions are in the record of a user, including expired ones.
 func (n *nodes) listed(name string) int {
 	n.t.Helper()
-	p, err := n.all[0].user(n.t.Context(), name, n.all[0].latest())
+	p, err := n.all[0].Users().get(n.t.Context(), name, n.all[0].latest())
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func (n *nodes) listed(name string) int {
 
 func (n *nodes) revokeAll(node int, name string) {
 	n.t.Helper()
-	if _, err := n.all[node].RevokeAll(n.t.Context(), name); err != nil {
+	if _, err := n.all[node].Users().RevokeAll(n.t.Context(), name); err != nil {
 		n.t.Fatal(err)
 	}
 }
@@ -186,7 +186,7 @@ func TestARotatedSessionIsListedOnceWithItsLabel(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		n.rotate(1, s)
-		devices, err := n.all[2].Devices(t.Context(), "ann")
+		devices, err := n.all[2].Users().Devices(t.Context(), "ann")
 		if err != nil || len(devices) != 1 || devices[0].ID != s.ID() || devices[0].Label != "phone" {
 			t.Errorf("%+v, %v", devices, err)
 		}
@@ -314,7 +314,7 @@ func TestADamagedUserIsLoggedOutAndLogsInAgain(t *testing.T) {
 				n.revokeAll(0, "ann")
 				synctest.Wait()
 				living := n.login(0, "ann", "phone")
-				for key, value := range map[proto.Key][]byte{key: record.Value, n.all[0].userKey("ann"): []byte("not a record")} {
+				for key, value := range map[proto.Key][]byte{key: record.Value, n.all[0].Users().key("ann"): []byte("not a record")} {
 					if _, err := n.store.Store.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour}); err != nil {
 						t.Fatal(err)
 					}

@@ -142,7 +142,7 @@ func (m *Manager) catchUp(ctx context.Context, key proto.Key, wait time.Duration
 		return nil
 	case <-timeout.C:
 		return fmt.Errorf("%w: earlier changes of it are not saved yet", ErrLocked)
-	case <-m.queues.stopped:
+	case <-m.locks.queues.stopped:
 		return errLeaving
 	case <-ctx.Done():
 		return fmt.Errorf("%w: earlier changes of the session wait for the store: %w", store.ErrUnavailable, context.Cause(ctx))

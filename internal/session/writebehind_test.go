@@ -86,7 +86,7 @@ func TestWhatIsSavedLaterWaitsForALeaseAlsoWhileTheNodeLeaves(t *testing.T) {
 		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		n.all[0].StopWaiting()
+		n.all[0].Locker().StopWaiting()
 		time.AfterFunc(time.Second, func() { n.release(holder) })
 		if err := n.all[0].Close(); err != nil {
 			t.Error(err)
@@ -101,7 +101,7 @@ func TestWhatIsSavedLaterWaitsForALeaseAlsoWhileTheNodeLeaves(t *testing.T) {
 func TestANodeThatLeavesSavesUnderTheLockOfAClient(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { withWriteBehind(o); o.LeaseWait = MaxLeaseWait }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		token, _, err := n.all[1].AcquireForClient(t.Context(), id, LeaseOptions{TTL: MaxLease})
+		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: MaxLease})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -240,7 +240,7 @@ func TestAHolderDoesNotWaitForLaterSaves(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.release(n.acquire(0, id)) // waits until a is saved
-		token, _, err := n.all[1].AcquireForClient(t.Context(), id, LeaseOptions{})
+		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), id, LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -252,13 +252,13 @@ func TestAHolderDoesNotWaitForLaterSaves(t *testing.T) {
 		if took := time.Since(begun); err != nil || took > time.Second {
 			t.Errorf("error %v after %s", err, took)
 		}
-		if _, err := n.all[0].Acquire(t.Context(), id, LeaseOptions{Wait: time.Second}); !errors.Is(err, ErrLocked) {
+		if _, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: time.Second}); !errors.Is(err, ErrLocked) {
 			t.Errorf("acquiring the lease while c is queued: error %v, want ErrLocked", err)
 		}
 		if took := time.Since(begun); took > 2*time.Second {
 			t.Errorf("a wait of 1 s took %s", took)
 		}
-		if err := n.all[1].ReleaseLease(t.Context(), id, token); err != nil {
+		if err := n.all[1].Locker().Release(t.Context(), id, token); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)

@@ -35,7 +35,7 @@ func (a tenantAPI) acquireLease(w http.ResponseWriter, r *http.Request) {
 	r, cancel := a.waiting(w, r, time.Duration(body.Wait))
 	defer cancel()
 	id := r.PathValue("id")
-	token, s, err := a.Sessions.AcquireForClient(r.Context(), id, session.LeaseOptions{
+	token, s, err := a.Sessions.Locker().AcquireForClient(r.Context(), id, session.LeaseOptions{
 		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: a.shown.Version,
 	})
 	if err != nil {
@@ -45,7 +45,7 @@ func (a tenantAPI) acquireLease(w http.ResponseWriter, r *http.Request) {
 	if r.Context().Err() != nil { // the client has disconnected: it does not know the token, so it cannot release the lock
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), requestTimeout)
 		defer cancel()
-		_ = a.Sessions.ReleaseLease(ctx, id, token) // if this fails, the lock ends after its time to live
+		_ = a.Sessions.Locker().Release(ctx, id, token) // if this fails, the lock ends after its time to live
 		problem.Of(session.ErrLocked).Write(w)
 		return
 	}
@@ -65,7 +65,7 @@ func (a tenantAPI) renewLease(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	if err := a.Sessions.RenewLease(r.Context(), r.PathValue("id"), token, time.Duration(body.TTL)); err != nil {
+	if err := a.Sessions.Locker().Renew(r.Context(), r.PathValue("id"), token, time.Duration(body.TTL)); err != nil {
 		problem.Of(err).Write(w)
 		return
 	}
@@ -81,7 +81,7 @@ func (a tenantAPI) releaseLease(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	if err := a.Sessions.ReleaseLease(r.Context(), r.PathValue("id"), token); err != nil {
+	if err := a.Sessions.Locker().Release(r.Context(), r.PathValue("id"), token); err != nil {
 		problem.Of(err).Write(w)
 		return
 	}

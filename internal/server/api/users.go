@@ -21,7 +21,7 @@ func (a tenantAPI) getDevices(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	name := r.PathValue("name")
-	devices, err := a.Sessions.Devices(r.Context(), name)
+	devices, err := a.Sessions.Users().Devices(r.Context(), name)
 	if err != nil {
 		problem.Of(err).Write(w)
 		return
@@ -40,7 +40,7 @@ func (a tenantAPI) revokeAll(w http.ResponseWriter, r *http.Request) {
 	if !knownParameters(w, r) {
 		return
 	}
-	unconfirmed, err := a.Sessions.RevokeAll(r.Context(), r.PathValue("name"))
+	unconfirmed, err := a.Sessions.Users().RevokeAll(r.Context(), r.PathValue("name"))
 	if err != nil {
 		problem.Of(err).Write(w)
 		return

@@ -330,7 +330,7 @@ func TestAVisitorEndsTheSessionsOfAUser(t *testing.T) {
 	b := open(t, server)
 	b.expect("/sessions?user=bob", "0 sessions of bob", "not logged in")
 	b.expect("/sessions?user=ann", "2 sessions of ann", "phone", "laptop")
-	devices, err := f.sessions.Devices(t.Context(), "ann")
+	devices, err := f.sessions.Users().Devices(t.Context(), "ann")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func (c *Console) readSession(ctx context.Context, tenant *api.Tenant, id string
 	details := &sessionDetails{ID: id, History: c.Events.History(proto.NewKey(tenant.Space, proto.KindSession, id), maxHistory)}
 	s, err := tenant.Sessions.Load(ctx, id, session.LoadOptions{Level: session.Latest, Passive: true})
 	if err == nil {
-		details.Session, details.Lease = s, tenant.Sessions.LeaseOf(s)
+		details.Session, details.Lease = s, s.Lease()
 	} else if !errors.Is(err, session.ErrNotFound) {
 		return nil, err
 	}

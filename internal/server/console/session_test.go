@@ -56,7 +56,7 @@ func TestTheLogNamesWhoHasSeenAttributes(t *testing.T) {
 func TestTheHolderOfALockDoesNotWait(t *testing.T) {
 	f, server, _ := start(t, "")
 	id := f.logInAnn(t).ID()
-	lease, err := f.sessions.Acquire(t.Context(), id, session.LeaseOptions{})
+	lease, err := f.sessions.Locker().Acquire(t.Context(), id, session.LeaseOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,7 @@ func (c *Console) loadSessions(ctx context.Context, query url.Values) (sessionsP
 			data.One.Queues = surveyAll(ctx, c.Cluster, queueMethod, Subject{Tenant: tenant.Name, Session: id})
 		}
 	} else if data.User = query.Get("user"); data.User != "" {
-		data.Devices, err = tenant.Sessions.Devices(ctx, data.User)
+		data.Devices, err = tenant.Sessions.Users().Devices(ctx, data.User)
 	}
 	return data, err
 }
@@ -91,7 +91,7 @@ func (c *Console) match(ctx context.Context, tenant *api.Tenant, text string) (u
 			}
 		}
 	}
-	if devices, err := tenant.Sessions.Devices(ctx, text); len(devices) == 0 {
+	if devices, err := tenant.Sessions.Users().Devices(ctx, text); len(devices) == 0 {
 		return nil, err
 	}
 	return url.Values{"user": {text}}, nil
@@ -125,7 +125,7 @@ func (c *Console) end(ctx context.Context, query url.Values) (string, error) {
 	if id := query.Get("id"); id != "" {
 		unconfirmed, err = tenant.Sessions.Delete(ctx, id)
 	} else {
-		unconfirmed, err = tenant.Sessions.RevokeAll(ctx, query.Get("user"))
+		unconfirmed, err = tenant.Sessions.Users().RevokeAll(ctx, query.Get("user"))
 	}
 	return c.receipt(unconfirmed), err
 }
