@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/node"
-	"klatch/internal/session"
+	"klatch/session"
 )
 
 // Config configures the node that a program runs. The zero value works: it is a single node that opens no port.

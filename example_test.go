@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"klatch"
-	"klatch/internal/session"
+	"klatch/session"
 )
 
 // Programs in other languages use the API with a token. Browsers get the pages, and each browser has its session.

@@ -23,7 +23,7 @@ import (
 
 	"klatch/internal/front"
 	"klatch/internal/node"
-	"klatch/internal/session"
+	"klatch/session"
 )
 
 // Node is the node that runs in this program. It is safe for concurrent use.
@@ -82,7 +82,7 @@ func (n *Node) Middleware(next http.Handler) http.Handler {
 
 // Sessions gives access to all sessions by their ids, for work outside of requests. Use Load, Update and Delete for one session,
 // and Devices and RevokeAll for all sessions of a user. The adapters for other session packages also need the result.
-func (n *Node) Sessions() *session.Manager { return n.node.Sessions() }
+func (n *Node) Sessions() *session.Manager { return (*session.Manager)(n.node.Sessions()) }
 
 // Documents gives access to small records that all nodes share. The program chooses their ids.
 func (n *Node) Documents() *Documents { return &Documents{n.node.Documents()} }

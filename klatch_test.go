@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/internal/session"
+	"klatch/session"
 )
 
 // Open starts a node in the program. In a handler, session.From returns the session of the visitor.
@@ -121,7 +121,7 @@ func TestShortLivedProgramRevokesSessionsOfARunningOne(t *testing.T) {
 		return klatch.NewCache(node, "prices", load, klatch.CacheOptions[string, int64]{})
 	}
 	cache := prices(server)
-	login, err := server.Sessions().Create(ctx, session.Draft{User: "alice"})
+	login, _, err := server.Sessions().Create(ctx, session.Draft{User: "alice"})
 	if _, loadErr := cache.Get(ctx, "tea"); err != nil || loadErr != nil {
 		t.Fatal(err, loadErr)
 	}
@@ -137,7 +137,7 @@ func TestShortLivedProgramRevokesSessionsOfARunningOne(t *testing.T) {
 	}
 	for ; ; time.Sleep(10 * time.Millisecond) {
 		late := time.Now().After(stale.Until)
-		_, err := server.Sessions().Load(ctx, login.ID(), session.LoadOptions{})
+		_, err := server.Sessions().Load(ctx, login.ID(), session.Options{})
 		got, _ := cache.Get(ctx, "tea")
 		if errors.Is(err, session.ErrNotFound) && got == 2 {
 			return

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/internal/session"
+	"klatch/session"
 )
 
 func send(t *testing.T, method, url, body string, header ...string) (status int, answer string) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/internal/session"
+	"klatch/session"
 )
 
 var products = []string{"Tea", "Coffee", "Milk & sugar"}

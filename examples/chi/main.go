@@ -15,7 +15,7 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"klatch"
-	"klatch/internal/session"
+	"klatch/session"
 )
 
 func main() {

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"klatch"
-	"klatch/internal/session"
+	"klatch/session"
 )
 
 func main() {

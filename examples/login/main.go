@@ -14,7 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"klatch"
-	"klatch/internal/session"
+	"klatch/session"
 )
 
 var page = template.Must(template.New("page").Parse(`<!doctype html>

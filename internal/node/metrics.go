@@ -39,7 +39,7 @@ var (
 	leaseQueue      = metrics.New("klatch_lease_queue", "Requests of this node that wait for others of this node to end with a session.")
 	sessionsAlive   = metrics.New("klatch_sessions_alive", "Sessions that have not ended, each on the node that has written it last. A node that starts again finds them as they are used.")
 	sessionsCreated = metrics.New("klatch_sessions_created_total", "New sessions that this node has saved.")
-	unsaved         = metrics.New("klatch_sessions_unsaved", "Sessions with acknowledged changes that the store does not have yet, with session.write-behind async.")
+	unsaved         = metrics.New("klatch_sessions_unsaved", "Sessions with write-behind changes that the store does not have yet.")
 	reverted        = metrics.New("klatch_sessions_reverted_total", "Times that such changes could not be saved and are lost.")
 	corrupt         = metrics.New("klatch_sessions_corrupt_total", "Reads of sessions, and of users' lists of them, whose stored record cannot be decoded.")
 	stampsTotal     = metrics.New("klatch_stamps_total", "Stamps: raised here, applied from peers, compacted when there were too many.", "event")

@@ -1,16 +1,10 @@
-// Package session keeps HTTP sessions for a cluster of nodes that share one store.
+// Package session implements HTTP sessions for a cluster of nodes that share one store. Package klatch/session is its
+// public API and documents the behavior that applications see; the node, the servers and the adapters use this one.
 //
-// A handler calls [From] for the session of its visitor. The middleware, [Manager.Middleware], loads the session before the
-// handler runs and saves it before the answer leaves. A program that knows a session by its id uses a [Manager].
+// A [Manager] loads, commits, rotates and deletes the sessions of one tenant. A loaded [Session] is one request's view:
+// an immutable revision plus the request's changes. A commit applies these changes to the latest revision with a
+// compare-and-swap, so concurrent requests merge instead of overwriting each other.
 //
-// # No change is lost
-//
-// A save writes only what the request has changed, and merges it into the newest state of the session. So two requests that set
-// different values both win. Of two requests that set the same value, the last wins: use [Current.Add], [Current.Append] or
-// [Current.Lock] if the new value depends on the old one. A save never brings back a session that was deleted.
-//
-// # Limits
-//
-// A session ends when no request has used it for the idle timeout, or at most a tenth of the limit later. This tolerance saves
-// writes: the node does not have to store each access. The absolute timeout is exact.
+// The [Locker] serializes the requests of one session with leases, and the [UserIndex] tracks and revokes the sessions
+// of a user. [Middleware] connects a Manager to net/http and hands each handler a [Current].
 package session

@@ -93,7 +93,7 @@ func (m *Manager) decodeUser(key proto.Key, value []byte) (*userRecord, error) {
 type Device struct {
 	ID         string
 	Label      string
-	Bound      time.Time // when the user logged in
+	LoggedIn   time.Time // when the user logged in
 	LastAccess time.Time // see Session.LastAccess
 	Route      string    // the node that saved it last
 }
@@ -110,7 +110,7 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 		s, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true})
 		switch {
 		case errors.Is(err, ErrCorrupt): // one damaged session must not hide the others
-			devices = append(devices, Device{ID: listed.ID, Label: listed.Label, Bound: listed.Bound, LastAccess: listed.Bound})
+			devices = append(devices, Device{ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound, LastAccess: listed.Bound})
 		case errors.Is(err, ErrNotFound):
 			if u.m.opts.Now().Sub(listed.Bound) > bindingTime {
 				dead = append(dead, listed.ID)
@@ -119,7 +119,7 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 			return nil, err
 		case s.record.Successor != nil: // skip the old id, because the session is also listed under its new id
 		default:
-			devices = append(devices, Device{ID: listed.ID, Label: listed.Label, Bound: listed.Bound, LastAccess: s.LastAccess(), Route: s.Route()})
+			devices = append(devices, Device{ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound, LastAccess: s.LastAccess(), Route: s.Route()})
 		}
 	}
 	if len(dead) > 0 {

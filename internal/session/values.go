@@ -8,11 +8,25 @@ import (
 	"klatch/proto"
 )
 
+// source is a [Current] or a [Session].
+type source interface {
+	find(name string) (Value, bool)
+}
+
+// Encode returns value as JSON, or ErrInvalid if encoding/json cannot encode it. name appears in the error.
+func Encode(name string, value any) (Value, error) {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return Value{}, fmt.Errorf("%w: value %.64q: %w", ErrInvalid, name, err)
+	}
+	return JSON(text), nil
+}
+
 // Get returns a value as a T, or the zero value if it is missing. If the value cannot be decoded into a T, Get returns the zero
 // value and ErrInvalid. Values are stored as JSON.
-func Get[T any](c *Current, name string) (T, error) {
+func Get[T any](s source, name string) (T, error) {
 	var value T
-	stored, ok := c.find(name)
+	stored, ok := s.find(name)
 	if !ok {
 		return value, nil
 	}
@@ -22,7 +36,7 @@ func Get[T any](c *Current, name string) (T, error) {
 	}
 	if err := json.Unmarshal(stored.Data, &value); err != nil {
 		var zero T // Unmarshal may have set a part of value
-		return zero, fmt.Errorf("%w: value %.64q is no %T: %w", ErrInvalid, name, zero, err)
+		return zero, fmt.Errorf("%w: value %.64q is not a valid %T: %w", ErrInvalid, name, zero, err)
 	}
 	return value, nil
 }
@@ -53,10 +67,14 @@ func (c *Current) Has(name string) bool {
 
 // Keys returns the names of all values, sorted.
 func (c *Current) Keys() []string {
-	s := c.use()
-	if s == nil {
-		return nil
+	if s := c.use(); s != nil {
+		return s.Keys()
 	}
+	return nil
+}
+
+// Keys returns the names of all attributes, sorted.
+func (s *Session) Keys() []string {
 	all := s.attributes()
 	names := make([]string, 0, all.Len())
 	for name := range all.All() {
@@ -67,11 +85,11 @@ func (c *Current) Keys() []string {
 
 // Set sets a value of any type that encoding/json can write. It fails with ErrInvalid for other types.
 func (c *Current) Set(name string, value any) error {
-	text, err := json.Marshal(value)
+	encoded, err := Encode(name, value)
 	if err != nil {
-		return fmt.Errorf("%w: value %.64q: %w", ErrInvalid, name, err)
+		return err
 	}
-	return c.edit(func(s *Session) { s.Set(name, JSON(text)) })
+	return c.edit(func(s *Session) { s.Set(name, encoded) })
 }
 
 // Delete removes a value. It does nothing if the value is missing.
@@ -91,11 +109,11 @@ func (c *Current) Add(name string, n int) int {
 // Append adds an item to the end of a list. Like Add, it loses no items of parallel requests. Read the list with [Get]. If the
 // value is no list, Append replaces it.
 func (c *Current) Append(name string, item any) error {
-	text, err := json.Marshal(item)
+	encoded, err := Encode(name, item)
 	if err != nil {
-		return fmt.Errorf("%w: item of %.64q: %w", ErrInvalid, name, err)
+		return err
 	}
-	return c.edit(func(s *Session) { s.Append(name, text) })
+	return c.edit(func(s *Session) { s.Append(name, encoded.Data) })
 }
 
 // Pop returns a text and removes it. Use it for a message that the next page shows once.

@@ -10,7 +10,8 @@ import (
 	"github.com/gorilla/securecookie"
 	"github.com/gorilla/sessions"
 
-	"klatch/internal/session"
+	isession "klatch/internal/session"
+	"klatch/session"
 )
 
 // Store implements sessions.Store. Change its fields only before the first use. After that it is safe for concurrent use.
@@ -23,7 +24,7 @@ type Store struct {
 	// MaxAge is also the idle timeout of the session. If it is zero, the setting of the manager applies.
 	Options *sessions.Options
 
-	sessions *session.Manager
+	sessions *isession.Manager
 	views    views
 }
 
@@ -39,7 +40,7 @@ func New(m *session.Manager, keyPairs ...[]byte) *Store {
 	s := &Store{
 		Codecs:   securecookie.CodecsFromPairs(keyPairs...),
 		Options:  &sessions.Options{Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode},
-		sessions: m,
+		sessions: (*isession.Manager)(m),
 	}
 	s.MaxAge(30 * 24 * 60 * 60)
 	return s
@@ -73,7 +74,7 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	made.IsNew = true
 	tokens, unreadable := s.tokens(r, name)
 	for _, token := range tokens {
-		loaded, err := s.sessions.Load(r.Context(), token.Secret.ID(), session.LoadOptions{After: token.Version})
+		loaded, err := s.sessions.Load(r.Context(), token.Secret.ID(), isession.LoadOptions{After: token.Version})
 		switch {
 		case errors.Is(err, session.ErrNotFound):
 			continue
@@ -106,7 +107,7 @@ func (s *Store) keepAlive(request context.Context, id string, idle time.Duration
 	}
 	timer := time.AfterFunc(idle/2, func() {
 		// The read records an access. If it fails, the save of the request reports the error.
-		if _, err := s.sessions.Load(request, id, session.LoadOptions{}); err == nil {
+		if _, err := s.sessions.Load(request, id, isession.LoadOptions{}); err == nil {
 			s.keepAlive(request, id, idle)
 		}
 	})
@@ -117,13 +118,13 @@ func (s *Store) keepAlive(request context.Context, id string, idle time.Duration
 const maxCookies = 4
 
 // tokens returns what the cookies of this name contain. The error is the reason why the last unreadable cookie was left out.
-func (s *Store) tokens(r *http.Request, name string) (tokens []session.Token, unreadable error) {
+func (s *Store) tokens(r *http.Request, name string) (tokens []isession.Token, unreadable error) {
 	cookies := r.CookiesNamed(name)
 	for _, cookie := range cookies[:min(len(cookies), maxCookies)] {
 		var text string
 		if err := securecookie.DecodeMulti(name, cookie.Value, &text, s.Codecs...); err != nil {
 			unreadable = err
-		} else if token, ok := session.ParseToken(text); ok {
+		} else if token, ok := isession.ParseToken(text); ok {
 			tokens = append(tokens, token)
 		}
 	}
@@ -161,9 +162,9 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 		}
 	}
 	if saved.ID == "" {
-		_, err = s.sessions.Rotate(ctx, current, session.Login{Unnamed: true})
+		_, err = s.sessions.Rotate(ctx, current, isession.Login{Unnamed: true})
 	} else {
-		err = s.sessions.Commit(ctx, current, session.CommitOptions{})
+		err = s.sessions.Commit(ctx, current, isession.CommitOptions{})
 	}
 	if err != nil {
 		return err
@@ -185,11 +186,11 @@ func (s *Store) open(ctx context.Context, saved *sessions.Session) (*view, error
 	case known != nil:
 		return known, nil
 	case saved.ID == "":
-		begun, err := s.sessions.Start(session.Draft{})
+		begun, err := s.sessions.Start(isession.Draft{})
 		return newView(begun), err
 	}
 	// The session does not come from New. So the handler has not seen the stored values, and the save replaces all of them.
-	current, err := s.sessions.Load(ctx, saved.ID, session.LoadOptions{})
+	current, err := s.sessions.Load(ctx, saved.ID, isession.LoadOptions{})
 	if errors.Is(err, session.ErrNotFound) {
 		err = session.ErrGone
 	}
@@ -227,7 +228,7 @@ func (s *Store) end(ctx context.Context, r *http.Request, saved *sessions.Sessio
 
 // cookie returns the value of the cookie. It returns "" if the session has ended or has a new secret. Otherwise a request that
 // ran during a login would replace the new cookie by the old one.
-func (s *Store) cookie(ctx context.Context, name string, current *session.Session) (string, error) {
+func (s *Store) cookie(ctx context.Context, name string, current *isession.Session) (string, error) {
 	token := current.Token()
 	if token.Secret == "" || s.sessions.Rotated(ctx, current) {
 		return "", nil
@@ -237,6 +238,6 @@ func (s *Store) cookie(ctx context.Context, name string, current *session.Sessio
 
 func setCookie(w http.ResponseWriter, r *http.Request, saved *sessions.Session, value string) {
 	options := *saved.Options
-	options.Secure = options.Secure || options.SameSite == http.SameSiteNoneMode || session.OverTLS(r)
+	options.Secure = options.Secure || options.SameSite == http.SameSiteNoneMode || isession.OverTLS(r)
 	http.SetCookie(w, sessions.NewCookie(saved.Name(), value, &options))
 }

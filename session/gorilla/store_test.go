@@ -17,8 +17,9 @@ import (
 	"github.com/gorilla/sessions"
 	"go.uber.org/goleak"
 
-	"klatch/internal/session"
+	isession "klatch/internal/session"
 	"klatch/proto"
+	"klatch/session"
 	"klatch/session/gorilla"
 	"klatch/session/internal/pair"
 	"klatch/store"
@@ -378,9 +379,9 @@ func TestAValueThatCannotBeDecodedIsReportedAndKept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := nodes[0].Update(t.Context(), s.ID, session.LoadOptions{}, session.CommitOptions{}, func(s *session.Session) error {
-		s.Set("later", session.Bytes([]byte("of a later release")))
-		s.Set("cart", session.JSON([]byte("[]")))
+	if _, err := nodes.Internal(0).Update(t.Context(), s.ID, isession.LoadOptions{}, isession.CommitOptions{}, func(s *isession.Session) error {
+		s.Set("later", isession.Bytes([]byte("of a later release")))
+		s.Set("cart", isession.JSON([]byte("[]")))
 		return nil
 	}); err != nil {
 		t.Fatal(err)
@@ -394,7 +395,7 @@ func TestAValueThatCannotBeDecodedIsReportedAndKept(t *testing.T) {
 	if err := s.Save(r, httptest.NewRecorder()); err != nil {
 		t.Fatal(err)
 	}
-	stored, err := nodes[0].Load(t.Context(), s.ID, session.LoadOptions{})
+	stored, err := nodes.Internal(0).Load(t.Context(), s.ID, isession.LoadOptions{})
 	if err != nil || stored.Len() != 3 {
 		t.Errorf("%d attributes are left, %v", stored.Len(), err)
 	}

@@ -12,7 +12,8 @@ import (
 
 	upstream "github.com/alexedwards/scs/v2"
 
-	"klatch/internal/session"
+	isession "klatch/internal/session"
+	"klatch/session"
 )
 
 // Options configure a [Store]. The zero value fits a SessionManager from scs.New.
@@ -26,9 +27,9 @@ type Options struct {
 
 // Store keeps the sessions of a SessionManager. It is safe for concurrent use.
 type Store struct {
-	sessions *session.Manager
+	sessions *isession.Manager
 	codec    upstream.Codec
-	level    session.Level
+	level    isession.Level
 	requests requests
 }
 
@@ -50,17 +51,17 @@ func idOf(token string) string {
 	if id, ok := strings.CutPrefix(token, idMark); ok {
 		return id
 	}
-	return session.Secret(token).ID()
+	return isession.Secret(token).ID()
 }
 
 // New returns a store that keeps its sessions in m.
 func New(m *session.Manager, opts Options) *Store {
-	s := &Store{sessions: m, codec: opts.Codec}
+	s := &Store{sessions: (*isession.Manager)(m), codec: opts.Codec}
 	if s.codec == nil {
 		s.codec = upstream.GobCodec{}
 	}
 	if !opts.Sticky {
-		s.level = session.Latest
+		s.level = isession.Latest
 	}
 	return s
 }
@@ -86,7 +87,7 @@ func (s *Store) Find(token string) (b []byte, found bool, err error) {
 
 // FindCtx implements scs.CtxStore.
 func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool, err error) {
-	loaded, err := s.sessions.Load(ctx, session.Secret(token).ID(), session.LoadOptions{Level: s.level})
+	loaded, err := s.sessions.Load(ctx, isession.Secret(token).ID(), isession.LoadOptions{Level: s.level})
 	if errors.Is(err, session.ErrNotFound) {
 		return nil, false, nil
 	}
@@ -149,7 +150,7 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 
 // create saves a new session. It fails with ErrConflict if there is already a session for this token.
 func (s *Store) create(ctx context.Context, token string, b []byte, l lifetime) error {
-	made, err := s.sessions.Start(session.Draft{Secret: session.Secret(token), Idle: session.Never})
+	made, err := s.sessions.Start(isession.Draft{Secret: isession.Secret(token), Idle: session.Never})
 	if err != nil {
 		return err
 	}
@@ -157,14 +158,14 @@ func (s *Store) create(ctx context.Context, token string, b []byte, l lifetime) 
 	if err := made.SetTimeouts(0, latest); err != nil {
 		return err
 	}
-	made.Set(contentName, session.Bytes(b))
-	return s.sessions.Commit(ctx, made, session.CommitOptions{Conflict: session.Strict})
+	made.Set(contentName, isession.Bytes(b))
+	return s.sessions.Commit(ctx, made, isession.CommitOptions{Conflict: isession.Strict})
 }
 
 // update merges the changes of a request into the newest state. loaded is the state that the request has loaded. If loaded is
 // nil, update overwrites the whole session.
 func (s *Store) update(ctx context.Context, token string, loaded []byte, ours content, l lifetime) error {
-	_, err := s.sessions.Update(ctx, idOf(token), session.LoadOptions{}, session.CommitOptions{Conflict: session.Merge}, func(current *session.Session) error {
+	_, err := s.sessions.Update(ctx, idOf(token), isession.LoadOptions{}, isession.CommitOptions{Conflict: isession.Merge}, func(current *isession.Session) error {
 		stored, _ := current.Get(contentName)
 		newest, err := s.decode(stored.Data)
 		if err != nil {
@@ -182,7 +183,7 @@ func (s *Store) update(ctx context.Context, token string, loaded []byte, ours co
 			if err != nil {
 				return fmt.Errorf("encoding the session: %w", err)
 			}
-			current.Set(contentName, session.Bytes(b))
+			current.Set(contentName, isession.Bytes(b))
 		}
 		if !merged.deadline.Equal(ours.deadline) {
 			return nil // another request has just set a later deadline, and the limit for it
@@ -233,7 +234,7 @@ func (s *Store) All() (map[string][]byte, error) { return s.AllCtx(context.Backg
 // DeleteCtx and CommitCtx accept these keys. AllCtx fails with errors.ErrUnsupported if the store cannot list its records.
 func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 	all := map[string][]byte{}
-	err := s.sessions.List(ctx, func(found *session.Session) error {
+	err := s.sessions.List(ctx, func(found *isession.Session) error {
 		if stored, ok := found.Get(contentName); ok {
 			all[idMark+found.ID()] = stored.Data
 		}

@@ -18,8 +18,9 @@ import (
 	upstream "github.com/alexedwards/scs/v2"
 	"go.uber.org/goleak"
 
-	"klatch/internal/session"
+	isession "klatch/internal/session"
 	"klatch/proto"
+	"klatch/session"
 	"klatch/session/internal/pair"
 	"klatch/session/scs"
 	"klatch/store"
@@ -288,7 +289,7 @@ func TestTheStoreHasNothingThatLogsIn(t *testing.T) {
 	browser.Expect("/login", "")
 	token := browser.Cookies()[0].Value
 	attributes := 0
-	if err := nodes[0].List(t.Context(), func(s *session.Session) error {
+	if err := nodes.Internal(0).List(t.Context(), func(s *isession.Session) error {
 		for name, v := range s.All() {
 			attributes++
 			if strings.Contains(s.ID()+name+string(v.Data), token) {

@@ -18,7 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	embedded "klatch/internal/node"
-	"klatch/internal/session"
+	"klatch/session"
 	"klatch/internal/testkit"
 	"klatch/session/gorilla"
 	scsstore "klatch/session/scs"

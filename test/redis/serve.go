@@ -11,7 +11,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"klatch"
-	"klatch/internal/session"
+	"klatch/session"
 	_ "klatch/store/embedded"
 	_ "klatch/store/postgres"
 )

@@ -20,7 +20,7 @@ import (
 
 	"klatch"
 	"klatch/internal/demo/casino"
-	"klatch/internal/session"
+	"klatch/session"
 )
 
 //go:embed page

@@ -30,7 +30,7 @@ func (a tenantAPI) getDevices(w http.ResponseWriter, r *http.Request) {
 	for _, d := range devices {
 		bodies = append(bodies, deviceBody{
 			ID: d.ID, Label: d.Label, Route: d.Route,
-			Bound: d.Bound.UTC().Format(time.RFC3339Nano), LastAccess: d.LastAccess.UTC().Format(time.RFC3339Nano),
+			Bound: d.LoggedIn.UTC().Format(time.RFC3339Nano), LastAccess: d.LastAccess.UTC().Format(time.RFC3339Nano),
 		})
 	}
 	a.writeJSON(w, http.StatusOK, map[string]any{"principal": name, "sessions": bodies})

@@ -13,8 +13,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"klatch/internal/session"
+	isession "klatch/internal/session"
 	"klatch/proto"
+	"klatch/session"
 	"klatch/store"
 	"klatch/store/memory"
 )
@@ -22,16 +23,19 @@ import (
 // Nodes are two managers.
 type Nodes [2]*session.Manager
 
+// Internal returns the manager of node i with its internal API, which exposes raw attributes.
+func (n *Nodes) Internal(i int) *isession.Manager { return (*isession.Manager)(n[i]) }
+
 // peer delivers the news of one node to the other node.
 type peer struct {
-	engines *[2]*session.Manager
-	other   int
+	managers *[2]*isession.Manager
+	other    int
 }
 
 // Publish implements near.Publisher.
 func (p peer) Publish(items ...proto.Notification) {
 	for _, item := range items {
-		p.engines[p.other].Apply(proto.Sender{Node: fmt.Sprintf("n%d", 2-p.other), Incarnation: uint64(2 - p.other)}, item)
+		p.managers[p.other].Apply(proto.Sender{Node: fmt.Sprintf("n%d", 2-p.other), Incarnation: uint64(2 - p.other)}, item)
 	}
 }
 
@@ -49,15 +53,15 @@ func New(t testing.TB, on store.Store) *Nodes {
 		t.Cleanup(func() { inMemory.Close() })
 		on = inMemory
 	}
-	nodes, engines := &Nodes{}, [2]*session.Manager{}
+	nodes, managers := &Nodes{}, [2]*isession.Manager{}
 	for i := range nodes {
-		m, err := session.New(session.Options{
-			Store: on, News: peer{&engines, 1 - i}, Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
+		m, err := isession.New(isession.Options{
+			Store: on, News: peer{&managers, 1 - i}, Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		engines[i], nodes[i] = m, m
+		managers[i], nodes[i] = m, (*session.Manager)(m)
 		t.Cleanup(func() { m.Close() })
 	}
 	return nodes

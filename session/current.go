@@ -1,0 +1,129 @@
+package session
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"klatch/internal/session"
+	"klatch/proto"
+)
+
+// Never disables a timeout.
+const Never time.Duration = session.Never
+
+// Current is the session of an HTTP request, as returned by [From]. It is safe for concurrent use, even after the
+// handler has returned.
+//
+// Changes are saved before the first byte of the response is sent. Later changes are logged and discarded, and methods
+// that return an error return [ErrLate]. To change a session while streaming a response, use [Manager.Update].
+type Current session.Current
+
+func (c *Current) impl() *session.Current { return (*session.Current)(c) }
+
+// From returns the session of r. It never returns nil. A visitor without a session gets an empty one, which is stored,
+// and sent as a cookie, only once it has a value or a user.
+//
+// If r did not pass through the middleware, the session is empty and every write fails with [ErrNoMiddleware].
+func From(r *http.Request) *Current { return FromContext(r.Context()) }
+
+// FromContext is like [From] for code that has only the request's context, such as a GraphQL resolver.
+func FromContext(ctx context.Context) *Current { return (*Current)(session.FromContext(ctx)) }
+
+// Get decodes the value for key into a T. If the key is absent, it returns the zero value and no error. If the value
+// is not a valid T, it returns the zero value and [ErrInvalid].
+func Get[T any, S *Current | *Session](s S, key string) (T, error) {
+	if c, ok := any(s).(*Current); ok {
+		return session.Get[T](c.impl(), key)
+	}
+	return session.Get[T](any(s).(*Session).impl(), key)
+}
+
+// String returns the string for key, or "" if the key is absent or holds another type.
+func (c *Current) String(key string) string { return c.impl().String(key) }
+
+// Int returns the integer for key, or 0 if the key is absent or holds another type.
+func (c *Current) Int(key string) int { return c.impl().Int(key) }
+
+// Bool returns the boolean for key, or false if the key is absent or holds another type.
+func (c *Current) Bool(key string) bool { return c.impl().Bool(key) }
+
+// Time returns the time for key, or the zero time if the key is absent or holds another type.
+func (c *Current) Time(key string) time.Time { return c.impl().Time(key) }
+
+// Has reports whether key is present.
+func (c *Current) Has(key string) bool { return c.impl().Has(key) }
+
+// Keys returns all keys in sorted order.
+func (c *Current) Keys() []string { return c.impl().Keys() }
+
+// Set sets the value for key. It returns [ErrInvalid] if [encoding/json.Marshal] cannot encode value.
+func (c *Current) Set(key string, value any) error { return c.impl().Set(key, value) }
+
+// Delete deletes key, if it is present.
+func (c *Current) Delete(key string) { c.impl().Delete(key) }
+
+// Pop returns the string for key and deletes it. It suits flash messages, which are shown only once.
+func (c *Current) Pop(key string) string { return c.impl().Pop(key) }
+
+// Add adds n to the integer for key and returns the sum as seen by this request. The save applies the increment to the
+// latest stored value, so concurrent increments are never lost. An absent or non-integer value counts as 0.
+func (c *Current) Add(key string, n int) int { return c.impl().Add(key, n) }
+
+// Append appends item to the list for key; read the list with [Get]. As with [Current.Add], concurrent appends are
+// never lost. An absent or non-list value counts as empty. Append returns [ErrInvalid] if item cannot be encoded.
+func (c *Current) Append(key string, item any) error { return c.impl().Append(key, item) }
+
+// Login binds the session to user, replaces its secret and ID to prevent session fixation, and saves it. The values are
+// kept. Set any new values before calling Login, so that one save covers both.
+//
+// Login returns [ErrInvalid] if user is empty or longer than 256 bytes, and otherwise fails like [Current.Save].
+func (c *Current) Login(ctx context.Context, user string) error { return c.impl().Login(ctx, user) }
+
+// Logout deletes the session on all nodes and clears the cookie. If the request carries several session cookies, all of
+// their sessions are deleted. Setting a value afterwards starts a new session.
+func (c *Current) Logout(ctx context.Context) error { return c.impl().Logout(ctx) }
+
+// LogoutEverywhere is like [Current.Logout], but also deletes the user's sessions on all other devices.
+func (c *Current) LogoutEverywhere(ctx context.Context) error { return c.impl().LogoutEverywhere(ctx) }
+
+// User returns the user passed to [Current.Login], or "" if the visitor is not logged in.
+func (c *Current) User() string { return c.impl().User() }
+
+// Remember sets whether the cookie outlives the browser session, as for a "Remember me" checkbox. By default it does
+// not. A persistent cookie lasts until the absolute timeout, and at most 400 days. Remember does not extend the session
+// itself; use [Current.SetTimeouts] for that. Call both before [Current.Login].
+func (c *Current) Remember(persistent bool) error { return c.impl().Remember(persistent) }
+
+// SetTimeouts sets the idle and absolute timeouts of this session. Zero leaves a timeout unchanged, and [Never]
+// disables it. Any other value must be between one second and 100 years, or SetTimeouts returns [ErrInvalid].
+func (c *Current) SetTimeouts(idle, absolute time.Duration) error {
+	return c.impl().SetTimeouts(idle, absolute)
+}
+
+// Lock acquires the session's cluster-wide lock, waiting if another request holds it. The session then shows the latest
+// stored state with this request's changes on top. The lock is released by [Current.Save] or when the response starts.
+// Read the request body first, so that a slow client cannot hold the lock.
+//
+// Lock does nothing if the request already holds the lock, or if the session has never been saved, because no other
+// request can know it yet. It fails with [ErrLocked], [ErrGone], [ErrConflict], [ErrReadOnly], [ErrLate],
+// [ErrNoMiddleware] or a store error.
+func (c *Current) Lock(ctx context.Context) error { return c.impl().Lock(ctx) }
+
+// Save saves the session now and releases its lock. Calling it is optional: the middleware saves before the response
+// starts, and sends an error page if that fails. Call Save to handle the error yourself; [Status] maps it to an HTTP
+// status code. After an error, the unsaved changes are discarded.
+//
+// Canceling ctx does not abort the save, so a client that disconnects loses no change.
+func (c *Current) Save(ctx context.Context) error { return c.impl().Save(ctx) }
+
+// ID returns the ID by which a [Manager] and the HTTP API address the session, or "" if it has never been saved. The ID
+// is not a secret. It changes at login.
+func (c *Current) ID() string { return c.impl().ID() }
+
+// Version returns the version of the session as last loaded or saved, or zero if it has never been saved. Pass it as
+// [Options.After], or to the HTTP API, to read your writes on any node.
+func (c *Current) Version() proto.Version { return c.impl().Version() }
+
+// Tenant returns the name of the tenant that the request belongs to.
+func (c *Current) Tenant() string { return c.impl().Tenant() }

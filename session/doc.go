@@ -1,0 +1,30 @@
+// Package session provides HTTP sessions that all nodes of a klatch cluster share.
+//
+// Wrap your handler in [klatch.Node.Middleware] and call [From] to get the session of a request:
+//
+//	func count(w http.ResponseWriter, r *http.Request) {
+//		fmt.Fprintln(w, "visit", session.From(r).Add("visits", 1))
+//	}
+//
+// The middleware loads the session before the handler runs and saves it before the first byte of the response is sent.
+// Values are stored as JSON; read them with [Get] or a shorthand such as [Current.String]. Code that runs outside a
+// request, such as a background job or an admin tool, addresses sessions by ID through a [Manager].
+//
+// # Concurrent requests
+//
+// A save writes only what the request changed and merges it into the latest state of the session, so concurrent
+// requests that set different keys do not overwrite each other, even on different nodes. If they set the same key, the
+// last write wins. When a new value depends on the old one, use [Current.Add] or [Current.Append], which are atomic, or
+// serialize the requests with [Current.Lock]. A save never resurrects a deleted session.
+//
+// # Timeouts
+//
+// A session expires after its idle timeout without a request, or at its absolute timeout, whichever comes first. The
+// absolute timeout is exact. The idle timeout may be exceeded by up to 10%, which spares the node a store write for
+// every request.
+//
+// # Security
+//
+// The cookie holds a random secret that is never stored or logged. The session ID is a hash of that secret; it grants
+// no access, so it is safe in logs and URLs. [Current.Login] replaces the secret to prevent session fixation.
+package session

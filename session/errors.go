@@ -1,0 +1,56 @@
+package session
+
+import "klatch/internal/session"
+
+// The errors of this package may be wrapped; test for them with [errors.Is]. A write that fails with any of them,
+// except ErrOutcomeUnknown, has not been applied.
+var (
+	// ErrNotFound means that no session has the given ID, or that it has expired.
+	ErrNotFound = session.ErrNotFound
+
+	// ErrGone means that the session expired or was deleted after it was loaded.
+	ErrGone = session.ErrGone
+
+	// ErrReplaced means that a concurrent request, typically a login, gave the session a new secret. The client gets
+	// the new cookie with the response to that request. ErrReplaced wraps ErrGone.
+	ErrReplaced = session.ErrReplaced
+
+	// ErrConflict means that a concurrent request changed the same key and the save could not be merged, as with the
+	// setting session.conflict=strict.
+	ErrConflict = session.ErrConflict
+
+	// ErrLocked means that another request held the session's lock for longer than the setting session.lease-wait, or
+	// that too many requests are already waiting for it.
+	ErrLocked = session.ErrLocked
+
+	// ErrLeaseLost means that the caller's lock expired, for example during a network partition. Another request may
+	// have changed the session since.
+	ErrLeaseLost = session.ErrLeaseLost
+
+	// ErrTooLarge means that the session would exceed the setting session.max-bytes.
+	ErrTooLarge = session.ErrTooLarge
+
+	// ErrTooMany means that a login would exceed the setting session.per-user while session.over-limit is refuse.
+	ErrTooMany = session.ErrTooMany
+
+	// ErrInvalid means that an argument is out of range, or that a value cannot be encoded or decoded.
+	ErrInvalid = session.ErrInvalid
+
+	// ErrReadOnly means that a request matching the setting session.read-only tried to change or lock its session.
+	ErrReadOnly = session.ErrReadOnly
+
+	// ErrLate means that a handler changed its session after the response had started, or that one of its goroutines
+	// wrote to the response after the handler had returned.
+	ErrLate = session.ErrLate
+
+	// ErrNoMiddleware means that the request did not pass through the session middleware.
+	ErrNoMiddleware = session.ErrNoMiddleware
+
+	// ErrOutcomeUnknown means that the store's reply was lost, so the write may or may not have been applied. Load the
+	// session again to find out.
+	ErrOutcomeUnknown = session.ErrOutcomeUnknown
+)
+
+// Status returns the HTTP status code that suits an error from this package, such as 423 for [ErrLocked]. For any other
+// error, including a store failure, it returns 503.
+func Status(err error) int { return session.Status(err) }

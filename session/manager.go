@@ -1,0 +1,151 @@
+package session
+
+import (
+	"context"
+	"time"
+
+	"klatch/internal/session"
+	"klatch/proto"
+)
+
+// Manager gives access to sessions by ID or by user, outside of a request. Get one from [klatch.Node.Sessions]. A
+// Manager is safe for concurrent use.
+type Manager session.Manager
+
+func (m *Manager) impl() *session.Manager { return (*session.Manager)(m) }
+
+// Options control how a [Manager] accesses a session. With the zero value, a read may be served from the node's cache,
+// and the access resets the idle timeout.
+type Options struct {
+	// After is the oldest acceptable version, typically from [Current.Version].
+	After proto.Version
+	// Latest reads from the store, so the result includes every write that it has committed.
+	Latest bool
+	// Passive leaves the idle timeout running. Use it for monitoring and maintenance.
+	Passive bool
+}
+
+func (o Options) load() session.LoadOptions {
+	load := session.LoadOptions{After: o.After, Passive: o.Passive}
+	if o.Latest {
+		load.Level = session.Latest
+	}
+	return load
+}
+
+// Draft describes a session for [Manager.Create]. All fields are optional.
+type Draft struct {
+	Values map[string]any // encoded as JSON
+	User   string         // at most 256 bytes
+	Label  string         // see [Device]; at most 256 bytes
+
+	// A zero timeout selects the node's setting, and [Never] disables the timeout.
+	IdleTimeout, AbsoluteTimeout time.Duration
+}
+
+// Create stores a new session. It also returns the value for the session cookie, which contains the secret and cannot
+// be retrieved later. Create fails with [ErrInvalid], [ErrTooLarge], [ErrTooMany], [ErrOutcomeUnknown] or a store
+// error.
+func (m *Manager) Create(ctx context.Context, draft Draft) (s *Session, cookie string, err error) {
+	values := make(map[string]session.Value, len(draft.Values))
+	for key, value := range draft.Values {
+		if values[key], err = session.Encode(key, value); err != nil {
+			return nil, "", err
+		}
+	}
+	created, err := m.impl().Create(ctx, session.Draft{
+		Attributes: values, User: draft.User, Label: draft.Label,
+		Idle: draft.IdleTimeout, Absolute: draft.AbsoluteTimeout,
+	})
+	if err != nil {
+		return nil, "", err
+	}
+	return (*Session)(created), created.Token().Cookie(), nil
+}
+
+// Load returns the session with the given ID. It fails with [ErrNotFound] or a store error.
+func (m *Manager) Load(ctx context.Context, id string, opts Options) (*Session, error) {
+	s, err := m.impl().Load(ctx, id, opts.load())
+	return (*Session)(s), err
+}
+
+// Update atomically applies change to the session with the given ID and returns the result. If a concurrent write gets
+// in first, Update calls change again with the newer state, so change must have no side effects. If change returns an
+// error, nothing is written and Update returns that error, wrapped.
+func (m *Manager) Update(ctx context.Context, id string, opts Options, change func(*Session) error) (*Session, error) {
+	s, err := m.impl().Update(ctx, id, opts.load(), session.CommitOptions{Passive: opts.Passive},
+		func(s *session.Session) error { return change((*Session)(s)) })
+	return (*Session)(s), err
+}
+
+// UpdateLocked is like [Manager.Update], but calls change at most once, while holding the session's cluster-wide lock.
+// Use it if change has side effects. Other writers wait in the meantime, and the lock is renewed automatically.
+//
+// If the lock is lost, the context passed to change is canceled with the cause [ErrLeaseLost], and nothing is written.
+// UpdateLocked fails with [ErrLocked] if it cannot acquire the lock within the setting session.lease-wait.
+func (m *Manager) UpdateLocked(
+	ctx context.Context, id string, opts Options, change func(context.Context, *Session) error,
+) (*Session, error) {
+	lease, err := m.impl().Locker().Acquire(ctx, id, session.LeaseOptions{After: opts.After, Passive: opts.Passive})
+	if err != nil {
+		return nil, err
+	}
+	defer lease.Release(ctx) // a no-op after a successful commit; if it fails, the lease expires
+
+	locked, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		select {
+		case <-lease.Lost():
+			cancel(ErrLeaseLost)
+		case <-locked.Done():
+		}
+	}()
+	s := lease.Session()
+	if err := change(locked, (*Session)(s)); err != nil {
+		return nil, err
+	}
+	if err := m.impl().Commit(ctx, s, session.CommitOptions{Passive: opts.Passive, Release: true}); err != nil {
+		return nil, err
+	}
+	return (*Session)(s), nil
+}
+
+// Delete deletes the session with the given ID. It is not an error if there is none.
+//
+// Delete waits up to one second for all nodes to drop the session from their caches, and returns the names of those
+// that did not confirm. Such a node stops serving the session within three seconds.
+func (m *Manager) Delete(ctx context.Context, id string) (unconfirmed []string, err error) {
+	return m.impl().Delete(ctx, id)
+}
+
+// List calls visit for every live session, in no particular order, and stops at the first error. It scans the store,
+// so keep it off the request path. It returns [errors.ErrUnsupported] if the store cannot list its records.
+func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
+	return m.impl().List(ctx, func(s *session.Session) error { return visit((*Session)(s)) })
+}
+
+// Device describes one session of a user, as shown on a "Your devices" page.
+type Device struct {
+	ID         string    // the session's ID
+	Label      string    // a name that the user recognizes, such as "Firefox on Android"; may be empty
+	LoggedIn   time.Time // when the session was bound to the user
+	LastAccess time.Time // see [Session.LastAccess]
+	Route      string    // the name of the node that last saved the session
+}
+
+// Devices returns the live sessions of user, oldest first.
+func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
+	listed, err := m.impl().Users().Devices(ctx, user)
+	devices := make([]Device, len(listed))
+	for i, device := range listed {
+		devices[i] = Device(device)
+	}
+	return devices, err
+}
+
+// RevokeAll atomically ends all sessions of user, for example after a password change. Later logins are not affected.
+// Like [Manager.Delete], it returns the names of the nodes that did not confirm in time.
+func (m *Manager) RevokeAll(ctx context.Context, user string) (unconfirmed []string, err error) {
+	return m.impl().Users().RevokeAll(ctx, user)
+}
