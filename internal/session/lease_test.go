@@ -36,7 +36,7 @@ func (n *nodes) release(l *Lease) {
 // commit saves the session of a lease and releases the lease.
 func (n *nodes) commit(l *Lease, name, value string) error {
 	l.Session().Set(name, Bytes([]byte(value)))
-	return l.manager.Commit(n.t.Context(), l.Session(), CommitOptions{Release: true})
+	return l.locker.m.Commit(n.t.Context(), l.Session(), CommitOptions{Release: true})
 }
 
 func (n *nodes) value(id, name string) string {

@@ -170,12 +170,12 @@ func TestNobodyWaitsForALeaseOnANodeThatLeaves(t *testing.T) {
 		begin := time.Now()
 		for name, wait := range map[string]func() error{
 			"for another node": func() error {
-				_, err := leaving.Acquire(t.Context(), id, LeaseOptions{Wait: MaxLeaseWait})
+				_, err := leaving.Locker().Acquire(t.Context(), id, LeaseOptions{Wait: MaxLeaseWait})
 				return err
 			},
 			"for the turn": func() error {
 				time.Sleep(time.Second)
-				_, _, err := leaving.AcquireForClient(t.Context(), id, LeaseOptions{Wait: MaxLeaseWait})
+				_, _, err := leaving.Locker().AcquireForClient(t.Context(), id, LeaseOptions{Wait: MaxLeaseWait})
 				return err
 			},
 			"afterwards": func() error {
@@ -194,13 +194,13 @@ func TestNobodyWaitsForALeaseOnANodeThatLeaves(t *testing.T) {
 			})
 		}
 		time.Sleep(3 * time.Second)
-		leaving.StopWaiting()
+		leaving.Locker().StopWaiting()
 		waiting.Wait()
 		if took := time.Since(begin); took != 4*time.Second {
 			t.Errorf("the last has given up after %s", took)
 		}
 		free := n.create(0, nil)
-		if _, err := leaving.Acquire(t.Context(), free.ID(), LeaseOptions{}); err != nil {
+		if _, err := leaving.Locker().Acquire(t.Context(), free.ID(), LeaseOptions{}); err != nil {
 			t.Errorf("a lease that is free: %v", err)
 		}
 	})

@@ -21,7 +21,7 @@ func TestTenantsOfOneNodeAreApart(t *testing.T) {
 		if s.Idle() != time.Minute {
 			t.Errorf("the idle timeout is %s, not the tenant's", s.Idle())
 		}
-		lease, err := owners[0].Acquire(t.Context(), s.ID(), LeaseOptions{})
+		lease, err := owners[0].Locker().Acquire(t.Context(), s.ID(), LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
