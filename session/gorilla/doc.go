@@ -1,7 +1,12 @@
-// Package gorilla keeps the sessions of github.com/gorilla/sessions in klatch, through a [Store].
+// Package gorilla provides a klatch-backed session store for github.com/gorilla/sessions.
 //
-// A save writes only the values that the request has changed. If two requests change different values, both changes are kept. If
-// they change the same value, the last change wins, unless Settings.Conflict is Strict. All flashes of one key are one value.
+//	store := gorilla.New(node.Sessions(), hashKey)
 //
-// The cookie is signed. It is also encrypted if there is a second key. The ID of a session is its id in klatch, and is no secret.
+// A save writes only the values that the request changed, so concurrent requests that change different values do not
+// overwrite each other. For the same value, the last write wins, or fails with [session.ErrConflict] under the setting
+// session.conflict=strict. All flash messages under one key count as one value.
+//
+// Values are encoded with [encoding/gob], so register custom types with [encoding/gob.Register]. The cookie is signed,
+// and also encrypted if an encryption key is given. A session's ID field holds its klatch session ID, which is not a
+// secret.
 package gorilla

@@ -9,7 +9,7 @@ import (
 	"klatch/session/gorilla"
 )
 
-// This is the handler from the README of gorilla/sessions, with klatch as its store.
+// This is the handler from the gorilla/sessions README, with klatch as its store.
 func Example() {
 	node, err := klatch.Open(klatch.Config{Store: "memory:"})
 	if err != nil {

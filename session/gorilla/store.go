@@ -14,14 +14,15 @@ import (
 	"klatch/session"
 )
 
-// Store implements sessions.Store. Change its fields only before the first use. After that it is safe for concurrent use.
+// Store implements [sessions.Store]. It is safe for concurrent use, but its fields must not be changed after the first
+// request.
 type Store struct {
-	// Codecs sign and encrypt the cookie. The first codec writes cookies. To read a cookie, the store tries all codecs.
+	// Codecs sign and encrypt the cookie. The first one encodes; all are tried when decoding.
 	Codecs []securecookie.Codec
-	// Options are copied to new sessions. By default the cookie lives 30 days, and scripts cannot read it. If a client uses TLS,
-	// its cookie is sent only over TLS; see [session.OverTLS]. With Options.Secure, every cookie is sent only over TLS.
+	// Options are the defaults for new sessions. Initially the cookie is HttpOnly and SameSite=Lax and lasts 30 days.
+	// It is always Secure if the client uses TLS, directly or through a proxy that sets X-Forwarded-Proto.
 	//
-	// MaxAge is also the idle timeout of the session. If it is zero, the setting of the manager applies.
+	// MaxAge is also the session's idle timeout. If it is zero, the setting session.idle applies.
 	Options *sessions.Options
 
 	sessions *isession.Manager
@@ -30,12 +31,14 @@ type Store struct {
 
 var _ sessions.Store = (*Store)(nil)
 
-// saveTimeout limits how long a save may take.
+// saveTimeout bounds the duration of a save.
 const saveTimeout = 10 * time.Second
 
-// New returns a store that keeps its sessions in m. keyPairs are as for sessions.NewCookieStore. The first key of a pair signs,
-// and has 32 or 64 bytes. The second key encrypts, and has 16, 24 or 32 bytes, or is nil. To replace the keys, put the new pair
-// first. Remove the old pair when all cookies that it has signed have expired.
+// New returns a Store that keeps its sessions in m.
+//
+// keyPairs are as for [sessions.NewCookieStore]: each pair is an authentication key of 32 or 64 bytes followed by an
+// encryption key of 16, 24 or 32 bytes, or nil. To rotate keys, put the new pair first, and remove the old pair once
+// its cookies have expired.
 func New(m *session.Manager, keyPairs ...[]byte) *Store {
 	s := &Store{
 		Codecs:   securecookie.CodecsFromPairs(keyPairs...),
@@ -46,7 +49,7 @@ func New(m *session.Manager, keyPairs ...[]byte) *Store {
 	return s
 }
 
-// MaxAge sets how many seconds new sessions and their cookies live.
+// MaxAge sets the lifetime of new sessions and their cookies, in seconds.
 func (s *Store) MaxAge(age int) {
 	s.Options.MaxAge = age
 	for _, codec := range s.Codecs {
@@ -56,17 +59,19 @@ func (s *Store) MaxAge(age int) {
 	}
 }
 
-// Get returns the session with this name. All calls for one request return the same session.
+// Get is like [Store.New], but adds the session to the request's registry, so that repeated calls return the same one.
 func (s *Store) Get(r *http.Request, name string) (*sessions.Session, error) {
 	return sessions.GetRegistry(r).Get(s, name)
 }
 
-// New returns the session that the cookie names, or a new session. A browser may send several cookies of this name, for several
-// paths. Then New takes the first with a live session.
+// New returns the session identified by the named cookie, or a new session. If the request has several cookies of that
+// name, the first one with a live session is used.
 //
-// If no key fits any cookie, New returns an error and a new session. If the session cannot be loaded, New also returns an error
-// and a new session. In this case Save fails too, because it would replace the stored session. If only some values cannot be
-// decoded, New returns an error and the session with the other values. Save then keeps the undecoded values.
+// New always returns a session, even with an error:
+//
+//   - If no cookie can be decoded, the session is new.
+//   - If the load fails, the session is new, and saving it fails too, so that it cannot displace the stored one.
+//   - If some values cannot be decoded, the session has the others. Saving it preserves the undecodable ones.
 func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	made := sessions.NewSession(s, name)
 	options := *s.Options
@@ -96,17 +101,17 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	return made, unreadable
 }
 
-// maxRequest is longer than any request. Sessions with a longer idle timeout need no keepAlive.
+// maxRequest is assumed to exceed the duration of any request. Sessions with a longer idle timeout need no keepAlive.
 const maxRequest = 24 * time.Hour
 
-// keepAlive keeps a session alive until its request ends, because a request may take longer than the idle timeout. A request without
-// an end, such as a test's, keeps nothing alive.
+// keepAlive extends a session until the request is done, because a request may outlast the idle timeout. A context that
+// can never be done keeps nothing alive.
 func (s *Store) keepAlive(request context.Context, id string, idle time.Duration) {
 	if request.Done() == nil || idle <= 0 || idle > maxRequest {
 		return
 	}
 	timer := time.AfterFunc(idle/2, func() {
-		// The read records an access. If it fails, the save of the request reports the error.
+		// The read records an access. If it fails, the request's own save reports the error.
 		if _, err := s.sessions.Load(request, id, isession.LoadOptions{}); err == nil {
 			s.keepAlive(request, id, idle)
 		}
@@ -114,10 +119,10 @@ func (s *Store) keepAlive(request context.Context, id string, idle time.Duration
 	context.AfterFunc(request, func() { timer.Stop() })
 }
 
-// maxCookies limits how many cookies of one request are tried, because each may cost a read of the store.
+// maxCookies bounds the cookies tried per request, because each may cost a store read.
 const maxCookies = 4
 
-// tokens returns what the cookies of this name contain. The error is the reason why the last unreadable cookie was left out.
+// tokens decodes the cookies with the given name. It also returns the error for the last undecodable one.
 func (s *Store) tokens(r *http.Request, name string) (tokens []isession.Token, unreadable error) {
 	cookies := r.CookiesNamed(name)
 	for _, cookie := range cookies[:min(len(cookies), maxCookies)] {
@@ -131,19 +136,21 @@ func (s *Store) tokens(r *http.Request, name string) (tokens []isession.Token, u
 	return tokens, unreadable
 }
 
-// Save saves the values that the request has changed, and sets the cookie. Call it before the first byte of the answer: after
-// that, no cookie can be sent. A negative MaxAge deletes the session, and the sessions of all other cookies with this name.
+// Save saves the values that the request changed and sets the cookie. Call it before writing the response. If
+// Options.MaxAge is negative, Save deletes the session, along with those of any other cookies of the same name.
 //
-// An empty ID gives the session a new id and a new secret: clear the ID at each login, and only there. If the session does not come
-// from New, Save replaces all values that are stored under its ID, and sets no cookie.
+// If the session's ID is empty, Save gives it a new ID and secret. Clear the ID at every login, and only then, to
+// prevent session fixation. If the session has an ID but was not returned by Get or New, Save replaces all values
+// stored under that ID and sets no cookie.
 //
-// Save fails with session.ErrGone if the session has ended since it was loaded. The save goes on if the request ends first.
+// Save fails with [session.ErrGone] if the session expired or was deleted after it was loaded. It completes even if the
+// request is canceled.
 func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Session) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), saveTimeout)
 	defer cancel()
 	if saved.Options.MaxAge < 0 {
-		if err := s.end(ctx, r, saved); err != nil {
-			return fmt.Errorf("ending the session: %w", err)
+		if err := s.destroy(ctx, r, saved); err != nil {
+			return fmt.Errorf("deleting the session: %w", err)
 		}
 		setCookie(w, r, saved, "")
 		return nil
@@ -178,7 +185,7 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 	return err
 }
 
-// open returns the view for a save: of the loaded session, or of a new one.
+// open returns the view to save: that of the loaded session, or a new one.
 func (s *Store) open(ctx context.Context, saved *sessions.Session) (*view, error) {
 	switch known := s.views.get(saved); {
 	case known != nil && known.failed != nil:
@@ -189,7 +196,7 @@ func (s *Store) open(ctx context.Context, saved *sessions.Session) (*view, error
 		begun, err := s.sessions.Start(isession.Draft{})
 		return newView(begun), err
 	}
-	// The session does not come from New. So the handler has not seen the stored values, and the save replaces all of them.
+	// The session was not loaded by New, so the handler has not seen the stored values. Replace them all.
 	current, err := s.sessions.Load(ctx, saved.ID, isession.LoadOptions{})
 	if errors.Is(err, session.ErrNotFound) {
 		err = session.ErrGone
@@ -202,9 +209,9 @@ func (s *Store) open(ctx context.Context, saved *sessions.Session) (*view, error
 	return known, nil
 }
 
-// end deletes the session, and the sessions of all cookies of its name. Otherwise the next request would be logged in by another
-// cookie.
-func (s *Store) end(ctx context.Context, r *http.Request, saved *sessions.Session) (err error) {
+// destroy deletes the session and those of all other cookies of its name. Otherwise another cookie would keep the user
+// logged in.
+func (s *Store) destroy(ctx context.Context, r *http.Request, saved *sessions.Session) (err error) {
 	switch known := s.views.get(saved); {
 	case known != nil && known.failed != nil:
 		return known.failed
@@ -221,13 +228,13 @@ func (s *Store) end(ctx context.Context, r *http.Request, saved *sessions.Sessio
 	}
 	if err == nil {
 		saved.ID = ""
-		s.views.forget(saved)
+		s.views.delete(saved)
 	}
 	return err
 }
 
-// cookie returns the value of the cookie. It returns "" if the session has ended or has a new secret. Otherwise a request that
-// ran during a login would replace the new cookie by the old one.
+// cookie returns the encoded cookie value, or "" if the session has ended or has a new secret. A request that overlaps
+// a login must not overwrite the new cookie with the old one.
 func (s *Store) cookie(ctx context.Context, name string, current *isession.Session) (string, error) {
 	token := current.Token()
 	if token.Secret == "" || s.sessions.Rotated(ctx, current) {

@@ -55,12 +55,12 @@ func newStores(nodes *pair.Nodes, keys ...[]byte) stores {
 	return stores{gorilla.New(nodes[0], keys...), gorilla.New(nodes[1], keys...)}
 }
 
-// handler calls make for the store of each node, and returns a balancer that sends the requests to the nodes in turn.
+// handler returns a round-robin balancer over one handler per node.
 func (s stores) handler(make func(*gorilla.Store) http.Handler) http.Handler {
 	return pair.Balance(make(s[0]), make(s[1]))
 }
 
-// change returns a handler that calls do, saves the session and answers with the result of do.
+// change returns a handler that calls do, saves the session and responds with the result of do.
 func change(store *gorilla.Store, do func(*http.Request, *sessions.Session) any) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s, err := store.Get(r, cookieName)
@@ -68,12 +68,12 @@ func change(store *gorilla.Store, do func(*http.Request, *sessions.Session) any)
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
-		answer := do(r, s)
+		result := do(r, s)
 		if err := s.Save(r, w); err != nil {
 			http.Error(w, err.Error(), session.Status(err))
 			return
 		}
-		fmt.Fprint(w, answer)
+		fmt.Fprint(w, result)
 	}
 }
 
@@ -116,7 +116,7 @@ func example(store *gorilla.Store) *http.ServeMux {
 
 func exampleHandler(store *gorilla.Store) http.Handler { return example(store) }
 
-func TestTheExampleProgramsRunOnTwoNodes(t *testing.T) {
+func TestStoreSharesSessionsBetweenNodes(t *testing.T) {
 	browser := pair.Browse(t, newStores(pair.New(t, nil), oldKey).handler(exampleHandler))
 	for range 3 {
 		browser.Expect("/flash", "[]")
@@ -129,7 +129,7 @@ func TestTheExampleProgramsRunOnTwoNodes(t *testing.T) {
 }
 
 // All requests load the session before one of them saves it. The changes of all requests must be kept.
-func TestRequestsThatChangeDifferentValuesAllWin(t *testing.T) {
+func TestSaveMergesConcurrentRequests(t *testing.T) {
 	const requests = 10
 	var loaded sync.WaitGroup
 	loaded.Add(requests)
@@ -154,7 +154,7 @@ func TestRequestsThatChangeDifferentValuesAllWin(t *testing.T) {
 	browser.Expect("/len", fmt.Sprint(requests+2)) // the values of the requests, foo and n
 }
 
-func TestALogoutEndsTheSessionForALateSaveToo(t *testing.T) {
+func TestSaveDoesNotResurrectSession(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})
 	browser := pair.Browse(t, newStores(pair.New(t, nil), oldKey).handler(func(store *gorilla.Store) http.Handler {
 		mux := example(store)
@@ -170,21 +170,21 @@ func TestALogoutEndsTheSessionForALateSaveToo(t *testing.T) {
 	var running sync.WaitGroup
 	running.Go(func() {
 		if status, body := browser.Get("/slow"); status != http.StatusNotFound {
-			t.Errorf("the late save: %d %q", status, body)
+			t.Errorf("GET /slow during a logout = %d %q, want 404", status, body)
 		}
 	})
 	<-entered
 	browser.Expect("/logout", "")
 	close(leave)
 	running.Wait()
-	if len(browser.Cookies()) != 0 {
-		t.Error("the client has a cookie again")
+	if got := browser.Cookies(); len(got) != 0 {
+		t.Errorf("cookies after logout = %v, want none", got)
 	}
 	browser.Expect("/values", "[]")
 }
 
-// A request that runs during a login can still save its change. Its answer must not set the old cookie.
-func TestALoginGivesTheSessionANewID(t *testing.T) {
+// A request that runs during a login can still save its change. Its response must not set the old cookie.
+func TestSaveRotatesClearedID(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})
 	browser := pair.Browse(t, newStores(pair.New(t, nil), oldKey).handler(func(store *gorilla.Store) http.Handler {
 		mux := example(store)
@@ -206,13 +206,13 @@ func TestALoginGivesTheSessionANewID(t *testing.T) {
 	close(leave)
 	running.Wait()
 	if _, after := browser.Get("/id"); after == before {
-		t.Error("the id is the old one")
+		t.Errorf("ID after login = %q, want a new one", after)
 	}
 	browser.Expect("/values", "[0=ann 42=43 foo=bar n=1 slow=true]")
 }
 
-// A handler that saves twice has not seen what other requests have saved in between. It must neither remove it nor set it back.
-func TestASecondSaveKeepsWhatOtherRequestsHaveSaved(t *testing.T) {
+// A handler that saves twice has not seen what other requests saved in between. It must not delete or revert that.
+func TestSaveTwiceKeepsConcurrentChanges(t *testing.T) {
 	stores := newStores(pair.New(t, nil), oldKey)
 	cookie := save(t, stores[0])
 	begin := func(store *gorilla.Store) (*sessions.Session, func()) {
@@ -243,39 +243,39 @@ func TestASecondSaveKeepsWhatOtherRequestsHaveSaved(t *testing.T) {
 	got, _ := begin(stores[1])
 	want := map[any]any{"b": 2, "cart": "book", "foo": "other", "seen": "never"}
 	if fmt.Sprint(got.Values) != fmt.Sprint(want) {
-		t.Errorf("values %v, want %v", got.Values, want)
+		t.Errorf("Values = %v, want %v", got.Values, want)
 	}
 }
 
-// The answer to the first login is lost, so the browser sends the login again with the old cookie.
-func TestALoginCanBeRepeatedWithTheOldCookie(t *testing.T) {
+// The response to the first login is lost, so the browser sends the login again with the old cookie.
+func TestSaveRetriesLoginWithOldCookie(t *testing.T) {
 	stores := newStores(pair.New(t, nil), oldKey)
 	cookie := save(t, stores[0])
 	ids := map[string]bool{}
 	for _, store := range stores {
-		r, answer := request(t, cookie), httptest.NewRecorder()
+		r, w := request(t, cookie), httptest.NewRecorder()
 		change(store, func(_ *http.Request, s *sessions.Session) any {
 			s.ID = ""
 			s.Values["user"] = "ann"
 			return ""
-		})(answer, r)
-		cookies := answer.Result().Cookies()
-		if answer.Code != http.StatusOK || len(cookies) != 1 {
-			t.Fatalf("status %d, cookies %v", answer.Code, cookies)
+		})(w, r)
+		cookies := w.Result().Cookies()
+		if w.Code != http.StatusOK || len(cookies) != 1 {
+			t.Fatalf("login = %d with cookies %v, want 200 with one cookie", w.Code, cookies)
 		}
 		got, err := store.New(request(t, cookies[0]), cookieName)
 		if err != nil || fmt.Sprint(got.Values) != "map[foo:bar user:ann]" {
-			t.Errorf("values %v, error %v", got.Values, err)
+			t.Errorf("New() = %v, %v, want map[foo:bar user:ann], nil", got.Values, err)
 		}
 		ids[got.ID] = true
 	}
 	if len(ids) != 2 {
-		t.Error("the second login got the session of the first")
+		t.Errorf("two logins got %d distinct sessions, want 2", len(ids))
 	}
 }
 
 // A browser has several cookies of one name if a site has set them for several paths.
-func TestOfSeveralCookiesTheFirstLiveOneCountsAndALogoutEndsAll(t *testing.T) {
+func TestStoreMultipleCookies(t *testing.T) {
 	store := newStores(pair.New(t, nil), oldKey)[0]
 	first, second := save(t, store), save(t, store)
 	r := request(t, &http.Cookie{Name: cookieName, Value: "of another program"})
@@ -283,7 +283,7 @@ func TestOfSeveralCookiesTheFirstLiveOneCountsAndALogoutEndsAll(t *testing.T) {
 	r.AddCookie(second)
 	s, err := store.New(r, cookieName)
 	if err != nil || s.IsNew {
-		t.Fatalf("new %t, error %v", s.IsNew, err)
+		t.Fatalf("New(): IsNew = %t, err = %v, want false, nil", s.IsNew, err)
 	}
 	s.Options.MaxAge = -1
 	if err := s.Save(r, httptest.NewRecorder()); err != nil {
@@ -291,7 +291,7 @@ func TestOfSeveralCookiesTheFirstLiveOneCountsAndALogoutEndsAll(t *testing.T) {
 	}
 	for _, cookie := range []*http.Cookie{first, second} {
 		if s, err := store.New(request(t, cookie), cookieName); err != nil || !s.IsNew {
-			t.Errorf("after the logout: new %t, error %v", s.IsNew, err)
+			t.Errorf("New() after logout: IsNew = %t, err = %v, want true, nil", s.IsNew, err)
 		}
 	}
 }
@@ -308,40 +308,40 @@ func request(t *testing.T, cookie *http.Cookie) *http.Request {
 // save creates a session with a value and returns its cookie.
 func save(t *testing.T, store *gorilla.Store) *http.Cookie {
 	t.Helper()
-	r, answer := request(t, nil), httptest.NewRecorder()
+	r, w := request(t, nil), httptest.NewRecorder()
 	s, err := store.Get(r, cookieName)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Values["foo"] = "bar"
-	if err := sessions.Save(r, answer); err != nil {
+	if err := sessions.Save(r, w); err != nil {
 		t.Fatal(err)
 	}
-	return answer.Result().Cookies()[0]
+	return w.Result().Cookies()[0]
 }
 
-func TestCookiesOfAnOldKeyAreReadUntilItIsDropped(t *testing.T) {
+func TestStoreKeyRotation(t *testing.T) {
 	nodes := pair.New(t, nil)
 	cookie := save(t, gorilla.New(nodes[0], oldKey))
 	both := gorilla.New(nodes[1], newKey, nil, oldKey, nil)
-	r, answer := request(t, cookie), httptest.NewRecorder()
+	r, w := request(t, cookie), httptest.NewRecorder()
 	s, err := both.Get(r, cookieName)
 	if err != nil || s.IsNew || s.Values["foo"] != "bar" {
-		t.Fatalf("by the old key: %v, %v", s.Values, err)
+		t.Fatalf("Get(cookie of the old key) = %v, %v, want map[foo:bar], nil", s.Values, err)
 	}
-	if err := s.Save(r, answer); err != nil {
+	if err := s.Save(r, w); err != nil {
 		t.Fatal(err)
 	}
 	renewed := gorilla.New(nodes[0], newKey)
-	if s, err := renewed.New(request(t, answer.Result().Cookies()[0]), cookieName); err != nil || s.IsNew {
-		t.Errorf("the cookie was not written under the new key: %v", err)
+	if s, err := renewed.New(request(t, w.Result().Cookies()[0]), cookieName); err != nil || s.IsNew {
+		t.Errorf("New(reissued cookie): IsNew = %t, err = %v, want false, nil", s.IsNew, err)
 	}
 	if s, err := renewed.New(request(t, cookie), cookieName); err == nil || s == nil || !s.IsNew {
-		t.Errorf("by the dropped key: session %v, error %v, want a new one and an error", s, err)
+		t.Errorf("New(cookie of the dropped key) = %v, %v, want a new session and an error", s, err)
 	}
 }
 
-// flakyStore does not answer while it is down.
+// flakyStore fails reads while it is down.
 type flakyStore struct {
 	*memory.Store
 	down atomic.Bool
@@ -354,24 +354,24 @@ func (s *flakyStore) Get(ctx context.Context, key proto.Key) (store.Record, erro
 	return s.Store.Get(ctx, key)
 }
 
-func TestASessionThatCannotBeLoadedIsNotReplaced(t *testing.T) {
+func TestSaveFailsAfterFailedLoad(t *testing.T) {
 	flaky := &flakyStore{Store: memory.New(memory.Options{})}
 	defer flaky.Close()
 	nodes := pair.New(t, flaky)
 	cookie := save(t, gorilla.New(nodes[0], oldKey))
 	flaky.down.Store(true)
-	r, answer := request(t, cookie), httptest.NewRecorder()
+	r, w := request(t, cookie), httptest.NewRecorder()
 	s, err := gorilla.New(nodes[1], oldKey).Get(r, cookieName)
 	if !errors.Is(err, store.ErrUnavailable) || s == nil || !s.IsNew {
-		t.Fatalf("session %v, error %v", s, err)
+		t.Fatalf("Get() = %v, %v, want a new session and ErrUnavailable", s, err)
 	}
 	flaky.down.Store(false)
-	if err := s.Save(r, answer); !errors.Is(err, store.ErrUnavailable) || len(answer.Result().Cookies()) != 0 {
-		t.Errorf("the save: %v", err)
+	if err := s.Save(r, w); !errors.Is(err, store.ErrUnavailable) || len(w.Result().Cookies()) != 0 {
+		t.Errorf("Save() = %v with cookies %v, want ErrUnavailable and none", err, w.Result().Cookies())
 	}
 }
 
-func TestAValueThatCannotBeDecodedIsReportedAndKept(t *testing.T) {
+func TestStoreKeepsUndecodableValues(t *testing.T) {
 	nodes := pair.New(t, nil)
 	stores := newStores(nodes, oldKey)
 	cookie := save(t, stores[0])
@@ -379,17 +379,19 @@ func TestAValueThatCannotBeDecodedIsReportedAndKept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := nodes.Internal(0).Update(t.Context(), s.ID, isession.LoadOptions{}, isession.CommitOptions{}, func(s *isession.Session) error {
+	foreign := func(s *isession.Session) error {
 		s.Set("later", isession.Bytes([]byte("of a later release")))
 		s.Set("cart", isession.JSON([]byte("[]")))
 		return nil
-	}); err != nil {
+	}
+	_, err = nodes.Internal(0).Update(t.Context(), s.ID, isession.LoadOptions{}, isession.CommitOptions{}, foreign)
+	if err != nil {
 		t.Fatal(err)
 	}
 	r := request(t, cookie)
 	s, err = stores[1].New(r, cookieName)
 	if err == nil || s.IsNew || len(s.Values) != 1 || s.Values["foo"] != "bar" {
-		t.Fatalf("values %v, error %v", s.Values, err)
+		t.Fatalf("New() = %v, %v, want map[foo:bar] and an error", s.Values, err)
 	}
 	s.Values["foo"] = "changed"
 	if err := s.Save(r, httptest.NewRecorder()); err != nil {
@@ -397,33 +399,33 @@ func TestAValueThatCannotBeDecodedIsReportedAndKept(t *testing.T) {
 	}
 	stored, err := nodes.Internal(0).Load(t.Context(), s.ID, isession.LoadOptions{})
 	if err != nil || stored.Len() != 3 {
-		t.Errorf("%d attributes are left, %v", stored.Len(), err)
+		t.Errorf("Load() = %d attributes, %v, want 3, nil", stored.Len(), err)
 	}
 }
 
-func TestASessionLivesUnusedForItsMaxAge(t *testing.T) {
+func TestMaxAgeIsIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stores := newStores(pair.New(t, nil), oldKey)
 		cookie := save(t, stores[0])
 		time.Sleep(29 * 24 * time.Hour)
-		r, answer := request(t, cookie), httptest.NewRecorder()
+		r, w := request(t, cookie), httptest.NewRecorder()
 		s, err := stores[1].New(r, cookieName)
 		if err != nil || s.IsNew {
-			t.Fatalf("after 29 days: new %t, %v", s.IsNew, err)
+			t.Fatalf("New() after 29 days: IsNew = %t, err = %v, want false, nil", s.IsNew, err)
 		}
 		s.Options.MaxAge = 3600
-		if err := s.Save(r, answer); err != nil {
+		if err := s.Save(r, w); err != nil {
 			t.Fatal(err)
 		}
-		cookie = answer.Result().Cookies()[0]
+		cookie = w.Result().Cookies()[0]
 		time.Sleep(67 * time.Minute)
 		if s, err := stores[0].New(request(t, cookie), cookieName); err != nil || !s.IsNew {
-			t.Errorf("a tenth after its MaxAge: new %t, %v", s.IsNew, err)
+			t.Errorf("New() at 1.1 times MaxAge: IsNew = %t, err = %v, want true, nil", s.IsNew, err)
 		}
 	})
 }
 
-func TestARequestMayTakeLongerThanTheMaxAge(t *testing.T) {
+func TestNewKeepsSessionAliveDuringRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stores := newStores(pair.New(t, nil), oldKey)
 		for _, store := range stores {
@@ -431,55 +433,55 @@ func TestARequestMayTakeLongerThanTheMaxAge(t *testing.T) {
 		}
 		cookie := save(t, stores[0])
 		ctx, end := context.WithCancel(t.Context())
-		r, answer := request(t, cookie).WithContext(ctx), httptest.NewRecorder()
+		r, w := request(t, cookie).WithContext(ctx), httptest.NewRecorder()
 		s, err := stores[1].New(r, cookieName)
 		if err != nil || s.IsNew {
-			t.Fatalf("new %t, %v", s.IsNew, err)
+			t.Fatalf("New(): IsNew = %t, err = %v, want false, nil", s.IsNew, err)
 		}
 		time.Sleep(10 * time.Minute)
 		s.Values["order"] = 1
-		if err := s.Save(r, answer); err != nil {
+		if err := s.Save(r, w); err != nil {
 			t.Fatal(err)
 		}
 		end()
 		time.Sleep(70 * time.Second)
-		loaded, err := stores[0].New(request(t, answer.Result().Cookies()[0]), cookieName)
+		loaded, err := stores[0].New(request(t, w.Result().Cookies()[0]), cookieName)
 		if err == nil && !loaded.IsNew {
-			t.Error("the session lives on after the request")
+			t.Error("New() after MaxAge returned the stored session, want a new one")
 		}
 	})
 }
 
 // A program can make a session itself and save it under an existing ID, as with gorilla's file system store.
-func TestASessionThatNewHasNotMadeIsSavedWhole(t *testing.T) {
+func TestSaveOverwritesUnloadedSession(t *testing.T) {
 	store := newStores(pair.New(t, nil), oldKey)[0]
 	first := sessions.NewSession(store, cookieName)
 	first.Values["a"], first.Values["b"] = 1, 1
-	r, answer := request(t, nil), httptest.NewRecorder()
-	if err := first.Save(r, answer); err != nil {
+	r, w := request(t, nil), httptest.NewRecorder()
+	if err := first.Save(r, w); err != nil {
 		t.Fatal(err)
 	}
 	second := sessions.NewSession(store, cookieName)
 	second.ID = first.ID
 	second.Values["a"] = 2
-	if err := second.Save(r, answer); err != nil {
+	if err := second.Save(r, w); err != nil {
 		t.Fatal(err)
 	}
-	got, err := store.New(request(t, answer.Result().Cookies()[0]), cookieName)
+	got, err := store.New(request(t, w.Result().Cookies()[0]), cookieName)
 	if err != nil || len(got.Values) != 1 || got.Values["a"] != 2 {
-		t.Errorf("values %v, error %v", got.Values, err)
+		t.Errorf("New() = %v, %v, want map[a:2], nil", got.Values, err)
 	}
 	first.Options.MaxAge = -1
-	if err := first.Save(r, answer); err != nil {
+	if err := first.Save(r, w); err != nil {
 		t.Fatal(err)
 	}
 	second.Values["a"] = 3
-	if err := second.Save(r, answer); !errors.Is(err, session.ErrGone) {
-		t.Errorf("saving what has ended: %v", err)
+	if err := second.Save(r, w); !errors.Is(err, session.ErrGone) {
+		t.Errorf("Save(deleted session) = %v, want ErrGone", err)
 	}
 }
 
-func TestTheCookieIsSecureIfTheClientCameByTLS(t *testing.T) {
+func TestSaveSetsSecureOverTLS(t *testing.T) {
 	store := newStores(pair.New(t, nil), oldKey)[0]
 	for name, tt := range map[string]struct {
 		url, forwarded string
@@ -491,12 +493,12 @@ func TestTheCookieIsSecureIfTheClientCameByTLS(t *testing.T) {
 		"HTTP to a proxy": {url: "http://shop.example/", forwarded: "http"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, answer := httptest.NewRequest(http.MethodGet, tt.url, nil), httptest.NewRecorder()
+			r, w := httptest.NewRequest(http.MethodGet, tt.url, nil), httptest.NewRecorder()
 			r.Header.Set("X-Forwarded-Proto", tt.forwarded)
-			change(store, func(_ *http.Request, s *sessions.Session) any { s.Values["foo"] = "bar"; return nil })(answer, r)
-			cookies := answer.Result().Cookies()
+			change(store, func(_ *http.Request, s *sessions.Session) any { s.Values["foo"] = "bar"; return nil })(w, r)
+			cookies := w.Result().Cookies()
 			if len(cookies) != 1 || cookies[0].Secure != tt.secure {
-				t.Errorf("cookies %v, want one with Secure %t", cookies, tt.secure)
+				t.Errorf("cookies = %v, want one with Secure %t", cookies, tt.secure)
 			}
 		})
 	}
@@ -509,7 +511,7 @@ func (unconfirmed) Barrier() store.Barrier {
 	return func(context.Context) error { return store.ErrAmbiguous }
 }
 
-func TestLogoutRetryNeedsADurableDelete(t *testing.T) {
+func TestSaveLogoutRetryNeedsDurableDelete(t *testing.T) {
 	backing := memory.New(memory.Options{})
 	t.Cleanup(func() { backing.Close() })
 	nodes := pair.New(t, unconfirmed{backing})

@@ -13,14 +13,14 @@ import (
 	"klatch/proto"
 )
 
-// entry is one stored value, encoded by gob. Register your own types with gob, as for other stores of gorilla.
+// entry is the gob-encoded form of one stored value.
 type entry struct{ Key, Value any }
 
-// maxPlainName is the length of the longest key that is used as an attribute name without a hash.
+// maxPlainName is the length of the longest key that is used as an attribute name without hashing.
 const maxPlainName = 200 // bytes
 
-// attributeName returns the name of the attribute for a key. A short string is its own name. For other keys, the name is '#' and
-// a hash. The hash is not made from the gob bytes, because these differ between processes.
+// attributeName returns the attribute name for key. A short string is its own name; any other key becomes '#' and a
+// hash. The hash is not taken over the gob encoding, which differs between processes.
 func attributeName(key any) string {
 	if name, ok := key.(string); ok && len(name) <= maxPlainName && (name == "" || name[0] != '#') {
 		return name
@@ -29,8 +29,8 @@ func attributeName(key any) string {
 	return "#" + base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// read copies the values of the session into values. It skips values that cannot be decoded, and returns their errors. It ignores
-// JSON attributes, which other programs have set.
+// read copies the session's values into values. It skips undecodable values and returns their errors. It ignores JSON
+// attributes, which belong to other programs.
 func (v *view) read(values map[any]any) error {
 	var failed []error
 	for name, attribute := range v.session.All() {
@@ -39,7 +39,7 @@ func (v *view) read(values map[any]any) error {
 		}
 		e, err := decode(attribute.Data)
 		if err != nil {
-			failed = append(failed, fmt.Errorf("decoding the session's value %.64q: %w", name, err))
+			failed = append(failed, fmt.Errorf("decoding session value %.64q: %w", name, err))
 			continue
 		}
 		values[e.Key] = e.Value
@@ -48,14 +48,15 @@ func (v *view) read(values map[any]any) error {
 	return errors.Join(failed...)
 }
 
-// write sets and removes the attributes that the handler has changed since the last read or write. It does not compare values with
-// the newest state of the session: values lacks what other requests have saved meanwhile, and the handler has not removed it.
+// write applies what the handler has changed since the last read or write. It compares with what the handler has seen,
+// not with the latest state: a value that a concurrent request has added is missing from values, but must not be
+// deleted.
 func (v *view) write(values map[any]any) error {
 	same := map[any]bool{}
 	for name, data := range v.seen {
 		before, err := decode(data)
 		if err != nil {
-			return fmt.Errorf("decoding the session's value %.64q: %w", name, err)
+			return fmt.Errorf("decoding session value %.64q: %w", name, err)
 		}
 		now, has := values[before.Key]
 		if !has {
@@ -70,7 +71,7 @@ func (v *view) write(values map[any]any) error {
 		}
 		var data bytes.Buffer
 		if err := gob.NewEncoder(&data).Encode(entry{key, value}); err != nil {
-			return fmt.Errorf("encoding the session's value %.64q: %w", fmt.Sprint(key), err)
+			return fmt.Errorf("encoding session value %.64q: %w", fmt.Sprint(key), err)
 		}
 		name := attributeName(key)
 		if before, had := v.seen[name]; had && sameDecoded(before, data.Bytes()) {
@@ -82,8 +83,8 @@ func (v *view) write(values map[any]any) error {
 	return nil
 }
 
-// sameDecoded reports whether two encoded values are equal for the next request. gob does not keep everything: a time loses its
-// monotonic clock, so time.Now differs from its own stored value.
+// sameDecoded reports whether a and b decode to equal values. Comparing before encoding is not enough, because gob is
+// lossy: it drops the monotonic clock reading of a time, for example.
 func sameDecoded(a, b []byte) bool {
 	before, err := decode(a)
 	now, failed := decode(b)
@@ -96,7 +97,7 @@ func decode(data []byte) (entry, error) {
 		return entry{}, err
 	}
 	if e.Key == nil || !reflect.ValueOf(e.Key).Comparable() {
-		return entry{}, errors.New("the stored key cannot be the key of a map")
+		return entry{}, errors.New("stored key is not a valid map key")
 	}
 	return e, nil
 }

@@ -10,17 +10,17 @@ import (
 	"klatch/internal/session"
 )
 
-// view is the klatch session behind a session of gorilla.
+// view is the klatch session behind a gorilla session.
 type view struct {
 	session *session.Session
 	seen    map[string][]byte // the encoded values that the handler has loaded or saved, by attribute name
-	failed  error             // error of the load, if it failed
+	failed  error             // the load error, if any
 }
 
 func newView(of *session.Session) *view { return &view{session: of, seen: map[string][]byte{}} }
 
-// views maps each gorilla session to its view. The map is needed because sessions.Session has no field for the view. The zero
-// value is ready to use.
+// views maps each gorilla session to its view, because sessions.Session has no field for store data. An entry lives as
+// long as its session. The zero value is ready to use.
 type views struct {
 	all sync.Map // the keys are weak.Pointer[sessions.Session], the values are *view
 }
@@ -38,4 +38,4 @@ func (v *views) put(of *sessions.Session, now *view) {
 	}
 }
 
-func (v *views) forget(of *sessions.Session) { v.all.Delete(weak.Make(of)) }
+func (v *views) delete(of *sessions.Session) { v.all.Delete(weak.Make(of)) }

@@ -8,7 +8,7 @@ import (
 	"github.com/gorilla/sessions"
 )
 
-func TestAViewLivesAsLongAsItsSession(t *testing.T) {
+func TestViewsDropCollectedSessions(t *testing.T) {
 	var all views
 	held, known := sessions.NewSession(nil, "held"), &view{}
 	all.put(held, known)
@@ -23,6 +23,6 @@ func TestAViewLivesAsLongAsItsSession(t *testing.T) {
 		runtime.GC()
 	}
 	if n := count(); n != 1 || all.get(held) != known {
-		t.Errorf("%d views are left, want that of the session held", n)
+		t.Errorf("got %d views after GC, want only that of the live session", n)
 	}
 }

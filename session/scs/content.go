@@ -16,7 +16,7 @@ type content struct {
 func (s *Store) decode(b []byte) (content, error) {
 	deadline, values, err := s.codec.Decode(b)
 	if err != nil {
-		return content{}, fmt.Errorf("decoding the session: %w: Options.Codec must be the Codec of the SessionManager", err)
+		return content{}, fmt.Errorf("decoding the session (does Options.Codec match SessionManager.Codec?): %w", err)
 	}
 	return content{deadline: deadline, values: values}, nil
 }
@@ -25,14 +25,14 @@ func (c content) equal(other content) bool {
 	return c.deadline.Equal(other.deadline) && len(c.values) == len(other.values) && len(c.since(other).set) == 0
 }
 
-// changes are the changes that a request has made.
+// changes is the difference between two contents.
 type changes struct {
 	deadline *time.Time // nil if unchanged
 	set      map[string]any
 	removed  []string
 }
 
-// since returns what a request has changed. base is the content that the request has loaded, and c is the content that it saves.
+// since returns the changes that turn base into c.
 func (c content) since(base content) changes {
 	made := changes{set: map[string]any{}}
 	if !c.deadline.Equal(base.deadline) {
@@ -51,7 +51,7 @@ func (c content) since(base content) changes {
 	return made
 }
 
-// onto returns the newest content with the changes of the request.
+// onto returns newest with the changes applied.
 func (m changes) onto(newest content) content {
 	merged := content{deadline: newest.deadline, values: maps.Clone(newest.values)}
 	if m.deadline != nil {

@@ -1,11 +1,16 @@
-// Package scs keeps the sessions of github.com/alexedwards/scs in klatch, through a [Store] for its SessionManager.
+// Package scs provides a klatch-backed session store for github.com/alexedwards/scs/v2.
 //
-// scs saves a session as a whole. This store remembers the values that each request has loaded. A save finds what the request has
-// changed, and merges only these changes into the newest state. If two requests put different keys, both changes are kept. If
-// they put the same key, the last change wins.
+//	sessions := scs.New()
+//	sessions.Store = klatchscs.New(node.Sessions(), klatchscs.Options{})
+//	sessions.ErrorFunc = klatchscs.ErrorFunc
 //
-// The store recognises a request by its context. So pass the context of the request, as LoadAndSave does. A save with another
-// context overwrites the whole session.
+// scs saves a session as one blob, so with other stores concurrent requests overwrite each other. This store remembers
+// what each request loaded and merges only that request's changes into the latest state. Requests that put different
+// keys do not interfere; for the same key, the last write wins.
 //
-// If a session ends while a request runs, the save fails with session.ErrGone.
+// The store identifies a request by its context, so always pass the request's context, as LoadAndSave does. A commit
+// with any other context overwrites the whole session.
+//
+// If a session expires or is destroyed while a request is in flight, that request's commit fails with [session.ErrGone]
+// instead of resurrecting it.
 package scs

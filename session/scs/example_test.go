@@ -12,7 +12,7 @@ import (
 	klatchscs "klatch/session/scs"
 )
 
-// This is the program from the README of scs, with klatch as its store.
+// This is the program from the scs README, with klatch as its store.
 func Example() {
 	node, err := klatch.Open(klatch.Config{Store: "memory:"})
 	if err != nil {
@@ -35,9 +35,9 @@ func Example() {
 
 	put := httptest.NewRecorder()
 	handler.ServeHTTP(put, httptest.NewRequest(http.MethodGet, "/put", nil))
-	get, answer := httptest.NewRequest(http.MethodGet, "/get", nil), httptest.NewRecorder()
+	get, w := httptest.NewRequest(http.MethodGet, "/get", nil), httptest.NewRecorder()
 	get.AddCookie(put.Result().Cookies()[0])
-	handler.ServeHTTP(answer, get)
-	fmt.Println(answer.Body)
+	handler.ServeHTTP(w, get)
+	fmt.Println(w.Body)
 	// Output: Hello from a session!
 }

@@ -6,12 +6,12 @@ import (
 	"sync"
 )
 
-// maxLoaded limits how many sessions the store remembers for one context. A request loads one session, or two if it calls
-// SessionManager.MergeSession. The limit saves memory if a context lives long.
+// maxLoaded bounds the sessions remembered per context, in case a context is long-lived. A request loads one session,
+// or two if it calls SessionManager.MergeSession.
 const maxLoaded = 4
 
-// requests remembers the sessions that each request has loaded. scs passes only a context between its calls. All contexts of a
-// request have the same Done channel, so this channel is the key. The zero value is ready to use.
+// requests remembers the sessions that each request has loaded. scs passes only a context between calls. The contexts
+// that it derives for one request share a Done channel, which serves as the key. The zero value is ready to use.
 type requests struct {
 	mu     sync.Mutex // guards loaded
 	loaded map[<-chan struct{}][]loadedSession
@@ -22,7 +22,7 @@ type loadedSession struct {
 	content []byte // never modified, because the store shares these bytes
 }
 
-// remember notes the state of a session that a request has loaded or saved.
+// remember records the state of a session that a request has loaded or saved.
 func (r *requests) remember(ctx context.Context, token string, content []byte) {
 	request := ctx.Done()
 	if request == nil {
@@ -48,7 +48,7 @@ func (r *requests) remember(ctx context.Context, token string, content []byte) {
 	}
 }
 
-// lookup returns the state that a request has loaded or saved last, and false if there is none.
+// lookup returns the state that the request last loaded or saved.
 func (r *requests) lookup(ctx context.Context, token string) (content []byte, found bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -16,16 +16,17 @@ import (
 	"klatch/session"
 )
 
-// Options configure a [Store]. The zero value fits a SessionManager from scs.New.
+// Options configure a [Store]. The zero value suits a SessionManager returned by scs.New.
 type Options struct {
-	// Codec must be the Codec of the SessionManager. Default scs.GobCodec.
+	// Codec must match the SessionManager's Codec. The default is scs.GobCodec.
 	Codec upstream.Codec
-	// Sticky lets a node read sessions from memory. Set it if your load balancer sends all requests of a session to one node. By
-	// default each request reads the store, because the cookie of scs does not contain the version that the client has seen.
+	// Sticky allows reads from the node's cache. Set it only if the load balancer routes all requests of a session to
+	// one node. By default every request reads the store, because an scs cookie carries no version with which a node
+	// could detect a stale cache entry.
 	Sticky bool
 }
 
-// Store keeps the sessions of a SessionManager. It is safe for concurrent use.
+// Store implements scs.CtxStore and scs.IterableCtxStore. It is safe for concurrent use.
 type Store struct {
 	sessions *isession.Manager
 	codec    upstream.Codec
@@ -39,12 +40,12 @@ var (
 	_ upstream.IterableCtxStore = (*Store)(nil)
 )
 
-// contentName is the attribute that holds all values of scs.
+// contentName is the attribute that holds the encoded scs session.
 const contentName = "scs"
 
-// idMark is the prefix of the names that AllCtx returns. These names contain session ids. AllCtx cannot return tokens, because
-// only clients have them. DeleteCtx and CommitCtx accept names and tokens. FindCtx accepts only tokens, because its argument
-// comes from the client, and an id must not give access.
+// idMark prefixes the keys that AllCtx returns. They hold session IDs, because tokens are never stored. DeleteCtx and
+// CommitCtx accept these keys as well as tokens. FindCtx must not: its argument comes from the client, and an ID must
+// not grant access.
 const idMark = "id:"
 
 func idOf(token string) string {
@@ -54,7 +55,7 @@ func idOf(token string) string {
 	return isession.Secret(token).ID()
 }
 
-// New returns a store that keeps its sessions in m.
+// New returns a Store that keeps its sessions in m.
 func New(m *session.Manager, opts Options) *Store {
 	s := &Store{sessions: (*isession.Manager)(m), codec: opts.Codec}
 	if s.codec == nil {
@@ -66,12 +67,12 @@ func New(m *session.Manager, opts Options) *Store {
 	return s
 }
 
-// errNothingLost means that the session has ended during a request that has changed no value.
-var errNothingLost = fmt.Errorf("%w, and the request has changed no value", session.ErrGone)
+// errNothingLost reports that a session ended during a request that changed no value.
+var errNothingLost = fmt.Errorf("%w; the request changed no value", session.ErrGone)
 
-// ErrorFunc is for SessionManager.ErrorFunc. It logs the error and answers with the status from [session.Status]. If the session
-// has ended during a request that has changed no value, ErrorFunc does nothing. The client then gets the handler's answer without
-// a cookie.
+// ErrorFunc is an error handler for SessionManager.ErrorFunc. It logs err and responds with the status code from
+// [session.Status]. If the session ended during a request that changed no value, it does nothing, and the client gets
+// the handler's response without a cookie.
 func ErrorFunc(w http.ResponseWriter, _ *http.Request, err error) {
 	if errors.Is(err, errNothingLost) {
 		return
@@ -80,12 +81,13 @@ func ErrorFunc(w http.ResponseWriter, _ *http.Request, err error) {
 	http.Error(w, "Please try again.", session.Status(err))
 }
 
-// Find is FindCtx without a context.
+// Find calls [Store.FindCtx] with a background context.
 func (s *Store) Find(token string) (b []byte, found bool, err error) {
 	return s.FindCtx(context.Background(), token)
 }
 
-// FindCtx implements scs.CtxStore.
+// FindCtx returns the encoded session for token. If there is none, or it has expired, found is false and err is nil.
+// The session is kept alive until ctx is done.
 func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool, err error) {
 	loaded, err := s.sessions.Load(ctx, isession.Secret(token).ID(), isession.LoadOptions{Level: s.level})
 	if errors.Is(err, session.ErrNotFound) {
@@ -100,26 +102,28 @@ func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool
 	}
 	s.requests.remember(ctx, token, stored.Data)
 	s.keepAlive(ctx, token, stored.Data, time.Until(loaded.Created().Add(loaded.Absolute())))
-	return bytes.Clone(stored.Data), true, nil // a clone: a codec may change its input, and other requests use these bytes
+	return bytes.Clone(stored.Data), true, nil // a codec may modify its input
 }
 
-// Delete is DeleteCtx without a context.
+// Delete calls [Store.DeleteCtx] with a background context.
 func (s *Store) Delete(token string) error { return s.DeleteCtx(context.Background(), token) }
 
-// DeleteCtx implements scs.CtxStore. It ends the session on all nodes: see session.Manager.Delete.
+// DeleteCtx deletes the session for token on all nodes, like [session.Manager.Delete]. It is not an error if there is
+// none.
 func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if _, err := s.sessions.Delete(ctx, idOf(token)); err != nil {
-		return fmt.Errorf("ending the session: %w", err)
+		return fmt.Errorf("deleting the session: %w", err)
 	}
 	return nil
 }
 
-// Commit is CommitCtx without a context. It overwrites the whole session.
+// Commit calls [Store.CommitCtx] with a background context, so it overwrites the whole session.
 func (s *Store) Commit(token string, b []byte, expiry time.Time) error {
 	return s.CommitCtx(context.Background(), token, b, expiry)
 }
 
-// CommitCtx implements scs.CtxStore. If expiry has passed, it ends the session.
+// CommitCtx saves the encoded session b for token until expiry. If the same request loaded the session, only its
+// changes are merged into the latest state. If expiry has passed, the session is deleted.
 func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry time.Time) error {
 	if !expiry.After(time.Now()) {
 		return s.DeleteCtx(ctx, token)
@@ -148,13 +152,13 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	return nil
 }
 
-// create saves a new session. It fails with ErrConflict if there is already a session for this token.
+// create saves a new session. It fails with session.ErrConflict if one exists for token.
 func (s *Store) create(ctx context.Context, token string, b []byte, l lifetime) error {
 	made, err := s.sessions.Start(isession.Draft{Secret: isession.Secret(token), Idle: session.Never})
 	if err != nil {
 		return err
 	}
-	_, latest := l.limits(made.Created())
+	_, latest := l.timeouts(made.Created())
 	if err := made.SetTimeouts(0, latest); err != nil {
 		return err
 	}
@@ -162,10 +166,10 @@ func (s *Store) create(ctx context.Context, token string, b []byte, l lifetime) 
 	return s.sessions.Commit(ctx, made, isession.CommitOptions{Conflict: isession.Strict})
 }
 
-// update merges the changes of a request into the newest state. loaded is the state that the request has loaded. If loaded is
-// nil, update overwrites the whole session.
+// update performs a three-way merge: it applies the difference between loaded and ours to the latest state. If loaded
+// is nil, it overwrites the whole session.
 func (s *Store) update(ctx context.Context, token string, loaded []byte, ours content, l lifetime) error {
-	_, err := s.sessions.Update(ctx, idOf(token), isession.LoadOptions{}, isession.CommitOptions{Conflict: isession.Merge}, func(current *isession.Session) error {
+	merge := func(current *isession.Session) error {
 		stored, _ := current.Get(contentName)
 		newest, err := s.decode(stored.Data)
 		if err != nil {
@@ -186,14 +190,16 @@ func (s *Store) update(ctx context.Context, token string, loaded []byte, ours co
 			current.Set(contentName, isession.Bytes(b))
 		}
 		if !merged.deadline.Equal(ours.deadline) {
-			return nil // another request has just set a later deadline, and the limit for it
+			return nil // a concurrent request changed the deadline and set the timeout to match
 		}
-		earliest, latest := l.limits(current.Created())
-		if limit := current.Absolute(); earliest <= limit && limit <= latest {
+		earliest, latest := l.timeouts(current.Created())
+		if timeout := current.Absolute(); earliest <= timeout && timeout <= latest {
 			return nil
 		}
 		return current.SetTimeouts(0, latest)
-	})
+	}
+	commit := isession.CommitOptions{Conflict: isession.Merge}
+	_, err := s.sessions.Update(ctx, idOf(token), isession.LoadOptions{}, commit, merge)
 	if errors.Is(err, session.ErrNotFound) {
 		return session.ErrGone
 	}
@@ -203,8 +209,8 @@ func (s *Store) update(ctx context.Context, token string, loaded []byte, ours co
 // minExtension is the shortest time by which keepAlive extends a session.
 const minExtension = 10 * time.Second
 
-// keepAlive keeps a session alive until its request ends, because a request may take longer than the idle timeout. left is how long
-// the session lives without a further request. A request without an end, such as a test's, keeps nothing alive.
+// keepAlive extends a session until ctx is done, because a request may outlast the idle timeout. left is the session's
+// remaining lifetime. A context that can never be done keeps nothing alive.
 func (s *Store) keepAlive(ctx context.Context, token string, loaded []byte, left time.Duration) {
 	if ctx.Done() == nil {
 		return
@@ -219,7 +225,7 @@ func (s *Store) keepAlive(ctx context.Context, token string, loaded []byte, left
 		if expiry.After(unchanged.deadline) {
 			expiry = unchanged.deadline
 		}
-		// If it fails, the save of the request reports the error.
+		// If this fails, the request's own commit reports the error.
 		if s.update(ctx, token, loaded, unchanged, lifetime{expiry, unchanged.deadline}) == nil {
 			s.keepAlive(ctx, token, loaded, left)
 		}
@@ -227,11 +233,12 @@ func (s *Store) keepAlive(ctx context.Context, token string, loaded []byte, left
 	context.AfterFunc(ctx, func() { timer.Stop() })
 }
 
-// All is AllCtx without a context.
+// All calls [Store.AllCtx] with a background context.
 func (s *Store) All() (map[string][]byte, error) { return s.AllCtx(context.Background()) }
 
-// AllCtx implements scs.IterableCtxStore. The keys of the result give no access to the sessions, because they are not tokens.
-// DeleteCtx and CommitCtx accept these keys. AllCtx fails with errors.ErrUnsupported if the store cannot list its records.
+// AllCtx returns all live sessions. The map's keys are not tokens and grant no access, but DeleteCtx and CommitCtx
+// accept them, so SessionManager.Iterate works. AllCtx returns [errors.ErrUnsupported] if the node's store cannot list
+// its records.
 func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 	all := map[string][]byte{}
 	err := s.sessions.List(ctx, func(found *isession.Session) error {
@@ -246,14 +253,12 @@ func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 	return all, nil
 }
 
-// lifetime says when a session ends: at expiry if there is no further request. Requests extend the session, but not beyond
-// deadline.
+// lifetime describes when a session ends: at expiry, unless a request extends it, and never after deadline.
 type lifetime struct{ expiry, deadline time.Time }
 
-// limits returns the shortest and the longest absolute timeout that the session may have. created is when the session was made. A
-// stored limit in this range stays as it is, so most requests that change nothing need no write. The range is a tenth of the
-// remaining idle time.
-func (l lifetime) limits(created time.Time) (earliest, latest time.Duration) {
+// timeouts returns the range of acceptable absolute timeouts for a session created at the given time. The range spans
+// 10% of the remaining idle time. A stored timeout within it is left alone, so most read-only requests need no write.
+func (l lifetime) timeouts(created time.Time) (earliest, latest time.Duration) {
 	end := l.expiry
 	if end.Before(l.deadline) {
 		end = end.Add(time.Until(end) / 10)
@@ -264,7 +269,7 @@ func (l lifetime) limits(created time.Time) (earliest, latest time.Duration) {
 	return l.from(created, l.expiry), l.from(created, end)
 }
 
-// from returns the time from created to end as a limit: in whole milliseconds, and at least one second.
+// from returns the time from created to end, rounded up to a millisecond and at least one second.
 func (lifetime) from(created, end time.Time) time.Duration {
 	return max(end.Sub(created)+time.Millisecond-1, time.Second).Truncate(time.Millisecond)
 }

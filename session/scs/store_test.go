@@ -32,8 +32,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/alexedwards/scs/v2/memstore.(*MemStore).startCleanup"))
 }
 
-// defaults is made once, and tests copy it. Each call of upstream.New starts a goroutine that never ends, and synctest does not
-// allow this.
+// defaults is created once and copied by the tests. upstream.New starts a goroutine that never exits, which synctest
+// does not allow.
 var defaults = upstream.New()
 
 // application runs on two nodes. Each has its own SessionManager.
@@ -42,7 +42,9 @@ type application struct {
 	handler  http.Handler // the balancer in front of both nodes
 }
 
-func newApplication(nodes *pair.Nodes, configure func(*upstream.SessionManager), handle func(*upstream.SessionManager, *http.ServeMux)) *application {
+func newApplication(
+	nodes *pair.Nodes, configure func(*upstream.SessionManager), handle func(*upstream.SessionManager, *http.ServeMux),
+) *application {
 	a := &application{}
 	var handlers []http.Handler
 	for i, node := range nodes {
@@ -61,7 +63,7 @@ func newApplication(nodes *pair.Nodes, configure func(*upstream.SessionManager),
 	return a
 }
 
-// example is the program of scs's README, with the calls from its other sections.
+// example registers the handlers from the scs README.
 func example(sessions *upstream.SessionManager, mux *http.ServeMux) {
 	mux.HandleFunc("/put", func(w http.ResponseWriter, r *http.Request) {
 		sessions.Put(r.Context(), "message", "Hello from a session!")
@@ -91,7 +93,7 @@ func example(sessions *upstream.SessionManager, mux *http.ServeMux) {
 	})
 }
 
-func TestTheExampleProgramRunsOnTwoNodes(t *testing.T) {
+func TestStoreSharesSessionsBetweenNodes(t *testing.T) {
 	browser := pair.Browse(t, newApplication(pair.New(t, nil), nil, example).handler)
 	browser.Expect("/get", "")
 	browser.Expect("/put", "")
@@ -103,7 +105,7 @@ func TestTheExampleProgramRunsOnTwoNodes(t *testing.T) {
 	}
 }
 
-func TestALoginRenewsTheTokenAndALogoutEndsTheSession(t *testing.T) {
+func TestStoreRenewTokenAndDestroy(t *testing.T) {
 	app := newApplication(pair.New(t, nil), nil, example)
 	browser := pair.Browse(t, app.handler)
 	browser.Expect("/put", "")
@@ -113,10 +115,13 @@ func TestALoginRenewsTheTokenAndALogoutEndsTheSession(t *testing.T) {
 	browser.Expect("/user", "123")
 	browser.Expect("/get", "Hello from a session!")
 	browser.Expect("/logout", "")
+	if first == second {
+		t.Errorf("token after login = %q, want a new one", second)
+	}
 	for node, sessions := range app.managers {
 		for _, token := range []string{first, second} {
-			if _, found, err := sessions.Store.Find(token); found || err != nil || first == second {
-				t.Errorf("node %d finds an old token: %t, %v", node, found, err)
+			if _, found, err := sessions.Store.Find(token); found || err != nil {
+				t.Errorf("node %d: Find(old token) = %t, %v, want false, nil", node, found, err)
 			}
 		}
 	}
@@ -124,7 +129,7 @@ func TestALoginRenewsTheTokenAndALogoutEndsTheSession(t *testing.T) {
 }
 
 // All requests load the session before one of them saves it. Other stores of scs would keep only one key.
-func TestRequestsThatPutDifferentKeysAllWin(t *testing.T) {
+func TestCommitMergesConcurrentRequests(t *testing.T) {
 	const requests = 10
 	var loaded sync.WaitGroup
 	loaded.Add(requests)
@@ -152,7 +157,7 @@ func TestRequestsThatPutDifferentKeysAllWin(t *testing.T) {
 	browser.Expect("/keys", strings.Join(want, " "))
 }
 
-func TestALateSaveDoesNotBringASessionBack(t *testing.T) {
+func TestCommitDoesNotResurrectSession(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})
 	failures := make(chan error, 1)
 	app := newApplication(pair.New(t, nil), func(sessions *upstream.SessionManager) {
@@ -177,20 +182,20 @@ func TestALateSaveDoesNotBringASessionBack(t *testing.T) {
 	select {
 	case err := <-failures:
 		if !errors.Is(err, session.ErrGone) {
-			t.Errorf("the late save: %v, want ErrGone", err)
+			t.Errorf("commit after logout = %v, want ErrGone", err)
 		}
 	default:
-		t.Error("the late save has not failed")
+		t.Error("commit after logout succeeded, want ErrGone")
 	}
 	if _, found, _ := app.managers[0].Store.Find(token); found {
-		t.Error("the session is back")
+		t.Error("Find() after logout: found = true, want false")
 	}
 	if left := browser.Cookies(); len(left) != 0 {
-		t.Error("the client has a cookie again")
+		t.Errorf("cookies after logout = %v, want none", left)
 	}
 }
 
-func TestARequestMayTakeLongerThanTheIdleTimeout(t *testing.T) {
+func TestFindKeepsSessionAliveDuringRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		app := newApplication(pair.New(t, nil), func(sessions *upstream.SessionManager) {
 			sessions.IdleTimeout, sessions.ErrorFunc = time.Minute, scs.ErrorFunc
@@ -205,29 +210,29 @@ func TestARequestMayTakeLongerThanTheIdleTimeout(t *testing.T) {
 		get := func(path string) *httptest.ResponseRecorder {
 			ctx, end := context.WithCancel(t.Context()) // as http.Server does
 			defer end()
-			r, answer := httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil), httptest.NewRecorder()
+			r, w := httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil), httptest.NewRecorder()
 			for _, cookie := range cookies {
 				r.AddCookie(cookie)
 			}
-			app.handler.ServeHTTP(answer, r)
-			return answer
+			app.handler.ServeHTTP(w, r)
+			return w
 		}
 		cookies = get("/put").Result().Cookies()
-		if answer := get("/order"); answer.Code != http.StatusOK {
-			t.Errorf("a request of ten minutes: %d %s", answer.Code, answer.Body)
+		if w := get("/order"); w.Code != http.StatusOK {
+			t.Errorf("GET /order = %d %s, want 200", w.Code, w.Body)
 		}
 		if got := get("/get").Body.String(); got != "Ordered." {
-			t.Errorf("after the request the session has %q", got)
+			t.Errorf("GET /get = %q, want %q", got, "Ordered.")
 		}
 		time.Sleep(70 * time.Second)
 		if got := get("/get").Body.String(); got != "" {
-			t.Error("the session lives on after the requests")
+			t.Errorf("GET /get after the idle timeout = %q, want no value", got)
 		}
 	})
 }
 
-// A change is not lost without a word if the session has ended meanwhile. A request that has changed nothing is answered.
-func TestALogoutFailsOnlyRequestsWithChanges(t *testing.T) {
+// If the session ends during a request, a lost change is reported, but a read-only request succeeds.
+func TestErrorFuncFailsOnlyRequestsWithChanges(t *testing.T) {
 	for path, want := range map[string]int{"/put": http.StatusNotFound, "/get": http.StatusOK} {
 		entered, leave := make(chan struct{}), make(chan struct{})
 		app := newApplication(pair.New(t, nil), func(sessions *upstream.SessionManager) {
@@ -257,7 +262,7 @@ func TestALogoutFailsOnlyRequestsWithChanges(t *testing.T) {
 	}
 }
 
-func TestIterateSeesEverySessionAndCanEndIt(t *testing.T) {
+func TestAllSupportsIterateAndDestroy(t *testing.T) {
 	app := newApplication(pair.New(t, nil), nil, example)
 	browsers := []*pair.Browser{pair.Browse(t, app.handler), pair.Browse(t, app.handler), pair.Browse(t, app.handler)}
 	browsers[0].Expect("/put", "")
@@ -275,14 +280,14 @@ func TestIterateSeesEverySessionAndCanEndIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	if ended != 2 {
-		t.Errorf("%d sessions of the user, want 2", ended)
+		t.Errorf("Iterate() visited %d sessions of the user, want 2", ended)
 	}
 	browsers[0].Expect("/get", "Hello from a session!")
 	browsers[1].Expect("/user", "0")
 	browsers[2].Expect("/user", "0")
 }
 
-func TestTheStoreHasNothingThatLogsIn(t *testing.T) {
+func TestStorePersistsNoCredentials(t *testing.T) {
 	nodes := pair.New(t, nil)
 	app := newApplication(nodes, nil, example)
 	browser := pair.Browse(t, app.handler)
@@ -293,7 +298,7 @@ func TestTheStoreHasNothingThatLogsIn(t *testing.T) {
 		for name, v := range s.All() {
 			attributes++
 			if strings.Contains(s.ID()+name+string(v.Data), token) {
-				t.Errorf("%s of the stored session shows the token", name)
+				t.Errorf("stored attribute %q contains the token, want only its hash", name)
 			}
 		}
 		return nil
@@ -302,26 +307,26 @@ func TestTheStoreHasNothingThatLogsIn(t *testing.T) {
 	}
 	all, err := scs.New(nodes[0], scs.Options{}).All()
 	if err != nil || len(all) != 1 {
-		t.Fatalf("%d sessions, %v", len(all), err)
+		t.Fatalf("All() = %d sessions, %v, want 1, nil", len(all), err)
 	}
 	for name, content := range all {
 		store := scs.New(nodes[1], scs.Options{})
 		if _, found, err := store.Find(name); found || err != nil {
-			t.Errorf("a client gets in by %s: %t, %v", name, found, err)
+			t.Errorf("Find(%q) = %t, %v, want false, nil", name, found, err)
 		}
 		if err := store.Commit(name, content, time.Now().Add(time.Hour)); err != nil {
-			t.Errorf("a change while iterating: %v", err)
+			t.Errorf("Commit(%q) = %v, want nil", name, err)
 		}
 	}
 	browser.Expect("/user", "123")
 }
 
-func TestIterateSaysWhereTheStoreCannotList(t *testing.T) {
+func TestAllUnsupportedWithoutLister(t *testing.T) {
 	inMemory := memory.New(memory.Options{})
 	defer inMemory.Close()
 	nodes := pair.New(t, struct{ store.Store }{inMemory})
 	if _, err := scs.New(nodes[0], scs.Options{}).All(); !errors.Is(err, errors.ErrUnsupported) {
-		t.Errorf("error %v, want errors.ErrUnsupported", err)
+		t.Errorf("All() = %v, want errors.ErrUnsupported", err)
 	}
 }
 
@@ -343,15 +348,15 @@ func visit(t *testing.T, handler http.Handler, path, token string) (body, newTok
 	defer cancel()
 	request := httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil)
 	request.AddCookie(&http.Cookie{Name: "session", Value: token})
-	answer := httptest.NewRecorder()
-	handler.ServeHTTP(answer, request)
-	for _, cookie := range answer.Result().Cookies() {
+	w := httptest.NewRecorder()
+	handler.ServeHTTP(w, request)
+	for _, cookie := range w.Result().Cookies() {
 		token = cookie.Value
 	}
-	return answer.Body.String(), token
+	return w.Body.String(), token
 }
 
-func TestTheIdleTimeoutIsNeverEarlyAndDoesNotWriteOnEachRequest(t *testing.T) {
+func TestCommitIdleTimeoutTolerance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		counting := &countingStore{Store: memory.New(memory.Options{})}
 		defer counting.Close()
@@ -367,30 +372,30 @@ func TestTheIdleTimeoutIsNeverEarlyAndDoesNotWriteOnEachRequest(t *testing.T) {
 			visit(t, app.handler, "/get", token)
 		}
 		if writes = counting.puts.Load() - writes; writes > 40 {
-			t.Errorf("%d writes for 98 requests that changed nothing", writes)
+			t.Errorf("got %d store writes for 98 read-only requests, want at most 40", writes)
 		}
 		time.Sleep(10*time.Minute - time.Second)
 		if got, _ := visit(t, app.handler, "/get", token); got == "" {
-			t.Error("the session has ended before its idle timeout")
+			t.Error("GET /get just before the idle timeout returned no value, want the message")
 		}
 		time.Sleep(time.Second)
 		if got, _ := visit(t, app.handler, "/get", token); got == "" {
-			t.Error("the session has ended before its lifetime")
+			t.Error("GET /get just before the lifetime ends returned no value, want the message")
 		}
 		time.Sleep(time.Minute)
 		if got, _ := visit(t, app.handler, "/get", token); got != "" {
-			t.Error("the session lives beyond its lifetime")
+			t.Errorf("GET /get after the lifetime = %q, want no value", got)
 		}
 
 		_, token = visit(t, app.handler, "/put", "")
 		time.Sleep(11 * time.Minute)
 		if got, _ := visit(t, app.handler, "/get", token); got != "" {
-			t.Error("the session lives more than a tenth beyond its idle timeout")
+			t.Errorf("GET /get at 1.1 times the idle timeout = %q, want no value", got)
 		}
 	})
 }
 
-func TestTheContractOfAStore(t *testing.T) {
+func TestStoreContract(t *testing.T) {
 	nodes := pair.New(t, nil)
 	first, second := scs.New(nodes[0], scs.Options{}), scs.New(nodes[1], scs.Options{})
 	encode := func(values map[string]any) []byte {
@@ -404,14 +409,14 @@ func TestTheContractOfAStore(t *testing.T) {
 		t.Helper()
 		b, found, err := second.Find("token")
 		if err != nil || found != (want != nil) {
-			t.Fatalf("found %t, %v", found, err)
+			t.Fatalf("Find() = %t, %v, want %t, nil", found, err, want != nil)
 		}
 		if !found {
 			return
 		}
 		_, values, err := upstream.GobCodec{}.Decode(b)
 		if err != nil || len(values) != 1 || values["x"] != want {
-			t.Errorf("found %v, %v, want x=%v alone", values, err, want)
+			t.Errorf("Decode(Find()) = %v, %v, want only x=%v", values, err, want)
 		}
 	}
 	commit := func(b []byte, expiry time.Time) {
@@ -424,17 +429,18 @@ func TestTheContractOfAStore(t *testing.T) {
 
 	expect(nil)
 	commit(encode(map[string]any{"x": 1, "y": 1}), soon)
-	commit(encode(map[string]any{"x": 2}), soon) // without the context of a request, a save overwrites all
+	commit(encode(map[string]any{"x": 2}), soon) // without a request context, Commit overwrites
 	expect(2)
 	commit(encode(map[string]any{"x": 3}), time.Now())
 	expect(nil)
 	if err := first.Delete("token"); err != nil {
-		t.Errorf("deleting what is not there: %v", err)
+		t.Errorf("Delete(missing) = %v, want nil", err)
 	}
 	commit(encode(map[string]any{"x": 4}), soon)
 	expect(4)
-	if err := first.Commit("token", []byte("of another codec"), soon); err == nil || !strings.Contains(err.Error(), "Options.Codec") {
-		t.Errorf("saving in another codec: %v", err)
+	err := first.Commit("token", []byte("of another codec"), soon)
+	if err == nil || !strings.Contains(err.Error(), "Options.Codec") {
+		t.Errorf("Commit(other codec) = %v, want an error that mentions Options.Codec", err)
 	}
 	expect(4)
 }

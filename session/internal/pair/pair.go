@@ -1,5 +1,5 @@
-// Package pair is a cluster of two nodes for the tests of adapters. Two managers share a store in memory and send each other
-// news. [Balance] sends the requests to the nodes in turn.
+// Package pair is a two-node cluster for testing the adapters: two managers that share an in-memory store and exchange
+// invalidations.
 package pair
 
 import (
@@ -26,7 +26,7 @@ type Nodes [2]*session.Manager
 // Internal returns the manager of node i with its internal API, which exposes raw attributes.
 func (n *Nodes) Internal(i int) *isession.Manager { return (*isession.Manager)(n[i]) }
 
-// peer delivers the news of one node to the other node.
+// peer delivers the messages of one node to the other.
 type peer struct {
 	managers *[2]*isession.Manager
 	other    int
@@ -67,7 +67,7 @@ func New(t testing.TB, on store.Store) *Nodes {
 	return nodes
 }
 
-// Balance returns a handler that sends the requests to the given handlers in turn.
+// Balance returns a handler that distributes requests over handlers round-robin.
 func Balance(handlers ...http.Handler) http.Handler {
 	var requests atomic.Uint64
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -96,27 +96,27 @@ func Browse(t testing.TB, handler http.Handler) *Browser {
 	return &Browser{t: t, url: server.URL, client: client}
 }
 
-// Get returns the status and the body of the answer.
+// Get returns the status and the body of the response.
 func (b *Browser) Get(path string) (status int, body string) {
 	b.t.Helper()
-	answer, err := b.client.Get(b.url + path)
+	resp, err := b.client.Get(b.url + path)
 	if err != nil {
 		b.t.Error(err)
 		return 0, ""
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
 	if err != nil {
 		b.t.Error(err)
 	}
-	return answer.StatusCode, string(text)
+	return resp.StatusCode, string(text)
 }
 
-// Expect fails the test unless the answer has the status 200 and the body want.
+// Expect fails the test unless the response has the status 200 and the body want.
 func (b *Browser) Expect(path, want string) {
 	b.t.Helper()
 	if status, body := b.Get(path); status != http.StatusOK || body != want {
-		b.t.Errorf("GET %s: %d %q, want %q", path, status, body, want)
+		b.t.Errorf("GET %s = %d %q, want 200 %q", path, status, body, want)
 	}
 }
 
