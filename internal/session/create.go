@@ -73,10 +73,10 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 
 func checkUser(name, label string) error {
 	if len(name) > maxUserBytes {
-		return fmt.Errorf("%w: user of %d bytes, at most %d are allowed", ErrInvalid, len(name), maxUserBytes)
+		return fmt.Errorf("%w: user name is %d bytes, limit is %d", ErrInvalid, len(name), maxUserBytes)
 	}
 	if len(label) > maxLabelBytes {
-		return fmt.Errorf("%w: label of %d bytes, at most %d are allowed", ErrInvalid, len(label), maxLabelBytes)
+		return fmt.Errorf("%w: label is %d bytes, limit is %d", ErrInvalid, len(label), maxLabelBytes)
 	}
 	return nil
 }

@@ -66,7 +66,7 @@ func FromContext(ctx context.Context) *Current {
 // warnNoMiddleware logs a warning once, because methods such as Add return no error. It uses the default logger, because the
 // logger of the node is not known here.
 var warnNoMiddleware = sync.OnceFunc(func() {
-	slog.Warn("klatch: a handler asked for the session of a request that did not pass the middleware; nothing is kept")
+	slog.Warn("klatch: session.From called outside the session middleware; changes will not be saved")
 })
 
 // Tenant returns the name of the tenant that the request belongs to.
@@ -130,7 +130,7 @@ func (c *Current) Remember(yes bool) error {
 // Set values before you call Login: later changes need a second save.
 func (c *Current) Login(ctx context.Context, user string) error {
 	if user == "" {
-		return fmt.Errorf("%w: a login needs the name of a user", ErrInvalid)
+		return fmt.Errorf("%w: login requires a user name", ErrInvalid)
 	}
 	if err := c.edit(func(*Session) {}); err != nil {
 		return err

@@ -9,55 +9,26 @@ import (
 	"klatch/proto"
 )
 
+// Package klatch/session exports and documents these errors.
 var (
-	// ErrNotFound is returned if there is no session with this id, or it has ended.
-	ErrNotFound = errors.New("no such session")
-
-	// ErrGone is returned by a commit if the session has ended since it was loaded. Nothing was written.
-	ErrGone = errors.New("the session has ended")
-
-	// ErrReplaced is returned if a request changes a session by a secret that another request has just replaced, such as a login.
-	// The browser gets the new secret with the answer to that request. Nothing was written. ErrReplaced wraps ErrGone.
-	ErrReplaced = fmt.Errorf("%w under this id: another request has given it a new one", ErrGone)
-
-	// ErrConflict is the error that a [ConflictError] wraps.
-	ErrConflict = errors.New("the session has changed")
-
-	// ErrTooLarge is returned by a commit if the session would exceed Settings.MaxBytes. Nothing was written.
-	ErrTooLarge = errors.New("the session would be too large")
-
-	// ErrInvalid is returned for options and values that are not allowed. The message says what is allowed.
-	ErrInvalid = errors.New("invalid session")
-
-	// ErrOutcomeUnknown is returned if the answer of the store was lost. The change may be saved or not. Load the session again
-	// to see.
+	ErrNotFound       = errors.New("session not found")
+	ErrGone           = errors.New("session expired or deleted")
+	ErrReplaced       = fmt.Errorf("%w: a concurrent request replaced its ID", ErrGone)
+	ErrConflict       = errors.New("session write conflict")
+	ErrTooLarge       = errors.New("session too large")
+	ErrInvalid        = errors.New("invalid session")
 	ErrOutcomeUnknown = casput.ErrUnknown
-
-	// ErrLocked is returned if other requests lock the session for longer than this request may wait. It is also returned at once
-	// if too many requests wait already. Nothing was written.
-	ErrLocked = errors.New("the session is locked by another request")
-
-	// ErrLeaseLost is returned if the lease of a request has ended: it was released, or was not renewed in time. Nothing was
-	// written. Another request may have changed the session since.
-	ErrLeaseLost = errors.New("the lease on the session is lost")
-
-	// ErrTooMany is returned at a login if the user already has Settings.MaxSessions sessions, and Settings.OverLimit is Refuse.
-	ErrTooMany = errors.New("the user has too many sessions")
-
-	// ErrReadOnly is returned by a save if the request was declared read-only; see MiddlewareOptions.ReadOnly.
-	ErrReadOnly = errors.New("the session was changed in a read-only request")
-
-	// ErrLate is returned if a handler changes its session after the first byte of the answer. The change is not saved. ErrLate
-	// is also returned if a goroutine of the handler writes to the client after the handler has returned. Then nothing was sent.
-	ErrLate = errors.New("too late for this request")
-
-	// ErrNoMiddleware is returned by the methods of a Current if the request did not come through Manager.Middleware.
-	ErrNoMiddleware = errors.New("no session middleware around this handler")
-
-	// ErrCorrupt is returned if the record of a session in the store cannot be read. It wraps ErrNotFound, so that the visitor gets a
-	// new session. To remove the damaged record, delete the session.
-	ErrCorrupt = fmt.Errorf("%w: the stored session is damaged", ErrNotFound)
+	ErrLocked         = errors.New("session locked by another request")
+	ErrLeaseLost      = errors.New("session lease lost")
+	ErrTooMany        = errors.New("too many sessions for this user")
+	ErrReadOnly       = errors.New("session modified in a read-only request")
+	ErrLate           = errors.New("response already started")
+	ErrNoMiddleware   = errors.New("handler is not wrapped in the session middleware")
 )
+
+// ErrCorrupt means that a session's stored record cannot be decoded. It wraps ErrNotFound, so the visitor gets a new
+// session. Deleting the session removes the record.
+var ErrCorrupt = fmt.Errorf("%w: the stored record is corrupt", ErrNotFound)
 
 // ConflictError is returned if the condition of a commit or a delete is not met. Nothing was written.
 type ConflictError struct {
@@ -72,9 +43,9 @@ type ConflictError struct {
 
 func (e *ConflictError) Error() string {
 	if e.Precondition {
-		return fmt.Sprintf("%v: it is now at version %s", ErrConflict, e.Current)
+		return fmt.Sprintf("%v: current version is %s", ErrConflict, e.Current)
 	}
-	return fmt.Sprintf("%v: attribute %.64q was changed meanwhile, it is now at version %s", ErrConflict, e.Attribute, e.Current)
+	return fmt.Sprintf("%v on attribute %.64q: current version is %s", ErrConflict, e.Attribute, e.Current)
 }
 
 // Unwrap returns ErrConflict.

@@ -23,7 +23,7 @@ const (
 )
 
 // errLeaving is returned to a request that would have to wait on a node that is about to stop.
-var errLeaving = fmt.Errorf("%w, and this node is leaving", ErrLocked)
+var errLeaving = fmt.Errorf("%w, and this node is shutting down", ErrLocked)
 
 // lockQueues order the requests of this node that want to lock the same session. There is one queue for each session.
 type lockQueues struct {

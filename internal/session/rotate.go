@@ -47,7 +47,7 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 	fork := s.fork()
 	defer s.join(fork, fork.state)
 	if fork.secret == "" {
-		return nil, fmt.Errorf("%w: only a client that has shown the secret of the session can get a new one", ErrInvalid)
+		return nil, fmt.Errorf("%w: rotation requires the session's current secret", ErrInvalid)
 	}
 	if fork.replaced() {
 		return nil, m.loginAgain(ctx, fork, login)
@@ -74,7 +74,7 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 		if err = m.undoRotation(ctx, r, err); errors.Is(err, ErrGone) {
 			return nil, m.loginAgain(ctx, fork, login)
 		}
-		return nil, fmt.Errorf("giving the session a new id: %w", err)
+		return nil, fmt.Errorf("rotating the session ID: %w", err)
 	}
 	if r.lease != nil {
 		r.lease.moveTo(r.next.Value.key)
@@ -147,7 +147,7 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 	for {
 		record := r.old.Value.record.Clone()
 		if record.Successor != nil {
-			return fmt.Errorf("%w: another request has given it a new id", ErrGone)
+			return fmt.Errorf("%w: a concurrent request replaced its ID", ErrGone)
 		}
 		// If there is nothing to save, a client may keep its lease: the new record contains this lease too. The lease of a node must
 		// end first. Otherwise a request by the new id would use it on that node, beside the request that has it.

@@ -19,8 +19,9 @@ func TestViewsDropCollectedSessions(t *testing.T) {
 		all.all.Range(func(any, any) bool { n++; return true })
 		return n
 	}
-	for deadline := time.Now().Add(10 * time.Second); count() > 1 && time.Now().Before(deadline); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(10 * time.Second); count() > 1 && time.Now().Before(deadline); {
 		runtime.GC()
+		time.Sleep(time.Millisecond)
 	}
 	if n := count(); n != 1 || all.get(held) != known {
 		t.Errorf("got %d views after GC, want only that of the live session", n)

@@ -29,7 +29,8 @@ import (
 
 func TestMain(m *testing.M) {
 	gob.Register(map[string]int{})
-	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/alexedwards/scs/v2/memstore.(*MemStore).startCleanup"))
+	const cleanup = "github.com/alexedwards/scs/v2/memstore.(*MemStore).startCleanup"
+	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction(cleanup))
 }
 
 // defaults is created once and copied by the tests. upstream.New starts a goroutine that never exits, which synctest
