@@ -18,8 +18,8 @@ import (
 	"go.uber.org/zap"
 
 	embedded "klatch/internal/node"
-	"klatch/session"
 	"klatch/internal/testkit"
+	"klatch/session"
 	"klatch/session/gorilla"
 	scsstore "klatch/session/scs"
 )
