@@ -76,8 +76,8 @@ func (t *turn) take(request bool) (taken bool) {
 		var s *session.Session
 		var err error
 		if !request {
-			t.token, s, err = m.AcquireForClient(ctx, t.id, session.LeaseOptions{TTL: ttl})
-		} else if t.lease, err = m.Acquire(ctx, t.id, session.LeaseOptions{}); err == nil {
+			t.token, s, err = m.Locker().AcquireForClient(ctx, t.id, session.LeaseOptions{TTL: ttl})
+		} else if t.lease, err = m.Locker().Acquire(ctx, t.id, session.LeaseOptions{}); err == nil {
 			t.token, s = t.engine.leased(t.id), t.lease.Session()
 		}
 		taken = err == nil
@@ -121,7 +121,7 @@ func (t *turn) free() {
 		if t.lease != nil {
 			return history.Answer{Outcome: history.OK}, t.lease.Release(ctx)
 		}
-		return history.Answer{Outcome: history.OK}, m.ReleaseLease(ctx, t.id, t.token)
+		return history.Answer{Outcome: history.OK}, m.Locker().Release(ctx, t.id, t.token)
 	})
 }
 

@@ -11,7 +11,6 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record/coherence"
 	"klatch/internal/record/near"
-	"klatch/internal/session"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"

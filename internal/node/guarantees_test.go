@@ -104,7 +104,7 @@ func TestRollbackRevokesLocksWithoutRepeatingTheirTokens(t *testing.T) {
 		ctx, id := r.t.Context(), r.nodes[0].create("old")
 		holder, next := r.nodes[0].running().sessions, r.nodes[1].running().sessions
 		before := r.records()
-		lost, s, err := holder.AcquireForClient(ctx, id, session.LeaseOptions{})
+		lost, s, err := holder.Locker().AcquireForClient(ctx, id, session.LeaseOptions{})
 		noError(r.t, err)
 		time.Sleep(time.Second)
 		r.rollBack(before)
@@ -112,7 +112,7 @@ func TestRollbackRevokesLocksWithoutRepeatingTheirTokens(t *testing.T) {
 		if err := holder.Commit(ctx, s, session.CommitOptions{Lease: lost}); !errors.Is(err, session.ErrLeaseLost) {
 			r.t.Errorf("Commit() under the lost lock = %v, want ErrLeaseLost", err)
 		}
-		if token, _, err := next.AcquireForClient(ctx, id, session.LeaseOptions{Wait: -1}); err != nil || token <= lost {
+		if token, _, err := next.Locker().AcquireForClient(ctx, id, session.LeaseOptions{Wait: -1}); err != nil || token <= lost {
 			r.t.Errorf("AcquireForClient() = %d, %v, want a token above %d", token, err, lost)
 		}
 	})

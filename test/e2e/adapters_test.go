@@ -65,7 +65,7 @@ func TestOtherLibrariesOnThreeNodesBehindHAProxy(t *testing.T) {
 				mux := http.NewServeMux()
 				mux.HandleFunc("/readyz", func(http.ResponseWriter, *http.Request) {})
 				mux.Handle("/app", http.NotFoundHandler()) // runHAProxy waits until /app answers 404
-				mux.Handle("/", program(n.Sessions()))
+				mux.Handle("/", program((*session.Manager)(n.Sessions())))
 				server := httptest.NewServer(mux)
 				t.Cleanup(server.Close)
 				servers = append(servers, fmt.Sprintf("NODE%d=%s", i+1, server.Listener.Addr()))
