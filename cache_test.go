@@ -35,7 +35,9 @@ func nodes(t testing.TB, count int) []*klatch.Node {
 		all = append(all, open(t, klatch.Config{Store: store, Join: []string{gossip}, Name: fmt.Sprint("n", i+1)}))
 	}
 	for _, node := range all {
-		eventually(t, func() bool { return node.Ready() && len(klatch.Members(node)) == count })
+		testkit.WaitFor(t, 30*time.Second, "a ready node that knows all members", func() bool {
+			return node.Ready() && len(klatch.Members(node)) == count
+		})
 	}
 	return all
 }
@@ -75,18 +77,11 @@ func simulatedNodesOn(t *testing.T, store string, count int) (all []*klatch.Node
 		all = append(all, node)
 	}
 	for _, node := range all {
-		eventually(t, func() bool { return node.Ready() && len(klatch.Members(node)) == count })
+		testkit.WaitFor(t, 30*time.Second, "a ready node that knows all members", func() bool {
+			return node.Ready() && len(klatch.Members(node)) == count
+		})
 	}
 	return all
-}
-
-func eventually(t testing.TB, condition func() bool) {
-	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !condition(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("this did not happen within 30 s")
-		}
-	}
 }
 
 // source is the database behind the caches of a test.
@@ -217,7 +212,10 @@ func TestOldValuesStayWhileTheSourceIsDown(t *testing.T) {
 		}
 		s.cents.Store(8)
 		s.down.Store(false)
-		eventually(t, func() bool { got, err := get(); return err == nil && got.Cents == 8 })
+		testkit.WaitFor(t, 30*time.Second, "the new price", func() bool {
+			got, err := get()
+			return err == nil && got.Cents == 8
+		})
 		s.down.Store(true)
 		if err := cache.Invalidate(t.Context(), "tea"); err != nil {
 			t.Fatal(err)

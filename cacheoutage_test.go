@@ -2,14 +2,13 @@ package klatch_test
 
 import (
 	"context"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"klatch"
 	"klatch/cluster"
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 	"klatch/store/memory"
 )
@@ -18,7 +17,7 @@ import (
 type sharedStore struct {
 	records *memory.Store
 	dir     string
-	links   []*storeLink // in the order of Open
+	links   []storeLink // in the order of Open
 }
 
 var shared sharedStore
@@ -29,31 +28,15 @@ func (s *sharedStore) String() string { return "shared:" }
 func (s *sharedStore) Dir() string    { return s.dir }
 
 func (s *sharedStore) Open(context.Context, store.OpenOptions) (store.Conn, error) {
-	link := &storeLink{Store: s.records}
+	link := storeLink{fake.NewStore(s.records)}
 	s.links = append(s.links, link)
 	return link, nil
 }
 
-type storeLink struct {
-	store.Store
-	down atomic.Bool
-}
+// storeLink is one node's connection to the shared store, which outlives it.
+type storeLink struct{ *fake.Store }
 
-func (l *storeLink) Close() error { return nil }
-
-func (l *storeLink) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	if l.down.Load() {
-		return store.Record{}, store.ErrUnavailable
-	}
-	return l.Store.Get(ctx, key)
-}
-
-func (l *storeLink) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	if l.down.Load() {
-		return 0, store.ErrUnavailable
-	}
-	return l.Store.Put(ctx, key, value, opts)
-}
+func (storeLink) Close() error { return nil }
 
 func TestCacheIsBypassedWhileTheNodeFailsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -73,10 +56,10 @@ func TestCacheIsBypassedWhileTheNodeFailsClosed(t *testing.T) {
 		}
 		wantLoads("with the store", 1)
 		link := shared.links[len(shared.links)-1]
-		link.down.Store(true)
+		link.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
 		time.Sleep(cluster.MaxLag + time.Millisecond)
 		wantLoads("while only the other node can write", 3)
-		link.down.Store(false)
+		link.Inject(fake.Get|fake.Put, nil)
 		time.Sleep(cluster.MaxLag + time.Millisecond)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 )
 
@@ -31,11 +32,11 @@ func TestLostBatchIsRepaired(t *testing.T) {
 
 				a.faults.drop("s/lost")
 				a.say("lost")
-				eventually(t, "the batch is sent", func() bool { return a.Stats().BatchesSent == 1 })
+				testkit.WaitFor(t, maxWait, "the batch is sent", func() bool { return a.Stats().BatchesSent == 1 })
 				if tt.next != "" {
 					a.say(tt.next)
 				}
-				eventually(t, "b hears what was lost", func() bool { return b.heard("a", "lost") })
+				testkit.WaitFor(t, maxWait, "b hears what was lost", func() bool { return b.heard("a", "lost") })
 				if stats := b.Stats(); stats.Repairs != 1 || b.fenced(FenceGap) != 0 {
 					t.Errorf("%d repairs and fences %v, want one repair and no fence", stats.Repairs, b.allFences())
 				}
@@ -55,7 +56,7 @@ func TestLostLastBatchBeforeTheLeaveIsRepairedOrBehindTheFence(t *testing.T) {
 		if err := a.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "b has it again or raises the fence", func() bool { return b.heard("a", "lost") || b.fenced(FenceGap) == 1 })
+		testkit.WaitFor(t, maxWait, "b has it again or raises the fence", func() bool { return b.heard("a", "lost") || b.fenced(FenceGap) == 1 })
 		if a.faults.dropped.Load() == 0 {
 			t.Error("dropped 0 packets, want at least 1")
 		}
@@ -80,7 +81,7 @@ func TestOverflowingQueueMakesPeersRaiseTheFence(t *testing.T) {
 		a.say("one too many")
 		release()
 
-		eventually(t, "b raises the fence", func() bool { return b.fenced(FenceGap) > 0 })
+		testkit.WaitFor(t, maxWait, "b raises the fence", func() bool { return b.fenced(FenceGap) > 0 })
 		if drops := a.Stats().SendDrops; drops != 1 {
 			t.Errorf("%d items were dropped, want 1", drops)
 		}
@@ -107,7 +108,7 @@ func TestFullInboxRaisesTheFence(t *testing.T) {
 
 	stop, done := make(chan struct{}), make(chan struct{})
 	go func() { r.run(stop); close(done) }()
-	eventually(t, "the fence is raised", func() bool { return rec.fenced(FenceDropped) == 1 })
+	testkit.WaitFor(t, maxWait, "the fence is raised", func() bool { return rec.fenced(FenceDropped) == 1 })
 	close(stop)
 	<-done
 	if got := r.stats.ReceiveDrops; got != 1 {
@@ -299,5 +300,5 @@ func TestFullExchangeCarriesRecentNews(t *testing.T) {
 		o.Recent = func() []proto.Notification { return []proto.Notification{invalidate("long ago")} }
 	})
 	b := startNode(t, "b", seeds(a))
-	eventually(t, "b hears it", func() bool { return b.heard("a", "long ago") })
+	testkit.WaitFor(t, maxWait, "b hears it", func() bool { return b.heard("a", "long ago") })
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 )
 
@@ -43,7 +44,7 @@ func TestNewsReachesEveryoneInBothDirections(t *testing.T) {
 	for _, n := range nodes {
 		for _, from := range nodes {
 			if n != from {
-				eventually(t, n.name+" hears "+from.name, func() bool { return n.heard(from.name, "by "+from.name) })
+				testkit.WaitFor(t, maxWait, n.name+" hears "+from.name, func() bool { return n.heard(from.name, "by "+from.name) })
 			}
 		}
 		if n.heard(n.name, "by "+n.name) {
@@ -64,7 +65,7 @@ func TestNewsThatDoesNotFitOneDatagramComesInSeveral(t *testing.T) {
 		}
 		a.Publish(items...)
 		for i := range items {
-			eventually(t, "all items arrive", func() bool { return b.heard("a", fmt.Sprintf("%0100d", i)) })
+			testkit.WaitFor(t, maxWait, "all items arrive", func() bool { return b.heard("a", fmt.Sprintf("%0100d", i)) })
 		}
 		if sent := a.Stats().BatchesSent; sent < 10 {
 			t.Errorf("%d items were sent in %d datagrams, but so many do not fit", len(items), sent)
@@ -82,7 +83,7 @@ func TestFirstContactRaisesTheFenceOnce(t *testing.T) {
 			a.say(fmt.Sprint(i))
 			b.say(fmt.Sprint(i))
 		}
-		eventually(t, "the last news arrives", func() bool { return a.heard("b", "19") && b.heard("a", "19") })
+		testkit.WaitFor(t, maxWait, "the last news arrives", func() bool { return a.heard("b", "19") && b.heard("a", "19") })
 
 		for _, n := range []*testNode{a, b} {
 			if got := n.allFences(); !slices.Equal(got, []string{FenceFirstContact}) {
@@ -114,7 +115,7 @@ func TestStateSpreads(t *testing.T) {
 
 	a.SetState(proto.Draining)
 	for _, n := range []*testNode{a, b} {
-		eventually(t, n.name+" sees a draining", func() bool {
+		testkit.WaitFor(t, maxWait, n.name+" sees a draining", func() bool {
 			m, ok := n.sees("a")
 			return ok && m.Meta == proto.NodeMeta{Release: "test", HTTP: "127.0.0.1:7070", State: proto.Draining, Started: m.Meta.Started}
 		})
@@ -131,7 +132,7 @@ func TestLeaveRaisesNoFence(t *testing.T) {
 		if err := b.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "a no longer lists b", func() bool { return len(a.Members()) == 1 })
+		testkit.WaitFor(t, maxWait, "a no longer lists b", func() bool { return len(a.Members()) == 1 })
 		if !a.heard("b", "the last thing") {
 			t.Error("what was queued before the leave did not arrive")
 		}
@@ -151,7 +152,7 @@ func TestVanishedMemberRaisesTheFence(t *testing.T) {
 	introduced(t, a, b)
 
 	b.Close()
-	eventually(t, "a raises the fence", func() bool { return a.fenced(FenceNodeFailed) == 1 })
+	testkit.WaitFor(t, maxWait, "a raises the fence", func() bool { return a.fenced(FenceNodeFailed) == 1 })
 	if _, alive := a.sees("b"); alive || len(a.Members()) != 2 {
 		t.Errorf("members are %+v, want b among them, not alive", a.Members())
 	}
@@ -166,18 +167,18 @@ func TestRestartedNodeComesBackUnderANewAddress(t *testing.T) {
 
 	b.Close()
 	b = startNode(t, "b", seeds(a))
-	eventually(t, "a sees b at its new address, and b sees a", func() bool {
+	testkit.WaitFor(t, maxWait, "a sees b at its new address, and b sees a", func() bool {
 		m, ok := a.sees("b")
 		_, seen := b.sees("a")
 		return ok && seen && m.Address == b.address() && m.Address != old
 	})
 	b.say("back")
-	eventually(t, "a hears b", func() bool { return a.heard("b", "back") })
+	testkit.WaitFor(t, maxWait, "a hears b", func() bool { return a.heard("b", "back") })
 	a.say("welcome")
-	eventually(t, "b hears a", func() bool { return b.heard("a", "welcome") })
+	testkit.WaitFor(t, maxWait, "b hears a", func() bool { return b.heard("a", "welcome") })
 	// Node a raises the fence when it notices that the old b has ended, or when it first hears the new b. Either may happen
 	// first.
-	eventually(t, "a raises the fence", func() bool { return len(a.allFences()) > fences })
+	testkit.WaitFor(t, maxWait, "a raises the fence", func() bool { return len(a.allFences()) > fences })
 }
 
 func TestSecondNodeOfOneNameIsReportedOnce(t *testing.T) {
@@ -185,11 +186,11 @@ func TestSecondNodeOfOneNameIsReportedOnce(t *testing.T) {
 		a := network.start(t, "a", nil)
 		b := network.start(t, "b", seeds(a))
 		// If two live nodes have the same name, the node that was heard first keeps the name. So wait until a has heard b.
-		eventually(t, "a has a heartbeat from b", func() bool { return a.InSync(time.Now()) && len(a.Members()) == 2 })
+		testkit.WaitFor(t, maxWait, "a has a heartbeat from b", func() bool { return a.InSync(time.Now()) && len(a.Members()) == 2 })
 		second := network.start(t, "b", seeds(a))
 
 		clashes := func() int { return a.logs.FilterMessageSnippet("two live nodes have the same name").Len() }
-		eventually(t, "a reports the clash", func() bool { return clashes() > 0 })
+		testkit.WaitFor(t, maxWait, "a reports the clash", func() bool { return clashes() > 0 })
 		for range 5 {
 			if _, err := second.Join(t.Context(), a.address()); err != nil {
 				t.Fatal(err)
@@ -198,7 +199,7 @@ func TestSecondNodeOfOneNameIsReportedOnce(t *testing.T) {
 		if clashes() != 1 {
 			t.Errorf("a reported the clash %d times", clashes())
 		}
-		eventually(t, "the name stands for the earlier node again", func() bool {
+		testkit.WaitFor(t, maxWait, "the name stands for the earlier node again", func() bool {
 			m, _ := a.sees("b")
 			return m.Address == b.address()
 		})
@@ -226,7 +227,7 @@ func TestStrangersDoNotMerge(t *testing.T) {
 			b := startNode(t, "b", func(o *Options) { tt.b(o); seeds(a)(o) })
 
 			refusals := func() int { return b.logs.FilterMessageSnippet("cannot join the seed").Len() }
-			eventually(t, "b says that its seed was not joined", func() bool { return refusals() > 0 })
+			testkit.WaitFor(t, maxWait, "b says that its seed was not joined", func() bool { return refusals() > 0 })
 			for range 3 {
 				if n, err := b.Join(t.Context(), a.address()); n != 0 || !errors.Is(err, tt.want) {
 					t.Errorf("joined %d, %v; want %v", n, err, tt.want)
@@ -256,7 +257,7 @@ func TestStrangersDoNotMerge(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			eventually(t, "a counts the datagrams", func() bool { return a.Stats().Rejected[tt.byDatagram] >= before+datagrams })
+			testkit.WaitFor(t, maxWait, "a counts the datagrams", func() bool { return a.Stats().Rejected[tt.byDatagram] >= before+datagrams })
 			lines := map[string]int{}
 			for _, line := range a.logs.FilterMessageSnippet("refused a message").All() {
 				lines[line.ContextMap()["reason"].(string)]++
@@ -292,7 +293,7 @@ func TestANodeWithoutASecretIsNeitherHeardNorLetIn(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "a refuses the datagrams", func() bool { return a.Stats().Rejected[rejectKey] >= before+datagrams })
+	testkit.WaitFor(t, maxWait, "a refuses the datagrams", func() bool { return a.Stats().Rejected[rejectKey] >= before+datagrams })
 	a.recorder.mu.Lock()
 	defer a.recorder.mu.Unlock()
 	if members := a.Members(); len(members) != 1 || len(a.news) > 0 {

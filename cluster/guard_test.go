@@ -9,6 +9,7 @@ import (
 	"net"
 	"testing"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 )
 
@@ -78,7 +79,7 @@ func TestNothingIsUnpacked(t *testing.T) {
 		if _, err := udp.Write(append(bytes.Clone(label), sealed(t, key, message, []byte(defaultLabel))...)); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, name+" is refused as a packet", func() bool { return refused() > before })
+		testkit.WaitFor(t, maxWait, name+" is refused as a packet", func() bool { return refused() > before })
 
 		before = refused()
 		tcp, err := net.Dial("tcp", n.address())
@@ -90,7 +91,7 @@ func TestNothingIsUnpacked(t *testing.T) {
 		if _, err := tcp.Write(stream); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, name+" is refused as a stream", func() bool { return refused() > before })
+		testkit.WaitFor(t, maxWait, name+" is refused as a stream", func() bool { return refused() > before })
 		tcp.Close()
 	}
 	// The same packet without compression is accepted, so the others were not refused for their encryption or format.
@@ -98,7 +99,7 @@ func TestNothingIsUnpacked(t *testing.T) {
 	if _, err := udp.Write(plain); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the uncompressed packet is applied", func() bool { return n.heard("b", "plain") })
+	testkit.WaitFor(t, maxWait, "the uncompressed packet is applied", func() bool { return n.heard("b", "plain") })
 	n.recorder.mu.Lock()
 	defer n.recorder.mu.Unlock()
 	if len(n.news) != 1 {
@@ -118,7 +119,7 @@ func TestAStreamIsBounded(t *testing.T) {
 	if _, err := tcp.Write(binary.BigEndian.AppendUint32(append(label, kindEncrypted), maxStreamBytes+1)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the message is refused before all of it has arrived", func() bool { return n.Stats().Rejected[rejectUnreadable] > 0 })
+	testkit.WaitFor(t, maxWait, "the message is refused before all of it has arrived", func() bool { return n.Stats().Rejected[rejectUnreadable] > 0 })
 }
 
 // TestStrangersThatSayNothingKeepNoMemberOut opens twice as many connections as a node keeps, and sends nothing on them. A

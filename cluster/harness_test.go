@@ -46,15 +46,6 @@ func TestMain(m *testing.M) {
 // maxWait is how long a test waits for an event before it fails.
 const maxWait = 30 * time.Second
 
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(maxWait); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %v: want %s", maxWait, what)
-		}
-	}
-}
-
 // recorder is a Handler that records the news and the fences.
 type recorder struct {
 	mu     sync.Mutex // guards all below
@@ -175,7 +166,7 @@ func introduced(t testing.TB, nodes ...*testNode) {
 			if n == peer {
 				continue
 			}
-			eventually(t, n.name+" knows "+peer.name, func() bool {
+			testkit.WaitFor(t, maxWait, n.name+" knows "+peer.name, func() bool {
 				_, ok := n.sees(peer.name)
 				return ok && n.receiver.senders.knowsNodeNow(peer.name)
 			})

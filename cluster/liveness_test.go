@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 )
 
@@ -18,10 +19,10 @@ func TestAnEndedProcessIsKnownAtOnce(t *testing.T) {
 	a := startNode(t, "a", func(o *Options) { withoutProbes(o); o.Now = func() time.Time { return now } })
 	b := startNode(t, "b", func(o *Options) { seeds(a)(o); withoutProbes(o) })
 	introduced(t, a, b)
-	eventually(t, "both have a lifeline", func() bool { return a.livenessConnsHeld() == 1 && b.livenessConnsHeld() == 1 })
+	testkit.WaitFor(t, maxWait, "both have a lifeline", func() bool { return a.livenessConnsHeld() == 1 && b.livenessConnsHeld() == 1 })
 
 	b.Close()
-	eventually(t, "b has vanished", func() bool { _, alive := a.sees("b"); return !alive })
+	testkit.WaitFor(t, maxWait, "b has vanished", func() bool { _, alive := a.sees("b"); return !alive })
 	if unconfirmed := a.Confirm(t.Context(), invalidate("1")); len(unconfirmed) != 1 {
 		t.Errorf("unconfirmed are %v, want b", unconfirmed)
 	}
@@ -38,7 +39,7 @@ func TestAProcessIsKnownToHaveEndedIfAnotherHasItsAddress(t *testing.T) {
 	old := a.members.named("b")
 	b.Close()
 	c := startNode(t, "c", func(o *Options) { o.Bind = old.address().String() })
-	eventually(t, "a has c for a member, without a seed, and b no more", func() bool {
+	testkit.WaitFor(t, maxWait, "a has c for a member, without a seed, and b no more", func() bool {
 		_, ended := a.sees("b")
 		_, alive := a.sees(c.name)
 		return !ended && alive
@@ -52,12 +53,12 @@ func TestANodeLearnsThatItsAddressIsWrong(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
 	b := startNode(t, "b", func(o *Options) { seeds(a)(o); o.Advertise = "127.0.0.1:1" })
-	eventually(t, "b knows that a cannot reach it", func() bool { return slices.Equal(b.Unreached(), []string{"a"}) })
+	testkit.WaitFor(t, maxWait, "b knows that a cannot reach it", func() bool { return slices.Equal(b.Unreached(), []string{"a"}) })
 	if got := a.Unreached(); len(got) > 0 {
 		t.Errorf("a is said to be out of reach of %v", got)
 	}
 	c := startNode(t, "c", seeds(a))
-	eventually(t, "a and c reach each other", func() bool { return a.livenessSays("c") && c.livenessSays("a") })
+	testkit.WaitFor(t, maxWait, "a and c reach each other", func() bool { return a.livenessSays("c") && c.livenessSays("a") })
 	if got := c.Unreached(); len(got) > 0 {
 		t.Errorf("c is said to be out of reach of %v", got)
 	}

@@ -15,10 +15,10 @@ func TestDeadSeedIsJoinedWhenItAppears(t *testing.T) {
 	t.Parallel()
 	address := testkit.ReserveAddress(t)
 	a := startNode(t, "a", func(o *Options) { o.Seeds = []string{address} })
-	eventually(t, "a says that its seed is dead", func() bool { return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1 })
+	testkit.WaitFor(t, maxWait, "a says that its seed is dead", func() bool { return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1 })
 	b := startNode(t, "b", func(o *Options) { o.Bind = address })
 	introduced(t, a, b)
-	eventually(t, "a says that its seed was joined", func() bool { return a.logs.FilterMessageSnippet("seed joined").Len() == 1 })
+	testkit.WaitFor(t, maxWait, "a says that its seed was joined", func() bool { return a.logs.FilterMessageSnippet("seed joined").Len() == 1 })
 }
 
 func TestJoinLive(t *testing.T) {
@@ -82,7 +82,7 @@ func TestDNSSeedIsResolvedAnew(t *testing.T) {
 		o.resolver = dns
 		o.Seeds = []string{fmt.Sprintf("klatch.internal:%d", at.Port())}
 	})
-	eventually(t, "a says that its seed is unknown", func() bool { return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1 })
+	testkit.WaitFor(t, maxWait, "a says that its seed is unknown", func() bool { return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1 })
 
 	// One of the two addresses is dead, with or without IPv6. The other one is enough to join.
 	dns.set("klatch.internal", netip.IPv6Loopback(), at.Addr())
@@ -96,7 +96,7 @@ func TestVanishedMemberIsFoundAgainWithoutSeeds(t *testing.T) {
 	introduced(t, a, b)
 	address := b.address()
 	b.Close()
-	eventually(t, "b is dead", func() bool { _, alive := a.sees("b"); return !alive })
+	testkit.WaitFor(t, maxWait, "b is dead", func() bool { _, alive := a.sees("b"); return !alive })
 
 	// b starts again at the same address, but without seeds. So a must find b.
 	b = startNode(t, "b", func(o *Options) { o.Bind = address })

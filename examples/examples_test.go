@@ -213,16 +213,13 @@ func start(t *testing.T, binary, name, address string) {
 			t.Errorf("told to stop, the program ends with %v", process.ProcessState)
 		}
 	})
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	testkit.Eventually(t, 30*time.Second, func() error {
 		connection, err := net.Dial("tcp", address)
-		if err == nil {
-			_ = connection.Close()
-			return
+		if err != nil {
+			return err
 		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
+		return connection.Close()
+	})
 }
 
 type browser struct {

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
 func TestNodesAreAddedAndKilledLive(t *testing.T) {
@@ -92,7 +94,7 @@ func TestANodeThatDiesByItselfIsReportedAndNotStartedAgain(t *testing.T) {
 	if err := syscall.Kill(nodes[0].PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if said := r.stdout.String(); !strings.Contains(said, "n1 has ended by itself (signal: killed); its log is ") {
 			return fmt.Errorf("the console says\n%s", said)
 		}
@@ -113,7 +115,7 @@ func TestANewNodeThatNeverGetsReadyIsTakenAwayAgain(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "n2 was not ready within 100ms") {
 		t.Errorf("it says %v", err)
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if names := r.names(t); names != "n1" {
 			return fmt.Errorf("the nodes are %s", names)
 		}
@@ -195,7 +197,7 @@ func TestAnAdditionEndsWithTheDemo(t *testing.T) {
 		_, err := r.client().Add(t.Context())
 		added <- err
 	}()
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		log, err := os.ReadFile(filepath.Join(dir, "n2.log"))
 		if err == nil && len(log) == 0 {
 			err = errors.New("n2 has not begun")

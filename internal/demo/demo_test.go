@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 func TestTheDemoSaysWhereEverythingIsAndLeavesNothingBehind(t *testing.T) {
@@ -160,7 +162,7 @@ func TestAStartMayBeInterrupted(t *testing.T) {
 	t.Setenv(faultEnv, "n1=never ready")
 	dir := t.TempDir()
 	r := startRun(t, Options{Dir: dir})
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		log, err := os.ReadFile(filepath.Join(dir, "n2.log"))
 		if err == nil && len(log) == 0 {
 			err = fmt.Errorf("n2 has not begun")

@@ -23,8 +23,8 @@ import (
 	"klatch/internal/testkit"
 )
 
-// patience limits every wait. It is long, because test machines may be busy.
-const patience = 30 * time.Second
+// maxWait limits every wait. It is long, because test machines may be busy.
+const maxWait = 30 * time.Second
 
 // The test binary also runs as a node if its first argument is serve, and as a demo if demoEnv is set. faultEnv has the
 // form NAME=FAULT and makes the node NAME misbehave.
@@ -160,9 +160,9 @@ func startRun(t *testing.T, opts Options) *running {
 // depends on how fast a process starts.
 func readyWait(c *child) time.Duration {
 	if os.Getenv(faultEnv) != c.info.Name+"=never ready" {
-		return patience
+		return maxWait
 	}
-	for end := time.Now().Add(patience); !strings.Contains(c.lastWords(), " joins") && time.Now().Before(end); {
+	for end := time.Now().Add(maxWait); !strings.Contains(c.lastWords(), " joins") && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
 	return 100 * time.Millisecond
@@ -172,7 +172,7 @@ func readyWait(c *child) time.Duration {
 func startUp(t *testing.T, opts Options) *running {
 	t.Helper()
 	r := startRun(t, opts)
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		select {
 		case <-r.done:
 			t.Fatalf("the demo has ended: %v", r.err)
@@ -191,7 +191,7 @@ func (r *running) wait(t *testing.T) error {
 	t.Helper()
 	select {
 	case <-r.done:
-	case <-time.After(patience):
+	case <-time.After(maxWait):
 		t.Fatal("the demo does not end")
 	}
 	return r.err
@@ -217,7 +217,7 @@ func (r *running) names(t *testing.T) string {
 // expectFree fails the test if a port of the demo or of its first nodes stays in use.
 func expectFree(t *testing.T, basePort int) {
 	t.Helper()
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		sockets, err := bind(basePort)
 		closeAll(sockets)
 		for number := 1; number <= nodesPerTest; number++ {
@@ -233,22 +233,6 @@ const nodesPerTest = 5
 func reserveBase(t *testing.T) int {
 	t.Helper()
 	return testkit.ReservePorts(t, PortCount(nodesPerTest))
-}
-
-// eventually waits until check returns nil. The last error says what is still missing.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("after %s: %v", patience, err)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
 }
 
 func testContext(t *testing.T) (context.Context, context.CancelFunc) {

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
 )
 
@@ -17,14 +18,14 @@ func TestANodeThatIsNotReadyIsTakenOutAndBroughtBack(t *testing.T) {
 	p, apps := startBackends(t, fast, 2)
 	url := startBalancer(t, p, sticky)
 	apps[0].notReady.Store(true)
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if name := askNode(t, url, "id~1.n1"); name != "n2" {
 			return fmt.Errorf("served by %s, want n2 while n1 is not ready", name)
 		}
 		return nil
 	})
 	apps[0].notReady.Store(false)
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if name := askNode(t, url, "id~1.n1"); name != "n1" {
 			return fmt.Errorf("served by %s, want n1 again", name)
 		}
@@ -35,7 +36,7 @@ func TestANodeThatIsNotReadyIsTakenOutAndBroughtBack(t *testing.T) {
 func TestANodeThatRefusesIsTakenOut(t *testing.T) {
 	p, apps := startBackends(t, fast, 2)
 	apps[0].server.Close()
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if p.all()[0].ready.Load() {
 			return errors.New("n1 still counts as ready")
 		}

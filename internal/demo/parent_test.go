@@ -43,7 +43,7 @@ func TestAChildHearsThatItsParentHasEnded(t *testing.T) {
 	pulse.Close()
 	select {
 	case <-gone:
-	case <-time.After(patience):
+	case <-time.After(maxWait):
 		t.Fatal("not heard")
 	}
 }

@@ -16,18 +16,6 @@ import (
 	"klatch/proto"
 )
 
-// until waits for a check to return nil.
-func until(t *testing.T, check func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		if err := check(); err == nil {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
-}
-
 func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -38,7 +26,7 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 	noError(t, setCart(ctx, writer, kept.ID(), "old"))
 	lsn, err := p.primary.Exec("postgres", "SELECT pg_current_wal_lsn()")
 	noError(t, err)
-	until(t, func() error {
+	testkit.Eventually(t, 30*time.Second, func() error {
 		_, err := p.standby.Exec("postgres", fmt.Sprintf("SELECT 1 / (pg_last_wal_replay_lsn() >= '%s')::int", lsn))
 		return err
 	})
@@ -80,7 +68,7 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 		if _, err := n.Documents().Get(ctx, "lost", document.ReadOptions{}); !errors.Is(err, document.ErrNotFound) {
 			t.Errorf("%s: Get(lost document) = %v, want ErrNotFound", n.Name(), err)
 		}
-		until(t, func() error {
+		testkit.Eventually(t, 30*time.Second, func() error {
 			if n.tenants.Named("lost") != nil {
 				return errors.New("the lost tenant is still served")
 			}
@@ -111,7 +99,7 @@ func TestNodesDoNotWarnAfterSynchronousFailover(t *testing.T) {
 	_, err := p.standby.Exec("postgres", "SELECT pg_promote()")
 	noError(t, err)
 	for i, n := range p.nodes {
-		until(t, func() error {
+		testkit.Eventually(t, 30*time.Second, func() error {
 			if stats := n.documents.Stats(); stats.Fences == fences[i] || stats.Copies > 0 {
 				return fmt.Errorf("%s: cache = %+v, want it reset", n.Name(), stats)
 			}
@@ -119,7 +107,7 @@ func TestNodesDoNotWarnAfterSynchronousFailover(t *testing.T) {
 		})
 	}
 	for _, n := range p.nodes {
-		until(t, func() error { return write(n) })
+		testkit.Eventually(t, 30*time.Second, func() error { return write(n) })
 		if got := n.rollbacks.count.Load(); got != 0 {
 			t.Errorf("%s: %d rollbacks, want 0", n.Name(), got)
 		}

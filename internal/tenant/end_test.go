@@ -1,51 +1,44 @@
 package tenant
 
 import (
-	"context"
 	"testing"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
-
-// slowReads is a store that reads the log at once, but delays the answer. After each read it sends to the channel read. It then
-// waits until the test sends to the channel arrive, or closes it. If the channels are nil, there is no delay.
-type slowReads struct {
-	store.Store
-	read, arrive chan struct{}
-}
-
-func (s *slowReads) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	record, err := s.Store.Get(ctx, key)
-	if s.read != nil && key == proto.TenantLogKey("default") {
-		select {
-		case s.read <- struct{}{}:
-			<-s.arrive
-		case <-ctx.Done(): // the sweep of a removed tenant can cause a read that the test does not wait for
-		}
-	}
-	return record, err
-}
 
 // TestATenantThatEndsBeforeItIsKnownStaysAway removes a tenant while another node reads the log. The answer to this read still
 // has the tenant.
 func TestATenantThatEndsBeforeItIsKnownStaysAway(t *testing.T) {
 	all := newNodes(t, 1)
 	put(t, all.all[0], "blog") // so that the store has a log
-	slow := &slowReads{Store: all.store}
+	slow := fake.NewStore(all.store)
 	late := all.startOn(t, slow)
 	all.deaf = true
 	put(t, all.all[0], "shop", "shop.example.com")
 	all.deaf = false
-	slow.read, slow.arrive = make(chan struct{}), make(chan struct{})
+	// Each read of the log is applied at once and signals read, but its response waits for arrive.
+	read, arrive := make(chan struct{}), make(chan struct{})
+	slow.Inject(fake.Get, func(op *fake.Op) error {
+		err := op.Apply()
+		if op.Key == proto.TenantLogKey("default") {
+			select {
+			case read <- struct{}{}:
+				<-arrive
+			case <-op.Context.Done(): // the sweep of a removed tenant can cause a read that the test does not wait for
+			}
+		}
+		return err
+	})
 	late.Fence()
-	<-slow.read
+	<-read
 	if _, err := all.all[0].Remove(t.Context(), "shop", Condition{}); err != nil {
 		t.Fatal(err)
 	}
-	slow.arrive <- struct{}{}
-	<-slow.read // the second read has begun, so the first one was applied
-	close(slow.arrive)
+	arrive <- struct{}{}
+	<-read // the second read has begun, so the first one was applied
+	close(arrive)
 	if serves(late, "shop.example.com") {
 		t.Error("a node serves a tenant although it has confirmed the removal")
 	}

@@ -1,13 +1,12 @@
 package tenant
 
 import (
-	"context"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -39,15 +38,15 @@ func TestADoubtLastsUntilTheStoreAnswers(t *testing.T) {
 		all := newNodes(t, 1)
 		put(t, all.all[0], "shop", "shop.example.com")
 		put(t, all.all[0], "blog", "blog.example.com")
-		down := &downStore{Store: all.store}
+		down := fake.NewStore(all.store)
 		r := all.startOn(t, down)
-		down.down.Store(true)
+		down.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
 		r.Apply(proto.TenantChanged{Name: "shop", Version: proto.MaxVersion, Removed: true})
 		time.Sleep(time.Minute)
 		if r.Removal(r.Find("shop.example.com")) == nil || r.Removal(r.Find("blog.example.com")) != nil {
 			t.Error("Removal must return a channel for the tenant in the news, and only for this one")
 		}
-		down.down.Store(false)
+		down.Inject(fake.Get, nil)
 		if !serves(r, "shop.example.com") {
 			t.Error("the tenant is gone although it was not removed")
 		}
@@ -72,17 +71,4 @@ func TestManyDoubtsAreBounded(t *testing.T) {
 			t.Error("Removal still returns a channel after a read of the log")
 		}
 	})
-}
-
-// downStore answers no reads while it is down.
-type downStore struct {
-	store.Store
-	down atomic.Bool
-}
-
-func (s *downStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	if s.down.Load() {
-		return store.Record{}, store.ErrUnavailable
-	}
-	return s.Store.Get(ctx, key)
 }

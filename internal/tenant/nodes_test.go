@@ -1,10 +1,10 @@
 package tenant
 
 import (
-	"context"
 	"sync"
 	"testing"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -18,27 +18,17 @@ type nodes struct {
 	deaf  bool // all news is lost
 }
 
-// peer sends the news of one node to the others.
-type peer struct {
-	nodes *nodes
-	self  int
-}
-
-func (p peer) Publish(items ...proto.Notification) {
-	p.nodes.mu.Lock()
-	defer p.nodes.mu.Unlock()
-	for i, other := range p.nodes.all {
-		for _, item := range items {
-			if i != p.self && !p.nodes.deaf {
+// publisher returns the bus of node self. It delivers synchronously.
+func (n *nodes) publisher(self int) fake.Publisher {
+	return fake.Publisher{Deliver: func(item proto.Notification) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		for i, other := range n.all {
+			if i != self && !n.deaf {
 				other.Apply(item)
 			}
 		}
-	}
-}
-
-func (p peer) Confirm(_ context.Context, items ...proto.Notification) []string {
-	p.Publish(items...)
-	return nil
+	}}
 }
 
 func newNodes(t testing.TB, n int) *nodes {
@@ -61,7 +51,7 @@ func (n *nodes) startOn(t testing.TB, on store.Store) *Registry[string] {
 	self := len(n.all)
 	n.mu.Unlock()
 	r, err := New(Options[string]{
-		Store: on, Lister: n.store, News: peer{n, self}, Home: "default", Writer: uint64(self + 1),
+		Store: on, Lister: n.store, News: n.publisher(self), Home: "default", Writer: uint64(self + 1),
 		Make: func(s *Site[string]) string { return s.Name + " " + s.Settings["colour"] },
 	})
 	if err != nil {

@@ -120,7 +120,7 @@ func (m *member) kill() {
 func (c *cluster) leader() *member {
 	c.Helper()
 	var leader *member
-	eventually(c, "there is a leader", func() bool {
+	testkit.WaitFor(c, maxWait, "there is a leader", func() bool {
 		for _, m := range c.members {
 			if m.etcd != nil && m.etcd.Server.Leader() == m.etcd.Server.MemberID() {
 				leader = m
@@ -137,7 +137,7 @@ func TestNoIncrementIsLostWhileMembersFail(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, func(*embed.Config) {})
 	counter := key("counter")
-	eventually(t, "the cluster has begun", func() bool {
+	testkit.WaitFor(t, maxWait, "the cluster has begun", func() bool {
 		_, err := c.members[0].store.Put(t.Context(), counter, []byte("0"), store.PutOptions{TTL: time.Hour})
 		return err == nil
 	})
@@ -170,7 +170,7 @@ func TestNoIncrementIsLostWhileMembersFail(t *testing.T) {
 	progress := func() {
 		t.Helper()
 		before, began := acknowledged.Load(), time.Now()
-		eventually(t, "increments go on", func() bool { return acknowledged.Load() >= before+30 })
+		testkit.WaitFor(t, maxWait, "increments go on", func() bool { return acknowledged.Load() >= before+30 })
 		t.Logf("30 increments after %s; %d unknown, %d refused", time.Since(began).Round(time.Millisecond), unknown.Load(), refused.Load())
 	}
 	progress()

@@ -36,7 +36,7 @@ func TestASlowSnapshotHasTheRecordsOfOneMoment(t *testing.T) {
 	found := 0
 	err = store.Snapshot(t.Context(), s, func(_ proto.Key, value []byte, _ time.Time) error {
 		if found++; found == 1 {
-			eventually(t, "old revisions are removed", func() bool { return removed(began.Header.Revision) })
+			testkit.WaitFor(t, maxWait, "old revisions are removed", func() bool { return removed(began.Header.Revision) })
 			for range 100 {
 				removed(0)
 				time.Sleep(time.Millisecond)
@@ -54,5 +54,5 @@ func TestASlowSnapshotHasTheRecordsOfOneMoment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "later revisions are removed after the snapshot", func() bool { return removed(now.Header.Revision) })
+	testkit.WaitFor(t, maxWait, "later revisions are removed after the snapshot", func() bool { return removed(now.Header.Revision) })
 }

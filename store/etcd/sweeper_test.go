@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/etcd"
@@ -36,14 +37,8 @@ func put(t testing.TB, s store.Store, id string, ttl time.Duration) {
 	}
 }
 
-func eventually(t testing.TB, what string, check func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !check(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
+// maxWait bounds each wait for a condition.
+const maxWait = 30 * time.Second
 
 // count returns how many keys etcd has under a prefix.
 func (s *server) count(t testing.TB, prefix string) int64 {
@@ -69,7 +64,7 @@ func TestExpiredRecordsAreDeleted(t *testing.T) {
 		t.Fatalf("%d records", n)
 	}
 	clock.Advance(time.Hour)
-	eventually(t, "only live records are there", func() bool {
+	testkit.WaitFor(t, maxWait, "only live records are there", func() bool {
 		put(t, s, "renewed", time.Hour)
 		return server.count(t, "p/r/") == 2 && server.count(t, "p/e/") <= 2
 	})
@@ -95,7 +90,7 @@ func TestARecordThatWasRenewedIsDeletedAfterItsLastDeadline(t *testing.T) {
 		t.Errorf("a save of the expired record: %v", err)
 	}
 	clock.Advance(15 * time.Minute)
-	eventually(t, "the record is deleted", func() bool { return server.count(t, "r/") == 0 })
+	testkit.WaitFor(t, maxWait, "the record is deleted", func() bool { return server.count(t, "r/") == 0 })
 }
 
 func TestANodeWhoseClockIsAheadDeletesNoRecordOfOthers(t *testing.T) {
@@ -107,7 +102,7 @@ func TestANodeWhoseClockIsAheadDeletesNoRecordOfOthers(t *testing.T) {
 	put(t, right, "session", time.Hour)
 	put(t, wrong, "own", 2*time.Hour)
 	clock.Advance(30 * time.Minute)
-	eventually(t, "the wrong node sweeps what has expired", func() bool {
+	testkit.WaitFor(t, maxWait, "the wrong node sweeps what has expired", func() bool {
 		put(t, right, "busy", time.Hour)
 		return server.count(t, "r/t/d/short") == 0
 	})
@@ -124,7 +119,7 @@ func TestOldRevisionsAreRemoved(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "etcd does not know the first revision any more", func() bool {
+	testkit.WaitFor(t, maxWait, "etcd does not know the first revision any more", func() bool {
 		put(t, s, "a", time.Hour)
 		_, err := server.client.Get(t.Context(), "a", clientv3.WithRev(first.Header.Revision))
 		return err != nil

@@ -63,7 +63,7 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 				s, result := connect(t, url+slowMachine, user), make(chan error, 1)
 				defer s.Close()
 				go func() { result <- write(s) }()
-				eventually(t, "a waiting commit", func() bool { return len(result) > 0 || must(t, primary, user, "SELECT count(*)"+waiting) != "0" })
+				testkit.WaitFor(t, maxWait, "a waiting commit", func() bool { return len(result) > 0 || must(t, primary, user, "SELECT count(*)"+waiting) != "0" })
 				if end != "restart" {
 					must(t, primary, user, fmt.Sprintf("SELECT %s(pid)", end)+waiting)
 				} else if err := primary.Restart(); err != nil {
@@ -75,7 +75,7 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 			}
 			remove := func(s *Store) error { return s.Delete(t.Context(), k, store.Any) }
 			interrupted("Delete", end, remove)
-			eventually(t, "a visible delete", func() bool {
+			testkit.WaitFor(t, maxWait, "a visible delete", func() bool {
 				_, err := setup.Get(t.Context(), k)
 				return errors.Is(err, store.ErrNotFound)
 			})
@@ -88,7 +88,7 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 	s := connect(t, primary.URL(user)+"&timeout=1s", user)
 	durable := hourly(store.Any)
 	durable.Durable = true
-	eventually(t, "refused writes", func() bool {
+	testkit.WaitFor(t, maxWait, "refused writes", func() bool {
 		_, err := s.Put(t.Context(), key("timed out"), nil, durable)
 		if err == nil {
 			t.Fatal("Put() = nil, want an error")
@@ -98,7 +98,7 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 	if _, err := setup.Get(t.Context(), key("timed out")); !errors.Is(err, store.ErrNotFound) {
 		t.Errorf("Get() of an unconfirmed write = %v, want ErrNotFound", err)
 	}
-	eventually(t, "a write that needs no standby", func() bool {
+	testkit.WaitFor(t, maxWait, "a write that needs no standby", func() bool {
 		_, err := s.Put(t.Context(), key("relaxed"), nil, hourly(store.Any))
 		return err == nil
 	})
@@ -109,7 +109,7 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 	// The advice of errNoStandby.
 	must(t, primary, user, "ALTER SYSTEM SET synchronous_standby_names = ''")
 	must(t, primary, user, "SELECT pg_reload_conf()")
-	eventually(t, "a barrier", func() bool { return s.Barrier().Wait(t.Context()) == nil })
+	testkit.WaitFor(t, maxWait, "a barrier", func() bool { return s.Barrier().Wait(t.Context()) == nil })
 }
 
 func TestBarrierFailsAfterFailover(t *testing.T) {
@@ -120,7 +120,7 @@ func TestBarrierFailsAfterFailover(t *testing.T) {
 	before := s.Barrier()
 	primary.Stop()
 	must(t, standby, user, "SELECT pg_promote()")
-	eventually(t, "a new barrier", func() bool { return s.Barrier().Wait(t.Context()) == nil })
+	testkit.WaitFor(t, maxWait, "a new barrier", func() bool { return s.Barrier().Wait(t.Context()) == nil })
 	if err := before.Wait(t.Context()); !errors.Is(err, store.ErrAmbiguous) {
 		t.Errorf("Wait() of a barrier from before the failover = %v, want ErrAmbiguous", err)
 	}
@@ -150,7 +150,7 @@ func TestLineageProvesTheLossOfOneWrite(t *testing.T) {
 	}
 	must(t, standby, user, "SELECT pg_promote()")
 	for s, want := range map[*Store]store.Lineage{replicatedWriter: {Failovers: 1}, lostWriter: {Failovers: 1, Losses: 1}} {
-		eventually(t, "the new primary", func() bool { _, err := s.Get(t.Context(), key("kept")); return err == nil })
+		testkit.WaitFor(t, maxWait, "the new primary", func() bool { _, err := s.Get(t.Context(), key("kept")); return err == nil })
 		if got := s.Lineage(); got != want {
 			t.Errorf("Lineage() = %+v, want %+v", got, want)
 		}

@@ -44,7 +44,7 @@ func newRace(t *testing.T, stores ...*Store) *race {
 		id := fmt.Sprint(t.Name(), i)
 		r.keys = append(r.keys, id)
 		pending := r.recorder.Begin(history.Operation{Client: "first", Key: id, Kind: history.Create, Value: "1 first"})
-		eventually(t, "a new record", func() bool {
+		testkit.WaitFor(t, maxWait, "a new record", func() bool {
 			_, err := stores[0].Put(t.Context(), key(id), []byte("1 first"), hourly(store.Any))
 			return err == nil
 		})
@@ -68,7 +68,7 @@ func (r *race) run(disturb func()) {
 	time.Sleep(2 * pgtest.Late) // late writes may still arrive
 	final := map[string]history.Final{}
 	for _, id := range r.keys {
-		eventually(r.T, "the last state of a record", func() bool {
+		testkit.WaitFor(r.T, maxWait, "the last state of a record", func() bool {
 			version, value, _, err := r.read(r.stores[0], "last", id)
 			final[id] = history.Final{Found: true, Version: version, Value: value}
 			return err == nil
@@ -84,7 +84,7 @@ func (r *race) run(disturb func()) {
 func (r *race) progress(n int64) {
 	r.Helper()
 	wanted := r.answered.Load() + n
-	eventually(r.T, fmt.Sprint(n, " acknowledged writes"), func() bool { return r.answered.Load() >= wanted })
+	testkit.WaitFor(r.T, maxWait, fmt.Sprint(n, " acknowledged writes"), func() bool { return r.answered.Load() >= wanted })
 }
 
 func (r *race) client(c int, stop <-chan struct{}) {
@@ -149,16 +149,6 @@ func outcomeOf(err error) history.Outcome {
 		return history.Absent
 	}
 	return history.Unknown
-}
-
-// eventually waits until check returns true.
-func eventually(t *testing.T, what string, check func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(maxWait); !check(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %s: want %s", maxWait, what)
-		}
-	}
 }
 
 func TestRequestsAndAnswersAreLost(t *testing.T) {
@@ -228,7 +218,7 @@ func TestServerFails(t *testing.T) {
 		}},
 		{"FailOver", func(t *testing.T, r *race) {
 			exec(t, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
-			eventually(t, "a synchronous standby", func() bool {
+			testkit.WaitFor(t, maxWait, "a synchronous standby", func() bool {
 				state, err := primary.Exec(user, "SELECT sync_state FROM pg_stat_replication")
 				return err == nil && state == "sync"
 			})

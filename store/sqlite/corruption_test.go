@@ -175,7 +175,7 @@ func TestADamagedPageHidesNoOtherRecord(t *testing.T) {
 
 	late := func() time.Time { return time.Now().Add(2 * time.Hour) } // all records have expired
 	s = open(t, sqlite.Options{Path: path, Now: late, SweepInterval: 10 * time.Millisecond})
-	eventually(t, "expired records on other pages are deleted", func() bool { return s.Stats().Sweeps > 0 })
+	testkit.WaitFor(t, maxWait, "expired records on other pages are deleted", func() bool { return s.Stats().Sweeps > 0 })
 }
 
 func TestASnapshotHasAllRecordsButTheDamagedOnes(t *testing.T) {
@@ -224,7 +224,7 @@ func TestAStoreWhoseFileWasEmptiedLeavesTheNextFileAlone(t *testing.T) {
 		}
 		ended <- last
 	}()
-	eventually(t, "writes are refused, and the reason is named", func() bool {
+	testkit.WaitFor(t, maxWait, "writes are refused, and the reason is named", func() bool {
 		_, err := emptied.Put(t.Context(), key("another"), []byte("value"), store.PutOptions{TTL: time.Hour})
 		return errors.As(err, &refused) && strings.Contains(refused.Reason, "emptied")
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/ncruces/go-sqlite3"
 	"go.uber.org/goleak"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/sqlite"
@@ -74,14 +75,8 @@ func put(t *testing.T, s *sqlite.Store, id, value string, opts store.PutOptions)
 	return cas
 }
 
-func eventually(t *testing.T, what string, check func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !check(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
+// maxWait bounds each wait for a condition.
+const maxWait = 20 * time.Second
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
@@ -224,12 +219,12 @@ func TestSweeperDeletesExpiredRecords(t *testing.T) {
 	writers.Wait()
 	c.Advance(59 * time.Second)
 	earlier := s.Stats().Sweeps
-	eventually(t, "a whole sweep", func() bool { return s.Stats().Sweeps > earlier+1 })
+	testkit.WaitFor(t, maxWait, "a whole sweep", func() bool { return s.Stats().Sweeps > earlier+1 })
 	if swept := s.Stats().Swept; swept != 0 {
 		t.Fatalf("%d live records were swept", swept)
 	}
 	c.Advance(time.Second)
-	eventually(t, "all expired records are swept", func() bool { return s.Stats().Swept == expiring*3/4 })
+	testkit.WaitFor(t, maxWait, "all expired records are swept", func() bool { return s.Stats().Swept == expiring*3/4 })
 	left := 0
 	err := s.List(context.Background(), proto.Key{Tenant: "t", Kind: proto.KindSession}, func(proto.Key, store.Record) error {
 		left++
@@ -322,7 +317,7 @@ func TestBusyFileIsUsedOnceItIsFree(t *testing.T) {
 		_, err := s.Put(context.Background(), key("k"), []byte("v"), store.PutOptions{TTL: time.Hour})
 		written <- err
 	}()
-	eventually(t, "the writer waits", func() bool { return s.Stats().BusyWaits > 3 })
+	testkit.WaitFor(t, maxWait, "the writer waits", func() bool { return s.Stats().BusyWaits > 3 })
 	release()
 	if err := <-written; err != nil {
 		t.Error(err)
@@ -365,7 +360,7 @@ func TestCloseDoesNotWaitForABusyFile(t *testing.T) {
 			failed <- err
 		}()
 	}
-	eventually(t, "the writer waits", func() bool { return s.Stats().BusyWaits > 3 && s.Stats().Queued == writes })
+	testkit.WaitFor(t, maxWait, "the writer waits", func() bool { return s.Stats().BusyWaits > 3 && s.Stats().Queued == writes })
 	closeStore(t, s)
 	for range writes {
 		if err := <-failed; !errors.Is(err, store.ErrUnavailable) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -169,16 +170,6 @@ func (s *suite) wantsError(err, want error) {
 	}
 }
 
-// eventually repeats check until it returns true.
-func (s *suite) eventually(what string, check func() bool) {
-	s.Helper()
-	for deadline := time.Now().Add(s.h.Timeout); !check(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.Fatalf("not within %s: %s", s.h.Timeout, what)
-		}
-	}
-}
-
 // gone waits until the record of key has expired. ttl is the time to live of the record.
 func (s *suite) gone(key proto.Key, ttl time.Duration) {
 	s.Helper()
@@ -187,7 +178,7 @@ func (s *suite) gone(key proto.Key, ttl time.Duration) {
 		s.wantsNothing(key)
 		return
 	}
-	s.eventually("the record expires", func() bool {
+	testkit.WaitFor(s.T, s.h.Timeout, "the record expires", func() bool {
 		_, err := s.store.Get(s.ctx, key)
 		return errors.Is(err, store.ErrNotFound)
 	})

@@ -70,16 +70,6 @@ func key(id string) proto.Key { return proto.NewKey("t", proto.KindSession, id) 
 
 func hourly(cas store.CAS) store.PutOptions { return store.PutOptions{CAS: cas, TTL: time.Hour} }
 
-// eventually waits until check returns true.
-func eventually(t *testing.T, what string, check func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(maxWait); !check(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %s: want %s", maxWait, what)
-		}
-	}
-}
-
 // slowMachine sets timeouts that are long enough for a busy test machine.
 const slowMachine = "kv-timeout=10s&durable-timeout=10s&start-wait=20s"
 
@@ -155,7 +145,7 @@ func TestScopeAndCollectionAreCreatedOnceByManyNodes(t *testing.T) {
 				return
 			}
 			stores[i] = s
-			eventually(t, "ready", func() bool { return s.Ready() == nil })
+			testkit.WaitFor(t, maxWait, "ready", func() bool { return s.Ready() == nil })
 		})
 	}
 	opening.Wait()
@@ -196,7 +186,7 @@ func TestStoreThatAppearsLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	back := time.Now()
-	eventually(t, "ready", func() bool { return s.Ready() == nil })
+	testkit.WaitFor(t, maxWait, "ready", func() bool { return s.Ready() == nil })
 	t.Logf("ready %s after the node appeared", time.Since(back))
 	if _, err := s.Put(t.Context(), key("k"), []byte("v"), hourly(store.Absent)); err != nil {
 		t.Error(err)
@@ -224,7 +214,7 @@ func TestLineageReportsFailovers(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
 	s := open(t, options(t, node, slowMachine))
 	write := func() {
-		eventually(t, "a write", func() bool { _, err := s.Put(t.Context(), key("a"), nil, hourly(store.Any)); return err == nil })
+		testkit.WaitFor(t, maxWait, "a write", func() bool { _, err := s.Put(t.Context(), key("a"), nil, hourly(store.Any)); return err == nil })
 	}
 	for lostWrites, want := range []store.Lineage{{Failovers: 1}, {Failovers: 2, Losses: 1}} {
 		write()

@@ -233,7 +233,7 @@ func (r *race) check() {
 	settle := time.NewTimer(2 * late)
 	<-settle.C
 	var value int64
-	eventually(r.T, "the counter is read", func() bool {
+	testkit.WaitFor(r.T, maxWait, "the counter is read", func() bool {
 		s, err := r.managers[0].Load(r.Context(), r.id, session.LoadOptions{Level: near.Latest})
 		if err != nil {
 			return false

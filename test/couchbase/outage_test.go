@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit"
 	"klatch/store"
 	"klatch/test/couchbase/cbnode"
 )
@@ -45,13 +46,13 @@ func TestOutageIsNoticedAndEnds(t *testing.T) {
 				t.Fatal(err)
 			}
 			gone := time.Now()
-			eventually(t, "not ready", func() bool {
+			testkit.WaitFor(t, maxWait, "not ready", func() bool {
 				if _, err := s.Get(t.Context(), key("k")); !errors.Is(err, store.ErrUnavailable) {
 					t.Fatalf("a read during the outage got %v", err)
 				}
 				return s.Down() && driver.Ready() != nil
 			})
-			eventually(t, "the write breaker opens", func() bool {
+			testkit.WaitFor(t, maxWait, "the write breaker opens", func() bool {
 				before := sent()
 				_, err := s.Put(t.Context(), key("other"), nil, hourly(store.Any))
 				return err != nil && sent() == before
@@ -73,7 +74,7 @@ func TestOutageIsNoticedAndEnds(t *testing.T) {
 				t.Fatal(err)
 			}
 			back := time.Now()
-			eventually(t, "ready again", func() bool {
+			testkit.WaitFor(t, maxWait, "ready again", func() bool {
 				return driver.Ready() == nil && !s.Down() && !problems.Has(health.StoreReadOnly)
 			})
 			t.Logf("the store was used again after %s", time.Since(back))

@@ -37,7 +37,7 @@ var welcomeText = regexp.MustCompile(`(?s)klatch is ready.*?(http://\S+) +round 
 func (p *project) welcome() welcome {
 	p.t.Helper()
 	var m []string
-	eventually(p.t, func() error {
+	testkit.Eventually(p.t, maxWait, func() error {
 		if m = welcomeText.FindStringSubmatch(p.of("haproxy")[0].log()); m == nil {
 			return fmt.Errorf("the log of haproxy does not match %s", welcomeText)
 		}
@@ -82,7 +82,7 @@ func (b *browser) visit(t *testing.T, address string) (node string) {
 	t.Helper()
 	var text string
 	attempts := 0 // a failed one may have been counted
-	eventually(t, func() (err error) {
+	testkit.Eventually(t, maxWait, func() (err error) {
 		attempts++
 		text, err = body(b.Get(address))
 		return err
@@ -124,7 +124,7 @@ func (p *project) checkConsole(w welcome) {
 	t.Helper()
 	b := p.browser()
 	b.Transport = navigation{b.Transport}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		_, err := body(b.Get(w.console + "/login"))
 		return err
 	})
@@ -145,7 +145,7 @@ func (p *project) checkConsole(w welcome) {
 // redis sends inline commands on a new connection, and compares the replies.
 func (p *project) redis(address, commands, want string) {
 	p.t.Helper()
-	eventually(p.t, func() error {
+	testkit.Eventually(p.t, maxWait, func() error {
 		conn, err := p.network.dial(p.t.Context(), "tcp", address)
 		if err != nil {
 			return err
@@ -167,7 +167,7 @@ func (p *project) redis(address, commands, want string) {
 // awaitReplicated waits until the data is on the three nodes with volumes, and on no other.
 func (p *project) awaitReplicated() {
 	p.t.Helper()
-	eventually(p.t, func() error {
+	testkit.Eventually(p.t, maxWait, func() error {
 		const want = "The data is on n1, n2 and n3; any one of them may fail."
 		if got, err := p.exec("klatch1 /klatch status"); err != nil || !strings.Contains(got, want) {
 			return fmt.Errorf("klatch status = %s, %v; want %q", got, err, want)
@@ -195,7 +195,7 @@ func TestComposeKeepsSessions(t *testing.T) {
 		t.Helper()
 		t.Log("after", after)
 		p.awaitReplicated()
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			if got := users[0].servedBy(t, w.roundRobin); got != nodes {
 				return fmt.Errorf("%d nodes serve the round-robin port, want %d", got, nodes)
 			}
@@ -207,7 +207,7 @@ func TestComposeKeepsSessions(t *testing.T) {
 		p.redis(w.redis, "AUTH "+w.appToken+";GET greeting", "+OK;$5;hello;")
 	}
 	verify("up", 3)
-	eventually(t, func() error { // on a busy machine, a failed health check can move a session
+	testkit.Eventually(t, maxWait, func() error { // on a busy machine, a failed health check can move a session
 		user := p.browser()
 		if sticky, other := user.servedBy(t, w.sticky), user.servedBy(t, w.roundRobin); sticky != 1 || other != 3 {
 			return fmt.Errorf("%d nodes serve the sticky port and %d the other one, want 1 and 3", sticky, other)
@@ -244,11 +244,11 @@ func TestComposeKeepsSessions(t *testing.T) {
 	}
 
 	p.of("klatch3")[0].kill()
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		_, err := p.exec("klatch1 /klatch forget n3")
 		return err
 	})
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if got, err := p.exec("klatch1 /klatch status"); err != nil || strings.Contains(got, "n3") {
 			return fmt.Errorf("after klatch forget, klatch status = %s, %v; want no n3", got, err)
 		}
@@ -285,7 +285,7 @@ func TestComposeExtraNodesHoldNoData(t *testing.T) {
 	restore.Stdin = strings.NewReader(backup)
 	_, err = output(restore)
 	check(t, err)
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		for range 3 { // every node
 			if _, err := body(user.Get(w.roundRobin + "/app")); err != nil {
 				return err
@@ -340,7 +340,7 @@ func TestComposeOriginMonitoringAndSuppliedSecrets(t *testing.T) {
 		t.Errorf("the origin got %d of %d requests, want fewer", got, requests)
 	}
 
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		query := url.QueryEscape(`sum(up{job="klatch"})`)
 		got, err := body(user.Get("http://127.0.0.1:9090/api/v1/query?query=" + query))
 		if err != nil || !strings.Contains(got, `,"3"]`) {

@@ -73,14 +73,5 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// eventually calls try until it returns nil.
-func eventually(t *testing.T, try func() error) {
-	t.Helper()
-	deadline := time.Now().Add(2 * time.Minute)
-	for err := try(); err != nil; err = try() {
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-		time.Sleep(250 * time.Millisecond)
-	}
-}
+// maxWait bounds each wait for a condition.
+const maxWait = 2 * time.Minute

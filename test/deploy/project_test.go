@@ -122,7 +122,7 @@ func (p *project) awaitHealthy() {
 			c.wait()
 			continue
 		}
-		eventually(p.t, func() error {
+		testkit.Eventually(p.t, maxWait, func() error {
 			if !c.running() {
 				p.t.Fatalf("%s has exited: %v", c.name, c.process.ProcessState)
 			}

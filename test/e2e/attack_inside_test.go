@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 )
 
@@ -66,7 +67,7 @@ func forgedGossip(t *testing.T, s *site) {
 		_, _ = stream.Write(plainGossip(append(header, message...)))
 		stream.Close()
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if heard := n.counter("klatch_bus_strangers_total"); heard == strangers {
 			return fmt.Errorf("the node has not counted the stranger")
 		}

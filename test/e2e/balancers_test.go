@@ -93,7 +93,7 @@ func startBalancer(t *testing.T, name string, servers ...string) map[string]stri
 	})
 	urls := map[string]string{"sticky": "http://" + sticky, "non-sticky": "http://" + nonsticky}
 	for _, url := range urls {
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			if got, err := request(t.Context(), http.MethodGet, url+"/readyz", ""); err != nil || got.status != http.StatusOK {
 				return fmt.Errorf("%s is not ready: status %d, %v", name, got.status, err)
 			}
@@ -165,7 +165,7 @@ func testKilledNode(t *testing.T, name, mode string) {
 	}
 	waitForRequests := func() {
 		want := answered.Load() + 500
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			if got := answered.Load(); got < want {
 				return fmt.Errorf("%d of %d requests were answered", got, want)
 			}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"klatch/internal/bench/peers"
+	"klatch/internal/testkit"
 )
 
 // shop is a document database that is compatible with CouchDB, with three nodes in front of it. The nodes publish each
@@ -46,7 +47,7 @@ func openShop(t *testing.T) *shop {
 // watching waits until a node publishes the changes of the database, and returns this node.
 func (s *shop) watching() (holder *node) {
 	s.t.Helper()
-	eventually(s.t, func() error {
+	testkit.Eventually(s.t, maxWait, func() error {
 		for _, n := range s.nodes {
 			if strings.Contains(n.metrics(), "\nklatch_changes_watching 1\n") {
 				holder = n
@@ -101,7 +102,7 @@ func (d *device) changed() (urls []string) {
 // more.
 func (d *device) hears(want int) {
 	d.t.Helper()
-	eventually(d.t, func() error {
+	testkit.Eventually(d.t, maxWait, func() error {
 		if got := len(d.changed()); got < want {
 			return fmt.Errorf("got %d of %d changes", got, want)
 		}
@@ -208,7 +209,7 @@ func TestTheNodeThatTellsChangesIsKilled(t *testing.T) {
 	}
 	for i, d := range devices {
 		var last time.Time
-		eventually(t, func() error { // write extra changes until the device gets one of them
+		testkit.Eventually(t, maxWait, func() error { // write extra changes until the device gets one of them
 			if slices.ContainsFunc(d.changed(), func(url string) bool { return slices.Contains(want[changes:], url) }) {
 				return nil
 			}
@@ -219,7 +220,7 @@ func TestTheNodeThatTellsChangesIsKilled(t *testing.T) {
 			}
 			return fmt.Errorf("device %d got %d changes, but none after the takeover", i, len(d.changed()))
 		})
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			missing, twice := d.missed(want[:changes])
 			if twice != "" {
 				t.Fatalf("device %d got the change of %s twice", i, twice)

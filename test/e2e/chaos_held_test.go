@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"klatch/internal/secret"
+	"klatch/internal/testkit"
 )
 
 // data returns the directory in which the node holds its part of the data. It is a disk of its own.
@@ -112,7 +113,7 @@ func (n *netNode) held() (state heldState, err error) {
 // leader returns the node that decides the order of writes.
 func (r *faulty) leader() (leader *netNode) {
 	r.t.Helper()
-	eventually(r.t, func() error {
+	testkit.Eventually(r.t, maxWait, func() error {
 		failed := errors.New("no node leads")
 		for _, n := range r.nodes {
 			state, err := n.held()
@@ -245,7 +246,7 @@ func TestChaosHeldGrows(t *testing.T) {
 // voters waits until the store has so many voters and no learner.
 func (r *faulty) voters(want int) {
 	r.t.Helper()
-	eventually(r.t, func() error {
+	testkit.Eventually(r.t, maxWait, func() error {
 		state, err := r.leader().held()
 		voters := 0
 		for _, p := range state.Peers {
@@ -327,7 +328,7 @@ func TestAMachineThatWasCutOffIsReadyWhenItsStoreWorks(t *testing.T) {
 	}
 	path, _ := victim.create(`{"x":1}`)
 	split([]*netNode{victim}, others)
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		got, err := request(t.Context(), http.MethodDelete, "http://"+others[0].api+path, "")
 		if err != nil || got.status >= http.StatusInternalServerError {
 			return fmt.Errorf("logout on the majority side: got %d, %v, want success", got.status, err)
@@ -336,19 +337,19 @@ func TestAMachineThatWasCutOffIsReadyWhenItsStoreWorks(t *testing.T) {
 	})
 	time.Sleep(3 * time.Second) // the staleness bound
 	victim.do(http.MethodGet, path, "", []int{http.StatusServiceUnavailable})
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if got, err := request(t.Context(), http.MethodPost, "http://"+victim.app+"/app", ""); err != nil || got.status != http.StatusServiceUnavailable {
 			return fmt.Errorf("the node still saves sessions: %d, %v", got.status, err)
 		}
 		return nil
 	})
-	eventually(t, func() error { return victim.says("isolated") })
+	testkit.Eventually(t, maxWait, func() error { return victim.says("isolated") })
 	if status, _ := victim.readiness(); status != http.StatusServiceUnavailable {
 		t.Errorf("/readyz of the partitioned node: got %d, want 503", status)
 	}
 	r.heal()
 	refused := 0
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		ready, err := request(t.Context(), http.MethodGet, "http://"+victim.app+"/readyz", "")
 		if err != nil || ready.status != http.StatusOK {
 			refused++

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/history"
 )
 
@@ -249,7 +250,7 @@ func TestChaosNewAddressIsSeenSoon(t *testing.T) {
 	begin := time.Now()
 	node.incarnation()
 	var took time.Duration
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		for _, other := range n.nodes {
 			var cluster struct {
 				Members []struct{ Name, State, Address string }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // S3 with a network fault: node A runs a slow request, and node B deletes the session of this request. Gossip does not
@@ -27,7 +29,7 @@ func TestChaosS3LogoutBeatsASlowSaveOfADeafNode(t *testing.T) {
 		}
 		slow <- got
 	}()
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if a.nearReads() == loads {
 			return errors.New("the slow request has not loaded its session")
 		}
@@ -71,7 +73,7 @@ func TestChaosS14ADeafNodeRefusesRevokedSessions(t *testing.T) {
 	for _, path := range paths {
 		n.nodes[0].do(http.MethodGet, path+"?consistency=local", "", notFound)
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		for _, path := range paths {
 			if got := deaf.do(http.MethodGet, path+"?consistency=local", "", []int{http.StatusOK, http.StatusNotFound}); got.status == http.StatusOK {
 				return fmt.Errorf("%s accepts a session that was revoked", deaf.name)

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // The clock of one node is wrong by five seconds. The node must report that it is not ready, so that balancers send it
@@ -33,7 +35,7 @@ func TestANodeWithAWrongClockIsNotReadyAndDoesNoHarm(t *testing.T) {
 			t.Cleanup(cluster.stop)
 			cluster[0].waitReady()
 			cluster[1].waitReady()
-			eventually(t, wrong.clockOff)
+			testkit.Eventually(t, maxWait, wrong.clockOff)
 			for _, n := range cluster {
 				n.waitTrusted()
 			}

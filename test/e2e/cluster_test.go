@@ -249,26 +249,9 @@ func (all nodes) stop() {
 	}
 }
 
-// eventually calls check again and again, until check returns nil. After maxWait, it fails the test with the last
-// error.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(maxWait)
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %s: %v", maxWait, err)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-}
-
 func (n *node) waitReady() {
 	n.t.Helper()
-	eventually(n.t, func() error {
+	testkit.Eventually(n.t, maxWait, func() error {
 		select {
 		case <-n.ended:
 			log, _ := os.ReadFile(n.log) // if this fails, the message below has no log
@@ -289,7 +272,7 @@ func (n *node) waitReady() {
 
 func (n *node) waitMembers(want int) {
 	n.t.Helper()
-	eventually(n.t, func() error {
+	testkit.Eventually(n.t, maxWait, func() error {
 		var cluster struct {
 			Members []struct{ Name, State string }
 		}
@@ -313,7 +296,7 @@ func (n *node) waitMembers(want int) {
 // with the store.
 func (n *node) waitTrusted() {
 	n.t.Helper()
-	eventually(n.t, func() error {
+	testkit.Eventually(n.t, maxWait, func() error {
 		if !strings.Contains(n.metrics(), "\nklatch_bus_trusted 1\n") {
 			return fmt.Errorf("%s has not heard all members", n.name)
 		}

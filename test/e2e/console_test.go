@@ -19,6 +19,8 @@ import (
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+
+	"klatch/internal/testkit"
 )
 
 var screenshots = flag.String("screenshots", "", "`directory` for pictures of the console's pages")
@@ -104,7 +106,7 @@ func (o operator) logsOutAUser(session string) {
 	o.click(`td a[href^="/sessions/end"]`)
 	o.confirm("End one session")
 	for _, n := range o.all {
-		eventually(o.t, func() error {
+		testkit.Eventually(o.t, maxWait, func() error {
 			if status := n.as(n.api, http.MethodGet, session); status != http.StatusNotFound {
 				return fmt.Errorf("%s answers %d for the session", n.name, status)
 			}
@@ -126,7 +128,7 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 	price.Store(7)
 	o.click(`[action="/cache/purge"] button`)
 	o.confirm("Purge")
-	eventually(o.t, func() error {
+	testkit.Eventually(o.t, maxWait, func() error {
 		if got := get("de"); got != "7" {
 			return fmt.Errorf("after the purge the price is %s", got)
 		}
@@ -181,7 +183,7 @@ func (o operator) open(page string) {
 // click waits until the page has loaded. Before that, an element may still move away from under the mouse.
 func (o operator) click(selector string) {
 	o.t.Helper()
-	eventually(o.t, func() error {
+	testkit.Eventually(o.t, maxWait, func() error {
 		if state, _ := chromedp.Run(o.tab, chromedp.Evaluate[string]("document.readyState")); state != "complete" {
 			return fmt.Errorf("the state of the page is %q", state)
 		}
@@ -211,7 +213,7 @@ func (o operator) confirm(question string) {
 func (o operator) reloadUntil(page, selector, pattern string, cause func()) {
 	o.t.Helper()
 	want := regexp.MustCompile(pattern)
-	eventually(o.t, func() error {
+	testkit.Eventually(o.t, maxWait, func() error {
 		cause()
 		o.open(page)
 		if !want.MatchString(o.text(selector)) {

@@ -112,7 +112,7 @@ func (n *node) readiness() (status int, degraded string) {
 
 func (n *node) waitReadiness(status int, degraded string) {
 	n.t.Helper()
-	eventually(n.t, func() error {
+	testkit.Eventually(n.t, maxWait, func() error {
 		if s, d := n.readiness(); s != status || d != degraded {
 			return fmt.Errorf("%s answers %d, degraded %q; want %d, %q", n.name, s, d, status, degraded)
 		}
@@ -188,7 +188,7 @@ func TestWarmSessionsAreReadWhileTheStoreIsLostAndNothingIsLost(t *testing.T) {
 			a.waitReadiness(http.StatusOK, "")
 			t.Logf("it was noticed %s after the store was back", time.Since(back))
 			for _, n := range []*node{b, cluster[2], a} { // each node must be able to write before the test ends
-				eventually(t, func() error {
+				testkit.Eventually(t, maxWait, func() error {
 					got, err := request(t.Context(), http.MethodPatch, "http://"+n.api+cold, `{"y":2}`)
 					if err != nil || got.status != http.StatusOK {
 						return fmt.Errorf("%+v, %v", got, err)
@@ -211,7 +211,7 @@ func TestASlowStoreDoesNotHoldUpRequests(t *testing.T) {
 	path, _ := a.create(`{"x":0}`)
 	server.command("fault none 100 5s 0s")
 	slow := time.Now()
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		got, err := request(t.Context(), http.MethodGet, "http://"+a.admin+"/readyz", "")
 		if err != nil || !strings.Contains(string(got.body), "store-read-only") {
 			return fmt.Errorf("%s, %v", got.body, err)
@@ -240,7 +240,7 @@ func TestASlowStoreDoesNotHoldUpRequests(t *testing.T) {
 
 	fast := time.Now()
 	server.command("fault none 0")
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		got, err := request(t.Context(), http.MethodPatch, "http://"+a.api+path, `{"x":2}`)
 		if err != nil || got.status != http.StatusOK {
 			return fmt.Errorf("%+v, %v", got, err)
@@ -294,7 +294,7 @@ func TestANodeThatEndsWithoutTheStoreSaysWhatIsNotSaved(t *testing.T) {
 	a.waitReadiness(http.StatusOK, "store")
 	// The node saves the time of the last access only when a tenth of the idle limit has passed. Here this is one
 	// second.
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if left := time.Second + 100*time.Millisecond - time.Since(created); left > 0 {
 			return fmt.Errorf("%s until an access is due", left)
 		}

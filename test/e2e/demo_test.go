@@ -77,7 +77,7 @@ func (d *demoCluster) run(t *testing.T, args ...string) string {
 func (d *demoCluster) expectAllGone(t *testing.T) {
 	t.Helper()
 	for _, n := range d.Nodes {
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			// An ended process can still have an entry in /proc, with the state Z (zombie).
 			status, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID))
 			if err == nil && !bytes.Contains(status, []byte(") Z ")) {
@@ -101,7 +101,7 @@ func TestTheDemoServesSurvivesAKillGrowsAndLeavesNothingBehind(t *testing.T) {
 	session := send(t, http.MethodPost, d.Nonsticky+"/app?attributes=3", "", []int{http.StatusCreated})
 	status := func(want string) { // through the advertised address, which must not depend on n1
 		t.Helper()
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			got, err := exec.Command(binary, "status", "--admin", d.Admin).CombinedOutput()
 			if err != nil || !strings.Contains(string(got), want) {
 				return fmt.Errorf("klatch status = %q, %v; want %q", got, err, want)
@@ -110,7 +110,7 @@ func TestTheDemoServesSurvivesAKillGrowsAndLeavesNothingBehind(t *testing.T) {
 		})
 	}
 	d.run(t, "kill", "n1")
-	eventually(t, func() error { // requests may fail until HAProxy has noticed the crash
+	testkit.Eventually(t, maxWait, func() error { // requests may fail until HAProxy has noticed the crash
 		a, err := request(t.Context(), http.MethodPut, d.Nonsticky+"/app?name=a0&value=x", "", "Cookie: klatch="+session.cookie)
 		if err != nil || a.status != http.StatusOK {
 			return fmt.Errorf("after the kill: %+v, %v", a, err)
@@ -122,7 +122,7 @@ func TestTheDemoServesSurvivesAKillGrowsAndLeavesNothingBehind(t *testing.T) {
 	status("All is well.")
 	d.run(t, "add")
 	served := map[string]bool{}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		a := send(t, http.MethodGet, d.Nonsticky+"/app", "", ok, "Cookie: klatch="+session.cookie)
 		served[a.app.Node] = true
 		if !served["n1"] || !served["n4"] {

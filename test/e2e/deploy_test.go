@@ -143,7 +143,7 @@ func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 	}
 	eventuallyServedBy := func(want ...string) {
 		t.Helper()
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			if got := servedBy(); !slices.Equal(got, want) {
 				return fmt.Errorf("served by %v, want %v", got, want)
 			}

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // The subtests change documents through three nodes:
@@ -122,7 +124,7 @@ func makeAnew(t *testing.T, cluster nodes) {
 	}
 	close(stop)
 	reading.Wait()
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if got := subscriber.versions(); len(got) < len(want) {
 			return fmt.Errorf("got %d of %d events", len(got), len(want))
 		}

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // device is a client that receives events. It can disconnect from one node and continue at another.
@@ -115,7 +117,7 @@ func TestS14DevicesOfOneUser(t *testing.T) {
 	}
 	for i, d := range devices {
 		var got []string
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			// The list can begin with the event for the creation, if this event arrived after the device had connected.
 			got = slices.DeleteFunc(d.versions(), func(s string) bool { return strings.HasPrefix(s, "created") })
 			if len(got) < changes {
@@ -165,7 +167,7 @@ func TestDrainEndsStreams(t *testing.T) {
 	d := &device{t: t, topic: "tenant"}
 	leave := d.connect(cluster[0])
 	cluster[0].create(`{}`)
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if len(d.versions()) == 0 {
 			return errors.New("no event")
 		}

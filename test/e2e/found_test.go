@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
 )
 
@@ -93,7 +94,7 @@ func TestThreeMachinesNeedOneInitTwoCopiesAndThreeStarts(t *testing.T) {
 	if got := all[2].space.Command(t, "", "curl", "-sf", "-b", jar, "http://127.0.0.1:7072/app?name=a0"); !strings.Contains(got, "hello") {
 		t.Errorf("the third machine does not have the session: %s", got)
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if status := all[2].klatch("status"); !strings.Contains(status, "any one of them may fail") {
 			return fmt.Errorf("klatch status says: %s", status)
 		}

@@ -206,20 +206,20 @@ func (f grayFault) run(t *testing.T) {
 		}
 	}
 	if f.disk {
-		eventually(t, func() error { return r.victim.says("disk-slow") })
+		testkit.Eventually(t, maxWait, func() error { return r.victim.says("disk-slow") })
 		r.victim.checkResponsive()
 	}
 	if *long {
 		time.Sleep(time.Until(began.Add(3 * grayBound)))
 	}
 	var other heldState
-	eventually(t, func() (err error) {
+	testkit.Eventually(t, maxWait, func() (err error) {
 		other, err = r.others()[0].held()
 		return err
 	})
 	repaired := time.Now()
 	repair()
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if own, err := r.victim.held(); err != nil || own.Applied < other.Applied {
 			return fmt.Errorf("the member has applied %d entries (%v), want %d", own.Applied, err, other.Applied)
 		}
@@ -230,7 +230,7 @@ func (f grayFault) run(t *testing.T) {
 	for n, writes := range stop() {
 		f.report(t, n, n == r.victim, writes, began, repaired)
 	}
-	eventually(t, r.isHealthy)
+	testkit.Eventually(t, maxWait, r.isHealthy)
 }
 
 // report logs what the clients of a node have seen. With -long, which needs an idle machine, it checks grayBound.
@@ -254,7 +254,7 @@ func (f grayFault) report(t *testing.T, n *netNode, victim bool, writes []grayWr
 // awaitServing waits until the node is ready and acknowledges ten writes in a row.
 func (n *netNode) awaitServing() {
 	n.t.Helper()
-	eventually(n.t, func() error {
+	testkit.Eventually(n.t, maxWait, func() error {
 		ctx, cancel := context.WithTimeout(n.t.Context(), grayBound)
 		defer cancel()
 		for range 10 {
@@ -304,7 +304,7 @@ func TestStopWithHungDisk(t *testing.T) {
 	if err := r.victim.process.Process.Signal(unix.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if log, err := os.ReadFile(r.victim.log); err != nil || !strings.Contains(string(log), "has not closed its data: check the disk") {
 			return fmt.Errorf("log = %s, %v, want an error that names the disk", log, err)
 		}

@@ -67,7 +67,7 @@ func (balancer haproxy) run(t *testing.T, start func(*exec.Cmd) error, env ...st
 		}
 	})
 	for _, address := range []string{balancer.sticky, balancer.nonsticky} {
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			response, err := http.Get("http://" + address + "/app")
 			if err != nil {
 				return err
@@ -166,7 +166,7 @@ func TestStickyKeepsASessionOnItsNodeAndFollowsWhenItDies(t *testing.T) {
 		}
 	}
 	var heir string
-	eventually(t, func() error { // requests may fail until HAProxy has noticed the crash
+	testkit.Eventually(t, maxWait, func() error { // requests may fail until HAProxy has noticed the crash
 		a, err := request(t.Context(), http.MethodPut, url, "", "Cookie: klatch="+cookie)
 		if err != nil || a.status != http.StatusOK {
 			return fmt.Errorf("after the kill: %+v, %v", a, err)

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"klatch/internal/testkit"
 )
 
 // player is a person in front of a browser.
@@ -75,7 +77,7 @@ func (p player) text(selector string) string {
 func (p player) waitFor(selector, want string) string {
 	p.t.Helper()
 	text := ""
-	eventually(p.t, func() error {
+	testkit.Eventually(p.t, maxWait, func() error {
 		if text = p.text(selector); !strings.Contains(text, want) {
 			return fmt.Errorf("%s is %q, want %q", selector, text, want)
 		}
@@ -105,7 +107,7 @@ func TestPlayersFinishTheirRoundWhenTheServerThatDealsIsKilled(t *testing.T) {
 		for _, p := range players {
 			p.click("[data-do=deal]")
 		}
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			if cards := ann.text("#dealer"); cards == "" || bob.text("#dealer") != cards {
 				return errors.New("the players do not see the dealer's card")
 			}
@@ -125,7 +127,7 @@ func TestPlayersFinishTheirRoundWhenTheServerThatDealsIsKilled(t *testing.T) {
 		t.Errorf("after the kill the page says %q", outcome)
 	}
 	t.Log(outcome)
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		for _, p := range players {
 			p.try("[data-do=hit]")
 		}

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // lent is a lease that a client has acquired through the API.
@@ -196,7 +198,7 @@ func TestS5WaitersAreWokenInOrderAndDoNotPoll(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		eventually(t, func() error { // start the next waiter only when this one is waiting
+		testkit.Eventually(t, maxWait, func() error { // start the next waiter only when this one is waiting
 			if i < 3 && n.leases("waited") == 0 || i >= 3 && !strings.Contains(n.metrics(), fmt.Sprintf("\nklatch_lease_queue %d\n", i/3)) {
 				return fmt.Errorf("waiter %d is not waiting yet", i)
 			}
@@ -261,7 +263,7 @@ func outlive(t *testing.T, holder *node, others nodes, fault func()) {
 			t.Error("got an answer from the killed node")
 		}
 	}()
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if holder.leases("taken") == leases {
 			return errors.New("the node has not acquired the lease yet")
 		}
@@ -291,7 +293,7 @@ func outlive(t *testing.T, holder *node, others nodes, fault func()) {
 				t.Error(err)
 			}
 		})
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			if n.leases("waited") == waited {
 				return fmt.Errorf("%s has no waiting request yet", n.name)
 			}
@@ -407,7 +409,7 @@ func failOverAndBack(t *testing.T, a, b *node, fault func()) {
 				}
 				late <- got
 			}()
-			eventually(t, func() error {
+			testkit.Eventually(t, maxWait, func() error {
 				if a.nearReads() == reads {
 					return errors.New("the slow request has not begun yet")
 				}

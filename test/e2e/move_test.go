@@ -119,7 +119,7 @@ func testMove(t *testing.T, from, to moveSite) {
 			start(founder, founder, to)
 			founder.waitReady()
 			for _, n := range all {
-				eventually(t, func() error { _, err := os.Stat(filepath.Join(to.dir(founder), "members")); return err })
+				testkit.Eventually(t, maxWait, func() error { _, err := os.Stat(filepath.Join(to.dir(founder), "members")); return err })
 				copyInto(t, to.dir(founder), to.dir(n), "secret", "members")
 			}
 			fingerprint, seed = founder.keyring()[0][0], founder
@@ -153,7 +153,7 @@ func rotateSecret(n *node) string {
 	secrets, err := file.Load()
 	check(n.t, err)
 	for _, step := range [][2]string{{"install", string(file)}, {"use", secrets[0].Fingerprint()}, {"remove", old}} {
-		eventually(n.t, func() error { // the documentation allows repeating a step
+		testkit.Eventually(n.t, maxWait, func() error { // the documentation allows repeating a step
 			if code, _, stderr := n.command("keyring", step[0], step[1]); code != 0 {
 				return fmt.Errorf("keyring %s: %s", step[0], stderr)
 			}

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
 )
 
@@ -153,7 +154,7 @@ func (n *netNode) incarnation() {
 func (n *netNode) drain() {
 	n.t.Helper()
 	// A new process cannot handle SIGTERM at once. After its first log line, the process can handle SIGTERM.
-	eventually(n.t, func() error {
+	testkit.Eventually(n.t, maxWait, func() error {
 		if log, err := os.ReadFile(n.log); err != nil || len(log) > 0 {
 			return err
 		}
@@ -213,7 +214,7 @@ func (n *network) whole() error {
 func (n *network) waitWhole() time.Duration {
 	n.t.Helper()
 	begin := time.Now()
-	eventually(n.t, func() error { return n.whole() })
+	testkit.Eventually(n.t, maxWait, func() error { return n.whole() })
 	return time.Since(begin)
 }
 
@@ -228,7 +229,7 @@ func waitDistrust(t *testing.T, all ...*netNode) time.Duration {
 	t.Helper()
 	begin := time.Now()
 	for _, n := range all {
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			if trusted, err := n.trusts(); err != nil || trusted {
 				return fmt.Errorf("%s still uses copies without checking the store: %v", n.name, err)
 			}

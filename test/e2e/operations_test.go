@@ -172,7 +172,7 @@ func TestSIGHUPReadsTheFilesAgainAndEndsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	all[0].signal(syscall.SIGHUP)
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if secrets := all[0].keyring(); len(secrets) != 1 || len(secrets[0]) != 2 {
 			return fmt.Errorf("the node has the secrets %v, want two", secrets)
 		}
@@ -190,7 +190,7 @@ func TestANodeSaysThatItCanOpenFewMoreFiles(t *testing.T) {
 	}
 	expect := func(low bool) {
 		t.Helper()
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			a, err := request(t.Context(), http.MethodGet, "http://"+n.admin+"/readyz", "")
 			if err != nil || a.status != http.StatusOK || strings.Contains(string(a.body), `"files-low"`) != low {
 				return fmt.Errorf("got %+v, %v; want the problem files-low: %v", a, err, low)
@@ -325,7 +325,7 @@ func TestTheCoherenceOfARunningClusterIsChecked(t *testing.T) {
 	if code, _, stderr := cluster[0].command("check", "coherence", "--samples", "-1"); code != 1 || !strings.Contains(stderr, "samples") {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if n := cluster[1].counter("klatch_coherence_checked_total", `after="1s"`); n == 0 {
 			return errors.New("the permanent check has counted nothing yet")
 		}

@@ -78,7 +78,7 @@ func startPrometheus(t *testing.T, targets map[string][]string, flags ...string)
 			t.Logf("Prometheus: %v\n%s", err, log)
 		}
 	})
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		_, err := p.query("vector(1)")
 		return err
 	})
@@ -216,7 +216,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	began := time.Now()
 	for title, queries := range dashboardQueries(t) {
 		for _, query := range queries {
-			eventually(t, func() error {
+			testkit.Eventually(t, maxWait, func() error {
 				sendCommand(t, redis)
 				if series, err := p.query(query); err != nil || len(series) == 0 {
 					return fmt.Errorf("the panel %q is empty: %s: %v", title, query, err)
@@ -225,13 +225,13 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 			})
 		}
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if found, err := native.query(`histogram_quantile(0.9, sum(rate(klatch_http_request_duration_seconds[8s])))`); err != nil || len(found) != 1 {
 			return fmt.Errorf("the native histogram has no percentile: %v, %v", found, err)
 		}
 		return nil
 	})
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if found, err := p.query(`klatch_ready == 1`); err != nil || len(found) < len(all) {
 			return fmt.Errorf("klatch_ready == 1 returns %v, %v, want at least %d nodes", found, err, len(all))
 		}
@@ -239,7 +239,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	})
 	t.Logf("the dashboard was full after %v", time.Since(began))
 
-	eventually(t, func() error { // the start of a cluster may look like a fault
+	testkit.Eventually(t, maxWait, func() error { // the start of a cluster may look like a fault
 		if firing, err := p.query(`ALERTS{alertname!~"KlatchDiskLow|KlatchCertificateExpires"}`); err != nil || len(firing) > 0 {
 			return fmt.Errorf("alerts without a fault: %v, %v", firing, err)
 		}
@@ -258,7 +258,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	outages := []string{"KlatchAllNodesDown", "KlatchNoNodeReady", "KlatchNoQuorum"}
 	alerts = slices.DeleteFunc(alerts, func(name string) bool { return slices.Contains(outages, name) })
 	seen := map[string]time.Duration{}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		firing, err := p.query(fmt.Sprintf(`max_over_time(ALERTS{alertstate="firing"}[%dms])`, time.Since(began).Milliseconds()))
 		for _, one := range firing {
 			if name := one.Metric["alertname"]; seen[name] == 0 {
@@ -336,7 +336,7 @@ func (f *doomed) fail() {
 
 // waitScraped waits until the node is ready and Prometheus has read the metrics of this process.
 func (f *doomed) waitScraped() {
-	eventually(f.t, func() error {
+	testkit.Eventually(f.t, maxWait, func() error {
 		log, err := os.ReadFile(f.log)
 		if err == nil && !strings.Contains(string(log), "\tready\t") {
 			err = errors.New("the node alone is not ready")

@@ -90,7 +90,7 @@ func startProgram(t *testing.T, address string, env []string, command ...string)
 			t.Logf("the end of the log of %s:\n%s", command[0], log.Bytes()[max(0, log.Len()-2000):])
 		}
 	})
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		connection, err := net.Dial("tcp", address)
 		if err != nil {
 			return err

@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
 )
 
@@ -66,7 +67,7 @@ var restorable = map[string]func(t *testing.T) (nodes, []string){
 			n.start(all[0].gossip, "cluster:"+filepath.Join(dir, n.name))
 		}
 		t.Cleanup(all.stop)
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			if _, status, _ := all[0].command("status"); !strings.Contains(status, "any one of them may fail") {
 				return fmt.Errorf("status = %s, want three voters", status)
 			}
@@ -152,7 +153,7 @@ func TestRestoreReplaceInARunningCluster(t *testing.T) {
 			}
 			t.Logf("all nodes serve the restored session after %v", all.changedOver(path, "book"))
 			for _, n := range all {
-				eventually(t, func() error { return n.expectStatus(http.MethodPost, "/v1/sessions", http.StatusCreated) })
+				testkit.Eventually(t, maxWait, func() error { return n.expectStatus(http.MethodPost, "/v1/sessions", http.StatusCreated) })
 			}
 			if got := all[2].do(http.MethodGet, path, "", []int{http.StatusOK}); got.session.Version <= newer.session.Version {
 				t.Errorf("version = %s, want more than %s", got.session.Version, newer.session.Version)
@@ -210,7 +211,7 @@ func interruptRestore(t *testing.T, dir, message string) (saved, stderr string) 
 	if err := command.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		text, _ := os.ReadFile(log.Name())
 		found := regexp.MustCompile(`are saved in (.*)\n`).FindSubmatch(text)
 		if found == nil {

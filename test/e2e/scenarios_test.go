@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 var (
@@ -158,7 +160,7 @@ func TestS3LogoutBeatsASlowSave(t *testing.T) {
 		}
 		slow <- got
 	}()
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if a.nearReads() == loads {
 			return errors.New("the slow request has not loaded its session")
 		}
@@ -274,7 +276,7 @@ func TestAllNodesAgreeAfterTheLoad(t *testing.T) {
 		}
 	}
 	for _, n := range cluster {
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			got := n.do(http.MethodGet, path+"?consistency=local", "", ok)
 			if got.session.Version != truth.session.Version {
 				return fmt.Errorf("%s still has version %s, the store has %s", n.name, got.session.Version, truth.session.Version)

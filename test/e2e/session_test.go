@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	couchbasestore "klatch/store/couchbase"
@@ -46,7 +47,7 @@ func TestS10ReadsExtendASessionByFewWrites(t *testing.T) {
 		t.Logf("%d writes for reads during %s", touches, 3*idle)
 	}
 	var ended time.Time
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		asked := time.Now()
 		if got := cluster[1].do(http.MethodGet, path+"?passive", "", []int{http.StatusOK, http.StatusNotFound}); got.status == http.StatusOK {
 			return errors.New("the session has not expired yet")
@@ -76,7 +77,7 @@ func TestS11Lifetimes(t *testing.T) {
 	for i := 0; time.Since(begun) < 1900*time.Millisecond; i++ {
 		cluster[i%3].do(http.MethodGet, "/v1/sessions/"+short.session.ID, "", []int{http.StatusOK, http.StatusNotFound})
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		for _, n := range cluster {
 			if got := n.do(http.MethodGet, "/v1/sessions/"+short.session.ID, "", []int{http.StatusOK, http.StatusNotFound}); got.status == http.StatusOK {
 				return fmt.Errorf("on %s, a session with a limit of 2 s has not expired yet", n.name)
@@ -123,7 +124,7 @@ func TestS13RotateUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		if n := loads() - before; n < 9 {
 			return fmt.Errorf("%d requests have loaded the session", n)
 		}
@@ -150,7 +151,7 @@ func TestS13RotateUnderLoad(t *testing.T) {
 			}
 		}
 	}
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		for _, n := range cluster {
 			if got := n.do(http.MethodGet, path, "", []int{http.StatusOK, http.StatusNotFound}); got.status == http.StatusOK {
 				return fmt.Errorf("%s still knows the old id", n.name)
@@ -180,7 +181,7 @@ func TestS17TheRouteFollowsATakeOver(t *testing.T) {
 		}
 	}
 	var next string
-	eventually(t, func() error {
+	testkit.Eventually(t, maxWait, func() error {
 		got, err := request(t.Context(), http.MethodGet, "http://"+balancer.sticky+"/app", "", "Cookie: klatch="+cookie)
 		if err != nil || got.status != http.StatusOK || got.cookie == "" {
 			return fmt.Errorf("no take-over yet: %+v, %v", got, err)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // changedOver waits until all nodes have the session of a path, with this attribute. It returns how long this took.
@@ -16,7 +18,7 @@ func (all nodes) changedOver(path, attribute string) time.Duration {
 	all[0].t.Helper()
 	began := time.Now()
 	for _, n := range all {
-		eventually(n.t, func() error {
+		testkit.Eventually(n.t, maxWait, func() error {
 			got, err := request(n.t.Context(), http.MethodGet, "http://"+n.api+path, "")
 			if err == nil && got.attribute("cart") != `"`+attribute+`"` {
 				err = &statusError{n.name, got.status}

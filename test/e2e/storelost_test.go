@@ -143,7 +143,7 @@ var losables = map[string]func(t *testing.T, all nodes) losable{
 // waitLost waits until all nodes report that their store is lost, and returns the text of the first one.
 func (all nodes) waitLost() (text string) {
 	for _, n := range all {
-		eventually(n.t, func() error {
+		testkit.Eventually(n.t, maxWait, func() error {
 			got, err := request(n.t.Context(), http.MethodGet, "http://"+n.admin+"/readyz", "")
 			found := regexp.MustCompile(`"store-lost","text":"(.*?)","since`).FindSubmatch(got.body)
 			if err != nil || got.status != http.StatusServiceUnavailable || found == nil {
@@ -161,7 +161,7 @@ func (all nodes) waitLost() (text string) {
 // changedOverTo waits until the node is ready and responds to a GET of path with a status.
 func (n *node) changedOverTo(status int, path string) {
 	n.t.Helper()
-	eventually(n.t, func() error {
+	testkit.Eventually(n.t, maxWait, func() error {
 		got, err := request(n.t.Context(), http.MethodGet, "http://"+n.api+path, "")
 		if err == nil && got.status != status {
 			err = &statusError{n.name, got.status}

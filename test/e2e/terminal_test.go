@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
 // follow runs a command against the node until the test ends. expect waits until its output matches a pattern.
@@ -32,7 +34,7 @@ func (n *node) follow(args ...string) (expect func(pattern string)) {
 	})
 	return func(pattern string) {
 		t.Helper()
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			text, _ := os.ReadFile(out.Name())
 			return matchOutput(pattern, string(text))
 		})
@@ -51,7 +53,7 @@ func TestTheTerminalShowsWhatHappensOnAnotherNode(t *testing.T) {
 	all := startNodes(t, 2)
 	prints := func(command, pattern string) {
 		t.Helper()
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			_, stdout, stderr := klatch(t, "", nil, command, "--admin", all[0].admin)
 			return matchOutput(pattern, stdout+stderr)
 		})

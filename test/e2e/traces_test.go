@@ -14,6 +14,8 @@ import (
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	trace "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
+
+	"klatch/internal/testkit"
 )
 
 // spans is a collector of OpenTelemetry.
@@ -79,7 +81,7 @@ func TestTracesGoFromTheClientThroughTheNodeToTheOrigin(t *testing.T) {
 		t.Helper()
 		id = fmt.Sprintf("%032x", 0xabc0+number)
 		do("Traceparent: 00-" + id + "-00f067aa0ba902b7-01")
-		eventually(t, func() error {
+		testkit.Eventually(t, maxWait, func() error {
 			tree, all := found.trace(id)
 			for name, parent := range want {
 				if got, ok := tree[name]; !ok || got != parent {

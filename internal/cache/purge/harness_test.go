@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/goleak"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
-	"klatch/store"
 	"klatch/store/memory"
 )
 
@@ -21,7 +21,7 @@ const shop = "shop"
 // peers are registers that share one store and send each other news of their stamps.
 type peers struct {
 	t         *testing.T
-	store     *faulty
+	store     *fake.Store
 	registers []*Register
 	deaf      atomic.Bool // all news is lost
 	untrusted atomic.Bool // Options.InSync returns false
@@ -48,35 +48,9 @@ func (l line) Confirm(_ context.Context, items ...proto.Notification) (unconfirm
 	return unconfirmed
 }
 
-// faulty is a store that can fail. beforeGet runs before each read, and afterPut can replace the result of each write.
-type faulty struct {
-	store.Store
-	gets      atomic.Int64
-	beforeGet atomic.Pointer[func() error]
-	afterPut  atomic.Pointer[func(error) error]
-}
-
-func (f *faulty) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	f.gets.Add(1)
-	if before := f.beforeGet.Load(); before != nil {
-		if err := (*before)(); err != nil {
-			return store.Record{}, err
-		}
-	}
-	return f.Store.Get(ctx, key)
-}
-
-func (f *faulty) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	cas, err := f.Store.Put(ctx, key, value, opts)
-	if after := f.afterPut.Load(); after != nil {
-		err = (*after)(err)
-	}
-	return cas, err
-}
-
 func newPeers(t *testing.T, n int, change ...func(*Options)) *peers {
 	t.Helper()
-	p := &peers{t: t, store: &faulty{Store: memory.New(memory.Options{})}}
+	p := &peers{t: t, store: fake.NewStore(memory.New(memory.Options{}))}
 	for i := range n {
 		p.add(i, change...)
 	}

@@ -5,6 +5,7 @@ import (
 	"math"
 	"testing"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 )
 
@@ -45,7 +46,7 @@ func TestAFloodOfNewsDropsNothing(t *testing.T) {
 	r := p.registers[0]
 	known := p.raise(0, "tag:red").Epoch
 	p.current(0)
-	reads := p.store.gets.Load()
+	reads := p.store.Calls(fake.Get)
 	for n := range uint64(100_000) {
 		tell(r, known+1+n, fmt.Sprint("flood:", n))
 	}
@@ -55,7 +56,7 @@ func TestAFloodOfNewsDropsNothing(t *testing.T) {
 	if _, err := r.Latest(t.Context(), shop); err != nil || !r.Alive(shop, known, "flood:0", "flood:99999", "tag:red") {
 		t.Errorf("an object is invalid although it was not purged; error %v", err)
 	}
-	if n := p.store.gets.Load() - reads; n > 2 { // one read because there are many stamps, and one before the use
+	if n := p.store.Calls(fake.Get) - reads; n > 2 { // one read because there are many stamps, and one before the use
 		t.Errorf("%d reads of the store", n)
 	}
 	r.Apply(proto.Purge{Tenant: "unknown", Scope: "x", Epoch: 7})
@@ -68,13 +69,13 @@ func TestAFloodOfNewsDropsNothing(t *testing.T) {
 func TestNewsKillsAtOnce(t *testing.T) {
 	p := newPeers(t, 2)
 	before := p.current(1)
-	reads := p.store.gets.Load()
+	reads := p.store.Calls(fake.Get)
 	tell(p.registers[1], p.raise(0, "tag:red").Epoch, "tag:red")
-	raised := p.store.gets.Load() - reads
+	raised := p.store.Calls(fake.Get) - reads
 	if heard, err := p.registers[1].Latest(t.Context(), shop); err != nil || heard <= before || p.registers[1].Alive(shop, before, "tag:red") {
 		t.Errorf("a purged object is used; the highest known epoch is %d, error %v", heard, err)
 	}
-	if n := p.store.gets.Load() - reads - raised; n != 0 {
+	if n := p.store.Calls(fake.Get) - reads - raised; n != 0 {
 		t.Errorf("%d reads of the store for the use of a cached object", n)
 	}
 }

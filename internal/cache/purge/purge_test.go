@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -63,9 +64,9 @@ func TestANodeThatIsNotHeardKnowsAfterAFence(t *testing.T) {
 		if p.alive(1, before, "tag:red") {
 			t.Error("after the fence a purged object is used")
 		}
-		gets := p.store.gets.Load()
+		gets := p.store.Calls(fake.Get)
 		p.current(1)
-		if p.store.gets.Load() != gets {
+		if p.store.Calls(fake.Get) != gets {
 			t.Error("the fence costs more than one read")
 		}
 
@@ -102,8 +103,8 @@ func TestWhatIsKnownIsEnoughForAWhileWithoutTheStore(t *testing.T) {
 		p := newPeers(t, 1, func(o *Options) { o.Down, o.MaxAge, o.StaleIfError = down.Load, time.Minute, 5*time.Minute })
 		before := p.raise(0, "tag:red").Epoch
 		p.current(0)
-		fail := func() error { return store.ErrUnavailable }
-		p.store.beforeGet.Store(&fail)
+		fail := fake.Fail(store.ErrUnavailable)
+		p.store.Inject(fake.Get, fail)
 		down.Store(true)
 		time.Sleep(6 * time.Minute)
 		if got := p.current(0); got != before {
@@ -133,12 +134,12 @@ func TestAnOldReadIsNotJoined(t *testing.T) {
 		p.deaf.Store(true)
 
 		release := make(chan struct{})
-		hold := func() error { <-release; return errors.New("no answer") }
-		p.store.beforeGet.Store(&hold)
+		hold := func(*fake.Op) error { <-release; return errors.New("no answer") }
+		p.store.Inject(fake.Get, hold)
 		var slow sync.WaitGroup
 		slow.Go(func() { _, _ = p.registers[1].Current(t.Context(), shop) })
 		synctest.Wait()
-		p.store.beforeGet.Store(nil)
+		p.store.Inject(fake.Get, nil)
 
 		p.raise(0, "tag:red")
 		time.Sleep(joinWithin + 1)
@@ -154,8 +155,8 @@ func TestManyReadersShareOneRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 1)
 		release := make(chan struct{})
-		hold := func() error { <-release; return nil }
-		p.store.beforeGet.Store(&hold)
+		hold := func(op *fake.Op) error { <-release; return op.Apply() }
+		p.store.Inject(fake.Get, hold)
 		var readers sync.WaitGroup
 		for range 200 {
 			readers.Go(func() { p.current(0) })
@@ -163,7 +164,7 @@ func TestManyReadersShareOneRead(t *testing.T) {
 		synctest.Wait()
 		close(release)
 		readers.Wait()
-		if n := p.store.gets.Load(); n != 1 {
+		if n := p.store.Calls(fake.Get); n != 1 {
 			t.Errorf("%d reads of the record", n)
 		}
 	})
@@ -242,13 +243,14 @@ func TestAnAmbiguousWriteIsMadeAgain(t *testing.T) {
 	p := newPeers(t, 2)
 	before := p.current(1)
 	var times atomic.Int32
-	lose := func(err error) error {
+	lose := func(op *fake.Op) error {
+		err := op.Apply()
 		if times.Add(1) == 1 {
 			return store.ErrAmbiguous
 		}
 		return err
 	}
-	p.store.afterPut.Store(&lose)
+	p.store.Inject(fake.Put, lose)
 	first := p.raise(0, "tag:red")
 	p.wants(false, before, "tag:red")
 	if second := p.raise(1, "tag:green"); second.Epoch <= first.Epoch || times.Load() != 3 {
@@ -259,8 +261,8 @@ func TestAnAmbiguousWriteIsMadeAgain(t *testing.T) {
 func TestRaiseWithoutAStore(t *testing.T) {
 	p := newPeers(t, 2)
 	before := p.current(1)
-	down := func() error { return store.ErrUnavailable }
-	p.store.beforeGet.Store(&down)
+	down := fake.Fail(store.ErrUnavailable)
+	p.store.Inject(fake.Get, down)
 	if _, err := p.registers[0].Purge(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("error %v", err)
 	}
@@ -271,7 +273,7 @@ func TestRaiseWithoutAStore(t *testing.T) {
 	if _, err := p.registers[1].Current(t.Context(), shop); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("error %v", err)
 	}
-	p.store.beforeGet.Store(nil)
+	p.store.Inject(fake.Get, nil)
 	p.raise(0, "tag:red")
 	p.wants(false, before, "tag:red")
 }
@@ -280,12 +282,13 @@ func TestRaiseWithoutAStore(t *testing.T) {
 // certainly fails.
 func TestARaiseThatMayHaveSucceededSaysSo(t *testing.T) {
 	p := newPeers(t, 1)
-	down := func() error { return store.ErrUnavailable }
-	lose := func(error) error {
-		p.store.beforeGet.Store(&down)
+	down := fake.Fail(store.ErrUnavailable)
+	lose := func(op *fake.Op) error {
+		_ = op.Apply()
+		p.store.Inject(fake.Get, down)
 		return store.ErrAmbiguous
 	}
-	p.store.afterPut.Store(&lose)
+	p.store.Inject(fake.Put, lose)
 	if _, err := p.registers[0].Purge(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("error %v", err)
 	}
@@ -294,8 +297,8 @@ func TestARaiseThatMayHaveSucceededSaysSo(t *testing.T) {
 func TestARaiseThatAlwaysLosesIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 1)
-		lose := func(error) error { return store.ErrConflict }
-		p.store.afterPut.Store(&lose)
+		lose := fake.FailAfter(store.ErrConflict)
+		p.store.Inject(fake.Put, lose)
 		if _, err := p.registers[0].Purge(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("error %v", err)
 		}
@@ -419,8 +422,8 @@ func TestRaisesThatWaitAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 1)
 		release := make(chan struct{})
-		hold := func() error { <-release; return nil }
-		p.store.beforeGet.Store(&hold)
+		hold := func(op *fake.Op) error { <-release; return op.Apply() }
+		p.store.Inject(fake.Get, hold)
 		var raisers sync.WaitGroup
 		var busy atomic.Int32
 		for n := range maxWaiting + 10 {

@@ -1,7 +1,6 @@
 package liveness
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -102,17 +102,13 @@ func TestRecordOfADeadNodeLapses(t *testing.T) {
 	})
 }
 
-// hoarder is a store that never removes expired records.
-type hoarder struct{ store.Store }
-
-func (h hoarder) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	opts.TTL = store.Forever
-	return h.Store.Put(ctx, key, value, opts)
-}
-
 func TestRecordThatIsNotRenewedLapsesAlsoIfTheStoreKeepsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		backing := hoarder{memory.New(memory.Options{})}
+		backing := fake.NewStore(memory.New(memory.Options{}))
+		backing.Inject(fake.Put, func(op *fake.Op) error { // records never expire
+			op.Options.TTL = store.Forever
+			return op.Apply()
+		})
 		a := start(t, backing, "a", 1)
 		b := start(t, backing, "b", 2)
 		b.Close()
@@ -143,7 +139,7 @@ func TestNodeThatLeavesIsGoneAtOnce(t *testing.T) {
 
 func TestRecordsOfHeardNodesAreNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		backing := &counting{Store: memory.New(memory.Options{})}
+		backing := fake.NewStore(memory.New(memory.Options{}))
 		a := start(t, backing, "a", 1)
 		a.hears["b"], a.hears["c"] = 2, 3
 		b := start(t, backing, "b", 2)
@@ -151,9 +147,9 @@ func TestRecordsOfHeardNodesAreNotRead(t *testing.T) {
 		wait(checkEvery)
 		b.Close()
 		c.Close()
-		before := backing.count()
+		before := backing.Calls(fake.Get)
 		wait(9 * checkEvery)
-		if reads := backing.count() - before; reads != 9 {
+		if reads := backing.Calls(fake.Get) - before; reads != 9 {
 			t.Errorf("%d reads in 9 checks, want one each", reads)
 		}
 		if !a.sees("b") || !a.sees("c") {
@@ -162,56 +158,13 @@ func TestRecordsOfHeardNodesAreNotRead(t *testing.T) {
 	})
 }
 
-// counting is a store that counts its reads. While down is true, all operations fail.
-type counting struct {
-	store.Store
-	mu    sync.Mutex // guards all below
-	reads int
-	down  bool
-}
-
-func (c *counting) count() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.reads
-}
-
-func (c *counting) setDown(down bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.down = down
-}
-
-func (c *counting) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	c.mu.Lock()
-	down := c.down
-	c.mu.Unlock()
-	if down {
-		return 0, store.ErrUnavailable
-	}
-	return c.Store.Put(ctx, key, value, opts)
-}
-
-func (c *counting) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	c.mu.Lock()
-	c.reads++
-	down := c.down
-	c.mu.Unlock()
-	if down {
-		return store.Record{}, store.ErrUnavailable
-	}
-	return c.Store.Get(ctx, key)
-}
-
 func TestNoNodeIsReportedGoneWhileTheStoreIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		backing := &counting{Store: memory.New(memory.Options{})}
+		backing := fake.NewStore(memory.New(memory.Options{}))
 		a := start(t, backing, "a", 1)
 		b := start(t, backing, "b", 2)
 		wait(checkEvery)
-		backing.mu.Lock()
-		backing.down = true
-		backing.mu.Unlock()
+		backing.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
 		looks := a.looks
 		b.Close()
 		wait(2 * lapseAfter)
@@ -221,9 +174,7 @@ func TestNoNodeIsReportedGoneWhileTheStoreIsDown(t *testing.T) {
 		if err := a.Leave(t.Context()); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("leaving without a store: %v", err)
 		}
-		backing.mu.Lock()
-		backing.down = false
-		backing.mu.Unlock()
+		backing.Inject(fake.Get|fake.Put, nil)
 		wait(2 * checkEvery)
 		if a.sees("b") {
 			t.Error("b counts as alive, but the store is back and its record has lapsed")
@@ -277,19 +228,14 @@ func TestManyNodesListThemselvesAtOnce(t *testing.T) {
 	})
 }
 
-// fullDisk is a store that refuses writes.
-type fullDisk struct{ store.Store }
-
-func (fullDisk) Put(context.Context, proto.Key, []byte, store.PutOptions) (store.CAS, error) {
-	return 0, &store.RefusedError{Reason: "the disk is full", Cause: errors.New("test")}
-}
-
 // If all nodes restart while the disk is full, load balancers must still find nodes that answer reads.
 func TestAMonitorIsReadyAlthoughTheStoreRefusesWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		start(t, backing, "a", 1)
-		b := start(t, fullDisk{backing}, "b", 2) // waits until b is ready
+		full := fake.NewStore(backing)
+		full.Inject(fake.Put, fake.Fail(&store.RefusedError{Reason: "the disk is full", Cause: errors.New("test")}))
+		b := start(t, full, "b", 2) // waits until b is ready
 		if !b.sees("a") {
 			t.Errorf("b sees %v", b.alive)
 		}

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -66,13 +67,13 @@ func TestANodeThatCrashedIsReplacedAtOnce(t *testing.T) {
 func TestANodeThatWasAwayTooLongHasLostItsName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
-		away := &counting{Store: backing}
+		away := fake.NewStore(backing)
 		_, firstGone := startNamed(t, away, 1)
-		away.setDown(true)
+		away.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
 		wait(lapseAfter)
 		_, secondGone := startNamed(t, backing, 2)
 		wait(renewEvery)
-		away.setDown(false)
+		away.Inject(fake.Get|fake.Put, nil)
 		wait(2 * renewEvery)
 		if len(firstGone) != 1 || len(secondGone) != 0 {
 			t.Errorf("%d times the first gives way, and %d times the second", len(firstGone), len(secondGone))

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,19 +12,10 @@ import (
 	"time"
 
 	"klatch/internal/cache/purge"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	durable "klatch/store/memory"
 )
-
-// toPeer passes the stamps of one node directly to the other node, without a network.
-type toPeer struct{ other **purge.Register }
-
-func (l toPeer) Confirm(_ context.Context, items ...proto.Notification) []string {
-	for _, item := range items {
-		(*l.other).Apply(item)
-	}
-	return nil
-}
 
 // A client may write to any number of URLs. Each write must purge its own URL on all nodes, and no other URL.
 func TestWritesDropNoOtherPages(t *testing.T) {
@@ -37,8 +27,9 @@ func TestWritesDropNoOtherPages(t *testing.T) {
 		var nodes [2]*testProxy
 		for i := range nodes {
 			var err error
+			toPeer := fake.Publisher{Deliver: func(n proto.Notification) { registers[1-i].Apply(n) }}
 			registers[i], err = purge.New(purge.Options{
-				Store: truth, News: toPeer{&registers[1-i]}, MaxGenerations: 256,
+				Store: truth, News: toPeer, MaxGenerations: 256,
 				Renew: func(tenant string, epoch uint64) { nodes[i].RaiseEpochs(tenant, epoch) },
 			})
 			if err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/storage/backup"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -157,22 +158,16 @@ func TestAFinishThatFailsLeavesTheOldStoreUsable(t *testing.T) {
 	})
 }
 
-// unsteady does not answer some of its writes.
-type unsteady struct {
-	*memory.Store
-	writes atomic.Int32
-}
-
-func (u *unsteady) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	if u.writes.Add(1)%10 == 0 {
-		return 0, store.ErrAmbiguous
-	}
-	return u.Store.Put(ctx, key, value, opts)
-}
-
 func TestACopyGoesOnAfterFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		from, to := used(t), &unsteady{Store: memory.New(memory.Options{})}
+		from, to := used(t), fake.NewStore(memory.New(memory.Options{}))
+		var writes atomic.Int32
+		to.Inject(fake.Put, func(op *fake.Op) error {
+			if writes.Add(1)%10 == 0 {
+				return store.ErrAmbiguous
+			}
+			return op.Apply()
+		})
 		for i := range 55 {
 			put(t, from, proto.NewKey("default", proto.KindDocument, fmt.Sprint(i)), []byte("value"), store.Forever)
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/testkit"
 )
 
 // maxWait is the longest time that a test waits for one event. It is long, because the machine may be busy.
@@ -135,7 +136,9 @@ func (c *client) metrics(node int) string {
 // try may be too slow on a busy machine.
 func (c *client) purge(node int, what map[string]any) {
 	c.t.Helper()
-	c.until(fmt.Sprintf("all nodes confirm the purge of %v", what), func() bool { return len(c.purgeOnce(node, what)) == 0 })
+	testkit.WaitFor(c.t, maxWait, fmt.Sprintf("all nodes confirm the purge of %v", what), func() bool {
+		return len(c.purgeOnce(node, what)) == 0
+	})
 }
 
 // purgeOnce returns the nodes that have not confirmed the purge.
@@ -186,16 +189,6 @@ func (c *client) crowd(n int, method, path string, fields ...string) (replies fu
 	return func() []reply {
 		answered.Wait()
 		return all
-	}
-}
-
-// until calls check until it returns true. It fails the test after maxWait.
-func (c *client) until(what string, check func() bool) {
-	c.t.Helper()
-	for deadline := time.Now().Add(maxWait); !check(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			c.t.Fatalf("timed out before %s", what)
-		}
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit"
 )
 
 // tagPurge (C4): all nodes have many paths in their caches. A purge of a tag removes the paths with this tag from all
@@ -91,7 +93,7 @@ func softPurge(t *testing.T, cluster *Cluster) {
 		if r := c.get(node, path); r.body != "old" || !r.hit() {
 			t.Errorf("right after the purge: node %d answers %v", node, r)
 		}
-		c.until("the new response arrived", func() bool { return c.get(node, path).body == "new" })
+		testkit.WaitFor(c.t, maxWait, "the new response arrived", func() bool { return c.get(node, path).body == "new" })
 	})
 }
 

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
 // restart (C10): a response is purged while a node is down. After its restart, the node answers from its disk, but does not use
@@ -22,7 +24,7 @@ func restart(t *testing.T, cluster *Cluster) {
 	for _, path := range append(kept, "/c10/purged") {
 		c.warm(path)
 	}
-	c.until("all responses with hits were on the disk", func() bool {
+	testkit.WaitFor(c.t, maxWait, "all responses with hits were on the disk", func() bool {
 		return strings.Contains(c.metrics(1), `klatch_http_cache_disk_bytes{state="waiting"} 0`)
 	})
 	cluster.Kill(1)

@@ -3,6 +3,8 @@ package cachetest
 import (
 	"net/http"
 	"testing"
+
+	"klatch/internal/testkit"
 )
 
 // A response with one of these fields and a lifetime of 60 s is already stale when it arrives. So no test has to wait.
@@ -77,7 +79,7 @@ func refreshedOnce(t *testing.T, cluster *Cluster) {
 		}
 	}
 	close(release)
-	c.until("the new response arrived", func() bool { return c.get(0, path).body == "fresh" })
+	testkit.WaitFor(c.t, maxWait, "the new response arrived", func() bool { return c.get(0, path).body == "fresh" })
 	if n := cluster.Origin.Fetches(path) - before; n != 1 {
 		t.Errorf("%d requests to the origin for one refresh", n)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 )
@@ -89,16 +90,6 @@ func (m *member) alive() int {
 	return n
 }
 
-// await waits until ok returns true. It fails the test after the time within, in virtual time.
-func await(t testing.TB, within time.Duration, what string, ok func() bool) {
-	t.Helper()
-	for begin := time.Now(); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(begin) > within {
-			t.Fatalf("timed out after %v: want %s", within, what)
-		}
-	}
-}
-
 func TestThreeNodesFormAClusterPartAndHeal(t *testing.T) {
 	const seed = 1
 	t.Logf("seed %d", seed)
@@ -116,12 +107,12 @@ func TestThreeNodesFormAClusterPartAndHeal(t *testing.T) {
 				return true
 			}
 		}
-		await(t, 30*time.Second, "all are members", allSee(3))
+		testkit.WaitFor(t, 30*time.Second, "all are members", allSee(3))
 
 		for _, from := range members {
 			from.Publish(proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "news"), Version: 1})
 		}
-		await(t, time.Second, "the news is everywhere", func() bool {
+		testkit.WaitFor(t, time.Second, "the news is everywhere", func() bool {
 			for _, at := range members {
 				for _, from := range members {
 					if at != from && !at.heard(from.name, "news") {
@@ -133,9 +124,9 @@ func TestThreeNodesFormAClusterPartAndHeal(t *testing.T) {
 		})
 
 		network.Partition([]netip.AddrPort{one}, []netip.AddrPort{two}, []netip.AddrPort{three})
-		await(t, time.Minute, "all are alone", allSee(1))
+		testkit.WaitFor(t, time.Minute, "all are alone", allSee(1))
 		network.Heal()
-		await(t, time.Minute, "all are members again", allSee(3))
+		testkit.WaitFor(t, time.Minute, "all are members again", allSee(3))
 
 		if c := network.Counts(); c.PacketsSent == 0 || c.StreamsDialled == 0 || c.PacketsLost == 0 {
 			t.Errorf("the counts are %+v", c)
@@ -157,7 +148,7 @@ func TestANodeThatIsCutOffVanishesWithinFiveSeconds(t *testing.T) {
 			}
 			return true
 		}
-		await(t, 30*time.Second, "all are members", whole)
+		testkit.WaitFor(t, 30*time.Second, "all are members", whole)
 
 		for range 5 {
 			time.Sleep(5 * time.Second)
@@ -179,7 +170,7 @@ func TestANodeThatIsCutOffVanishesWithinFiveSeconds(t *testing.T) {
 				t.Errorf("after five seconds, n1 sees %d nodes alive, and n3 %d", a.alive(), cut.alive())
 			}
 			network.Heal()
-			await(t, 2*time.Second, "all are members again", whole)
+			testkit.WaitFor(t, 2*time.Second, "all are members again", whole)
 		}
 	})
 }
@@ -191,7 +182,7 @@ func TestALostBatchComesAgainByDatagramAndByStreamWhereThatIsInVain(t *testing.T
 		simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 			a, b := start(t, network, 1), start(t, network, 2)
 			defer stop(a, b)
-			await(t, 30*time.Second, "both trust each other", func() bool {
+			testkit.WaitFor(t, 30*time.Second, "both trust each other", func() bool {
 				return a.alive() == 2 && b.alive() == 2 && a.InSync(time.Now()) && b.InSync(time.Now())
 			})
 			time.Sleep(5 * time.Second)
@@ -206,7 +197,7 @@ func TestALostBatchComesAgainByDatagramAndByStreamWhereThatIsInVain(t *testing.T
 			})
 			streams := network.Counts().StreamsDialled
 			a.Publish(proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "lost"), Version: 1})
-			await(t, 100*time.Millisecond, "b has heard what was lost", func() bool { return b.heard("n1", "lost") })
+			testkit.WaitFor(t, 100*time.Millisecond, "b has heard what was lost", func() bool { return b.heard("n1", "lost") })
 			if used := network.Counts().StreamsDialled > streams; used != blocked {
 				t.Errorf("got blocked %v, TCP used %v; want both", blocked, used)
 			}
@@ -225,7 +216,7 @@ func TestLostBatchesComeAgainWhileANodeJoins(t *testing.T) {
 		a, b := start(t, network, 1), start(t, network, 2)
 		members := []*member{a, b}
 		defer func() { stop(members...) }()
-		await(t, 30*time.Second, "both trust each other", func() bool {
+		testkit.WaitFor(t, 30*time.Second, "both trust each other", func() bool {
 			return a.alive() == 2 && b.alive() == 2 && a.InSync(time.Now()) && b.InSync(time.Now())
 		})
 
@@ -270,7 +261,7 @@ func TestMembersThatLeaveDoNotWaitForEachOther(t *testing.T) {
 				all = append(all, start(t, network, i+1))
 			}
 			defer stop(all...)
-			await(t, 30*time.Second, "all trust each other", func() bool {
+			testkit.WaitFor(t, 30*time.Second, "all trust each other", func() bool {
 				return !slices.ContainsFunc(all, func(m *member) bool { return m.alive() != members || !m.InSync(time.Now()) })
 			})
 			fences := all[members-1].Stats().Fences[cluster.FenceNodeFailed]
@@ -289,7 +280,7 @@ func TestMembersThatLeaveDoNotWaitForEachOther(t *testing.T) {
 				t.Errorf("%d of %d members left, which took %v", leaving, members, took)
 			}
 			for _, m := range all[leaving:] {
-				await(t, time.Second, m.name+" knows who has left", func() bool { return len(m.Members()) == members-leaving })
+				testkit.WaitFor(t, time.Second, m.name+" knows who has left", func() bool { return len(m.Members()) == members-leaving })
 				if now := m.Stats().Fences[cluster.FenceNodeFailed]; now != fences {
 					t.Errorf("%s treats a member that left as vanished", m.name)
 				}

@@ -182,7 +182,7 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 		s.clusters = append(s.clusters, c)
 		time.Sleep(10 * time.Millisecond)
 	}
-	await(t, 2*time.Minute, "all are members and trust each other", func() bool {
+	testkit.WaitFor(t, 2*time.Minute, "all are members and trust each other", func() bool {
 		for _, c := range s.clusters {
 			if len(c.Members()) != nodes || !c.InSync(time.Now()) {
 				return false

@@ -11,18 +11,9 @@ import (
 	"github.com/couchbase/gocb/v2"
 	"github.com/couchbase/gocbcore/v10/memd"
 
+	"klatch/internal/testkit"
 	"klatch/test/couchbase/cbnode"
 )
-
-// eventually waits until check returns true.
-func eventually(t *testing.T, what string, check func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(maxWait); !check(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %s: want %s", maxWait, what)
-		}
-	}
-}
 
 func withHasty(o *gocb.ClusterOptions) { o.RetryStrategy = hasty{} }
 
@@ -119,7 +110,7 @@ func TestLateWrite(t *testing.T) {
 	_, err := upsert(c, "k", "late")
 	wantsError(t, err, gocb.ErrAmbiguousTimeout)
 	wants(t, c, "k", "before", 0)
-	eventually(t, "the write is applied", func() bool {
+	testkit.WaitFor(t, maxWait, "the write is applied", func() bool {
 		value, _, err := get(c, "k")
 		return err == nil && value == "late"
 	})
@@ -148,7 +139,7 @@ func TestFrozen(t *testing.T) {
 	}
 
 	node.Thaw()
-	eventually(t, "the waiting write is applied", func() bool {
+	testkit.WaitFor(t, maxWait, "the waiting write is applied", func() bool {
 		value, _, err := get(c, "k")
 		return err == nil && value == "while frozen"
 	})
@@ -169,7 +160,7 @@ func TestCancelled(t *testing.T) {
 	if errors.Is(err, context.Canceled) {
 		t.Error("the client returned the error of the context, want its own")
 	}
-	eventually(t, "the write is applied", func() bool {
+	testkit.WaitFor(t, maxWait, "the write is applied", func() bool {
 		value, _, err := get(c, "k")
 		return err == nil && value == "v"
 	})
@@ -183,7 +174,7 @@ func TestStoppedAndBack(t *testing.T) {
 
 	node.Stop()
 	node.Stop() // a second call has no effect
-	eventually(t, "the client notices", func() bool {
+	testkit.WaitFor(t, maxWait, "the client notices", func() bool {
 		_, _, err := get(c, "k")
 		return errors.Is(err, gocb.ErrTimeout)
 	})
@@ -198,7 +189,7 @@ func TestStoppedAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	eventually(t, "the client reads again", func() bool {
+	testkit.WaitFor(t, maxWait, "the client reads again", func() bool {
 		_, _, err := get(c, "k")
 		return err == nil
 	})
@@ -217,7 +208,7 @@ func TestDisconnect(t *testing.T) {
 	c := openCollection(t, node)
 	cas := insert(t, c, "k", "v", 0)
 	node.Disconnect()
-	eventually(t, "the client reads again", func() bool {
+	testkit.WaitFor(t, maxWait, "the client reads again", func() bool {
 		_, _, err := get(c, "k")
 		return err == nil
 	})
@@ -243,7 +234,7 @@ func TestFrozenComesBackFrozen(t *testing.T) {
 		t.Error("a frozen node answered")
 	}
 	node.Thaw()
-	eventually(t, "the client reads again", func() bool {
+	testkit.WaitFor(t, maxWait, "the client reads again", func() bool {
 		_, _, err := get(c, "k")
 		return err == nil
 	})

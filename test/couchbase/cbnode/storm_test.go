@@ -10,6 +10,7 @@ import (
 
 	"github.com/couchbase/gocb/v2"
 
+	"klatch/internal/testkit"
 	"klatch/test/couchbase/cbnode"
 )
 
@@ -57,7 +58,7 @@ func TestStorm(t *testing.T) {
 	more := func(count *atomic.Int64, n int64) {
 		t.Helper()
 		before := count.Load()
-		eventually(t, "the clients make progress", func() bool { return count.Load() >= before+n })
+		testkit.WaitFor(t, maxWait, "the clients make progress", func() bool { return count.Load() >= before+n })
 	}
 	more(&acknowledged, 20)
 	node.Disconnect()
@@ -77,7 +78,7 @@ func TestStorm(t *testing.T) {
 
 	node.SetHook(nil)
 	var value string
-	eventually(t, "the number can be read", func() bool {
+	testkit.WaitFor(t, maxWait, "the number can be read", func() bool {
 		var err error
 		value, _, err = get(c, "n")
 		return err == nil

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -137,21 +138,6 @@ func TestOneNodeAtATimeWatches(t *testing.T) {
 	})
 }
 
-// dying is a store that one node uses. After dead is closed, this node can no longer reach the store.
-type dying struct {
-	store.Store
-	dead chan struct{}
-}
-
-func (d dying) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	select {
-	case <-d.dead:
-		return 0, store.ErrUnavailable
-	default:
-		return d.Store.Put(ctx, key, value, opts)
-	}
-}
-
 func TestAnotherNodeTakesOverWithoutMissingAChange(t *testing.T) {
 	for name, c := range map[string]struct {
 		known  bool          // whether the other node knows that the holder has stopped
@@ -163,7 +149,7 @@ func TestAnotherNodeTakesOverWithoutMissingAChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newStage(t, newDatabase(recorded...))
-				cut := dying{s.store, make(chan struct{})}
+				cut := fake.NewStore(s.store)
 				first, seen := s.start(1, cut)
 				expect(t, seen, "purge ")
 				second, others := s.start(2, s.store)
@@ -172,7 +158,7 @@ func TestAnotherNodeTakesOverWithoutMissingAChange(t *testing.T) {
 
 				s.database.change("x") // the holder publishes this event, but cannot save that it did
 				expect(t, seen, "purge /shop/x", "changed /shop/x x")
-				close(cut.dead)
+				cut.Inject(fake.Put, fake.Fail(store.ErrUnavailable))
 				if c.known {
 					s.gone.Store(uint64(1), true)
 				}
