@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/node"
+	"klatch/internal/config"
 	"klatch/session"
 )
 
@@ -52,7 +52,7 @@ type Config struct {
 }
 
 // node returns the configuration of the node. The error names all wrong settings.
-func (c *Config) node() (node.Config, error) {
+func (c *Config) node() (config.Config, error) {
 	store, user, password := splitUser(c.Store)
 	// The node opens no HTTP listeners, because the program has its own.
 	texts := map[string]string{
@@ -87,9 +87,9 @@ func (c *Config) node() (node.Config, error) {
 			problems = append(problems, fmt.Errorf("--origin: %w", err))
 		}
 	}
-	config, err := node.ParseConfig(texts, problems...)
-	config.StorePassword, config.Origin = password, origin
-	return config, err
+	cfg, err := config.Parse(texts, problems...)
+	cfg.StorePassword, cfg.Origin = password, origin
+	return cfg, err
 }
 
 // isElsewhere reports whether an address may be on another machine.
@@ -103,7 +103,7 @@ func isElsewhere(address string) bool {
 
 // splitUser removes the user and the password from the URL of a store, because a node gets them separately. If it cannot parse
 // the URL, it returns the URL unchanged, and the driver reports the error.
-func splitUser(store string) (rest, user string, password node.Secret) {
+func splitUser(store string) (rest, user string, password config.Secret) {
 	scheme, address, _ := strings.Cut(store, "://")
 	login, host, found := strings.Cut(address, "@")
 	parsed, err := url.Parse("//" + login + "@host") // url.Parse does not accept several hosts, so it gets only the login
@@ -111,5 +111,5 @@ func splitUser(store string) (rest, user string, password node.Secret) {
 		return store, "", ""
 	}
 	text, _ := parsed.User.Password()
-	return scheme + "://" + host, parsed.User.Username(), node.Secret(text)
+	return scheme + "://" + host, parsed.User.Username(), config.Secret(text)
 }

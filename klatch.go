@@ -21,6 +21,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/front"
 	"klatch/internal/node"
 	"klatch/session"
@@ -52,7 +53,7 @@ func Open(config Config) (*Node, error) {
 	return start(settings, config.logger())
 }
 
-func start(settings node.Config, logger *zap.Logger) (*Node, error) {
+func start(settings config.Config, logger *zap.Logger) (*Node, error) {
 	settings.Application = true
 	started, err := node.Start(context.Background(), settings, "", logger)
 	if err != nil {

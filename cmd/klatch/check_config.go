@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/config"
 	"klatch/internal/node"
 )
 
@@ -18,18 +19,18 @@ The exit code is 2 if the node would refuse to start, and the message names ever
 		Example: "  klatch check config --config /etc/klatch.yaml\n  KLATCH_PROXY=0.0.0.0:80 klatch check config --origin http://127.0.0.1:3000",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			config, _, err := readConfig(cmd.Flags(), configPath)
+			cfg, _, err := readConfig(cmd.Flags(), configPath)
 			if err != nil {
 				return err
 			}
-			if err := config.Check(); err != nil {
+			if err := node.Check(&cfg); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), "a node can start with these settings")
 			return err
 		},
 	}
-	addSettings(cmd.Flags(), node.Settings())
+	addSettings(cmd.Flags(), config.Settings())
 	cmd.Flags().StringVar(&configPath, "config", "", "YAML `file` with settings")
 	cmd.SetUsageFunc(printSettings)
 	return cmd

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
-	"klatch/internal/node"
+	"klatch/internal/config"
 )
 
 const (
@@ -29,11 +29,11 @@ var notSettings = map[string]bool{
 }
 
 // readConfig returns the configuration of a node, and the texts of the settings that are given.
-func readConfig(flags *pflag.FlagSet, path string) (node.Config, map[string]string, error) {
+func readConfig(flags *pflag.FlagSet, path string) (config.Config, map[string]string, error) {
 	texts, problems := readSettings(flags, path, os.Environ())
-	config, err := node.ParseConfig(texts, problems...)
-	config.StorePassword = node.Secret(os.Getenv(storePasswordEnv))
-	return config, texts, err
+	cfg, err := config.Parse(texts, problems...)
+	cfg.StorePassword = config.Secret(os.Getenv(storePasswordEnv))
+	return cfg, texts, err
 }
 
 // readSettings returns the settings from the flags, the environment and a file, as texts by key. A flag wins over the
@@ -41,7 +41,7 @@ func readConfig(flags *pflag.FlagSet, path string) (node.Config, map[string]stri
 func readSettings(flags *pflag.FlagSet, path string, environ []string) (texts map[string]string, problems []error) {
 	texts = map[string]string{}
 	keys, variables := []string{}, map[string]string{}
-	for _, s := range node.Settings() {
+	for _, s := range config.Settings() {
 		keys = append(keys, s.Key)
 		variables[envPrefix+strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(s.Key))] = s.Key
 	}
@@ -145,7 +145,7 @@ func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string
 func writeConfig(out io.Writer, texts map[string]string) error {
 	var file bytes.Buffer
 	group := ""
-	for _, s := range node.Settings() {
+	for _, s := range config.Settings() {
 		if s.Group != group {
 			group = s.Group
 			fmt.Fprintf(&file, "# %s\n", group)

@@ -7,13 +7,13 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"klatch/internal/node"
+	"klatch/internal/config"
 )
 
 // settingFlag holds the text of a setting. The flag does not check the text. The configuration of the node checks all texts
 // together, so that one error names all wrong settings.
 type settingFlag struct {
-	setting node.Setting
+	setting config.Setting
 	text    string
 	given   bool
 }
@@ -41,7 +41,7 @@ func (f *settingFlag) Type() string {
 }
 
 // addSettings adds a flag for each setting.
-func addSettings(flags *pflag.FlagSet, settings []node.Setting) {
+func addSettings(flags *pflag.FlagSet, settings []config.Setting) {
 	for _, s := range settings {
 		flag := flags.VarPF(&settingFlag{setting: s, text: s.Default}, s.Key, "", s.Help)
 		if s.IsSwitch {
@@ -52,7 +52,7 @@ func addSettings(flags *pflag.FlagSet, settings []node.Setting) {
 
 // addSomeSettings adds flags for the settings with these keys.
 func addSomeSettings(flags *pflag.FlagSet, keys ...string) {
-	addSettings(flags, slices.DeleteFunc(node.Settings(), func(s node.Setting) bool { return !slices.Contains(keys, s.Key) }))
+	addSettings(flags, slices.DeleteFunc(config.Settings(), func(s config.Setting) bool { return !slices.Contains(keys, s.Key) }))
 }
 
 // helpWidth is the line width of the help on settings, in characters.
@@ -68,7 +68,7 @@ func printSettings(cmd *cobra.Command) error {
 			others.AddFlag(f)
 		}
 	})
-	for settings := node.Settings(); len(settings) > 0; {
+	for settings := config.Settings(); len(settings) > 0; {
 		title, n := settings[0].Group, 1
 		for n < len(settings) && settings[n].Group == title {
 			n++

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"klatch/internal/bench/report"
+	"klatch/internal/config"
 	"klatch/internal/demo"
-	"klatch/internal/node"
 	"klatch/internal/telemetry/output"
 )
 
@@ -59,7 +59,7 @@ func printError(err error) int {
 	fmt.Fprintln(out, "klatch:", err)
 	out.Flush(maxFlush)
 	var usage usageError
-	if errors.As(err, &usage) || errors.Is(err, node.ErrConfig) || errors.Is(err, demo.ErrOptions) || errors.Is(err, report.ErrOptions) {
+	if errors.As(err, &usage) || errors.Is(err, config.ErrInvalid) || errors.Is(err, demo.ErrOptions) || errors.Is(err, report.ErrOptions) {
 		return exitUsage
 	}
 	return exitFailed

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/store"
 )
@@ -25,23 +26,23 @@ func (o *oneStore) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&o.configPath, "config", "", "YAML `file` with settings")
 }
 
-func (o *oneStore) config(flags *pflag.FlagSet) (node.Config, error) {
-	config, _, err := readConfig(flags, o.configPath)
-	return config, err
+func (o *oneStore) config(flags *pflag.FlagSet) (config.Config, error) {
+	cfg, _, err := readConfig(flags, o.configPath)
+	return cfg, err
 }
 
 // nodesConfig is config for a command that changes the store of running nodes, and creates it if it is missing. It
 // refuses the default store outside the working directory of a node, where the command would succeed without effect.
-func (o *oneStore) nodesConfig(flags *pflag.FlagSet) (node.Config, error) {
-	config, texts, err := readConfig(flags, o.configPath)
+func (o *oneStore) nodesConfig(flags *pflag.FlagSet) (config.Config, error) {
+	cfg, texts, err := readConfig(flags, o.configPath)
 	if err != nil || texts["store"] != "" {
-		return config, err
+		return cfg, err
 	}
-	if _, err := os.Stat(filepath.Dir(strings.TrimPrefix(config.Store, "sqlite:"))); errors.Is(err, fs.ErrNotExist) {
-		return config, usageError{fmt.Errorf("no node uses the default store %s in this directory: "+
-			"add the --store or the --config of the nodes", config.Store)}
+	if _, err := os.Stat(filepath.Dir(strings.TrimPrefix(cfg.Store, "sqlite:"))); errors.Is(err, fs.ErrNotExist) {
+		return cfg, usageError{fmt.Errorf("no node uses the default store %s in this directory: "+
+			"add the --store or the --config of the nodes", cfg.Store)}
 	}
-	return config, nil
+	return cfg, nil
 }
 
 // twoStores has the settings of a command that opens two stores. The arguments are their URLs.
@@ -58,23 +59,23 @@ func (t *twoStores) addFlags(flags *pflag.FlagSet) {
 }
 
 // open opens both stores. The first one must exist.
-func (t *twoStores) open(cmd *cobra.Command, urls []string, second func(context.Context, node.Config, *zap.Logger) (store.Conn, error)) (from, to store.Conn, err error) {
-	config, err := t.config(cmd.Flags())
+func (t *twoStores) open(cmd *cobra.Command, urls []string, second func(context.Context, config.Config, *zap.Logger) (store.Conn, error)) (from, to store.Conn, err error) {
+	cfg, err := t.config(cmd.Flags())
 	if err != nil {
 		return nil, nil, err
 	}
-	config.Store = urls[0]
-	if from, err = node.OpenExistingStore(cmd.Context(), config, zap.NewNop()); err != nil {
+	cfg.Store = urls[0]
+	if from, err = node.OpenExistingStore(cmd.Context(), cfg, zap.NewNop()); err != nil {
 		return nil, nil, err
 	}
-	config.Store = urls[1]
+	cfg.Store = urls[1]
 	if t.user != "" {
-		config.StoreUser = t.user
+		cfg.StoreUser = t.user
 	}
 	if t.passwordFile != "" {
-		config.StorePassword, config.StorePasswordFile = "", t.passwordFile
+		cfg.StorePassword, cfg.StorePasswordFile = "", t.passwordFile
 	}
-	if to, err = second(cmd.Context(), config, zap.NewNop()); err != nil {
+	if to, err = second(cmd.Context(), cfg, zap.NewNop()); err != nil {
 		return nil, nil, errors.Join(err, from.Close())
 	}
 	return from, to, nil

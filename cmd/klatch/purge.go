@@ -10,12 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/server/proxy"
+	"klatch/internal/cache/purge"
 )
 
 func newPurge() *cobra.Command {
 	var client nodeClient
-	var purge proxy.Purge
+	var selector purge.Selector
 	cmd := &cobra.Command{
 		Use:   "purge [URL…]",
 		Short: "Remove pages from the caches of all nodes",
@@ -27,11 +27,11 @@ for such a page fetches it again. A page that is being fetched during the purge 
   klatch purge --prefix /products
   klatch purge --all`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			purge.URLs = args
-			if _, err := purge.Scopes(); err != nil {
+			selector.URLs = args
+			if _, err := selector.Scopes(); err != nil {
 				return usageError{fmt.Errorf("%w (see klatch purge --help)", err)}
 			}
-			text, err := client.call(cmd.Context(), http.MethodPost, "/v1/purge", purge)
+			text, err := client.call(cmd.Context(), http.MethodPost, "/v1/purge", selector)
 			if err != nil {
 				return err
 			}
@@ -52,11 +52,11 @@ for such a page fetches it again. A page that is being fetched during the purge 
 			})
 		},
 	}
-	cmd.Flags().StringSliceVar(&purge.Tags, "tag", nil, "`tags` of Surrogate-Key and Cache-Tag")
-	cmd.Flags().StringSliceVar(&purge.Groups, "group", nil, "cache `groups` (RFC 9875)")
-	cmd.Flags().StringVar(&purge.Prefix, "prefix", "", "`path` below which all pages are removed")
-	cmd.Flags().BoolVar(&purge.All, "all", false, "all pages")
-	cmd.Flags().BoolVar(&purge.Soft, "soft", false, "make the pages stale instead: they may be served while they are fetched again, if the origin allows it")
+	cmd.Flags().StringSliceVar(&selector.Tags, "tag", nil, "`tags` of Surrogate-Key and Cache-Tag")
+	cmd.Flags().StringSliceVar(&selector.Groups, "group", nil, "cache `groups` (RFC 9875)")
+	cmd.Flags().StringVar(&selector.Prefix, "prefix", "", "`path` below which all pages are removed")
+	cmd.Flags().BoolVar(&selector.All, "all", false, "all pages")
+	cmd.Flags().BoolVar(&selector.Soft, "soft", false, "make the pages stale instead: they may be served while they are fetched again, if the origin allows it")
 	addClientFlags(cmd, &client)
 	return cmd
 }

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch"
+	"klatch/internal/config"
 	"klatch/internal/demo"
 	"klatch/internal/demo/web"
 	"klatch/internal/front"
@@ -50,41 +51,41 @@ of the cluster again too.`,
   klatch serve --print-config`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			config, texts, err := readConfig(cmd.Flags(), configPath)
+			cfg, texts, err := readConfig(cmd.Flags(), configPath)
 			if err != nil {
 				return err
 			}
-			config.Metrics = prometheus.Handler
+			cfg.Metrics = prometheus.Handler
 			if control != "" {
-				if config.Site, err = casinoSite(control); err != nil {
+				if cfg.Site, err = casinoSite(control); err != nil {
 					return err
 				}
 			}
 			if printConfig {
-				texts["name"], texts["store"], texts["gossip"] = config.Name, store.Redact(config.Store), config.Gossip
+				texts["name"], texts["store"], texts["gossip"] = cfg.Name, store.Redact(cfg.Store), cfg.Gossip
 				return writeConfig(cmd.OutOrStdout(), texts)
 			}
 			signal.Ignore(syscall.SIGPIPE) // a closed log must not end the node
-			level := zap.NewAtomicLevelAt(config.LogLevel)
-			config.LogLevels = &level
-			logger, out := newLogger(level, config.LogFormat)
+			level := zap.NewAtomicLevelAt(cfg.LogLevel)
+			cfg.LogLevels = &level
+			logger, out := newLogger(level, cfg.LogFormat)
 			defer out.Flush(maxFlush)
-			logger = logger.With(zap.String("node", config.Name))
-			traces, err := newTraces(cmd.Context(), config.Name, logger)
+			logger = logger.With(zap.String("node", cfg.Name))
+			traces, err := newTraces(cmd.Context(), cfg.Name, logger)
 			if err != nil {
 				return err
 			}
 			if traces != nil {
-				config.Traces = traces
+				cfg.Traces = traces
 				defer func() { _ = traces.Shutdown(context.Background()) }() // sends the last ones; the error handler logs a failure
 			}
 			access := output.New(os.Stdout, nil)
 			defer access.Flush(maxFlush)
-			config.Access = access
-			return serve(cmd.Context(), config, logger)
+			cfg.Access = access
+			return serve(cmd.Context(), cfg, logger)
 		},
 	}
-	addSettings(cmd.Flags(), node.Settings())
+	addSettings(cmd.Flags(), config.Settings())
 	cmd.Flags().StringVar(&configPath, "config", "", "YAML `file` with settings")
 	cmd.Flags().BoolVar(&printConfig, "print-config", false, "print the merged settings and exit")
 	cmd.Flags().StringVar(&control, "house", "", "for klatch demo: serve the casino, which controls the demo at this `URL`")
@@ -106,7 +107,7 @@ func casinoSite(control string) (func(*node.Node) http.Handler, error) {
 // physical memory, because no page of it is written.
 const heapFloor = 32 << 20
 
-func serve(ctx context.Context, config node.Config, logger *zap.Logger) error {
+func serve(ctx context.Context, cfg config.Config, logger *zap.Logger) error {
 	floor := make([]byte, heapFloor)
 	defer runtime.KeepAlive(floor)
 	ctx, cancel := context.WithCancel(ctx)
@@ -122,10 +123,10 @@ func serve(ctx context.Context, config node.Config, logger *zap.Logger) error {
 	defer manager.stopping() // the node may stop by itself, or before the other call has run
 	for again := true; again; {
 		var err error
-		if again, err = runNode(ctx, config, hangups, manager, logger); err != nil {
+		if again, err = runNode(ctx, cfg, hangups, manager, logger); err != nil {
 			return err
 		}
-		config.StoreReplaced = again
+		cfg.StoreReplaced = again
 	}
 	logger.Info("stopped")
 	return nil
@@ -133,8 +134,8 @@ func serve(ctx context.Context, config node.Config, logger *zap.Logger) error {
 
 // runNode runs a node until it stops. It reports whether to run another one, because the store was replaced. Everything that a node
 // has in memory belongs to one store, so only a new node can use the new store. After each hangup the node reads its files again.
-func runNode(ctx context.Context, config node.Config, hangups <-chan os.Signal, manager *systemd, logger *zap.Logger) (again bool, err error) {
-	n, err := node.Start(ctx, config, release, logger)
+func runNode(ctx context.Context, cfg config.Config, hangups <-chan os.Signal, manager *systemd, logger *zap.Logger) (again bool, err error) {
+	n, err := node.Start(ctx, cfg, release, logger)
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		return false, nil // it was stopped while it waited for its secret or its store
 	}

@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"klatch/internal/node"
+	"klatch/internal/config"
 	"klatch/store/embedded"
 )
 
@@ -16,7 +16,7 @@ func TestServeHandsOverIfItIsStoppedDuringItsStart(t *testing.T) {
 	if _, err := embedded.Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
 	}
-	config, err := node.ParseConfig(map[string]string{
+	cfg, err := config.Parse(map[string]string{
 		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store": "cluster:" + dir,
 	})
 	if err != nil {
@@ -25,7 +25,7 @@ func TestServeHandsOverIfItIsStoppedDuringItsStart(t *testing.T) {
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
 	core, logs := observer.New(zap.InfoLevel)
-	if err := serve(stopped, config, zap.New(core)); err != nil {
+	if err := serve(stopped, cfg, zap.New(core)); err != nil {
 		t.Fatal(err)
 	}
 	if want := "the restart of the cluster"; logs.FilterMessageSnippet(want).Len() == 0 {

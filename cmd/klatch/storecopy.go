@@ -72,7 +72,7 @@ Programs that have a node inside must be started again by you during step 3, wit
 				return err
 			}
 			config.Store = args[0]
-			if err := config.RecordSecretFile(ctx, to); err != nil {
+			if err := node.RecordSecretFile(ctx, &config, to); err != nil {
 				return err
 			}
 			if !finish {

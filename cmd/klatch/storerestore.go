@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/storage/backup"
 	"klatch/store"
@@ -77,12 +78,12 @@ time of the backup: users who have logged out since then are logged in again, un
 	return cmd
 }
 
-func restore(cmd *cobra.Command, r backup.Restorer, config node.Config, path string) (records int, err error) {
-	if r.Keys, err = config.StoreKeys(); err != nil {
+func restore(cmd *cobra.Command, r backup.Restorer, cfg config.Config, path string) (records int, err error) {
+	if r.Keys, err = cfg.StoreKeys(); err != nil {
 		return 0, err
 	}
 	dir := "." // the only writable directory in a container
-	if connector, err := store.Parse(config.Store); err != nil {
+	if connector, err := store.Parse(cfg.Store); err != nil {
 		return 0, usageError{err}
 	} else if local, ok := connector.(store.LocalConnector); ok && local.Dir() != "" {
 		dir = local.Dir()
@@ -100,7 +101,7 @@ func restore(cmd *cobra.Command, r backup.Restorer, config node.Config, path str
 	}
 	defer file.Close()
 	progress := newProgress(cmd.ErrOrStderr(), "records restored", 1)
-	r.Open = func(ctx context.Context) (store.Conn, error) { return node.OpenStore(ctx, config, zap.NewNop()) }
+	r.Open = func(ctx context.Context) (store.Conn, error) { return node.OpenStore(ctx, cfg, zap.NewNop()) }
 	r.Written = func() { progress.add(1) }
 	r.Say = func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), text) }
 	return r.Restore(cmd.Context(), file)

@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/node"
+	"klatch/internal/config"
 )
 
 // listenAsSystemd returns a function that waits for the next message to systemd, and checks it.
@@ -39,15 +39,15 @@ func listenAsSystemd(t *testing.T) (hear func(want string)) {
 	}
 }
 
-func nodeInMemory(t *testing.T) node.Config {
+func nodeInMemory(t *testing.T) config.Config {
 	t.Helper()
-	config, err := node.ParseConfig(map[string]string{
+	cfg, err := config.Parse(map[string]string{
 		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store": "memory:", "drain-grace": "0s",
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return config
+	return cfg
 }
 
 func TestSystemdLearnsWhatTheNodeDoes(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/testkit/testcert"
 )
@@ -19,18 +20,18 @@ import (
 func startNode(t *testing.T, args ...string) (adminPort string) {
 	t.Helper()
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	addSettings(flags, node.Settings())
+	addSettings(flags, config.Settings())
 	args = append([]string{"--name", "n1", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
 		"--store", "memory:", "--drain-grace", "0s"}, args...)
 	if err := flags.Parse(args); err != nil {
 		t.Fatal(err)
 	}
 	texts, problems := readSettings(flags, "", nil)
-	config, err := node.ParseConfig(texts, problems...)
+	cfg, err := config.Parse(texts, problems...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Start(t.Context(), config, "test", zap.NewNop())
+	n, err := node.Start(t.Context(), cfg, "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

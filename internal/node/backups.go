@@ -4,20 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"time"
 
+	"klatch/internal/config"
 	"klatch/internal/storage/backup"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 	"klatch/store"
 )
-
-// BackupConfig configures scheduled backups.
-type BackupConfig struct {
-	Dir   string // empty: no scheduled backups
-	Every time.Duration
-	Keep  int
-}
 
 // writeBackup writes a backup of the store, and logs its warning.
 func (n *Node) writeBackup(ctx context.Context, out io.Writer) error {
@@ -33,16 +26,16 @@ func (n *Node) writeBackup(ctx context.Context, out io.Writer) error {
 
 // scheduleBackups sets n.backups, if backups are configured.
 func (n *Node) scheduleBackups() error {
-	config := n.config.Backup
-	if config.Dir == "" {
+	cfg := n.config.Backup
+	if cfg.Dir == "" {
 		return nil
 	}
 	if _, ok := n.store.(store.Snapshotter); !ok {
 		return fmt.Errorf("%w: --backup.dir: klatch cannot list the records of %s: leave out --backup.dir, and use the "+
-			"backup tools of the database", ErrConfig, store.Redact(n.config.Store))
+			"backup tools of the database", config.ErrInvalid, store.Redact(n.config.Store))
 	}
 	n.backups = &backup.Schedule{
-		Dir: config.Dir, Cluster: n.config.Cluster, Every: config.Every, Keep: config.Keep,
+		Dir: cfg.Dir, Cluster: n.config.Cluster, Every: cfg.Every, Keep: cfg.Keep,
 		Write: n.writeBackup, Problems: n.problems, Logger: n.logger,
 		// A node that is not ready may have a wrong or empty store, whose backups must not displace the good ones.
 		Ready: func() bool { ready, _ := n.Ready(); return ready },

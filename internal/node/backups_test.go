@@ -10,18 +10,19 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/storage/backup"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
 )
 
 func TestScheduledBackupsReportSuccessAndFailure(t *testing.T) {
-	config, dir := valid(), filepath.Join(t.TempDir(), "backups")
-	config.Backup = BackupConfig{Dir: dir, Every: time.Second, Keep: 100}
+	cfg, dir := valid(), filepath.Join(t.TempDir(), "backups")
+	cfg.Backup = config.BackupConfig{Dir: dir, Every: time.Second, Keep: 100}
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n, err := Start(t.Context(), config, "test", zap.NewNop())
+	n, err := Start(t.Context(), cfg, "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,9 +55,9 @@ func TestScheduledBackupsReportSuccessAndFailure(t *testing.T) {
 }
 
 func TestScheduledBackupsNeedAStoreThatListsItsRecords(t *testing.T) {
-	n := &Node{config: valid(), store: struct{ store.Conn }{}}
-	n.config.Backup.Dir = t.TempDir()
-	if err := n.scheduleBackups(); !errors.Is(err, ErrConfig) {
-		t.Errorf("scheduleBackups() = %v, want %v", err, ErrConfig)
+	n := &Node{cfg: valid(), store: struct{ store.Conn }{}}
+	n.cfg.Backup.Dir = t.TempDir()
+	if err := n.scheduleBackups(); !errors.Is(err, config.ErrInvalid) {
+		t.Errorf("scheduleBackups() = %v, want %v", err, config.ErrInvalid)
 	}
 }

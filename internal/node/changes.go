@@ -10,8 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/cache/purge"
+	"klatch/internal/config"
 	"klatch/internal/secret"
-	"klatch/internal/server/proxy"
 	"klatch/internal/server/proxy/changefeed"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/task"
@@ -36,8 +37,8 @@ func (all logins) find(database *url.URL) *url.Userinfo {
 	return nil
 }
 
-// logins reads the credentials file. The passwords belong to places, so that a tenant cannot send them to a server of its choice.
-func (c *ChangesConfig) logins() (all logins, err error) {
+// readLogins reads the credentials file. The passwords belong to places, so that a tenant cannot send them to a server of its choice.
+func readLogins(c *config.ChangesConfig) (all logins, err error) {
 	if c.CredentialsFile == "" {
 		return nil, nil
 	}
@@ -59,9 +60,9 @@ func (c *ChangesConfig) logins() (all logins, err error) {
 
 // followChanges starts to follow the change feeds of the databases behind the proxy, for all tenants that name one.
 func (e *engine) followChanges(context.Context) error {
-	logins, err := e.opts.config.Changes.logins()
+	logins, err := readLogins(&e.opts.config.Changes)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrConfig, err)
+		return fmt.Errorf("%w: %w", config.ErrInvalid, err)
 	}
 	all := feeds{engine: e, logins: logins, watchers: map[*proto.Tenant]*changefeed.Watcher{}}
 	if e.opts.config.Changes.Feed != nil {
@@ -131,7 +132,7 @@ func (f *feeds) update() {
 }
 
 func (f *feeds) followTenant(t *proto.Tenant) (*changefeed.Watcher, error) {
-	config, _, err := f.opts.config.forTenant(t.Settings)
+	config, _, err := f.opts.config.ForTenant(t.Settings)
 	if config.Changes.Feed == nil { // a node of another release has accepted the URL
 		return nil, err
 	}
@@ -154,18 +155,18 @@ func (f *feeds) keep(wanted map[*proto.Tenant]bool) {
 }
 
 // follow starts a watcher for the change feed of one tenant.
-func (f *feeds) follow(space string, config *ChangesConfig) (*changefeed.Watcher, error) {
-	mapping, err := config.mapping()
+func (f *feeds) follow(space string, cfg *config.ChangesConfig) (*changefeed.Watcher, error) {
+	mapping, err := cfg.Mapping()
 	if err != nil {
 		return nil, err
 	}
-	database := *config.Feed
-	database.User = f.logins.find(config.Feed)
+	database := *cfg.Feed
+	database.User = f.logins.find(cfg.Feed)
 	return changefeed.Start(changefeed.Options{
 		Database: &database, Mapping: mapping, Store: f.opts.store, Tenant: space, Self: f.self(), Gone: f.news.Gone,
 		Purge: func(ctx context.Context, paths []string) error { return f.purge(ctx, space, paths) },
 		News:  f.news, Clock: f.versions, Stats: &f.feedStats, Now: f.opts.now,
-		Logger: f.opts.logger.Named("changes").With(zap.String("database", config.Feed.String())),
+		Logger: f.opts.logger.Named("changes").With(zap.String("database", cfg.Feed.String())),
 	})
 }
 
@@ -184,13 +185,13 @@ func (e *engine) purge(ctx context.Context, space string, paths []string) error 
 // paths are below the path of the document.
 func scopesOf(paths []string) (scopes []string, err error) {
 	if len(paths) == 0 {
-		return proxy.Purge{All: true}.Scopes()
+		return purge.Selector{All: true}.Scopes()
 	}
 	for _, p := range paths {
-		one := proxy.Purge{URLs: []string{p}}
+		one := purge.Selector{URLs: []string{p}}
 		above, below := strings.CutSuffix(p, "/*")
 		if below || p != "/" && !strings.Contains(p, "?") {
-			one = proxy.Purge{Prefix: above + "/"}
+			one = purge.Selector{Prefix: above + "/"}
 		}
 		stamped, err := one.Scopes()
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"klatch/internal/config"
 	"klatch/internal/tenant"
 )
 
@@ -116,28 +117,6 @@ func TestEachTenantHasAChangeFeedOfItsOwn(t *testing.T) {
 	<-database.closed
 }
 
-func TestWrongChangeFeedsOfTenantsAreRefused(t *testing.T) {
-	node, err := ParseConfig(map[string]string{"changes.feed": "http://127.0.0.1:5984/shop", "changes.urls": "/$0"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	const feed = "http://127.0.0.1:5984/books"
-	for _, c := range []struct {
-		settings map[string]string
-		names    string // text in the error; empty: the settings are valid
-	}{
-		{map[string]string{"changes.feed": feed, "changes.match": "([^:]*):.*", "changes.user": "$1"}, ""},
-		{map[string]string{"changes.feed": "http://127.0.0.1:5984"}, "changes.feed"},
-		{map[string]string{"changes.feed": feed, "changes.match": "("}, "changes.match"},
-		{map[string]string{"changes.match": "a.*"}, "without changes.feed"}, // a tenant does not inherit the feed of the node
-		{map[string]string{"changes.feed": feed, "changes.credentials-file": "/etc/passwd"}, "changes.credentials-file"},
-	} {
-		if err := node.checkTenant(c.settings, nil); c.names == "" && err != nil || c.names != "" && (err == nil || !strings.Contains(err.Error(), c.names)) {
-			t.Errorf("%v: %v, want a refusal that names %q", c.settings, err, c.names)
-		}
-	}
-}
-
 func TestAPasswordIsOnlyForItsServer(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "logins")
 	for text, valid := range map[string]bool{
@@ -148,9 +127,9 @@ func TestAPasswordIsOnlyForItsServer(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		config := Default()
-		config.Changes.CredentialsFile = file
-		if err := config.Check(); (err == nil) != valid || err != nil && (!errors.Is(err, ErrConfig) || strings.Contains(err.Error(), "ann")) {
+		cfg := config.Default()
+		cfg.Changes.CredentialsFile = file
+		if err := Check(&cfg); (err == nil) != valid || err != nil && (!errors.Is(err, config.ErrInvalid) || strings.Contains(err.Error(), "ann")) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}

@@ -4,59 +4,22 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
-	"net/netip"
 	"slices"
 	"syscall"
 
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/secret"
 	"klatch/internal/server/access"
 )
 
 // Check returns an error that names everything in the configuration that would keep a node from starting, with the files that it
 // names. It changes nothing.
-func (c *Config) Check() error { return refuse(append(c.problems(), c.fileProblems()...)) }
-
-// conflicts returns an error for each pair of valid settings that cannot work together.
-func (c *Config) conflicts() (all []error) {
-	if l := c.ownListener(); l != nil {
-		all = append(all, fmt.Errorf("--origin %s is the address of --%s of this node: name the server behind the proxy", c.Origin, l.key))
-	}
-	if c.peered() && c.Gossip == "" {
-		all = append(all, errors.New("--store=cluster:DIR needs --gossip, because the nodes keep the data together: "+
-			"name the nodes that hold the data in --join"))
-	}
-	if c.Gossip != "" && isLoopback(c.Gossip) && c.Advertise == "" {
-		for _, seed := range c.Join {
-			if address, err := netip.ParseAddrPort(seed); err == nil && !address.Addr().IsLoopback() {
-				all = append(all, fmt.Errorf("--gossip %s cannot be reached by %s, which --join names: use --gossip %s", c.Gossip, seed, everywhere))
-				break
-			}
-		}
-	}
-	return all
-}
-
-// ownListener returns the listener of this node that the setting origin names, or nil. Requests to the proxy would go in circles.
-func (c *Config) ownListener() *binding {
-	if c.Origin == nil {
-		return nil
-	}
-	for _, l := range c.httpListeners() {
-		host, port, _ := net.SplitHostPort(l.address) // an invalid address is a problem of its own
-		ip := net.ParseIP(host)
-		here := isLoopback(c.Origin.Host) && (host == "" || ip.IsUnspecified() || isLoopback(l.address))
-		if port == c.Origin.Port() && port != "0" && l.key != "app" && (here || host == c.Origin.Hostname()) {
-			return &l
-		}
-	}
-	return nil
-}
+func Check(c *config.Config) error { return config.Invalid(append(c.Problems(), fileProblems(c)...)) }
 
 // fileProblems returns an error for each setting whose files cannot be used.
-func (c *Config) fileProblems() []error {
+func fileProblems(c *config.Config) []error {
 	var files reloader
 	var all []error
 	if len(c.TLSCert) == len(c.TLSKey) { // else it is a problem already
@@ -71,15 +34,15 @@ func (c *Config) fileProblems() []error {
 			return access.NewGuard(zap.NewNop()).SetTokens(tokens)
 		}, file{c.APITokens, secret.ReadFile}))
 	}
-	_, err := readStorePassword(c)
+	_, err := c.ReadStorePassword()
 	all = append(all, err)
 	_, err = c.StoreKeys()
 	all = append(all, err)
-	_, err = c.Changes.logins()
+	_, err = readLogins(&c.Changes)
 	all = append(all, err)
-	if file := c.secretFile(); file != "" {
+	if file := c.SecretPath(); file != "" {
 		_, err := file.Load()
-		if others := c.others(); errors.Is(err, fs.ErrNotExist) && len(others) > 0 && !c.peered() && !slices.ContainsFunc(others, isLoopback) {
+		if others := c.Others(); errors.Is(err, fs.ErrNotExist) && len(others) > 0 && !c.Peered() && !slices.ContainsFunc(others, config.IsLoopback) {
 			err = missingSecret(file, others, "start the first one without --join")
 		}
 		// The first node makes the file, and others on its machine wait for it, as all nodes do that keep the data themselves. If its directory is a file, the store says so better.

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/secret"
 	"klatch/internal/sys/clock"
@@ -20,19 +20,19 @@ import (
 
 // loadSecrets returns the secrets of the cluster, and the file that keeps them. If the file does not exist and this node joins no
 // other node, loadSecrets creates the first secret. If the configuration has no file, the secret is lost when the process ends.
-func loadSecrets(ctx context.Context, config *Config, logger *zap.Logger) ([]secret.Secret, keyring.Keeper, error) {
-	file, others := config.secretFile(), config.others()
+func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([]secret.Secret, keyring.Keeper, error) {
+	file, others := cfg.SecretPath(), cfg.Others()
 	if file == "" {
 		return []secret.Secret{secret.New()}, nil, nil
 	}
 	secrets, err := file.Load()
 	if errors.Is(err, fs.ErrNotExist) {
-		switch dir, _ := config.storeDir(); {
-		case len(others) > 0 && config.peered():
+		switch dir, _ := cfg.StoreDir(); {
+		case len(others) > 0 && cfg.Peered():
 			secrets, err = awaitCopy(ctx, file, others, logger)
 		case len(others) > 0:
 			secrets, err = awaitSecrets(ctx, file, others)
-		case config.peered():
+		case cfg.Peered():
 			err = fmt.Errorf("%s does not exist: found a cluster with klatch init %s, or join one with --join", file, dir)
 		default:
 			secrets, err = makeSecret(file, logger)
@@ -42,7 +42,7 @@ func loadSecrets(ctx context.Context, config *Config, logger *zap.Logger) ([]sec
 		return nil, nil, err
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: the secret of the cluster: %w", ErrConfig, err)
+		return nil, nil, fmt.Errorf("%w: the secret of the cluster: %w", config.ErrInvalid, err)
 	}
 	path, err := filepath.Abs(string(file))
 	if err != nil {
@@ -50,29 +50,6 @@ func loadSecrets(ctx context.Context, config *Config, logger *zap.Logger) ([]sec
 	}
 	logger.Info("secret of the cluster", zap.String("file", path), zap.String("fingerprint", secrets[0].Fingerprint()))
 	return secrets, file, nil
-}
-
-// defaultDir holds the files of a node whose store has no directory.
-const defaultDir = "klatch-data"
-
-// secretFile returns the file with the secrets of the cluster. The name is empty for a single node with its store in memory.
-func (c *Config) secretFile() secret.File {
-	dir, local := c.storeDir()
-	switch {
-	case c.SecretFile != "":
-		return secret.File(c.SecretFile)
-	case local && dir == "" && len(c.others()) == 0:
-		return ""
-	}
-	return secret.File(filepath.Join(cmp.Or(dir, defaultDir), secret.FileName))
-}
-
-// others returns the nodes to join, without this node. The setting may contain this node, because all nodes may use the same
-// list.
-func (c *Config) others() []string {
-	_, port, _ := net.SplitHostPort(c.Gossip)                                    // Validate has checked the address
-	self := []string{c.Gossip, c.Advertise, net.JoinHostPort(c.Advertise, port)} // Advertise may have no port
-	return slices.DeleteFunc(slices.Clone(c.Join), func(seed string) bool { return slices.Contains(self, seed) })
 }
 
 // makeSecret creates the secret of a new cluster. If another node on this machine has just created the file, makeSecret returns
@@ -97,7 +74,7 @@ func makeSecret(file secret.File, logger *zap.Logger) ([]secret.Secret, error) {
 const secretWait = 2 * time.Second
 
 func awaitSecrets(ctx context.Context, file secret.File, others []string) ([]secret.Secret, error) {
-	if slices.ContainsFunc(others, isLoopback) {
+	if slices.ContainsFunc(others, config.IsLoopback) {
 		for begun := time.Now(); time.Since(begun) < secretWait; {
 			if secrets, err := file.Load(); !errors.Is(err, fs.ErrNotExist) {
 				return secrets, err
@@ -132,7 +109,7 @@ func awaitCopy(ctx context.Context, file secret.File, others []string, logger *z
 // missingSecret says how to get the secret file from another node. found says how to found a cluster.
 func missingSecret(file secret.File, others []string, found string) error {
 	host, _, _ := net.SplitHostPort(others[0]) // Validate has checked the address
-	if isLoopback(others[0]) {
+	if config.IsLoopback(others[0]) {
 		host = "HOST"
 	}
 	return fmt.Errorf("%s does not exist: copy the file from a node of the cluster, whose log says where it is, as by: mkdir -p %s && scp %s:%s %s (if there is no node yet, %s)", file, filepath.Dir(string(file)), host, file, file, found)

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"klatch/cluster"
+	"klatch/internal/config"
 	"klatch/internal/secret"
 )
 
@@ -70,7 +71,7 @@ func TestANodeThatJoinsOthersMakesNoSecret(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		_, err := startAt(t, "n1", dir, zap.NewNop(), tt.change)
-		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), tt.says) {
+		if !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), tt.says) {
 			t.Errorf("%s: %v, want an error with %q", name, err, tt.says)
 		}
 		if _, err := os.Stat(filepath.Join(dir, secret.FileName)); !errors.Is(err, os.ErrNotExist) {
@@ -80,16 +81,16 @@ func TestANodeThatJoinsOthersMakesNoSecret(t *testing.T) {
 }
 
 func TestANodeThatKeepsTheDataWaitsForTheSecret(t *testing.T) {
-	config, dir := valid(), filepath.Join(t.TempDir(), "klatch")
-	config.Store, config.Join, config.SecretFile = "cluster:"+dir, []string{"klatch.example:7946"}, filepath.Join(dir, secret.FileName)
-	if problems := config.fileProblems(); len(problems) > 0 {
+	cfg, dir := valid(), filepath.Join(t.TempDir(), "klatch")
+	cfg.Store, cfg.Join, cfg.SecretFile = "cluster:"+dir, []string{"klatch.example:7946"}, filepath.Join(dir, secret.FileName)
+	if problems := fileProblems(cfg); len(problems) > 0 {
 		t.Fatal(problems)
 	}
 	core, logs := observer.New(zap.InfoLevel)
 	load := func(ctx context.Context) <-chan error {
 		ended := make(chan error, 1)
 		go func() {
-			_, _, err := loadSecrets(ctx, &config, zap.New(core))
+			_, _, err := loadSecrets(ctx, &cfg, zap.New(core))
 			ended <- err
 		}()
 		for deadline := time.Now().Add(30 * time.Second); logs.FilterMessageSnippet("scp klatch.example:"+dir).Len() == 0; time.Sleep(time.Millisecond) {
@@ -102,11 +103,11 @@ func TestANodeThatKeepsTheDataWaitsForTheSecret(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := load(ctx)
 	cancel()
-	if err := <-ended; !errors.Is(err, context.Canceled) || errors.Is(err, ErrConfig) {
+	if err := <-ended; !errors.Is(err, context.Canceled) || errors.Is(err, config.ErrInvalid) {
 		t.Errorf("a node that was stopped ended with %v", err)
 	}
 	ended = load(t.Context())
-	if _, err := secret.File(config.SecretFile).Make(); err != nil {
+	if _, err := secret.File(cfg.SecretFile).Make(); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-ended; err != nil {

@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/httpcache"
+	"klatch/internal/cache/purge"
 	"klatch/internal/server/console"
-	"klatch/internal/server/proxy"
 	"klatch/internal/sys/platform"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/web/traffic"
@@ -97,7 +97,7 @@ func memoryUsed() uint64 {
 }
 
 // purgePages removes pages of a tenant from the caches of all nodes, for the console.
-func (n *Node) purgePages(ctx context.Context, name string, pages proxy.Purge) (unconfirmed []string, err error) {
+func (n *Node) purgePages(ctx context.Context, name string, pages purge.Selector) (unconfirmed []string, err error) {
 	found, err := n.tenants.byName(name)
 	if err != nil {
 		return nil, err

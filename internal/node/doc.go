@@ -11,5 +11,5 @@
 // [Node.Run] stops the parts in the opposite order. The node reports that it is not ready, waits for the load balancers, closes
 // the listeners, saves all remaining changes, leaves the cluster and closes the store (node.go: stop; engine.go: leave).
 //
-// The settings of a node are declared in settings.go.
+// The settings of a node are declared in package config.
 package node

@@ -15,6 +15,7 @@ import (
 	"klatch/httpcache"
 	"klatch/internal/cache"
 	"klatch/internal/cache/purge"
+	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/keyspace"
@@ -59,7 +60,7 @@ type engine struct {
 }
 
 type engineOptions struct {
-	config      *Config
+	config      *config.Config
 	incarnation uint64 // a random number that identifies this start of the node
 	secrets     []secret.Secret
 	keeper      keyring.Keeper // saves the secrets; nil: the secrets are lost when the process ends
@@ -117,7 +118,7 @@ func (e *engine) self() proto.Sender {
 const documentsShare = 4
 
 // valuesBytes returns how much of the near cache is for the values of the Redis protocol.
-func (c *Config) valuesBytes() uint64 {
+func valuesBytes(c *config.Config) uint64 {
 	if c.Redis == "" {
 		return 1 // there are none, and zero would mean the default
 	}
@@ -132,9 +133,9 @@ func (e *engine) startSessions(context.Context) (err error) {
 		Node:       e.opts.config.Name,
 		Writer:     e.opts.incarnation,
 		Settings:   e.opts.config.Session.Settings,
-		NearBytes:  near.MaxBytes - near.MaxBytes/documentsShare - e.opts.config.valuesBytes(),
+		NearBytes:  near.MaxBytes - near.MaxBytes/documentsShare - valuesBytes(e.opts.config),
 		MaxAge:     near.MaxAge,
-		Outage:     near.outage(),
+		Outage:     near.OutageOption(),
 		InSync:     e.news.InSync,
 		ServeStale: e.serveStale,
 		Clock:      e.versions,
@@ -150,7 +151,7 @@ func (e *engine) startDocuments(context.Context) (err error) {
 	e.documents, err = document.New(document.Options{
 		Store: e.opts.store, Tenant: proto.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
 		Node: e.opts.config.Name, Peers: e.news, NearBytes: near.MaxBytes / documentsShare,
-		MaxAge: near.MaxAge, Outage: near.outage(),
+		MaxAge: near.MaxAge, Outage: near.OutageOption(),
 		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
 	return err
@@ -160,8 +161,8 @@ func (e *engine) startValues(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.values, err = keyspace.New(keyspace.Options{
 		Store: e.opts.store, Tenant: proto.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
-		Rules: e.opts.config.RedisConsistency, NearBytes: e.opts.config.valuesBytes(),
-		MaxAge: near.MaxAge, Outage: near.outage(),
+		Rules: e.opts.config.RedisConsistency, NearBytes: valuesBytes(e.opts.config),
+		MaxAge: near.MaxAge, Outage: near.OutageOption(),
 		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
 	return err
@@ -170,7 +171,7 @@ func (e *engine) startValues(context.Context) (err error) {
 func (e *engine) startPurging(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.purges, err = purge.New(purge.Options{
-		Store: e.opts.store, MaxAge: near.MaxAge, StaleIfError: near.outage(), Renew: e.raiseEpochs,
+		Store: e.opts.store, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(), Renew: e.raiseEpochs,
 		News: e.news, InSync: e.news.InSync, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
 	})
 	e.caches = cache.NewHub(e.opts.config.Name, e.news, e.purges)
@@ -182,15 +183,15 @@ func (e *engine) startPurging(context.Context) (err error) {
 
 // joinCluster connects this node with its peers, and begins to answer their requests.
 func (e *engine) joinCluster(ctx context.Context) (err error) {
-	config, transport := e.opts.config, e.opts.transport
+	cfg, transport := e.opts.config, e.opts.transport
 	if transport == nil && e.opts.socket == nil {
 		transport = cluster.Alone()
 	}
 	e.cluster, err = cluster.Start(ctx, cluster.Options{
-		Name:        config.Name,
-		Label:       config.Cluster,
+		Name:        cfg.Name,
+		Label:       cfg.Cluster,
 		Socket:      e.opts.socket,
-		Seeds:       config.Join,
+		Seeds:       cfg.Join,
 		Keys:        secret.GossipKeys(e.opts.secrets),
 		Incarnation: e.opts.incarnation,
 		Meta:        e.opts.meta,
@@ -203,7 +204,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Logger:      e.opts.logger.Named("cluster"),
 	})
 	if errors.Is(err, cluster.ErrInvalid) {
-		return fmt.Errorf("%w: %w", ErrConfig, err)
+		return fmt.Errorf("%w: %w", config.ErrInvalid, err)
 	}
 	if err != nil {
 		return err
@@ -214,7 +215,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	e.checker = coherence.New(coherence.Options{
 		Copies: []coherence.Copies{e.documents, e.sessions},
 		Peers:  e.cluster,
-		Rate:   config.CoherenceRate,
+		Rate:   cfg.CoherenceRate,
 		Now:    e.opts.now,
 		Logger: e.opts.logger.Named("coherence"),
 	})
@@ -295,7 +296,7 @@ func (e *engine) startProxy(context.Context) (err error) {
 		Trusted: config.TrustedProxies, Purgers: config.PurgeFrom,
 		Timeout: config.OriginTimeout, MaxConnections: config.OriginConnections,
 		Policy: httpcache.New(config.Cache.Policy), MaxBytes: config.Cache.MaxBytes, MaxObject: config.Cache.MaxObjectBytes,
-		Details: config.Cache.Details, Disk: config.cacheDisk(), Counts: e.tenants.cacheCounts,
+		Details: config.Cache.Details, Disk: cacheDisk(config), Counts: e.tenants.cacheCounts,
 		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.opts.store, "") },
 		Changed: func(space string, paths []string) {
 			if !e.hasFeed(space) { // a change feed announces the changes itself
@@ -328,12 +329,12 @@ func (e *engine) leave(logger *zap.Logger) error {
 	defer cancel()
 	if e.liveness != nil {
 		err := e.liveness.Leave(ctx)
-		if err != nil && e.opts.config.peered() { // the others have ended first, and the store with them
+		if err != nil && e.opts.config.Peered() { // the others have ended first, and the store with them
 			logger.Warn("the store does not know that this node has left", zap.Error(err))
 			err = nil
 		}
 		failed = errors.Join(failed, err)
-		if e.opts.config.peered() {
+		if e.opts.config.Peered() {
 			waiting, cancel := context.WithTimeout(ctx, leaveTogether)
 			e.liveness.AwaitLeaving(waiting, e.isLeaving)
 			cancel()

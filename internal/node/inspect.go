@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"klatch/internal/server/console"
@@ -72,24 +71,4 @@ func (n *Node) countSessionsOf(ctx context.Context, space string) (int, error) {
 		return 0, errors.ErrUnsupported
 	}
 	return counter.Count(ctx, proto.Key{Tenant: space, Kind: proto.KindSession})
-}
-
-// explain returns the settings that forTenant gives to a tenant, each with its source. t is nil for the default tenant.
-func (c *Config) explain(t *proto.Tenant) (all []console.Setting) {
-	for _, s := range Settings() {
-		if !s.PerTenant {
-			continue
-		}
-		found := console.Setting{Key: s.Key, Value: s.Default, Help: strings.ReplaceAll(s.Help, "`", "")}
-		if text, given := c.given[s.Key]; given && (t == nil || !strings.HasPrefix(s.Key, "changes.")) {
-			found.Value, found.Source = text, "node "+c.Name
-		}
-		if t != nil {
-			if text, given := t.Settings[s.Key]; given && s.set(s.Clean(text)) == nil {
-				found.Value, found.Source = text, "the tenant"
-			}
-		}
-		all = append(all, found)
-	}
-	return all
 }

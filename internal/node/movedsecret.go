@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/secret"
 	"klatch/proto"
 	"klatch/store"
@@ -23,13 +24,13 @@ import (
 var formerSecretKey = proto.NodeKey(idKey.Tenant, "#former-secret-file")
 
 // RecordSecretFile writes into the target of a copy where nodes with this configuration keep their secret.
-func (c *Config) RecordSecretFile(ctx context.Context, target store.Store) error {
-	file, fingerprint := c.secretFile(), "-"
+func RecordSecretFile(ctx context.Context, c *config.Config, target store.Store) error {
+	file, fingerprint := c.SecretPath(), "-"
 	if secrets, err := file.Load(); err == nil { // the command may run on another machine, or as another user
 		fingerprint = secrets[0].Fingerprint()
 	}
 	path := string(file)
-	if dir, _ := c.storeDir(); dir != "" { // otherwise it is relative to the working directory of each node
+	if dir, _ := c.StoreDir(); dir != "" { // otherwise it is relative to the working directory of each node
 		var err error
 		if path, err = filepath.Abs(path); err != nil {
 			return err
@@ -44,29 +45,29 @@ func (c *Config) RecordSecretFile(ctx context.Context, target store.Store) error
 
 // usesDefaultSecret reports whether the secret file is at a default location that a move can have changed. A cluster:
 // store has its own secret.
-func (c *Config) usesDefaultSecret() bool {
-	return c.SecretFile == "" && c.secretFile() != "" && !c.peered()
+func usesDefaultSecret(c *config.Config) bool {
+	return c.SecretFile == "" && c.SecretPath() != "" && !c.Peered()
 }
 
 // inheritMissingSecret calls inheritSecret before the start of a node that joins others and has no secret file, which
-// [Config.Check] would refuse. It leaves all errors to the start.
-func (c *Config) inheritMissingSecret(ctx context.Context, logger *zap.Logger) {
-	if !c.usesDefaultSecret() || len(c.others()) == 0 {
+// [Check] would refuse. It leaves all errors to the start.
+func inheritMissingSecret(ctx context.Context, c *config.Config, logger *zap.Logger) {
+	if !usesDefaultSecret(c) || len(c.Others()) == 0 {
 		return
 	}
-	if _, err := os.Stat(string(c.secretFile())); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(string(c.SecretPath())); !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 	if opened, err := OpenExistingStore(ctx, *c, logger); err == nil {
-		_ = c.inheritSecret(ctx, opened, logger)
+		_ = inheritSecret(ctx, c, opened, logger)
 		_ = opened.Close()
 	}
 }
 
 // inheritSecret copies the secret file that the node had with its former store, if the default file is missing. It also
 // replaces an older default file, which is left from before an earlier move and may hold a retired secret.
-func (c *Config) inheritSecret(ctx context.Context, s store.Store, logger *zap.Logger) error {
-	if !c.usesDefaultSecret() {
+func inheritSecret(ctx context.Context, c *config.Config, s store.Store, logger *zap.Logger) error {
+	if !usesDefaultSecret(c) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
@@ -77,7 +78,7 @@ func (c *Config) inheritSecret(ctx context.Context, s store.Store, logger *zap.L
 	if err != nil {
 		return nil // this machine has never had the file, or no longer
 	}
-	file := c.secretFile()
+	file := c.SecretPath()
 	switch own, err := file.Load(); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil, own[0].Fingerprint() == fingerprint, secrets[0].Fingerprint() != fingerprint, !isOlder(string(file), former):

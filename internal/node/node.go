@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/record/damage"
 	"klatch/internal/secret"
@@ -44,7 +45,7 @@ const lockTimeout = shutdownTimeout / 2
 
 // Node is one running member of a cluster.
 type Node struct {
-	config Config
+	config config.Config
 	logger *zap.Logger
 	tail   *logtail.Ring // the last lines of logger
 
@@ -84,9 +85,9 @@ type Node struct {
 }
 
 // Start starts a node. If a part fails, Start stops the parts before it and returns the error.
-func Start(ctx context.Context, config Config, release string, logger *zap.Logger) (*Node, error) {
-	config.inheritMissingSecret(ctx, logger)
-	if err := config.Check(); err != nil {
+func Start(ctx context.Context, cfg config.Config, release string, logger *zap.Logger) (*Node, error) {
+	inheritMissingSecret(ctx, &cfg, logger)
+	if err := Check(&cfg); err != nil {
 		return nil, err
 	}
 	if err := checkDescriptors(); err != nil {
@@ -94,11 +95,11 @@ func Start(ctx context.Context, config Config, release string, logger *zap.Logge
 	}
 	tail := logtail.New()
 	logger = tail.Tee(logger)
-	n := &Node{config: config, logger: logger, tail: tail, problems: health.New(logger), storeWatch: newStoreWatch(), leaving: make(chan bool, 1), reload: make(chan struct{}, 1), refused: make(chan error, 1)}
+	n := &Node{config: cfg, logger: logger, tail: tail, problems: health.New(logger), storeWatch: newStoreWatch(), leaving: make(chan bool, 1), reload: make(chan struct{}, 1), refused: make(chan error, 1)}
 	n.vitals = vitals.New(n.counts, now)
 	n.setState(proto.Joining)
 	if err := n.start(ctx, release); err != nil {
-		if ctx.Err() != nil && config.peered() { // a planned stop, and the store may need this node already
+		if ctx.Err() != nil && cfg.Peered() { // a planned stop, and the store may need this node already
 			n.setState(proto.Draining)
 			return nil, cmp.Or(n.stop(context.WithoutCancel(ctx)), err)
 		}
@@ -122,7 +123,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 	var secrets []secret.Secret
 	var keeper keyring.Keeper
 	var err error
-	if n.config.peered() { // the store needs the secret, and no client may hang while the node waits for it; for other stores, the errors of the store are clearer
+	if n.config.Peered() { // the store needs the secret, and no client may hang while the node waits for it; for other stores, the errors of the store are clearer
 		if secrets, keeper, err = loadSecrets(ctx, &n.config, n.logger); err != nil {
 			return err
 		}
@@ -137,7 +138,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 		return err
 	}
 	if secrets == nil {
-		if err := n.config.inheritSecret(ctx, n.store, n.logger); err != nil {
+		if err := inheritSecret(ctx, &n.config, n.store, n.logger); err != nil {
 			return err
 		}
 		if secrets, keeper, err = loadSecrets(ctx, &n.config, n.logger); err != nil {
@@ -161,7 +162,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 		n.storeWatch.known = found
 		n.storePin.set(found)
 		if err := n.checkUsableAtStart(ctx, found.id); errors.Is(err, encryption.ErrNoKey) {
-			return fmt.Errorf("%w: %w", ErrConfig, err)
+			return fmt.Errorf("%w: %w", config.ErrInvalid, err)
 		}
 	}
 	if err := n.engine.start(ctx, engineOptions{
@@ -231,7 +232,7 @@ func (n *Node) becomeReady() {
 				return
 			}
 			if err := n.cluster.Refused(); err != nil {
-				n.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster", err, n.config.secretFile()))
+				n.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster", err, n.config.SecretPath()))
 				return
 			}
 		}
@@ -274,8 +275,8 @@ func (n *Node) useTokens(texts [][]byte) error {
 // host. Only a listener on loopback without tokens needs this check, and gets the function named. Without the check, a web page
 // could use the API through a browser on this machine.
 func (n *Node) namedHosts(key string, named func(host string) bool) func(string) bool {
-	for _, l := range n.config.httpListeners() {
-		if l.key == key && n.config.APITokens == "" && isLoopback(l.address) {
+	for _, l := range n.config.HTTPListeners() {
+		if l.Key == key && n.config.APITokens == "" && config.IsLoopback(l.Address) {
 			return named
 		}
 	}
@@ -288,8 +289,8 @@ func (n *Node) bind() error {
 	if err := n.transport.watch(&n.config, &n.files); err != nil {
 		return err
 	}
-	for _, l := range n.config.httpListeners() {
-		bound, err := listen(l.key, l.address, n.transport.config(l.key), n.logger)
+	for _, l := range n.config.HTTPListeners() {
+		bound, err := listen(l.Key, l.Address, n.transport.config(l.Key), n.logger)
 		if err != nil {
 			return err
 		}
@@ -310,7 +311,7 @@ func (n *Node) serve() {
 	})
 	pages := console.Options{
 		Node: n.config.Name, Cluster: membership{n.cluster, n.store}, Guard: n.guard, Hosts: n.namedHosts("admin", n.tenants.hosts.Has), Logger: n.logger,
-		Tenants: n.tenants, Registry: n.tenants, Events: n.events, Settings: n.config.explain, CountSessions: n.countSessionsOf, Purge: n.purgePages,
+		Tenants: n.tenants, Registry: n.tenants, Events: n.events, Settings: n.config.Explain, CountSessions: n.countSessionsOf, Purge: n.purgePages,
 	}
 	if n.proxy != nil {
 		pages.Look = n.lookInCache
@@ -336,7 +337,7 @@ func (n *Node) serve() {
 		zap.String("http", n.address("http")), zap.String("admin", n.address("admin")), zap.String("app", n.address("app")), zap.String("proxy", n.address("proxy")), zap.String("redis", n.config.Redis),
 		zap.String("gossip", n.config.Gossip), zap.String("store", store.Redact(n.config.Store)))
 	for _, waived := range n.config.Insecure {
-		n.logger.Warn("--insecure=" + waived + ": " + waivers[waived])
+		n.logger.Warn("--insecure=" + waived + ": " + config.InsecureRisk(waived))
 	}
 }
 

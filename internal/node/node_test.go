@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/http"
 	"net/url"
@@ -15,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/testkit"
 )
@@ -24,13 +24,15 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
+type Config = config.Config
+
 func valid() Config {
-	config := Default()
-	config.Name, config.Store, config.Cluster, config.DrainGrace = "n1", "memory:", "test", 0
-	config.HTTP, config.Admin, config.App, config.Gossip = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	config.Session.Idle, config.Near.MaxBytes, config.ClientMinRate = time.Minute, 1<<20, 0
-	config.Metrics = prometheus.Handler
-	return config
+	cfg := config.Default()
+	cfg.Name, cfg.Store, cfg.Cluster, cfg.DrainGrace = "n1", "memory:", "test", 0
+	cfg.HTTP, cfg.Admin, cfg.App, cfg.Gossip = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Session.Idle, cfg.Near.MaxBytes, cfg.ClientMinRate = time.Minute, 1<<20, 0
+	cfg.Metrics = prometheus.Handler
+	return cfg
 }
 
 // parseURL returns the URL of a server that a test has started.
@@ -41,43 +43,6 @@ func parseURL(t *testing.T, text string) *url.URL {
 		t.Fatal(err)
 	}
 	return parsed
-}
-
-func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
-	for name, c := range map[string]struct {
-		change func(*Config)
-		lacks  string // text in the error; empty: the configuration is valid
-	}{
-		"all on loopback":     {change: func(c *Config) { c.HTTP, c.Gossip = "localhost:1", "[::1]:0" }},
-		"http":                {change: func(c *Config) { c.HTTP = "0.0.0.0:1" }, lacks: "--tls-cert, --tls-key, --api-tokens"},
-		"http, every address": {change: func(c *Config) { c.HTTP = ":1" }, lacks: "--tls-cert"},
-		"http with TLS":       {change: func(c *Config) { c.HTTP, c.TLSCert, c.TLSKey = "10.0.0.1:1", []string{"c"}, []string{"k"} }, lacks: "--api-tokens"},
-		"http with both": {change: func(c *Config) {
-			c.HTTP, c.TLSCert, c.TLSKey, c.APITokens = "10.0.0.1:1", []string{"c"}, []string{"k"}, "t"
-		}},
-		"admin":           {change: func(c *Config) { c.Admin = "klatch.example:1" }, lacks: "--tls-cert"},
-		"app":             {change: func(c *Config) { c.App = "0.0.0.0:1" }, lacks: "--tls-cert"},
-		"app with TLS":    {change: func(c *Config) { c.App, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"} }},
-		"proxy":           {change: func(c *Config) { c.Proxy = "0.0.0.0:1" }, lacks: "--tls-cert"},
-		"proxy with TLS":  {change: func(c *Config) { c.Proxy, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"} }},
-		"redis":           {change: func(c *Config) { c.Redis = "0.0.0.0:1" }, lacks: "--tls-cert, --tls-key, --api-tokens"},
-		"redis with TLS":  {change: func(c *Config) { c.Redis, c.TLSCert, c.TLSKey = ":1", []string{"c"}, []string{"k"} }, lacks: "--api-tokens"},
-		"TLS waived":      {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http"} }, lacks: "--api-tokens"},
-		"tokens waived":   {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"api"} }, lacks: "--tls-cert"},
-		"both waived":     {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http", "api"} }},
-		"app, TLS waived": {change: func(c *Config) { c.App, c.Insecure = "0.0.0.0:1", []string{"http"} }},
-		"gossip":          {change: func(c *Config) { c.Gossip = "10.0.0.1:1" }},
-	} {
-		config := valid()
-		c.change(&config)
-		err := config.Validate()
-		switch {
-		case c.lacks == "" && err != nil:
-			t.Errorf("%s: %v", name, err)
-		case c.lacks != "" && (!errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), c.lacks) || !strings.Contains(err.Error(), "--insecure")):
-			t.Errorf("%s: %v, want a refusal that names %s", name, err, c.lacks)
-		}
-	}
 }
 
 func TestANodeServesDrainsAndLeavesNoGoroutineBehind(t *testing.T) {

@@ -4,19 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/config"
 	"klatch/internal/secret"
 	"klatch/internal/sys/platform"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
 )
-
-// peered reports whether the nodes hold the data of the store themselves.
-func (c *Config) peered() bool { return strings.HasPrefix(c.Store, "cluster:") }
 
 // openSocket opens the address for gossip before the store, because the store may use it too.
 func (n *Node) openSocket() (err error) {
@@ -28,13 +25,13 @@ func (n *Node) openSocket() (err error) {
 	})
 	switch {
 	case errors.Is(err, cluster.ErrInvalid) || errors.Is(err, cluster.ErrAdvertise):
-		return fmt.Errorf("%w: %w", ErrConfig, err)
+		return fmt.Errorf("%w: %w", config.ErrInvalid, err)
 	case errors.Is(err, platform.ErrAddrInUse):
 		return addressInUse("gossip", n.config.Gossip)
 	case err != nil:
 		return err
 	}
-	if !n.config.peered() {
+	if !n.config.Peered() {
 		return n.socket.TLS().Close() // no other part of the node uses TLS at this address
 	}
 	return nil
@@ -80,7 +77,7 @@ func (m membership) Forget(ctx context.Context, name string) error {
 
 // peering returns what the store needs to work with the stores of other nodes. It returns nil if the store is of another kind.
 func (n *Node) peering(secrets []secret.Secret) *store.Peering {
-	if !n.config.peered() {
+	if !n.config.Peered() {
 		return nil
 	}
 	return &store.Peering{

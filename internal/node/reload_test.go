@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"klatch/internal/config"
 	"klatch/internal/server/access"
 )
 
@@ -79,20 +80,20 @@ func TestAChangedFileIsPutInForceOnceItIsWhole(t *testing.T) {
 }
 
 func TestAFileThatMakesNoSenseEndsTheStart(t *testing.T) {
-	config := valid()
-	config.APITokens = filepath.Join(t.TempDir(), "tokens")
+	cfg := valid()
+	cfg.APITokens = filepath.Join(t.TempDir(), "tokens")
 	for _, text := range []string{"", "shop secret read\n"} {
-		if err := os.WriteFile(config.APITokens, []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(cfg.APITokens, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Start(t.Context(), config, "test", zap.NewNop()); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "api-tokens") {
+		if _, err := Start(t.Context(), cfg, "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "api-tokens") {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
-	if err := os.Chmod(config.APITokens, 0o644); err != nil {
+	if err := os.Chmod(cfg.APITokens, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Start(t.Context(), config, "test", zap.NewNop()); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "chmod 600 "+config.APITokens) {
+	if _, err := Start(t.Context(), cfg, "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "chmod 600 "+cfg.APITokens) {
 		t.Errorf("a file that others can read: %v", err)
 	}
 }
@@ -116,5 +117,13 @@ func TestTheLastTokenOfAFileEndsWithItsLine(t *testing.T) {
 		if _, reason := n.guard.Identify(caller); reason != c.reason {
 			t.Errorf("%.20q: the caller is refused for %q, want %q", c.text, reason, c.reason)
 		}
+	}
+}
+
+func TestACertificateWithoutAKeyIsOneProblem(t *testing.T) {
+	cfg := config.Default()
+	cfg.TLSCert = []string{"x"}
+	if err := Check(&cfg); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "--tls-key has 0") {
+		t.Errorf("%v", err)
 	}
 }

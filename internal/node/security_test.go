@@ -22,19 +22,6 @@ import (
 
 // The tests of this file check claims of SECURITY.md.
 
-func TestDefaultListenersAreOnLoopback(t *testing.T) {
-	config := Default()
-	addresses := []string{config.Gossip}
-	for _, l := range config.clientListeners() {
-		addresses = append(addresses, l.address)
-	}
-	for _, address := range addresses {
-		if !isLoopback(address) {
-			t.Errorf("default address = %q, want loopback", address)
-		}
-	}
-}
-
 // startForRedis starts a ready node with a Redis listener. Its log goes to found.
 func startForRedis(t *testing.T, found *evidence, change func(*Config)) *Node {
 	t.Helper()

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/session"
 	"klatch/store"
 	_ "klatch/store/couchbase"
@@ -27,8 +28,8 @@ func TestCouchbaseSettingsThatAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, c := range map[string]struct {
-		config Config
-		says   string
+		cfg  Config
+		says string
 	}{
 		"password in the URL": {Config{Store: "couchbase://u:hunter2@h/b"}, "KLATCH_STORE_PASSWORD"},
 		"no user":             {Config{Store: "couchbase://h/b", StorePassword: "hunter2"}, "KLATCH_STORE_USER"},
@@ -40,7 +41,7 @@ func TestCouchbaseSettingsThatAreRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			opened, err := openStore(t.Context(), &c.config, store.OpenOptions{Now: time.Now, Logger: zap.NewNop()})
-			if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), c.says) || opened != nil {
+			if !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), c.says) || opened != nil {
 				t.Errorf("%v, want %q", err, c.says)
 			}
 			if strings.Contains(fmt.Sprint(err), "hunter2") {

@@ -1,13 +1,13 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/config"
 	"klatch/internal/server/proxy/filecache"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/disk"
@@ -17,19 +17,14 @@ import (
 // diskInterval is how often a node checks the free space on the disk of its store.
 const diskInterval = 5 * time.Second
 
-// minFree returns how many bytes should stay free on a disk that holds sessions.
-func (c *Config) minFree(s disk.Space) int64 {
-	return cmp.Or(c.StoreMinFree, min(s.Total/20, 1<<30))
-}
-
 // storeDisk watches the disk of a store that is a file on this machine.
 type storeDisk struct {
 	space atomic.Pointer[disk.Space] // nil: not known yet
 }
 
 // watch checks the disk until ctx ends.
-func (d *storeDisk) watch(ctx context.Context, config *Config, problems *health.Problems) {
-	dir, _ := config.storeDir()
+func (d *storeDisk) watch(ctx context.Context, cfg *config.Config, problems *health.Problems) {
+	dir, _ := cfg.StoreDir()
 	if dir == "" {
 		return
 	}
@@ -38,7 +33,7 @@ func (d *storeDisk) watch(ctx context.Context, config *Config, problems *health.
 		if space, err := disk.SpaceAt(dir); err == nil { // if this fails, the store fails too, and reports why
 			d.space.Store(&space)
 			text := ""
-			if minFree := config.minFree(space); space.Free < minFree {
+			if minFree := cfg.MinFree(space); space.Free < minFree {
 				text = fmt.Sprintf("the disk of the store is nearly full, %s has %d MB left and should have %d: make room, or sessions will be refused",
 					dir, space.Free>>20, minFree>>20+1)
 			}
@@ -63,7 +58,7 @@ func onNetwork(dir string) string {
 
 // cacheDisk returns the options for the responses that the cache keeps on disk. Each node uses its own subdirectory, because
 // several nodes may have the same directory.
-func (c *Config) cacheDisk() filecache.Options {
+func cacheDisk(c *config.Config) filecache.Options {
 	if c.Cache.Disk == "" {
 		return filecache.Options{}
 	}
@@ -71,6 +66,6 @@ func (c *Config) cacheDisk() filecache.Options {
 		Dir: filepath.Join(c.Cache.Disk, c.Name), MaxBytes: c.Cache.DiskBytes,
 		// The cache keeps twice as much space free as the store needs. So the cache makes room before the store has to refuse
 		// sessions.
-		MinFree: func(s disk.Space) int64 { return 2 * c.minFree(s) },
+		MinFree: func(s disk.Space) int64 { return 2 * c.MinFree(s) },
 	}
 }

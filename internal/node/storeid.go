@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"strings"
 
+	"klatch/internal/config"
 	"klatch/internal/record/casput"
 	"klatch/proto"
 	"klatch/store"
@@ -94,8 +95,8 @@ var errFileChanged = errors.New("the file of the store has changed")
 
 // identify returns the identity of an open store. A copy of a file has the same random id as the original. So for a file, the
 // identity includes the file itself. If the store has no ID, identify gives it one, or returns store.ErrNotFound.
-func identify(ctx context.Context, config *Config, s store.Conn, initialize bool) (identity, error) {
-	found := identity{url: store.Redact(config.Store)}
+func identify(ctx context.Context, cfg *config.Config, s store.Conn, initialize bool) (identity, error) {
+	found := identity{url: store.Redact(cfg.Store)}
 	file, isFile := s.(store.FileConn)
 	if isFile {
 		url, itself, err := file.Locate()
@@ -103,7 +104,7 @@ func identify(ctx context.Context, config *Config, s store.Conn, initialize bool
 			return found, fmt.Errorf("%w: %w", errFileChanged, err)
 		}
 		found.url, found.id = url, fileMark+itself
-	} else if _, local := config.storeDir(); local {
+	} else if _, local := cfg.StoreDir(); local {
 		found.id = fileMark // the store is in the memory of this process
 	}
 	first := ""

@@ -3,27 +3,11 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"klatch/internal/record/casput"
 	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
 )
-
-// StoreKeys reads the keys with which the records of the store are encrypted.
-func (c *Config) StoreKeys() (keys encryption.Keys, err error) {
-	if c.StoreKeyFile == "" {
-		return encryption.Off(), nil
-	}
-	text, err := secret.ReadFile(c.StoreKeyFile)
-	if err == nil {
-		keys, err = encryption.Parse(text)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("--store-key-file: %w", err)
-	}
-	return keys, nil
-}
 
 // watchStoreKeys reads the key file, and makes the node follow its changes.
 func (n *Node) watchStoreKeys() error {

@@ -46,8 +46,8 @@ type lostStore struct {
 // starts with a placeholder that it never uses, so that it can report the problem and wait for the file.
 func (n *Node) openNodeStore(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
 	l := &n.storeWatch.lost
-	l.expected = n.config.recallStore()
-	opts.MustExist = l.expected.id != "" && n.config.fileStore()
+	l.expected = recallStore(&n.config)
+	opts.MustExist = l.expected.id != "" && fileStore(&n.config)
 	opened, err := openStore(ctx, &n.config, opts)
 	if opts.MustExist && errors.Is(err, fs.ErrNotExist) {
 		l.absent = true
@@ -182,7 +182,7 @@ func (n *Node) reportLost(reason string) {
 	n.observed.Refuse(errStoreLost)
 	n.storePin.foreign.Store(true)
 	url := store.Redact(n.config.Store)
-	if dir, _ := n.config.storeDir(); dir != "" { // the commands must work in any directory
+	if dir, _ := n.config.StoreDir(); dir != "" { // the commands must work in any directory
 		scheme, path, _ := strings.Cut(url, ":")
 		if full, err := filepath.Abs(path); err == nil {
 			url = scheme + ":" + full
@@ -195,7 +195,7 @@ func (n *Node) reportLost(reason string) {
 	if n.config.StorePasswordFile != "" {
 		flag += " " + shellWord("--store-password-file="+n.config.StorePasswordFile)
 	}
-	if n.config.peered() && n.config.SecretFile != "" {
+	if n.config.Peered() && n.config.SecretFile != "" {
 		flag += " " + shellWord("--secret-file="+n.config.SecretFile)
 	}
 	restore := "restore a backup: klatch store restore --replace"

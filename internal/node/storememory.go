@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/sys/atomicfile"
 	"klatch/store"
 )
@@ -30,19 +31,19 @@ func parseExpectedStore(text string) (e expectedStore) {
 }
 
 // fileStore reports whether the store is a SQLite file.
-func (c *Config) fileStore() bool { return strings.HasPrefix(c.Store, "sqlite:") }
+func fileStore(c *config.Config) bool { return strings.HasPrefix(c.Store, "sqlite:") }
 
 // memoryFile returns the file in which nodes remember their store across restarts. It is empty if the node has no
 // directory. The name does not begin like the store's file, so that "mv klatch.db*" leaves it in place.
-func (c *Config) memoryFile() string {
-	dir, local := c.storeDir()
+func memoryFile(c *config.Config) string {
+	dir, local := c.StoreDir()
 	name := store.Redact(c.Store)
 	switch {
 	case local && dir == "", !local && c.SecretFile != "":
 		return ""
 	case !local:
-		dir = defaultDir
-	case c.fileStore():
+		dir = config.DefaultDir
+	case fileStore(c):
 		name = filepath.Base(strings.TrimPrefix(name, "sqlite:")) // the directory may be moved
 	default:
 		name = ""
@@ -51,8 +52,8 @@ func (c *Config) memoryFile() string {
 }
 
 // recallStore returns the store that nodes with this configuration have used, or the zero value.
-func (c *Config) recallStore() expectedStore {
-	text, _ := os.ReadFile(c.memoryFile()) // without the file, the node is new
+func recallStore(c *config.Config) expectedStore {
+	text, _ := os.ReadFile(memoryFile(c)) // without the file, the node is new
 	return parseExpectedStore(string(text))
 }
 
@@ -65,8 +66,8 @@ func (n *Node) rememberStore(found identity) {
 
 func (n *Node) expectStore(e expectedStore) {
 	n.storeWatch.lost.expected = e
-	path := n.config.memoryFile()
-	if path == "" || n.config.recallStore().id == e.id {
+	path := memoryFile(&n.config)
+	if path == "" || recallStore(&n.config).id == e.id {
 		return
 	}
 	if err := atomicfile.WriteFile(path, []byte(e.String()+"\n"), 0o600); err != nil {

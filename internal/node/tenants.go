@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"klatch/internal/config"
 	"klatch/internal/keyspace"
 	"klatch/internal/server/api"
 	"klatch/internal/server/proxy"
@@ -42,7 +43,7 @@ type tenantTable struct {
 }
 
 // cacheCounts returns the counters of the proxy for the tenant with this space.
-func (s *tenantTable) cacheCounts(space string) *proxy.Counts {
+func (s *tenantTable) cacheCounts(space string) *traffic.Cache {
 	name := space
 	if known := s.InSpace(space); known != nil {
 		name = known.Name
@@ -168,7 +169,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 	}
 	e.tenants = &tenantTable{hosts: config.Hosts, traffic: meter, paused: e.opts.paused, unknown: &localTenant{
 		Tenant: api.Tenant{
-			Middleware: config.middleware(e.requestLog, e.onPlainHTTP),
+			Middleware: sessionMiddleware(config, e.requestLog, e.onPlainHTTP),
 			Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
 			Limiter: limiter, Consistency: config.Session.Consistency, Traffic: meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
 		},
@@ -177,7 +178,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 	}}
 	e.tenants.Registry, err = tenant.New(tenant.Options[localTenant]{
 		Store: e.opts.store, Lister: lister, News: e.news, Home: proto.DefaultTenant, Writer: e.opts.incarnation,
-		Make: e.newTenant, Ended: e.closeTenant, Check: config.checkTenant,
+		Make: e.newTenant, Ended: e.closeTenant, Check: config.CheckTenant,
 		InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 		Logger: logger.Named("tenants"),
 	})
@@ -186,7 +187,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 
 func (e *engine) newTenant(t *tenant.Site[localTenant]) localTenant {
 	logger := e.opts.logger.With(zap.String("tenant", t.Name))
-	config, unknown, err := e.opts.config.forTenant(t.Settings)
+	config, unknown, err := e.opts.config.ForTenant(t.Settings)
 	if err != nil || len(unknown) > 0 {
 		logger.Warn("some settings of a tenant are not used", zap.Strings("unknown", unknown), zap.Error(err))
 	}
@@ -201,7 +202,7 @@ func (e *engine) newTenant(t *tenant.Site[localTenant]) localTenant {
 		Limiter:    t.Limiter, Consistency: config.Session.Consistency, Traffic: e.tenants.traffic.Tenant(space, t.Name),
 	}}
 	if len(t.Settings) > 0 {
-		made.Middleware = config.middleware(e.requestLog, e.onPlainHTTP)
+		made.Middleware = sessionMiddleware(&config, e.requestLog, e.onPlainHTTP)
 		if err := config.Cookie.CheckCookie(); err != nil { // the node's settings may have changed since the tenant was created
 			logger.Warn("browsers refuse the cookie of a tenant", zap.Error(err))
 		}
@@ -270,8 +271,8 @@ func (n *Node) byTenant(serve func(*localTenant, http.ResponseWriter, *http.Requ
 	})
 }
 
-// middleware returns the middleware options for a tenant with this configuration.
-func (c *Config) middleware(logger *zap.Logger, onPlainHTTP func(*http.Request)) *session.Middleware {
+// sessionMiddleware returns the middleware options for a tenant with this configuration.
+func sessionMiddleware(c *config.Config, logger *zap.Logger, onPlainHTTP func(*http.Request)) *session.Middleware {
 	opts := c.Cookie
 	opts.Level, opts.OnPlainHTTP = c.Session.Consistency, onPlainHTTP
 	if c.Session.Locking != session.Exclusive && len(c.Session.Exclusive) > 0 {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/config"
 	"klatch/internal/secret"
 )
 
@@ -25,7 +26,7 @@ type transportFiles struct {
 }
 
 // watch reads the files with certificates and keys now, and again each time they change.
-func (t *transport) watch(c *Config, files *reloader) error {
+func (t *transport) watch(c *config.Config, files *reloader) error {
 	if len(c.TLSCert) == 0 {
 		return nil
 	}
@@ -47,7 +48,7 @@ func (t *transport) watch(c *Config, files *reloader) error {
 
 // readTransport makes the TLS configurations from the contents of the files. texts has each certificate, followed by its key. If
 // --tls-client-ca is set, the last text has the authorities for client certificates.
-func readTransport(c *Config, texts [][]byte) (*transportFiles, error) {
+func readTransport(c *config.Config, texts [][]byte) (*transportFiles, error) {
 	// crypto/tls uses the first certificate that fits the name in the handshake. If none fits, it uses the first certificate of
 	// the list.
 	sites := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}
@@ -76,7 +77,7 @@ func (t *transport) config(key string) *tls.Config {
 		return nil
 	}
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		if isAPI(key) {
+		if config.IsAPI(key) {
 			return t.current.Load().callers, nil
 		}
 		return t.current.Load().sites, nil

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/node"
+	"klatch/internal/config"
 	"klatch/internal/tenant"
 )
 
@@ -89,7 +89,7 @@ func measureChanges(ctx context.Context, o Options, say func(string, ...any)) (c
 // close them.
 func buildCluster(ctx context.Context, path string, tenants int) (all []*house, gossip string, err error) {
 	for i := range members {
-		n, err := start(ctx, func(c *node.Config) { member(c, i, path, gossip) })
+		n, err := start(ctx, func(c *config.Config) { member(c, i, path, gossip) })
 		if err != nil {
 			return all, "", err
 		}
@@ -113,7 +113,7 @@ func buildCluster(ctx context.Context, path string, tenants int) (all []*house, 
 }
 
 // member configures a node of the cluster. The other nodes join the cluster at the gossip address of the first node.
-func member(c *node.Config, i int, path, gossip string) {
+func member(c *config.Config, i int, path, gossip string) {
 	// No tenant uses the host localhost.
 	c.Name, c.Store, c.Hosts = fmt.Sprintf("bench-%d", i), "sqlite:"+path, tenant.Hosts{"localhost": true}
 	if i > 0 {
@@ -184,7 +184,7 @@ func await(ctx context.Context, asking clients, url, host string, served bool) e
 // measureStart starts another node and returns how long it takes until this node serves the last tenant.
 func measureStart(ctx context.Context, asking clients, path, gossip string, tenants int) (time.Duration, error) {
 	began := time.Now()
-	n, err := start(ctx, func(c *node.Config) { member(c, members, path, gossip) })
+	n, err := start(ctx, func(c *config.Config) { member(c, members, path, gossip) })
 	if err != nil {
 		return 0, err
 	}

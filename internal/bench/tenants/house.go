@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/session"
 	"klatch/internal/tenant"
@@ -34,19 +35,19 @@ type visit struct{ host, cookie string }
 func hostOf(i int) string { return fmt.Sprintf("t%d.example", i) }
 
 // start starts a node. The function change can change the configuration before the start.
-func start(ctx context.Context, change func(*node.Config)) (*node.Node, error) {
-	config := node.Default()
-	config.Name, config.Cluster, config.Store = "bench", "bench", "memory:"
-	config.HTTP, config.Admin, config.Gossip = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	config.DrainGrace, config.Session.Idle = 0, time.Hour
-	config.Near.MaxBytes, config.Near.MaxAge = 64<<20, time.Hour
-	change(&config)
-	return node.Start(ctx, config, "bench", zap.NewNop())
+func start(ctx context.Context, change func(*config.Config)) (*node.Node, error) {
+	cfg := config.Default()
+	cfg.Name, cfg.Cluster, cfg.Store = "bench", "bench", "memory:"
+	cfg.HTTP, cfg.Admin, cfg.Gossip = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.DrainGrace, cfg.Session.Idle = 0, time.Hour
+	cfg.Near.MaxBytes, cfg.Near.MaxAge = 64<<20, time.Hour
+	change(&cfg)
+	return node.Start(ctx, cfg, "bench", zap.NewNop())
 }
 
 // build starts a house.
 func build(ctx context.Context, tenants int, handlers []int) (*house, error) {
-	n, err := start(ctx, func(*node.Config) {})
+	n, err := start(ctx, func(*config.Config) {})
 	if err != nil {
 		return nil, err
 	}

@@ -3,14 +3,14 @@ package api
 import (
 	"net/http"
 
-	"klatch/internal/server/proxy"
+	"klatch/internal/cache/purge"
 	"klatch/internal/web/problem"
 )
 
 // purge removes pages from the caches of all nodes. It then sends events to the clients that follow the URLs or the user.
 func (a tenantAPI) purge(w http.ResponseWriter, r *http.Request) {
 	var body struct {
-		proxy.Purge
+		purge.Selector
 		User string `json:"principal"` // clients that follow this user get an event too
 	}
 	if !knownParameters(w, r) || !a.readJSON(w, r, &body) {

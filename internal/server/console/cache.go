@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"time"
 
+	"klatch/internal/cache/purge"
 	"klatch/internal/server/proxy"
 	"klatch/internal/sys/authority"
 	"klatch/proto"
@@ -100,15 +101,15 @@ func parsePage(text string) (*url.URL, error) {
 }
 
 // purgeOf returns what the query wants to purge.
-func purgeOf(query url.Values) (purge proxy.Purge, text string) {
+func purgeOf(query url.Values) (selector purge.Selector, text string) {
 	what := query.Get("what")
 	switch query.Get("by") {
 	case "tag":
-		return proxy.Purge{Tags: []string{what}}, "All pages with the tag " + what
+		return purge.Selector{Tags: []string{what}}, "All pages with the tag " + what
 	case "prefix":
-		return proxy.Purge{Prefix: what}, "Everything below " + what
+		return purge.Selector{Prefix: what}, "Everything below " + what
 	default:
-		return proxy.Purge{URLs: []string{what}}, "The page " + what
+		return purge.Selector{URLs: []string{what}}, "The page " + what
 	}
 }
 

@@ -7,10 +7,11 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/cache/purge"
+	"klatch/internal/config"
 	"klatch/internal/events"
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
-	"klatch/internal/server/proxy"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 	"klatch/proto"
@@ -29,13 +30,13 @@ type Options struct {
 	Registry api.Registry
 	Events   *events.Log
 	// Settings returns all settings that a tenant has on this node. nil means the default tenant.
-	Settings func(*proto.Tenant) []Setting
+	Settings func(*proto.Tenant) []config.Effective
 	// CountSessions returns how many sessions the tenant with this space has.
 	CountSessions func(ctx context.Context, space string) (int, error)
 	// Look asks the caching proxy of this node for a page, as the client with this address would. It is nil if the node has none.
 	Look func(ctx context.Context, url, client string) (Cached, error)
 	// Purge removes pages from the caches of all nodes. It returns the names of nodes that have not confirmed.
-	Purge func(ctx context.Context, tenant string, purge proxy.Purge) (unconfirmed []string, err error)
+	Purge func(ctx context.Context, tenant string, pages purge.Selector) (unconfirmed []string, err error)
 }
 
 // Console serves the pages. It is safe for concurrent use.

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"klatch/cluster"
+	"klatch/internal/cache/purge"
 	"klatch/internal/events"
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
@@ -112,7 +113,7 @@ func newSessions(t *testing.T) *session.Manager {
 	return m
 }
 
-func (f *fakeCluster) purge(_ context.Context, tenant string, purge proxy.Purge) ([]string, error) {
+func (f *fakeCluster) purge(_ context.Context, tenant string, purge purge.Selector) ([]string, error) {
 	for _, path := range purge.Paths() {
 		f.purged = append(f.purged, tenant+path)
 	}

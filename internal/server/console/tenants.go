@@ -4,18 +4,13 @@ import (
 	"context"
 	"net/http"
 
+	"klatch/internal/config"
 	"klatch/internal/tenant"
 	"klatch/proto"
 )
 
 // tenantsPerPage is how many tenants the list shows at once.
 const tenantsPerPage = 50
-
-// Setting is a setting of a tenant.
-type Setting struct {
-	Key, Value, Help string
-	Source           string // where the value comes from, in words; empty: it is the default
-}
 
 // Use says how much a tenant uses one node.
 type Use struct {
@@ -41,7 +36,7 @@ type tenantDetails struct {
 	Name     string
 	Hosts    []string
 	Sessions int // -1: the store cannot count them
-	Settings []Setting
+	Settings []config.Effective
 	Use      survey[Use]
 }
 

@@ -15,7 +15,7 @@ import (
 // in memory.
 func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, found *lookupResult) {
 	o, header := found.object, w.Header()
-	o.counts.hits.Add(1)
+	o.counts.Hits.Add(1)
 	if p.disk != nil {
 		p.disk.offer(found.key, o)
 	}

@@ -43,7 +43,7 @@ func TestCopiesNameTheirVariantsAndTiers(t *testing.T) {
 		expect("without Accept-Language, X-Key memory=false disk=true")
 
 		hit()
-		if _, err := p.opts.Purges.Purge(t.Context(), tenant, allScope); err != nil {
+		if _, err := p.opts.Purges.Purge(t.Context(), tenant, ""); err != nil {
 			t.Fatal(err)
 		}
 		expect()

@@ -156,7 +156,7 @@ func (p *Proxy) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *objec
 		return nil
 	}
 	o.offered.Store(true) // it is on the disk already
-	o.counts.fromDisk.Add(1)
+	o.counts.FromDisk.Add(1)
 	return o
 }
 

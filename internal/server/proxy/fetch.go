@@ -102,12 +102,12 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 	}
 	exchange := httpcache.Exchange{Method: out.Method, Request: m.client.Header, Requested: p.opts.Now()}
 	counts := p.countsOf(m.site.Tenant)
-	counts.fetches.Add(1)
+	counts.Fetches.Add(1)
 	span := tracing.StartCall(ctx, "origin", request.Header)
 	response, err := p.origin.RoundTrip(request)
 	span.Fail(err)
 	span.End()
-	counts.origin.Observe(p.opts.Now().Sub(exchange.Requested))
+	counts.Origin.Observe(p.opts.Now().Sub(exchange.Requested))
 	if err != nil {
 		return p.useStale(m, nil, err)
 	}

@@ -16,7 +16,7 @@ import (
 
 // forward answers a miss. [httputil.ReverseProxy] handles the protocol, and calls [Proxy.RoundTrip] to get the response.
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
-	p.countsOf(m.site.Tenant).miss(m.reason)
+	p.countsOf(m.site.Tenant).Miss(m.reason)
 	m.answer = w.Header()
 	p.reverse.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), missKey{}, m)))
 }

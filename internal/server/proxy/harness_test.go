@@ -47,7 +47,7 @@ func (s *fakePurges) Alive(_ string, epoch uint64, scopes ...string) bool {
 			return false
 		}
 	}
-	return epoch >= s.scopes[allScope]
+	return epoch >= s.scopes[""]
 }
 
 func (s *fakePurges) Purge(_ context.Context, _ string, scopes ...string) (purge.Receipt, error) {

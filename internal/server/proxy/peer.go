@@ -97,7 +97,7 @@ func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*obje
 		case replyObject:
 			record.Epoch = min(record.Epoch, epoch) // otherwise a wrong epoch from a faulty node could protect the object from purges
 			if o := p.restore(m.key, record); p.answersNow(o, request) {
-				o.counts.fromPeer.Add(1)
+				o.counts.FromPeer.Add(1)
 				return o, nil
 			}
 		case replyNotShared:

@@ -17,6 +17,7 @@ import (
 	"klatch/internal/server/proxy/filecache"
 	"klatch/internal/sys/singleflight"
 	"klatch/internal/sys/task"
+	"klatch/internal/web/traffic"
 )
 
 // Purges record the purges of all tenants. [purge.Register] implements this interface and describes its methods.
@@ -48,7 +49,7 @@ type Options struct {
 	// Details adds the name of this node, and the reasons for its decisions, to Via and Cache-Status. Default: clients see neither.
 	Details bool
 	// Counts returns the counters of a tenant, which it may share with others. Default: each tenant has its own.
-	Counts func(tenant string) *Counts
+	Counts func(tenant string) *traffic.Cache
 	// Changed is called after a write through this proxy has purged some paths. It gets these paths.
 	Changed func(tenant string, paths []string)
 	// Policy decides what is stored and reused. Default: httpcache.New(httpcache.Options{}).
@@ -78,7 +79,7 @@ func (o Options) withDefaults() (Options, error) {
 		o.Policy = httpcache.New(httpcache.Options{})
 	}
 	if o.Counts == nil {
-		o.Counts = func(string) *Counts { return &Counts{} }
+		o.Counts = func(string) *traffic.Cache { return &traffic.Cache{} }
 	}
 	if o.MaxBytes == 0 {
 		o.MaxBytes = 256 << 20

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -18,93 +17,6 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// Purge says which stored responses to remove. A response is removed if at least one of the fields selects it.
-type Purge struct {
-	URLs   []string `json:"urls"`   // whole URLs, or only path and query
-	Tags   []string `json:"tags"`   // from Surrogate-Key and Cache-Tag
-	Groups []string `json:"groups"` // from Cache-Groups (RFC 9875)
-	Prefix string   `json:"prefix"` // a path: removes the path and everything below it
-	All    bool     `json:"all"`
-	// Soft makes the responses stale instead of removing them. If the origin allows it, a stale response still answers requests
-	// while a new response is fetched, or while the origin fails (RFC 5861).
-	Soft bool `json:"soft"`
-}
-
-// ErrPurge is returned for a purge that names no responses, or that has an invalid URL or path.
-var ErrPurge = errors.New("invalid purge")
-
-// Scopes returns the scopes to pass to [Purges].Purge.
-func (g Purge) Scopes() ([]string, error) {
-	soft := ""
-	if g.Soft {
-		soft = softPrefix
-	}
-	if g.All {
-		return []string{soft + allScope}, nil
-	}
-	var scopes []string
-	for _, text := range g.URLs {
-		target, err := parseTarget(text)
-		if err != nil {
-			return nil, err
-		}
-		scopes = append(scopes, scopeOfURL(soft, target))
-	}
-	for _, tag := range g.Tags {
-		scopes = append(scopes, scope(soft+tagScope, tag))
-	}
-	for _, group := range g.Groups {
-		scopes = append(scopes, scope(soft+groupScope, group))
-	}
-	if g.Prefix != "" {
-		target, err := parseTarget(g.Prefix)
-		if err != nil {
-			return nil, err
-		}
-		scopes = append(scopes, scopeOfPrefix(soft, target.Path))
-	}
-	if len(scopes) == 0 {
-		return nil, fmt.Errorf(`%w: give urls, tags, groups or a prefix, or "all": true`, ErrPurge)
-	}
-	return scopes, nil
-}
-
-// Paths returns the purged paths for the event that announces the purge. A * at the end of a path stands for any text. Tags and
-// groups are left out.
-func (g Purge) Paths() (paths []string) {
-	for _, text := range g.URLs {
-		if target, err := parseTarget(text); err == nil {
-			paths = append(paths, target.RequestURI())
-		}
-	}
-	switch {
-	case g.All:
-		paths = []string{"/*"}
-	case g.Prefix != "":
-		if target, err := parseTarget(g.Prefix); err == nil {
-			path := strings.TrimRight(target.EscapedPath(), "/")
-			paths = append(paths, path, path+"/*")
-		}
-	}
-	return paths
-}
-
-// parseTarget parses a URL, or only its path and query.
-func parseTarget(text string) (*url.URL, error) {
-	parse := url.Parse
-	if strings.HasPrefix(text, "//") {
-		parse = url.ParseRequestURI // reads a path that begins with //, not a host
-	}
-	target, err := parse(text)
-	if err != nil || !strings.HasPrefix(target.Path, "/") && (target.Host == "" || target.Path != "") {
-		return nil, fmt.Errorf("%w: %.100q is neither a URL, such as http://shop.example/a?b=1, nor a path that begins with /", ErrPurge, text)
-	}
-	if target.Path == "" {
-		target.Path = "/"
-	}
-	return target, nil
-}
-
 // methodPurge is the method that many programs use to purge a URL. No standard defines it.
 const methodPurge = "PURGE"
 
@@ -117,7 +29,7 @@ func (p *Proxy) purge(w http.ResponseWriter, r *http.Request, site *Site) {
 		}.Write(w)
 		return
 	}
-	receipt, err := p.opts.Purges.Purge(r.Context(), site.Tenant, scopeOfURL("", r.URL))
+	receipt, err := p.opts.Purges.Purge(r.Context(), site.Tenant, purge.ScopeOfURL("", r.URL))
 	if err != nil {
 		problem.Of(err).Write(w)
 		return
@@ -144,11 +56,11 @@ func (p *Proxy) invalidate(m *miss, response *http.Response) (detail string) {
 	for _, key := range outdated.Keys {
 		if target, err := url.Parse(key); err == nil {
 			paths = append(paths, target.RequestURI())
-			scopes = append(scopes, scopeOfURL("", target))
+			scopes = append(scopes, purge.ScopeOfURL("", target))
 		}
 	}
 	for _, group := range outdated.Groups {
-		scopes = append(scopes, scope(groupScope, group))
+		scopes = append(scopes, purge.ScopeOfGroup(group))
 	}
 	if len(scopes) == 0 {
 		return ""

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"klatch/httpcache"
+	"klatch/internal/cache/purge"
 	"klatch/proto"
 )
 
@@ -36,7 +37,7 @@ func (p *Proxy) newObject(key cacheKey, response *httpcache.Response, body []byt
 	target := key.parse()
 	o := &object{
 		Response: response, body: body, variant: response.Variant(),
-		scopes: scopesOf("", target, response), softScopes: scopesOf(softPrefix, target, response),
+		scopes: purge.ScopesOf("", target, response), softScopes: purge.ScopesOf(purge.SoftPrefix, target, response),
 		counts: p.countsOf(key.tenant), via: p.appendVia(response.Header["Via"]),
 	}
 	o.epoch.Store(epoch)

@@ -19,7 +19,7 @@ func (p *Proxy) refresh(r *http.Request, site *Site, found lookupResult) {
 	if now < next || !found.object.nextRefresh.CompareAndSwap(next, now+int64(refreshPause)) {
 		return
 	}
-	found.object.counts.refreshes.Add(1)
+	found.object.counts.Refreshes.Add(1)
 	request := r.Clone(context.Background()) // the refresh continues after the client has its answer
 	request.Body = http.NoBody
 	for _, name := range conditionalFields {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"klatch/httpcache"
+	"klatch/internal/cache/purge"
 	"klatch/internal/sys/singleflight"
 	"klatch/internal/telemetry/tracing"
 )
@@ -102,7 +103,7 @@ func worthRetry(err error) bool {
 // passThrough sends a request whose response is never stored, such as a write.
 func (p *Proxy) passThrough(m *miss, out *http.Request) (*http.Response, error) {
 	counts := p.countsOf(m.site.Tenant)
-	counts.fetches.Add(1)
+	counts.Fetches.Add(1)
 	requested := p.opts.Now()
 	span := tracing.StartCall(out.Context(), "origin", out.Header)
 	waiting := tracing.WaitFor(out.Context(), tracing.Origin)
@@ -110,7 +111,7 @@ func (p *Proxy) passThrough(m *miss, out *http.Request) (*http.Response, error) 
 	waiting.End()
 	span.Fail(err)
 	span.End()
-	counts.origin.Observe(p.opts.Now().Sub(requested))
+	counts.Origin.Observe(p.opts.Now().Sub(requested))
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +198,7 @@ func (p *Proxy) waitForFlight(ctx context.Context, m *miss, f *flight) (*http.Re
 		return nil, nil
 	}
 	m.stored = nil // free its memory: the client may be slow
-	p.countsOf(m.site.Tenant).collapsed.Add(1)
+	p.countsOf(m.site.Tenant).Collapsed.Add(1)
 	p.addStatus(response.Header, httpcache.Status{Cache: p.name, Forward: m.reason, Collapsed: true})
 	return response, nil
 }
@@ -262,8 +263,8 @@ func (p *Proxy) answersWaiting(m *miss, r *wholeResponse) bool {
 // arrives, its tags and groups are unknown. In that case, aliveSince checks only the purges of its URL and path.
 func (p *Proxy) aliveSince(epoch uint64, key cacheKey, response *httpcache.Response) bool {
 	target := key.parse()
-	return p.opts.Purges.Alive(key.tenant, epoch, scopesOf("", target, response)...) &&
-		p.opts.Purges.Alive(key.tenant, epoch, scopesOf(softPrefix, target, response)...)
+	return p.opts.Purges.Alive(key.tenant, epoch, purge.ScopesOf("", target, response)...) &&
+		p.opts.Purges.Alive(key.tenant, epoch, purge.ScopesOf(purge.SoftPrefix, target, response)...)
 }
 
 // awaitWhole waits for the whole body if the request is conditional or asks for a range. Only a stored response can answer such

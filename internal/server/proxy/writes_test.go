@@ -90,12 +90,12 @@ func TestWritesToOtherURLsLetRequestsShareAFetch(t *testing.T) {
 		purge   string // the scope that is purged
 		fetches int64
 	}{
-		{scope(urlScope, "/other"), 1},
-		{scope(tagScope, "other"), 1},
-		{scope(urlScope, "/page"), 2},
-		{scope(tagScope, "news"), 2},
-		{scope(softPrefix+tagScope, "news"), 2},
-		{allScope, 2},
+		{"url:/other", 1},
+		{"tag:other", 1},
+		{"url:/page", 2},
+		{"tag:news", 2},
+		{"soft:tag:news", 2},
+		{"", 2},
 	} {
 		t.Run(test.purge, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

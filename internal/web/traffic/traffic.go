@@ -9,7 +9,6 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"klatch/internal/server/proxy"
 	"klatch/internal/telemetry/metrics"
 )
 
@@ -29,7 +28,7 @@ const (
 // Tenant has the counts of one tenant, or of several that share them.
 type Tenant struct {
 	Name    string
-	Cache   proxy.Counts
+	Cache   Cache
 	Redis   Commands
 	Limited atomic.Uint64 // requests over a limit of the tenant
 

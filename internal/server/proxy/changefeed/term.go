@@ -189,7 +189,7 @@ func (t *term) publish() error {
 	var purged []string
 	var news []proto.Notification
 	for _, c := range t.record.Pending {
-		urls, user, ok := t.opts.Mapping.of(c.ID)
+		urls, user, ok := t.opts.Mapping.Of(c.ID)
 		if !ok {
 			continue
 		}

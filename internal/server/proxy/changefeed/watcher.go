@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/cache/purge"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/task"
 	"klatch/proto"
@@ -39,7 +40,7 @@ type News interface {
 // Options configure a [Watcher]. All but Client, Logger and Now are required.
 type Options struct {
 	Database *url.URL // the database whose changes are reported
-	Mapping  *Mapping
+	Mapping  *purge.Mapping
 	Store    store.Store
 	Tenant   string
 	Self     proto.Sender // this node

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/cache/purge"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -73,7 +74,7 @@ func newStage(t *testing.T, d *database) *stage {
 
 func (s *stage) start(incarnation uint64, with store.Store) (*Watcher, *witness) {
 	s.t.Helper()
-	mapping, err := NewMapping(`(?P<user>[^:]*):?.*`, []string{"/shop/$0"}, "$user")
+	mapping, err := purge.NewMapping(`(?P<user>[^:]*):?.*`, []string{"/shop/$0"}, "$user")
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"net/http"
@@ -16,7 +16,7 @@ import (
 
 //go:generate go test -run ^TestTheReferenceListsTheSettings$ . -update
 
-// groups declares all settings. To add one, add a field to [Config] and an entry here, and run go generate ./internal/node.
+// groups declares all settings. To add one, add a field to [Config] and an entry here, and run go generate ./internal/config.
 func (c *Config) groups() []group {
 	sessions, cookie, cache, copies, changes, limits := &c.Session, &c.Cookie, &c.Cache, &c.Near, &c.Changes, &c.Limits
 	return []group{
@@ -87,7 +87,7 @@ func (c *Config) groups() []group {
 				Help: "`file` with a line for each caller of the API; klatch token new makes the lines"},
 			{Key: "tls-client-ca", Reloaded: true, Value: text(&c.TLSClientCA),
 				Help: "PEM `file` with the authority of callers that show a certificate in place of a token"},
-			{Key: "insecure", Value: list(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api", each(func(what string) bool { return waivers[what] != "" })),
+			{Key: "insecure", Value: list(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api", each(func(what string) bool { return InsecureRisk(what) != "" })),
 				Help: "`protections` that listeners beyond loopback may lack: http (TLS), api (tokens), or both"},
 		}},
 		{"Clients of Redis", []Setting{

@@ -1,4 +1,4 @@
-package proxy
+package purge
 
 import (
 	"errors"
@@ -8,23 +8,22 @@ import (
 	"testing"
 
 	"klatch/httpcache"
-	"klatch/internal/cache/purge"
 )
 
 func TestAPurgeReachesTheObjectsThatItNames(t *testing.T) {
 	long := "/" + strings.Repeat("long/", 60) // more segments and more bytes than a scope may have
 	for _, c := range []struct {
-		purge Purge
+		purge Selector
 		hits  []string // URLs that the purge removes
 		spare []string // URLs that stay in the cache
 	}{
-		{Purge{URLs: []string{"/a?b=1"}}, []string{"http://x/a?b=1", "https://y:1/%61?b=1"}, []string{"http://x/a", "http://x/a?b=2"}},
-		{Purge{URLs: []string{"http://x"}}, []string{"http://x/"}, []string{"http://x/a"}},
-		{Purge{Prefix: "/a/"}, []string{"http://x/a", "http://x/a/b?c", "http://x/a?b"}, []string{"http://x/ab", "http://x/"}},
-		{Purge{Prefix: "/"}, []string{"http://x/", "http://x/a/b"}, nil},
-		{Purge{Prefix: long}, []string{"http://x" + long, "http://x" + long + "a"}, []string{"http://x/long"}},
-		{Purge{URLs: []string{long}}, []string{"http://x" + long}, []string{"http://x" + long + "a"}},
-		{Purge{Tags: []string{"red"}}, []string{"http://x/tagged"}, []string{"http://x/a"}},
+		{Selector{URLs: []string{"/a?b=1"}}, []string{"http://x/a?b=1", "https://y:1/%61?b=1"}, []string{"http://x/a", "http://x/a?b=2"}},
+		{Selector{URLs: []string{"http://x"}}, []string{"http://x/"}, []string{"http://x/a"}},
+		{Selector{Prefix: "/a/"}, []string{"http://x/a", "http://x/a/b?c", "http://x/a?b"}, []string{"http://x/ab", "http://x/"}},
+		{Selector{Prefix: "/"}, []string{"http://x/", "http://x/a/b"}, nil},
+		{Selector{Prefix: long}, []string{"http://x" + long, "http://x" + long + "a"}, []string{"http://x/long"}},
+		{Selector{URLs: []string{long}}, []string{"http://x" + long}, []string{"http://x" + long + "a"}},
+		{Selector{Tags: []string{"red"}}, []string{"http://x/tagged"}, []string{"http://x/a"}},
 	} {
 		for _, isSoft := range []bool{false, true} {
 			c.purge.Soft = isSoft
@@ -34,7 +33,7 @@ func TestAPurgeReachesTheObjectsThatItNames(t *testing.T) {
 			}
 			soft := ""
 			if isSoft {
-				soft = softPrefix
+				soft = SoftPrefix
 			}
 			meets := func(text string) bool {
 				target, err := url.Parse(text)
@@ -45,8 +44,8 @@ func TestAPurgeReachesTheObjectsThatItNames(t *testing.T) {
 				if target.Path == "/tagged" {
 					response.Tags = []string{"blue", "red"}
 				}
-				return slices.ContainsFunc(scopesOf(soft, target, response), func(scope string) bool {
-					if len(scope) > purge.MaxScopeBytes {
+				return slices.ContainsFunc(ScopesOf(soft, target, response), func(scope string) bool {
+					if len(scope) > MaxScopeBytes {
 						t.Errorf("scope %q is too long", scope)
 					}
 					return slices.Contains(raised, scope)
@@ -67,8 +66,8 @@ func TestAPurgeReachesTheObjectsThatItNames(t *testing.T) {
 }
 
 func TestAPurgeOfNothingIsRefused(t *testing.T) {
-	for _, purge := range []Purge{{}, {Soft: true}, {URLs: []string{""}}, {URLs: []string{"a"}}, {Prefix: "a"}, {URLs: []string{"http://[::1"}}} {
-		if scopes, err := purge.Scopes(); !errors.Is(err, ErrPurge) {
+	for _, purge := range []Selector{{}, {Soft: true}, {URLs: []string{""}}, {URLs: []string{"a"}}, {Prefix: "a"}, {URLs: []string{"http://[::1"}}} {
+		if scopes, err := purge.Scopes(); !errors.Is(err, ErrSelector) {
 			t.Errorf("%+v: %v, %v", purge, scopes, err)
 		}
 	}
@@ -82,8 +81,8 @@ func FuzzScopes(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, scope := range scopesOf(softPrefix, target, &httpcache.Response{Tags: []string{tag}}) {
-			if len(scope) > purge.MaxScopeBytes {
+		for _, scope := range ScopesOf(SoftPrefix, target, &httpcache.Response{Tags: []string{tag}}) {
+			if len(scope) > MaxScopeBytes {
 				t.Errorf("scope %q is too long", scope)
 			}
 		}

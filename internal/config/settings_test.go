@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"errors"
@@ -22,7 +22,7 @@ func TestTheReferenceListsTheSettings(t *testing.T) {
 	}
 	got, err := os.ReadFile(path)
 	if err != nil || string(got) != want {
-		t.Errorf("docs/reference/settings.md differs from the settings (%v): run go generate ./internal/node", err)
+		t.Errorf("docs/reference/settings.md differs from the settings (%v): run go generate ./internal/config", err)
 	}
 }
 
@@ -31,7 +31,7 @@ func reference() string {
 	var b strings.Builder
 	b.WriteString(`# Settings
 
-<!-- Made from internal/node/settings.go by: go generate ./internal/node -->
+<!-- Made from internal/config/settings.go by: go generate ./internal/config -->
 
 You can give each setting in three ways. A flag wins over the environment, and the environment over the file:
 
@@ -127,8 +127,8 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 			key, text, _ := strings.Cut(setting, "=")
 			texts[key] = text
 		}
-		_, err := ParseConfig(texts)
-		if names == "" && err != nil || names != "" && (!errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), names)) {
+		_, err := Parse(texts)
+		if names == "" && err != nil || names != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), names)) {
 			t.Errorf("%s: %v, want a refusal that names %q", settings, err, names)
 		}
 		if err != nil && (strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), "\n")) {
@@ -144,31 +144,23 @@ func TestNodesOfOtherMachinesNeedNoPortsAndNoAddress(t *testing.T) {
 		"web1,web2:79,10.0.0.3":   "0.0.0.0:7946 web1:7946 web2:79 10.0.0.3:7946",
 		"fd00::1":                 "0.0.0.0:7946 [fd00::1]:7946",
 	} {
-		config, err := ParseConfig(map[string]string{"join": join})
+		config, err := Parse(map[string]string{"join": join})
 		if got := strings.Join(append([]string{config.Gossip}, config.Join...), " "); got != want || err != nil {
 			t.Errorf("--join %s: %s, %v; want %s", join, got, err, want)
 		}
 	}
 }
 
-func TestACertificateWithoutAKeyIsOneProblem(t *testing.T) {
-	config := Default()
-	config.TLSCert = []string{"x"}
-	if err := config.Check(); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "--tls-key has 0") {
-		t.Errorf("%v", err)
-	}
-}
-
 func TestAllWrongSettingsAreNamedAtOnce(t *testing.T) {
 	texts := map[string]string{"name": "A B", "http": "nowhere", "session.idle": "soon", "origin": "http://127.0.0.1:3000"}
-	_, err := ParseConfig(texts, errors.New("a problem of the caller"))
+	_, err := Parse(texts, errors.New("a problem of the caller"))
 	lines := strings.Split(fmt.Sprint(err), "\n  ")
 	if len(lines) != 6 || !slices.ContainsFunc(lines, func(line string) bool { return strings.HasPrefix(line, "a problem of the caller") }) {
 		t.Errorf("%v", err)
 	}
 	config := Default()
 	config.Name, config.Session.Idle = "A B", 1
-	if err := config.Validate(); !errors.Is(err, ErrConfig) || strings.Count(err.Error(), "\n  --") != 2 {
+	if err := config.Validate(); !errors.Is(err, ErrInvalid) || strings.Count(err.Error(), "\n  --") != 2 {
 		t.Errorf("%v", err)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"errors"
@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"klatch/proto"
 )
 
 // Setting describes one setting of a node. Each setting is declared once, in settings.go. The flags, the environment, the
@@ -67,16 +69,16 @@ func (c *Config) settings() (all []Setting) {
 
 // Default returns the configuration in which each setting has its default.
 func Default() Config {
-	config, err := ParseConfig(nil)
+	config, err := Parse(nil)
 	if err != nil {
 		panic(err) // a default in settings.go is wrong
 	}
 	return config
 }
 
-// ParseConfig returns the configuration for texts, a map from the keys of settings to their values. A setting without a text
+// Parse returns the configuration for texts, a map from the keys of settings to their values. A setting without a text
 // gets its default. The error names all wrong settings. It also includes found, the problems that the caller has already found.
-func ParseConfig(texts map[string]string, found ...error) (Config, error) {
+func Parse(texts map[string]string, found ...error) (Config, error) {
 	config := Config{given: map[string]string{}}
 	settings, values := config.settings(), map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
@@ -108,18 +110,18 @@ func ParseConfig(texts map[string]string, found ...error) (Config, error) {
 			found = append(found, fmt.Errorf("--%s does nothing without --%s: set that too, or leave out --%[1]s", s.Key, strings.Join(s.Needs, " or --")))
 		}
 	}
-	return config, refuse(append(found, config.problems()...))
+	return config, Invalid(append(found, config.Problems()...))
 }
 
-// refuse returns an error that wraps [ErrConfig] and all problems, each on a line of its own. Without problems it returns nil.
-func refuse(problems []error) error {
+// Invalid returns an error that wraps [ErrInvalid] and all problems, each on a line of its own. Without problems it returns nil.
+func Invalid(problems []error) error {
 	switch len(problems) {
 	case 0:
 		return nil
 	case 1:
-		return fmt.Errorf("%w: %w", ErrConfig, problems[0])
+		return fmt.Errorf("%w: %w", ErrInvalid, problems[0])
 	default:
-		lines := []any{ErrConfig}
+		lines := []any{ErrInvalid}
 		for _, problem := range problems {
 			lines = append(lines, problem)
 		}
@@ -127,10 +129,10 @@ func refuse(problems []error) error {
 	}
 }
 
-// forTenant returns the configuration of a tenant: this configuration, changed by the settings of the tenant. The change feed
+// ForTenant returns the configuration of a tenant: this configuration, changed by the settings of the tenant. The change feed
 // of this configuration belongs to the default tenant, so it is left out. Wrong settings are left out too, and err names them. The
 // result unknown lists the keys that no tenant can set in this release.
-func (c *Config) forTenant(texts map[string]string) (config Config, unknown []string, err error) {
+func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []string, err error) {
 	config = *c
 	config.Changes = ChangesConfig{}
 	rest := maps.Clone(texts)
@@ -148,11 +150,11 @@ func (c *Config) forTenant(texts map[string]string) (config Config, unknown []st
 	return config, slices.Sorted(maps.Keys(rest)), errors.Join(problems...)
 }
 
-// checkTenant returns an error for settings that no tenant can have. It accepts an unknown setting that the tenant already has,
+// CheckTenant returns an error for settings that no tenant can have. It accepts an unknown setting that the tenant already has,
 // because a node of a later release may have set it.
-func (c *Config) checkTenant(texts, before map[string]string) error {
-	config, unknown, err := c.forTenant(texts)
-	_, unusable := config.Changes.mapping()
+func (c *Config) CheckTenant(texts, before map[string]string) error {
+	config, unknown, err := c.ForTenant(texts)
+	_, unusable := config.Changes.Mapping()
 	problems := []error{err, config.Cookie.CheckCookie(), unusable}
 	if changes := config.Changes; err == nil && changes.Feed == nil && (changes.Match+changes.User != "" || len(changes.URLs) > 0) {
 		problems = append(problems, errors.New("changes.* does nothing without changes.feed: set that too, or leave out the others"))
@@ -163,4 +165,30 @@ func (c *Config) checkTenant(texts, before map[string]string) error {
 		}
 	}
 	return errors.Join(problems...)
+}
+
+// Effective is the value that a setting has for one tenant.
+type Effective struct {
+	Key, Value, Help string
+	Source           string // where the value comes from, in words; empty: it is the default
+}
+
+// Explain returns the settings that ForTenant gives to a tenant, each with its source. t is nil for the default tenant.
+func (c *Config) Explain(t *proto.Tenant) (all []Effective) {
+	for _, s := range Settings() {
+		if !s.PerTenant {
+			continue
+		}
+		found := Effective{Key: s.Key, Value: s.Default, Help: strings.ReplaceAll(s.Help, "`", "")}
+		if text, given := c.given[s.Key]; given && (t == nil || !strings.HasPrefix(s.Key, "changes.")) {
+			found.Value, found.Source = text, "node "+c.Name
+		}
+		if t != nil {
+			if text, given := t.Settings[s.Key]; given && s.set(s.Clean(text)) == nil {
+				found.Value, found.Source = text, "the tenant"
+			}
+		}
+		all = append(all, found)
+	}
+	return all
 }

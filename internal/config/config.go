@@ -1,4 +1,8 @@
-package node
+// Package config declares, parses and validates the settings of a node.
+//
+// Each setting is declared once, in settings.go. Flags, environment variables, the configuration file, per-tenant
+// overrides and the reference documentation are all derived from that table.
+package config
 
 import (
 	"cmp"
@@ -20,17 +24,18 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/httpcache"
+	"klatch/internal/cache/purge"
 	"klatch/internal/keyspace"
 	"klatch/internal/record/near"
-	"klatch/internal/server/proxy/changefeed"
 	"klatch/internal/session"
+	"klatch/internal/sys/disk"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/tenant"
 	"klatch/store"
 )
 
-// ErrConfig is returned for an invalid configuration.
-var ErrConfig = errors.New("invalid configuration")
+// ErrInvalid is returned for an invalid configuration.
+var ErrInvalid = errors.New("invalid configuration")
 
 // Config is the configuration of a node. Start from [Default]. The help texts in settings.go explain the fields.
 type Config struct {
@@ -98,10 +103,10 @@ type Config struct {
 	Near          NearConfig
 	CoherenceRate int
 
-	// StoreReplaced is true if this node follows one that stopped because of [Node.StoreReplaced].
+	// StoreReplaced is true if this node follows one that stopped because of node.Node.StoreReplaced.
 	StoreReplaced bool
 
-	given map[string]string // the texts that ParseConfig got for settings that tenants can have too; see explain
+	given map[string]string // the texts that Parse got for settings that tenants can have too; see Explain
 }
 
 // SessionConfig configures sessions.
@@ -141,14 +146,14 @@ type NearConfig struct {
 	PreferAvailability bool
 }
 
-// outage returns Outage for the options of a cache, in which zero would select the default.
-func (c NearConfig) outage() time.Duration { return max(c.Outage, time.Nanosecond) }
+// OutageOption returns Outage for the options of a cache, in which zero would select the default.
+func (c NearConfig) OutageOption() time.Duration { return max(c.Outage, time.Nanosecond) }
 
 // Validate returns an error that names all wrong settings and says how to correct them.
-func (c *Config) Validate() error { return refuse(c.problems()) }
+func (c *Config) Validate() error { return Invalid(c.Problems()) }
 
-// problems checks each setting, then the settings that depend on each other.
-func (c *Config) problems() (all []error) {
+// Problems checks each setting, then the settings that depend on each other.
+func (c *Config) Problems() (all []error) {
 	for _, s := range c.settings() {
 		if err := s.check(); err != nil {
 			all = append(all, fmt.Errorf("--%s %w", s.Key, err))
@@ -159,10 +164,10 @@ func (c *Config) problems() (all []error) {
 	}
 	taken := map[string]string{}
 	for _, l := range c.listeners() {
-		if other := taken[l.address]; other != "" && !strings.HasSuffix(l.address, ":0") {
-			all = append(all, fmt.Errorf("--%s and --%s are both %s: give each its own", other, l.key, l.address))
+		if other := taken[l.Address]; other != "" && !strings.HasSuffix(l.Address, ":0") {
+			all = append(all, fmt.Errorf("--%s and --%s are both %s: give each its own", other, l.Key, l.Address))
 		}
-		taken[l.address] = l.key
+		taken[l.Address] = l.Key
 	}
 	if len(c.TLSCert) != len(c.TLSKey) {
 		all = append(all, fmt.Errorf("--tls-cert has %d files and --tls-key has %d: give a key for each certificate, in the same order", len(c.TLSCert), len(c.TLSKey)))
@@ -173,50 +178,44 @@ func (c *Config) problems() (all []error) {
 	if err := c.Cookie.CheckCookie(); err != nil {
 		all = append(all, fmt.Errorf("--cookie.*: %w", err))
 	}
-	if _, err := c.Changes.mapping(); err != nil {
+	if _, err := c.Changes.Mapping(); err != nil {
 		all = append(all, err)
 	}
 	return slices.Concat(all, c.conflicts(), c.exposed())
 }
 
-// binding is an address of a listener, and the key of its setting.
-type binding struct{ key, address string }
+// Listener is an address of a listener, and the key of its setting.
+type Listener struct{ Key, Address string }
 
 // listeners returns the TCP addresses of all listeners.
-func (c *Config) listeners() []binding {
-	return bound(append(c.clientListeners(), binding{"gossip", c.Gossip}))
+func (c *Config) listeners() []Listener {
+	return bound(append(c.ClientListeners(), Listener{"gossip", c.Gossip}))
 }
 
-// clientListeners returns the addresses for clients, which are all but the one for other nodes.
-func (c *Config) clientListeners() []binding {
-	return bound(append(c.httpListeners(), binding{"redis", c.Redis}))
+// ClientListeners returns the addresses for clients, which are all but the one for other nodes.
+func (c *Config) ClientListeners() []Listener {
+	return bound(append(c.HTTPListeners(), Listener{"redis", c.Redis}))
 }
 
-func (c *Config) httpListeners() []binding {
-	return bound([]binding{{"http", c.HTTP}, {"admin", c.Admin}, {"app", c.App}, {"proxy", c.Proxy}})
+func (c *Config) HTTPListeners() []Listener {
+	return bound([]Listener{{"http", c.HTTP}, {"admin", c.Admin}, {"app", c.App}, {"proxy", c.Proxy}})
 }
 
 // bound leaves out listeners without an address.
-func bound(all []binding) []binding {
-	return slices.DeleteFunc(all, func(b binding) bool { return b.address == "" })
-}
-
-// waivers maps each value of the setting insecure to the risk that the operator accepts with it.
-var waivers = map[string]string{
-	"http": "listeners that other machines reach may lack TLS: others can read cookies and tokens on the network",
-	"api":  "every client that reaches the API may do everything",
+func bound(all []Listener) []Listener {
+	return slices.DeleteFunc(all, func(b Listener) bool { return b.Address == "" })
 }
 
 // exposed returns an error for each listener that other machines can reach without TLS or without tokens. It does not check
 // the gossip listener, because the secret of the cluster protects it.
 func (c *Config) exposed() (problems []error) {
-	for _, l := range c.clientListeners() {
-		if isLoopback(l.address) {
+	for _, l := range c.ClientListeners() {
+		if IsLoopback(l.Address) {
 			continue
 		}
-		if missing, waivers := c.missingProtection(l.key); len(missing) > 0 {
+		if missing, waivers := c.missingProtection(l.Key); len(missing) > 0 {
 			problems = append(problems, fmt.Errorf("--%s %s is reachable from other machines: set %s; or listen on 127.0.0.1; or accept the risk with --insecure=%s",
-				l.key, l.address, strings.Join(missing, ", "), strings.Join(waivers, ",")))
+				l.Key, l.Address, strings.Join(missing, ", "), strings.Join(waivers, ",")))
 		}
 	}
 	return problems
@@ -228,28 +227,28 @@ func (c *Config) missingProtection(key string) (missing, waivers []string) {
 	if len(c.TLSCert) == 0 && !slices.Contains(c.Insecure, "http") {
 		missing, waivers = append(missing, "--tls-cert", "--tls-key"), append(waivers, "http")
 	}
-	if c.APITokens == "" && isAPI(key) && !slices.Contains(c.Insecure, "api") {
+	if c.APITokens == "" && IsAPI(key) && !slices.Contains(c.Insecure, "api") {
 		missing, waivers = append(missing, "--api-tokens"), append(waivers, "api")
 	}
 	return missing, waivers
 }
 
-// isAPI reports whether a listener serves programs, which need tokens or client certificates. The clients of the other listeners are
+// IsAPI reports whether a listener serves programs, which need tokens or client certificates. The clients of the other listeners are
 // browsers, which have neither.
-func isAPI(key string) bool { return key == "http" || key == "admin" || key == "redis" }
+func IsAPI(key string) bool { return key == "http" || key == "admin" || key == "redis" }
 
 // everywhere is the gossip address of a node whose peers are on other machines.
 const everywhere = "0.0.0.0:7946"
 
-func isElsewhere(seed string) bool { return !isLoopback(seed) }
+func isElsewhere(seed string) bool { return !IsLoopback(seed) }
 
-func isLoopback(address string) bool {
+func IsLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }
 
-// mapping returns the mapping from documents to URLs, or nil if there is no feed.
-func (c *ChangesConfig) mapping() (*changefeed.Mapping, error) {
+// Mapping returns the mapping from documents to URLs, or nil if there is no feed.
+func (c *ChangesConfig) Mapping() (*purge.Mapping, error) {
 	if c.Feed == nil {
 		return nil, nil
 	}
@@ -257,9 +256,80 @@ func (c *ChangesConfig) mapping() (*changefeed.Mapping, error) {
 	if len(urls) == 0 {
 		urls = []string{"/" + path.Base(c.Feed.Path) + "/$0"}
 	}
-	m, err := changefeed.NewMapping(cmp.Or(c.Match, ".*"), urls, c.User)
+	m, err := purge.NewMapping(cmp.Or(c.Match, ".*"), urls, c.User)
 	if err != nil {
 		return nil, fmt.Errorf("--changes.match, --changes.urls: %w", err)
 	}
 	return m, nil
+}
+
+// BackupConfig configures scheduled backups.
+type BackupConfig struct {
+	Dir   string // empty: no scheduled backups
+	Every time.Duration
+	Keep  int
+}
+
+// Peered reports whether the nodes hold the data of the store themselves.
+func (c *Config) Peered() bool { return strings.HasPrefix(c.Store, "cluster:") }
+
+// MinFree returns how many bytes should stay free on a disk that holds sessions.
+func (c *Config) MinFree(s disk.Space) int64 {
+	return cmp.Or(c.StoreMinFree, min(s.Total/20, 1<<30))
+}
+
+// Others returns the nodes to join, without this node. The setting may contain this node, because all nodes may use the same
+// list.
+func (c *Config) Others() []string {
+	_, port, _ := net.SplitHostPort(c.Gossip)                                    // Validate has checked the address
+	self := []string{c.Gossip, c.Advertise, net.JoinHostPort(c.Advertise, port)} // Advertise may have no port
+	return slices.DeleteFunc(slices.Clone(c.Join), func(seed string) bool { return slices.Contains(self, seed) })
+}
+
+// conflicts returns an error for each pair of valid settings that cannot work together.
+func (c *Config) conflicts() (all []error) {
+	if l := c.ownListener(); l != nil {
+		all = append(all, fmt.Errorf("--origin %s is the address of --%s of this node: name the server behind the proxy", c.Origin, l.Key))
+	}
+	if c.Peered() && c.Gossip == "" {
+		all = append(all, errors.New("--store=cluster:DIR needs --gossip, because the nodes keep the data together: "+
+			"name the nodes that hold the data in --join"))
+	}
+	if c.Gossip != "" && IsLoopback(c.Gossip) && c.Advertise == "" {
+		for _, seed := range c.Join {
+			if address, err := netip.ParseAddrPort(seed); err == nil && !address.Addr().IsLoopback() {
+				all = append(all, fmt.Errorf("--gossip %s cannot be reached by %s, which --join names: use --gossip %s", c.Gossip, seed, everywhere))
+				break
+			}
+		}
+	}
+	return all
+}
+
+// ownListener returns the listener of this node that the setting origin names, or nil. Requests to the proxy would go in circles.
+func (c *Config) ownListener() *Listener {
+	if c.Origin == nil {
+		return nil
+	}
+	for _, l := range c.HTTPListeners() {
+		host, port, _ := net.SplitHostPort(l.Address) // an invalid address is a problem of its own
+		ip := net.ParseIP(host)
+		here := IsLoopback(c.Origin.Host) && (host == "" || ip.IsUnspecified() || IsLoopback(l.Address))
+		if port == c.Origin.Port() && port != "0" && l.Key != "app" && (here || host == c.Origin.Hostname()) {
+			return &l
+		}
+	}
+	return nil
+}
+
+// InsecureRisk describes the risk that the operator accepts with a value of the setting insecure. It returns an empty
+// string for an unknown value.
+func InsecureRisk(value string) string {
+	switch value {
+	case "http":
+		return "listeners that other machines reach may lack TLS: others can read cookies and tokens on the network"
+	case "api":
+		return "every client that reaches the API may do everything"
+	}
+	return ""
 }

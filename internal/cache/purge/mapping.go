@@ -1,4 +1,4 @@
-package changefeed
+package purge
 
 import (
 	"errors"
@@ -11,12 +11,8 @@ import (
 // ErrMapping is returned by NewMapping if the expression or a template is not valid.
 var ErrMapping = errors.New("invalid mapping of documents to URLs")
 
-const (
-	// maxURLs is the maximum number of URLs of one document. It ensures that all URLs of a batch fit into one purge.
-	maxURLs = 16
-	// maxURLBytes is the size limit for all URLs in one event, because an event must fit into one datagram.
-	maxURLBytes = 800
-)
+// maxURLs is the maximum number of URLs of one document. It ensures that all URLs of a batch fit into one purge.
+const maxURLs = 16
 
 // Mapping finds the URLs and the user of a document by the document's id. The URLs are paths behind the proxy. In templates, $0
 // is the whole id, and $1 or $user are groups of the expression; see [regexp.Regexp.Expand].
@@ -45,8 +41,8 @@ func NewMapping(match string, urls []string, user string) (*Mapping, error) {
 	return &Mapping{expression, urls, user}, nil
 }
 
-// of returns the URLs and the user of a document. ok is false if changes of this document are ignored.
-func (m *Mapping) of(id string) (urls []string, user string, ok bool) {
+// Of returns the URLs and the user of a document. ok is false if changes of this document are ignored.
+func (m *Mapping) Of(id string) (urls []string, user string, ok bool) {
 	found := m.match.FindStringSubmatchIndex(id)
 	if found == nil {
 		return nil, "", false
@@ -72,23 +68,4 @@ func escapeGroups(id string, found []int) (escaped string, at []int) {
 		at[i+1] = len(escaped)
 	}
 	return escaped, at
-}
-
-// named returns the URLs as an event lists them. If they are too long for one event, named returns only their common prefix, with
-// a final *. Followers may then read pages that have not changed, but they never miss a change.
-func named(urls []string) []string {
-	size, common := 0, ""
-	for i, u := range urls {
-		size += len(u)
-		if u = strings.TrimSuffix(u, "*"); i == 0 {
-			common = u
-		}
-		for !strings.HasPrefix(u, common) {
-			common = common[:len(common)-1]
-		}
-	}
-	if size <= maxURLBytes {
-		return urls
-	}
-	return []string{common[:min(len(common), maxURLBytes)] + "*"}
 }

@@ -1,0 +1,79 @@
+package config
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Config)
+		lacks  string // text in the error; empty: the configuration is valid
+	}{
+		"all on loopback":     {change: func(c *Config) { c.HTTP, c.Gossip = "localhost:1", "[::1]:0" }},
+		"http":                {change: func(c *Config) { c.HTTP = "0.0.0.0:1" }, lacks: "--tls-cert, --tls-key, --api-tokens"},
+		"http, every address": {change: func(c *Config) { c.HTTP = ":1" }, lacks: "--tls-cert"},
+		"http with TLS":       {change: func(c *Config) { c.HTTP, c.TLSCert, c.TLSKey = "10.0.0.1:1", []string{"c"}, []string{"k"} }, lacks: "--api-tokens"},
+		"http with both": {change: func(c *Config) {
+			c.HTTP, c.TLSCert, c.TLSKey, c.APITokens = "10.0.0.1:1", []string{"c"}, []string{"k"}, "t"
+		}},
+		"admin":           {change: func(c *Config) { c.Admin = "klatch.example:1" }, lacks: "--tls-cert"},
+		"app":             {change: func(c *Config) { c.App = "0.0.0.0:1" }, lacks: "--tls-cert"},
+		"app with TLS":    {change: func(c *Config) { c.App, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"} }},
+		"proxy":           {change: func(c *Config) { c.Proxy = "0.0.0.0:1" }, lacks: "--tls-cert"},
+		"proxy with TLS":  {change: func(c *Config) { c.Proxy, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"} }},
+		"redis":           {change: func(c *Config) { c.Redis = "0.0.0.0:1" }, lacks: "--tls-cert, --tls-key, --api-tokens"},
+		"redis with TLS":  {change: func(c *Config) { c.Redis, c.TLSCert, c.TLSKey = ":1", []string{"c"}, []string{"k"} }, lacks: "--api-tokens"},
+		"TLS waived":      {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http"} }, lacks: "--api-tokens"},
+		"tokens waived":   {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"api"} }, lacks: "--tls-cert"},
+		"both waived":     {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http", "api"} }},
+		"app, TLS waived": {change: func(c *Config) { c.App, c.Insecure = "0.0.0.0:1", []string{"http"} }},
+		"gossip":          {change: func(c *Config) { c.Gossip = "10.0.0.1:1" }},
+	} {
+		config := Default()
+		c.change(&config)
+		err := config.Validate()
+		switch {
+		case c.lacks == "" && err != nil:
+			t.Errorf("%s: %v", name, err)
+		case c.lacks != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), c.lacks) || !strings.Contains(err.Error(), "--insecure")):
+			t.Errorf("%s: %v, want a refusal that names %s", name, err, c.lacks)
+		}
+	}
+}
+
+func TestDefaultListenersAreOnLoopback(t *testing.T) {
+	config := Default()
+	addresses := []string{config.Gossip}
+	for _, l := range config.ClientListeners() {
+		addresses = append(addresses, l.Address)
+	}
+	for _, address := range addresses {
+		if !IsLoopback(address) {
+			t.Errorf("default address = %q, want loopback", address)
+		}
+	}
+}
+
+func TestWrongChangeFeedsOfTenantsAreRefused(t *testing.T) {
+	node, err := Parse(map[string]string{"changes.feed": "http://127.0.0.1:5984/shop", "changes.urls": "/$0"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const feed = "http://127.0.0.1:5984/books"
+	for _, c := range []struct {
+		settings map[string]string
+		names    string // text in the error; empty: the settings are valid
+	}{
+		{map[string]string{"changes.feed": feed, "changes.match": "([^:]*):.*", "changes.user": "$1"}, ""},
+		{map[string]string{"changes.feed": "http://127.0.0.1:5984"}, "changes.feed"},
+		{map[string]string{"changes.feed": feed, "changes.match": "("}, "changes.match"},
+		{map[string]string{"changes.match": "a.*"}, "without changes.feed"}, // a tenant does not inherit the feed of the node
+		{map[string]string{"changes.feed": feed, "changes.credentials-file": "/etc/passwd"}, "changes.credentials-file"},
+	} {
+		if err := node.CheckTenant(c.settings, nil); c.names == "" && err != nil || c.names != "" && (err == nil || !strings.Contains(err.Error(), c.names)) {
+			t.Errorf("%v: %v, want a refusal that names %q", c.settings, err, c.names)
+		}
+	}
+}
