@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
+	"klatch/internal/node"
 	"klatch/session"
 )
 
@@ -35,7 +36,10 @@ type Config struct {
 	// Default: a new name at each start.
 	Name string
 
-	// Origin is the URL of the server behind [Node.Proxy], such as "http://127.0.0.1:3000". Default: none.
+	// Servers adds the HTTP API, the console, the caching proxy and the Redis port: use New of package klatch/server.
+	// Origin and the settings that open a listener require it. Default: none.
+	Servers Servers
+	// Origin is the URL of the server behind the proxy of Servers, such as "http://127.0.0.1:3000". Default: none.
 	Origin string
 
 	// Idle is the time after which an unused session ends. Default half an hour. [session.Never] means no limit.
@@ -49,6 +53,11 @@ type Config struct {
 	Logger *slog.Logger
 	// Zap receives the log instead of Logger, if it is set.
 	Zap *zap.Logger
+}
+
+// Servers is implemented by the Server of package klatch/server.
+type Servers interface {
+	Hooks() node.Servers
 }
 
 // node returns the configuration of the node. The error names all wrong settings.

@@ -35,7 +35,7 @@ func (n *Node) Events(ctx context.Context, topics ...string) (iter.Seq[Event], e
 	if len(topics) == 0 {
 		return nil, errors.New("klatch: Events needs a topic, such as principal:ann")
 	}
-	subscriber, err := n.node.Subscribe(topics...)
+	subscriber, err := n.node().Subscribe(topics...)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (n *Node) Events(ctx context.Context, topics ...string) (iter.Seq[Event], e
 			e, err := subscriber.Next(ctx)
 			if errors.Is(err, events.ErrSlow) { // follow again from now, and report the missing events as a reset
 				var again *events.Subscriber
-				if again, err = n.node.Subscribe(topics...); err == nil {
+				if again, err = n.node().Subscribe(topics...); err == nil {
 					subscriber, e = again, events.Event{Reset: true}
 				}
 			}

@@ -6,38 +6,11 @@ import (
 	"fmt"
 	"log"
 	"net/http"
-	"os"
 	"strconv"
 
 	"klatch"
 	"klatch/session"
 )
-
-// Programs in other languages use the API with a token. Browsers get the pages, and each browser has its session.
-func ExampleNode_API() {
-	node, err := klatch.Open(klatch.Config{Store: "memory:"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer node.Close()
-
-	token := "Bearer " + os.Getenv("API_TOKEN")
-	http.Handle("/v1/", node.API(func(r *http.Request) bool {
-		return len(token) > 20 && r.Header.Get("Authorization") == token
-	}))
-	http.Handle("/", node.Middleware(http.NotFoundHandler())) // your pages
-}
-
-// The node caches the pages of another server.
-func ExampleNode_Proxy() {
-	node, err := klatch.Open(klatch.Config{Store: "memory:", Origin: "http://127.0.0.1:3000"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer node.Close()
-
-	http.Handle("shop.example/", node.Proxy())
-}
 
 // This handler tells a page when another device of the same user changes something.
 func ExampleNode_Events() {

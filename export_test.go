@@ -6,7 +6,7 @@ import (
 )
 
 // Members returns the names of the nodes that serve requests.
-func Members(n *Node) []string { return cluster.Ready(n.node.Peers()) }
+func Members(n *Node) []string { return cluster.Ready(n.node().Peers()) }
 
 // OpenOn is like Open, but the node gossips on a simulated network.
 func OpenOn(transport *netsim.Transport, config Config) (*Node, error) {
@@ -15,8 +15,8 @@ func OpenOn(transport *netsim.Transport, config Config) (*Node, error) {
 		return nil, err
 	}
 	settings.Transport = transport
-	return start(settings, config.logger())
+	return config.start(settings)
 }
 
 // GossipAddress returns the address at which other nodes join n.
-func GossipAddress(n *Node) string { return n.node.Address("gossip") }
+func GossipAddress(n *Node) string { return n.node().Address("gossip") }

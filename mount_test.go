@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"klatch"
+	"klatch/server"
 	"klatch/session"
 )
 
@@ -46,9 +47,10 @@ func serve(t *testing.T, handler http.Handler) (url string) {
 }
 
 func TestTheAPIRefusesStrangers(t *testing.T) {
-	node := open(t, klatch.Config{Store: "memory:"})
+	servers := server.New(server.Options{})
+	node := open(t, klatch.Config{Store: "memory:", Servers: servers})
 	knowsToken := func(r *http.Request) bool { return r.Header.Get("Authorization") == "Bearer hunter2" }
-	asked, closed := serve(t, node.API(knowsToken)), serve(t, node.API(nil))
+	asked, closed := serve(t, servers.API(knowsToken)), serve(t, servers.API(nil))
 	for _, path := range []string{"/v1/documents/prices", "/v1/sessions/x", "/v1/events?topic=tenant", "/v1/tenants", "/metrics", "/"} {
 		for _, url := range []string{asked, closed} {
 			if status, answer := send(t, http.MethodGet, url+path, ""); status != http.StatusForbidden {
@@ -69,6 +71,28 @@ func TestTheAPIRefusesStrangers(t *testing.T) {
 	}
 }
 
+func TestOpenNamesTheImportForAServer(t *testing.T) {
+	for _, config := range []klatch.Config{
+		{Settings: map[string]string{"admin": "127.0.0.1:0"}},
+		{Settings: map[string]string{"redis": "127.0.0.1:0"}},
+		{Settings: map[string]string{"changes.feed": "http://127.0.0.1:1/shop"}},
+		{Origin: "http://127.0.0.1:1"},
+	} {
+		config.Store = "memory:"
+		_, err := klatch.Open(config)
+		if want := `import "klatch/server"`; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Open(%+v) = %v, want an error with %s", config, err, want)
+		}
+	}
+}
+
+func openProxy(t *testing.T, origin string) http.Handler {
+	t.Helper()
+	servers := server.New(server.Options{})
+	open(t, klatch.Config{Store: "memory:", Origin: origin, Servers: servers})
+	return servers.Proxy()
+}
+
 func TestTheProxyKeepsWhatItsOriginAllows(t *testing.T) {
 	fetches := 0
 	origin := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -76,7 +100,7 @@ func TestTheProxyKeepsWhatItsOriginAllows(t *testing.T) {
 		w.Header().Set("Cache-Control", "max-age=60")
 		fmt.Fprint(w, "page ", r.URL.Path)
 	}))
-	url := serve(t, open(t, klatch.Config{Store: "memory:", Origin: origin}).Proxy())
+	url := serve(t, openProxy(t, origin))
 	for range 3 {
 		if status, answer := send(t, http.MethodGet, url+"/a", ""); status != http.StatusOK || answer != "page /a" {
 			t.Fatalf("%d %s", status, answer)
@@ -88,7 +112,7 @@ func TestTheProxyKeepsWhatItsOriginAllows(t *testing.T) {
 	if status, _ := send(t, "PURGE", url+"/a", ""); status < 400 {
 		t.Errorf("a stranger may purge: %d", status)
 	}
-	without := serve(t, open(t, klatch.Config{Store: "memory:"}).Proxy())
+	without := serve(t, openProxy(t, ""))
 	if status, answer := send(t, http.MethodGet, without+"/a", ""); status != http.StatusBadGateway || !strings.Contains(answer, "Origin") {
 		t.Errorf("without an origin: %d %s", status, answer)
 	}

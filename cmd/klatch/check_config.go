@@ -7,6 +7,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/node"
+	"klatch/server"
 )
 
 func newCheckConfig() *cobra.Command {
@@ -23,7 +24,7 @@ The exit code is 2 if the node would refuse to start, and the message names ever
 			if err != nil {
 				return err
 			}
-			if err := node.Check(&cfg); err != nil {
+			if err := node.Check(&cfg, server.New(server.Options{}).Hooks()); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), "a node can start with these settings")

@@ -4,12 +4,16 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
+	"klatch"
 	"klatch/internal/demo"
+	"klatch/internal/demo/web"
+	"klatch/server"
 )
 
 func newDemo() *cobra.Command {
@@ -73,6 +77,7 @@ KLATCH_* in the environment are settings of the nodes; klatch serve --help lists
 		}
 	}
 	cmd.AddCommand(
+		newDemoNode(&opts),
 		steer("add", "Restart a stopped node of a running demo, or add a new one", "add", 0, 0, func(cmd *cobra.Command, _ []string) (any, func(io.Writer), error) {
 			info, err := client.Add(cmd.Context())
 			return info, func(w io.Writer) { fmt.Fprintf(w, "%s has joined: %s\n", info.Name, info.App) }, err
@@ -91,5 +96,14 @@ KLATCH_* in the environment are settings of the nodes; klatch serve --help lists
 			}, err
 		}),
 	)
+	return cmd
+}
+
+// newDemoNode returns the command that the demo runs for each node: klatch serve, with the casino as its site.
+func newDemoNode(opts *demo.Options) *cobra.Command {
+	cmd := newServe(server.Options{Site: func(n *klatch.Node) http.Handler {
+		return web.Handler(n, demo.ControlURL(opts.BasePort))
+	}})
+	cmd.Use, cmd.Short, cmd.Hidden = "node", "Run one node of the demo", true
 	return cmd
 }

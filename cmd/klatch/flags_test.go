@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"klatch/server"
 )
 
 func TestTheHelpOfServeHasEachSettingOnce(t *testing.T) {
@@ -12,7 +14,7 @@ func TestTheHelpOfServeHasEachSettingOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newServe().Flags().VisitAll(func(f *pflag.Flag) {
+	newServe(server.Options{}).Flags().VisitAll(func(f *pflag.Flag) {
 		if f.Hidden {
 			return
 		}

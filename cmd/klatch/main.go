@@ -17,6 +17,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/demo"
 	"klatch/internal/telemetry/output"
+	"klatch/server"
 )
 
 // Exit codes of every command.
@@ -111,7 +112,7 @@ Start with: klatch demo`,
 	})
 	root.SetVersionTemplate(versionLine())
 	root.Flags().Bool("version", false, "print the version") // declared here, or cobra would also take -v
-	addGroup(root, "Run nodes", newDemo(), newInit(), newServe())
+	addGroup(root, "Run nodes", newDemo(), newInit(), newServe(server.Options{}))
 	addGroup(root, "Monitor a cluster", newStatus(), newTop(), newLogs(), newHealth(), newCheck())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain(), newLeave(), newForget())
 	addGroup(root, "Manage data", newSession(), newTenant(), newPurge(), newStore(), newRedis())

@@ -3,9 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net/http"
-	"net/url"
 	"os"
 	"os/signal"
 	"runtime"
@@ -16,14 +13,11 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"klatch"
 	"klatch/internal/config"
 	"klatch/internal/demo"
-	"klatch/internal/demo/web"
-	"klatch/internal/front"
 	"klatch/internal/node"
-	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/telemetry/output"
+	"klatch/server"
 	"klatch/store"
 	_ "klatch/store/couchbase"
 	_ "klatch/store/embedded"
@@ -31,10 +25,9 @@ import (
 	_ "klatch/store/postgres"
 )
 
-func newServe() *cobra.Command {
+func newServe(servers server.Options) *cobra.Command {
 	var configPath string
 	var printConfig bool
-	var control string
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run one node",
@@ -54,12 +47,6 @@ of the cluster again too.`,
 			cfg, texts, err := readConfig(cmd.Flags(), configPath)
 			if err != nil {
 				return err
-			}
-			cfg.Metrics = prometheus.Handler
-			if control != "" {
-				if cfg.Site, err = casinoSite(control); err != nil {
-					return err
-				}
 			}
 			if printConfig {
 				texts["name"], texts["store"], texts["gossip"] = cfg.Name, store.Redact(cfg.Store), cfg.Gossip
@@ -82,24 +69,14 @@ of the cluster again too.`,
 			access := output.New(os.Stdout, nil)
 			defer access.Flush(maxFlush)
 			cfg.Access = access
-			return serve(cmd.Context(), cfg, logger)
+			return serve(cmd.Context(), cfg, servers, logger)
 		},
 	}
 	addSettings(cmd.Flags(), config.Settings())
 	cmd.Flags().StringVar(&configPath, "config", "", "YAML `file` with settings")
 	cmd.Flags().BoolVar(&printConfig, "print-config", false, "print the merged settings and exit")
-	cmd.Flags().StringVar(&control, "house", "", "for klatch demo: serve the casino, which controls the demo at this `URL`")
 	cmd.SetUsageFunc(printSettings)
 	return cmd
-}
-
-// casinoSite returns the casino of klatch demo. control is the URL of the demo's control port.
-func casinoSite(control string) (func(*node.Node) http.Handler, error) {
-	demo, err := url.Parse(control)
-	if err != nil {
-		return nil, usageError{fmt.Errorf("--house: %w", err)}
-	}
-	return func(n *node.Node) http.Handler { return web.Handler(front.New(n).(*klatch.Node), demo) }, nil
 }
 
 // heapFloor is the size of a block of memory that serve allocates but never uses. Without it, a node with little data runs the
@@ -107,7 +84,7 @@ func casinoSite(control string) (func(*node.Node) http.Handler, error) {
 // physical memory, because no page of it is written.
 const heapFloor = 32 << 20
 
-func serve(ctx context.Context, cfg config.Config, logger *zap.Logger) error {
+func serve(ctx context.Context, cfg config.Config, servers server.Options, logger *zap.Logger) error {
 	floor := make([]byte, heapFloor)
 	defer runtime.KeepAlive(floor)
 	ctx, cancel := context.WithCancel(ctx)
@@ -123,7 +100,7 @@ func serve(ctx context.Context, cfg config.Config, logger *zap.Logger) error {
 	defer manager.stopping() // the node may stop by itself, or before the other call has run
 	for again := true; again; {
 		var err error
-		if again, err = runNode(ctx, cfg, hangups, manager, logger); err != nil {
+		if again, err = runNode(ctx, cfg, server.New(servers), hangups, manager, logger); err != nil {
 			return err
 		}
 		cfg.StoreReplaced = again
@@ -134,8 +111,11 @@ func serve(ctx context.Context, cfg config.Config, logger *zap.Logger) error {
 
 // runNode runs a node until it stops. It reports whether to run another one, because the store was replaced. Everything that a node
 // has in memory belongs to one store, so only a new node can use the new store. After each hangup the node reads its files again.
-func runNode(ctx context.Context, cfg config.Config, hangups <-chan os.Signal, manager *systemd, logger *zap.Logger) (again bool, err error) {
-	n, err := node.Start(ctx, cfg, release, logger)
+func runNode(
+	ctx context.Context, cfg config.Config, servers *server.Server,
+	hangups <-chan os.Signal, manager *systemd, logger *zap.Logger,
+) (again bool, err error) {
+	n, err := node.Start(ctx, cfg, servers.Hooks(), release, logger)
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		return false, nil // it was stopped while it waited for its secret or its store
 	}

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
+	"klatch/server"
 )
 
 // listenAsSystemd returns a function that waits for the next message to systemd, and checks it.
@@ -54,7 +55,7 @@ func TestSystemdLearnsWhatTheNodeDoes(t *testing.T) {
 	hear, config := listenAsSystemd(t), nodeInMemory(t)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- serve(ctx, config, zap.NewNop()) }()
+	go func() { ended <- serve(ctx, config, server.Options{}, zap.NewNop()) }()
 
 	hear("READY=1")
 	if err := syscall.Kill(syscall.Getpid(), syscall.SIGHUP); err != nil {
@@ -73,7 +74,7 @@ func TestSystemdLearnsOfAStopBeforeServeReturns(t *testing.T) {
 	hear, config := listenAsSystemd(t), nodeInMemory(t)
 	config.Store = "unknown:" // the node stops by itself
 
-	if err := serve(t.Context(), config, zap.NewNop()); err == nil {
+	if err := serve(t.Context(), config, server.Options{}, zap.NewNop()); err == nil {
 		t.Fatal("the node has started with an unknown store")
 	}
 	hear("STOPPING=1")

@@ -14,6 +14,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/testkit/testcert"
+	"klatch/server"
 )
 
 // startNode starts a node with these flags. It returns the port of its admin API on 127.0.0.1.
@@ -31,7 +32,7 @@ func startNode(t *testing.T, args ...string) (adminPort string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Start(t.Context(), cfg, "test", zap.NewNop())
+	n, err := node.Start(t.Context(), cfg, server.New(server.Options{}).Hooks(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

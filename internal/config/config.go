@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"path"
@@ -29,7 +28,6 @@ import (
 	"klatch/internal/record/near"
 	"klatch/internal/session"
 	"klatch/internal/sys/disk"
-	"klatch/internal/telemetry/metrics"
 	"klatch/internal/tenant"
 	"klatch/store"
 )
@@ -89,10 +87,8 @@ type Config struct {
 
 	Application bool // the node runs inside a Go program; see proto.NodeMeta
 
-	Site    func(*Node) http.Handler                     // creates a web site at the address App, beside the test application; nil: none
-	Metrics func(read func(metrics.Writer)) http.Handler // creates the handler of /metrics; nil: /metrics answers 404
-	Access  io.Writer                                    // gets the access log; required if AccessLog is not none
-	Traces  trace.TracerProvider                         // gets the spans of requests; nil: none are made
+	Access io.Writer            // gets the access log; required if AccessLog is not none
+	Traces trace.TracerProvider // gets the spans of requests; nil: none are made
 
 	// Transport replaces the gossip socket, so that tests can run whole nodes in virtual time. It cannot be combined
 	// with the embedded store.

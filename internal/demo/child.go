@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -53,9 +54,9 @@ func spawn(opts Options, dir string, number int, at layout, seeds []string, life
 	if err := shareSecret(opts, dir, name); err != nil {
 		return nil, fmt.Errorf("secret of %s: %w", name, err)
 	}
-	c.process = exec.Command(opts.Binary, append([]string{"serve", "--name", name,
+	c.process = exec.Command(opts.Binary, slices.Concat(opts.subcommand, []string{"--name", name,
 		"--http", at.api, "--admin", at.admin, "--app", at.app, "--gossip", at.gossip, "--redis", at.redis,
-		"--join", strings.Join(seeds, ","), "--store", storeURL(opts, dir, name)}, opts.Settings...)...)
+		"--join", strings.Join(seeds, ","), "--store", storeURL(opts, dir, name)}, opts.Settings)...)
 	c.process.Stdout, c.process.Stderr = log, log
 	// The child gets this file as descriptor 3.
 	c.process.ExtraFiles = []*os.File{lifeline}

@@ -8,7 +8,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
+	"strconv"
 	"sync"
 	"time"
 )
@@ -34,7 +36,8 @@ type Options struct {
 	// than a node needs.
 	StopWait time.Duration
 
-	readyWait func(*child) time.Duration // how long a node may take to become ready; nil: 30 s
+	subcommand []string                   // the subcommand that runs a node; nil: serve
+	readyWait  func(*child) time.Duration // how long a node may take to become ready; nil: 30 s
 }
 
 func (o Options) withDefaults() (Options, error) {
@@ -61,6 +64,9 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Stderr == nil {
 		o.Stderr = os.Stderr
 	}
+	if o.subcommand == nil {
+		o.subcommand = []string{"serve"}
+	}
 	if o.readyWait == nil {
 		o.readyWait = func(*child) time.Duration { return 30 * time.Second }
 	}
@@ -76,7 +82,7 @@ func Run(ctx context.Context, opts Options) error {
 		return err
 	}
 	// The nodes serve the casino. Its page kills and starts nodes through the control port.
-	opts.Settings = append([]string{"--house", "http://" + loopback(opts.BasePort+controlPort)}, opts.Settings...)
+	opts.subcommand = []string{"demo", "node", "--base-port", strconv.Itoa(opts.BasePort)}
 	out := newConsole(opts)
 	defer out.flush()
 	return serveDuring(ctx, opts, out, func(c Cluster) error {
@@ -87,6 +93,11 @@ func Run(ctx context.Context, opts Options) error {
 		out.say("\nstopping: the nodes drain, which takes about three seconds\n")
 		return nil
 	})
+}
+
+// ControlURL returns the URL of the control port of the demo with this base port.
+func ControlURL(basePort int) *url.URL {
+	return &url.URL{Scheme: "http", Host: loopback(basePort + controlPort)}
 }
 
 // During starts a cluster like Run, calls use, and stops the cluster when use returns. It prints only problems, to

@@ -26,7 +26,7 @@ import (
 // maxWait limits every wait. It is long, because test machines may be busy.
 const maxWait = 30 * time.Second
 
-// The test binary also runs as a node if its first argument is serve, and as a demo if demoEnv is set. faultEnv has the
+// The test binary also runs as a node if its first argument is serve or demo, and as a demo if demoEnv is set. faultEnv has the
 // form NAME=FAULT and makes the node NAME misbehave.
 const (
 	demoEnv  = "KLATCH_TEST_DEMO"
@@ -37,6 +37,8 @@ func TestMain(m *testing.M) {
 	switch {
 	case len(os.Args) > 1 && os.Args[1] == "serve":
 		os.Exit(fakeNode(os.Args[2:]))
+	case len(os.Args) > 2 && os.Args[1] == "demo":
+		os.Exit(fakeNode(os.Args[3:]))
 	case os.Getenv(demoEnv) != "":
 		var opts Options
 		err := json.Unmarshal([]byte(os.Getenv(demoEnv)), &opts)
@@ -59,7 +61,7 @@ func fakeNode(args []string) int {
 	app := flags.String("app", "", "")
 	gossip := flags.String("gossip", "", "")
 	join := flags.String("join", "", "")
-	flags.String("house", "", "")
+	flags.String("base-port", "", "")
 	flags.String("redis", "", "")
 	store := flags.String("store", "", "")
 	mode := flags.String("session.mode", "", "")

@@ -58,11 +58,11 @@ func FuzzRequestsAreKeptApart(f *testing.F) {
 	f.Add(true, "a.example:80", "/?", true, "a.example", "/")
 	f.Add(true, "[::1]:443", "/%3f?", true, "[0::1]", "/%3F")
 	f.Add(false, "x.b.example", "//a/b", false, "b.example", "/a//b")
-	known := &tenantTable{unknown: &localTenant{}}
+	known := &Tenants{unknown: &Tenant{}}
 	var err error
-	known.Registry, err = tenant.New(tenant.Options[localTenant]{
+	known.Registry, err = tenant.New(tenant.Options[Tenant]{
 		Store: memory.New(memory.Options{}), News: &news{}, Home: "default", Writer: 1,
-		Make: func(t *tenant.Site[localTenant]) (made localTenant) {
+		Make: func(t *tenant.Site[Tenant]) (made Tenant) {
 			made.Name = t.Name
 			return made
 		},
@@ -89,7 +89,7 @@ func FuzzRequestsAreKeptApart(f *testing.F) {
 			request := &http.Request{Method: http.MethodGet, Host: host, URL: parsed, Header: http.Header{}}
 			inbound.Check(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				key = httpcache.Key(scheme, r.Host, r.URL)
-				if found, err := known.byHost(r.Host); err != nil || found.Name != tenantOf(what) {
+				if found, err := known.ByHost(r.Host); err != nil || found.Name != tenantOf(what) {
 					t.Errorf("%q has the tenant %+v, %v", host, found, err)
 				}
 			})).ServeHTTP(httptest.NewRecorder(), request)

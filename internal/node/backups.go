@@ -12,8 +12,8 @@ import (
 	"klatch/store"
 )
 
-// writeBackup writes a backup of the store, and logs its warning.
-func (n *Node) writeBackup(ctx context.Context, out io.Writer) error {
+// WriteBackup writes a backup of the store, and logs its warning.
+func (n *Node) WriteBackup(ctx context.Context, out io.Writer) error {
 	if n.problems.Has(health.StoreLost) || n.storeWatch.lost.absent { // an empty backup would replace a good one
 		return errStoreLost
 	}
@@ -36,7 +36,7 @@ func (n *Node) scheduleBackups() error {
 	}
 	n.backups = &backup.Schedule{
 		Dir: cfg.Dir, Cluster: n.config.Cluster, Every: cfg.Every, Keep: cfg.Keep,
-		Write: n.writeBackup, Problems: n.problems, Logger: n.logger,
+		Write: n.WriteBackup, Problems: n.problems, Logger: n.logger,
 		// A node that is not ready may have a wrong or empty store, whose backups must not displace the good ones.
 		Ready: func() bool { ready, _ := n.Ready(); return ready },
 	}

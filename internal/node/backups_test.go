@@ -22,7 +22,7 @@ func TestScheduledBackupsReportSuccessAndFailure(t *testing.T) {
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n, err := Start(t.Context(), cfg, "test", zap.NewNop())
+	n, err := Start(t.Context(), cfg, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,8 +55,8 @@ func TestScheduledBackupsReportSuccessAndFailure(t *testing.T) {
 }
 
 func TestScheduledBackupsNeedAStoreThatListsItsRecords(t *testing.T) {
-	n := &Node{cfg: valid(), store: struct{ store.Conn }{}}
-	n.cfg.Backup.Dir = t.TempDir()
+	n := &Node{config: valid(), store: struct{ store.Conn }{}}
+	n.config.Backup.Dir = t.TempDir()
 	if err := n.scheduleBackups(); !errors.Is(err, config.ErrInvalid) {
 		t.Errorf("scheduleBackups() = %v, want %v", err, config.ErrInvalid)
 	}

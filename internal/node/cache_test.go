@@ -53,7 +53,7 @@ func (r *cacheRig) start(i int) {
 			config.Join = append(config.Join, other.cluster.Address())
 		}
 	}
-	n, err := Start(context.Background(), config, "test", zap.NewNop())
+	n, err := Start(context.Background(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func (r *cacheRig) where() (all []cachetest.Node) {
 			all = append(all, cachetest.Node{})
 			continue
 		}
-		all = append(all, cachetest.Node{Name: n.config.Name, Proxy: n.address("proxy"), Admin: n.address("admin")})
+		all = append(all, cachetest.Node{Name: n.config.Name, Proxy: n.Address("proxy"), Admin: n.Address("admin")})
 	}
 	return all
 }

@@ -2,19 +2,15 @@ package node
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 
-	"klatch/internal/config"
 	"klatch/internal/tenant"
 )
 
@@ -87,7 +83,7 @@ func TestEachTenantHasAChangeFeedOfItsOwn(t *testing.T) {
 	}
 	reads("a.example", "0")
 
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.address("http")+"/v1/events?topic=url:/shop/tea", nil)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.Address("http")+"/v1/events?topic=url:/shop/tea", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,48 +111,4 @@ func TestEachTenantHasAChangeFeedOfItsOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-database.closed
-}
-
-func TestAPasswordIsOnlyForItsServer(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "logins")
-	for text, valid := range map[string]bool{
-		"http://couch:5984/ ann:secret": true,
-		"ann:secret":                    false,
-		"http://couch:5984 ann":         false,
-	} {
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		cfg := config.Default()
-		cfg.Changes.CredentialsFile = file
-		if err := Check(&cfg); (err == nil) != valid || err != nil && (!errors.Is(err, config.ErrInvalid) || strings.Contains(err.Error(), "ann")) {
-			t.Errorf("%s: %v", text, err)
-		}
-	}
-	ann := url.User("ann")
-	all := logins{{"http://couch:5984/shop/", ann}, {"http://couch/", ann}}
-	for database, want := range map[string]bool{
-		"http://couch:5984/shop": true, "http://couch:5984/shop2": false, "http://couch/a": true, "http://couch.example/a": false, "https://couch/a": false,
-	} {
-		if got := all.find(parseURL(t, database)) != nil; got != want {
-			t.Errorf("%s has a user: %v, want %v", database, got, want)
-		}
-	}
-}
-
-func TestWhatAChangePurges(t *testing.T) {
-	for name, c := range map[string]struct {
-		paths []string
-		want  []string
-	}{
-		"everything":       {nil, []string{""}},
-		"paths":            {[]string{"/shop/a", "/list?of=a"}, []string{"prefix:/shop/a", "url:/list?of=a"}},
-		"the front page":   {[]string{"/"}, []string{"url:/"}},
-		"no host":          {[]string{"//:a"}, []string{"prefix://:a"}}, // from the template /$1/$2 if $1 is empty
-		"all below a path": {[]string{"/shop/*"}, []string{"prefix:/shop"}},
-	} {
-		if got, err := scopesOf(c.paths); err != nil || !slices.Equal(got, c.want) {
-			t.Errorf("%s: %q, %v", name, got, err)
-		}
-	}
 }

@@ -7,38 +7,21 @@ import (
 	"slices"
 	"syscall"
 
-	"go.uber.org/zap"
-
 	"klatch/internal/config"
-	"klatch/internal/secret"
-	"klatch/internal/server/access"
 )
 
 // Check returns an error that names everything in the configuration that would keep a node from starting, with the files that it
 // names. It changes nothing.
-func Check(c *config.Config) error { return config.Invalid(append(c.Problems(), fileProblems(c)...)) }
+func Check(c *config.Config, servers Servers) error {
+	return config.Invalid(slices.DeleteFunc(
+		slices.Concat(c.Problems(), servers.Check(c), fileProblems(c)), func(err error) bool { return err == nil }))
+}
 
-// fileProblems returns an error for each setting whose files cannot be used.
+// fileProblems reads the files that the node itself needs. The result may contain nil errors.
 func fileProblems(c *config.Config) []error {
-	var files reloader
-	var all []error
-	if len(c.TLSCert) == len(c.TLSKey) { // else it is a problem already
-		all = append(all, new(transport).watch(c, &files))
-	}
-	if c.APITokens != "" {
-		all = append(all, files.add("api-tokens", func(texts [][]byte) error {
-			tokens, err := access.ParseTokens(texts[0])
-			if err != nil {
-				return err
-			}
-			return access.NewGuard(zap.NewNop()).SetTokens(tokens)
-		}, file{c.APITokens, secret.ReadFile}))
-	}
 	_, err := c.ReadStorePassword()
-	all = append(all, err)
+	all := []error{err}
 	_, err = c.StoreKeys()
-	all = append(all, err)
-	_, err = readLogins(&c.Changes)
 	all = append(all, err)
 	if file := c.SecretPath(); file != "" {
 		_, err := file.Load()
@@ -50,5 +33,5 @@ func fileProblems(c *config.Config) []error {
 			all = append(all, fmt.Errorf("the secret of the cluster: %w", err))
 		}
 	}
-	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
+	return all
 }

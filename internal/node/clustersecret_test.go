@@ -25,7 +25,7 @@ func startAt(t *testing.T, name, dir string, logger *zap.Logger, change func(*Co
 	if change != nil {
 		change(&config)
 	}
-	n, err := Start(t.Context(), config, "test", logger)
+	n, err := Start(t.Context(), config, NewServers(), "test", logger)
 	if err == nil {
 		t.Cleanup(func() { _ = n.stop(context.Background()) })
 	}
@@ -83,7 +83,7 @@ func TestANodeThatJoinsOthersMakesNoSecret(t *testing.T) {
 func TestANodeThatKeepsTheDataWaitsForTheSecret(t *testing.T) {
 	cfg, dir := valid(), filepath.Join(t.TempDir(), "klatch")
 	cfg.Store, cfg.Join, cfg.SecretFile = "cluster:"+dir, []string{"klatch.example:7946"}, filepath.Join(dir, secret.FileName)
-	if problems := fileProblems(cfg); len(problems) > 0 {
+	if problems := errors.Join(fileProblems(&cfg)...); problems != nil {
 		t.Fatal(problems)
 	}
 	core, logs := observer.New(zap.InfoLevel)

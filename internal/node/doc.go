@@ -1,15 +1,13 @@
-// Package node starts and stops all parts of a klatch node.
+// Package node composes the components of a klatch node and manages their lifecycle. It links no server: listeners are
+// attached through the [Servers] interface.
 //
-// [Start] starts the parts in this order. If a part fails, Start stops the parts that have already started.
+// [Start] proceeds in this order. If a step fails, it undoes the earlier ones.
 //
-//  1. Read the files with tokens and certificates, and bind the HTTP listeners (node.go: start, bind).
-//  2. Open the store, and read or create the secret of the cluster (store.go, clustersecret.go).
-//  3. Start sessions, documents, purge stamps, tenants and the caching proxy (engine.go: start).
-//  4. Join the cluster, write the record of this node to the store, and follow the change feed (engine.go: start).
-//  5. Serve requests. The node becomes ready in the background (node.go: serve, becomeReady).
+//  1. Validate the configuration, and let the servers bind their addresses.
+//  2. Open the store, and load or create the cluster secret (store.go, clustersecret.go).
+//  3. Start the services, join the cluster, and register the node in the store (engine.go).
+//  4. Let the servers accept requests. The node becomes ready in the background.
 //
-// [Node.Run] stops the parts in the opposite order. The node reports that it is not ready, waits for the load balancers, closes
-// the listeners, saves all remaining changes, leaves the cluster and closes the store (node.go: stop; engine.go: leave).
-//
-// The settings of a node are declared in package config.
+// [Node.Run] performs the graceful shutdown: it reports not ready, waits for the load balancers, closes the listeners,
+// flushes pending writes, leaves the cluster, hands over its part of the store, and closes the store.
 package node

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -62,7 +61,7 @@ func startReplicatedPostgres(t *testing.T) (p replicatedPostgres) {
 func startPair(t *testing.T, config Config) (nodes []*Node) {
 	t.Helper()
 	for _, config.Name = range []string{"n1", "n2"} {
-		n, err := Start(t.Context(), config, "test", zap.NewNop())
+		n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 		noError(t, err)
 		t.Cleanup(func() { _ = n.stop(t.Context()) })
 		awaitState(t, n, "ready")
@@ -114,10 +113,20 @@ func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 			return err
 		},
 		"Idempotency-Key": func(ctx context.Context, n *Node) error {
-			r, w := httptest.NewRequestWithContext(ctx, http.MethodPut, "http://localhost/v1/documents/once", strings.NewReader("1")), httptest.NewRecorder()
+			target := "http://" + n.Address("http") + "/v1/documents/once"
+			r, err := http.NewRequestWithContext(ctx, http.MethodPut, target, strings.NewReader("1"))
+			if err != nil {
+				return err
+			}
 			r.Header.Set("Idempotency-Key", `"k"`)
-			if n.api.Public().ServeHTTP(w, r); w.Code >= http.StatusBadRequest {
-				return errors.New(w.Body.String())
+			r.Close = true
+			response, err := http.DefaultClient.Do(r)
+			if err != nil {
+				return err
+			}
+			defer response.Body.Close()
+			if response.StatusCode >= http.StatusBadRequest {
+				return errors.New(response.Status)
 			}
 			return nil
 		},

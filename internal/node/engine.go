@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/httpcache"
 	"klatch/internal/cache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/config"
@@ -23,8 +22,6 @@ import (
 	"klatch/internal/membership/liveness"
 	"klatch/internal/record/coherence"
 	"klatch/internal/secret"
-	"klatch/internal/server/proxy"
-	"klatch/internal/server/proxy/changefeed"
 	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -42,21 +39,20 @@ type engine struct {
 	documents   *document.Manager
 	values      *keyspace.Manager
 	purges      *purge.Register
-	tenants     *tenantTable
+	tenants     *Tenants
 	onPlainHTTP func(*http.Request) // logs a warning about cookies without Secure, only once for all tenants
 	requestLog  *zap.Logger         // for the middleware of all tenants; at most 10 equal messages a minute
-	proxy       *proxy.Proxy        // nil if the node has no proxy
+	proxy       ResponseCache       // nil if the node has none
 	caches      *cache.Hub
 	mux         cluster.Mux
 	cluster     *cluster.Cluster
 	keys        *keyring.Rotation
 	checker     *coherence.Checker
 	liveness    *liveness.Monitor
-	feedStats   changefeed.Stats
-	unfollow    func() // stops following the change feeds; nil before the node follows them
 
 	joined   chan struct{} // closed once the cluster has started
-	finished bool          // true after the first call of finish; later calls do nothing
+	services closers       // stops the components that need the store and the cluster
+	closers  closers       // stops everything
 }
 
 type engineOptions struct {
@@ -77,6 +73,7 @@ type engineOptions struct {
 	now         func() time.Time
 	logger      *zap.Logger
 	problems    *health.Problems   // nil: the node keeps no list
+	servers     Servers            // nil: none
 	register    func(*cluster.Mux) // adds further RPC handlers once the cluster has started; nil: none
 	refuse      func(error)        // ends the node, because it must not be in this cluster; nil: the node goes on
 }
@@ -88,18 +85,18 @@ func (e *engine) start(ctx context.Context, opts engineOptions) error {
 	e.joined = make(chan struct{})
 	e.versions = proto.NewClock(opts.now)
 	e.events = events.New(e.self(), opts.now)
+	e.services.pushFunc(e.events.Close)
 	e.news = &news{events: e.events, records: opts.records, sameStore: opts.sameStore}
 	for _, start := range []func(context.Context) error{
-		e.startSessions,
-		e.startDocuments,
-		e.startValues,
 		e.startPurging,
+		e.startValues,
+		e.startDocuments,
+		e.startSessions,
 		e.startTenants,
-		e.startProxy,
+		e.startServers,
 		e.claimName,
 		e.joinCluster,
 		e.startLiveness,
-		e.followChanges,
 	} {
 		if err := start(ctx); err != nil {
 			return err
@@ -143,6 +140,9 @@ func (e *engine) startSessions(context.Context) (err error) {
 		Gone:       e.news.Gone,
 		Serving:    e.news.Serving,
 	})
+	if err == nil {
+		e.services.pushCloser(e.sessions.Close)
+	}
 	return err
 }
 
@@ -154,6 +154,9 @@ func (e *engine) startDocuments(context.Context) (err error) {
 		MaxAge: near.MaxAge, Outage: near.OutageOption(),
 		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
+	if err == nil {
+		e.services.pushFunc(e.documents.Close)
+	}
 	return err
 }
 
@@ -165,6 +168,9 @@ func (e *engine) startValues(context.Context) (err error) {
 		MaxAge: near.MaxAge, Outage: near.OutageOption(),
 		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
+	if err == nil {
+		e.services.pushFunc(e.values.Close)
+	}
 	return err
 }
 
@@ -175,10 +181,14 @@ func (e *engine) startPurging(context.Context) (err error) {
 		News: e.news, InSync: e.news.InSync, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
 	})
 	e.caches = cache.NewHub(e.opts.config.Name, e.news, e.purges)
-	if err == nil && e.opts.config.StoreReplaced && e.opts.config.Cache.Disk != "" {
+	if err != nil {
+		return err
+	}
+	e.services.pushFunc(e.purges.Close)
+	if e.opts.config.StoreReplaced && e.opts.config.Cache.Disk != "" {
 		e.purges.PurgeBefore(e.opts.now()) // an older copy of the store has the same ID, but lacks purges
 	}
-	return err
+	return nil
 }
 
 // joinCluster connects this node with its peers, and begins to answer their requests.
@@ -209,6 +219,8 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	e.closers.pushCloser(e.cluster.Close)
+	e.closers.push(e.services.close) // for a close without leave
 	e.keys = keyring.New(keyring.Options{
 		Secrets: e.opts.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.opts.keeper, Restarting: e.opts.restarting,
 	})
@@ -219,6 +231,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Now:    e.opts.now,
 		Logger: e.opts.logger.Named("coherence"),
 	})
+	e.services.pushFunc(e.checker.Close)
 	e.registerHandlers()
 	close(e.joined)
 	if gossip {
@@ -262,6 +275,9 @@ func (e *engine) startLiveness(context.Context) (err error) {
 		Now:    e.opts.now,
 		Logger: e.opts.logger.Named("liveness"),
 	})
+	if err == nil {
+		e.closers.pushFunc(e.liveness.Close)
+	}
 	return err
 }
 
@@ -276,35 +292,13 @@ func (e *engine) raiseEpochs(tenant string, epoch uint64) {
 
 // startedProxy returns the proxy. It returns nil if the node has no proxy or is still starting. In both cases there are no
 // cached responses.
-func (e *engine) startedProxy() *proxy.Proxy {
+func (e *engine) startedProxy() ResponseCache {
 	select {
 	case <-e.joined:
 		return e.proxy
 	default:
 		return nil
 	}
-}
-
-// startProxy starts the caching proxy if the configuration has one.
-func (e *engine) startProxy(context.Context) (err error) {
-	config := e.opts.config
-	if config.Proxy == "" && config.Origin == nil {
-		return nil
-	}
-	e.proxy, err = proxy.New(proxy.Options{
-		Purges: e.purges, Peers: e.news, Node: config.Name, Now: e.opts.now, Logger: e.opts.logger,
-		Trusted: config.TrustedProxies, Purgers: config.PurgeFrom,
-		Timeout: config.OriginTimeout, MaxConnections: config.OriginConnections,
-		Policy: httpcache.New(config.Cache.Policy), MaxBytes: config.Cache.MaxBytes, MaxObject: config.Cache.MaxObjectBytes,
-		Details: config.Cache.Details, Disk: cacheDisk(config), Counts: e.tenants.cacheCounts,
-		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.opts.store, "") },
-		Changed: func(space string, paths []string) {
-			if !e.hasFeed(space) { // a change feed announces the changes itself
-				e.announce(space, paths, "")
-			}
-		},
-	})
-	return err
 }
 
 // leaveTimeout limits how long a node takes to tell the others that it leaves. This time begins after the listeners have closed,
@@ -324,7 +318,7 @@ func (e *engine) isLeaving(node string) bool {
 // leave saves all remaining changes, and tells the others that this node leaves. It updates the store first, while the other
 // members still hear this node by gossip.
 func (e *engine) leave(logger *zap.Logger) error {
-	failed := e.finish()
+	failed := e.services.close(context.Background())
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	if e.liveness != nil {
@@ -348,53 +342,5 @@ func (e *engine) leave(logger *zap.Logger) error {
 	return failed
 }
 
-// finish closes the parts that need the store and the cluster. It returns an error if some changes could not be saved.
-func (e *engine) finish() (unsaved error) {
-	if e.finished {
-		return nil
-	}
-	e.finished = true
-	if e.unfollow != nil {
-		e.unfollow()
-	}
-	if e.checker != nil {
-		e.checker.Close()
-	}
-	if e.proxy != nil {
-		e.proxy.Close()
-	}
-	if e.caches != nil {
-		e.caches.Close()
-	}
-	if e.tenants != nil && e.tenants.Registry != nil {
-		e.tenants.Close()
-	}
-	if e.sessions != nil {
-		unsaved = e.sessions.Close()
-	}
-	if e.documents != nil {
-		e.documents.Close()
-	}
-	if e.values != nil {
-		e.values.Close()
-	}
-	if e.purges != nil {
-		e.purges.Close()
-	}
-	if e.events != nil {
-		e.events.Close()
-	}
-	return unsaved
-}
-
-// close closes all parts. Call leave first. Otherwise the other nodes treat this node as crashed.
-func (e *engine) close() error {
-	if e.liveness != nil {
-		e.liveness.Close()
-	}
-	failed := e.finish()
-	if e.cluster != nil {
-		failed = errors.Join(failed, e.cluster.Close())
-	}
-	return failed
-}
+// close stops all components. Call leave first, or the peers treat this node as failed.
+func (e *engine) close() error { return e.closers.close(context.Background()) }

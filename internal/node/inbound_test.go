@@ -14,11 +14,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
 	"klatch/internal/tenant"
+	"klatch/internal/testkit/testcert"
 )
 
 // gateRig has two nodes with all listeners, one without TLS and one with TLS. Their origin records the requests that it gets.
@@ -141,7 +143,7 @@ func TestWhatIsNotAHostReachesNothing(t *testing.T) {
 	rig := startGates(t)
 	paths := map[string]string{"http": "/v1/documents/none", "admin": "/v1/cluster", "app": "/app", "proxy": "/dir/static"}
 	for listener, path := range paths {
-		address, secure := rig.plain.address(listener), rig.secure.address(listener)
+		address, secure := rig.plain.Address(listener), rig.secure.Address(listener)
 		for _, request := range []string{
 			"GET http://shop.example%2fdir/static HTTP/1.1\nHost: shop.example",
 			"GET http://ann@shop.example" + path + " HTTP/1.1\nHost: shop.example",
@@ -186,7 +188,7 @@ func TestWhatIsNotAHostReachesNothing(t *testing.T) {
 // TestOneHostHasOnePage requests one page with different spellings of its host. The proxy must fetch the page only once.
 func TestOneHostHasOnePage(t *testing.T) {
 	rig := startGates(t)
-	address := rig.plain.address("proxy")
+	address := rig.plain.Address("proxy")
 	for _, request := range []string{
 		"GET /a HTTP/1.1\nHost: shop.example",
 		"GET /a HTTP/1.1\nHost: SHOP.example.:80",
@@ -212,7 +214,7 @@ func TestOneHostHasOnePage(t *testing.T) {
 func TestStrangersLearnNoNames(t *testing.T) {
 	n := startGates(t).secure // its name is n2
 	for _, request := range []string{"GET /a", "GET /a", "GET /healthz", "GET /readyz", "PUT /a", "TRACE /", "PURGE /a"} {
-		status, header, body := http1Header(t, n.address("proxy"), true, request+" HTTP/1.1\nHost: shop.example\nConnection: close")
+		status, header, body := http1Header(t, n.Address("proxy"), true, request+" HTTP/1.1\nHost: shop.example\nConnection: close")
 		if strings.Contains(fmt.Sprint(header, body), "n2") || header["Klatch-Node"] != nil {
 			t.Errorf("%s: %d %v %s", request, status, header, body)
 		}
@@ -223,7 +225,7 @@ func TestStrangersLearnNoNames(t *testing.T) {
 // headers.
 func TestStrangersDoNotSteer(t *testing.T) {
 	rig := startGates(t)
-	for _, address := range []string{rig.plain.address("proxy"), rig.foreign} {
+	for _, address := range []string{rig.plain.Address("proxy"), rig.foreign} {
 		status, _ := http1(t, address, false, "GET /steer HTTP/1.1\nHost: shop.example\nKlatch-Read-Only: true\nklatch-tenant: a\nKlatch_Session: x\nKlatchy: 1")
 		if status != http.StatusOK {
 			t.Fatalf("%d", status)
@@ -237,4 +239,10 @@ func TestStrangersDoNotSteer(t *testing.T) {
 			t.Errorf("others were dropped too: %v", rig.seen)
 		}
 	}
+}
+
+// writeCertificate writes a certificate for localhost and its key.
+func writeCertificate(t *testing.T, cert, key string) {
+	t.Helper()
+	testcert.New(t).Issue(t, cert, key, time.Now().Add(time.Hour), "localhost", "localhost")
 }

@@ -7,25 +7,24 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/server/console"
-	"klatch/internal/server/proxy"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/web/traffic"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// This file tells the consoles what only this node knows about a tenant: see console.Responder.
+// This file tells the consoles what only this node knows about a tenant: see inspect.Responder.
 
-func (n *Node) lockQueue(_ context.Context, about console.Subject) (console.Queue, error) {
-	found, err := n.tenants.byName(about.Tenant)
+func (n *Node) lockQueue(_ context.Context, about inspect.Subject) (inspect.Queue, error) {
+	found, err := n.tenants.ByName(about.Tenant)
 	if err != nil {
-		return console.Queue{}, err
+		return inspect.Queue{}, err
 	}
-	return console.Queue{Incarnation: n.opts.incarnation, Requests: found.Sessions.Locker().Queued(about.Session)}, nil
+	return inspect.Queue{Incarnation: n.opts.incarnation, Requests: found.Sessions.Locker().Queued(about.Session)}, nil
 }
 
-func (n *Node) cachedCopies(ctx context.Context, about console.Subject) ([]proxy.Copy, error) {
-	found, err := n.tenants.byName(about.Tenant)
+func (n *Node) cachedCopies(ctx context.Context, about inspect.Subject) ([]inspect.Copy, error) {
+	found, err := n.tenants.ByName(about.Tenant)
 	if err != nil || n.proxy == nil {
 		return nil, err
 	}
@@ -36,20 +35,20 @@ func (n *Node) cachedCopies(ctx context.Context, about console.Subject) ([]proxy
 	return n.proxy.Copies(ctx, found.Space, target)
 }
 
-func (n *Node) slowRequests(_ context.Context, about console.Subject) ([]traffic.SlowRequest, error) {
+func (n *Node) slowRequests(_ context.Context, about inspect.Subject) ([]traffic.SlowRequest, error) {
 	all := n.tenants.traffic.Slow()
 	if about.Tenant == "" {
 		return all, nil
 	}
-	found, err := n.tenants.byName(about.Tenant)
+	found, err := n.tenants.ByName(about.Tenant)
 	if err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(all, func(r traffic.SlowRequest) bool { return r.Space != found.Space }), nil
 }
 
-func (n *Node) tenantUse(_ context.Context, about console.Subject) (use console.Use, err error) {
-	found, err := n.tenants.byName(about.Tenant)
+func (n *Node) tenantUse(_ context.Context, about inspect.Subject) (use inspect.Use, err error) {
+	found, err := n.tenants.ByName(about.Tenant)
 	if err != nil {
 		return use, err
 	}
@@ -64,8 +63,8 @@ func (n *Node) tenantUse(_ context.Context, about console.Subject) (use console.
 	return use, nil
 }
 
-// countSessionsOf returns how many sessions the tenant with this space has in the store.
-func (n *Node) countSessionsOf(ctx context.Context, space string) (int, error) {
+// CountSessions returns how many sessions the tenant with this space has in the store.
+func (n *Node) CountSessions(ctx context.Context, space string) (int, error) {
 	counter, ok := n.store.(store.Counter)
 	if !ok || n.observed.Refuses() {
 		return 0, errors.ErrUnsupported

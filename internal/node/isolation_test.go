@@ -13,7 +13,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/tenant"
 )
 
@@ -22,7 +21,7 @@ func startWithTenants(t *testing.T, change func(*Config)) *Node {
 	t.Helper()
 	config := valid()
 	change(&config)
-	n, err := Start(t.Context(), config, "test", zap.NewNop())
+	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +48,7 @@ type reply struct {
 // ask sends a request for a host to a listener of the node. Headers have the form "Name: value".
 func (n *Node) ask(t *testing.T, listener, host, method, path, body string, headers ...string) reply {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.address(listener)+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Address(listener)+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +149,7 @@ func TestNoTenantHearsOfAnother(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.address("http")+"/v1/events?topic=tenant&topic=document:same&topic=principal:ann", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Address("http")+"/v1/events?topic=tenant&topic=document:same&topic=principal:ann", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +181,7 @@ func TestMetricsNameATenantUntilItIsRemoved(t *testing.T) {
 	origin := httptest.NewServer(http.NotFoundHandler())
 	defer origin.Close()
 	n := startWithTenants(t, func(c *Config) {
-		c.Proxy, c.Origin, c.Metrics = "127.0.0.1:0", parseURL(t, origin.URL), prometheus.Handler
+		c.Proxy, c.Origin = "127.0.0.1:0", parseURL(t, origin.URL)
 	})
 	fetches := func() int {
 		n.ask(t, "proxy", "a.example", http.MethodGet, "/", "")
@@ -227,7 +226,7 @@ func TestFollowersOfARemovedTenantAreSentAway(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.address("http")+"/v1/events?topic=tenant", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Address("http")+"/v1/events?topic=tenant", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

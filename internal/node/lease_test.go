@@ -60,7 +60,7 @@ func TestTheLeaseOfAKilledNodeIsFreeWhenItIsBack(t *testing.T) {
 // This test runs for lockTimeout, because the node lets the request wait that long.
 func TestANodeThatLeavesSendsAwayWhoWaitsForALease(t *testing.T) {
 	t.Parallel()
-	n, err := Start(t.Context(), valid(), "test", zap.NewNop())
+	n, err := Start(t.Context(), valid(), NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func TestANodeThatLeavesSendsAwayWhoWaitsForALease(t *testing.T) {
 	}
 	answered := make(chan error, 1)
 	go func() {
-		response, err := http.Post("http://"+n.address("http")+"/v1/sessions/"+s.ID()+"/lease", "application/json", strings.NewReader(`{"wait":"1m"}`))
+		response, err := http.Post("http://"+n.Address("http")+"/v1/sessions/"+s.ID()+"/lease", "application/json", strings.NewReader(`{"wait":"1m"}`))
 		if err == nil {
 			response.Body.Close()
 			if response.StatusCode != http.StatusLocked || response.Header.Get("Retry-After") == "" {

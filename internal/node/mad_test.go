@@ -129,7 +129,7 @@ func lieToNodes(r *rig, seed uint64) {
 			if doc, err := e.documents.Get(ctx, "doc", document.ReadOptions{}); err != nil || string(doc.Body) != "true" {
 				t.Errorf("%s: document %+v, error %v", n.name, doc, err)
 			}
-			if site, err := e.tenants.byHost("shop.example"); err != nil || site.Name != "shop" {
+			if site, err := e.tenants.ByHost("shop.example"); err != nil || site.Name != "shop" {
 				t.Errorf("%s: the tenant has gone; error %v", n.name, err)
 			}
 			if epoch, err := e.purges.Current(ctx, "shop"); err != nil || epoch != receipt.Epoch {

@@ -1,20 +1,10 @@
 package node
 
 import (
-	"net/http"
-
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 	"klatch/store"
 )
-
-// metrics returns the handler of /metrics. Each request reads the counters of the parts.
-func (n *Node) metrics() http.Handler {
-	if n.config.Metrics == nil {
-		return http.NotFoundHandler()
-	}
-	return n.config.Metrics(n.writeMetrics)
-}
 
 var (
 	storeOperations = metrics.New("klatch_store_operations_total", "Operations on the store, by kind of record, verb and outcome.", "kind", "verb", "outcome")
@@ -45,8 +35,6 @@ var (
 	stampsTotal     = metrics.New("klatch_stamps_total", "Stamps: raised here, applied from peers, compacted when there were too many.", "event")
 	stampsReads     = metrics.New("klatch_stamps_reads_total", "Reads of a tenant's stamps from the store, because some may have been missed.")
 	tenants         = metrics.New("klatch_tenants", "Tenants that this node knows, besides the default one.")
-	changesWatching = metrics.New("klatch_changes_watching", "Databases behind the proxy whose changes this node reads. One node reads each of them.")
-	changesTold     = metrics.New("klatch_changes_told_total", "Changes of these databases that this node has purged and told.")
 	coherenceServed = metrics.New("klatch_coherence_checked_total", "Copies looked at by coherence checks a time after the store was read, that would be served from memory.", "after")
 	coherenceStale  = metrics.New("klatch_coherence_stale_total", "Of those, copies older than the store was that long before. Above three seconds there should be none.", "after")
 	busItems        = metrics.New("klatch_bus_items_total", "Items of news, each once however many peers it went to.", "direction")
@@ -63,14 +51,12 @@ var (
 	clockAhead      = metrics.New("klatch_clock_ahead_seconds", "How far this node's clock is ahead of the median of all members', with two peers or more.")
 	busFences       = metrics.New("klatch_bus_fences_total", "Fences that the bus raised, by reason.", "reason")
 	busStrangers    = metrics.New("klatch_bus_strangers_total", "Messages refused as those of no member, by reason: the label of another cluster, a key that is not installed, the name of no klatch node, a release too far away, unreadable.", "reason")
-	apiRefusals     = metrics.New("klatch_api_refusals_total", "Requests to the API that were refused: without a token, with an unknown one, or with one of too small a scope.", "reason")
 	filesRefused    = metrics.New("klatch_files_refused", "Whether what the files of a setting say now is not in force, because it makes no sense: 1 or 0. See the log.", "setting")
-	certificateEnds = metrics.New("klatch_tls_certificate_expiry_timestamp_seconds", "Until when a certificate of the listeners is valid, in Unix time.", "file")
 	members         = metrics.New("klatch_cluster_members", "Members of the cluster, by state.", "state")
 )
 
-// writeMetrics writes the counts of the node's parts.
-func (n *Node) writeMetrics(out metrics.Writer) {
+// WriteMetrics writes the counts of the node's parts.
+func (n *Node) WriteMetrics(out metrics.Writer) {
 	counter := func(m *metrics.Metric, count uint64, labels ...string) { out.Counter(m, float64(count), labels...) }
 	gauge := out.Gauge
 	for _, count := range n.observed.Counts() {
@@ -126,13 +112,7 @@ func (n *Node) writeMetrics(out metrics.Writer) {
 	counter(reverted, uint64(sessions.Reverted))
 	gauge(leaseQueue, float64(sessions.Waiting))
 
-	for reason, n := range n.guard.Refusals() {
-		counter(apiRefusals, n, string(reason))
-	}
-	for path, end := range n.transport.expiry() {
-		gauge(certificateEnds, float64(end.Unix()), path)
-	}
-	for setting, refused := range n.files.refused() {
+	for setting, refused := range n.files.Refused() {
 		gauge(filesRefused, oneIf(refused), setting)
 	}
 
@@ -149,12 +129,6 @@ func (n *Node) writeMetrics(out metrics.Writer) {
 		counter(coherenceServed, uint64(looks.Served), after.String())
 		counter(coherenceStale, uint64(looks.Stale), after.String())
 	}
-
-	if n.proxy != nil {
-		writeCache(n.proxy.Stats(), n.tenants.traffic.Tenants(), out)
-	}
-	gauge(changesWatching, float64(n.feedStats.Watching.Load()))
-	counter(changesTold, n.feedStats.Told.Load())
 
 	states := map[string]int{}
 	for _, m := range n.cluster.Members() {

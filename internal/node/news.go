@@ -112,7 +112,7 @@ type receiver struct {
 	sessions  *session.Manager
 	documents *document.Manager
 	values    *keyspace.Manager
-	tenants   *tenantTable
+	tenants   *Tenants
 	purges    *purge.Register
 	events    *events.Log
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,12 +17,6 @@ import (
 	"klatch/internal/membership/keyring"
 	"klatch/internal/record/damage"
 	"klatch/internal/secret"
-	"klatch/internal/server/access"
-	"klatch/internal/server/api"
-	"klatch/internal/server/app"
-	"klatch/internal/server/console"
-	"klatch/internal/server/pace"
-	"klatch/internal/server/readable"
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
@@ -31,7 +24,6 @@ import (
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/logtail"
 	"klatch/internal/telemetry/vitals"
-	"klatch/internal/web/inbound"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -62,15 +54,11 @@ type Node struct {
 	backups    *backup.Schedule // nil without backup.dir
 	storePin   storePin
 	engine
-	listeners []*listener
-	redis     redisListener
-	files     reloader
-	reload    chan struct{} // gets a value when the node must read its files now
-	guard     *access.Guard
-	transport transport
-	api       *api.API
-	console   *console.Console // nil until the listeners serve
-	vitals    *vitals.Recorder
+	servers Servers
+	program program
+	files   Reloader
+	reload  chan struct{} // gets a value when the node must read its files now
+	vitals  *vitals.Recorder
 	// sessionCount is how many sessions the store has. It is nil if another node counts them, or the store cannot.
 	sessionCount atomic.Pointer[int]
 
@@ -79,15 +67,19 @@ type Node struct {
 	refused chan error    // gets an error if the cluster refuses this node
 	serving sync.WaitGroup
 
-	stopWatching context.CancelFunc // ends the goroutines of becomeReady
-	stopOnce     sync.Once
-	stopped      error
+	intake    closers // stops the requests and the background tasks
+	resources closers // closes the store and the gossip socket
+	stopOnce  sync.Once
+	stopped   error
 }
 
-// Start starts a node. If a part fails, Start stops the parts before it and returns the error.
-func Start(ctx context.Context, cfg config.Config, release string, logger *zap.Logger) (*Node, error) {
+// Start starts a node and its servers, which may be nil. If a component fails, Start stops those that have started.
+func Start(ctx context.Context, cfg config.Config, servers Servers, release string, logger *zap.Logger) (*Node, error) {
+	if servers == nil {
+		servers = noServers{}
+	}
 	inheritMissingSecret(ctx, &cfg, logger)
-	if err := Check(&cfg); err != nil {
+	if err := Check(&cfg, servers); err != nil {
 		return nil, err
 	}
 	if err := checkDescriptors(); err != nil {
@@ -95,7 +87,11 @@ func Start(ctx context.Context, cfg config.Config, release string, logger *zap.L
 	}
 	tail := logtail.New()
 	logger = tail.Tee(logger)
-	n := &Node{config: cfg, logger: logger, tail: tail, problems: health.New(logger), storeWatch: newStoreWatch(), leaving: make(chan bool, 1), reload: make(chan struct{}, 1), refused: make(chan error, 1)}
+	n := &Node{
+		config: cfg, servers: servers, logger: logger, tail: tail,
+		problems: health.New(logger), storeWatch: newStoreWatch(),
+		leaving: make(chan bool, 1), reload: make(chan struct{}, 1), refused: make(chan error, 1),
+	}
 	n.vitals = vitals.New(n.counts, now)
 	n.setState(proto.Joining)
 	if err := n.start(ctx, release); err != nil {
@@ -111,12 +107,6 @@ func Start(ctx context.Context, cfg config.Config, release string, logger *zap.L
 }
 
 func (n *Node) start(ctx context.Context, release string) error {
-	n.guard = access.NewGuard(n.logger)
-	if path := n.config.APITokens; path != "" {
-		if err := n.files.add("api-tokens", n.useTokens, file{path, secret.ReadFile}); err != nil {
-			return err
-		}
-	}
 	if err := n.watchStoreKeys(); err != nil {
 		return err
 	}
@@ -128,7 +118,13 @@ func (n *Node) start(ctx context.Context, release string) error {
 			return err
 		}
 	}
-	if err := n.bind(); err != nil {
+	background, cancel := context.WithCancel(context.Background())
+	n.intake.pushFunc(func() {
+		cancel()
+		n.serving.Wait()
+	})
+	n.intake.push(n.servers.Shutdown)
+	if err := n.servers.Bind(n, &n.config, &n.files, n.logger); err != nil {
 		return err
 	}
 	if err := n.openSocket(); err != nil {
@@ -137,6 +133,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 	if n.store, err = n.openNodeStore(ctx, store.OpenOptions{Now: now, Logger: n.logger, Peering: n.peering(secrets)}); err != nil {
 		return err
 	}
+	n.resources.pushCloser(n.store.Close)
 	if secrets == nil {
 		if err := inheritSecret(ctx, &n.config, n.store, n.logger); err != nil {
 			return err
@@ -148,22 +145,8 @@ func (n *Node) start(ctx context.Context, release string) error {
 	if err := n.scheduleBackups(); err != nil {
 		return err
 	}
-	n.observed = monitor.New(monitor.Options{
-		Store:    n.store,
-		Probe:    proto.NewKey(proto.DefaultTenant, proto.KindNode, "#probe-"+n.config.Name),
-		Pin:      n.pin,
-		Now:      now,
-		Problems: n.problems,
-	})
-	confirmed := &confirmedMisses{Store: n.observed, raw: n.store, pin: &n.storePin}
-	encrypted := encryption.Store{Store: confirmed, Keys: func() encryption.Keys { return *n.storeKeys.Load() }}
-	n.damaged = damage.New(damage.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
-	if found, err := n.identifyStore(ctx); err == nil { // else watchStore does it when the store answers
-		n.storeWatch.known = found
-		n.storePin.set(found)
-		if err := n.checkUsableAtStart(ctx, found.id); errors.Is(err, encryption.ErrNoKey) {
-			return fmt.Errorf("%w: %w", config.ErrInvalid, err)
-		}
+	if err := n.wrapStore(ctx); err != nil {
+		return err
 	}
 	if err := n.engine.start(ctx, engineOptions{
 		config:      &n.config,
@@ -172,7 +155,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 		keeper:      keeper,
 		meta: proto.NodeMeta{
 			Application: n.config.Application,
-			Release:     release, HTTP: n.address("http"), Admin: n.address("admin"), State: proto.Joining,
+			Release:     release, HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"), State: proto.Joining,
 			StoreID: n.storeWatch.known.id, Store: n.storeWatch.known.url,
 		},
 		store:      n.damaged,
@@ -187,6 +170,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 		now:        now,
 		problems:   n.problems,
 		refuse:     n.refuse,
+		servers:    n.servers,
 		register: func(mux *cluster.Mux) {
 			cluster.Handle(mux, storeReportMethod, n.storeReport)
 			n.responder().Register(mux)
@@ -196,20 +180,23 @@ func (n *Node) start(ctx context.Context, release string) error {
 	}); err != nil {
 		return err
 	}
+	n.intake.push(n.interruptWaiters)
 	n.rotation.Store(n.keys)
 	n.awaitRegistration(ctx)
 	n.rollbacks.Monitor = n.newRollbackMonitor()
-	n.serve()
-	n.becomeReady()
+	members := Membership{Cluster: n.cluster, Keys: n.keys, Checker: n.checker, store: n.store}
+	if err := n.servers.Serve(members); err != nil {
+		return err
+	}
+	n.logServing()
+	n.becomeReady(background)
 	return nil
 }
 
 // becomeReady waits in the background until the node has tried to join the cluster, the store has answered, and the node knows
 // the live nodes and the tenants, and has the same store as they. Then it makes the node ready. If the cluster refuses the node, becomeReady makes Run return an
 // error. becomeReady also starts to watch the configured files and the disk of the store.
-func (n *Node) becomeReady() {
-	ctx, cancel := context.WithCancel(context.Background())
-	n.stopWatching = cancel
+func (n *Node) becomeReady(ctx context.Context) {
 	n.serving.Go(func() { n.files.run(ctx, n.reload, n.logger) })
 	n.serving.Go(func() { watchDescriptors(ctx, n.problems) })
 	n.serving.Go(func() { n.vitals.Run(ctx) })
@@ -256,141 +243,13 @@ func (n *Node) refuse(err error) {
 	}
 }
 
-// useTokens replaces the tokens that the API accepts.
-func (n *Node) useTokens(texts [][]byte) error {
-	tokens, err := access.ParseTokens(texts[0])
-	if err != nil {
-		return err
-	}
-	if err := n.guard.SetTokens(tokens); err != nil {
-		return err
-	}
-	if len(tokens) == 0 {
-		n.logger.Warn("the token file is empty, so the API refuses all requests", zap.String("file", n.config.APITokens))
-	}
-	return nil
-}
-
-// namedHosts returns the function that checks the Host of each request to a listener. It returns nil if the listener accepts any
-// host. Only a listener on loopback without tokens needs this check, and gets the function named. Without the check, a web page
-// could use the API through a browser on this machine.
-func (n *Node) namedHosts(key string, named func(host string) bool) func(string) bool {
-	for _, l := range n.config.HTTPListeners() {
-		if l.Key == key && n.config.APITokens == "" && config.IsLoopback(l.Address) {
-			return named
-		}
-	}
-	return nil
-}
-
-// bind binds the addresses of all listeners for clients. It runs before the other parts start, so that a port in use is reported at
-// once.
-func (n *Node) bind() error {
-	if err := n.transport.watch(&n.config, &n.files); err != nil {
-		return err
-	}
-	for _, l := range n.config.HTTPListeners() {
-		bound, err := listen(l.Key, l.Address, n.transport.config(l.Key), n.logger)
-		if err != nil {
-			return err
-		}
-		n.listeners = append(n.listeners, bound)
-	}
-	return n.bindRedis()
-}
-
-// serve starts the listeners. From now on the node answers requests.
-func (n *Node) serve() {
-	n.api = api.New(api.Options{
-		Tenants: n.tenants, Registry: n.tenants, Guard: n.guard,
-		Events: n.events, Purges: n.purges, Keys: n.keys, Checker: n.checker,
-		PublicHosts: n.namedHosts("http", n.tenants.has), AdminHosts: n.namedHosts("admin", n.tenants.hosts.Has),
-		Overview: func(ctx context.Context) any { return n.console.Summary(ctx) }, Logs: n.cluster,
-		Backup:   n.writeBackup,
-		Announce: n.announce, Node: n, Problems: n.problems, Membership: membership{n.cluster, n.store}, Metrics: n.metrics(), Logger: n.logger,
-	})
-	pages := console.Options{
-		Node: n.config.Name, Cluster: membership{n.cluster, n.store}, Guard: n.guard, Hosts: n.namedHosts("admin", n.tenants.hosts.Has), Logger: n.logger,
-		Tenants: n.tenants, Registry: n.tenants, Events: n.events, Settings: n.config.Explain, CountSessions: n.countSessionsOf, Purge: n.purgePages,
-	}
-	if n.proxy != nil {
-		pages.Look = n.lookInCache
-	}
-	n.console = console.New(pages)
-	handlers := map[string]http.Handler{
-		"http":  n.api.Public(),
-		"admin": n.console.Handler(n.api.Admin()),
-		"app":   inbound.DropKlatchHeaders(n.api.WithProbes(n.application())),
-	}
-	if n.proxy != nil {
-		handlers["proxy"] = inbound.DropKlatchHeaders(n.api.WithProbes(n.proxied()))
-	}
-	for _, l := range n.listeners {
-		handler := n.tenants.traffic.Handler(l.key, inbound.Check(n.closeWhileDraining(handlers[l.key])))
-		if l.key == "app" || l.key == "proxy" {
-			handler = n.paced(handler)
-		}
-		l.serve(handler, n.config.ClientMinRate, &n.serving, n.logger)
-	}
-	n.serveRedis()
-	n.logger.Info("serving",
-		zap.String("http", n.address("http")), zap.String("admin", n.address("admin")), zap.String("app", n.address("app")), zap.String("proxy", n.address("proxy")), zap.String("redis", n.config.Redis),
-		zap.String("gossip", n.config.Gossip), zap.String("store", store.Redact(n.config.Store)))
-	for _, waived := range n.config.Insecure {
-		n.logger.Warn("--insecure=" + waived + ": " + config.InsecureRisk(waived))
-	}
-}
-
-// application returns the handler of the address App.
-func (n *Node) application() http.Handler {
-	test := readable.Handler(app.New(app.Options{Middleware: n.middleware, Node: n.config.Name}))
-	if n.config.Site == nil {
-		return test
-	}
-	mux := http.NewServeMux()
-	mux.Handle("/app", test)
-	mux.Handle("/", n.config.Site(n))
-	return mux
-}
-
-func (n *Node) proxied() http.Handler {
-	return n.byTenant(func(s *localTenant, w http.ResponseWriter, r *http.Request) { n.proxy.Serve(w, r, &s.proxied) })
-}
-
-// paced refuses clients that send the body of a request too slowly. The API does not need paced, because the API limits the time
-// of each request.
-func (n *Node) paced(next http.Handler) http.Handler {
-	return pace.Handler(n.config.ClientMinRate, next)
-}
-
-// closeWhileDraining closes each connection after its next response while the node drains. So clients connect to other nodes
-// before the listeners close.
-func (n *Node) closeWhileDraining(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if proto.NodeState(n.state.Load()) == proto.Draining {
-			w.Header().Set("Connection", "close")
-		}
-		next.ServeHTTP(w, r)
-	})
-}
-
 // Address returns the host:port address that the node has bound for a setting: gossip, or an HTTP listener such as
 // admin. If the setting has port 0, it shows the port that the kernel chose. It is empty if there is no such listener.
 func (n *Node) Address(setting string) string {
 	if setting == "gossip" && n.socket != nil {
 		return n.socket.Address()
 	}
-	return n.address(setting)
-}
-
-// address returns the address of a listener. It is empty if there is no such listener.
-func (n *Node) address(key string) string {
-	for _, l := range n.listeners {
-		if l.key == key {
-			return l.address()
-		}
-	}
-	return ""
+	return n.servers.Address(setting)
 }
 
 // Sessions returns the sessions of the default tenant.
@@ -436,45 +295,48 @@ func (n *Node) Run(ctx context.Context) error {
 	return n.stop(context.WithoutCancel(ctx))
 }
 
-// stop stops all parts in the opposite order of their start.
+func (n *Node) setState(s proto.NodeState) { n.state.Store(uint32(s)) }
+
+// Draining reports whether the node has begun its graceful shutdown.
+func (n *Node) Draining() bool { return proto.NodeState(n.state.Load()) == proto.Draining }
+
+func (n *Node) logServing() {
+	var fields []zap.Field
+	for _, key := range []string{"http", "admin", "app", "proxy"} {
+		fields = append(fields, zap.String(key, n.Address(key)))
+	}
+	n.logger.Info("serving", append(fields, zap.String("redis", n.config.Redis),
+		zap.String("gossip", n.config.Gossip), zap.String("store", store.Redact(n.config.Store)))...)
+	for _, value := range n.config.Insecure {
+		n.logger.Warn("--insecure=" + value + ": " + config.InsecureRisk(value))
+	}
+}
+
+// stop shuts the node down. The order is what makes a graceful shutdown lossless: requests finish before the services
+// flush their writes, the last write precedes the handover of the store, and the handover needs gossip.
 func (n *Node) stop(ctx context.Context) error {
 	n.stopOnce.Do(func() {
 		ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 		defer cancel()
-		if n.events != nil {
-			n.events.Close() // this ends the event streams; otherwise the listeners would wait for them
-		}
-		if n.console != nil {
-			n.console.Close()
-		}
-		if n.sessions != nil {
-			defer time.AfterFunc(lockTimeout, n.sessions.Locker().StopWaiting).Stop()
-		}
-		var failures []error
-		for _, l := range n.listeners {
-			failures = append(failures, l.shutdown(ctx))
-		}
-		n.redis.shutdown(ctx)
-		if n.stopWatching != nil {
-			n.stopWatching()
-		}
-		n.serving.Wait()
-		failures = append(failures, n.leave(n.logger), n.handOver(ctx), n.engine.close())
-		if n.observed != nil {
-			n.damaged.Close()
-			n.observed.Close()
-		}
-		if n.store != nil {
-			failures = append(failures, n.store.Close())
-		}
-		if n.socket != nil {
-			failures = append(failures, n.socket.Close())
-		}
-		if n.stopped = errors.Join(failures...); n.stopped != nil {
-			n.stopped = fmt.Errorf("stopping: %w", n.stopped)
+		err := errors.Join(
+			n.intake.close(ctx),
+			n.leave(n.logger),
+			n.handOver(ctx),
+			n.engine.close(),
+			n.resources.close(ctx),
+		)
+		if err != nil {
+			n.stopped = fmt.Errorf("stopping: %w", err)
 		}
 	})
 	return n.stopped
 }
 
-func (n *Node) setState(s proto.NodeState) { n.state.Store(uint32(s)) }
+// interruptWaiters ends the requests that would hold up the shutdown: event streams at once, and waits for a session
+// lock after lockTimeout.
+func (n *Node) interruptWaiters(ctx context.Context) error {
+	n.events.Close()
+	timer := time.AfterFunc(lockTimeout, n.sessions.Locker().StopWaiting)
+	context.AfterFunc(ctx, func() { timer.Stop() })
+	return nil
+}

@@ -15,7 +15,6 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
-	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/testkit"
 )
 
@@ -26,12 +25,14 @@ func TestMain(m *testing.M) {
 
 type Config = config.Config
 
+// NewServers is set by servers_test.go.
+var NewServers func() Servers
+
 func valid() Config {
 	cfg := config.Default()
 	cfg.Name, cfg.Store, cfg.Cluster, cfg.DrainGrace = "n1", "memory:", "test", 0
 	cfg.HTTP, cfg.Admin, cfg.App, cfg.Gossip = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.Session.Idle, cfg.Near.MaxBytes, cfg.ClientMinRate = time.Minute, 1<<20, 0
-	cfg.Metrics = prometheus.Handler
 	return cfg
 }
 
@@ -48,12 +49,12 @@ func parseURL(t *testing.T, text string) *url.URL {
 func TestANodeServesDrainsAndLeavesNoGoroutineBehind(t *testing.T) {
 	config := valid()
 	config.DrainGrace = time.Millisecond
-	n, err := Start(t.Context(), config, "test", zap.NewNop())
+	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
 	ready := func() int {
-		response, err := http.Get("http://" + n.address("app") + "/readyz")
+		response, err := http.Get("http://" + n.Address("app") + "/readyz")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,7 +90,7 @@ func TestAStartThatFailsUndoesWhatItHadDone(t *testing.T) {
 		config := valid()
 		config.HTTP = free
 		change(&config)
-		if n, err := Start(t.Context(), config, "test", zap.NewNop()); err == nil {
+		if n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop()); err == nil {
 			t.Errorf("%s: the node started", name)
 			n.Drain(false)
 			_ = n.Run(t.Context())

@@ -21,7 +21,7 @@ func startWithStore(t *testing.T, secretFile, name, file string, join ...string)
 	t.Helper()
 	config := valid()
 	config.Name, config.Store, config.SecretFile, config.Join = name, "sqlite:"+file, secretFile, join
-	n, err := Start(t.Context(), config, "test", zap.NewNop())
+	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

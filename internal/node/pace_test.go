@@ -31,7 +31,7 @@ func TestABodyThatTricklesInEndsItsConnection(t *testing.T) {
 	t.Cleanup(origin.Close)
 	config := valid()
 	config.Proxy, config.Origin, config.ClientMinRate = "127.0.0.1:0", parseURL(t, origin.URL), 500
-	n, err := Start(t.Context(), config, "test", zap.NewNop())
+	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestABodyThatTricklesInEndsItsConnection(t *testing.T) {
 	var clients sync.WaitGroup
 	for listener, path := range map[string]string{"proxy": "/upload", "app": "/app", "http": "/v1/sessions", "admin": "/v1/sessions"} {
 		clients.Go(func() {
-			answer, err := trickle(n.address(listener), path)
+			answer, err := trickle(n.Address(listener), path)
 			if err != nil {
 				t.Error(err)
 			}

@@ -8,6 +8,8 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/config"
+	"klatch/internal/membership/keyring"
+	"klatch/internal/record/coherence"
 	"klatch/internal/secret"
 	"klatch/internal/sys/platform"
 	"klatch/internal/telemetry/health"
@@ -27,10 +29,11 @@ func (n *Node) openSocket() (err error) {
 	case errors.Is(err, cluster.ErrInvalid) || errors.Is(err, cluster.ErrAdvertise):
 		return fmt.Errorf("%w: %w", config.ErrInvalid, err)
 	case errors.Is(err, platform.ErrAddrInUse):
-		return addressInUse("gossip", n.config.Gossip)
+		return AddressInUse("gossip", n.config.Gossip)
 	case err != nil:
 		return err
 	}
+	n.resources.pushCloser(n.socket.Close)
 	if !n.config.Peered() {
 		return n.socket.TLS().Close() // no other part of the node uses TLS at this address
 	}
@@ -55,14 +58,16 @@ func (n *Node) handOver(ctx context.Context) error {
 	return leaver.Leave(ctx)
 }
 
-// membership is the cluster as the API uses it.
-type membership struct {
+// Membership is the cluster as operators manage it.
+type Membership struct {
 	*cluster.Cluster
-	store store.Conn
+	Keys    *keyring.Rotation
+	Checker *coherence.Checker
+	store   store.Conn
 }
 
 // Forget implements api.Membership. If the node had data of the store, the store forgets it too.
-func (m membership) Forget(ctx context.Context, name string) error {
+func (m Membership) Forget(ctx context.Context, name string) error {
 	err := m.Cluster.Forget(ctx, name)
 	members, ok := m.store.(store.Peered)
 	if !ok || err != nil && !errors.Is(err, cluster.ErrNotMissed) {
@@ -109,4 +114,9 @@ func (n *Node) gossiped() (addresses []string) {
 		}
 	}
 	return addresses
+}
+
+// AddressInUse returns the error for the address of a setting that another process has bound.
+func AddressInUse(key, address string) error {
+	return fmt.Errorf("--%s %s is in use by another process: stop it or choose another address", key, address)
 }

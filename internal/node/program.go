@@ -1,49 +1,52 @@
 package node
 
 import (
-	"net/http"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
 
 	"klatch/cluster"
 	"klatch/internal/cache"
 	"klatch/internal/document"
 	"klatch/internal/events"
-	"klatch/internal/web/inbound"
-	"klatch/internal/web/problem"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// The methods in this file are for Go programs that run a node in their own process. The program serves the handlers on its own
-// listeners.
+// program is the state of a node that is embedded in a Go program.
+type program struct {
+	requests atomic.Int64 // in flight in Middleware
+	close    func() error
+}
 
-// API returns the handler of the API for applications, which klatch serve runs on the address of the setting http. Requests get
-// 403 if allow is nil or returns false.
-func (n *Node) API(allow func(*http.Request) bool) http.Handler {
-	public := n.api.Public()
-	return inbound.Check(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if allow == nil || !allow(r) {
-			problem.Problem{
-				Name: "not-allowed", Status: http.StatusForbidden, Title: "The program does not let you use this API",
-				Detail: "The function that the program passes to node.API has refused the request.",
-			}.Write(w)
-			return
+// maxRequestWait is how long Close waits for the requests in flight.
+const maxRequestWait = 10 * time.Second
+
+// RunInBackground runs the node until Close is called, or until the node stops by itself.
+func (n *Node) RunInBackground() {
+	ctx, leave := context.WithCancel(context.Background())
+	result := make(chan error, 1)
+	go func() {
+		err := n.Run(ctx)
+		if err != nil && ctx.Err() == nil {
+			n.logger.Error("the node has stopped by itself", zap.Error(err))
 		}
-		public.ServeHTTP(w, r)
-	}))
+		result <- err
+	}()
+	n.program.close = sync.OnceValue(func() error {
+		for end := time.Now().Add(maxRequestWait); n.program.requests.Load() > 0 && time.Now().Before(end); {
+			time.Sleep(5 * time.Millisecond)
+		}
+		leave()
+		return <-result
+	})
 }
 
-// ProxyHandler returns the handler of the caching proxy, without health checks. If no origin is configured, requests get 502.
-func (n *Node) ProxyHandler() http.Handler {
-	if n.proxy == nil {
-		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			problem.Problem{
-				Name: "no-origin", Status: http.StatusBadGateway, Title: "There is no server behind the proxy",
-				Detail: "Set Origin in the klatch.Config of the program.",
-			}.Write(w)
-		})
-	}
-	return inbound.Check(n.paced(inbound.DropKlatchHeaders(n.proxied())))
-}
+// Close waits for the requests in Middleware and stops a node that runs in the background.
+func (n *Node) Close() error { return n.program.close() }
 
 // Documents returns the documents of the default tenant.
 func (n *Node) Documents() *document.Manager { return n.documents }

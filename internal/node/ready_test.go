@@ -15,7 +15,7 @@ func TestANodeWhoseNameIsTakenIsNotReadyUntilItIsFree(t *testing.T) {
 		t.Helper()
 		config := valid()
 		config.Join, config.SecretFile = join, secretFile
-		n, err := Start(t.Context(), config, "test", zap.NewNop())
+		n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +39,7 @@ func TestTheSecondLiveNodeOfANameIsRefusedAndACrashedOneIsReplacedAtOnce(t *test
 	start := func() (*Node, error) {
 		config := valid()
 		config.Store, config.SecretFile = "sqlite:"+filepath.Join(dir, "klatch.db"), filepath.Join(dir, "secret")
-		n, err := Start(t.Context(), config, "test", zap.NewNop())
+		n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 		if err == nil {
 			t.Cleanup(func() { _ = n.stop(t.Context()) })
 		}

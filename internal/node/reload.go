@@ -13,16 +13,16 @@ import (
 // reloadInterval is how often the node checks its files for changes.
 const reloadInterval = 2 * time.Second
 
-// file is a file that a setting names.
-type file struct {
-	path string
-	read func(path string) ([]byte, error)
+// File is a file that a setting names.
+type File struct {
+	Path string
+	Read func(path string) ([]byte, error)
 }
 
 // reloaded holds the files that one setting names. The node reads them again when they change.
 type reloaded struct {
 	key   string
-	files []file
+	files []File
 	use   func(texts [][]byte) error // applies the contents; it changes nothing if it returns an error
 
 	seen, used [sha256.Size]byte      // checksums of the contents at the last check, and of the contents in use
@@ -32,7 +32,7 @@ type reloaded struct {
 func (f *reloaded) read() (texts [][]byte, sum [sha256.Size]byte, err error) {
 	all := sha256.New()
 	for _, file := range f.files {
-		text, err := file.read(file.path)
+		text, err := file.Read(file.Path)
 		if err != nil {
 			return nil, sum, err
 		}
@@ -62,11 +62,11 @@ func (f *reloaded) check() (changed bool, err error) {
 	return true, nil
 }
 
-// reloader reads the files with tokens and certificates again while the node runs, and applies their changes.
-type reloader []*reloaded
+// Reloader reads the files with tokens and certificates again while the node runs, and applies their changes.
+type Reloader []*reloaded
 
-// add reads the files of a setting for the first time, and applies them.
-func (l *reloader) add(key string, use func(texts [][]byte) error, files ...file) error {
+// Add reads the files of a setting for the first time, and applies them.
+func (l *Reloader) Add(key string, use func(texts [][]byte) error, files ...File) error {
 	f := &reloaded{key: key, files: files, use: use}
 	texts, sum, err := f.read()
 	if err == nil {
@@ -81,7 +81,7 @@ func (l *reloader) add(key string, use func(texts [][]byte) error, files ...file
 }
 
 // run applies changes until ctx ends. After a value from asked it applies them at once.
-func (l reloader) run(ctx context.Context, asked <-chan struct{}, logger *zap.Logger) {
+func (l Reloader) run(ctx context.Context, asked <-chan struct{}, logger *zap.Logger) {
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
 	for {
@@ -89,10 +89,10 @@ func (l reloader) run(ctx context.Context, asked <-chan struct{}, logger *zap.Lo
 		case <-ctx.Done():
 			return
 		case <-asked:
-			l.check(logger) // the next check sees the same contents, and applies them
+			l.Check(logger) // the next check sees the same contents, and applies them
 		case <-tick.C:
 		}
-		l.check(logger)
+		l.Check(logger)
 	}
 }
 
@@ -108,7 +108,8 @@ func (n *Node) Reload() {
 	}
 }
 
-func (l reloader) check(logger *zap.Logger) {
+// Check reads all files once. It applies contents that two consecutive checks have seen.
+func (l Reloader) Check(logger *zap.Logger) {
 	for _, f := range l {
 		changed, err := f.check()
 		known := f.problem.Load()
@@ -124,8 +125,8 @@ func (l reloader) check(logger *zap.Logger) {
 	}
 }
 
-// refused returns a map by setting. The value is true if the node cannot use the present contents of the setting's files.
-func (l reloader) refused() map[string]bool {
+// Refused returns a map by setting. The value is true if the node cannot use the present contents of the setting's files.
+func (l Reloader) Refused() map[string]bool {
 	all := make(map[string]bool, len(l))
 	for _, f := range l {
 		all[f.key] = f.problem.Load() != nil

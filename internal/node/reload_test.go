@@ -3,8 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,7 +15,6 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"klatch/internal/config"
-	"klatch/internal/server/access"
 )
 
 func TestAChangedFileIsPutInForceOnceItIsWhole(t *testing.T) {
@@ -32,7 +29,7 @@ func TestAChangedFileIsPutInForceOnceItIsWhole(t *testing.T) {
 		write("one")
 		core, lines := observer.New(zap.InfoLevel)
 		var inForce atomic.Value
-		var files reloader
+		var files Reloader
 		use := func(texts [][]byte) error {
 			if strings.HasPrefix(string(texts[0]), "bad") {
 				return errors.New("it is bad")
@@ -40,7 +37,7 @@ func TestAChangedFileIsPutInForceOnceItIsWhole(t *testing.T) {
 			inForce.Store(string(texts[0]))
 			return nil
 		}
-		if err := files.add("thing", use, file{path, os.ReadFile}); err != nil {
+		if err := files.Add("thing", use, File{path, os.ReadFile}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -50,8 +47,8 @@ func TestAChangedFileIsPutInForceOnceItIsWhole(t *testing.T) {
 			t.Helper()
 			time.Sleep(after)
 			synctest.Wait()
-			if inForce.Load() != text || files.refused()["thing"] != refused || lines.Len() != logged {
-				t.Errorf("in force is %q, refused %v, with %d lines; want %q, %v, %d", inForce.Load(), files.refused(), lines.Len(), text, refused, logged)
+			if inForce.Load() != text || files.Refused()["thing"] != refused || lines.Len() != logged {
+				t.Errorf("in force is %q, refused %v, with %d lines; want %q, %v, %d", inForce.Load(), files.Refused(), lines.Len(), text, refused, logged)
 			}
 		}
 		time.Sleep(time.Second) // so that no check of the files runs at the same moment as a step below
@@ -86,44 +83,22 @@ func TestAFileThatMakesNoSenseEndsTheStart(t *testing.T) {
 		if err := os.WriteFile(cfg.APITokens, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Start(t.Context(), cfg, "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "api-tokens") {
+		if _, err := Start(t.Context(), cfg, NewServers(), "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "api-tokens") {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 	if err := os.Chmod(cfg.APITokens, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Start(t.Context(), cfg, "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "chmod 600 "+cfg.APITokens) {
+	if _, err := Start(t.Context(), cfg, NewServers(), "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "chmod 600 "+cfg.APITokens) {
 		t.Errorf("a file that others can read: %v", err)
-	}
-}
-
-// To revoke a leaked token, an operator deletes its line. This must also work if the file has no other line.
-func TestTheLastTokenOfAFileEndsWithItsLine(t *testing.T) {
-	n := &Node{guard: access.NewGuard(zap.NewNop()), logger: zap.NewNop()}
-	secret, line, err := access.NewToken("ops", "admin")
-	if err != nil {
-		t.Fatal(err)
-	}
-	caller := httptest.NewRequest(http.MethodGet, "/", nil)
-	caller.Header.Set("Authorization", "Bearer "+secret)
-	for _, c := range []struct {
-		text   string
-		reason access.Reason
-	}{{line, ""}, {"# no caller any more\n", access.UnknownToken}, {line, ""}, {"", access.UnknownToken}} {
-		if err := n.useTokens([][]byte{[]byte(c.text)}); err != nil {
-			t.Errorf("%.20q: %v", c.text, err)
-		}
-		if _, reason := n.guard.Identify(caller); reason != c.reason {
-			t.Errorf("%.20q: the caller is refused for %q, want %q", c.text, reason, c.reason)
-		}
 	}
 }
 
 func TestACertificateWithoutAKeyIsOneProblem(t *testing.T) {
 	cfg := config.Default()
 	cfg.TLSCert = []string{"x"}
-	if err := Check(&cfg); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "--tls-key has 0") {
+	if err := Check(&cfg, NewServers()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "--tls-key has 0") {
 		t.Errorf("%v", err)
 	}
 }

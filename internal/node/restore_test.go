@@ -174,7 +174,7 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	config := valid()
 	config.Store, config.Session.WriteBehind = "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), true
 	config.SecretFile = filepath.Join(t.TempDir(), "secret")
-	n, err := Start(t.Context(), config, "test", zap.NewNop())
+	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -108,7 +108,7 @@ func (s *suspect) expect(status int, n *Node, listener, method, path, body strin
 
 // follow records a stream of events until the test ends.
 func (s *suspect) follow(n *Node, topics string) {
-	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, "http://"+n.address("http")+"/v1/events?"+topics, nil)
+	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, "http://"+n.Address("http")+"/v1/events?"+topics, nil)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -281,7 +281,7 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 		return config
 	}
 	start := func(config Config) *Node {
-		n, err := Start(t.Context(), config, "test", logger)
+		n, err := Start(t.Context(), config, NewServers(), "test", logger)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -29,7 +29,7 @@ func startForRedis(t *testing.T, found *evidence, change func(*Config)) *Node {
 	config.Redis = "127.0.0.1:0"
 	change(&config)
 	encoder := zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig())
-	n, err := Start(t.Context(), config, "test", zap.New(zapcore.NewCore(encoder, zapcore.AddSync(found.in("logs")), zap.DebugLevel)))
+	n, err := Start(t.Context(), config, NewServers(), "test", zap.New(zapcore.NewCore(encoder, zapcore.AddSync(found.in("logs")), zap.DebugLevel)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func startForRedis(t *testing.T, found *evidence, change func(*Config)) *Node {
 // redisReplies sends commands with one-line replies, and returns the first word of each reply.
 func (n *Node) redisReplies(t *testing.T, commands ...string) string {
 	t.Helper()
-	conn, err := net.Dial("tcp", n.redis.socket.Addr().String())
+	conn, err := net.Dial("tcp", n.Address("redis"))
 	if err != nil {
 		t.Fatal(err)
 	}

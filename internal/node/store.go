@@ -8,6 +8,10 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
+	"klatch/internal/record/damage"
+	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/monitor"
+	"klatch/proto"
 	"klatch/store"
 	_ "klatch/store/memory" // every node has these two drivers
 	_ "klatch/store/sqlite"
@@ -40,4 +44,28 @@ func openStore(ctx context.Context, cfg *config.Config, opts store.OpenOptions) 
 		err = fmt.Errorf("%w: %w", config.ErrInvalid, err)
 	}
 	return opened, err
+}
+
+// wrapStore adds metrics, health probes, encryption and corruption tracking to the open store, and identifies it.
+func (n *Node) wrapStore(ctx context.Context) error {
+	n.observed = monitor.New(monitor.Options{
+		Store:    n.store,
+		Probe:    proto.NewKey(proto.DefaultTenant, proto.KindNode, "#probe-"+n.config.Name),
+		Pin:      n.pin,
+		Now:      now,
+		Problems: n.problems,
+	})
+	confirmed := &confirmedMisses{Store: n.observed, raw: n.store, pin: &n.storePin}
+	encrypted := encryption.Store{Store: confirmed, Keys: func() encryption.Keys { return *n.storeKeys.Load() }}
+	n.damaged = damage.New(damage.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
+	n.resources.pushFunc(n.observed.Close)
+	n.resources.pushFunc(n.damaged.Close)
+	if found, err := n.identifyStore(ctx); err == nil { // else watchStore does it when the store answers
+		n.storeWatch.known = found
+		n.storePin.set(found)
+		if err := n.checkUsableAtStart(ctx, found.id); errors.Is(err, encryption.ErrNoKey) {
+			return fmt.Errorf("%w: %w", config.ErrInvalid, err)
+		}
+	}
+	return nil
 }

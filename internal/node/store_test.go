@@ -28,8 +28,8 @@ func TestCouchbaseSettingsThatAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, c := range map[string]struct {
-		cfg  Config
-		says string
+		config Config
+		says   string
 	}{
 		"password in the URL": {Config{Store: "couchbase://u:hunter2@h/b"}, "KLATCH_STORE_PASSWORD"},
 		"no user":             {Config{Store: "couchbase://h/b", StorePassword: "hunter2"}, "KLATCH_STORE_USER"},
@@ -74,7 +74,7 @@ func TestThePasswordOfTheStoreIsNeverShown(t *testing.T) {
 func TestANodeListsItsSessions(t *testing.T) {
 	config := valid()
 	config.Store = "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
-	n, err := Start(t.Context(), config, "test", zap.NewNop())
+	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

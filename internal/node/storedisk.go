@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"klatch/internal/config"
-	"klatch/internal/server/proxy/filecache"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/disk"
 	"klatch/internal/telemetry/health"
@@ -54,18 +53,4 @@ func onNetwork(dir string) string {
 	}
 	return fmt.Sprintf("the file of the store is in %s, on a network file system (%s), where changes can be lost and the file damaged: move it to a local disk, or use Couchbase for nodes on several machines",
 		dir, kind)
-}
-
-// cacheDisk returns the options for the responses that the cache keeps on disk. Each node uses its own subdirectory, because
-// several nodes may have the same directory.
-func cacheDisk(c *config.Config) filecache.Options {
-	if c.Cache.Disk == "" {
-		return filecache.Options{}
-	}
-	return filecache.Options{
-		Dir: filepath.Join(c.Cache.Disk, c.Name), MaxBytes: c.Cache.DiskBytes,
-		// The cache keeps twice as much space free as the store needs. So the cache makes room before the store has to refuse
-		// sessions.
-		MinFree: func(s disk.Space) int64 { return 2 * c.MinFree(s) },
-	}
 }

@@ -27,7 +27,7 @@ type answer struct {
 
 func (n *Node) request(t *testing.T, method, path, body string) answer {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.address("admin")+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Address("admin")+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestAFullDiskIsReportedAndRefusesChangesAtOnce(t *testing.T) {
 	disktest.Run(t, func(t *testing.T, disk string) {
 		config := valid()
 		config.Store, config.SecretFile = "sqlite:"+filepath.Join(disk, "klatch.db"), filepath.Join(t.TempDir(), "secret")
-		n, err := Start(t.Context(), config, "test", zap.NewNop())
+		n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -104,7 +104,7 @@ func TestALockedFileRefusesChangesAtOnceAndAnswersReads(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "klatch.db")
 	config := valid()
 	config.Store = "sqlite:" + file
-	n, err := Start(t.Context(), config, "test", zap.NewNop())
+	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ func TestANodeSaysThatTheDiskOfItsSessionsIsNearlyFull(t *testing.T) {
 	config := valid()
 	config.Store, config.StoreMinFree = "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), 1<<60 // more than any disk has
 	core, logs := observer.New(zap.WarnLevel)
-	n, err := Start(t.Context(), config, "test", zap.New(core))
+	n, err := Start(t.Context(), config, NewServers(), "test", zap.New(core))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestANodeSaysThatTheDiskOfItsSessionsIsNearlyFull(t *testing.T) {
 		}
 	}
 	for path, want := range map[string]string{"/readyz": `"name":"disk-low"`, "/metrics": "klatch_store_disk_free_bytes "} {
-		response, err := http.Get("http://" + n.address("admin") + path)
+		response, err := http.Get("http://" + n.Address("admin") + path)
 		if err != nil {
 			t.Fatal(err)
 		}

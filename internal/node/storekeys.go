@@ -15,7 +15,7 @@ func (n *Node) watchStoreKeys() error {
 		n.storeKeys.Store(new(encryption.Off()))
 		return nil
 	}
-	return n.files.add("store-key-file", func(texts [][]byte) error {
+	return n.files.Add("store-key-file", func(texts [][]byte) error {
 		keys, err := encryption.Parse(texts[0])
 		if err == nil && n.storeKeys.Load() != nil { // checkStoreKeys registers the first keys, when the store answers
 			ctx, cancel := context.WithTimeout(context.Background(), casput.Timeout)
@@ -26,7 +26,7 @@ func (n *Node) watchStoreKeys() error {
 			n.storeKeys.Store(&keys)
 		}
 		return err
-	}, file{n.config.StoreKeyFile, secret.ReadFile})
+	}, File{n.config.StoreKeyFile, secret.ReadFile})
 }
 
 // checkStoreKeys returns an error if the store has records that this node cannot read. The node repeats the check while it runs, because

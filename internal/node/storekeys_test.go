@@ -170,7 +170,7 @@ func TestABackupNeedsItsKey(t *testing.T) {
 	key := secret.New().Encode()
 	k := startKeyed(t, t.TempDir(), key)
 	var taken bytes.Buffer
-	k.must(k.writeBackup(t.Context(), &taken))
+	k.must(k.WriteBackup(t.Context(), &taken))
 	dir, config := t.TempDir(), valid()
 	config.Store = "sqlite:" + filepath.Join(dir, "klatch.db")
 	restore := func(keys encryption.Keys) error {

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
+	"net/url"
 	"sync"
 	"time"
 
@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/internal/config"
+	"klatch/internal/document"
 	"klatch/internal/keyspace"
-	"klatch/internal/server/api"
-	"klatch/internal/server/proxy"
+	"klatch/internal/record/near"
 	"klatch/internal/session"
 	"klatch/internal/sys/authority"
 	"klatch/internal/tenant"
@@ -26,62 +26,59 @@ import (
 	"klatch/store"
 )
 
-// localTenant is the state that this node keeps for a tenant.
-type localTenant struct {
-	api.Tenant
-	proxied proxy.Site
-	values  *keyspace.Manager
+// Tenant has the sessions and documents of one tenant. Every request reads the first fields, so they are next to each other in
+// memory: see tenant.Site.
+type Tenant struct {
+	Middleware  *session.Middleware // makes the cookies
+	Limiter     *tenant.Limiter     // limits the requests to this tenant; nil means no limit
+	Sessions    session.Manager     // not a pointer, so that it is in memory next to the other fields
+	Consistency near.Level          // for reads without the parameter consistency
+	Documents   *document.Manager
+	Name        string
+	Space       string          // prefix of the tenant's keys, purges and events
+	Traffic     *traffic.Tenant // counts the requests; nil: they are not counted
+	Values      *keyspace.Manager
+	Upstream    Upstream
 }
 
-// tenantTable finds the tenant of a request.
-type tenantTable struct {
-	*tenant.Registry[localTenant]
-	unknown *localTenant // the default tenant; it gets the requests for hosts that belong to no other tenant
+// Upstream identifies the origin of a tenant.
+type Upstream struct {
+	Tenant string   // the tenant's space
+	Origin *url.URL // nil: none
+}
+
+// Admit reports whether the tenant may get one more request now. If not, Admit sends an error. If it returns true, call
+// Limiter.Release when the request has ended.
+func (t *Tenant) Admit(w http.ResponseWriter) bool {
+	traffic.Of(w, t.Traffic, t.Space)
+	err := t.Limiter.Acquire(time.Now())
+	if err != nil {
+		if t.Traffic != nil {
+			t.Traffic.Limited.Add(1)
+		}
+		problem.Limited(w, err)
+	}
+	return err == nil
+}
+
+// Tenants finds the tenant of a request.
+type Tenants struct {
+	*tenant.Registry[Tenant]
+	unknown *Tenant      // the default tenant; it gets the requests for hosts that belong to no other tenant
 	hosts   tenant.Hosts // the only hosts of the default tenant; empty: any host that belongs to no other tenant
 	traffic *traffic.Meter
 	paused  func() bool // see engineOptions
 }
 
-// cacheCounts returns the counters of the proxy for the tenant with this space.
-func (s *tenantTable) cacheCounts(space string) *traffic.Cache {
-	name := space
-	if known := s.InSpace(space); known != nil {
-		name = known.Name
-	}
-	return &s.traffic.Tenant(space, name).Cache
-}
-
-var _ api.Tenants = (*tenantTable)(nil)
-
-// ByHost implements api.Tenants. If no tenant has the host, and the host is localhost or an IP address, ByHost returns the
-// default tenant. Programs use such hosts to call the API of a certain node.
-func (s *tenantTable) ByHost(host string) (*api.Tenant, error) {
-	found, err := s.byHost(host)
-	if errors.Is(err, tenant.ErrUnknownHost) && isAddress(host) {
-		found, err = s.unknown, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return &found.Tenant, nil
-}
-
-// has reports whether a tenant has the host. If the tenants cannot be read, has returns true. Then the request continues, and a
+// Has reports whether a tenant has the host. If the tenants cannot be read, has returns true. Then the request continues, and a
 // later step answers with the error.
-func (s *tenantTable) has(host string) bool {
+func (s *Tenants) Has(host string) bool {
 	known, err := s.find(s.Find, host)
 	return known != nil || err != nil || s.hosts.Has(host)
 }
 
-// isAddress reports whether a host is localhost or an IP address.
-func isAddress(host string) bool {
-	name := authority.Name(host)
-	_, err := netip.ParseAddr(name)
-	return err == nil || name == "localhost"
-}
-
-// byHost returns the tenant of a host. The host must be in the form that authority.Parse returns.
-func (s *tenantTable) byHost(host string) (*localTenant, error) {
+// ByHost returns the tenant of a host. The host must be in the form that authority.Parse returns.
+func (s *Tenants) ByHost(host string) (*Tenant, error) {
 	known, err := s.find(s.Find, host)
 	switch {
 	case err != nil:
@@ -103,7 +100,7 @@ var errTenantsUnknown = fmt.Errorf("the tenants are not loaded yet: %w", store.E
 // find returns a tenant, or nil if there is none. Before it returns nil, it waits until the tenants are loaded: the default
 // tenant must not get the requests of another tenant. If a peer reports that the tenant was removed, find waits until this node
 // has checked the removal in the store.
-func (s *tenantTable) find(look func(string) *tenant.Site[localTenant], what string) (*tenant.Site[localTenant], error) {
+func (s *Tenants) find(look func(string) *tenant.Site[Tenant], what string) (*tenant.Site[Tenant], error) {
 	certain := s.Loaded()
 	if known := look(what); known != nil {
 		if certain = s.Removal(known); certain == nil {
@@ -128,16 +125,8 @@ func (s *tenantTable) find(look func(string) *tenant.Site[localTenant], what str
 	}
 }
 
-// ByName implements api.Tenants.
-func (s *tenantTable) ByName(name string) (*api.Tenant, error) {
-	found, err := s.byName(name)
-	if err != nil {
-		return nil, err
-	}
-	return &found.Tenant, nil
-}
-
-func (s *tenantTable) byName(name string) (*localTenant, error) {
+// ByName returns the tenant with this name. An empty name selects the default tenant.
+func (s *Tenants) ByName(name string) (*Tenant, error) {
 	if name == "" || name == proto.DefaultTenant {
 		return s.unknown, nil
 	}
@@ -151,6 +140,12 @@ func (s *tenantTable) byName(name string) (*localTenant, error) {
 		return known.Value(), nil
 	}
 }
+
+// Default returns the default tenant.
+func (s *Tenants) Default() *Tenant { return s.unknown }
+
+// Traffic returns the request counters of all tenants.
+func (s *Tenants) Traffic() *traffic.Meter { return s.traffic }
 
 // startTenants loads the tenants and follows their changes.
 func (e *engine) startTenants(context.Context) (err error) {
@@ -167,25 +162,28 @@ func (e *engine) startTenants(context.Context) (err error) {
 	if config.Access != nil && config.AccessLog != "none" {
 		meter.LogTo(traffic.AccessLog{Out: config.Access, JSON: config.AccessLog == "json", Trusted: config.TrustedProxies})
 	}
-	e.tenants = &tenantTable{hosts: config.Hosts, traffic: meter, paused: e.opts.paused, unknown: &localTenant{
-		Tenant: api.Tenant{
-			Middleware: sessionMiddleware(config, e.requestLog, e.onPlainHTTP),
-			Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
-			Limiter: limiter, Consistency: config.Session.Consistency, Traffic: meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
-		},
-		proxied: proxy.Site{Tenant: proto.DefaultTenant, Origin: config.Origin},
-		values:  e.values,
+	e.tenants = &Tenants{hosts: config.Hosts, traffic: meter, paused: e.opts.paused, unknown: &Tenant{
+		Middleware: sessionMiddleware(config, e.requestLog, e.onPlainHTTP),
+		Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
+		Limiter: limiter, Consistency: config.Session.Consistency, Traffic: meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
+		Upstream: Upstream{Tenant: proto.DefaultTenant, Origin: config.Origin},
+		Values:   e.values,
 	}}
-	e.tenants.Registry, err = tenant.New(tenant.Options[localTenant]{
+	e.tenants.Registry, err = tenant.New(tenant.Options[Tenant]{
 		Store: e.opts.store, Lister: lister, News: e.news, Home: proto.DefaultTenant, Writer: e.opts.incarnation,
 		Make: e.newTenant, Ended: e.closeTenant, Check: config.CheckTenant,
 		InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 		Logger: logger.Named("tenants"),
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	e.services.pushFunc(e.tenants.Close)
+	e.services.pushFunc(e.caches.Close)
+	return nil
 }
 
-func (e *engine) newTenant(t *tenant.Site[localTenant]) localTenant {
+func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 	logger := e.opts.logger.With(zap.String("tenant", t.Name))
 	config, unknown, err := e.opts.config.ForTenant(t.Settings)
 	if err != nil || len(unknown) > 0 {
@@ -193,14 +191,16 @@ func (e *engine) newTenant(t *tenant.Site[localTenant]) localTenant {
 	}
 	t.Limiter.SetLimits(config.Limits)
 	space := t.Space()
-	made := localTenant{proxied: proxy.Site{Tenant: space, Origin: config.Origin}, values: e.values.Tenant(space, config.Session.MaxBytes), Tenant: api.Tenant{
+	made := Tenant{
 		Middleware: e.tenants.unknown.Middleware, // shared by all tenants without settings
 		Name:       t.Name,
 		Space:      space,
 		Sessions:   *e.sessions.Tenant(space, config.Session.Settings),
 		Documents:  e.documents.Tenant(space, config.Session.MaxBytes),
 		Limiter:    t.Limiter, Consistency: config.Session.Consistency, Traffic: e.tenants.traffic.Tenant(space, t.Name),
-	}}
+		Values:   e.values.Tenant(space, config.Session.MaxBytes),
+		Upstream: Upstream{Tenant: space, Origin: config.Origin},
+	}
 	if len(t.Settings) > 0 {
 		made.Middleware = sessionMiddleware(&config, e.requestLog, e.onPlainHTTP)
 		if err := config.Cookie.CheckCookie(); err != nil { // the node's settings may have changed since the tenant was created
@@ -215,7 +215,7 @@ func (e *engine) newTenant(t *tenant.Site[localTenant]) localTenant {
 }
 
 // closeTenant ends the event streams of a removed tenant, and frees its memory on this node.
-func (e *engine) closeTenant(t *localTenant) {
+func (e *engine) closeTenant(t *Tenant) {
 	e.events.CloseTenant(t.Space)
 	e.purges.Forget(t.Space)
 	e.tenants.traffic.Forget(t.Space)
@@ -231,11 +231,17 @@ func (e *engine) closeTenant(t *localTenant) {
 // node in their own process. Handlers get the session from session.From. A request with an invalid Host gets 400. Headers that
 // control klatch are dropped, as on the node's own listeners.
 func (n *Node) Middleware(next http.Handler) http.Handler {
-	return inbound.Check(inbound.DropKlatchHeaders(n.middleware(next)))
+	handler := inbound.Check(inbound.DropKlatchHeaders(n.SessionHandler(next)))
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		n.program.requests.Add(1)
+		defer n.program.requests.Add(-1)
+		handler.ServeHTTP(w, r)
+	})
 }
 
-func (n *Node) middleware(next http.Handler) http.Handler {
-	return n.byTenant(func(s *localTenant, w http.ResponseWriter, r *http.Request) {
+// SessionHandler is like Middleware, for a listener that has validated the request already.
+func (n *Node) SessionHandler(next http.Handler) http.Handler {
+	return n.ByTenant(func(s *Tenant, w http.ResponseWriter, r *http.Request) {
 		s.Middleware.Serve(&s.Sessions, next, w, r)
 	})
 }
@@ -246,20 +252,20 @@ func (n *Node) SessionsOf(host string) (*session.Manager, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := n.tenants.byHost(host)
+	found, err := n.tenants.ByHost(host)
 	if err != nil {
 		return nil, err
 	}
 	return &found.Sessions, nil
 }
 
-// Tenants returns the registry of tenants. Use it to create, change and remove them.
-func (n *Node) Tenants() api.Registry { return n.tenants }
+// Tenants returns the tenants of the node.
+func (n *Node) Tenants() *Tenants { return n.tenants }
 
-// byTenant calls serve for each request, with the tenant of its host. It refuses requests above the limits of the tenant.
-func (n *Node) byTenant(serve func(*localTenant, http.ResponseWriter, *http.Request)) http.Handler {
+// ByTenant calls serve for each request, with the tenant of its host. It refuses requests above the limits of the tenant.
+func (n *Node) ByTenant(serve func(*Tenant, http.ResponseWriter, *http.Request)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		found, err := n.tenants.byHost(r.Host)
+		found, err := n.tenants.ByHost(r.Host)
 		if err != nil {
 			problem.OfTenant(err).Write(w)
 			return

@@ -17,8 +17,10 @@ import (
 	"github.com/alexedwards/scs/v2"
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	embedded "klatch/internal/node"
 	"klatch/internal/testkit"
+	"klatch/server"
 	"klatch/session"
 	"klatch/session/gorilla"
 	scsstore "klatch/session/scs"
@@ -94,10 +96,10 @@ func TestOtherLibrariesOnThreeNodesBehindHAProxy(t *testing.T) {
 // runNode runs a node in the test process until the test ends.
 func runNode(t *testing.T, name, storeURL, gossip, seed string) *embedded.Node {
 	t.Helper()
-	config := embedded.Default()
-	config.Name, config.Cluster, config.Store, config.DrainGrace = name, "test", storeURL, 0
-	config.HTTP, config.Admin, config.Gossip, config.Join = "127.0.0.1:0", "127.0.0.1:0", gossip, []string{seed}
-	n, err := embedded.Start(t.Context(), config, "test", zap.NewNop())
+	cfg := config.Default()
+	cfg.Name, cfg.Cluster, cfg.Store, cfg.DrainGrace = name, "test", storeURL, 0
+	cfg.HTTP, cfg.Admin, cfg.Gossip, cfg.Join = "127.0.0.1:0", "127.0.0.1:0", gossip, []string{seed}
+	n, err := embedded.Start(t.Context(), cfg, server.New(server.Options{}).Hooks(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"klatch/internal/node"
 	"klatch/internal/session"
 	"klatch/internal/tenant"
+	"klatch/server"
 )
 
 // visitors is the number of sessions in each house. It is the same for all houses, so that they differ only in their
@@ -42,7 +43,7 @@ func start(ctx context.Context, change func(*config.Config)) (*node.Node, error)
 	cfg.DrainGrace, cfg.Session.Idle = 0, time.Hour
 	cfg.Near.MaxBytes, cfg.Near.MaxAge = 64<<20, time.Hour
 	change(&cfg)
-	return node.Start(ctx, cfg, "bench", zap.NewNop())
+	return node.Start(ctx, cfg, server.New(server.Options{}).Hooks(), "bench", zap.NewNop())
 }
 
 // build starts a house.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/cache/purge"
-	"klatch/internal/server/proxy"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/sys/authority"
 	"klatch/proto"
 )
@@ -50,7 +50,7 @@ func (c Cached) Why() string {
 // cachePage says where a page is kept.
 type cachePage struct {
 	Tenant, URL string
-	Copies      survey[[]proxy.Copy]
+	Copies      survey[[]inspect.Copy]
 	Keepers     int     // how many nodes have a copy
 	Found       *Cached // nil: the console has not asked for the page
 }
@@ -67,7 +67,7 @@ func (c *Console) cache(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	data.Copies = surveyAll(r.Context(), c.Cluster, copiesMethod, Subject{Tenant: data.Tenant, URL: target.String()})
+	data.Copies = surveyAll(r.Context(), c.Cluster, inspect.CopiesMethod, inspect.Subject{Tenant: data.Tenant, URL: target.String()})
 	for _, answer := range data.Copies.Answers {
 		data.Keepers += min(len(answer.Value), 1)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/telemetry/vitals"
 )
 
@@ -30,7 +31,7 @@ type Cluster interface {
 // node is one member of the cluster, and what it has reported.
 type node struct {
 	cluster.Member
-	Report
+	inspect.Report
 	Reported time.Time // zero: never
 	Silent   bool      // the node is a live member, but does not report
 }
@@ -113,7 +114,7 @@ func (all *reports) ask(ctx context.Context, n *node) {
 	if len(n.Samples) > 0 {
 		last = n.Samples[len(n.Samples)-1].Number
 	}
-	report, err := cluster.Call(ctx, all.cluster, n.Name, reportMethod, last)
+	report, err := cluster.Call(ctx, all.cluster, n.Name, inspect.ReportMethod, last)
 	if err != nil {
 		return
 	}

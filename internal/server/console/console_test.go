@@ -22,9 +22,9 @@ import (
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
 	"klatch/internal/events"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
-	"klatch/internal/server/proxy"
 	"klatch/internal/session"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/web/traffic"
@@ -36,7 +36,7 @@ import (
 type fakeCluster struct {
 	mu        sync.Mutex // guards all below
 	dead      string
-	problems  []Problem
+	problems  []inspect.Problem
 	drained   []string
 	forgotten []string
 	purged    []string
@@ -56,9 +56,9 @@ func (f *fakeCluster) Members() (members []cluster.Member) {
 func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.MethodSpec, body []byte) ([]byte, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	answers := Responder{
-		Report: func(after int64) Report {
-			r := Report{Ready: true, State: "ready", Problems: f.problems, LogLevel: "info", Delays: map[string]time.Duration{"n2": time.Millisecond}}
+	answers := inspect.Responder{
+		Report: func(after int64) inspect.Report {
+			r := inspect.Report{Ready: true, State: "ready", Problems: f.problems, LogLevel: "info", Delays: map[string]time.Duration{"n2": time.Millisecond}}
 			for number := vitals.Number(time.Now()) - 10; number <= vitals.Number(time.Now()); number++ {
 				if number > after {
 					r.Samples = append(r.Samples, vitals.Sample{Number: number, Requests: vitals.Times{80: 50}, Reads: 10, Hits: 9})
@@ -68,11 +68,13 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 		},
 		Drain:       func() { f.drained = append(f.drained, member) },
 		SetLogLevel: func(string) error { return nil },
-		Queue: func(context.Context, Subject) (Queue, error) {
-			return Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
+		Queue: func(context.Context, inspect.Subject) (inspect.Queue, error) {
+			return inspect.Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
 		},
-		Copies: func(context.Context, Subject) ([]proxy.Copy, error) { return nil, nil },
-		Slow:   func(context.Context, Subject) ([]traffic.SlowRequest, error) { return nil, context.DeadlineExceeded },
+		Copies: func(context.Context, inspect.Subject) ([]inspect.Copy, error) { return nil, nil },
+		Slow: func(context.Context, inspect.Subject) ([]traffic.SlowRequest, error) {
+			return nil, context.DeadlineExceeded
+		},
 	}
 	var mux cluster.Mux
 	answers.Register(&mux)
@@ -206,7 +208,7 @@ func TestTheFirstPageSaysHowTheClusterIs(t *testing.T) {
 	b.expect("/", "n2 has vanished.", "2 of 3 nodes are ready.", "start it again")
 
 	f.mu.Lock()
-	f.dead, f.problems = "", []Problem{{Name: "store-down", Text: "the store does not answer: look at its load"}}
+	f.dead, f.problems = "", []inspect.Problem{{Name: "store-down", Text: "the store does not answer: look at its load"}}
 	f.mu.Unlock()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		if _, body := b.send(http.MethodGet, "/", nil); strings.Contains(body, "look at its load") {

@@ -13,7 +13,7 @@
 //     inside of a page.
 //  2. Write NAME.go with a method of [Console] that returns the data of the template, as nodes.go does. What the page needs from the node
 //     is a field of [Options], filled in internal/node/console.go. If all nodes have to answer, call look: it returns what each of them
-//     reports about itself. Add a field to [Report] if something is missing there. To ask them about one session, URL or tenant,
+//     reports about itself. Add a field to [inspect.Report] if something is missing there. To ask them about one session, URL or tenant,
 //     call askAll.
 //  3. List the page in the table of routes.go. The navigation shows it, and the table says which permission a visitor needs.
 //  4. An action, such as ending a session, is an entry in the second table of routes.go. The console asks before it does something,

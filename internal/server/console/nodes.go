@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/telemetry/vitals"
 )
 
@@ -77,7 +78,7 @@ func (c *Console) askDrain(query url.Values) (question, error) {
 }
 
 func (c *Console) drain(ctx context.Context, query url.Values) (string, error) {
-	_, err := cluster.Call(ctx, c.Cluster, query.Get("node"), drainMethod, struct{}{})
+	_, err := cluster.Call(ctx, c.Cluster, query.Get("node"), inspect.DrainMethod, struct{}{})
 	return "", err
 }
 
@@ -111,6 +112,6 @@ func (c *Console) askLogLevel(query url.Values) (question, error) {
 }
 
 func (c *Console) setLogLevel(ctx context.Context, query url.Values) (string, error) {
-	_, err := cluster.Call(ctx, c.Cluster, query.Get("node"), logLevelMethod, query.Get("level"))
+	_, err := cluster.Call(ctx, c.Cluster, query.Get("node"), inspect.LogLevelMethod, query.Get("level"))
 	return "", err
 }

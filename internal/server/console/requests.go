@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/membership/inspect"
 	"klatch/internal/web/traffic"
 )
 
@@ -27,7 +28,7 @@ func (c *Console) requests(r *http.Request) (any, error) {
 	if _, err := c.Tenants.ByName(tenant); err != nil {
 		return nil, err
 	}
-	all := surveyAll(r.Context(), c.Cluster, slowMethod, Subject{Tenant: tenant})
+	all := surveyAll(r.Context(), c.Cluster, inspect.SlowMethod, inspect.Subject{Tenant: tenant})
 	var rows []slowRequest
 	for _, answer := range all.Answers {
 		for _, request := range answer.Value {

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/events"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/server/api"
 	"klatch/internal/session"
 	"klatch/proto"
@@ -23,12 +24,6 @@ const (
 	maxShown = 4000
 )
 
-// Queue says how many requests of one node have the lock of a session or wait for it.
-type Queue struct {
-	Incarnation uint64 `json:"boot"` // leases and events name the node by this number
-	Requests    int    `json:"requests"`
-}
-
 // sessionDetails is what the cluster knows about one session.
 type sessionDetails struct {
 	ID         string
@@ -36,7 +31,7 @@ type sessionDetails struct {
 	History    []events.Past
 	Attributes []attribute // nil until the visitor asks for them
 	Lease      *proto.Lease
-	Queues     survey[Queue]
+	Queues     survey[inspect.Queue]
 }
 
 type attribute struct {
@@ -97,13 +92,13 @@ func (d *sessionDetails) NodeName(incarnation uint64) string {
 	return name
 }
 
-func (d *sessionDetails) nodeOf(incarnation uint64) (name string, queue Queue) {
+func (d *sessionDetails) nodeOf(incarnation uint64) (name string, queue inspect.Queue) {
 	for _, answer := range d.Queues.Answers {
 		if answer.Value.Incarnation == incarnation {
 			return answer.Node, answer.Value
 		}
 	}
-	return "", Queue{}
+	return "", inspect.Queue{}
 }
 
 // showAttributes sends the page of a session with its attributes, and logs who has seen them.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"klatch/internal/membership/inspect"
 	"klatch/internal/server/api"
 	"klatch/internal/session"
 	"klatch/store"
@@ -35,7 +36,7 @@ func (c *Console) loadSessions(ctx context.Context, query url.Values) (sessionsP
 	data := sessionsPage{Tenant: tenant.Name}
 	if id := query.Get("id"); session.ValidID(id) {
 		if data.One, err = c.readSession(ctx, tenant, id); err == nil {
-			data.One.Queues = surveyAll(ctx, c.Cluster, queueMethod, Subject{Tenant: tenant.Name, Session: id})
+			data.One.Queues = surveyAll(ctx, c.Cluster, inspect.QueueMethod, inspect.Subject{Tenant: tenant.Name, Session: id})
 		}
 	} else if data.User = query.Get("user"); data.User != "" {
 		data.Devices, err = tenant.Sessions.Users().Devices(ctx, data.User)

@@ -2,20 +2,10 @@ package console
 
 import (
 	"context"
-	"time"
 
 	"klatch/cluster"
+	"klatch/internal/membership/inspect"
 )
-
-// surveyTimeout is how long a page waits for the answers of the nodes.
-const surveyTimeout = 3 * time.Second
-
-// Subject says what a console wants to know about.
-type Subject struct {
-	Tenant  string `json:"tenant"`
-	Session string `json:"session,omitempty"` // the id
-	URL     string `json:"url,omitempty"`
-}
 
 // survey has the answers of all live nodes to one question, sorted by node.
 type survey[T any] struct {
@@ -29,8 +19,8 @@ type nodeAnswer[T any] struct {
 }
 
 // surveyAll calls a method on all live nodes, including this one.
-func surveyAll[T any](ctx context.Context, peers Cluster, m cluster.Method[Subject, T], about Subject) (s survey[T]) {
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+func surveyAll[T any](ctx context.Context, peers Cluster, m cluster.Method[inspect.Subject, T], about inspect.Subject) (s survey[T]) {
+	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
 	defer cancel()
 	for _, r := range cluster.CallAll(ctx, peers, m, about) {
 		if r.Err == nil {

@@ -5,25 +5,12 @@ import (
 	"net/http"
 
 	"klatch/internal/config"
-	"klatch/internal/tenant"
+	"klatch/internal/membership/inspect"
 	"klatch/proto"
 )
 
 // tenantsPerPage is how many tenants the list shows at once.
 const tenantsPerPage = 50
-
-// Use says how much a tenant uses one node.
-type Use struct {
-	Limits    tenant.Limits `json:"limits"`
-	Running   int           `json:"running"`   // requests, now
-	BurstUsed int           `json:"burstUsed"` // at Limits.Burst, the node refuses requests
-
-	// The requests since the start of the node. A node counts them only for its first tenants.
-	Counted  bool   `json:"counted"`
-	Requests uint64 `json:"requests"`
-	Errors   uint64 `json:"errors"`  // status 5xx, and failed commands of Redis clients
-	Limited  uint64 `json:"limited"` // over a limit
-}
 
 // tenantsPage has either one tenant or a part of the list.
 type tenantsPage struct {
@@ -37,7 +24,7 @@ type tenantDetails struct {
 	Hosts    []string
 	Sessions int // -1: the store cannot count them
 	Settings []config.Effective
-	Use      survey[Use]
+	Use      survey[inspect.Use]
 }
 
 // tenants shows the tenant that the query names, or else the list.
@@ -65,7 +52,7 @@ func (c *Console) describeTenant(ctx context.Context, name string) (_ *tenantDet
 		details.Hosts, space = record.Hosts, record.Space()
 	}
 	details.Settings = c.Settings(record)
-	details.Use = surveyAll(ctx, c.Cluster, useMethod, Subject{Tenant: name})
+	details.Use = surveyAll(ctx, c.Cluster, inspect.UseMethod, inspect.Subject{Tenant: name})
 	if details.Sessions, err = c.CountSessions(ctx, space); err != nil {
 		details.Sessions = -1 // the rest of the page needs no store
 	}

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"klatch/cluster"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/telemetry/vitals"
 )
 
@@ -17,9 +18,9 @@ func TestTopFitsALargeClusterAndKeepsItsWorstNodesInSight(t *testing.T) {
 	nodes := make([]node, 50)
 	for i := range nodes {
 		nodes[i].Member = cluster.Member{Name: fmt.Sprint("klatch-production-frankfurt-", i), Alive: i != 40}
-		nodes[i].Report = Report{Ready: true, Samples: []vitals.Sample{{Number: vitals.Number(time.Now()) - 1, Requests: vitals.Times{i: 500_000}}}}
+		nodes[i].Report = inspect.Report{Ready: true, Samples: []vitals.Sample{{Number: vitals.Number(time.Now()) - 1, Requests: vitals.Times{i: 500_000}}}}
 	}
-	nodes[30].Problems = []Problem{{Name: "store-down", Text: strings.Repeat("long advice ", 100)}}
+	nodes[30].Problems = []inspect.Problem{{Name: "store-down", Text: strings.Repeat("long advice ", 100)}}
 	sent, err := json.Marshal(summarize(nodes))
 	if err != nil {
 		t.Fatal(err)

@@ -4,12 +4,13 @@ import (
 	"testing"
 
 	"klatch/cluster"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/telemetry/health"
 )
 
 func TestJudgePutsTheLostQuorumFirst(t *testing.T) {
 	survivor := node{Member: cluster.Member{Name: "n3", Alive: true}}
-	survivor.Problems = []Problem{
+	survivor.Problems = []inspect.Problem{
 		{Name: health.StoreDown.Name, Text: "the store is down: wait"},
 		{Name: health.NoQuorum.Name, Text: "the store has no quorum, so run klatch store recover: details"},
 	}

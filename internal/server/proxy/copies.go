@@ -7,33 +7,22 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"klatch/httpcache"
+	"klatch/internal/membership/inspect"
 )
-
-// Copy describes a stored response, for operators.
-type Copy struct {
-	Variant  string        `json:"variant"` // the requests that get it, in words; empty: the response has no Vary
-	Memory   bool          `json:"memory"`
-	Disk     bool          `json:"disk"`
-	Status   int           `json:"status"`
-	Bytes    uint64        `json:"bytes"`    // of the body
-	Received time.Time     `json:"received"` // from the origin
-	Fresh    time.Duration `json:"fresh"`    // how much longer; 0: the response is stale
-}
 
 // Copies returns the responses that this node keeps for a URL, except purged ones. It fetches nothing.
 //
 // The disk cannot list the variants of a URL. So Copies looks there only for the variants in memory, and for the variant of a request
 // without any fields.
-func (p *Proxy) Copies(ctx context.Context, tenant string, target *url.URL) ([]Copy, error) {
+func (p *Proxy) Copies(ctx context.Context, tenant string, target *url.URL) ([]inspect.Copy, error) {
 	epoch, err := p.opts.Purges.Current(ctx, tenant)
 	if err != nil {
 		return nil, fmt.Errorf("reading the purges: %w", err)
 	}
 	key := cacheKey{tenant, httpcache.Key(target.Scheme, target.Host, target)}
-	copies := map[string]Copy{} // by variant
+	copies := map[string]inspect.Copy{} // by variant
 	if e, ok := p.memory.entries.GetEntryQuietly(key); ok {
 		for _, o := range e.Value.objects {
 			if p.alive(o) {
@@ -48,7 +37,7 @@ func (p *Proxy) Copies(ctx context.Context, tenant string, target *url.URL) ([]C
 		found.Disk = true
 		copies[o.variant] = found
 	}
-	return slices.SortedFunc(maps.Values(copies), func(a, b Copy) int { return strings.Compare(a.Variant, b.Variant) }), nil
+	return slices.SortedFunc(maps.Values(copies), func(a, b inspect.Copy) int { return strings.Compare(a.Variant, b.Variant) }), nil
 }
 
 // onDisk returns a variant from the disk, or nil if it is missing or purged. fetchFromDisk explains markers and the epoch.
@@ -70,8 +59,8 @@ func (p *Proxy) onDisk(ctx context.Context, key cacheKey, variant string, epoch 
 	return nil
 }
 
-func (p *Proxy) describe(o *object) Copy {
-	found := Copy{Variant: o.describeVariant(), Status: o.Status, Bytes: uint64(len(o.body)), Received: o.Received}
+func (p *Proxy) describe(o *object) inspect.Copy {
+	found := inspect.Copy{Variant: o.describeVariant(), Status: o.Status, Bytes: uint64(len(o.body)), Received: o.Received}
 	if !p.softPurged(o) {
 		found.Fresh = max(o.TTL(p.opts.Now()), 0)
 	}

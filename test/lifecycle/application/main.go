@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"klatch"
+	"klatch/server"
 	_ "klatch/store/cluster"
 	_ "klatch/store/couchbase"
 	_ "klatch/store/postgres"
@@ -27,7 +28,7 @@ func main() {
 			settings[strings.TrimPrefix(key, "--")] = value
 		}
 	}
-	node, err := klatch.Open(klatch.Config{Settings: settings, Logger: slog.Default()})
+	node, err := klatch.Open(klatch.Config{Settings: settings, Servers: server.New(server.Options{}), Logger: slog.Default()})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"testing"
@@ -10,11 +10,7 @@ import (
 // net/http logs one line for each failed handshake.
 func TestClientsCannotFillTheLog(t *testing.T) {
 	core, lines := observer.New(zap.InfoLevel)
-	l, err := listen("http", "127.0.0.1:0", nil, zap.New(core))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.socket.Close()
+	l := newListener("http", nil, nil, zap.New(core))
 	for port := range 10_000 {
 		l.server.ErrorLog.Printf("http: TLS handshake error from 192.0.2.1:%d: EOF", port)
 	}

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"context"
@@ -59,33 +59,33 @@ func readLogins(c *config.ChangesConfig) (all logins, err error) {
 }
 
 // followChanges starts to follow the change feeds of the databases behind the proxy, for all tenants that name one.
-func (e *engine) followChanges(context.Context) error {
-	logins, err := readLogins(&e.opts.config.Changes)
+func (h *host) followChanges() error {
+	logins, err := readLogins(&h.config.Changes)
 	if err != nil {
 		return fmt.Errorf("%w: %w", config.ErrInvalid, err)
 	}
-	all := feeds{engine: e, logins: logins, watchers: map[*proto.Tenant]*changefeed.Watcher{}}
-	if e.opts.config.Changes.Feed != nil {
-		if all.watchers[nil], err = all.follow(proto.DefaultTenant, &e.opts.config.Changes); err != nil {
+	all := feeds{host: h, logins: logins, watchers: map[*proto.Tenant]*changefeed.Watcher{}}
+	if h.config.Changes.Feed != nil {
+		if all.watchers[nil], err = all.follow(proto.DefaultTenant, &h.config.Changes); err != nil {
 			return err
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var tasks task.Group
 	tasks.Go(func() { all.run(ctx) })
-	e.unfollow = func() {
+	h.OnStop(func() {
 		cancel()
 		tasks.Close()
-	}
+	})
 	return nil
 }
 
 // hasFeed reports whether the tenant with this space has a change feed.
-func (e *engine) hasFeed(space string) bool {
+func (h *host) hasFeed(space string) bool {
 	if space == proto.DefaultTenant {
-		return e.opts.config.Changes.Feed != nil
+		return h.config.Changes.Feed != nil
 	}
-	site := e.tenants.InSpace(space)
+	site := h.Tenants.InSpace(space)
 	return site != nil && site.Settings[feedKey] != ""
 }
 
@@ -93,7 +93,7 @@ const feedKey = "changes.feed"
 
 // feeds has the watchers of all change feeds. Only one goroutine uses it.
 type feeds struct {
-	*engine
+	*host
 	logins logins
 	// watchers has a watcher for each definition of a tenant with a feed, and for nil the one of the default tenant. It is nil if a
 	// feed cannot be followed. A changed tenant has a new definition, and so gets a new watcher.
@@ -103,7 +103,7 @@ type feeds struct {
 // run starts and closes watchers when tenants change. It closes all of them when ctx ends.
 func (f *feeds) run(ctx context.Context) {
 	for known := proto.Version(0); ctx.Err() == nil; _ = clock.Sleep(ctx, time.Second) {
-		if now := f.tenants.Version(); now != known {
+		if now := f.Tenants.Version(); now != known {
 			known = now
 			f.update()
 		}
@@ -113,7 +113,7 @@ func (f *feeds) run(ctx context.Context) {
 
 func (f *feeds) update() {
 	wanted := map[*proto.Tenant]bool{nil: true}
-	for _, site := range f.tenants.All() {
+	for _, site := range f.Tenants.All() {
 		if site.Settings[feedKey] != "" {
 			wanted[site.Tenant] = true
 		}
@@ -125,14 +125,14 @@ func (f *feeds) update() {
 		}
 		watcher, err := f.followTenant(t)
 		if err != nil {
-			f.opts.logger.Warn("the change feed of a tenant cannot be followed: correct its settings changes.*", zap.String("tenant", t.Name), zap.Error(err))
+			f.logger.Warn("the change feed of a tenant cannot be followed: correct its settings changes.*", zap.String("tenant", t.Name), zap.Error(err))
 		}
 		f.watchers[t] = watcher
 	}
 }
 
 func (f *feeds) followTenant(t *proto.Tenant) (*changefeed.Watcher, error) {
-	config, _, err := f.opts.config.ForTenant(t.Settings)
+	config, _, err := f.config.ForTenant(t.Settings)
 	if config.Changes.Feed == nil { // a node of another release has accepted the URL
 		return nil, err
 	}
@@ -163,20 +163,20 @@ func (f *feeds) follow(space string, cfg *config.ChangesConfig) (*changefeed.Wat
 	database := *cfg.Feed
 	database.User = f.logins.find(cfg.Feed)
 	return changefeed.Start(changefeed.Options{
-		Database: &database, Mapping: mapping, Store: f.opts.store, Tenant: space, Self: f.self(), Gone: f.news.Gone,
+		Database: &database, Mapping: mapping, Store: f.Store, Tenant: space, Self: f.Self, Gone: f.Bus.Gone,
 		Purge: func(ctx context.Context, paths []string) error { return f.purge(ctx, space, paths) },
-		News:  f.news, Clock: f.versions, Stats: &f.feedStats, Now: f.opts.now,
-		Logger: f.opts.logger.Named("changes").With(zap.String("database", cfg.Feed.String())),
+		News:  f.Bus, Clock: f.Versions, Stats: &f.feedStats, Now: f.Now,
+		Logger: f.logger.Named("changes").With(zap.String("database", cfg.Feed.String())),
 	})
 }
 
 // purge drops the cached responses of a tenant for paths on all nodes. Without paths it drops all responses of the tenant.
-func (e *engine) purge(ctx context.Context, space string, paths []string) error {
+func (h *host) purge(ctx context.Context, space string, paths []string) error {
 	scopes, err := scopesOf(paths)
 	if err != nil {
 		return err
 	}
-	_, err = e.purges.Purge(ctx, space, scopes...)
+	_, err = h.Purges.Purge(ctx, space, scopes...)
 	return err
 }
 
@@ -203,6 +203,6 @@ func scopesOf(paths []string) (scopes []string, err error) {
 }
 
 // announce publishes the event that the responses for paths have changed.
-func (e *engine) announce(space string, paths []string, user string) {
-	e.news.Publish(changefeed.Event(space, e.versions, paths, user))
+func (h *host) announce(space string, paths []string, user string) {
+	h.Bus.Publish(changefeed.Event(space, h.Versions, paths, user))
 }

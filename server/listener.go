@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
+	"klatch/internal/node"
 	"klatch/internal/server/pace"
 	"klatch/internal/sys/platform"
 	"klatch/internal/web/traffic"
@@ -28,15 +29,20 @@ type listener struct {
 	socket net.Listener
 }
 
-// listen binds an address. It does not serve yet, so that a port in use is reported before other parts start.
-func listen(key, address string, tlsConfig *tls.Config, logger *zap.Logger) (*listener, error) {
+// listen binds the address of a setting.
+func listen(key, address string) (net.Listener, error) {
 	socket, err := net.Listen("tcp", address)
 	if errors.Is(err, platform.ErrAddrInUse) {
-		return nil, addressInUse(key, address)
+		return nil, node.AddressInUse(key, address)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--%s %s: %w", key, address, err)
 	}
+	return socket, nil
+}
+
+// newListener returns an HTTP server for a bound socket. It does not serve yet.
+func newListener(key string, socket net.Listener, tlsConfig *tls.Config, logger *zap.Logger) *listener {
 	return &listener{key: key, socket: socket, server: &http.Server{
 		TLSConfig:         tlsConfig,
 		ConnContext:       traffic.Connection,
@@ -44,11 +50,7 @@ func listen(key, address string, tlsConfig *tls.Config, logger *zap.Logger) (*li
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    64 << 10,
 		ErrorLog:          log.New(&connectionLog{logger: logger.With(zap.String("listener", key)), few: rate.Sometimes{First: 10, Interval: time.Second}}, "", 0),
-	}}, nil
-}
-
-func addressInUse(key, address string) error {
-	return fmt.Errorf("--%s %s is in use by another process: stop it or choose another address", key, address)
+	}}
 }
 
 // connectionLog receives the messages of net/http about connections, such as failed TLS handshakes. It logs only a few of them.
@@ -67,8 +69,6 @@ func (l *connectionLog) Write(line []byte) (int, error) {
 	l.few.Do(func() { l.logger.Log(level, strings.TrimSpace(string(line))) })
 	return len(line), nil
 }
-
-func (l *listener) address() string { return l.socket.Addr().String() }
 
 // serve answers requests with handler until shutdown. It closes the connections of clients that read an answer more slowly than
 // minRate, in bytes per second. Package pace explains the details.
@@ -94,6 +94,5 @@ func (l *listener) shutdown(ctx context.Context) error {
 		_ = l.server.Close() // ctx has ended: close the remaining connections
 		err = fmt.Errorf("requests on --%s did not end in time: %w", l.key, err)
 	}
-	_ = l.socket.Close() // Shutdown does not close a socket that was never served
 	return err
 }

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"crypto/tls"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/config"
+	"klatch/internal/node"
 	"klatch/internal/secret"
 )
 
@@ -26,18 +27,18 @@ type transportFiles struct {
 }
 
 // watch reads the files with certificates and keys now, and again each time they change.
-func (t *transport) watch(c *config.Config, files *reloader) error {
+func (t *transport) watch(c *config.Config, files *node.Reloader) error {
 	if len(c.TLSCert) == 0 {
 		return nil
 	}
-	var all []file
+	var all []node.File
 	for i := range c.TLSCert {
-		all = append(all, file{c.TLSCert[i], os.ReadFile}, file{c.TLSKey[i], secret.ReadFile})
+		all = append(all, node.File{Path: c.TLSCert[i], Read: os.ReadFile}, node.File{Path: c.TLSKey[i], Read: secret.ReadFile})
 	}
 	if c.TLSClientCA != "" {
-		all = append(all, file{c.TLSClientCA, os.ReadFile})
+		all = append(all, node.File{Path: c.TLSClientCA, Read: os.ReadFile})
 	}
-	return files.add("tls-cert", func(texts [][]byte) error {
+	return files.Add("tls-cert", func(texts [][]byte) error {
 		read, err := readTransport(c, texts)
 		if err == nil {
 			t.current.Store(read)

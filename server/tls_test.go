@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"crypto/tls"
@@ -12,26 +12,28 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
+	"klatch/internal/node"
 	"klatch/internal/testkit/testcert"
 )
 
 // certificates returns a configuration with one certificate for each host.
-func certificates(t *testing.T, authority *testcert.Authority, hosts ...string) *Config {
-	dir, config := t.TempDir(), &Config{}
+func certificates(t *testing.T, authority *testcert.Authority, hosts ...string) *config.Config {
+	dir, cfg := t.TempDir(), &config.Config{}
 	for _, host := range hosts {
 		cert, key := filepath.Join(dir, host+".pem"), filepath.Join(dir, host+".key")
 		authority.Issue(t, cert, key, time.Now().Add(time.Hour), host, host)
-		config.TLSCert, config.TLSKey = append(config.TLSCert, cert), append(config.TLSKey, key)
+		cfg.TLSCert, cfg.TLSKey = append(cfg.TLSCert, cert), append(cfg.TLSKey, key)
 	}
-	return config
+	return cfg
 }
 
 func TestEachNameGetsItsCertificateAndAChangedOneWithoutARestart(t *testing.T) {
 	authority := testcert.New(t)
-	config := certificates(t, authority, "a.example", "b.example")
-	var files reloader
+	cfg := certificates(t, authority, "a.example", "b.example")
+	var files node.Reloader
 	var secure transport
-	if err := secure.watch(config, &files); err != nil {
+	if err := secure.watch(cfg, &files); err != nil {
 		t.Fatal(err)
 	}
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
@@ -51,8 +53,8 @@ func TestEachNameGetsItsCertificateAndAChangedOneWithoutARestart(t *testing.T) {
 		return connection.ConnectionState().PeerCertificates[0].Subject.CommonName
 	}
 	look := func() {
-		files.check(zap.NewNop())
-		files.check(zap.NewNop())
+		files.Check(zap.NewNop())
+		files.Check(zap.NewNop())
 	}
 	for host, want := range map[string]string{"a.example": "a.example", "b.example": "b.example", "other.example": "a.example"} {
 		if got := shown(host); got != want {
@@ -61,32 +63,32 @@ func TestEachNameGetsItsCertificateAndAChangedOneWithoutARestart(t *testing.T) {
 	}
 
 	end := time.Now().Add(2 * time.Hour).Truncate(time.Second)
-	authority.Issue(t, config.TLSCert[1], config.TLSKey[1], end, "b, renewed", "b.example")
+	authority.Issue(t, cfg.TLSCert[1], cfg.TLSKey[1], end, "b, renewed", "b.example")
 	look()
-	if got := shown("b.example"); got != "b, renewed" || !secure.expiry()[config.TLSCert[1]].Equal(end) {
+	if got := shown("b.example"); got != "b, renewed" || !secure.expiry()[cfg.TLSCert[1]].Equal(end) {
 		t.Errorf("the certificate is %s, until %v; want the renewed one, until %v", got, secure.expiry(), end)
 	}
 
-	if err := os.WriteFile(config.TLSCert[1], []byte("half a"), 0o600); err != nil {
+	if err := os.WriteFile(cfg.TLSCert[1], []byte("half a"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	look()
-	if got := shown("b.example"); got != "b, renewed" || !files.refused()["tls-cert"] {
-		t.Errorf("after a faulty file the certificate is %s, refused: %v", got, files.refused())
+	if got := shown("b.example"); got != "b, renewed" || !files.Refused()["tls-cert"] {
+		t.Errorf("after a faulty file the certificate is %s, refused: %v", got, files.Refused())
 	}
 }
 
 func TestTLSFilesThatCannotBeUsedEndTheStart(t *testing.T) {
 	authority := testcert.New(t)
-	for want, spoil := range map[string]func(*Config){
-		"does not match": func(c *Config) { c.TLSKey[0], c.TLSKey[1] = c.TLSKey[1], c.TLSKey[0] },
-		"no such file":   func(c *Config) { c.TLSCert[1] += "x" },
-		"in PEM form":    func(c *Config) { c.TLSClientCA = c.TLSKey[0] },
-		"chmod 600":      func(c *Config) { _ = os.Chmod(c.TLSKey[1], 0o644) },
+	for want, spoil := range map[string]func(*config.Config){
+		"does not match": func(c *config.Config) { c.TLSKey[0], c.TLSKey[1] = c.TLSKey[1], c.TLSKey[0] },
+		"no such file":   func(c *config.Config) { c.TLSCert[1] += "x" },
+		"in PEM form":    func(c *config.Config) { c.TLSClientCA = c.TLSKey[0] },
+		"chmod 600":      func(c *config.Config) { _ = os.Chmod(c.TLSKey[1], 0o644) },
 	} {
-		config := certificates(t, authority, "a.example", "b.example")
-		spoil(config)
-		if err := new(transport).watch(config, &reloader{}); err == nil || !strings.Contains(err.Error(), want) {
+		cfg := certificates(t, authority, "a.example", "b.example")
+		spoil(cfg)
+		if err := new(transport).watch(cfg, &node.Reloader{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
@@ -95,10 +97,10 @@ func TestTLSFilesThatCannotBeUsedEndTheStart(t *testing.T) {
 // If the other listeners asked for certificates, browsers would ask their users to choose one.
 func TestOnlyCallersOfTheAPIAreAskedForCertificates(t *testing.T) {
 	authority := testcert.New(t)
-	config := certificates(t, authority, "a.example")
-	config.TLSClientCA = authority.File
+	cfg := certificates(t, authority, "a.example")
+	cfg.TLSClientCA = authority.File
 	var secure transport
-	if err := secure.watch(config, &reloader{}); err != nil {
+	if err := secure.watch(cfg, &node.Reloader{}); err != nil {
 		t.Fatal(err)
 	}
 	for key, asked := range map[string]bool{"http": true, "admin": true, "app": false, "proxy": false} {
@@ -107,10 +109,4 @@ func TestOnlyCallersOfTheAPIAreAskedForCertificates(t *testing.T) {
 			t.Errorf("%s: %v, %v", key, used.ClientAuth, err)
 		}
 	}
-}
-
-// writeCertificate writes a certificate for localhost and its key.
-func writeCertificate(t *testing.T, cert, key string) {
-	t.Helper()
-	testcert.New(t).Issue(t, cert, key, time.Now().Add(time.Hour), "localhost", "localhost")
 }

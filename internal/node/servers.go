@@ -1,0 +1,110 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/cluster"
+	"klatch/internal/cache/purge"
+	"klatch/internal/config"
+	"klatch/internal/events"
+	"klatch/internal/membership/inspect"
+	"klatch/internal/telemetry/health"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Servers serve the clients of one node. Package server implements the interface. [Start] calls Check, Bind, Start and
+// Serve once each, in this order.
+type Servers interface {
+	// Check returns the problems with the settings and files that the servers need. Nil errors are ignored.
+	Check(*config.Config) []error
+	// Bind binds the listen addresses before the store is opened, so that a port in use is reported at once. Servers
+	// register their reloadable files with files.
+	Bind(n *Node, cfg *config.Config, files *Reloader, logger *zap.Logger) error
+	// Start is called before the node joins the cluster. It returns the HTTP cache, or nil if there is none.
+	Start(Services) (ResponseCache, error)
+	// Serve starts accepting requests. The node has joined the cluster, but may not be ready yet.
+	Serve(Membership) error
+	// Address returns the bound address of a listener, or an empty string.
+	Address(setting string) string
+	// Shutdown closes the listeners and waits for the requests in flight, until ctx ends. It is called whenever Bind has
+	// been called, even if the start fails.
+	Shutdown(ctx context.Context) error
+}
+
+// Services are the parts of a node that servers build on.
+type Services struct {
+	Self     proto.Sender
+	Store    store.Store
+	StoreID  func(context.Context) (string, error)
+	Tenants  *Tenants
+	Events   *events.Log
+	Purges   *purge.Register
+	Versions *proto.Clock
+	Bus      Bus
+	Problems *health.Problems
+	Now      func() time.Time
+	// OnStop registers a function to run after the listeners have closed, while the services still work. The functions
+	// run in reverse order of registration.
+	OnStop func(func())
+}
+
+// Bus connects a node with its peers. It drops messages until the node has joined the cluster.
+type Bus interface {
+	cluster.Peers
+	Publish(...proto.Notification)
+	Confirm(context.Context, ...proto.Notification) (unconfirmed []string)
+	// Gone reports whether an incarnation of a node has certainly exited.
+	Gone(proto.Sender) bool
+}
+
+// ResponseCache is the HTTP cache that a server keeps on a node.
+type ResponseCache interface {
+	Register(*cluster.Mux)
+	Copies(ctx context.Context, space string, target *url.URL) ([]inspect.Copy, error)
+	RaiseEpochs(space string, epoch uint64)
+	Forget(space string)
+}
+
+func (e *engine) startServers(context.Context) (err error) {
+	if e.opts.servers == nil {
+		return nil
+	}
+	e.proxy, err = e.opts.servers.Start(Services{
+		Self: e.self(), Store: e.opts.store, Tenants: e.tenants, Events: e.events, Purges: e.purges, Versions: e.versions,
+		Bus: e.news, Problems: e.opts.problems, Now: e.opts.now, OnStop: e.services.pushFunc,
+		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.opts.store, "") },
+	})
+	return err
+}
+
+// noServers stands in for the servers of a program that does not import package server.
+type noServers struct{}
+
+func (noServers) Check(c *config.Config) (problems []error) {
+	refuse := func(key string) {
+		problems = append(problems, fmt.Errorf(`--%s needs a server: import "klatch/server", `+
+			"and set Servers to server.New(server.Options{})", key))
+	}
+	for _, l := range c.ClientListeners() {
+		refuse(l.Key)
+	}
+	if c.Origin != nil {
+		refuse("origin")
+	}
+	if c.Changes.Feed != nil {
+		refuse("changes.feed")
+	}
+	return problems
+}
+
+func (noServers) Bind(*Node, *config.Config, *Reloader, *zap.Logger) error { return nil }
+func (noServers) Start(Services) (ResponseCache, error)                    { return nil, nil }
+func (noServers) Serve(Membership) error                                   { return nil }
+func (noServers) Address(string) string                                    { return "" }
+func (noServers) Shutdown(context.Context) error                           { return nil }

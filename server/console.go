@@ -1,0 +1,82 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"klatch/httpcache"
+	"klatch/internal/cache/purge"
+	"klatch/internal/server/console"
+)
+
+// purgePages removes pages of a tenant from the caches of all nodes, for the console.
+func (h *host) purgePages(ctx context.Context, name string, pages purge.Selector) (unconfirmed []string, err error) {
+	found, err := h.Tenants.ByName(name)
+	if err != nil {
+		return nil, err
+	}
+	scopes, err := pages.Scopes()
+	if err != nil {
+		return nil, err
+	}
+	receipt, err := h.Purges.Purge(ctx, found.Space, scopes...)
+	if err == nil {
+		h.announce(found.Space, pages.Paths(), "")
+	}
+	return receipt.Unconfirmed, err
+}
+
+// headOnly is a response of which only status and header are of interest.
+type headOnly struct {
+	header http.Header
+	status int
+}
+
+func (h *headOnly) Header() http.Header { return h.header }
+
+func (h *headOnly) WriteHeader(status int) {
+	if h.status < http.StatusOK {
+		h.status = status
+	}
+}
+
+func (h *headOnly) Write(body []byte) (int, error) {
+	h.WriteHeader(http.StatusOK)
+	return len(body), nil
+}
+
+// lookInCache asks the proxy of this node for a page, for the console.
+func (h *host) lookInCache(ctx context.Context, url, client string) (console.Cached, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return console.Cached{}, err
+	}
+	r.RequestURI, r.RemoteAddr = r.URL.RequestURI(), client
+	if r.URL.Scheme == "https" {
+		r.TLS = &tls.ConnectionState{} // the proxy keeps the pages of each scheme apart
+	}
+	asked, answer := time.Now(), headOnly{header: http.Header{}}
+	h.proxied().ServeHTTP(&answer, r)
+	header := answer.header
+	status := header.Get("Cache-Status")
+	age, _ := strconv.Atoi(header.Get("Age"))
+	found := console.Cached{
+		Hit: strings.Contains(status, "; hit"), Kept: strings.Contains(status, "; hit") || strings.Contains(status, "; stored"),
+		Age: time.Duration(age) * time.Second, Status: answer.status, Header: header,
+	}
+	storage := httpcache.New(h.config.Cache.Policy).Store(httpcache.Exchange{
+		Method: r.Method, Request: r.Header, Status: answer.status, Header: header, Requested: asked, Received: time.Now(),
+	})
+	if found.Reason = storage.Reason; storage.Response != nil {
+		found.Left = storage.Response.TTL(time.Now())
+		if site, err := h.Tenants.ByHost(r.Host); err == nil && !found.Kept { // a page from the disk or another node does not say "stored"
+			copies, _ := h.proxy.Copies(ctx, site.Space, r.URL) // after an error, the proxy keeps nothing either
+			found.Kept = len(copies) > 0
+		}
+	}
+	return found, nil
+}

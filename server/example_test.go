@@ -1,0 +1,38 @@
+package server_test
+
+import (
+	"log"
+	"net/http"
+	"os"
+
+	"klatch"
+	"klatch/server"
+)
+
+// Programs in other languages use the API with a token. Browsers get the pages, and each browser has its session.
+func ExampleServer_API() {
+	servers := server.New(server.Options{})
+	node, err := klatch.Open(klatch.Config{Servers: servers, Store: "memory:"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+
+	token := "Bearer " + os.Getenv("API_TOKEN")
+	http.Handle("/v1/", servers.API(func(r *http.Request) bool {
+		return len(token) > 20 && r.Header.Get("Authorization") == token
+	}))
+	http.Handle("/", node.Middleware(http.NotFoundHandler())) // your pages
+}
+
+// The node caches the pages of another server.
+func ExampleServer_Proxy() {
+	servers := server.New(server.Options{})
+	node, err := klatch.Open(klatch.Config{Servers: servers, Store: "memory:", Origin: "http://127.0.0.1:3000"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+
+	http.Handle("shop.example/", servers.Proxy())
+}

@@ -1,0 +1,199 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+
+	"go.uber.org/zap"
+
+	"klatch"
+	"klatch/internal/config"
+	"klatch/internal/node"
+	"klatch/internal/server/access"
+	"klatch/internal/server/api"
+	"klatch/internal/server/app"
+	"klatch/internal/server/console"
+	"klatch/internal/server/pace"
+	"klatch/internal/server/proxy"
+	"klatch/internal/server/proxy/changefeed"
+	"klatch/internal/server/readable"
+	"klatch/internal/server/redis"
+	"klatch/internal/telemetry/metrics/prometheus"
+	"klatch/internal/web/inbound"
+)
+
+// host runs the servers of one node.
+type host struct {
+	opts   Options
+	node   *node.Node
+	config *config.Config
+	logger *zap.Logger
+	node.Services
+
+	guard     *access.Guard
+	transport transport
+	sockets   map[string]net.Listener // by setting
+	listeners []*listener
+	serving   sync.WaitGroup
+
+	api       *api.API
+	console   *console.Console // nil before Serve
+	proxy     *proxy.Proxy     // nil without a proxy listener or an origin
+	redis     *redis.Server    // nil without a Redis listener
+	feedStats changefeed.Stats
+}
+
+// Check implements node.Servers.
+func (h *host) Check(cfg *config.Config) (problems []error) {
+	var files node.Reloader
+	trial := host{config: cfg, logger: zap.NewNop(), guard: access.NewGuard(zap.NewNop())}
+	if len(cfg.TLSCert) == len(cfg.TLSKey) { // a mismatch is reported by package config
+		problems = append(problems, trial.transport.watch(cfg, &files))
+	}
+	_, err := readLogins(&cfg.Changes)
+	return append(problems, trial.watchTokens(&files), err)
+}
+
+// Bind implements node.Servers.
+func (h *host) Bind(n *node.Node, cfg *config.Config, files *node.Reloader, logger *zap.Logger) error {
+	h.node, h.config, h.logger = n, cfg, logger
+	h.guard, h.sockets = access.NewGuard(logger), map[string]net.Listener{}
+	if err := errors.Join(h.watchTokens(files), h.transport.watch(cfg, files)); err != nil {
+		return err
+	}
+	for _, l := range cfg.ClientListeners() {
+		socket, err := listen(l.Key, l.Address)
+		if err != nil {
+			return err
+		}
+		h.sockets[l.Key] = socket
+	}
+	return nil
+}
+
+// Address implements node.Servers.
+func (h *host) Address(setting string) string {
+	if socket := h.sockets[setting]; socket != nil {
+		return socket.Addr().String()
+	}
+	return ""
+}
+
+// Start implements node.Servers.
+func (h *host) Start(services node.Services) (node.ResponseCache, error) {
+	h.Services = services
+	if err := h.startProxy(); err != nil || h.proxy == nil {
+		return nil, err
+	}
+	h.OnStop(h.proxy.Close)
+	return h.proxy, nil
+}
+
+// Serve implements node.Servers.
+func (h *host) Serve(members node.Membership) error {
+	if err := h.followChanges(); err != nil {
+		return err
+	}
+	h.api, h.console = h.newAPI(members), h.newConsole(members)
+	for _, configured := range h.config.HTTPListeners() {
+		key := configured.Key
+		l := newListener(key, h.sockets[key], h.transport.config(key), h.logger)
+		h.listeners = append(h.listeners, l)
+		l.serve(h.handler(key), h.config.ClientMinRate, &h.serving, h.logger)
+	}
+	if socket := h.sockets["redis"]; socket != nil {
+		h.serveRedis(socket)
+	}
+	return nil
+}
+
+// Shutdown implements node.Servers.
+func (h *host) Shutdown(ctx context.Context) error {
+	if h.console != nil {
+		h.console.Close() // the listener would wait for its live pages
+	}
+	var errs []error
+	for _, l := range h.listeners {
+		errs = append(errs, l.shutdown(ctx))
+	}
+	for _, socket := range h.sockets {
+		_ = socket.Close() // fails for the sockets that an HTTP server has closed
+	}
+	if h.redis != nil {
+		h.redis.Close(ctx)
+	}
+	h.serving.Wait()
+	return errors.Join(errs...)
+}
+
+func (h *host) newAPI(members node.Membership) *api.API {
+	return api.New(api.Options{
+		Node: h.node, Membership: members, Keys: members.Keys, Checker: members.Checker, Logs: members.Cluster,
+		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants, Events: h.Events, Purges: h.Purges, Problems: h.Problems,
+		Guard: h.guard, PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
+		Overview: func(ctx context.Context) any { return h.console.Summary(ctx) },
+		Backup:   h.node.WriteBackup, Announce: h.announce, Metrics: prometheus.Handler(h.writeMetrics), Logger: h.logger,
+	})
+}
+
+func (h *host) newConsole(members node.Membership) *console.Console {
+	opts := console.Options{
+		Node: h.config.Name, Cluster: members, Guard: h.guard, Hosts: h.adminHosts(), Logger: h.logger,
+		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants, Events: h.Events,
+		Settings: h.config.Explain, CountSessions: h.node.CountSessions, Purge: h.purgePages,
+	}
+	if h.proxy != nil {
+		opts.Look = h.lookInCache
+	}
+	return console.New(opts)
+}
+
+func (h *host) adminHosts() func(string) bool { return h.namedHosts("admin", h.config.Hosts.Has) }
+
+// handler returns the complete handler of the HTTP listener that a setting configures.
+func (h *host) handler(key string) http.Handler {
+	measured := func(next http.Handler) http.Handler {
+		return h.Tenants.Traffic().Handler(key, inbound.Check(h.closeWhileDraining(next)))
+	}
+	switch key {
+	case "http":
+		return measured(h.api.Public())
+	case "admin":
+		return measured(h.console.Handler(h.api.Admin()))
+	case "app":
+		return h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.application()))))
+	default:
+		return h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.proxied()))))
+	}
+}
+
+// application returns the test application, and the site of [Options] around it.
+func (h *host) application() http.Handler {
+	test := readable.Handler(app.New(app.Options{Middleware: h.node.SessionHandler, Node: h.config.Name}))
+	if h.opts.Site == nil {
+		return test
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/app", test)
+	mux.Handle("/", h.opts.Site((*klatch.Node)(h.node)))
+	return mux
+}
+
+// paced rejects clients that send a request body too slowly. The API needs no pacing: its requests have a timeout.
+func (h *host) paced(next http.Handler) http.Handler {
+	return pace.Handler(h.config.ClientMinRate, next)
+}
+
+// closeWhileDraining disables keep-alive while the node drains, so that clients reconnect to other nodes before the
+// listeners close.
+func (h *host) closeWhileDraining(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if h.node.Draining() {
+			w.Header().Set("Connection", "close")
+		}
+		next.ServeHTTP(w, r)
+	})
+}

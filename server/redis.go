@@ -1,0 +1,68 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+
+	"klatch/internal/keyspace"
+	"klatch/internal/server/access"
+	"klatch/internal/server/redis"
+	"klatch/internal/tenant"
+	"klatch/internal/web/traffic"
+)
+
+// serveRedis serves Redis clients on socket until Shutdown.
+func (h *host) serveRedis(socket net.Listener) {
+	options := redis.Options{
+		Login: h.loginRedis, Tenant: h.redisUsage, Sessions: h.config.RedisSessions, Logger: h.logger,
+	}
+	if h.config.APITokens == "" {
+		options.Values = h.Tenants.Default().Values
+	}
+	if secure := h.transport.config("redis"); secure != nil {
+		socket = tls.NewListener(socket, secure)
+	}
+	h.redis = redis.New(options)
+	h.serving.Go(func() { h.redis.Serve(socket) })
+}
+
+// loginRedis returns the values that a client may use. The user is the name of a token and the password is its secret. A token for one
+// tenant gives the values of this tenant.
+func (h *host) loginRedis(ctx context.Context, address, name, password string) redis.Grant {
+	token := h.guard.Login(name, password)
+	if token == nil {
+		h.guard.Refuse(ctx, address, access.UnknownToken, name)
+		return nil
+	}
+	if h.valuesOf(token) == nil {
+		h.guard.Refuse(ctx, address, access.OtherScope, name)
+		return nil
+	}
+	return func() *keyspace.Manager { return h.valuesOf(h.guard.Renew(token)) }
+}
+
+// valuesOf returns the values that a token may change, or nil.
+func (h *host) valuesOf(token *access.Token) *keyspace.Manager {
+	if token == nil {
+		return nil
+	}
+	found, err := h.Tenants.ByName(token.Tenant())
+	if err != nil || !token.Allows(access.Write, found.Name) {
+		return nil
+	}
+	return found.Values
+}
+
+// redisUsage returns the counters and the limiter for the commands of the tenant with this space.
+func (h *host) redisUsage(space string) (*traffic.Commands, *tenant.Limiter) {
+	found := h.Tenants.Default()
+	if space != found.Space {
+		known := h.Tenants.InSpace(space)
+		if known == nil { // it was just removed
+			return nil, nil
+		}
+		found = known.Value()
+	}
+	return &found.Traffic.Redis, found.Limiter
+}

@@ -1,0 +1,72 @@
+// Package server adds the servers of klatch serve to a node that runs in a Go program: the HTTP API, the web console,
+// the caching proxy and the Redis port. A program that does not import this package links none of them.
+//
+//	servers := server.New(server.Options{})
+//	node, err := klatch.Open(klatch.Config{
+//		Servers:  servers,
+//		Settings: map[string]string{"admin": "127.0.0.1:7071", "redis": "127.0.0.1:6380"},
+//	})
+//
+// The settings http, admin, app, proxy and redis each open a listener. Alternatively, mount [Server.API] or
+// [Server.Proxy] on a listener of your own.
+package server
+
+import (
+	"net/http"
+
+	"klatch"
+	"klatch/internal/node"
+	"klatch/internal/web/inbound"
+	"klatch/internal/web/problem"
+)
+
+// Options configure a [Server]. The zero value is valid.
+type Options struct {
+	// Site returns the handler for the listener of the setting app. The test application remains at /app. Site is called
+	// once, while the node starts.
+	Site func(*klatch.Node) http.Handler
+}
+
+// Server holds the servers of one node. Pass it to klatch.Open in Config.Servers, once, before you call API or Proxy.
+// Closing the node stops it.
+type Server struct{ host host }
+
+// New returns a Server that is not attached to a node yet.
+func New(opts Options) *Server { return &Server{host{opts: opts}} }
+
+// Hooks implements [klatch.Servers]. Programs do not call it.
+func (s *Server) Hooks() node.Servers { return &s.host }
+
+// API returns the HTTP API for applications: all paths of docs/openapi.yaml except the admin paths. Mount it at "/v1/",
+// outside of the node's Middleware.
+//
+// An API client can read and write every session and document, so the handler calls allow to authorize each request,
+// for example by a token in the Authorization header. If allow is nil or returns false, the response is 403.
+func (s *Server) API(allow func(*http.Request) bool) http.Handler {
+	public := s.host.api.Public()
+	return inbound.Check(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if allow == nil || !allow(r) {
+			problem.Problem{
+				Name: "not-allowed", Status: http.StatusForbidden, Title: "Access to the API is denied",
+				Detail: "The function that the program passes to Server.API has rejected the request.",
+			}.Write(w)
+			return
+		}
+		public.ServeHTTP(w, r)
+	}))
+}
+
+// Proxy returns a caching reverse proxy for Config.Origin. It caches the responses that the origin marks as shareable,
+// and invalidates them on all nodes. It forwards all other requests, so every client of the handler can reach the
+// origin. Without an origin, the response is 502.
+func (s *Server) Proxy() http.Handler {
+	if s.host.proxy == nil {
+		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			problem.Problem{
+				Name: "no-origin", Status: http.StatusBadGateway, Title: "The proxy has no origin",
+				Detail: "Set Origin in the klatch.Config of the program.",
+			}.Write(w)
+		})
+	}
+	return inbound.Check(s.host.paced(inbound.DropKlatchHeaders(s.host.proxied())))
+}

@@ -1,0 +1,34 @@
+package server
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/config"
+	"klatch/internal/server/access"
+)
+
+// To revoke a leaked token, an operator deletes its line. This must also work if the file has no other line.
+func TestTheLastTokenOfAFileEndsWithItsLine(t *testing.T) {
+	h := &host{config: &config.Config{}, guard: access.NewGuard(zap.NewNop()), logger: zap.NewNop()}
+	secret, line, err := access.NewToken("ops", "admin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	caller := httptest.NewRequest(http.MethodGet, "/", nil)
+	caller.Header.Set("Authorization", "Bearer "+secret)
+	for _, c := range []struct {
+		text   string
+		reason access.Reason
+	}{{line, ""}, {"# no caller any more\n", access.UnknownToken}, {line, ""}, {"", access.UnknownToken}} {
+		if err := h.useTokens([][]byte{[]byte(c.text)}); err != nil {
+			t.Errorf("%.20q: %v", c.text, err)
+		}
+		if _, reason := h.guard.Identify(caller); reason != c.reason {
+			t.Errorf("%.20q: the caller is refused for %q, want %q", c.text, reason, c.reason)
+		}
+	}
+}
