@@ -52,12 +52,18 @@ of the cluster again too.`,
 				texts["name"], texts["store"], texts["gossip"] = cfg.Name, store.Redact(cfg.Store), cfg.Gossip
 				return writeConfig(cmd.OutOrStdout(), texts)
 			}
+			if cfg.Peered() {
+				if err := bypassProxyForPeers(); err != nil {
+					return err
+				}
+			}
 			signal.Ignore(syscall.SIGPIPE) // a closed log must not end the node
 			level := zap.NewAtomicLevelAt(cfg.LogLevel)
 			cfg.LogLevels = &level
 			logger, out := newLogger(level, cfg.LogFormat)
 			defer out.Flush(maxFlush)
 			logger = logger.With(zap.String("node", cfg.Name))
+			captureCouchbaseLog(logger)
 			traces, err := newTraces(cmd.Context(), cfg.Name, logger)
 			if err != nil {
 				return err

@@ -67,8 +67,8 @@ type Options struct {
 	// ProbeInterval is the time between two connection checks while the cluster is unreachable. The default is 250 ms.
 	ProbeInterval time.Duration
 
-	// Logger receives errors that are not returned to a caller. The default logs nothing. The client library has only one log for
-	// the whole process. This log goes to the Logger of the first Store.
+	// Logger receives errors that are not returned to a caller. The default logs nothing. The log of the client library is
+	// global, so the store leaves it to the program: see gocb.SetLogger.
 	Logger *zap.Logger
 }
 

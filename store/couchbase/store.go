@@ -62,7 +62,6 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 		return nil, fmt.Errorf("open store %s: %w", opts, err)
 	}
 	s.Store = intent.New(documents{s})
-	logTo(opts.Logger)
 	s.suspect = make(chan struct{}, 1)
 	s.status.Store(&errConnecting)
 	s.shutDown = sync.OnceValue(s.end)

@@ -1,22 +1,25 @@
 package embedded
 
 import (
-	"cmp"
+	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
-	"os"
+
+	"klatch/store"
 )
 
-// avoidProxy makes the members reach each other directly if the environment has a proxy. etcd has no setting for this. Requests to host
-// names still use the proxy, but requests to IP addresses do not, and members use only these. It reports false if this has no effect,
-// because the process has made requests before: net/http reads the environment only once.
-func avoidProxy(address string) bool {
-	if cmp.Or(os.Getenv("HTTPS_PROXY"), os.Getenv("https_proxy")) == "" {
-		return true
+// checkDirect returns an error if proxy applies to one of the member addresses. etcd always takes the proxy for its Raft
+// traffic from the environment, and the environment belongs to the host program, so the store can only refuse to start.
+func checkDirect(proxy func(*http.Request) (*url.URL, error), addresses ...string) error {
+	for _, address := range addresses {
+		if _, err := netip.ParseAddrPort(address); err != nil {
+			continue // a seed with a host name; members dial each other by IP address
+		}
+		if via, err := proxy(&http.Request{URL: &url.URL{Scheme: "https", Host: address}}); via != nil || err != nil {
+			return fmt.Errorf("%w: traffic to the member at %s would go through HTTPS_PROXY: "+
+				"add the network of the nodes to NO_PROXY, for example 10.0.0.0/8", store.ErrInvalid, address)
+		}
 	}
-	if err := os.Setenv("NO_PROXY", cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy"))+",0.0.0.0/0,::/0"); err != nil {
-		return false
-	}
-	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: address}})
-	return proxy == nil && err == nil
+	return nil
 }

@@ -14,7 +14,7 @@ import (
 // environment once.
 func TestMembersReachEachOtherWithoutTheProxyOfTheEnvironment(t *testing.T) {
 	testkit.Integration(t)
-	if !testkit.InNamespaces(t, syscall.CLONE_NEWNET, "HTTPS_PROXY=http://127.0.0.1:1", "NO_PROXY=example.org") {
+	if !testkit.InNamespaces(t, syscall.CLONE_NEWNET, "HTTPS_PROXY=http://127.0.0.1:1", "NO_PROXY=example.org,192.0.2.0/24") {
 		return
 	}
 	startInterface(t, [4]byte{192, 0, 2, 1})
@@ -22,7 +22,9 @@ func TestMembersReachEachOtherWithoutTheProxyOfTheEnvironment(t *testing.T) {
 	c.host = "192.0.2.1"
 	nodes := c.start(allThree, "n1", "n2", "n3")
 	nodes[2].put("a", "1")
-	for address, proxied := range map[string]bool{"https://name.example.com": true, "https://example.org": false} {
+	for address, proxied := range map[string]bool{
+		"https://name.example.com": true, "https://198.51.100.1": true, "https://example.org": false,
+	} {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, address, nil)
 		if err != nil {
 			t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -78,8 +79,8 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		return nil, fmt.Errorf("%w: store.voters is 0, but %s belongs to a node that holds data: use 1, 3 or 5, "+
 			"or an empty directory", store.ErrInvalid, dir)
 	}
-	if !avoidProxy(p.Address) {
-		opts.Logger.Warn("HTTPS_PROXY is set, and the nodes that hold the data may not reach each other: set NO_PROXY to the addresses of all nodes")
+	if err := checkDirect(http.ProxyFromEnvironment, append([]string{p.Address}, p.Seeds...)...); err != nil {
+		return nil, err
 	}
 	s := newStore(dir, p, opts)
 	s.used = used
