@@ -47,7 +47,7 @@ created=$(($(sent) - before))
 for n in "${nodes[@]}"; do
 	echo "n$n: memory $(memory "$n" RssAnon), mapped files $(memory "$n" RssFile), peak of both $(memory "$n" VmHWM), disk $(du -sm "$work/$n" | cut -f 1) MiB"
 done
-copies=$(metric 1 klatch_near_copies)
+copies=$(metric 1 klatch_near_entries)
 echo "n1: $copies copies; for each, $(($(metric 1 klatch_near_bytes) / copies)) bytes of near.max-bytes"
 
 if [ "$store" = cluster ]; then

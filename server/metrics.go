@@ -9,8 +9,8 @@ import (
 var (
 	changesWatching = metrics.New("klatch_changes_watching",
 		"Databases behind the proxy whose changes this node reads. One node reads each of them.")
-	changesTold = metrics.New("klatch_changes_told_total",
-		"Changes of these databases that this node has purged and told.")
+	changesTold = metrics.New("klatch_changes_published_total",
+		"Database changes that this node has purged and published.")
 	apiRefusals = metrics.New("klatch_api_refusals_total",
 		"Requests to the API that were refused: without a token, with an unknown one, or with one of too small a scope.",
 		"reason")

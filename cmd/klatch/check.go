@@ -18,7 +18,7 @@ import (
 func newCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "check",
-		Short:   "Check a configuration, and what a cluster promises",
+		Short:   "Check a configuration or cache coherence",
 		Example: "  klatch check config --config /etc/klatch.yaml\n  klatch check coherence",
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -33,12 +33,12 @@ func newCheckCoherence() *cobra.Command {
 	var after []time.Duration
 	cmd := &cobra.Command{
 		Use:   "coherence",
-		Short: "Compare copies in memory on all nodes with what the store had a while before",
-		Long: `Compare copies in memory on all nodes with what the store had a while before. Each node picks some of its copies of
-sessions and documents at random, and reads their records from the store. After a second it counts the copies that it would
-still serve although the store had a newer version. If there are any, it counts them again after 10 and 50 seconds.
+		Short: "Check the near caches of all nodes for stale entries",
+		Long: `Check the near caches of all nodes for stale entries. Each node samples its cache entries and reads their
+records from the store. One second later it counts the entries that it would still serve although the store had
+a newer version. If there are any, it counts again after 10 and 50 seconds.
 
-The exit code is 1 if a node would serve such a copy after more than three seconds, or if a node could not check.`,
+The exit status is 1 if an entry is still stale after three seconds, or if a node could not run the check.`,
 		Example: "  klatch check coherence\n  klatch check coherence --samples 100 --after 1s,10s -o json",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -48,8 +48,8 @@ The exit code is 1 if a node would serve such a copy after more than three secon
 			return client.checkCoherence(cmd.Context(), cmd.ErrOrStderr(), samples, after)
 		},
 	}
-	cmd.Flags().IntVar(&samples, "samples", 1000, "`copies` on each node")
-	cmd.Flags().DurationSliceVar(&after, "after", nil, "`times` at which they are looked at, such as 1s,10s (default: 1s, and then 10s and 50s if a copy was too old)")
+	cmd.Flags().IntVar(&samples, "samples", 1000, "`entries` to sample on each node")
+	cmd.Flags().DurationSliceVar(&after, "after", nil, "`delays` after which to count, such as 1s,10s (default: 1s, then 10s and 50s if needed)")
 	addClientFlags(cmd, &client)
 	return cmd
 }

@@ -14,9 +14,9 @@ func newCheckConfig() *cobra.Command {
 	var configPath string
 	cmd := &cobra.Command{
 		Use:   "config",
-		Short: "Check the settings of a node and the files that they name, without starting it",
-		Long: `Check the settings of a node and the files that they name, without starting it. Give the settings as to klatch serve.
-The exit code is 2 if the node would refuse to start, and the message names everything that is wrong.`,
+		Short: "Validate a node's configuration without starting it",
+		Long: `Validate the settings of a node and the files that they name. Pass the settings as for klatch serve.
+If the node would not start, the command lists all errors and exits with status 2.`,
 		Example: "  klatch check config --config /etc/klatch.yaml\n  KLATCH_PROXY=0.0.0.0:80 klatch check config --origin http://127.0.0.1:3000",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -21,16 +21,15 @@ func newDemo() *cobra.Command {
 	var output string
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Run a cluster on this machine, and a casino on it: three nodes and two balancers",
-		Long: `Run a real cluster on this machine: node processes on one store, a sticky balancer and a non-sticky
-one. Each node serves a casino for browsers, and the test application at /app. Ctrl-C ends everything and
-leaves nothing behind.
+		Short: "Run a local three-node cluster with a demo application",
+		Long: `Run a local cluster: node processes that share a store, behind a sticky and a non-sticky load balancer.
+Each node serves a casino for browsers, and the test application at /app. Ctrl-C stops everything and cleans up.
 
-Ports, from --base-port: +0 control, +1 sticky, +2 non-sticky, +3 the console and admin API of any running
-node. Node i has its API on +10i, its application on +10i+1, its admin API on +10i+2, its gossip on +10i+3,
-and its Redis port on +10i+4.
+Ports, relative to --base-port: +0 control, +1 sticky, +2 non-sticky, +3 console and admin API of any running
+node. Node i uses +10i for its API, +10i+1 for its application, +10i+2 for its admin API, +10i+3 for gossip and
++10i+4 for Redis.
 
-KLATCH_* in the environment are settings of the nodes; klatch serve --help lists them.`,
+The nodes read KLATCH_* environment variables; see klatch serve --help.`,
 		Example: `  klatch demo
   klatch demo --nodes 5 --dir /tmp/demo
   klatch demo --store cluster:
@@ -53,9 +52,9 @@ KLATCH_* in the environment are settings of the nodes; klatch serve --help lists
 	}
 	client := demo.Client{}
 	cmd.PersistentFlags().IntVar(&opts.BasePort, "base-port", demo.DefaultBasePort, "first `port` of the demo")
-	cmd.PersistentFlags().StringVarP(&output, "output", "o", "text", "`form` of the output: text or json")
+	cmd.PersistentFlags().StringVarP(&output, "output", "o", "text", "output `format`: text or json")
 	cmd.Flags().IntVar(&opts.Nodes, "nodes", 3, "`number` of nodes to start with")
-	cmd.Flags().StringVar(&opts.Store, "store", "", "`URL` of the store; cluster: for nodes that keep the data themselves (default: a SQLite file)")
+	cmd.Flags().StringVar(&opts.Store, "store", "", "store `URL`, or cluster: for the embedded store (default: a SQLite file)")
 	cmd.Flags().StringVar(&opts.Dir, "dir", "", "`directory` for the store and the logs, kept afterwards (default: a temporary one)")
 
 	steer := func(use, short, example string, least, most int, run func(cmd *cobra.Command, args []string) (any, func(io.Writer), error)) *cobra.Command {
@@ -82,7 +81,7 @@ KLATCH_* in the environment are settings of the nodes; klatch serve --help lists
 			info, err := client.Add(cmd.Context())
 			return info, func(w io.Writer) { fmt.Fprintf(w, "%s has joined: %s\n", info.Name, info.App) }, err
 		}),
-		steer("kill NAME", "Kill a node of a running demo, as a crash would", "kill n2", 1, 1, func(cmd *cobra.Command, args []string) (any, func(io.Writer), error) {
+		steer("kill NAME", "Kill a node of a running demo to simulate a crash", "kill n2", 1, 1, func(cmd *cobra.Command, args []string) (any, func(io.Writer), error) {
 			err := client.Kill(cmd.Context(), args[0])
 			return map[string]string{"killed": args[0]}, func(w io.Writer) { fmt.Fprintf(w, "%s was killed\n", args[0]) }, err
 		}),

@@ -9,11 +9,11 @@ import (
 )
 
 func newDrain() *cobra.Command {
-	return newDeparture("drain", "Make a node leave after balancers have noticed that it is not ready")
+	return newDeparture("drain", "Drain a node and shut it down gracefully")
 }
 
 func newLeave() *cobra.Command {
-	return newDeparture("leave", "Make a node leave as soon as its requests under way have ended")
+	return newDeparture("leave", "Shut a node down as soon as its requests in flight finish")
 }
 
 // newDeparture creates the commands klatch drain and klatch leave, which both stop a node.

@@ -20,9 +20,9 @@ func newHealth() *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "health",
-		Short: "Exit with 0 if a node is ready, for the health checks of containers",
-		Long: `Exit with 0 if a node is ready, with 1 if it is not or does not answer. It asks /readyz, as balancers do, or
-with --live /healthz, which answers as long as the process serves at all. It needs no token.`,
+		Short: "Check readiness (exit status 0 or 1)",
+		Long: `Exit with status 0 if the node is ready, and 1 if it is not ready or unreachable. The command requests /readyz,
+or /healthz with --live. It needs no token, and is meant for container health checks.`,
 		Example: "  klatch health\n  klatch health --live --admin http://127.0.0.1:8012",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -44,8 +44,8 @@ with --live /healthz, which answers as long as the process serves at all. It nee
 		},
 	}
 	addClientFlags(cmd, &client)
-	cmd.Flags().BoolVar(&live, "live", false, "ask only whether the process serves")
-	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Second, "`time` to wait for the answer")
+	cmd.Flags().BoolVar(&live, "live", false, "check liveness instead of readiness")
+	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Second, "request `timeout`")
 	return cmd
 }
 

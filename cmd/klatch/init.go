@@ -17,14 +17,16 @@ func newInit() *cobra.Command {
 	var secretsDir string
 	cmd := &cobra.Command{
 		Use:   "init DIR [OTHER-DIR…]",
-		Short: "Found a cluster that keeps its data itself",
-		Long: `Found a cluster whose nodes keep the data themselves, so that it needs no database. Run this once, on one machine. It makes the
-secret of the cluster in DIR, and prints the commands for the other machines. The first node that starts with DIR makes the store.
+		Short: "Bootstrap a cluster with embedded storage",
+		Long: `Bootstrap a cluster with embedded storage, which needs no database. Run the command once, on one machine. It
+creates the cluster secret in DIR and prints the commands for the other machines. The first node that starts
+with DIR creates the store.
 
-With --secret-file the cluster gets the secret in that file. The command makes the file if it does not exist.
+With --secret-file, the cluster uses the secret in that file, which is created if it is missing.
 
-A script may run the command at each start. If other nodes run on this machine, give their directories too: if any directory has been in
-use, the cluster exists, and nothing changes. So a node that has lost its data does not found a second cluster.
+The command is idempotent, so a script may run it at every start. If other nodes run on this machine, pass their
+directories too: if any of them has been used, the cluster exists and nothing changes. This keeps a node that
+has lost its data from bootstrapping a second cluster.
 
 With --secrets-dir, the command first generates the secrets of a container deployment that are missing in that
 directory: cluster_secret, the tokens admin_token, app_token and metrics_token with their hashes in api_tokens, and

@@ -12,7 +12,7 @@ func newJoin() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
 		Use:     "join ADDRESS…",
-		Short:   "Make a node join others, by their gossip addresses",
+		Short:   "Join a node to peers, given their gossip addresses",
 		Example: "  klatch join 10.0.0.2:7946",
 		Args:    arguments(1, 64),
 		RunE: func(cmd *cobra.Command, args []string) error {

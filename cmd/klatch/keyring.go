@@ -23,11 +23,11 @@ import (
 func newKeyring() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keyring",
-		Short: "Show the secrets of all nodes, or change them while the cluster runs",
-		Long: `Show the secrets of all nodes, or change them while the cluster runs. They are named by their fingerprints.
+		Short: "List or rotate the cluster secrets",
+		Long: `List or rotate the cluster secrets without downtime. Secrets are identified by their fingerprints.
 
-A rotation has three steps: install a new secret on all nodes, make all use it, remove the old one. Each node saves the
-step in its secret file. A step that would shut a node out, now or after its next start, is refused with the reason.
+A rotation has three steps: install the new secret, use it, and remove the old one. Each node records every step in
+its secret file. A step that would lock a node out, now or after a restart, is rejected.
 On a cluster: store, install and remove wait until each member has restarted, about 5 s per member.`,
 		Example: `  klatch keyring list
   head -c 32 /dev/urandom | base64 | klatch keyring install -
@@ -37,8 +37,8 @@ On a cluster: store, install and remove wait until each member has restarted, ab
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newKeyringList(), newKeyringInstall(),
-		newKeyringStep("use", "Make all nodes use an installed secret"),
-		newKeyringStep("remove", "Take a secret away from all nodes, none of which uses it"))
+		newKeyringStep("use", "Make an installed secret the primary one on all nodes"),
+		newKeyringStep("remove", "Remove an unused secret from all nodes"))
 	return cmd
 }
 
@@ -46,7 +46,7 @@ func newKeyringList() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "Show the secrets of all nodes by their fingerprints",
+		Short:   "List the fingerprints of the secrets on all nodes",
 		Example: "  klatch keyring list\n  klatch keyring list -o json",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -65,7 +65,7 @@ func newKeyringInstall() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
 		Use:     "install FILE",
-		Short:   "Make all nodes accept one more secret; the file - is the standard input",
+		Short:   "Install an additional secret on all nodes; - reads standard input",
 		Example: "  (umask 077; head -c 32 /dev/urandom | base64 > new.secret)\n  klatch keyring install new.secret",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

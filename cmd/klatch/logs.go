@@ -21,9 +21,9 @@ func newLogs() *cobra.Command {
 	var last uint
 	cmd := &cobra.Command{
 		Use:   "logs",
-		Short: "Show the last lines of the logs of all nodes",
-		Long: `Show the last lines of the logs of all nodes, sorted by time. Each node keeps about a thousand lines in memory. To learn why
-a node has ended, read its log on its machine. A token needs the scope admin.`,
+		Short: "Show recent log lines from all nodes",
+		Long: `Show recent log lines from all nodes, sorted by time. Each node keeps about 1,000 lines in memory. To find out
+why a node has exited, read the log on its machine. Requires the admin scope.`,
 		Example: "  klatch logs\n  klatch logs --follow\n  klatch logs -n 1000 -o json | jq 'select(.level != \"info\")'",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -42,8 +42,8 @@ a node has ended, read its log on its machine. A token needs the scope admin.`,
 		},
 	}
 	addClientFlags(cmd, &client)
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on with new lines, until Ctrl-C")
-	cmd.Flags().UintVarP(&last, "lines", "n", 100, "`number` of old lines to show")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "stream new lines until interrupted")
+	cmd.Flags().UintVarP(&last, "lines", "n", 100, "`number` of recent lines to show")
 	return cmd
 }
 

@@ -88,9 +88,9 @@ type usageError struct{ error }
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "klatch",
-		Short: "A cluster of nodes that keep sessions and a shared cache for the servers behind a load balancer",
-		Long: `klatch keeps HTTP sessions and cached responses for application servers behind a load balancer. All nodes
-share one store, which has every change before it is answered. Nodes tell each other by gossip what has changed.
+		Short: "A clustered session store and shared cache for servers behind a load balancer",
+		Long: `klatch stores HTTP sessions and cached responses for application servers behind a load balancer. All nodes
+share one store, so acknowledged writes are durable. Nodes invalidate each other's caches by gossip.
 
 Start with: klatch demo`,
 		Example:       "  klatch demo\n  klatch serve --config /etc/klatch.yaml\n  klatch status",
@@ -114,7 +114,7 @@ Start with: klatch demo`,
 	root.Flags().Bool("version", false, "print the version") // declared here, or cobra would also take -v
 	addGroup(root, "Run nodes", newDemo(), newInit(), newServe(server.Options{}))
 	addGroup(root, "Monitor a cluster", newStatus(), newTop(), newLogs(), newHealth(), newCheck())
-	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain(), newLeave(), newForget())
+	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain(), newLeave())
 	addGroup(root, "Manage data", newSession(), newTenant(), newPurge(), newStore(), newRedis())
 	addGroup(root, "Manage credentials", newToken(), newKeyring())
 	other := addGroup(root, "Other commands", newBench(), newVersion(), newManual())

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"net/http"
 
 	"github.com/spf13/cobra"
 )
@@ -25,6 +26,33 @@ func newMembers() *cobra.Command {
 					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.State, m.HTTP, m.Admin, m.Address, m.Release)
 				}
 				return nil
+			})
+		},
+	}
+	addClientFlags(cmd, &client)
+	cmd.AddCommand(newMembersRemove())
+	return cmd
+}
+
+func newMembersRemove() *cobra.Command {
+	var client nodeClient
+	cmd := &cobra.Command{
+		Use:   "remove NAME",
+		Short: "Remove a failed node from the cluster permanently",
+		Long: `Remove a failed node that will not return. Otherwise its peers keep trying to reach it for a day, and
+the cluster secret cannot be rotated during that time. If the node held data of a cluster: store, another
+node replaces it immediately. A node that was stopped with SIGTERM or klatch drain removes itself.`,
+		Example: "  klatch members remove n3",
+		Args:    arguments(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			body := map[string]any{"name": args[0]}
+			text, err := client.call(cmd.Context(), http.MethodPost, "/v1/cluster/forget", body)
+			if err != nil {
+				return err
+			}
+			return client.print(text, func(w io.Writer) error {
+				_, err := fmt.Fprintln(w, "removed")
+				return err
 			})
 		},
 	}

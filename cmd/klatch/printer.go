@@ -20,7 +20,7 @@ type printer struct {
 
 // addFlag adds the flag --output to a command that already has its RunE.
 func (p *printer) addFlag(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&p.form, "output", "o", "text", "`form` of the output: text or json")
+	cmd.Flags().StringVarP(&p.form, "output", "o", "text", "output `format`: text or json")
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if p.form != "text" && p.form != "json" {

@@ -18,9 +18,9 @@ func newPurge() *cobra.Command {
 	var selector purge.Selector
 	cmd := &cobra.Command{
 		Use:   "purge [URL…]",
-		Short: "Remove pages from the caches of all nodes",
-		Long: `Remove pages from the caches of all nodes: by URL, by tag, by cache group, or all pages below a path. The next request
-for such a page fetches it again. A page that is being fetched during the purge is not kept.`,
+		Short: "Purge cached responses on all nodes",
+		Long: `Purge cached responses on all nodes, by URL, tag, cache group or path prefix. The next request goes to the
+origin. A response that is in flight during the purge is not cached.`,
 		Example: `  klatch purge http://shop.example/products/7
   klatch purge /products/7 /products/8
   klatch purge --tag product-7 --tag sale
@@ -54,9 +54,9 @@ for such a page fetches it again. A page that is being fetched during the purge 
 	}
 	cmd.Flags().StringSliceVar(&selector.Tags, "tag", nil, "`tags` of Surrogate-Key and Cache-Tag")
 	cmd.Flags().StringSliceVar(&selector.Groups, "group", nil, "cache `groups` (RFC 9875)")
-	cmd.Flags().StringVar(&selector.Prefix, "prefix", "", "`path` below which all pages are removed")
-	cmd.Flags().BoolVar(&selector.All, "all", false, "all pages")
-	cmd.Flags().BoolVar(&selector.Soft, "soft", false, "make the pages stale instead: they may be served while they are fetched again, if the origin allows it")
+	cmd.Flags().StringVar(&selector.Prefix, "prefix", "", "purge this `path` and everything below it")
+	cmd.Flags().BoolVar(&selector.All, "all", false, "purge all responses")
+	cmd.Flags().BoolVar(&selector.Soft, "soft", false, "mark responses stale instead, so that stale-while-revalidate applies")
 	addClientFlags(cmd, &client)
 	return cmd
 }

@@ -19,13 +19,13 @@ func newStoreRecover() *cobra.Command {
 	var yes, empty bool
 	cmd := &cobra.Command{
 		Use:   "recover DIR",
-		Short: "Go on from the data of this machine when most machines are lost",
-		Long: `Go on from the data of this machine when most of the machines that keep the data are lost for ever. DIR is the directory of
---store cluster:DIR. Stop klatch on this machine first, and start it afterwards as before. Run the command as the user of the node.
+		Short: "Recover the embedded store after a permanent loss of quorum",
+		Long: `Rebuild the embedded store from this machine's data after a majority of the voters is permanently lost. DIR is
+the directory of --store cluster:DIR. Stop the node first, run the command as the node's user, then start the node.
 
-If the lost machines can come back within a useful time, wait for them instead: then no change is lost.
-If several machines are left, run the command on the one that shows the highest number of changes. The others join it by themselves.
-If the command fails or is broken off, run it again.`,
+If the lost machines can return in time, wait for them instead: then no write is lost.
+If several machines survive, use the one that shows the highest number of changes. The others rejoin automatically.
+If the command fails or is interrupted, run it again.`,
 		Example: "  klatch store recover /var/lib/klatch\n  klatch store recover --yes /var/lib/klatch",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

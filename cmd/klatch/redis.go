@@ -26,7 +26,7 @@ const redisPasswordEnv = "REDISCLI_AUTH"
 func newRedis() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "redis",
-		Short:   "Move from Redis to klatch",
+		Short:   "Migrate from Redis",
 		Example: "  klatch redis import 127.0.0.1:6379",
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -62,10 +62,10 @@ A key that klatch has stays as it is, so you can run the command again after an 
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&i.to, "to", "127.0.0.1:6380", "`address` that a node has for clients of Redis (klatch serve --redis)")
+	flags.StringVar(&i.to, "to", "127.0.0.1:6380", "Redis `address` of a node (klatch serve --redis)")
 	flags.StringVar(&i.passwordFile, "password-file", "", "`file` with the password of Redis (default: "+redisPasswordEnv+" has it)")
 	flags.StringVar(&i.tokenFile, "token-file", "", "`file` with the token for the node (default: the one that "+tokenFileEnv+" names)")
-	flags.BoolVar(&i.replace, "replace", false, "replace keys that klatch has")
+	flags.BoolVar(&i.replace, "replace", false, "overwrite existing keys")
 	i.tls.addFlags(flags)
 	return cmd
 }

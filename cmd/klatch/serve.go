@@ -31,13 +31,12 @@ func newServe(servers server.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run one node",
-		Long: `Run one node until SIGTERM or SIGINT. The node then says on /readyz that it is not ready, and still serves until load
-balancers have noticed. It finishes the requests that run, leaves the cluster and exits with 0.
+		Long: `Run one node until SIGTERM or SIGINT. The node then shuts down gracefully: /readyz fails while it keeps serving
+for the drain grace period, requests in flight finish, and it leaves the cluster and exits with status 0.
 
-Give settings by flags, in the environment (KLATCH_SESSION_IDLE), or in a YAML file (session.idle). A flag wins over the
-environment, and the environment over the file. docs/reference/settings.md lists all settings.
-The node reads files with certificates and tokens again when they change. After SIGHUP it does so at once, and reads the secret
-of the cluster again too.`,
+Settings come from flags, environment variables (KLATCH_SESSION_IDLE) and a YAML file (session.idle), in this
+order of precedence. See docs/reference/settings.md.
+Certificates and tokens are reloaded when their files change. SIGHUP reloads them at once, with the cluster secret.`,
 		Example: `  klatch serve
   klatch serve --name n3 --join 10.0.0.1:7946,10.0.0.2:7946 --config /etc/klatch.yaml
   KLATCH_STORE_USER=klatch KLATCH_STORE_PASSWORD=… klatch serve --store couchbase://db1,db2/klatch

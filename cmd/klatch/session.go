@@ -45,7 +45,7 @@ func sessionID(arg string) string {
 func newSession() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "session",
-		Short:   "Look at sessions, watch them, or end one",
+		Short:   "Inspect, watch or destroy sessions",
 		Example: "  klatch session get Zk3J…\n  klatch session watch --user ann\n  klatch session delete Zk3J…",
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -68,7 +68,7 @@ func newSessionGet() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
 		Use:     "get ID",
-		Short:   "Show a session as the store has it now, without extending it",
+		Short:   "Read a session from the store without extending it",
 		Example: "  klatch session get Zk3J…",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -96,7 +96,7 @@ func newSessionDelete() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
 		Use:     "delete ID",
-		Short:   "End a session on all nodes; one that is not there is no error",
+		Short:   "Destroy a session on all nodes; succeeds if it does not exist",
 		Example: "  klatch session delete Zk3J…",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -21,9 +21,9 @@ func newSessionWatch() *cobra.Command {
 	var user string
 	cmd := &cobra.Command{
 		Use:   "watch [ID]",
-		Short: "Print a line whenever a session is created, changes or ends",
-		Long: `Print a line whenever a session is created, changes or ends on any node, until Ctrl-C. Watch one session, the sessions of
-one user, or all. A line has the id of the session and its user; klatch session get shows its attributes.`,
+		Short: "Stream session events",
+		Long: `Print a line whenever a session is created, updated or destroyed on any node, until interrupted. Watch one
+session, one user's sessions, or all. Each line has the session ID and the user; klatch session get shows attributes.`,
 		Example: "  klatch session watch\n  klatch session watch --user ann\n  klatch session watch Zk3J… -o json",
 		Args:    arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -15,7 +15,7 @@ func newStatus() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
 		Use:     "status",
-		Short:   "Say whether all is well in the cluster, and show one node",
+		Short:   "Show cluster health and the status of one node",
 		Example: "  klatch status\n  klatch status --admin http://127.0.0.1:8003  # of klatch demo, which make run starts\n  klatch status -o json",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -28,17 +28,16 @@ func newStoreBackup() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
 		Use:   "backup FILE",
-		Short: "Copy all records of the store into a file, while nodes run",
-		Long: `Copy all records of the store into a file: sessions, users, documents, Redis keys, tenants and purges. Nodes go on working, and the file
-has the records of one moment. An older backup with this name is replaced when the new one is complete.
+		Short: "Back up the store while nodes run",
+		Long: `Write a consistent snapshot of the store to a file: sessions, users, documents, Redis keys, tenants and purges.
+Nodes keep serving. An existing FILE is replaced only if it is a backup, and only once the new one is complete.
 
-If FILE is -, the backup goes to standard output, and is complete only if the exit code is 0.
-An existing FILE is replaced only if it is a backup.
+If FILE is -, the backup goes to standard output, and is complete only if the exit status is 0.
 
-If records of the store are damaged, the others are copied into FILE.incomplete, an older backup stays, and the exit code is 1.
+If some records are corrupt, the others go to FILE.incomplete, the older backup is kept, and the exit status is 1.
 
-Unless the nodes have a store-key-file, the file shows all sessions and all Redis keys. Redis keys may contain session cookies, so the
-command then warns. Couchbase has tools of its own for backups.`,
+Without a store-key-file, the backup exposes all sessions and Redis keys. Redis keys may contain session cookies,
+so the command warns about them. For Couchbase, use its own backup tools.`,
 		Example: "  klatch store backup klatch.backup\n  klatch store backup --admin http://web1:7071 --token-file ops.token /backup/klatch.backup",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -22,15 +22,15 @@ func newStoreCheck() *cobra.Command {
 	var out printer
 	cmd := &cobra.Command{
 		Use:   "check [FROM TO]",
-		Short: "Look for damaged records, or compare two stores",
-		Long: `Read all records of the store and list the damaged ones. The check finds the store as klatch serve does: by --store, KLATCH_STORE or
---config. Run it on a machine with the SQLite file. Nodes can use the store at the same time. The users of damaged sessions go on with
-new ones. Restore a backup if you need the old data.
+		Short: "Check the store for corruption, or compare two stores",
+		Long: `Read all records and list the corrupt ones. The command finds the store as klatch serve does: by --store,
+KLATCH_STORE or --config. For SQLite, run it on the machine with the file. Nodes can keep running. Users with corrupt
+sessions get new ones; restore a backup if you need the old data.
 
-With two URLs, compare two stores, and list the records that only one of them has or that differ. What nodes write during the comparison
-can show as a difference.
+With two URLs, compare two stores and list the records that are missing or differ. Concurrent writes can show
+up as differences.
 
-The exit code is 1 if something is damaged or different.`,
+The exit status is 1 if a record is corrupt or differs.`,
 		Example: `  klatch store check
   klatch store check --store sqlite:/var/lib/klatch/klatch.db -o json
   klatch store check sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch`,

@@ -18,26 +18,25 @@ func newStoreCopy() *cobra.Command {
 	var finish, skipCorrupt bool
 	cmd := &cobra.Command{
 		Use:   "copy FROM TO",
-		Short: "Move to another store while nodes run",
-		Long: `Copy all records from one store into another one, which must be empty, with their versions and deadlines. Both are URLs, as
-klatch serve --store takes them. To move to another store:
+		Short: "Migrate to another store while nodes run",
+		Long: `Copy all records, with their versions and deadlines, to an empty store. FROM and TO are store URLs. To migrate:
 
   1. klatch store copy FROM TO
-     Nodes go on with the old store. If the command is interrupted, run it again: it copies only what differs.
-  2. Start one node again with --store=TO. It waits. Load balancers send its users to the others.
+     Nodes keep using the old store. If the command is interrupted, run it again: it copies only the differences.
+  2. Restart one node with --store=TO. It stays not ready, so load balancers use the others.
   3. klatch store copy --finish FROM TO
-     All nodes stop using the old store, the last changes are copied, and the stores are compared. This takes some seconds, in which
-     clients get 503. Then the node of step 2 is ready.
-  4. Start the other nodes again with --store=TO.
+     All nodes stop using the old store, the last writes are copied, and the stores are compared. Clients get 503
+     for a few seconds. Then the node of step 2 becomes ready.
+  4. Restart the other nodes with --store=TO.
 
-Without step 2, clients get 503 until step 4. Nothing that was answered is lost. If --finish fails or you interrupt it, nodes use the
-old store again. To go back later, copy the other way: the old store may then have records, which are replaced.
+Without step 2, clients get 503 until step 4. No acknowledged write is lost. If --finish fails or is interrupted,
+nodes resume with the old store. To migrate back later, copy in the other direction, which overwrites old records.
 
-A node without --secret-file copies its secret from the default location for FROM to the one for TO, when it starts with TO.
+A node without --secret-file copies its secret from the default location for FROM when it starts with TO.
 
 With --store-key-file, encrypted records are authenticated before they are copied.
 
-Programs that have a node inside must be started again by you during step 3, with the new store. The command names them.`,
+Restart Go programs that embed a node during step 3, with the new store. The command lists them.`,
 		Example: `  klatch store copy sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch --to-password-file db.password
   klatch store copy --finish sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch --to-password-file db.password`,
 		Args: arguments(2, 2),
@@ -84,7 +83,7 @@ Programs that have a node inside must be started again by you during step 3, wit
 		},
 	}
 	stores.addFlags(cmd.Flags())
-	cmd.Flags().BoolVar(&finish, "finish", false, "make all nodes leave the old store, and copy the last changes")
+	cmd.Flags().BoolVar(&finish, "finish", false, "cut over: stop using the old store and copy the last writes")
 	cmd.Flags().BoolVar(&skipCorrupt, "skip-corrupt", false, skipCorruptHelp)
 	return cmd
 }

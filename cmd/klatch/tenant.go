@@ -17,11 +17,11 @@ import (
 func newTenant() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tenant",
-		Short: "Make, change, show or remove tenants: sites with sessions, settings and limits of their own",
-		Long: `Make, change, show or remove tenants: sites with sessions, settings and limits of their own.
+		Short: "Manage tenants: sites with their own sessions, settings and limits",
+		Long: `Manage tenants: sites with their own sessions, settings and limits.
 
-A new tenant gets the requests for its hosts on every node at once. Its settings replace the nodes' settings of the same
-names. docs/reference/settings.md says which settings a tenant can have.`,
+A new tenant takes effect on all nodes immediately. Its settings override those of the nodes.
+docs/reference/settings.md lists the settings that a tenant can override.`,
 		Example: `  klatch tenant add shop --host shop.example.com --host '*.shop.example.com' --set session.idle=2h
   klatch tenant set shop --set limits.rate=500 --unset session.idle
   klatch tenant list
@@ -46,7 +46,7 @@ func newTenantAdd() *cobra.Command {
 	var hosts, settings []string
 	cmd := &cobra.Command{
 		Use:     "add NAME",
-		Short:   "Make a tenant; fails if it exists",
+		Short:   "Create a tenant; fails if it exists",
 		Example: "  klatch tenant add shop --host shop.example.com --set session.locking=exclusive",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -57,8 +57,8 @@ func newTenantAdd() *cobra.Command {
 			return client.putTenant(cmd.Context(), args[0], wanted, "If-None-Match: *")
 		},
 	}
-	cmd.Flags().StringArrayVar(&hosts, "host", nil, "`host` whose requests it has; *.example.com for all names with one label in that place; may be repeated")
-	cmd.Flags().StringArrayVar(&settings, "set", nil, "`key=value` of the configuration that it has its own way; may be repeated")
+	cmd.Flags().StringArrayVar(&hosts, "host", nil, "`host` of the tenant; *.example.com matches one label; may be repeated")
+	cmd.Flags().StringArrayVar(&settings, "set", nil, "setting to override, as `key=value`; may be repeated")
 	addClientFlags(cmd, &client)
 	return cmd
 }
@@ -68,7 +68,7 @@ func newTenantSet() *cobra.Command {
 	var hosts, settings, unset []string
 	cmd := &cobra.Command{
 		Use:     "set NAME",
-		Short:   "Change some settings of a tenant, or all its hosts",
+		Short:   "Update a tenant's settings or hosts",
 		Example: "  klatch tenant set shop --set limits.rate=500 --unset session.idle\n  klatch tenant set shop --host shop.example.com --host shop.example.org",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -93,9 +93,9 @@ func newTenantSet() *cobra.Command {
 			return client.putTenant(cmd.Context(), args[0], known, condition)
 		},
 	}
-	cmd.Flags().StringArrayVar(&hosts, "host", nil, "`host`, in place of all that it has; may be repeated; '' for none")
+	cmd.Flags().StringArrayVar(&hosts, "host", nil, "`host` that replaces the current ones; may be repeated; '' for none")
 	cmd.Flags().StringArrayVar(&settings, "set", nil, "`key=value` to set; may be repeated")
-	cmd.Flags().StringArrayVar(&unset, "unset", nil, "`key` that it shall have as the nodes do; may be repeated")
+	cmd.Flags().StringArrayVar(&unset, "unset", nil, "`key` to reset to the nodes' value; may be repeated")
 	addClientFlags(cmd, &client)
 	return cmd
 }
@@ -152,7 +152,7 @@ func newTenantRemove() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
 		Use:     "remove NAME",
-		Short:   "End a tenant and all that it has, at once and on all nodes",
+		Short:   "Delete a tenant and all its data",
 		Example: "  klatch tenant remove shop",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -20,9 +20,9 @@ import (
 type tlsFiles struct{ authority, cert, key string }
 
 func (f *tlsFiles) addFlags(flags *pflag.FlagSet) {
-	flags.StringVar(&f.authority, "ca-file", "", "PEM `file` with the authority of the node's certificate (default: those of this machine)")
-	flags.StringVar(&f.cert, "cert-file", "", "PEM `file` with a certificate to show in place of a token")
-	flags.StringVar(&f.key, "key-file", "", "PEM `file` with its key")
+	flags.StringVar(&f.authority, "ca-file", "", "PEM `file` with the CA of the node's certificate (default: system roots)")
+	flags.StringVar(&f.cert, "cert-file", "", "PEM `file` with a client certificate to use instead of a token")
+	flags.StringVar(&f.key, "key-file", "", "PEM `file` with the client certificate's key")
 }
 
 // config returns the TLS configuration for the connections of a command.

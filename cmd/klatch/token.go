@@ -36,7 +36,7 @@ func readToken(path string) (string, error) {
 func newToken() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "token",
-		Short:   "Make tokens for the callers of the API",
+		Short:   "Manage API tokens",
 		Example: "  klatch token new shop --scope write",
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -77,17 +77,17 @@ func newTokenNew() *cobra.Command {
 	var out printer
 	cmd := &cobra.Command{
 		Use:   "new NAME",
-		Short: "Make a token; its secret is shown this once",
-		Long: `Make a token. Its secret is shown this once and kept nowhere. The nodes need only the line with its hash, in the file that
-klatch serve --api-tokens names. They read the file again when it changes. To end a token, delete its line.
+		Short: "Create a token; its secret is shown only once",
+		Long: `Create a token. Its secret is shown once and is not stored. Nodes need only the line with its hash, in the
+--api-tokens file, which they reload when it changes. To revoke a token, delete its line.
 
-Scopes, each with those before it:
-  metrics  read the metrics
-  read     read sessions, documents, events, and the state of the cluster
-  write    change sessions and documents, purge
-  admin    change the cluster and its tenants
+Each scope includes the previous ones:
+  metrics  read metrics
+  read     read sessions, documents, events and cluster state
+  write    write sessions and documents, purge
+  admin    manage the cluster and its tenants
 
-A scope may be for one tenant, such as write:shop. admin:shop changes that tenant's session.* and cookie.* settings.`,
+A scope can be limited to a tenant, as in write:shop. admin:shop can change its session.* and cookie.* settings.`,
 		Example: `  klatch token new shop --scope write:shop
   klatch token new prometheus --scope metrics --append-to /etc/klatch/tokens
   (umask 077; klatch token new ops --scope admin --append-to /etc/klatch/tokens > ops.token)   # for --token-file ops.token`,
@@ -116,7 +116,7 @@ A scope may be for one tenant, such as write:shop. admin:shop changes that tenan
 		},
 	}
 	cmd.Flags().StringSliceVar(&scopes, "scope", nil, "`scope` of the token: metrics, read, write or admin; may be repeated")
-	cmd.Flags().StringVar(&path, "append-to", "", "token `file` of a node that gets the line; the secret alone is printed")
+	cmd.Flags().StringVar(&path, "append-to", "", "token `file` to append the line to; only the secret is printed")
 	out.addFlag(cmd)
 	return cmd
 }

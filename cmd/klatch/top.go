@@ -27,10 +27,10 @@ func newTop() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Show how the cluster is, and the load of each node, live",
-		Long: `Show the overview of the web console in the terminal: what is wrong, the last 15 minutes, and each node. Type q to quit.
-The figures cover five seconds. "99 %" is the time within which 99 of 100 requests were answered.
-Into a pipe or a file, and with -o json, it prints once and exits.`,
+		Short: "Show live cluster health and per-node load",
+		Long: `Show the console's overview in the terminal: problems, the last 15 minutes, and each node. Press q to quit.
+Figures cover five seconds; "99 %" is the 99th percentile latency.
+With -o json, or if the output is not a terminal, the command prints once and exits.`,
 		Example: "  klatch top\n  klatch top --admin http://127.0.0.1:8003  # of klatch demo\n  klatch top -o json",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {

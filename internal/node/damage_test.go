@@ -60,7 +60,7 @@ func TestANodeStartsWithDamagedRecords(t *testing.T) {
 	if _, err := second.purges.Purge(t.Context(), proto.DefaultTenant, "page"); err != nil {
 		t.Errorf("a purge: %v", err)
 	}
-	if !second.problems.Has(health.StoreDamaged) {
+	if !second.problems.Has(health.StoreCorrupt) {
 		t.Error("the node does not say that its store is damaged")
 	}
 }

@@ -41,7 +41,7 @@ func writeTraffic(meter *traffic.Meter, out metrics.Writer) {
 
 var (
 	commandsTotal = metrics.New("klatch_redis_commands_total",
-		"Commands of Redis clients: answered, failed because of the node or its store, or limited by the rate of their tenant.",
+		"Redis commands, by outcome: ok, failed in the node or store, or rate limited.",
 		"tenant", "outcome")
 	commandSeconds = metrics.New("klatch_redis_command_duration_seconds",
 		"Time until the answer to a command was ready. A command takes as long as its pipeline.", "tenant")
@@ -50,7 +50,7 @@ var (
 // writeCommands writes the metrics of a tenant's Redis clients, if it has had any.
 func writeCommands(t *traffic.Tenant, out metrics.Writer) {
 	if latency := t.Redis.Latency.Read(); latency.Count > 0 {
-		out.Counter(commandsTotal, float64(t.Redis.Answered.Load()), t.Name, "answered")
+		out.Counter(commandsTotal, float64(t.Redis.Answered.Load()), t.Name, "ok")
 		out.Counter(commandsTotal, float64(t.Redis.Failed.Load()), t.Name, "failed")
 		out.Counter(commandsTotal, float64(t.Redis.Limited.Load()), t.Name, "limited")
 		out.Histogram(commandSeconds, latency, t.Name)

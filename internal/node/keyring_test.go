@@ -162,7 +162,7 @@ func TestAStepThatWouldShutANodeOutIsRefused(t *testing.T) {
 		c.crash()
 		r.await(time.Minute, "c has vanished for both others", func() bool { return a.alive() == 2 && b.alive() == 2 })
 		a.refuses(remove, "n3 is not heard")
-		a.refuses(remove, "klatch forget n3")
+		a.refuses(remove, "klatch members remove n3")
 		if err := a.running().cluster.Forget(context.Background(), "n3"); err != nil {
 			t.Error(err)
 		}

@@ -60,5 +60,5 @@ func (e *engine) seekUnreachable(nodes []liveness.Node) {
 		text = fmt.Sprintf("these nodes use the same store, but this node gets no answer from them: %s: let all nodes reach each other at their --gossip addresses, by TCP and UDP, with the same --cluster and secret",
 			strings.Join(living, ", "))
 	}
-	e.opts.problems.Set(health.NodeUnheard, text)
+	e.opts.problems.Set(health.PeerUnreachable, text)
 }

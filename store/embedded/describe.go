@@ -97,7 +97,7 @@ func missing(peers []peer) string {
 		return ""
 	}
 	return fmt.Sprintf("the store survives no further failure, because %s: start it again, or another node in its place. "+
-		"If the cluster is meant to stay smaller, run klatch forget %s", silent(away), away[0])
+		"If the cluster is meant to stay smaller, run klatch members remove %s", silent(away), away[0])
 }
 
 // lostQuorum returns the names of the missing voters if the others are no quorum.

@@ -301,7 +301,7 @@ func (h *handover) timedOut(blocked obstacle) error {
 	case find(h.peers, h.self).Learner:
 	case len(ids(h.peers, isVoter, stays)) > len(ids(h.peers, isVoter))/2:
 		h.logger.Warn("the handover did not finish, but the other voters have a quorum. If this node will not return, "+
-			"run klatch forget "+h.peering.Node, zap.Error(h.failed))
+			"run klatch members remove "+h.peering.Node, zap.Error(h.failed))
 	case blocked == noSuccessor:
 		return h.atRisk("the nodes that stay have not copied the data in time")
 	case h.failed != nil:

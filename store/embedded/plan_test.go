@@ -80,11 +80,11 @@ func TestDescribe(t *testing.T) {
 		{[]peer{voter("a", 0), voter("b", 0), voter("c", time.Minute)},
 			"The data is on a, b and c. c does not answer. If another one fails too, no session can be saved until one is back.",
 			"the store survives no further failure, because c does not answer: start it again, or another node in its place. " +
-				"If the cluster is meant to stay smaller, run klatch forget c"},
+				"If the cluster is meant to stay smaller, run klatch members remove c"},
 		{[]peer{voter("a", 0), voter("b", 0), {Name: "c", Departed: true}, {Name: "d", Learner: true, Away: 1}},
 			"The data is on a, b and c. c does not answer. If another one fails too, no session can be saved until one is back.",
 			"the store survives no further failure, because c does not answer: start it again, or another node in its place. " +
-				"If the cluster is meant to stay smaller, run klatch forget c"},
+				"If the cluster is meant to stay smaller, run klatch members remove c"},
 		{[]peer{voter("a", 0), voter("b", time.Minute), voter("c", time.Minute)},
 			"The data is on a, b and c. b and c do not answer, so no session can be saved until one of them is back.", ""},
 		{[]peer{voter("a", time.Second), {Name: "b", Learner: true}}, "The data is on a and b. a does not answer, so no session can be saved until it is back.", ""},

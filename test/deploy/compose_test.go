@@ -245,12 +245,12 @@ func TestComposeKeepsSessions(t *testing.T) {
 
 	p.of("klatch3")[0].kill()
 	testkit.Eventually(t, maxWait, func() error {
-		_, err := p.exec("klatch1 /klatch forget n3")
+		_, err := p.exec("klatch1 /klatch members remove n3")
 		return err
 	})
 	testkit.Eventually(t, maxWait, func() error {
 		if got, err := p.exec("klatch1 /klatch status"); err != nil || strings.Contains(got, "n3") {
-			return fmt.Errorf("after klatch forget, klatch status = %s, %v; want no n3", got, err)
+			return fmt.Errorf("after klatch members remove, klatch status = %s, %v; want no n3", got, err)
 		}
 		return nil
 	})

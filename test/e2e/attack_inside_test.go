@@ -42,7 +42,7 @@ func forgedGossip(t *testing.T, s *site) {
 		_, list, _ := n.command("tenant", "list", "-o", "json")
 		return list
 	}
-	before, strangers := tenants(), n.counter("klatch_bus_strangers_total")
+	before, strangers := tenants(), n.counter("klatch_bus_rejected_total")
 	stranger := proto.Sender{Node: "n2", Incarnation: 4711}
 	items := [][]byte{
 		proto.EncodeNotification(proto.TenantChanged{Name: "victim", Version: math.MaxInt64, Removed: true}),
@@ -68,7 +68,7 @@ func forgedGossip(t *testing.T, s *site) {
 		stream.Close()
 	}
 	testkit.Eventually(t, maxWait, func() error {
-		if heard := n.counter("klatch_bus_strangers_total"); heard == strangers {
+		if heard := n.counter("klatch_bus_rejected_total"); heard == strangers {
 			return fmt.Errorf("the node has not counted the stranger")
 		}
 		return nil

@@ -82,6 +82,6 @@ func TestChaosFreezeBeyondTheRing(t *testing.T) {
 	}
 	t.Logf("frozen for %s, while %d batches were sent; the cluster was whole %s after the node woke; the node then answered %d reads, and raised fences for gaps: %d, first contact: %d, departures: %d",
 		woken.Sub(begin).Round(time.Millisecond), batches, whole.Round(time.Millisecond), reads,
-		frozen.counter("klatch_bus_fences_total", "gap"), frozen.counter("klatch_bus_fences_total", "first-contact"), frozen.counter("klatch_bus_fences_total", "vanished"))
+		frozen.counter("klatch_bus_barriers_total", "gap"), frozen.counter("klatch_bus_barriers_total", "first-contact"), frozen.counter("klatch_bus_barriers_total", "vanished"))
 	traffic.check()
 }

@@ -141,7 +141,7 @@ func TestChaosLossOfAFifth(t *testing.T) {
 	traffic.endure(begin, lasting(10*time.Second, time.Minute))
 	asked, came := 0, 0
 	for _, node := range n.nodes {
-		asked += node.counter("klatch_bus_repairs_total", `step="asked"`)
+		asked += node.counter("klatch_bus_repairs_total", `step="requested"`)
 		came += node.counter("klatch_bus_repairs_total", `step="done"`)
 	}
 	t.Logf("%d repairs were requested, %d batches arrived again", asked, came)

@@ -297,7 +297,7 @@ func (n *node) waitMembers(want int) {
 func (n *node) waitTrusted() {
 	n.t.Helper()
 	testkit.Eventually(n.t, maxWait, func() error {
-		if !strings.Contains(n.metrics(), "\nklatch_bus_trusted 1\n") {
+		if !strings.Contains(n.metrics(), "\nklatch_bus_in_sync 1\n") {
 			return fmt.Errorf("%s has not heard all members", n.name)
 		}
 		return nil

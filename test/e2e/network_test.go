@@ -220,7 +220,7 @@ func (n *network) waitWhole() time.Duration {
 
 // trusts reports whether the node uses its copies in memory without checking the store.
 func (n *netNode) trusts() (bool, error) {
-	value, err := n.gauge("klatch_bus_trusted")
+	value, err := n.gauge("klatch_bus_in_sync")
 	return value == 1, err
 }
 

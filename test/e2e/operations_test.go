@@ -152,7 +152,7 @@ func TestTheSecretIsRotatedWhileTheClusterRuns(t *testing.T) {
 	if took := time.Since(begun); code != 1 || took > 5*time.Second || !strings.Contains(stderr, "has a different secret") || !strings.Contains(stderr, "copy the secret file") {
 		t.Errorf("the node with the old secret exited after %v with code %d: %s", took, code, stderr)
 	}
-	if n := a.counter("klatch_bus_strangers_total", `reason="key"`); n == 0 {
+	if n := a.counter("klatch_bus_rejected_total", `reason="key"`); n == 0 {
 		t.Error("the refused node is not counted")
 	}
 	log, err := os.ReadFile(a.log)
@@ -219,14 +219,14 @@ func TestANodeThatIsGoneForGoodIsForgotten(t *testing.T) {
 	cluster := startNodes(t, 3)
 	a, b, c := cluster[0], cluster[1], cluster[2]
 	for name, why := range map[string]string{"n3": "klatch leave --admin " + c.admin, "typo": "no such node to forget"} {
-		if code, _, stderr := a.command("forget", name); code != 1 || !strings.Contains(stderr, why) {
-			t.Errorf("forget %s: exit code %d, want a refusal with %q: %s", name, code, why, stderr)
+		if code, _, stderr := a.command("members", "remove", name); code != 1 || !strings.Contains(stderr, why) {
+			t.Errorf("members remove %s: exit code %d, want a refusal with %q: %s", name, code, why, stderr)
 		}
 	}
 	c.kill()
 	a.waitMembers(2)
 	b.waitMembers(2)
-	if code, _, stderr := a.command("forget", "n3"); code != 0 {
+	if code, _, stderr := a.command("members", "remove", "n3"); code != 0 {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	for _, n := range []*node{a, b} {

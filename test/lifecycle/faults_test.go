@@ -166,7 +166,7 @@ func (s *site) replaceCrashed() {
 	s.kill(victim)
 	s.discard(victim)
 	s.add(1)
-	s.repeatCommand(others[0], "forget", victim.name)
+	s.repeatCommand(others[0], "members", "remove", victim.name)
 }
 
 func (s *site) pause() {

@@ -106,7 +106,7 @@ func (c Change) guard(nodes []Node, unseen []string) error {
 		return nil // Install cannot lock a node out; if a node did not get the secret, the step Use is refused
 	}
 	if len(unseen) > 0 {
-		return fmt.Errorf("%w: %s is not heard, and could not join again after this change: wait until it is back, or remove it for good with: klatch forget %s", ErrRefused, strings.Join(unseen, ", "), unseen[0])
+		return fmt.Errorf("%w: %s is not heard, and could not join again after this change: wait until it is back, or remove it for good with: klatch members remove %s", ErrRefused, strings.Join(unseen, ", "), unseen[0])
 	}
 	for _, n := range nodes {
 		if err := c.guardNode(n); err != nil {

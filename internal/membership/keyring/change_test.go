@@ -85,7 +85,7 @@ func TestTheGuardNamesTheNodeThatWouldBeShutOut(t *testing.T) {
 	}{
 		"install is harmless":        {Change{Step: Install}, []Node{whole}, []string{"n9"}, ""},
 		"all have the secret":        {use, []Node{whole, whole}, nil, ""},
-		"a node is not heard":        {use, []Node{whole}, []string{"n9"}, "klatch forget n9"},
+		"a node is not heard":        {use, []Node{whole}, []string{"n9"}, "klatch members remove n9"},
 		"a node does not answer":     {use, []Node{whole, {Name: "n2", Problem: "timeout"}}, nil, "secrets of n2 are not known: timeout"},
 		"a node lacks the secret":    {use, []Node{whole, {Name: "n2", Secrets: both[:1], Saved: both}}, nil, "n2 does not have the secret"},
 		"a file lacks the secret":    {use, []Node{whole, {Name: "n2", Secrets: both, Saved: both[:1]}}, nil, "secret file of n2 lacks"},

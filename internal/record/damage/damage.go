@@ -33,7 +33,7 @@ const (
 // Options configure a [Store]. All fields are required.
 type Options struct {
 	Store    store.Store
-	Problems *health.Problems // gets health.StoreDamaged
+	Problems *health.Problems // gets health.StoreCorrupt
 	Logger   *zap.Logger
 }
 
@@ -138,11 +138,11 @@ func (s *Store) run(ctx context.Context) {
 			}
 			known[r.key] = true
 			s.setAside(ctx, r)
-			s.opts.Problems.Set(health.StoreDamaged, fmt.Sprintf("%d records of the store are damaged, such as %s: "+
+			s.opts.Problems.Set(health.StoreCorrupt, fmt.Sprintf("%d records of the store are damaged, such as %s: "+
 				"run klatch store check to see all, and restore a backup if you need them", len(known), r.key))
 		case <-over.C:
 			clear(known)
-			s.opts.Problems.Set(health.StoreDamaged, "")
+			s.opts.Problems.Set(health.StoreCorrupt, "")
 		case <-ctx.Done():
 			return
 		}

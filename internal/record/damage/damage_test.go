@@ -82,11 +82,11 @@ func TestADamagedRecordIsReportedAndCopiedOnce(t *testing.T) {
 		if counts := s.Counts(); logs.Len() != 2 || counts[proto.KindUser] != 3 || counts[proto.KindDocument] != 3 {
 			t.Errorf("%d log lines, want one for each record; counts %v, want 3", logs.Len(), counts)
 		}
-		if !problems.Has(health.StoreDamaged) {
+		if !problems.Has(health.StoreCorrupt) {
 			t.Error("the node has no problem")
 		}
 		time.Sleep(quiet + time.Second)
-		if problems.Has(health.StoreDamaged) {
+		if problems.Has(health.StoreCorrupt) {
 			t.Error("the problem stays although all records were replaced")
 		}
 	})

@@ -22,22 +22,22 @@ type Kind struct {
 
 // The kinds of problems. docs/how-to/troubleshooting.md says what an operator should do about each.
 var (
-	ClockOff      = Kind{"clock-off", true}        // the clock of this node differs from the clocks of the other nodes
-	NameTaken     = Kind{"name-taken", true}       // another live node has the same name
-	OtherStore    = Kind{"other-store", true}      // the other nodes use another store
-	StoreReplaced = Kind{"store-replaced", true}   // another store has taken the place of the one that the node began with
-	ClocksDiffer  = Kind{"clocks-differ", false}   // the clocks of two nodes differ, and it is not clear which one is wrong
-	NodeUnheard   = Kind{"node-unheard", false}    // another node uses the store, but does not answer this node
-	Unreachable   = Kind{"unreachable", true}      // the other nodes cannot connect to the address that this node announces
-	Isolated      = Kind{"isolated", true}         // the store is unavailable here, and other nodes may still write to it
-	StoreDown     = Kind{"store-down", false}      // the store does not answer
-	DiskLow       = Kind{"disk-low", false}        // the disk of the store is nearly full
-	MemberFailed  = Kind{"member-failed", false}   // the member of this node in the nodes' own store has failed, or its data is corrupt
-	StoreFull     = Kind{"store-full", false}      // the store takes no new records, or soon takes none
-	FilesLow      = Kind{"files-low", false}       // the process can open few more files and connections
-	StoreReadOnly = Kind{"store-read-only", false} // the store answers reads and refuses writes
-	StoreDamaged  = Kind{"store-damaged", false}   // some records of the store cannot be read
-	NetworkFile   = Kind{"network-file", false}    // the file of the store is on a network file system
+	ClockOff        = Kind{"clock-off", true}         // the clock of this node differs from the clocks of the other nodes
+	NameTaken       = Kind{"name-taken", true}        // another live node has the same name
+	OtherStore      = Kind{"other-store", true}       // the other nodes use another store
+	StoreReplaced   = Kind{"store-replaced", true}    // another store has taken the place of the one that the node began with
+	ClocksDiffer    = Kind{"clocks-differ", false}    // the clocks of two nodes differ, and it is not clear which one is wrong
+	PeerUnreachable = Kind{"peer-unreachable", false} // another node uses the store, but does not answer this node
+	Unreachable     = Kind{"unreachable", true}       // the other nodes cannot connect to the address that this node announces
+	Isolated        = Kind{"isolated", true}          // the store is unavailable here, and other nodes may still write to it
+	StoreDown       = Kind{"store-down", false}       // the store does not answer
+	DiskLow         = Kind{"disk-low", false}         // the disk of the store is nearly full
+	MemberFailed    = Kind{"member-failed", false}    // the member of this node in the nodes' own store has failed, or its data is corrupt
+	StoreFull       = Kind{"store-full", false}       // the store takes no new records, or soon takes none
+	FilesLow        = Kind{"files-low", false}        // the process can open few more files and connections
+	StoreReadOnly   = Kind{"store-read-only", false}  // the store answers reads and refuses writes
+	StoreCorrupt    = Kind{"store-corrupt", false}    // some records of the store cannot be read
+	NetworkFile     = Kind{"network-file", false}     // the file of the store is on a network file system
 
 	StoreWaiting     = Kind{"store-waiting", true}      // the nodes hold the data, and this one waits for the others
 	MemberAway       = Kind{"member-away", false}       // the nodes hold the data, and too few of them have it now
@@ -59,7 +59,7 @@ var (
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, NodeUnheard, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreDamaged, StoreFull, MemberFailed, DiskLow, BackupFailed, FilesLow, NetworkFile}
+var Kinds = []Kind{ClockOff, ClocksDiffer, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed, DiskLow, BackupFailed, FilesLow, NetworkFile}
 
 // Problem is a problem that a node has now.
 type Problem struct {

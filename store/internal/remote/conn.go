@@ -109,7 +109,7 @@ func (c *conn) Describe(context.Context) string {
 func (c *conn) RemoveMember(_ context.Context, node string) (bool, error) {
 	if slices.ContainsFunc(c.KnownPeers(), func(p Peer) bool { return p.Name == node }) {
 		return false, &store.RefusedError{
-			Reason: fmt.Sprintf("this node is a client, and %s holds data: run klatch forget %[1]s on a server", node),
+			Reason: fmt.Sprintf("this node is a client, and %s holds data: run klatch members remove %[1]s on a server", node),
 			Cause:  errors.ErrUnsupported,
 		}
 	}
