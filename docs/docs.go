@@ -5,5 +5,5 @@ import "embed"
 
 // Files holds the manual by path, such as reference/http-api.md.
 //
-//go:embed getting-started how-to reference design openapi.yaml
+//go:embed README.md getting-started how-to reference design openapi.yaml
 var Files embed.FS

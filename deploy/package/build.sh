@@ -47,7 +47,7 @@ make --no-print-directory install SUDO_USER= DESTDIR="$common" PREFIX=/usr >/dev
 doc=$common/usr/share/doc/klatch
 mkdir -p "$doc/docs"
 cp README.md CHANGELOG.md SECURITY.md "$doc"
-cp -R docs/getting-started docs/how-to docs/reference docs/design docs/openapi.yaml "$doc/docs"
+cp -R docs/README.md docs/getting-started docs/how-to docs/reference docs/design docs/openapi.yaml "$doc/docs"
 cp LICENSE "$doc/copyright"
 licenses >"$doc/libraries"
 chmod -R u=rwX,go=rX "$common" # whatever the modes in the working tree are
