@@ -308,4 +308,4 @@ module: ## rename the Go module before you publish it: make module PATH=example.
 		s{(?<![\w./-])klatch(?=/($$ENV{DIRECTORIES})\b)}{$$ENV{NEW}}g; \
 		s{^(import |module |require |replace )?(\s*"?)klatch(?="?$$| v0| =>)}{$$1$$2$$ENV{NEW}}; \
 		s{^go mod edit -require=klatch@v0.*}{go get $$ENV{NEW}}; \
-		s{^klatch has no public address yet.*? In an empty folder beside this one:}{In an empty folder:}'
+		s{^klatch has no public module path yet.*}{Create a module and start the program:}'

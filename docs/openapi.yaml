@@ -4,27 +4,29 @@ info:
   version: "1"
   license: { name: Apache 2.0, identifier: Apache-2.0 }
   description: |
-    Sessions and small documents for the servers behind a load balancer.
+    Distributed sessions and small documents for load-balanced web applications.
 
-    **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/coherence`, `/v1/keyring`, `/v1/stamps` and `/metrics` are on the admin listener
-    (`--admin`) only. `/healthz` and `/readyz` are on every listener and need no token. Everything else is on the public listener
-    (`--http`) and on the admin listener.
+    **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/coherence`, `/v1/keyring`, `/v1/stamps` and `/metrics` are served
+    only on the admin listener (`--admin`). `/healthz` and `/readyz` are served on every listener and need no token. All
+    other paths are served on both the public listener (`--http`) and the admin listener.
 
-    **Tokens.** If the node has a token file (`--api-tokens`), send your token as `Authorization: Bearer TOKEN`. `security` names the scope
-    that an operation needs. Each scope includes the ones before it: metrics, read, write, admin. Operations on the node or the cluster need
-    the scope for all tenants. Without a token the answer is 401; if the scope is too small, 403.
+    **Authentication.** If the node has a token file (`--api-tokens`), send `Authorization: Bearer TOKEN`. Each
+    operation's `security` field gives the required scope. The scopes are metrics, read, write and admin, and each
+    includes the preceding ones. Node and cluster operations require a scope that covers all tenants. A missing token
+    results in 401, and an insufficient scope in 403.
 
-    **Tenants.** On the public listener, the host of the request selects the tenant. On the admin listener, the header `Klatch-Tenant` does;
-    without it you get the default tenant. A request over a limit of its tenant gets 429 with Retry-After. A host without a tenant gets 421,
-    if the nodes refuse such hosts.
+    **Tenants.** The public listener selects the tenant by host. The admin listener uses the `Klatch-Tenant` header and
+    falls back to the default tenant. Requests over a tenant's limits receive 429 with `Retry-After`. If the nodes
+    reject unknown hosts, those receive 421.
 
-    **Formats.** Versions are decimal strings, because JavaScript cannot hold 64-bit integers. Durations are `"30m"`, a number of seconds,
-    or `"never"`. Times are RFC 3339. Unknown query parameters are refused.
+    **Formats.** Versions are decimal strings, because JavaScript numbers cannot represent 64-bit integers. Durations
+    are strings such as `"30m"`, a number of seconds, or `"never"`. Timestamps use RFC 3339. Unknown query parameters
+    are rejected.
 
-    **Answers.** Errors are problem documents (RFC 9457) whose `type` is `urn:klatch:error:NAME`. `Klatch-Node` names the node that answered.
-    A malformed request line, or headers over 64 KiB, are answered in plain text.
+    **Responses.** Errors are problem details (RFC 9457) with a `type` of `urn:klatch:error:NAME`. `Klatch-Node`
+    identifies the responding node. A malformed request line, or headers larger than 64 KiB, produce a plain-text error.
 servers:
-  - { url: "http://127.0.0.1:7070", description: A node on the same machine. }
+  - { url: "http://127.0.0.1:7070", description: A local node. }
   - { url: "http://127.0.0.1:7071", description: "The admin listener (`--admin`)." }
 security: []
 paths:
@@ -49,7 +51,8 @@ paths:
                 remember: { $ref: "#/components/schemas/Remember" }
       responses:
         "201":
-          description: The session is saved. Location is its URL, and ETag its version. No later answer contains the secret.
+          description: |
+            The session was created. `Location` is its URL and `ETag` its version. The secret is not returned again.
           headers:
             Location: { schema: { type: string } }
             ETag: { schema: { type: string } }
@@ -61,7 +64,7 @@ paths:
                   - $ref: "#/components/schemas/Session"
                   - type: object
                     required: [secret]
-                    properties: { secret: { type: string, description: The secret part of the browser's cookie. } }
+                    properties: { secret: { type: string, description: The secret part of the session cookie. } }
         "400": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "413": { $ref: "#/components/responses/Problem" }
@@ -83,17 +86,18 @@ paths:
           description: The session.
           headers: { ETag: { schema: { type: string } } }
           content: { application/json: { schema: { $ref: "#/components/schemas/Session" } } }
-        "304": { description: The version is one of If-None-Match. }
+        "304": { description: The current version matches `If-None-Match`. }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
     patch: &updateSession
       operationId: updateSession
       security: [{ token: [write] }]
-      summary: Change attributes
+      summary: Update session attributes
       description: |
-        The body is a JSON merge patch (RFC 7396) of the attributes: `{"name": "ann"}` sets one and leaves the others. `null` removes an
-        attribute; to store a null, use POST or PUT. If another request saves first, the patch is applied again to the newest revision.
+        Applies a JSON merge patch (RFC 7396) to the attributes. For example, `{"name": "ann"}` sets one attribute and
+        preserves the rest. `null` removes an attribute; to store a null, use POST or PUT. If another request commits
+        first, the patch is reapplied to the latest revision.
       parameters: &changeParameters
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
@@ -109,7 +113,7 @@ paths:
         content: { application/merge-patch+json: { schema: { $ref: "#/components/schemas/Attributes" } } }
       responses: &changeResponses
         "200":
-          description: Saved.
+          description: The updated session.
           headers: { ETag: { schema: { type: string } } }
           content: { application/json: { schema: { $ref: "#/components/schemas/Session" } } }
         "400": { $ref: "#/components/responses/Problem" }
@@ -123,7 +127,7 @@ paths:
       operationId: replaceSession
       security: [{ token: [write] }]
       summary: Replace all attributes
-      description: The body has all attributes by name. The session loses those that are not in it.
+      description: Attributes that are absent from the body are removed.
       parameters: *changeParameters
       requestBody:
         required: true
@@ -132,18 +136,18 @@ paths:
     delete: &deleteSession
       operationId: deleteSession
       security: [{ token: [write] }]
-      summary: End a session on all nodes
+      summary: Destroy a session on all nodes
       parameters:
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
       responses:
         "204":
           description: |
-            The session has ended, now or before. No node answers from an old copy, except the nodes in Klatch-Unconfirmed.
+            The session was destroyed or did not exist. Only the nodes in `Klatch-Unconfirmed` may still serve it.
           headers:
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
         "400": { $ref: "#/components/responses/Problem" }
-        "404": { description: "Only with If-Match: there is no such session." }
+        "404": { description: The session does not exist. Returned only with `If-Match`. }
         "412": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/sessions/{id}/add:
@@ -152,14 +156,15 @@ paths:
     post: &addToSession
       operationId: addToSession
       security: [{ token: [write] }]
-      summary: Add to numbers
+      summary: Increment counters
       description: |
-        The body has what to add to each attribute: `{"visits": 1}`. The sums are made on the newest revision, so parallel requests
-        all count, whichever nodes serve them. An attribute that is missing or is no whole number counts as 0.
+        Atomically adds to each attribute in the body, such as `{"visits": 1}`. Concurrent increments are never lost,
+        even across nodes. A missing or non-integer attribute is treated as 0.
       parameters: *changeParameters
       requestBody:
         required: true
-        content: { application/json: { schema: { type: object, additionalProperties: { type: integer, format: int64 } } } }
+        content:
+          application/json: { schema: { type: object, additionalProperties: { type: integer, format: int64 } } }
       responses: *changeResponses
   /v1/sessions/{id}/append:
     parameters:
@@ -167,10 +172,10 @@ paths:
     post: &appendToSession
       operationId: appendToSession
       security: [{ token: [write] }]
-      summary: Add items to the ends of lists
+      summary: Append to lists
       description: |
-        The body has one item for each attribute: `{"cart": "book"}`. The items of parallel requests are all kept, whichever nodes
-        serve them. An attribute that is missing or is no list counts as an empty list.
+        Atomically appends one item to each attribute in the body, such as `{"cart": "book"}`. Concurrent appends are
+        never lost, even across nodes. A missing or non-array attribute is treated as an empty list.
       parameters: *changeParameters
       requestBody:
         required: true
@@ -185,7 +190,7 @@ paths:
       summary: List a user's live sessions, oldest first
       responses:
         "200":
-          description: The sessions. The list is empty if the principal is unknown.
+          description: The user's sessions, or an empty list for an unknown user.
           content:
             application/json:
               schema:
@@ -199,20 +204,20 @@ paths:
                       properties:
                         id: { type: string }
                         label: { type: string }
-                        bound: { type: string, format: date-time, description: When the user logged in. }
+                        bound: { type: string, format: date-time, description: The login time. }
                         lastAccess: { type: string, format: date-time }
-                        route: { type: string, description: The node that saved the session last. }
+                        route: { type: string, description: The node that last saved the session. }
         "503": { $ref: "#/components/responses/Problem" }
     delete:
       operationId: deletePrincipalSessions
       security: [{ token: [write] }]
-      summary: End all sessions of a user on all nodes
-      description: It takes one write, however many sessions there are. Logins after it are not affected.
+      summary: Revoke all of a user's sessions on all nodes
+      description: Costs one write regardless of the number of sessions. Later logins are unaffected.
       parameters:
         - $ref: "#/components/parameters/IdempotencyKey"
       responses:
         "204":
-          description: The sessions have ended.
+          description: The sessions were revoked.
           headers:
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
         "503": { $ref: "#/components/responses/Problem" }
@@ -222,10 +227,10 @@ paths:
     post: &acquireLease
       operationId: acquireLease
       security: [{ token: [write] }]
-      summary: Lock a session, so that only you can change it
+      summary: Acquire a session's write lock
       description: |
-        Waits while another client has the lock. The lock ends after `ttl` unless you renew it. Other clients can still read the session,
-        and can delete it.
+        Blocks while another client holds the lock. The lock expires after `ttl` unless renewed. Other clients can still
+        read and delete the session.
       requestBody:
         content:
           application/json:
@@ -233,14 +238,18 @@ paths:
               type: object
               additionalProperties: false
               properties:
-                ttl: { $ref: "#/components/schemas/Duration", description: "How long the lock lives, from 100ms to 10m. Default: 30s." }
-                wait: { $ref: "#/components/schemas/Duration", description: "How long to wait for the lock, at most 1m; 0 does not wait. Default: the setting `session.lease-wait`." }
+                ttl:
+                  $ref: "#/components/schemas/Duration"
+                  description: "Lease duration, from 100ms to 10m. Default: 30s."
+                wait:
+                  $ref: "#/components/schemas/Duration"
+                  description: "Lock wait timeout, at most 1m; 0 fails immediately. Default: `session.lease-wait`."
       responses:
         "200":
-          description: You have the lock. The answer has its token and the session.
+          description: The lock was acquired. The response contains its token and the session.
           headers:
             ETag: { schema: { type: string } }
-            Klatch-Lease: { description: The token of the lock., schema: { $ref: "#/components/schemas/Version" } }
+            Klatch-Lease: { description: The lock's fencing token., schema: { $ref: "#/components/schemas/Version" } }
           content: { application/json: { schema: { $ref: "#/components/schemas/Lease" } } }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
@@ -249,7 +258,7 @@ paths:
     put: &renewLease
       operationId: renewLease
       security: [{ token: [write] }]
-      summary: Renew a lock, through any node
+      summary: Renew a lock on any node
       parameters:
         - $ref: "#/components/parameters/HeldLease"
       requestBody:
@@ -259,10 +268,12 @@ paths:
               type: object
               additionalProperties: false
               properties:
-                ttl: { $ref: "#/components/schemas/Duration", description: "How long the lock lives from now on. Default: 30s." }
+                ttl:
+                  $ref: "#/components/schemas/Duration"
+                  description: "New lease duration, measured from now. Default: 30s."
       responses:
         "200":
-          description: The lock is renewed. Its token is the same.
+          description: The lock was renewed. Its token is unchanged.
           headers: { Klatch-Lease: { schema: { $ref: "#/components/schemas/Version" } } }
           content: { application/json: { schema: { $ref: "#/components/schemas/Lease" } } }
         "400": { $ref: "#/components/responses/Problem" }
@@ -272,19 +283,20 @@ paths:
     delete: &releaseLease
       operationId: releaseLease
       security: [{ token: [write] }]
-      summary: Release a lock, through any node
+      summary: Release a lock on any node
       parameters:
         - $ref: "#/components/parameters/HeldLease"
       responses:
-        "204": { description: The lock is released. }
+        "204": { description: The lock was released. }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/session:
     description: |
-      The session of a browser. Your web server sends the value of the browser's cookie as `Klatch-Session`; everything else is
-      as for `/v1/sessions/{id}`. If an answer has the header `Klatch-Set-Cookie`, send its value to the browser as `Set-Cookie`.
+      The session identified by a browser's cookie. Send the cookie's value in `Klatch-Session`; the operations are
+      otherwise the same as for `/v1/sessions/{id}`. If a response includes `Klatch-Set-Cookie`, forward its value to
+      the browser as `Set-Cookie`.
     parameters: [{ $ref: "#/components/parameters/Session" }]
     get: { <<: *getSession, operationId: getCurrentSession }
     patch: { <<: *updateSession, operationId: updateCurrentSession }
@@ -306,14 +318,15 @@ paths:
     post:
       operationId: rotateCurrentSession
       security: [{ token: [write] }]
-      summary: Give a session a new secret and id; do this at every login
+      summary: Rotate a session's secret and ID
       description: |
-        At a login, `principal` names the user to whom the session belongs from now on. The new secret is only in `Klatch-Set-Cookie`.
-        Requests that loaded the session before can still save into it, but do not learn the new id or secret. For ten seconds, the old
-        cookie reads the session as it was before, and cannot change it. After that it is useless.
+        Call this at every login to prevent session fixation, with `principal` set to the user. The new secret is
+        returned only in `Klatch-Set-Cookie`. Requests that loaded the session earlier can still save to it, but do not
+        learn the new ID or secret. For ten seconds, the old cookie gives read-only access to the previous state; after
+        that, it is invalid.
 
-        If another request has given the session a new id first, a login with `principal` makes a second session from the state that the
-        old cookie still reads. Without `principal` the answer is 409 `session-replaced`.
+        If another request has already rotated the session, a call with `principal` creates a second session from the
+        state visible to the old cookie. A call without `principal` fails with 409 `session-replaced`.
       requestBody:
         required: false
         content:
@@ -326,7 +339,7 @@ paths:
                 remember: { $ref: "#/components/schemas/Remember" }
       responses:
         "200":
-          description: The session, with its new id.
+          description: The session with its new ID.
           headers:
             ETag: { schema: { type: string } }
             Location: { schema: { type: string } }
@@ -343,7 +356,9 @@ paths:
       - name: id
         in: path
         required: true
-        description: "An id that you choose, of 1 to 1024 bytes. Encode everything but letters, digits and `-_.~`: a slash is `%2F`."
+        description: |
+          A client-chosen ID of 1 to 1024 bytes. Percent-encode everything except letters, digits and `-_.~`; for
+          example, a slash is `%2F`.
         schema: { type: string, minLength: 1 }
     get:
       operationId: getDocument
@@ -355,13 +370,13 @@ paths:
         - { name: If-None-Match, in: header, schema: { type: string } }
       responses:
         "200":
-          description: The document, with the content type that it was stored with.
+          description: The document, with its stored content type.
           headers: { ETag: { schema: { type: string } } }
           content: { "*/*": { schema: {} } }
-        "304": { description: The version is one of If-None-Match. }
+        "304": { description: The current version matches `If-None-Match`. }
         "400": { $ref: "#/components/responses/Problem" }
         "404":
-          description: There is no such document (`document-gone`).
+          description: The document does not exist (`document-gone`).
           headers: { Klatch-After: { $ref: "#/components/headers/End" } }
           content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } }
         "503": { $ref: "#/components/responses/Problem" }
@@ -372,13 +387,17 @@ paths:
       parameters:
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
-        - { name: If-None-Match, in: header, description: "`*` creates only: if there is one already, the answer is 412.", schema: { const: "*" } }
+        - name: If-None-Match
+          in: header
+          description: "With `*`, the request fails with 412 if the resource already exists."
+          schema: { const: "*" }
         - name: ttl
           in: query
-          description: "How long the document lives from now on: a second to a hundred years. Default: for ever."
+          description: "Time to live, from one second to 100 years. Default: no expiry."
           schema: { $ref: "#/components/schemas/Duration" }
       requestBody:
-        description: "Any bytes. They are kept with their Content-Type, of at most 256 bytes. Default: application/octet-stream."
+        description: |
+          Arbitrary bytes, stored with their `Content-Type` (at most 256 bytes; default `application/octet-stream`).
         content: { "*/*": { schema: {} } }
       responses:
         "200":
@@ -401,7 +420,7 @@ paths:
       responses:
         "204":
           description: |
-            The document is deleted, now or before. No node answers from an old copy, except the nodes in Klatch-Unconfirmed.
+            The document was deleted or did not exist. Only the nodes in `Klatch-Unconfirmed` may still serve it.
           headers:
             Klatch-After: { $ref: "#/components/headers/End" }
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
@@ -412,10 +431,11 @@ paths:
     post:
       operationId: transact
       security: [{ token: [write] }]
-      summary: Change several documents in one step
+      summary: Write several documents atomically
       description: |
-        All writes are made, or none if a condition is not met. The conditions still hold at the moment of the writes. Each document may occur
-        once, in `reads` or in `writes`, and 60 are allowed. The body may have eight times `session.max-bytes`, but at most 20 MiB.
+        Applies all writes if every condition holds at commit time, and none otherwise. A transaction can include up to
+        60 documents, each appearing once in either `reads` or `writes`. The body is limited to eight times
+        `session.max-bytes` or 20 MiB, whichever is smaller.
       parameters:
         - $ref: "#/components/parameters/IdempotencyKey"
       requestBody:
@@ -428,7 +448,7 @@ paths:
               properties:
                 reads:
                   type: array
-                  description: Documents that stay as they are. Each needs a condition.
+                  description: Documents that are checked but not modified. Each requires a condition.
                   items:
                     type: object
                     required: [document]
@@ -441,21 +461,29 @@ paths:
                   type: array
                   items:
                     type: object
-                    description: "Documents to write or to delete. Each needs one of `json`, `base64` and `delete`."
+                    description: A write or delete. Requires one of `json`, `base64` and `delete`.
                     required: [document]
                     additionalProperties: false
                     properties:
                       document: { $ref: "#/components/schemas/DocumentID" }
                       ifMatch: { $ref: "#/components/schemas/DocumentIfMatch" }
                       ifNoneMatch: { $ref: "#/components/schemas/DocumentIfNoneMatch" }
-                      json: { description: "The new content: any JSON value. It is kept as you send it." }
-                      base64: { type: string, contentEncoding: base64, description: "The new content, if it is not JSON." }
-                      contentType: { type: string, maxLength: 256, description: "Default: application/json for `json`, application/octet-stream for `base64`." }
+                      json: { description: "The new content as any JSON value, stored verbatim." }
+                      base64:
+                        type: string
+                        contentEncoding: base64
+                        description: "The new content, if it is not JSON."
+                      contentType:
+                        type: string
+                        maxLength: 256
+                        description: "Default: application/json for `json`, application/octet-stream for `base64`."
                       ttl: { $ref: "#/components/schemas/Duration" }
                       delete: { type: boolean }
       responses:
         "200":
-          description: All writes are made. The answer has the new versions, in the order of `writes`. For a deleted document, it is the version of the deletion.
+          description: |
+            The transaction committed. The response lists the new versions in the order of `writes`. For a deleted
+            document, this is the version of its tombstone.
           headers:
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
           content:
@@ -474,7 +502,9 @@ paths:
                         version: { $ref: "#/components/schemas/Version" }
         "400": { $ref: "#/components/responses/Problem" }
         "412":
-          description: "A condition is not met. `document` names the document, and `currentVersion` its version; without it, there is no such document."
+          description: |
+            A condition failed. `document` identifies the document. `currentVersion` is its version, and is absent if
+            the document does not exist.
           content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } }
         "413": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
@@ -482,17 +512,19 @@ paths:
     get:
       operationId: streamEvents
       security: [{ token: [read] }]
-      summary: Follow changes of sessions, documents and cached pages, as server-sent events
+      summary: Subscribe to changes as server-sent events
       description: |
-        `event` is `created`, `changed`, `destroyed`, `expired` or `rotated`. `data` names the `session` and its principal, or the
-        `document`, and the version. Read it with `Klatch-After: VERSION` to see at least this change. For cached pages, `data` names the
-        changed `urls`, as paths, and the principal if it is known.
+        Streams changes to sessions, documents and cached pages. `event` is `created`, `changed`, `destroyed`, `expired`
+        or `rotated`. `data` contains the version and either the `session` and its principal or the `document`. To read
+        a state that includes the change, send `Klatch-After: VERSION`. For cached pages, `data` contains the changed
+        paths in `urls`, and the principal if known.
 
-        Each event comes once. The events of one session or document come in order, whichever node published them. To continue after a
-        lost connection, send Last-Event-ID to any node. The event `reset` says that you may have missed some: read again what you follow.
-        A client that does not read is disconnected.
+        Each event is delivered once. Events for one session or document are delivered in order, regardless of which
+        node published them. To resume a stream, send `Last-Event-ID` to any node. A `reset` event means that events may
+        have been lost and the client should reload its state. Clients that stop reading are disconnected.
 
-        A document whose id is over 240 bytes, or begins with `#`, is named by its hash: `#` and the SHA-256 of the id in base64url.
+        A document whose ID exceeds 240 bytes or starts with `#` is identified by `#` followed by the base64url-encoded
+        SHA-256 hash of its ID.
       parameters:
         - name: topic
           in: query
@@ -502,7 +534,7 @@ paths:
         - { name: Last-Event-ID, in: header, schema: { type: string } }
       responses:
         "200":
-          description: A stream that ends when the node drains.
+          description: An event stream, which closes when the node drains.
           content: { text/event-stream: { schema: { type: string } } }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
@@ -510,10 +542,10 @@ paths:
     get:
       operationId: getCluster
       security: [{ token: [read] }]
-      summary: Show the nodes of the cluster
+      summary: List the cluster's members
       responses:
         "200":
-          description: This node, and all members by name.
+          description: This node's state and all members, sorted by name.
           content:
             application/json:
               schema:
@@ -523,13 +555,17 @@ paths:
                   ready: { type: boolean }
                   state: { type: string }
                   members: { type: array, items: { $ref: "#/components/schemas/Member" } }
-                  store: { type: string, description: "For people: where the data is, and which failures it survives. It is empty if the store does not tell." }
+                  store:
+                    type: string
+                    description: |
+                      A human-readable summary of data placement and fault tolerance. Empty if the store does not report
+                      one.
                   problems: { type: array, items: { $ref: "#/components/schemas/NodeProblem" } }
   /v1/cluster/join:
     post:
       operationId: joinCluster
       security: [{ token: [admin] }]
-      summary: Join other nodes, by their gossip addresses
+      summary: Join other nodes by gossip address
       requestBody:
         required: true
         content:
@@ -547,19 +583,19 @@ paths:
     post:
       operationId: drainNode
       security: [{ token: [admin] }]
-      summary: Stop the node after load balancers have noticed that it is not ready
-      responses: { "202": { description: The node is stopping. } }
+      summary: Drain the node from load balancers, then shut it down
+      responses: { "202": { description: The node is shutting down. } }
   /v1/cluster/leave:
     post:
       operationId: leaveCluster
       security: [{ token: [admin] }]
-      summary: Stop the node as soon as its running requests have ended
-      responses: { "202": { description: The node is stopping. } }
+      summary: Shut the node down once in-flight requests complete
+      responses: { "202": { description: The node is shutting down. } }
   /v1/cluster/forget:
     post:
       operationId: forgetNode
       security: [{ token: [admin] }]
-      summary: Make all nodes forget a lost node that will not come back
+      summary: Remove a permanently failed node from the cluster
       requestBody:
         required: true
         content:
@@ -567,7 +603,7 @@ paths:
             schema: { type: object, required: [name], properties: { name: { type: string } } }
       responses:
         "200":
-          description: All live nodes have forgotten it.
+          description: All live nodes have removed the member.
           content:
             application/json:
               schema: { type: object, properties: { forgotten: { type: string } } }
@@ -579,10 +615,12 @@ paths:
     get:
       operationId: getOverview
       security: [{ token: [read] }]
-      summary: Say how the whole cluster is, as the console and `klatch top` do
+      summary: Get the cluster overview shown by the console and `klatch top`
       responses:
         "200":
-          description: What the nodes have reported in the last seconds. The texts are for people, and may change with a release.
+          description: |
+            The nodes' reports from the last few seconds. Text fields are human-readable and may change between
+            releases.
           content:
             application/json:
               schema:
@@ -590,7 +628,7 @@ paths:
                 properties:
                   well: { type: boolean }
                   sentence: { type: string }
-                  ready: { type: string, description: How many nodes are ready. }
+                  ready: { type: string, description: The number of ready nodes. }
                   troubles:
                     type: array
                     items:
@@ -598,7 +636,7 @@ paths:
                       properties:
                         name: { type: string }
                         nodes: { type: array, items: { type: string } }
-                        text: { type: string, description: "What is wrong, and what to do." }
+                        text: { type: string, description: The problem and its remedy. }
                   charts:
                     type: array
                     items:
@@ -608,36 +646,43 @@ paths:
                         unit: { type: string }
                         now: { type: string }
                         p99: { type: string, description: "The 99th percentile, if `now` is a median." }
-                        values: { type: array, items: {}, description: "A number or null for each 5 s of the last 15 minutes, the newest last. Times are in seconds." }
+                        values:
+                          type: array
+                          items: {}
+                          description: |
+                            One number or null per 5 s interval over the last 15 minutes, oldest first. Durations are in
+                            seconds.
                   nodes:
                     type: array
                     items:
                       type: object
                       properties:
                         name: { type: string }
-                        state: { type: string, description: "The state of the member, `silent`, or the name of its first problem." }
+                        state:
+                          type: string
+                          description: "The member's state, `silent`, or the name of its first problem."
                         look: { type: string, enum: [well, moving, wrong] }
                         load:
                           type: object
                           properties:
-                            requests: { type: number, description: Per second. }
-                            latency: { type: number, description: "The 99th percentile of requests, in seconds." }
-                            store: { type: number, description: The same for operations of the store. }
+                            requests: { type: number, description: Requests per second. }
+                            latency: { type: number, description: p99 request latency in seconds. }
+                            store: { type: number, description: p99 store latency in seconds. }
                             processors: { type: number }
                             memory: { type: integer, description: Bytes. }
   /v1/logs:
     get:
       operationId: getLogs
       security: [{ token: [admin] }]
-      summary: Read the last lines of the logs of all nodes
+      summary: Get recent log lines from all nodes
       parameters:
         - name: after
           in: query
           schema: { type: array, items: { type: string } }
-          description: To get only new lines, send `POSITION@NODE` for each entry in `next` of the previous answer.
+          description: To fetch only new lines, send `POSITION@NODE` for each entry in the previous response's `next`.
       responses:
         "200":
-          description: The lines, sorted by time. Each node keeps 200 KiB of them.
+          description: Log lines sorted by time. Each node retains 200 KiB.
           content:
             application/json:
               schema:
@@ -654,19 +699,24 @@ paths:
                         logger: { type: string }
                         message: { type: string }
                         fields: { type: object }
-                  next: { type: object, additionalProperties: { type: integer }, description: The position of each node. }
-                  lost: { type: integer, description: How many lines after the positions the nodes no longer have. }
-                  silent: { type: array, items: { type: string }, description: The nodes that have not answered. }
+                  next:
+                    type: object
+                    additionalProperties: { type: integer }
+                    description: Each node's log position.
+                  lost:
+                    type: integer
+                    description: The number of lines after the given positions that have already been discarded.
+                  silent: { type: array, items: { type: string }, description: Nodes that did not respond. }
         "400": { $ref: "#/components/responses/Problem" }
   /v1/store/backup:
     get:
       operationId: getBackup
       security: [{ token: [admin] }]
-      summary: Copy all records of the store, as they are at one moment
-      description: >-
-        `klatch store restore` puts the backup into a store. Each line is a JSON object. The last line has the number of records and a checksum of the
-        lines before it. If it is missing, the backup is incomplete. It also has a `warning` if the backup contains unencrypted Redis keys,
-        which may contain session cookies.
+      summary: Download a consistent snapshot of the store
+      description: |
+        Restore the backup with `klatch store restore`. Each line is a JSON object. The last line holds the record count
+        and a checksum of the preceding lines; without it, the backup is incomplete. That line also has a `warning` if
+        the backup contains unencrypted Redis keys, which may include session cookies.
       responses:
         "200": { description: The records., content: { application/x-ndjson: { schema: { type: string } } } }
         "503": { $ref: "#/components/responses/Problem" }
@@ -674,19 +724,28 @@ paths:
     get:
       operationId: getProfile
       security: [{ token: [admin] }]
-      summary: Show where the node spends time or memory
+      summary: Get a CPU or memory profile
       parameters:
-        - { name: name, in: path, required: true, schema: { type: string }, description: "`profile` for the processor, `heap`, `allocs` or `goroutine`." }
-        - { name: seconds, in: query, schema: { type: integer, minimum: 1, maximum: 300, default: 30 }, description: How long the node records `profile`. }
+        - name: name
+          in: path
+          required: true
+          schema: { type: string }
+          description: "`profile` (CPU), `heap`, `allocs` or `goroutine`."
+        - name: seconds
+          in: query
+          schema: { type: integer, minimum: 1, maximum: 300, default: 30 }
+          description: Duration of a CPU profile.
       responses:
-        "200": { description: A profile for `go tool pprof`., content: { application/octet-stream: { schema: { type: string } } } }
+        "200":
+          description: A profile for `go tool pprof`.
+          content: { application/octet-stream: { schema: { type: string } } }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
   /v1/coherence:
     post:
       operationId: startCoherenceCheck
       security: [{ token: [admin] }]
-      summary: Start a check whether copies in the memory of all nodes are too old
+      summary: Start checking all nodes for stale cache entries
       requestBody:
         required: true
         content:
@@ -694,14 +753,27 @@ paths:
             schema:
               type: object
               properties:
-                samples: { type: integer, minimum: 1, maximum: 100000, default: 1000, description: "How many sessions and documents each node checks." }
-                after: { type: array, maxItems: 8, items: { $ref: "#/components/schemas/Duration" }, description: "When to compare them with the store, at most 10m from now. Default: 1s, and then 10s and 50s if a copy was too old." }
+                samples:
+                  type: integer
+                  minimum: 1
+                  maximum: 100000
+                  default: 1000
+                  description: The number of cache entries to sample on each node.
+                after:
+                  type: array
+                  maxItems: 8
+                  items: { $ref: "#/components/schemas/Duration" }
+                  description: |
+                    Delays after which to compare the samples with the store, at most 10m. Default: 1s, followed by 10s
+                    and 50s if any entry was stale.
       responses:
         "202":
-          description: All live nodes have started.
+          description: The check has started on all live nodes.
           content:
             application/json:
-              schema: { type: object, properties: { id: { type: string }, lasts: { $ref: "#/components/schemas/Duration" } } }
+              schema:
+                type: object
+                properties: { id: { type: string }, lasts: { $ref: "#/components/schemas/Duration" } }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/coherence/{id}:
@@ -709,10 +781,10 @@ paths:
     get:
       operationId: getCoherenceCheck
       security: [{ token: [read] }]
-      summary: Show the results of a check so far; they are kept for ten minutes
+      summary: Get the current results of a check, retained for ten minutes
       responses:
         "200":
-          description: The results by node. `bound` is how old a copy may be.
+          description: Results by node. `bound` is the maximum permitted staleness.
           content:
             application/json:
               schema:
@@ -733,28 +805,35 @@ paths:
                             type: object
                             properties:
                               after: { $ref: "#/components/schemas/Duration" }
-                              served: { type: integer, description: Copies that the node would answer from. }
-                              stale: { type: integer, description: "Copies among these that are still older than what the store had when the check started." }
+                              served: { type: integer, description: Entries that the node would serve. }
+                              stale:
+                                type: integer
+                                description: |
+                                  Served entries that are still older than the store's version at the start of the
+                                  check.
                         done: { type: boolean }
                         error: { type: string, description: Why the node stopped checking. }
   /v1/keyring:
     get:
       operationId: getKeyring
       security: [{ token: [admin] }]
-      summary: Show the fingerprints of the secrets that the nodes accept
+      summary: List the fingerprints of each node's secrets
       responses:
         "200": { $ref: "#/components/responses/Keyring" }
   /v1/keyring/install:
     post:
       operationId: installSecret
       security: [{ token: [admin] }]
-      summary: Make all nodes accept a new secret
-      description: From another machine, this needs TLS.
+      summary: Install a new secret on all nodes
+      description: Requires TLS when called from another host.
       requestBody:
         required: true
         content:
           application/json:
-            schema: { type: object, required: [secret], properties: { secret: { type: string, description: "32 random bytes in base64." } } }
+            schema:
+              type: object
+              required: [secret]
+              properties: { secret: { type: string, description: "32 random bytes in base64." } }
       responses:
         "200": { $ref: "#/components/responses/Keyring" }
         "400": { $ref: "#/components/responses/Problem" }
@@ -764,13 +843,20 @@ paths:
     post:
       operationId: useSecret
       security: [{ token: [admin] }]
-      summary: Make all nodes use a secret that they accept
-      description: "The answer is 409 if a node cannot be reached, does not accept the secret, or has not saved it."
+      summary: Switch all nodes to an installed secret
+      description: Fails with 409 if a node is unreachable, or has not installed or persisted the secret.
       requestBody:
         required: true
         content:
           application/json:
-            schema: { type: object, required: [fingerprint], properties: { fingerprint: { type: string, minLength: 6, description: "The fingerprint of the secret, or enough of its beginning to tell it from the others." } } }
+            schema:
+              type: object
+              required: [fingerprint]
+              properties:
+                fingerprint:
+                  type: string
+                  minLength: 6
+                  description: "The secret's fingerprint, or a unique prefix of it."
       responses:
         "200": { $ref: "#/components/responses/Keyring" }
         "400": { $ref: "#/components/responses/Problem" }
@@ -780,13 +866,22 @@ paths:
     post:
       operationId: removeSecret
       security: [{ token: [admin] }]
-      summary: Make all nodes refuse an old secret
-      description: "The answer is 409 if a node cannot be reached, still uses the secret, or would use another secret than the others after a restart."
+      summary: Remove an old secret from all nodes
+      description: |
+        Fails with 409 if a node is unreachable, is still using the secret, or would use a different secret from its
+        peers after a restart.
       requestBody:
         required: true
         content:
           application/json:
-            schema: { type: object, required: [fingerprint], properties: { fingerprint: { type: string, minLength: 6, description: "The fingerprint of the secret, or enough of its beginning to tell it from the others." } } }
+            schema:
+              type: object
+              required: [fingerprint]
+              properties:
+                fingerprint:
+                  type: string
+                  minLength: 6
+                  description: "The secret's fingerprint, or a unique prefix of it."
       responses:
         "200": { $ref: "#/components/responses/Keyring" }
         "400": { $ref: "#/components/responses/Problem" }
@@ -798,11 +893,11 @@ paths:
       security: [{ token: [read] }]
       summary: List tenants by name
       parameters:
-        - { name: after, in: query, description: The last name of the previous page., schema: { type: string } }
+        - { name: after, in: query, description: The last name on the previous page., schema: { type: string } }
         - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 1000, default: 1000 } }
       responses:
         "200":
-          description: "One page. If there are more, it has `next`: send that as `after`."
+          description: One page of tenants. If `next` is present, pass it as `after` to get the next page.
           content:
             application/json:
               schema:
@@ -814,8 +909,8 @@ paths:
     put:
       operationId: putTenants
       security: [{ token: [admin] }]
-      summary: Create or replace many tenants at once
-      description: "All are written, or none. Use this to move a host from one tenant to another. Other tenants stay as they are."
+      summary: Create or replace several tenants atomically
+      description: Use this to move a host between tenants. Tenants that are not listed are unchanged.
       requestBody:
         required: true
         content:
@@ -824,11 +919,19 @@ paths:
               type: object
               additionalProperties: false
               properties:
-                tenants: { type: array, minItems: 1, maxItems: 1000, items: { $ref: "#/components/schemas/TenantDraft" } }
+                tenants:
+                  type: array
+                  minItems: 1
+                  maxItems: 1000
+                  items: { $ref: "#/components/schemas/TenantDraft" }
       responses:
         "200":
-          description: The tenants as they are now.
-          content: { application/json: { schema: { type: object, properties: { tenants: { type: array, items: { $ref: "#/components/schemas/Tenant" } } } } } }
+          description: The updated tenants.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: { tenants: { type: array, items: { $ref: "#/components/schemas/Tenant" } } }
         "400": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
@@ -838,7 +941,7 @@ paths:
     get:
       operationId: getTenant
       security: [{ token: [read] }]
-      summary: Show a tenant
+      summary: Get a tenant
       parameters:
         - { name: If-None-Match, in: header, schema: { type: string } }
       responses:
@@ -846,16 +949,19 @@ paths:
           description: The tenant.
           headers: { ETag: { schema: { type: string } } }
           content: { application/json: { schema: { $ref: "#/components/schemas/Tenant" } } }
-        "304": { description: The version is one of If-None-Match. }
+        "304": { description: The current version matches `If-None-Match`. }
         "404": { $ref: "#/components/responses/Problem" }
     put:
       operationId: putTenant
       security: [{ token: [admin] }]
       summary: Create a tenant, or replace its hosts and settings
-      description: The other nodes know the tenant some milliseconds later.
+      description: The change reaches the other nodes within milliseconds.
       parameters:
         - $ref: "#/components/parameters/IfMatch"
-        - { name: If-None-Match, in: header, description: "`*` creates only: if there is one already, the answer is 412.", schema: { const: "*" } }
+        - name: If-None-Match
+          in: header
+          description: "With `*`, the request fails with 412 if the resource already exists."
+          schema: { const: "*" }
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: "#/components/schemas/TenantDraft" } } }
@@ -876,12 +982,12 @@ paths:
       operationId: deleteTenant
       security: [{ token: [admin] }]
       summary: Delete a tenant with its sessions, documents and cached pages
-      description: A new tenant of the same name begins empty.
+      description: A tenant that is later created with the same name starts empty.
       parameters:
         - $ref: "#/components/parameters/IfMatch"
       responses:
         "204":
-          description: No node serves the tenant any more, except the nodes in Klatch-Unconfirmed.
+          description: The tenant was deleted. Only the nodes in `Klatch-Unconfirmed` may still serve it.
           headers:
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
         "404": { $ref: "#/components/responses/Problem" }
@@ -891,26 +997,32 @@ paths:
     get:
       operationId: getStamps
       security: [{ token: [read] }]
-      summary: Show the current epoch, and whether an object from an earlier epoch is still valid
+      summary: Get the current epoch, and check an object against the purge generations
       parameters:
-        - { name: fetched, in: query, description: "The epoch that was current when the object's fetch began.", schema: { $ref: "#/components/schemas/Version" } }
-        - { name: scope, in: query, description: "What the object belongs to, such as `tag:red`.", schema: { type: array, items: { type: string } } }
+        - name: fetched
+          in: query
+          description: The epoch at the start of the object's fetch.
+          schema: { $ref: "#/components/schemas/Version" }
+        - name: scope
+          in: query
+          description: "The object's scopes, such as `tag:red`."
+          schema: { type: array, items: { type: string } }
       responses:
         "200":
-          description: What this node knows. It knows a purge at most three seconds after the purge was answered.
+          description: This node's view, which reflects a purge within three seconds of its acknowledgment.
           content:
             application/json:
               schema:
                 type: object
                 properties:
                   epoch: { $ref: "#/components/schemas/Version" }
-                  alive: { type: boolean, description: "Only with `fetched`." }
+                  alive: { type: boolean, description: Present only if `fetched` is given. }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
     post:
       operationId: raiseStamps
       security: [{ token: [write] }]
-      summary: Invalidate, on all nodes, all objects of some scopes that were fetched before now
+      summary: Invalidate all previously fetched objects in the given scopes, on all nodes
       parameters:
         - $ref: "#/components/parameters/IdempotencyKey"
       requestBody:
@@ -921,7 +1033,11 @@ paths:
               type: object
               description: Send either `scopes` or `all`.
               properties:
-                scopes: { type: array, minItems: 1, maxItems: 1024, items: { type: string, minLength: 1, maxLength: 128 } }
+                scopes:
+                  type: array
+                  minItems: 1
+                  maxItems: 1024
+                  items: { type: string, minLength: 1, maxLength: 128 }
                 all: { type: boolean }
       responses:
         "200": { $ref: "#/components/responses/Receipt" }
@@ -940,15 +1056,32 @@ paths:
           application/json:
             schema:
               type: object
-              description: "Pages that match one of these are purged. Send at least one."
+              description: Pages that match any of these fields are purged. At least one is required.
               properties:
-                urls: { type: array, items: { type: string }, description: "Whole URLs, or paths. The host is ignored." }
-                tags: { type: array, items: { type: string }, description: "Tags, which the origin sends as `Surrogate-Key` or `Cache-Tag`." }
-                groups: { type: array, items: { type: string }, description: "Groups, which the origin sends as `Cache-Groups` (RFC 9875)." }
-                prefix: { type: string, description: "A path and everything below it: `/a` matches `/a`, `/a?b` and `/a/b`, but not `/ab`." }
+                urls:
+                  type: array
+                  items: { type: string }
+                  description: Absolute URLs or paths. The host is ignored.
+                tags:
+                  type: array
+                  items: { type: string }
+                  description: Tags from the origin's `Surrogate-Key` or `Cache-Tag` header.
+                groups:
+                  type: array
+                  items: { type: string }
+                  description: Groups from the origin's `Cache-Groups` header (RFC 9875).
+                prefix:
+                  type: string
+                  description: "A path prefix. `/a` matches `/a`, `/a?b` and `/a/b`, but not `/ab`."
                 all: { type: boolean }
-                principal: { type: string, description: "A user whose followers get an event too, besides the followers of the URLs and the prefix." }
-                soft: { type: boolean, description: "Only mark the pages as stale. The cache may still send them while it fetches new ones, if the origin allows that." }
+                principal:
+                  type: string
+                  description: "A user whose subscribers are notified, in addition to those of the URLs and prefix."
+                soft:
+                  type: boolean
+                  description: |
+                    Mark the pages stale instead of removing them. If the origin allows it, they can be served during
+                    revalidation.
       responses:
         "200": { $ref: "#/components/responses/Receipt" }
         "400": { $ref: "#/components/responses/Problem" }
@@ -957,20 +1090,26 @@ paths:
     get:
       operationId: getMetrics
       security: [{ token: [metrics] }]
-      summary: Get the metrics, for Prometheus
-      responses: { "200": { description: "Metrics in the text format of Prometheus." } }
+      summary: Get Prometheus metrics
+      responses: { "200": { description: Metrics in the Prometheus text format. } }
   /healthz:
     get:
       operationId: getHealth
-      summary: Ask whether the process runs
-      responses: { "200": { description: It runs. } }
+      summary: Check liveness
+      responses: { "200": { description: The process is running. } }
   /readyz:
     get:
       operationId: getReadiness
-      summary: Ask whether load balancers may send requests
+      summary: Check readiness
       responses:
-        "200": { description: "Yes. `problems` lists what the node cannot do now, such as `store-down`: sessions can only be read, from memory.", content: { application/json: { schema: { $ref: "#/components/schemas/Readiness" } } } }
-        "503": { description: "No. `state` says why: `joining`, `draining`, or the name of a problem.", content: { application/json: { schema: { $ref: "#/components/schemas/Readiness" } } } }
+        "200":
+          description: |
+            The node is ready. `problems` lists any degradations, such as `store-down`, in which only cached sessions
+            can be read.
+          content: { application/json: { schema: { $ref: "#/components/schemas/Readiness" } } }
+        "503":
+          description: "The node is not ready. `state` is `joining`, `draining` or the name of a problem."
+          content: { application/json: { schema: { $ref: "#/components/schemas/Readiness" } } }
 components:
   securitySchemes:
     token: { type: http, scheme: bearer }
@@ -979,31 +1118,44 @@ components:
       name: consistency
       in: query
       description: |
-        `session` (default): at least as new as Klatch-After. `local`: any saved revision. `latest`: what the store has now.
+        `session` (default) returns at least the version in `Klatch-After`. `local` returns any committed version.
+        `latest` returns the store's current version.
       schema: { enum: [session, local, latest] }
-    Passive: { name: passive, in: query, description: Do not extend the life of the session., schema: { type: boolean } }
-    After: { name: Klatch-After, in: header, description: The answer must be at least as new as this version., schema: { $ref: "#/components/schemas/Version" } }
-    IfMatch: { name: If-Match, in: header, description: "Change only this version, by its ETag; else the answer is 412.", schema: { type: string } }
+    Passive:
+      name: passive
+      in: query
+      description: Do not reset the session's idle timeout.
+      schema: { type: boolean }
+    After:
+      name: Klatch-After
+      in: header
+      description: The minimum version to return.
+      schema: { $ref: "#/components/schemas/Version" }
+    IfMatch:
+      name: If-Match
+      in: header
+      description: Write only if the ETag matches; otherwise fail with 412.
+      schema: { type: string }
     IdempotencyKey:
       name: Idempotency-Key
       in: header
       description: |
-        A string in quotes of up to 1024 bytes, new for each request. If you send the request again with the same key within 24 hours, to any
-        node, it is not applied again, and you get the first answer. Other content with the same key gets 422, and a repetition while the
-        first request is running may get 409.
+        A unique quoted string of up to 1024 bytes. For 24 hours, a retry with the same key on any node returns the
+        original response without being applied again. Reusing the key for a different request results in 422, and
+        retrying while the original is in progress may result in 409.
       schema: { type: string }
       example: '"8e03978e-40d5-43e8-bc93-6894a57f9324"'
     Conflict:
       name: conflict
       in: query
       description: |
-        What to do if another request has changed the same attribute meanwhile. `merge` (default): this request wins. `strict`: change
-        nothing and answer 409.
+        How to handle a concurrent write to the same attribute. With `merge` (default), this request wins. With
+        `strict`, it fails with 409 and has no effect.
       schema: { enum: [merge, strict] }
     Lease:
       name: Klatch-Lease
       in: header
-      description: "The token of your lock. If you have lost the lock, nothing is changed and the answer is 409."
+      description: The lock's fencing token. If the lock has been lost, the request fails with 409 and has no effect.
       schema: { $ref: "#/components/schemas/Version" }
     Session:
       name: Klatch-Session
@@ -1011,34 +1163,42 @@ components:
       required: true
       description: The value of the browser's session cookie.
       schema: { type: string }
-    HeldLease: { name: Klatch-Lease, in: header, required: true, description: The token of your lock., schema: { $ref: "#/components/schemas/Version" } }
+    HeldLease:
+      name: Klatch-Lease
+      in: header
+      required: true
+      description: The lock's fencing token.
+      schema: { $ref: "#/components/schemas/Version" }
     Release: { name: release, in: query, description: Release the lock in the same write., schema: { type: boolean } }
     Wait:
       name: wait
       in: query
       description: |
-        How long to wait while another client has locked the session; then the answer is 423. At most 1m; 0 does not wait. Default: the
-        setting `session.lease-wait`.
+        How long to wait for another client's lock before failing with 423. At most 1m; 0 fails immediately. Default:
+        `session.lease-wait`.
       schema: { $ref: "#/components/schemas/Duration" }
   headers:
     Unconfirmed:
       description: |
-        Nodes that have not confirmed the change within a second, separated by commas. They may answer from an old copy for up to three
-        seconds; after that they check each read against the store. Without this header, every live node has confirmed.
+        A comma-separated list of nodes that did not confirm the change within one second. They may serve stale data for
+        up to three seconds, after which they validate every read against the store. Absent if all live nodes confirmed.
       schema: { type: string }
     SetCookie:
       description: |
-        Send this value to the browser as `Set-Cookie`. With `cookie.secure: auto`, the cookie is `Secure` if your request came by TLS or
-        with `X-Forwarded-Proto: https`.
+        Forward this value to the browser as `Set-Cookie`. With `cookie.secure: auto`, the cookie is `Secure` if the
+        request used TLS or had `X-Forwarded-Proto: https`.
       schema: { type: string }
     End:
-      description: "The version of the deletion, if the store still has it. Send it with later reads, and no node shows you the old document."
+      description: |
+        The tombstone's version, if it still exists. Send it with later reads so that no node returns the deleted
+        document.
       schema: { $ref: "#/components/schemas/Version" }
   responses:
     Receipt:
       description: |
-        The store has the purge. The `acknowledged` nodes have confirmed it. The `unconfirmed` ones have not within a second: they may use old
-        pages until `bound` is over, and then check each use against the store.
+        The purge was committed. `acknowledged` lists the nodes that confirmed it, and `unconfirmed` those that did not
+        within one second. The latter may serve stale pages until `bound` elapses, after which they validate against the
+        store.
       content:
         application/json:
           schema:
@@ -1049,11 +1209,11 @@ components:
               unconfirmed: { type: array, items: { type: string } }
               bound: { $ref: "#/components/schemas/Duration" }
     Locked:
-      description: Another client has locked the session for longer than this request could wait. Nothing was changed.
+      description: The wait for another client's lock timed out. Nothing was written.
       headers: { Retry-After: { schema: { type: integer } } }
       content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } }
     Keyring:
-      description: The secrets of all nodes.
+      description: The keyring state of every node.
       content:
         application/json:
           schema:
@@ -1065,30 +1225,42 @@ components:
                   type: object
                   properties:
                     name: { type: string }
-                    secrets: { type: [array, "null"], items: { type: string }, description: "Fingerprints: first the secret that the node uses, then the others that it accepts. Null if the node cannot be reached." }
-                    saved: { type: [array, "null"], items: { type: string }, description: Fingerprints of the secrets that the node has saved for its next start. }
-                    problem: { type: string, description: What is wrong with this node. }
-                    restarting: { type: boolean, description: "With a `cluster:` store: the node's member has yet to restart with these secrets. `use` is refused meanwhile." }
+                    secrets:
+                      type: [array, "null"]
+                      items: { type: string }
+                      description: |
+                        Fingerprints of the accepted secrets, with the active one first. Null if the node is
+                        unreachable.
+                    saved:
+                      type: [array, "null"]
+                      items: { type: string }
+                      description: Fingerprints of the secrets persisted for the node's next start.
+                    problem: { type: string, description: "The problem with this node, if any." }
+                    restarting:
+                      type: boolean
+                      description: |
+                        With embedded storage, whether the node's member has yet to restart with these secrets. `use` is
+                        rejected until it has.
     Problem:
-      description: An error. `detail` says what to do next.
+      description: An error. `detail` suggests a remedy.
       content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } }
   schemas:
     TenantDraft:
       type: object
       additionalProperties: false
       properties:
-        name: { type: string, pattern: "^[a-z0-9-]{1,63}$", description: Only needed if the path does not name the tenant. }
+        name: { type: string, pattern: "^[a-z0-9-]{1,63}$", description: Required only if the name is not in the path. }
         hosts:
           type: array
           maxItems: 100
           description: |
-            Names such as `shop.example.com`, IP addresses, or `*.example.com` for all names with one label in place of the `*`. Upper case,
-            ports and a final dot are ignored. A host can belong to one tenant only.
+            DNS names such as `shop.example.com`, IP addresses, or wildcards such as `*.example.com`, which match one
+            label. Case, ports and a trailing dot are ignored. Each host can belong to only one tenant.
           items: { type: string }
         settings:
           type: object
           maxProperties: 100
-          description: "Settings of this tenant, by their keys in the configuration file, such as `session.idle` or `changes.feed`."
+          description: The tenant's settings by configuration key, such as `session.idle` or `changes.feed`.
           additionalProperties: { type: [string, number, boolean] }
     Tenant:
       type: object
@@ -1104,18 +1276,22 @@ components:
       type: boolean
       default: false
       description: |
-        With `true`, the browser keeps the cookie after it is closed: until the absolute limit of the session, or for 400 days.
-    Label: { type: string, maxLength: 256, description: "By which the user can recognise the session, such as the name of a device." }
+        If true, the cookie persists across browser restarts, until the session's absolute timeout or for 400 days.
+    Label:
+      type: string
+      maxLength: 256
+      description: "A label that helps the user recognize the session, such as a device name."
     Attributes:
       type: object
       additionalProperties: true
       description: |
-        Any JSON values by name. They come back as you sent them. Bytes that a Go program has stored are shown as {"$base64": "…"}.
+        Arbitrary JSON values by name, returned verbatim. Binary values stored by Go programs appear as `{"$base64":
+        "…"}`.
     Session:
       type: object
       required: [id, version, created, lastAccess, idle, absolute, principal, route, attributes]
       properties:
-        id: { type: string, description: "The name of the session. It is no secret: it cannot be used to log in." }
+        id: { type: string, description: The session ID. It is not a credential and cannot be used to log in. }
         version: { $ref: "#/components/schemas/Version" }
         created: { type: string, format: date-time }
         lastAccess: { type: string, format: date-time }
@@ -1129,7 +1305,7 @@ components:
       required: [token]
       properties:
         token: { $ref: "#/components/schemas/Version" }
-        session: { $ref: "#/components/schemas/Session", description: "Only in the answer to POST." }
+        session: { $ref: "#/components/schemas/Session", description: Present only in the response to POST. }
     Readiness:
       type: object
       required: [node, ready, state, problems]
@@ -1142,8 +1318,10 @@ components:
       type: object
       required: [name, text, since]
       properties:
-        name: { type: string, description: "Such as store-down. docs/how-to/troubleshooting.md lists all." }
-        text: { type: string, description: "What is wrong, and what to do about it." }
+        name:
+          type: string
+          description: "For example, `store-down`. See docs/how-to/troubleshooting.md for the full list."
+        text: { type: string, description: The problem and its remedy. }
         since: { type: string, format: date-time }
     Member:
       type: object
@@ -1156,9 +1334,9 @@ components:
         release: { type: string }
         state: { enum: [joining, ready, draining, vanished] }
         self: { type: boolean }
-    DocumentID: { type: string, minLength: 1, description: "The id, of 1 to 1024 bytes, without any encoding." }
-    DocumentIfMatch: { type: string, description: "The version that the document must have, or `*` if it must exist." }
-    DocumentIfNoneMatch: { const: "*", description: There must be no such document. }
+    DocumentID: { type: string, minLength: 1, description: "The document ID, unencoded, of 1 to 1024 bytes." }
+    DocumentIfMatch: { type: string, description: "The required version, or `*` to require that the document exists." }
+    DocumentIfNoneMatch: { const: "*", description: Requires that the document does not exist. }
     Problem:
       type: object
       required: [type, title, status, detail]
@@ -1168,4 +1346,4 @@ components:
         status: { type: integer }
         detail: { type: string }
         currentVersion: { $ref: "#/components/schemas/Version" }
-        document: { type: string, description: The document whose condition was not met. }
+        document: { type: string, description: The document whose condition failed. }

@@ -43,12 +43,14 @@ func TestMakeModuleRenamesEverything(t *testing.T) {
 	if unformatted := run("gofmt", "-l", "."); unformatted != "" {
 		t.Errorf("gofmt would change %s", unformatted)
 	}
-	readme, err := os.ReadFile(filepath.Join(dir, "README.md"))
+	const quickStart = "docs/getting-started/go.md"
+	page, err := os.ReadFile(filepath.Join(dir, quickStart))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text := string(readme); !strings.Contains(text, "go get "+address+"\n") || strings.Contains(text, "no public address") {
-		t.Error("README.md does not say how to get the module")
+	text := string(page)
+	if !strings.Contains(text, "go get "+address+"\n") || strings.Contains(text, "no public module path") {
+		t.Errorf("%s lacks the command go get %s", quickStart, address)
 	}
 }
 
