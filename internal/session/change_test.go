@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOperationsMergeWithChangesOnOtherNodesAlsoUnderStrict(t *testing.T) {
+func TestAddAndAppendMergeUnderStrict(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		stale := n.load(1, id)
@@ -26,7 +26,7 @@ func TestOperationsMergeWithChangesOnOtherNodesAlsoUnderStrict(t *testing.T) {
 	})
 }
 
-func TestASumThatIsTooLargeStaysTheLargestNumber(t *testing.T) {
+func TestAddSaturates(t *testing.T) {
 	for _, c := range [][3]int64{{math.MaxInt64, 1, math.MaxInt64}, {math.MinInt64, -1, math.MinInt64}, {-1, 2, 1}, {5, 0, 5}} {
 		if got := plus(c[0], c[1]); got != c[2] {
 			t.Errorf("%d + %d = %d", c[0], c[1], got)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestSecureFollowsHowTheClientCame(t *testing.T) {
+func TestCookieSecureAuto(t *testing.T) {
 	n := newNodes(t, nil)
 	defer n.close()
 	set := begin(Draft{Attributes: map[string]Value{"x": Bytes(nil)}})
@@ -49,7 +49,7 @@ func TestSecureFollowsHowTheClientCame(t *testing.T) {
 	}
 }
 
-func TestCookiesThatBrowsersRefuseAreRefused(t *testing.T) {
+func TestCheckCookieRejectsInvalid(t *testing.T) {
 	for name, test := range map[string]struct {
 		opts MiddlewareOptions
 		good bool
@@ -71,7 +71,7 @@ func TestCookiesThatBrowsersRefuseAreRefused(t *testing.T) {
 }
 
 // The next answers must not turn the cookie into one that ends with the browser.
-func TestARememberedLoginOutlivesTheBrowser(t *testing.T) {
+func TestRememberSetsPersistentCookie(t *testing.T) {
 	const day = 24 * 60 * 60
 	for name, tt := range map[string]struct {
 		remember bool

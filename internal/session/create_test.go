@@ -26,7 +26,7 @@ func (n *nodes) losePut(which int64) (arrive func()) {
 	return func() { _, _ = late() } // the store may refuse the late write
 }
 
-func TestAFirstWriteThatComesAfterTheEndBringsNoSessionBack(t *testing.T) {
+func TestCreateLateWriteDoesNotResurrect(t *testing.T) {
 	for name, save := range map[string]func(*testing.T, *Manager, *Session) error{
 		"of a new session": func(t *testing.T, m *Manager, s *Session) error { return m.Commit(t.Context(), s, CommitOptions{}) },
 		"at a login": func(t *testing.T, m *Manager, s *Session) error {
@@ -58,7 +58,7 @@ func TestAFirstWriteThatComesAfterTheEndBringsNoSessionBack(t *testing.T) {
 	}
 }
 
-func TestASessionWhoseSecretIsGivenIsNotSentTwice(t *testing.T) {
+func TestCreateWithGivenSecretIsNotRetried(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		secret := Secret("a token of another package")
 		id := secret.ID()
@@ -73,7 +73,7 @@ func TestASessionWhoseSecretIsGivenIsNotSentTwice(t *testing.T) {
 }
 
 // The first id must not stay in the list of the user. Otherwise it would count towards the limit.
-func TestANewSessionThatIsSentUnderAnotherIDIsListedOnce(t *testing.T) {
+func TestCreateRetryIsIndexedOnce(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions, o.OverLimit = 1, Refuse }, func(t *testing.T, n *nodes) {
 		n.losePut(2) // the first write is the list, the second is the session
 		s := n.login(0, "anna", "phone")
@@ -85,7 +85,7 @@ func TestANewSessionThatIsSentUnderAnotherIDIsListedOnce(t *testing.T) {
 
 // To make room, the first attempt removes the oldest session from the list. The second attempt fails. Then the oldest session
 // must be on the list again.
-func TestANewSessionThatCannotBeSentAgainEndsNoOther(t *testing.T) {
+func TestCreateFailureEvictsNoSession(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		first := n.login(0, "ann", "phone")
 		var sessions, lists atomic.Int64

@@ -32,7 +32,7 @@ func (n *nodes) told() func() []proto.Cause {
 
 // Clients stop following a session when they get the event that it has ended. So the node must not send this event if the session
 // may still be alive.
-func TestWhatMayNotHaveHappenedIsNotTold(t *testing.T) {
+func TestEventsOmitUncertainWrites(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		told := n.told()
@@ -58,7 +58,7 @@ func TestWhatMayNotHaveHappenedIsNotTold(t *testing.T) {
 	})
 }
 
-func TestWhatHasHappenedIsToldOnceAlsoIfTheAnswerIsLost(t *testing.T) {
+func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s, other := n.create(0, nil), n.create(0, nil)
 		told := n.told()

@@ -9,7 +9,7 @@ import (
 )
 
 // A request under way keeps its session alive, also if it takes much longer than the idle timeout.
-func TestARequestMayTakeLongerThanTheIdleLimit(t *testing.T) {
+func TestMiddlewareKeepsInFlightSessionAlive(t *testing.T) {
 	for _, idle := range []time.Duration{time.Second, time.Minute, 30 * time.Minute} {
 		for _, locking := range []Locking{Optimistic, Exclusive} {
 			onVirtualTime(t, func(o *Options) { o.Idle, o.Locking = idle, locking }, func(t *testing.T, n *nodes) {
@@ -37,7 +37,7 @@ func TestARequestMayTakeLongerThanTheIdleLimit(t *testing.T) {
 }
 
 // A program that has locked a session uses it. A passive lease does not count as a use.
-func TestALeaseKeepsItsSessionAlive(t *testing.T) {
+func TestLeaseKeepsSessionAlive(t *testing.T) {
 	for _, passive := range []bool{false, true} {
 		onVirtualTime(t, func(o *Options) { o.Idle = 5 * time.Second }, func(t *testing.T, n *nodes) {
 			l, err := n.all[0].Locker().Acquire(t.Context(), n.create(0, nil).ID(), LeaseOptions{Passive: passive})

@@ -10,7 +10,7 @@ import (
 	"klatch/store"
 )
 
-func TestListVisitsTheSessionsThatLive(t *testing.T) {
+func TestListVisitsLiveSessions(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		m := n.all[0]
 		if _, err := m.Create(t.Context(), Draft{Absolute: time.Second}); err != nil {
@@ -44,7 +44,7 @@ func TestListVisitsTheSessionsThatLive(t *testing.T) {
 	})
 }
 
-func TestListSaysWhereTheStoreCannot(t *testing.T) {
+func TestListUnsupportedWithoutLister(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Store = struct{ store.Store }{o.Store} }, func(t *testing.T, n *nodes) {
 		if err := n.all[0].List(context.Background(), nil); !errors.Is(err, errors.ErrUnsupported) {
 			t.Errorf("error %v, want errors.ErrUnsupported", err)

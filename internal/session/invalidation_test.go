@@ -34,7 +34,7 @@ func (n *nodes) lie(key proto.Key) {
 	}
 }
 
-func TestLiesCostReadsAndNothingElse(t *testing.T) {
+func TestApplyForgedMessagesOnlyCostReads(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		created := n.create(0, map[string]string{"x": "1"})
 		key := n.all[0].key(created.ID())
@@ -62,7 +62,7 @@ func TestLiesCostReadsAndNothingElse(t *testing.T) {
 }
 
 // Another node sends false news that it has written the last accesses. The session must not expire while requests use it.
-func TestAccessesAreRecordedWhateverOthersSay(t *testing.T) {
+func TestTouchIgnoresForgedMessages(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Minute }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
 		for range 60 {
@@ -78,7 +78,7 @@ func TestAccessesAreRecordedWhateverOthersSay(t *testing.T) {
 }
 
 // False news must not free a lease during a request. Other nodes acquire the lease only if it is free in the store.
-func TestNoLieFreesALease(t *testing.T) {
+func TestApplyForgedMessageFreesNoLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
 		key := n.all[0].key(id)
@@ -96,7 +96,7 @@ func TestNoLieFreesALease(t *testing.T) {
 	})
 }
 
-func TestALeaseIsPassedOnlyToWhoAsks(t *testing.T) {
+func TestLeasePassesOnlyToRequester(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease

@@ -53,7 +53,7 @@ func (n *nodes) value(id, name string) string {
 const handOver = time.Millisecond
 
 // Scenario S2 of test/e2e with exclusive locking: parallel requests increment a counter, and no increment may be lost.
-func TestExclusiveIncrementsAreAllCountedWithoutAConflict(t *testing.T) {
+func TestLeaseSerializesIncrements(t *testing.T) {
 	const increments = 200
 	for _, sticky := range []bool{false, true} {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
@@ -85,7 +85,7 @@ func TestExclusiveIncrementsAreAllCountedWithoutAConflict(t *testing.T) {
 }
 
 // Scenario S4 of test/e2e: a client's lease ends if it is not renewed. The store refuses later saves of this client.
-func TestALateHolderCanNeitherSaveNorFree(t *testing.T) {
+func TestLeaseFencesLateHolder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		token, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
@@ -115,7 +115,7 @@ func TestALateHolderCanNeitherSaveNorFree(t *testing.T) {
 }
 
 // A change without a lease must remove an expired lease. Otherwise the previous holder could still save and overwrite the change.
-func TestAChangeOverALapsedLeaseEndsIt(t *testing.T) {
+func TestCommitClearsExpiredLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		token, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
@@ -137,7 +137,7 @@ func TestAChangeOverALapsedLeaseEndsIt(t *testing.T) {
 
 // Scenario S5 of test/e2e: messages wake the waiting requests, so they do not have to poll. Each node serves its requests in the
 // order in which they came.
-func TestWaitersAreWokenInOrder(t *testing.T) {
+func TestLockerWakesWaitersInOrder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const waiters = 20
 		id := n.create(0, nil).ID()
@@ -176,7 +176,7 @@ func TestWaitersAreWokenInOrder(t *testing.T) {
 
 // Many handlers release the lease with the context of the request. This context ends when the client disconnects. The node must
 // still release the lease.
-func TestReleaseReturnsWhenItsContextEndsAndTheLeaseIsFreeAllTheSame(t *testing.T) {
+func TestReleaseCompletesAfterCancellation(t *testing.T) {
 	for name, test := range map[string]struct{ renewal, patience time.Duration }{
 		"cancelled before": {0, 0},
 		"during a renewal": {500 * time.Millisecond, 10 * time.Millisecond},
@@ -210,7 +210,7 @@ func TestReleaseReturnsWhenItsContextEndsAndTheLeaseIsFreeAllTheSame(t *testing.
 }
 
 // Scenario S6 of test/e2e: the node with the lease dies while other requests wait.
-func TestTheLeaseOfADeadHolderIsTakenOverOnce(t *testing.T) {
+func TestLeaseOfDeadHolderIsTakenOverOnce(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		dead := n.acquire(0, id)
@@ -246,7 +246,7 @@ func TestTheLeaseOfADeadHolderIsTakenOverOnce(t *testing.T) {
 	})
 }
 
-func TestTheLeaseOfANodeThatHasLeftIsFreeAtOnce(t *testing.T) {
+func TestLeaseOfDepartedNodeIsFree(t *testing.T) {
 	left := false
 	onVirtualTime(t, func(o *Options) {
 		o.Sticky = true
@@ -267,7 +267,7 @@ func TestTheLeaseOfANodeThatHasLeftIsFreeAtOnce(t *testing.T) {
 }
 
 // Scenario S7 of test/e2e: reads do not wait for a lease.
-func TestReadsGoOnWhileASessionIsLeased(t *testing.T) {
+func TestLoadDoesNotWaitForLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		for node := range n.all {
@@ -288,7 +288,7 @@ func TestReadsGoOnWhileASessionIsLeased(t *testing.T) {
 	})
 }
 
-func TestAChangeWithoutALeaseWaitsForTheHolder(t *testing.T) {
+func TestCommitWaitsForLeaseHolder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		holder := n.acquire(0, id)
@@ -323,7 +323,7 @@ func TestAChangeWithoutALeaseWaitsForTheHolder(t *testing.T) {
 }
 
 // Scenarios S8 and S18 of test/e2e: the owner of a session needs the store only for changes, also with 50 parallel requests.
-func TestTheOwnerNeedsOneWriteForAChange(t *testing.T) {
+func TestLeaseOwnerCommitsInOneWrite(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		n.release(n.acquire(0, id))
@@ -358,7 +358,7 @@ func TestTheOwnerNeedsOneWriteForAChange(t *testing.T) {
 }
 
 // A request may run longer than the time to live of its lease. It keeps the lease, although other requests wait.
-func TestALongRequestKeepsItsLease(t *testing.T) {
+func TestLeaseRenewsDuringLongRequest(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.LeaseWait = 30 * time.Second }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		long := n.acquire(0, id)
@@ -381,7 +381,7 @@ func TestALongRequestKeepsItsLease(t *testing.T) {
 }
 
 // A node with an endless queue of requests still passes the lease to other nodes.
-func TestABusyNodeLetsOthersIn(t *testing.T) {
+func TestLockerIsFairToOtherNodes(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		stop := time.Now().Add(time.Second)
@@ -407,7 +407,7 @@ func TestABusyNodeLetsOthersIn(t *testing.T) {
 	})
 }
 
-func TestTheNumberOfWaitersIsBounded(t *testing.T) {
+func TestLockerBoundsWaiters(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder := n.acquire(0, id)
@@ -431,7 +431,7 @@ func TestTheNumberOfWaitersIsBounded(t *testing.T) {
 	})
 }
 
-func TestAClientsLeaseIsRenewedAndFreedThroughAnyNode(t *testing.T) {
+func TestClientLeaseWorksOnAnyNode(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		token, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
@@ -463,7 +463,7 @@ func TestAClientsLeaseIsRenewedAndFreedThroughAnyNode(t *testing.T) {
 
 // Node 0 keeps the lease between requests and does not renew it. Node 1 has asked for the lease before, and may think that the
 // lease has expired. Still, node 0 must not lose the lease during a request.
-func TestAnOwnerKeepsItsLeaseThoughAnotherHasGivenUpWaiting(t *testing.T) {
+func TestLeaseSurvivesAbandonedWait(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease

@@ -13,7 +13,7 @@ import (
 	"klatch/store"
 )
 
-func TestARequestThatCannotSaveLetsTheNextInAtOnce(t *testing.T) {
+func TestLeaseFailedCommitWakesNextWaiter(t *testing.T) {
 	for _, sticky := range []bool{false, true} {
 		onVirtualTime(t, func(o *Options) { o.Sticky = sticky }, func(t *testing.T, n *nodes) {
 			id := n.create(0, nil).ID()
@@ -36,7 +36,7 @@ func TestARequestThatCannotSaveLetsTheNextInAtOnce(t *testing.T) {
 
 // The store may apply a save after its request has given up. The next request must not read the old state and then undo this
 // save.
-func TestALateSaveIsNotUndoneByTheNextRequest(t *testing.T) {
+func TestLeaseLateWriteIsNotOverwritten(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		first := n.acquire(0, id)
@@ -71,7 +71,7 @@ func TestALateSaveIsNotUndoneByTheNextRequest(t *testing.T) {
 
 // A node could not release its lease, because the store did not answer. Then another node takes over the lease. The first node
 // must not use its old lease for further requests.
-func TestNobodyBeginsOnALeaseThatWasTakenOver(t *testing.T) {
+func TestAcquireDoesNotReuseLostLease(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease, because it is sticky
@@ -96,7 +96,7 @@ func TestNobodyBeginsOnALeaseThatWasTakenOver(t *testing.T) {
 
 // Update waits for a lease and calls its function again. If the function panics then, the lease must end. Otherwise the session
 // stays locked for ever after the server has recovered from the panic.
-func TestAPanicUnderALeaseEndsIt(t *testing.T) {
+func TestLeaseReleasedOnPanic(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder := n.acquire(1, id)
@@ -120,7 +120,7 @@ func TestAPanicUnderALeaseEndsIt(t *testing.T) {
 	})
 }
 
-func TestWhoWaitsForADeletedSessionIsToldAtOnce(t *testing.T) {
+func TestAcquireFailsPromptlyAfterDelete(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder := n.acquire(0, id)

@@ -14,7 +14,7 @@ import (
 	"klatch/store"
 )
 
-func TestTheIdleLimitIsNeverEarlyAndAtMostATenthLate(t *testing.T) {
+func TestIdleTimeoutTolerance(t *testing.T) {
 	const idle = 10 * time.Second
 	onVirtualTime(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
@@ -38,7 +38,7 @@ func TestTheIdleLimitIsNeverEarlyAndAtMostATenthLate(t *testing.T) {
 	})
 }
 
-func TestPassiveReadsDoNotExtendASession(t *testing.T) {
+func TestLoadPassiveDoesNotExtend(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Second }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		for range 10 {
@@ -52,7 +52,7 @@ func TestPassiveReadsDoNotExtendASession(t *testing.T) {
 	})
 }
 
-func TestANodeThatMissedTheTouchesDoesNotEndTheSession(t *testing.T) {
+func TestExpiryChecksStoreAfterMissedTouches(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Second }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.load(1, id)
@@ -65,7 +65,7 @@ func TestANodeThatMissedTheTouchesDoesNotEndTheSession(t *testing.T) {
 	})
 }
 
-func TestATouchMovesNoVersionThatClientsSee(t *testing.T) {
+func TestTouchKeepsContentVersion(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Second }, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
 		stale := n.load(1, s.ID())
@@ -82,7 +82,7 @@ func TestATouchMovesNoVersionThatClientsSee(t *testing.T) {
 	})
 }
 
-func TestAReadDoesNotWaitForItsTouch(t *testing.T) {
+func TestLoadDoesNotWaitForTouch(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Second }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		blocked := make(chan struct{})
@@ -104,7 +104,7 @@ func TestAReadDoesNotWaitForItsTouch(t *testing.T) {
 	})
 }
 
-func TestTheAbsoluteLimitEndsASessionInUse(t *testing.T) {
+func TestAbsoluteTimeoutEndsActiveSession(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Absolute = 5 * time.Second }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		for range 49 {
@@ -118,7 +118,7 @@ func TestTheAbsoluteLimitEndsASessionInUse(t *testing.T) {
 	})
 }
 
-func TestLongLimitsAndNever(t *testing.T) {
+func TestTimeoutsLongAndNever(t *testing.T) {
 	const day = 24 * time.Hour
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for _, days := range []time.Duration{29, 30, 31, 400} {
@@ -142,7 +142,7 @@ func TestLongLimitsAndNever(t *testing.T) {
 	})
 }
 
-func TestAnExpiredSessionIsDeletedFromTheStore(t *testing.T) {
+func TestExpiryDeletesRecord(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Second }, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		time.Sleep(2 * time.Second) // the session has expired, but the store still has the record
@@ -153,7 +153,7 @@ func TestAnExpiredSessionIsDeletedFromTheStore(t *testing.T) {
 	})
 }
 
-func TestAnAccessIsRecordedAlsoByANodeWhoseCopyIsBehindATouch(t *testing.T) {
+func TestTouchFromStaleEntry(t *testing.T) {
 	const idle = 10 * time.Second
 	onVirtualTime(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
@@ -169,7 +169,7 @@ func TestAnAccessIsRecordedAlsoByANodeWhoseCopyIsBehindATouch(t *testing.T) {
 	})
 }
 
-func TestTheEndOfAManagerRecordsWhatTheStoreHadNotTakenOrSaysSo(t *testing.T) {
+func TestCloseFlushesPendingTouches(t *testing.T) {
 	for _, back := range []bool{true, false} {
 		onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Second }, func(t *testing.T, n *nodes) {
 			used, idle := n.create(0, nil).ID(), n.create(0, nil).ID()
@@ -201,7 +201,7 @@ func TestTheEndOfAManagerRecordsWhatTheStoreHadNotTakenOrSaysSo(t *testing.T) {
 
 // A session expires even if no request reads it any more. Clients that follow the session get one event, even if several nodes
 // have used the session.
-func TestTheEndOfAForgottenSessionIsTold(t *testing.T) {
+func TestExpiryPublishesEventWithoutRead(t *testing.T) {
 	var mu sync.Mutex // guards told
 	var told []proto.Event
 	onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Second }, func(t *testing.T, n *nodes) {
@@ -235,7 +235,7 @@ func TestTheEndOfAForgottenSessionIsTold(t *testing.T) {
 	})
 }
 
-func TestLimitsCanBeChangedBesideWhatOthersChange(t *testing.T) {
+func TestSetTimeoutsMergesWithConcurrentChanges(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Minute }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		a, b := n.load(0, id), n.load(1, id)
@@ -271,7 +271,7 @@ func TestLimitsCanBeChangedBesideWhatOthersChange(t *testing.T) {
 	})
 }
 
-func TestAThousandReadsCostAFewWrites(t *testing.T) {
+func TestTouchCoalescesWrites(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 30 * time.Minute }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		before := n.store.puts.Load()

@@ -15,7 +15,7 @@ import (
 	"klatch/internal/testkit/netsim"
 )
 
-func TestRequestsMatchByPatterns(t *testing.T) {
+func TestPatternsMatchRequests(t *testing.T) {
 	patterns, err := ParsePatterns("/cart/", "POST /order/{id}", "GET /", "/exact")
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func TestRequestsMatchByPatterns(t *testing.T) {
 }
 
 // Programs differ in how they read an encoded slash or dot. A client must not avoid the lock by another spelling.
-func TestNoSpellingOfAPathEvadesAPattern(t *testing.T) {
+func TestPatternsResistPathEncoding(t *testing.T) {
 	exclusive, err := ParsePatterns("POST /order/{id}", "/pay/")
 	if err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func getStatus(t *testing.T, client *http.Client, url, cookie string, headers ..
 }
 
 // No parameter or header from a browser may let two requests of one session run in parallel.
-func TestExclusiveRequestsRunOneAtATime(t *testing.T) {
+func TestMiddlewareSerializesExclusiveRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var inside atomic.Int32
 		n, urls, client := lockedSite(t, func(_ http.ResponseWriter, r *http.Request) {
@@ -138,7 +138,7 @@ func TestExclusiveRequestsRunOneAtATime(t *testing.T) {
 	})
 }
 
-func TestAReadOnlyRequestWaitsForNobodyAndMayChangeNothing(t *testing.T) {
+func TestMiddlewareReadOnlyRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, urls, client := lockedSite(t, func(_ http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/read/change" {
@@ -160,7 +160,7 @@ func TestAReadOnlyRequestWaitsForNobodyAndMayChangeNothing(t *testing.T) {
 	})
 }
 
-func TestAPanicFreesTheLease(t *testing.T) {
+func TestMiddlewareReleasesLeaseOnPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, urls, client := lockedSite(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 		id := n.create(0, nil).ID()
@@ -182,7 +182,7 @@ func TestAPanicFreesTheLease(t *testing.T) {
 	})
 }
 
-func TestAStreamThatChangesNothingLocksNobodyOut(t *testing.T) {
+func TestMiddlewareReleasesLeaseWhenStreaming(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stop := make(chan struct{})
 		n, urls, client := lockedSite(t, func(w http.ResponseWriter, r *http.Request) {
@@ -214,7 +214,7 @@ func TestAStreamThatChangesNothingLocksNobodyOut(t *testing.T) {
 }
 
 // Each request reads a value, waits, and sets a new value. Without the lock most of these changes would be lost.
-func TestParallelRequestsUnderLockLoseNothing(t *testing.T) {
+func TestLockLosesNoUpdates(t *testing.T) {
 	for name, configure := range map[string]func(*Options){
 		"optimistic": nil,
 		"strict":     func(o *Options) { o.Conflict = Strict },
@@ -292,7 +292,7 @@ func TestLockLastsUntilSave(t *testing.T) {
 	})
 }
 
-func TestLockWithoutAStoredSessionAsksNoStore(t *testing.T) {
+func TestLockSkipsStoreForNewSession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		answer := visit(n.all[0], "", func(_ http.ResponseWriter, r *http.Request) {
 			s := From(r)
@@ -307,7 +307,7 @@ func TestLockWithoutAStoredSessionAsksNoStore(t *testing.T) {
 	})
 }
 
-func TestWhereTheLockCannotBeHad(t *testing.T) {
+func TestLockErrors(t *testing.T) {
 	if err := From(httptest.NewRequest(http.MethodGet, "/", nil)).Lock(t.Context()); !errors.Is(err, ErrNoMiddleware) {
 		t.Errorf("without the middleware: %v", err)
 	}
@@ -346,7 +346,7 @@ func TestWhereTheLockCannotBeHad(t *testing.T) {
 }
 
 // After the answer has begun, the client cannot get a new cookie. So Login and the other methods must return an error.
-func TestALoginAfterTheAnswerHasBegunFails(t *testing.T) {
+func TestLoginFailsAfterResponseStarted(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		visit(n.all[0], n.create(0, map[string]string{"x": "0"}).Token().Cookie(), func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusOK)

@@ -27,7 +27,7 @@ func (s slowNews) Publish(items ...proto.Notification) {
 }
 
 // A request may ask for the lease while the holder does its last save. The request must get the lease when this save ends.
-func TestAWaiterThatComesDuringTheSaveIsWoken(t *testing.T) {
+func TestLockerWakesWaiterArrivingDuringCommit(t *testing.T) {
 	for _, sticky := range []bool{false, true} {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
 			onVirtualTime(t, func(o *Options) { o.News, o.Sticky = slowNews{o.News}, sticky }, func(t *testing.T, n *nodes) {
@@ -61,7 +61,7 @@ func TestAWaiterThatComesDuringTheSaveIsWoken(t *testing.T) {
 
 // A client of node 0 sends each request right after the last one. A request that waits on node 1 must still get the lease soon,
 // although the message that wakes it takes longer than the pause of the client.
-func TestAClientThatComesBackAtOnceLetsOthersIn(t *testing.T) {
+func TestLockerIsFairToClients(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.News = slowNews{o.News} }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		stop := time.Now().Add(time.Second)
@@ -91,7 +91,7 @@ func TestAClientThatComesBackAtOnceLetsOthersIn(t *testing.T) {
 }
 
 // A node is cut off from the news of the others, and cannot tell them that it waits. Its requests must get their turns all the same.
-func TestANodeThatIsCutOffGetsItsTurns(t *testing.T) {
+func TestLockerServesPartitionedNode(t *testing.T) {
 	for _, sticky := range []bool{false, true} {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
 			var apart func() bool
@@ -135,7 +135,7 @@ func TestANodeThatIsCutOffGetsItsTurns(t *testing.T) {
 }
 
 // Two nodes change a session in turn. Each change must cost only one write.
-func TestTheLeaseIsPassedOnWithTheSave(t *testing.T) {
+func TestCommitHandsOffLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const changes = 100
 		id := n.create(0, nil).ID()
@@ -159,7 +159,7 @@ func TestTheLeaseIsPassedOnWithTheSave(t *testing.T) {
 	})
 }
 
-func TestNobodyWaitsForALeaseOnANodeThatLeaves(t *testing.T) {
+func TestStopWaitingFailsWaiters(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		if _, _, err := n.all[1].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: MaxLease}); err != nil {

@@ -66,7 +66,7 @@ func setX(value string) func(r *http.Request) {
 	return func(r *http.Request) { From(r).use().Set("x", Bytes([]byte(value))) }
 }
 
-func TestTheCookieOfANewSessionHoldsSecretVersionAndRoute(t *testing.T) {
+func TestMiddlewareCookieFormat(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
 		if _, err := From(r).start(Draft{Attributes: map[string]Value{"x": Bytes(nil)}}); err != nil {
 			t.Error(err)
@@ -87,7 +87,7 @@ func TestTheCookieOfANewSessionHoldsSecretVersionAndRoute(t *testing.T) {
 	s.nodes.load(1, token.Secret.ID())
 }
 
-func TestAChangeIsSavedBeforeTheFirstByteLeaves(t *testing.T) {
+func TestMiddlewareSavesBeforeFirstByte(t *testing.T) {
 	var s *site
 	var id string
 	s = serveSite(t, func(w http.ResponseWriter, r *http.Request) {
@@ -103,7 +103,7 @@ func TestAChangeIsSavedBeforeTheFirstByteLeaves(t *testing.T) {
 	}
 }
 
-func TestAnUnchangedSessionIsNotWrittenAndSetsNoCookie(t *testing.T) {
+func TestMiddlewareSkipsUnchangedSession(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) { setX("0")(r) })
 	token := s.session(t).Token()
 	puts := s.nodes.store.puts.Load()
@@ -113,7 +113,7 @@ func TestAnUnchangedSessionIsNotWrittenAndSetsNoCookie(t *testing.T) {
 	}
 }
 
-func TestAFailedSaveIsAnErrorPageAlone(t *testing.T) {
+func TestMiddlewareFailedSaveSendsOnlyErrorPage(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
 		setX("1")(r)
 		w.Header().Set("Content-Type", "text/html")
@@ -137,7 +137,7 @@ func TestAFailedSaveIsAnErrorPageAlone(t *testing.T) {
 	}
 }
 
-func TestAStreamingAnswerIsSavedOnce(t *testing.T) {
+func TestMiddlewareSavesStreamOnce(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
 		setX("1")(r)
 		for range 3 {
@@ -162,7 +162,7 @@ func TestAStreamingAnswerIsSavedOnce(t *testing.T) {
 	}
 }
 
-func TestEarlyHintsDoNotSave(t *testing.T) {
+func TestMiddlewareDoesNotSaveOnEarlyHints(t *testing.T) {
 	var s *site
 	s = serveSite(t, func(w http.ResponseWriter, r *http.Request) {
 		puts := s.nodes.store.puts.Load()
@@ -177,7 +177,7 @@ func TestEarlyHintsDoNotSave(t *testing.T) {
 	s.nodes.expectContent(s.nodes.load(0, before.ID()), map[string]string{"x": "1"})
 }
 
-func TestAPanickingHandlerSavesNothing(t *testing.T) {
+func TestMiddlewareDoesNotSaveOnPanic(t *testing.T) {
 	n := newNodes(t, nil)
 	defer n.close()
 	before := n.create(0, map[string]string{"x": "0"})
@@ -194,7 +194,7 @@ func TestAPanickingHandlerSavesNothing(t *testing.T) {
 	n.expectContent(n.load(1, before.ID()), map[string]string{"x": "0"})
 }
 
-func TestEndingASessionExpiresTheCookie(t *testing.T) {
+func TestLogoutExpiresCookie(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) { _ = From(r).beforeResponse(From(r).end) })
 	before := s.session(t)
 	response, _ := s.get(t, before.Token().Cookie())
@@ -205,7 +205,7 @@ func TestEndingASessionExpiresTheCookie(t *testing.T) {
 }
 
 // A browser has several session cookies if a site has set them for several paths. It sends the cookie of the longest path first.
-func TestALogoutEndsTheSessionsOfAllCookies(t *testing.T) {
+func TestLogoutDeletesSessionsOfAllCookies(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
 		if err := From(r).Logout(r.Context()); err != nil {
 			t.Error(err)
@@ -222,7 +222,7 @@ func TestALogoutEndsTheSessionsOfAllCookies(t *testing.T) {
 	s.nodes.load(1, third.ID())
 }
 
-func TestTheCookieOfALoginCountsBeforeTheCookieThatItReplaces(t *testing.T) {
+func TestMiddlewarePrefersRotatedCookie(t *testing.T) {
 	var user string
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) { user = From(r).User() })
 	login := s.session(t)
@@ -239,7 +239,7 @@ func TestTheCookieOfALoginCountsBeforeTheCookieThatItReplaces(t *testing.T) {
 }
 
 // After the first byte no cookie can be sent, so nothing may be saved under a new secret.
-func TestWhatComesAfterTheFirstByteFailsInSaveToo(t *testing.T) {
+func TestSaveFailsAfterFirstByte(t *testing.T) {
 	for name, change := range map[string]func(*Current, *http.Request){
 		"a login":        func(c *Current, r *http.Request) { _ = c.Login(r.Context(), "ann") },
 		"a logout":       func(c *Current, r *http.Request) { _ = c.Logout(r.Context()) },
@@ -270,7 +270,7 @@ func TestWhatComesAfterTheFirstByteFailsInSaveToo(t *testing.T) {
 	}
 }
 
-func TestCookiesThatNameNoLiveSession(t *testing.T) {
+func TestMiddlewareIgnoresDeadCookies(t *testing.T) {
 	var has bool
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
 		has = From(r).use() != nil
@@ -295,14 +295,14 @@ func TestCookiesThatNameNoLiveSession(t *testing.T) {
 	}
 }
 
-func TestWithoutTheMiddlewareNoSessionCanStart(t *testing.T) {
+func TestFromWithoutMiddlewareStartsNoSession(t *testing.T) {
 	current := FromContext(t.Context())
 	if _, err := current.start(Draft{}); !errors.Is(err, ErrNoMiddleware) || current.use() != nil {
 		t.Errorf("error %v", err)
 	}
 }
 
-func TestManyForgedCookiesCostFewReads(t *testing.T) {
+func TestMiddlewareBoundsForgedCookieReads(t *testing.T) {
 	s := serveSite(t, func(http.ResponseWriter, *http.Request) {})
 	gets := s.nodes.store.gets.Load()
 	var cookies []string
@@ -325,7 +325,7 @@ func TestManyForgedCookiesCostFewReads(t *testing.T) {
 }
 
 // A cache inside the middleware reads the header after the answer. So does httputil.ReverseProxy, after Hijack.
-func TestAHandlerSeesTheFieldsThatWereSent(t *testing.T) {
+func TestMiddlewareExposesSentHeaders(t *testing.T) {
 	records := memory.New(memory.Options{})
 	defer records.Close()
 	for field, use := range map[string]func(*Current){

@@ -81,7 +81,7 @@ var misdeeds = map[string]func(m *Manager, w http.ResponseWriter, r *http.Reques
 
 // A misbehaving handler may harm only its own request. The process must survive, and the next answer on the connection must be
 // correct.
-func TestAHandlerThatMisbehavesHarmsNoOtherRequest(t *testing.T) {
+func TestMiddlewareIsolatesMisbehavingHandler(t *testing.T) {
 	for _, locking := range []Locking{Optimistic, Exclusive} {
 		for _, version := range []string{"HTTP/1.1", "HTTP/2.0"} {
 			for name, do := range misdeeds {
@@ -165,7 +165,7 @@ func misbehave(t *testing.T, locking Locking, version string, do func(*Manager, 
 
 // http.TimeoutHandler answers after its timeout, while the handler still runs. The handler may then still change the session.
 // Such changes must be reported, and not saved.
-func TestWhatAHandlerChangesAfterItsTimeoutIsReportedAndNotSaved(t *testing.T) {
+func TestMiddlewareReportsChangesAfterTimeout(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var late atomic.Int32
 		middleware := n.all[0].Middleware(MiddlewareOptions{OnLate: func(*http.Request) { late.Add(1) }})

@@ -14,7 +14,7 @@ import (
 
 // A browser sends several requests at once, and one of them is the login. The others wait for the lock meanwhile. They see the
 // session as it was before the login, and save their changes all the same.
-func TestRequestsThatWaitForTheLockDuringALoginSaveTheirChanges(t *testing.T) {
+func TestRotateKeepsChangesOfWaitingRequests(t *testing.T) {
 	for _, sticky := range []bool{false, true} {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
 			onVirtualTime(t, func(o *Options) { o.Locking, o.Sticky = Exclusive, sticky }, func(t *testing.T, n *nodes) {
@@ -63,7 +63,7 @@ func TestRequestsThatWaitForTheLockDuringALoginSaveTheirChanges(t *testing.T) {
 }
 
 // The API gives a session a new id without its lock. So this may happen while one request has the lock and others wait.
-func TestRequestsGoOnWhenTheirLockedSessionGetsANewID(t *testing.T) {
+func TestRotateLockedSessionContinues(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Locking = Exclusive }, func(t *testing.T, n *nodes) {
 		const requests = 12
 		s := n.create(0, map[string]string{"n": "0"})
@@ -91,7 +91,7 @@ func TestRequestsGoOnWhenTheirLockedSessionGetsANewID(t *testing.T) {
 }
 
 // The same for clients of the HTTP API, which do not know the new id.
-func TestClientsThatWaitForALeaseDuringALoginSaveTheirChanges(t *testing.T) {
+func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const clients = 12
 		id := n.create(0, map[string]string{"n": "0"}).ID()
@@ -130,7 +130,7 @@ func TestClientsThatWaitForALeaseDuringALoginSaveTheirChanges(t *testing.T) {
 }
 
 // The login has changed the same value. The request that waited has not seen this change, so it must not overwrite it.
-func TestARequestThatWaitedDuringALoginOverwritesNoChangeOfTheLogin(t *testing.T) {
+func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Locking = Exclusive }, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"})
 		cookie := old.Token().Cookie()
@@ -154,7 +154,7 @@ func TestARequestThatWaitedDuringALoginOverwritesNoChangeOfTheLogin(t *testing.T
 }
 
 // The answer to the first login is lost, so the browser sends the login again with the cookie that it has.
-func TestALoginWhoseAnswerIsLostCanBeRepeated(t *testing.T) {
+func TestLoginRetryAfterLostResponse(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"cart": "book"}).ID()
 		first := n.load(0, old)
@@ -183,7 +183,7 @@ func TestALoginWhoseAnswerIsLostCanBeRepeated(t *testing.T) {
 }
 
 // Each of the logins ends the session of the one before.
-func TestAUserWithOneSessionCanSendALoginSeveralTimes(t *testing.T) {
+func TestLoginRetryWithSingleSessionLimit(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"cart": "book"}).ID()
 		logins := []*Session{n.load(0, id), n.load(1, id), n.load(2, id), n.load(0, id)}
@@ -196,7 +196,7 @@ func TestAUserWithOneSessionCanSendALoginSeveralTimes(t *testing.T) {
 	})
 }
 
-func TestTenLoginsAtOnceAllSucceed(t *testing.T) {
+func TestLoginConcurrent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, locking := range []Locking{Optimistic, Exclusive} {
 			n := newNodes(t, func(o *Options) { o.Locking = locking })
@@ -235,7 +235,7 @@ func TestTenLoginsAtOnceAllSucceed(t *testing.T) {
 
 // An attacker has planted the cookie of a session, and sends a request that runs while the victim logs in. The save of this request
 // follows the session to its new id. The attacker must not get the new secret by a login or a rotation of his own.
-func TestARequestByAPlantedIDNeverGetsTheSessionOfTheLogin(t *testing.T) {
+func TestLoginPreventsSessionFixation(t *testing.T) {
 	for _, login := range []Login{{}, {User: "mallory"}, {Unnamed: true}} {
 		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 			planted := n.create(0, map[string]string{"x": "0"}).ID()

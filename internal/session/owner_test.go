@@ -7,7 +7,7 @@ import (
 )
 
 // Scenario S17 of test/e2e: the owner of a session has stopped. Then the cookie must name the node that serves the session now.
-func TestAnotherNodeTakesOverWhenTheOwnerServesNoMore(t *testing.T) {
+func TestMiddlewareAdoptsSessionOfStoppedOwner(t *testing.T) {
 	gone := false
 	n := newNodes(t, func(o *Options) {
 		o.Sticky = true

@@ -22,7 +22,7 @@ func (n *nodes) rotate(node int, s *Session) {
 }
 
 // Scenario S13 of test/e2e without users: requests that run during a login can still save their changes.
-func TestRequestsUnderWayFinishAfterARotation(t *testing.T) {
+func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"}).ID()
 		inFlight := make([]*Session, 10)
@@ -64,7 +64,7 @@ func TestRequestsUnderWayFinishAfterARotation(t *testing.T) {
 	})
 }
 
-func TestOfTwoRotationsOneWins(t *testing.T) {
+func TestRotateConcurrentHasOneWinner(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, nil).ID()
 		all := []*Session{n.load(0, old), n.load(1, old), n.load(2, old)}
@@ -93,7 +93,7 @@ func TestOfTwoRotationsOneWins(t *testing.T) {
 	})
 }
 
-func TestARotationKeepsWhatIsSavedMeanwhile(t *testing.T) {
+func TestRotateKeepsConcurrentChanges(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"}).ID()
 		login, other := n.load(0, old), n.load(1, old)
@@ -106,7 +106,7 @@ func TestARotationKeepsWhatIsSavedMeanwhile(t *testing.T) {
 	})
 }
 
-func TestALogoutUnderTheOldIDEndsTheSession(t *testing.T) {
+func TestLogoutByOldID(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, nil).ID()
 		login, logout := n.load(0, old), n.load(1, old)
@@ -124,7 +124,7 @@ func TestALogoutUnderTheOldIDEndsTheSession(t *testing.T) {
 }
 
 // After a logout, no cookie that the browser had before shows the user, on any node.
-func TestALogoutEndsTheOldIDsToo(t *testing.T) {
+func TestLogoutInvalidatesOldIDs(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		first := n.create(0, map[string]string{"user": "ann"}).ID()
 		s := n.load(0, first)
@@ -146,7 +146,7 @@ func TestALogoutEndsTheOldIDsToo(t *testing.T) {
 	})
 }
 
-func TestARequestOnAnotherNodeGetsTheLockAtOnceAfterALogin(t *testing.T) {
+func TestRotateReleasesLockPromptly(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		login := n.acquire(0, id)
@@ -165,7 +165,7 @@ func TestARequestOnAnotherNodeGetsTheLockAtOnceAfterALogin(t *testing.T) {
 	})
 }
 
-func TestALeaseGoesOnAfterARotation(t *testing.T) {
+func TestRotateKeepsLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		l := n.acquire(0, id)
@@ -187,7 +187,7 @@ func TestALeaseGoesOnAfterARotation(t *testing.T) {
 
 // The answer to a login sets a cookie with the new secret. Another request may run at the same time. Its answer must not set a
 // cookie with the old secret.
-func TestOnlyTheRotatingAnswerSetsACookie(t *testing.T) {
+func TestRotateSetsCookieOnlyOnce(t *testing.T) {
 	arrived, rotated := make(chan struct{}), make(chan struct{})
 	n := newNodes(t, nil)
 	t.Cleanup(n.close)
@@ -242,7 +242,7 @@ func TestOnlyTheRotatingAnswerSetsACookie(t *testing.T) {
 	n.expectContent(s, map[string]string{"/login": "1", "/slow": "1"})
 }
 
-func TestALateHolderCannotSaveByARotation(t *testing.T) {
+func TestRotateFencesLateHolder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		late := n.acquire(0, id)
@@ -264,7 +264,7 @@ func TestALateHolderCannotSaveByARotation(t *testing.T) {
 	})
 }
 
-func TestARotationWithChangesWaitsForTheHolder(t *testing.T) {
+func TestRotateWithChangesWaitsForHolder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		holder, login := n.acquire(0, id), n.load(1, id)
@@ -286,7 +286,7 @@ func TestARotationWithChangesWaitsForTheHolder(t *testing.T) {
 	})
 }
 
-func TestAChangeThatWaitsForTheHolderFollowsItsRotation(t *testing.T) {
+func TestCommitFollowsHolderRotation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder, other := n.acquire(0, id), n.load(1, id)
@@ -309,7 +309,7 @@ func TestAChangeThatWaitsForTheHolderFollowsItsRotation(t *testing.T) {
 
 // A rotation needs more writes than a change. Busy writers could come first each time, so the rotation must lock the session
 // after a few attempts.
-func TestARotationIsNotStarvedByBusyWriters(t *testing.T) {
+func TestRotateIsNotStarved(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.store.slowly(2 * time.Millisecond)
@@ -343,7 +343,7 @@ func TestARotationIsNotStarvedByBusyWriters(t *testing.T) {
 	})
 }
 
-func TestAnAnswerToARotatedIDSetsNoCookieThoughItsRouteIsOld(t *testing.T) {
+func TestMiddlewareSetsNoCookieForRotatedID(t *testing.T) {
 	n := newNodes(t, func(o *Options) { o.Sticky = true })
 	defer n.close()
 	s := n.create(0, nil)
@@ -358,7 +358,7 @@ func TestAnAnswerToARotatedIDSetsNoCookieThoughItsRouteIsOld(t *testing.T) {
 	}
 }
 
-func TestAClientsLeaseIsGoodForASaveAfterARotation(t *testing.T) {
+func TestClientLeaseCommitsAfterRotate(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		old := s.ID()
@@ -391,7 +391,7 @@ func TestAClientsLeaseIsGoodForASaveAfterARotation(t *testing.T) {
 
 // A client has locked the session, and then another request logs in. The client must still be able to renew and release its lease
 // under the old id.
-func TestAClientKeepsItsLeaseThoughTheIDItKnowsIsDead(t *testing.T) {
+func TestClientLeaseOutlivesOldID(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 2 * time.Second }, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		old := s.ID()
@@ -430,7 +430,7 @@ func TestAClientKeepsItsLeaseThoughTheIDItKnowsIsDead(t *testing.T) {
 	})
 }
 
-func TestAnAnswerThatIsOvertakenByTheLoginSetsNoCookie(t *testing.T) {
+func TestMiddlewareSetsNoCookieAfterConcurrentLogin(t *testing.T) {
 	for name, test := range map[string]struct {
 		again bool
 		node  int // the node of the login

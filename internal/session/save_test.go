@@ -30,7 +30,7 @@ func set(value string) func(s *Session) {
 	return func(s *Session) { s.Set("x", Bytes([]byte(value))) }
 }
 
-func TestAWriteOfWhatAnOldCopyHasIsNotTakenForNothing(t *testing.T) {
+func TestCommitDoesNotTrustStaleNoOp(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id, _ := behind(t, n, set("2"))
 		late := n.load(1, id)
@@ -72,7 +72,7 @@ func TestCommitWithoutEffectNoticesALostLease(t *testing.T) {
 	}
 }
 
-func TestUpdateDoesNotDependOnAStaleEntry(t *testing.T) {
+func TestUpdateIgnoresStaleEntry(t *testing.T) {
 	errPrecondition := errors.New("x is not 2")
 	for name, change := range map[string]func(*Session) error{
 		"set to the cached value":  func(s *Session) error { set("1")(s); return nil },
@@ -101,7 +101,7 @@ func TestUpdateDoesNotDependOnAStaleEntry(t *testing.T) {
 	}
 }
 
-func TestAWriteOfWhatAnOldCopyHasDoesNotSucceedAfterADelete(t *testing.T) {
+func TestCommitStaleNoOpFailsAfterDelete(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
 		late := n.load(1, id)
@@ -116,7 +116,7 @@ func TestAWriteOfWhatAnOldCopyHasDoesNotSucceedAfterADelete(t *testing.T) {
 	})
 }
 
-func TestAConditionIsNotRefusedBecauseACopyIsOld(t *testing.T) {
+func TestCommitPreconditionIgnoresStaleEntry(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id, current := behind(t, n, set("2"))
 		updated, err := n.all[1].Update(t.Context(), id, LoadOptions{Level: near.Local}, CommitOptions{IfMatch: current.Version()}, func(s *Session) error {
@@ -130,7 +130,7 @@ func TestAConditionIsNotRefusedBecauseACopyIsOld(t *testing.T) {
 	})
 }
 
-func TestStrictSeesAConflictAlsoWhereNothingWouldChange(t *testing.T) {
+func TestCommitStrictDetectsNoOpConflict(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
 		id, current := behind(t, n, set("2"))
 		late, err := n.all[1].Load(t.Context(), id, LoadOptions{Level: near.Local})
@@ -166,7 +166,7 @@ func lateFirst(n *nodes, second error) {
 	})
 }
 
-func TestAWriteThatIsAppliedLateCountsOnce(t *testing.T) {
+func TestCommitLateWriteAppliesOnce(t *testing.T) {
 	for name, second := range map[string]error{"the second attempt meets it": nil, "the store is lost at the second attempt": store.ErrUnavailable} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
@@ -184,7 +184,7 @@ func TestAWriteThatIsAppliedLateCountsOnce(t *testing.T) {
 
 // The store may have applied the write before the session was deleted, and another request may have read the written state. So
 // the error must not say that nothing was written.
-func TestAWriteWhoseAnswerAndThenWhoseSessionWasLostIsCalledUnknown(t *testing.T) {
+func TestCommitOutcomeUnknownAfterDelete(t *testing.T) {
 	for name, applied := range map[string]bool{"applied": true, "not applied": false} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
@@ -213,7 +213,7 @@ func TestAWriteWhoseAnswerAndThenWhoseSessionWasLostIsCalledUnknown(t *testing.T
 // The answer to a write is lost. Another request changes the session before the writer reads it again. The writer must get the
 // version of its own write. If the writer got the version of the other request, its next conditional save would undo the other
 // change.
-func TestAWriteThatWasOvertakenBeforeItsAnswerIsAnsweredWithItsOwnVersion(t *testing.T) {
+func TestCommitOvertakenReturnsOwnVersion(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
 		var calls atomic.Int64
@@ -250,7 +250,7 @@ func TestAWriteThatWasOvertakenBeforeItsAnswerIsAnsweredWithItsOwnVersion(t *tes
 	})
 }
 
-func TestANewSessionWhoseFirstWriteIsAppliedLateIsThere(t *testing.T) {
+func TestCreateLateWriteSucceeds(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		lateFirst(n, nil)
 		s := n.create(0, map[string]string{"x": "1"})
@@ -258,7 +258,7 @@ func TestANewSessionWhoseFirstWriteIsAppliedLateIsThere(t *testing.T) {
 	})
 }
 
-func TestASaveDoesNotTakeAnAccessBack(t *testing.T) {
+func TestCommitKeepsLastAccessMonotonic(t *testing.T) {
 	onVirtualTime(t, func(o *Options) {
 		if o.Node == "n2" { // the clock of n2 is half a minute behind
 			o.Now = func() time.Time { return time.Now().Add(-30 * time.Second) }
@@ -299,7 +299,7 @@ func TestDeleteIfMatch(t *testing.T) {
 	})
 }
 
-func TestAWriteWhoseClientLeavesStillTellsOfItsEnd(t *testing.T) {
+func TestCommitPublishesAfterCancellation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "1"})
 		blocked := make(chan struct{})
@@ -328,7 +328,7 @@ func TestAWriteWhoseClientLeavesStillTellsOfItsEnd(t *testing.T) {
 	})
 }
 
-func TestADeleteWhoseAnswersAreLostIsRepeated(t *testing.T) {
+func TestDeleteRetriesLostReplies(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		first, second := n.create(0, nil), n.create(0, nil)
 		n.load(1, first.ID())
@@ -349,7 +349,7 @@ func TestADeleteWhoseAnswersAreLostIsRepeated(t *testing.T) {
 
 // The answer of the first attempt is lost, so this attempt may have deleted the session. The second attempt certainly fails. The
 // error must say that the outcome is unknown.
-func TestADeleteThatMayHaveHappenedSaysSo(t *testing.T) {
+func TestDeleteReportsUnknownOutcome(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		first, second := n.create(0, nil), n.create(0, nil)
 		n.store.down.Store(true)
@@ -367,7 +367,7 @@ func TestADeleteThatMayHaveHappenedSaysSo(t *testing.T) {
 	})
 }
 
-func TestAnExpiryWhoseAnswerIsLostIsNotFound(t *testing.T) {
+func TestExpiryWithLostReplyIsNotFound(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Second }, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		time.Sleep(2 * time.Second)

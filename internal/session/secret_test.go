@@ -11,7 +11,7 @@ import (
 	"klatch/proto"
 )
 
-func TestTheIDOfASessionLogsNobodyIn(t *testing.T) {
+func TestSessionIDGrantsNoAccess(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, From(r).use() != nil)
 	})
@@ -23,7 +23,7 @@ func TestTheIDOfASessionLogsNobodyIn(t *testing.T) {
 	}
 }
 
-func TestSecretsPrintMasked(t *testing.T) {
+func TestSecretPrintsMasked(t *testing.T) {
 	n := newNodes(t, nil)
 	defer n.close()
 	s := n.create(0, nil)
@@ -45,7 +45,7 @@ func TestSecretsPrintMasked(t *testing.T) {
 	}
 }
 
-func TestByItsIDASessionCannotBeRotated(t *testing.T) {
+func TestRotateRequiresSecret(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		made := n.create(0, nil)
 		s, err := n.all[1].Load(t.Context(), made.ID(), LoadOptions{})

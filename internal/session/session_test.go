@@ -224,7 +224,7 @@ func (n *nodes) expectContent(s *Session, want map[string]string) {
 	}
 }
 
-func TestTwoNodesThatSetDifferentAttributesBothWin(t *testing.T) {
+func TestCommitMergesDifferentAttributes(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		a, b := n.load(0, id), n.load(1, id)
@@ -242,7 +242,7 @@ func TestTwoNodesThatSetDifferentAttributesBothWin(t *testing.T) {
 	})
 }
 
-func TestTheLastWriterOfOneAttributeWins(t *testing.T) {
+func TestCommitLastWriteWins(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0", "y": "0"}).ID()
 		a, b := n.load(0, id), n.load(1, id)
@@ -258,7 +258,7 @@ func TestTheLastWriterOfOneAttributeWins(t *testing.T) {
 	})
 }
 
-func TestStrictRefusesTheSecondWriterOfOneAttributeAndStoresNothing(t *testing.T) {
+func TestCommitStrictRejectsConflict(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		a, b := n.load(0, id), n.load(1, id)
@@ -277,7 +277,7 @@ func TestStrictRefusesTheSecondWriterOfOneAttributeAndStoresNothing(t *testing.T
 	})
 }
 
-func TestIfMatchRefusesAnyOtherVersion(t *testing.T) {
+func TestCommitIfMatch(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		created := n.create(0, map[string]string{"x": "0"})
 		a, b := n.load(0, created.ID()), n.load(1, created.ID())
@@ -296,7 +296,7 @@ func TestIfMatchRefusesAnyOtherVersion(t *testing.T) {
 	})
 }
 
-func TestACommitThatChangesNothingWritesNothing(t *testing.T) {
+func TestCommitWithoutChangesWritesNothing(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
 		version, puts := s.Version(), n.store.puts.Load()
@@ -311,7 +311,7 @@ func TestACommitThatChangesNothingWritesNothing(t *testing.T) {
 	})
 }
 
-func TestALateSaveNeverBringsADeletedSessionBack(t *testing.T) {
+func TestCommitDoesNotResurrectSession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		slow := n.load(0, id)
@@ -331,7 +331,7 @@ func TestALateSaveNeverBringsADeletedSessionBack(t *testing.T) {
 	})
 }
 
-func TestATokenMakesReadsMonotonicWithoutAnyNews(t *testing.T) {
+func TestLoadIsMonotonicWithoutInvalidations(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
 		n.load(1, s.ID())
@@ -348,7 +348,7 @@ func TestATokenMakesReadsMonotonicWithoutAnyNews(t *testing.T) {
 	})
 }
 
-func TestConcurrentIncrementsOnThreeNodesAreAllCounted(t *testing.T) {
+func TestUpdateCountsConcurrentIncrements(t *testing.T) {
 	for _, answers := range []string{"all arrive", "some are lost after the write", "some requests are lost"} {
 		t.Run(answers, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
@@ -404,7 +404,7 @@ func increment(s *Session) error {
 }
 
 // While the answer to a write is lost, the same node or another one writes many times.
-func TestALostAnswerIsUnderstoodAfterManyWrites(t *testing.T) {
+func TestCommitResolvesLostReplyAfterManyWrites(t *testing.T) {
 	for name, test := range map[string]struct {
 		applied bool
 		busy    int // the node that writes
@@ -444,7 +444,7 @@ func TestALostAnswerIsUnderstoodAfterManyWrites(t *testing.T) {
 	}
 }
 
-func TestASessionOverItsSizeLimitKeepsItsOldContent(t *testing.T) {
+func TestCommitTooLargeKeepsOldContent(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxBytes = 2000 }, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
 		s.Set("big", Bytes([]byte(strings.Repeat("b", 2000))))
@@ -455,7 +455,7 @@ func TestASessionOverItsSizeLimitKeepsItsOldContent(t *testing.T) {
 	})
 }
 
-func TestADamagedRecordSpoilsOnlyItsSession(t *testing.T) {
+func TestLoadIsolatesCorruptRecord(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		damaged, sound := n.create(0, map[string]string{"x": "0"}), n.create(0, map[string]string{"x": "0"})
 		key := n.all[0].key(damaged.ID())
@@ -472,7 +472,7 @@ func TestADamagedRecordSpoilsOnlyItsSession(t *testing.T) {
 	})
 }
 
-func TestSettingsThatNoSessionCanHaveAreRefused(t *testing.T) {
+func TestManagerRejectsInvalidInput(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for name, draft := range map[string]Draft{
 			"idle timeout below a second": {Idle: time.Millisecond},

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestTenantsOfOneNodeAreApart tries to use the session of one tenant as another tenant. It does so on a node that has the
+// TestTenantIsolation tries to use the session of one tenant as another tenant. It does so on a node that has the
 // session in memory, and on a node that does not.
-func TestTenantsOfOneNodeAreApart(t *testing.T) {
+func TestTenantIsolation(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Hour }, func(t *testing.T, n *nodes) {
 		owners, strangers := make([]*Manager, len(n.all)), make([]*Manager, len(n.all))
 		for i, m := range n.all {
@@ -54,7 +54,7 @@ func TestTenantsOfOneNodeAreApart(t *testing.T) {
 
 // Two nodes want to lock one session. The tenant of the session is sticky, but the default tenant is not. The setting of the
 // session's own tenant must apply.
-func TestALeaseIsHandedOverByTheSettingsOfItsTenant(t *testing.T) {
+func TestLeaseHandOffUsesTenantSettings(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		first, second := n.all[0].Tenant("a", Settings{Sticky: true}), n.all[1].Tenant("a", Settings{Sticky: true})
 		s, err := first.Create(t.Context(), Draft{})

@@ -10,7 +10,7 @@ import (
 	"klatch/store/memory"
 )
 
-func TestStatsCountEachLiveSessionOnOneNode(t *testing.T) {
+func TestStatsCountLiveSessionsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, err := New(Options{Store: memory.New(memory.Options{}), News: wire{nodes: &nodes{}}, Node: "n1", Writer: 1})
 		if err != nil {
@@ -49,7 +49,7 @@ func TestStatsCountEachLiveSessionOnOneNode(t *testing.T) {
 	})
 }
 
-func TestStatsShowHowLongRequestsWaitForLocks(t *testing.T) {
+func TestStatsReportLockWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, err := New(Options{Store: memory.New(memory.Options{}), News: wire{nodes: &nodes{}}, Node: "n1", Writer: 1})
 		if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // The first write of a session reaches the store only after the session has got another id.
-func TestALateFirstWriteCreatesNoSession(t *testing.T) {
+func TestTombstoneBlocksLateCreate(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var late func() (store.CAS, error)
 		n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {

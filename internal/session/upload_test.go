@@ -28,7 +28,7 @@ func (n *nodes) upload(cookie string, length int, stall time.Duration, handler h
 }
 
 // A client stops sending in the middle of its request. Other requests of the session must go on.
-func TestAnUploadThatStallsLocksNoOtherRequestOut(t *testing.T) {
+func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 	for name, test := range map[string]struct {
 		length  int
 		before  bool // the handler reads the session before the body
@@ -86,7 +86,7 @@ func TestAnUploadThatStallsLocksNoOtherRequestOut(t *testing.T) {
 }
 
 // The client disconnects before the whole body has arrived. The handler must notice it.
-func TestABodyThatIsReadEarlyKeepsItsError(t *testing.T) {
+func TestReadEarlyKeepsBodyError(t *testing.T) {
 	broken := errors.New("connection reset")
 	for name, read := range map[string]func(io.Reader) error{
 		"read": func(body io.Reader) error { _, err := io.ReadAll(body); return err },

@@ -55,7 +55,7 @@ func (n *nodes) revokeAll(node int, name string) {
 }
 
 // Scenario S14 of test/e2e without the network: all sessions of a user are ended at once.
-func TestRevokingAllEndsEverySessionOfAUser(t *testing.T) {
+func TestRevokeAllEndsEverySession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var sessions []*Session
 		for i := range 50 {
@@ -98,7 +98,7 @@ func TestRevokingAllEndsEverySessionOfAUser(t *testing.T) {
 }
 
 // A session gets a new secret, but the user does not log in again. An earlier revocation must still end this session.
-func TestARotationDoesNotOutliveARevocation(t *testing.T) {
+func TestRevokeAllBeatsRotation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		n.revokeAll(1, "ann")
@@ -108,7 +108,7 @@ func TestARotationDoesNotOutliveARevocation(t *testing.T) {
 	})
 }
 
-func TestTheListOfAUserHoldsNoDeadSessions(t *testing.T) {
+func TestUserIndexDropsDeadSessions(t *testing.T) {
 	const idle = 10 * time.Minute
 	onVirtualTime(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
 		for i := range 1000 {
@@ -128,7 +128,7 @@ func TestTheListOfAUserHoldsNoDeadSessions(t *testing.T) {
 	})
 }
 
-func TestLoginsAndLogoutsOnTwoNodesLeaveTheLivingOnes(t *testing.T) {
+func TestUserIndexConcurrentLoginsAndLogouts(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var mu sync.Mutex // guards living
 		var living []string
@@ -160,7 +160,7 @@ func TestLoginsAndLogoutsOnTwoNodesLeaveTheLivingOnes(t *testing.T) {
 	})
 }
 
-func TestTheSessionsOfAUserCanBeLimited(t *testing.T) {
+func TestUserIndexEnforcesMaxSessions(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 3 }, func(t *testing.T, n *nodes) {
 		var ids []string
 		for i := range 5 {
@@ -182,7 +182,7 @@ func TestTheSessionsOfAUserCanBeLimited(t *testing.T) {
 	})
 }
 
-func TestARotatedSessionIsListedOnceWithItsLabel(t *testing.T) {
+func TestUserIndexListsRotatedSessionOnce(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		n.rotate(1, s)
@@ -194,7 +194,7 @@ func TestARotatedSessionIsListedOnceWithItsLabel(t *testing.T) {
 }
 
 // If a session is in memory, a read does not need the store, also if the session belongs to a user.
-func TestAWarmReadKnowsTheRevocations(t *testing.T) {
+func TestLoadFromCacheSeesRevocation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.login(0, "ann", "").ID()
 		n.load(0, id)
@@ -219,7 +219,7 @@ func TestAWarmReadKnowsTheRevocations(t *testing.T) {
 }
 
 // A login may end an older session, but only after the login has succeeded.
-func TestALoginThatFailsEndsNoSession(t *testing.T) {
+func TestLoginFailureEvictsNoSession(t *testing.T) {
 	configure := func(o *Options) { o.MaxSessions, o.MaxBytes = 1, 2000 }
 	tooMuch := map[string]Value{"x": Bytes(make([]byte, 5000))}
 	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
@@ -242,7 +242,7 @@ func TestALoginThatFailsEndsNoSession(t *testing.T) {
 }
 
 // The user presses the login button twice, and may have one session. The browser keeps the cookie of the second answer.
-func TestOfTwoLoginsAtOnceTheSecondStays(t *testing.T) {
+func TestLoginConcurrentKeepsLatest(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		anonymous := n.create(0, nil)
 		first, second := n.load(0, anonymous.ID()), n.load(1, anonymous.ID())
@@ -261,7 +261,7 @@ func TestOfTwoLoginsAtOnceTheSecondStays(t *testing.T) {
 
 // Expired sessions are still on the list, because the nodes that saved them have stopped. Logins must find and remove them,
 // although the first sessions on the list are live.
-func TestTheListIsRepairedBehindSessionsThatLive(t *testing.T) {
+func TestUserIndexRepairsList(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Minute }, func(t *testing.T, n *nodes) {
 		for range checkedPerLogin {
 			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: Never}); err != nil {
@@ -285,7 +285,7 @@ func TestTheListIsRepairedBehindSessionsThatLive(t *testing.T) {
 	})
 }
 
-func TestADamagedSessionDoesNotHideTheOthers(t *testing.T) {
+func TestDevicesSurvivesCorruptSession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		damaged, other := n.login(0, "ann", ""), n.login(0, "ann", "")
 		if _, err := n.store.Store.Put(t.Context(), n.all[0].key(damaged.ID()), []byte("junk"), store.PutOptions{CAS: store.Any, TTL: store.Forever}); err != nil {
@@ -298,7 +298,7 @@ func TestADamagedSessionDoesNotHideTheOthers(t *testing.T) {
 }
 
 // If the record of a user is damaged, the user counts as logged out, and can log in again.
-func TestADamagedUserIsLoggedOutAndLogsInAgain(t *testing.T) {
+func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 	for name, repair := range map[string]func(*nodes){
 		"by the login":       func(*nodes) {},
 		"after a revocation": func(n *nodes) { n.revokeAll(1, "ann") },
@@ -342,7 +342,7 @@ func TestADamagedUserIsLoggedOutAndLogsInAgain(t *testing.T) {
 }
 
 // There is a default limit, because one record lists all sessions of a user.
-func TestTheSessionsOfAUserAreBoundedByDefault(t *testing.T) {
+func TestUserIndexDefaultLimit(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		oldest := n.login(0, "ann", "")
 		for range defaultMaxSessions {
@@ -355,7 +355,7 @@ func TestTheSessionsOfAUserAreBoundedByDefault(t *testing.T) {
 	})
 }
 
-func TestFollowersHearOfARevocation(t *testing.T) {
+func TestRevokeAllNotifiesSubscribers(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for range 3 {
 			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: Never}); err != nil {
@@ -378,7 +378,7 @@ func TestFollowersHearOfARevocation(t *testing.T) {
 
 // A node dies between the two writes of a login: the user's list names the new session, and there is none. The session from before
 // the login lives on, and must not stay hidden from the user.
-func TestALoginThatDiesHalfWayHidesNoSession(t *testing.T) {
+func TestLoginCrashHidesNoSession(t *testing.T) {
 	for name, login := range map[string]func(*nodes, *Session) error{
 		"a new id for the same session": func(n *nodes, s *Session) error {
 			_, err := n.all[0].Rotate(n.t.Context(), n.load(0, s.ID()), Login{User: "ann"})

@@ -52,7 +52,7 @@ func browse(t *testing.T, browser *http.Client, url string) *http.Response {
 	return response
 }
 
-func TestValuesHaveTypes(t *testing.T) {
+func TestCurrentTypedValues(t *testing.T) {
 	type cart struct{ Items []string }
 	now := time.Now()
 	step := 0
@@ -93,7 +93,7 @@ func TestValuesHaveTypes(t *testing.T) {
 	}
 }
 
-func TestReadingMakesNoSession(t *testing.T) {
+func TestCurrentReadCreatesNoSession(t *testing.T) {
 	urls, browser, n := serveNodes(t, MiddlewareOptions{}, func(w http.ResponseWriter, r *http.Request) {
 		s := From(r)
 		s.Delete("visits")
@@ -108,7 +108,7 @@ func TestReadingMakesNoSession(t *testing.T) {
 }
 
 // Each request also changes its session from several goroutines while the session is saved. No addition may be lost.
-func TestWhatParallelRequestsAddAllCounts(t *testing.T) {
+func TestCurrentAddIsAtomic(t *testing.T) {
 	for name, opts := range map[string]MiddlewareOptions{"optimistic": {}, "exclusive": {Locking: Exclusive}} {
 		t.Run(name, func(t *testing.T) {
 			const requests, goroutines = 40, 4
@@ -195,7 +195,7 @@ func TestLoginAndLogout(t *testing.T) {
 	}
 }
 
-func TestWithoutTheMiddlewareNothingIsKept(t *testing.T) {
+func TestCurrentWithoutMiddlewareKeepsNothing(t *testing.T) {
 	s := From(httptest.NewRequest(http.MethodGet, "/", nil))
 	if s.Int("x") != 0 || s.Add("x", 1) != 0 || s.Keys() != nil {
 		t.Error("there is a session")
@@ -208,7 +208,7 @@ func TestWithoutTheMiddlewareNothingIsKept(t *testing.T) {
 	}
 }
 
-func TestAFailedSaveLeavesTheVisitorTheSession(t *testing.T) {
+func TestSaveFailureKeepsSession(t *testing.T) {
 	urls, browser, n := serveNodes(t, MiddlewareOptions{}, func(w http.ResponseWriter, r *http.Request) {
 		s, ctx := From(r), r.Context()
 		switch r.URL.Path {
@@ -252,7 +252,7 @@ func TestAFailedSaveLeavesTheVisitorTheSession(t *testing.T) {
 	}
 }
 
-func TestPopLeavesWhatAParallelRequestSets(t *testing.T) {
+func TestPopKeepsConcurrentSet(t *testing.T) {
 	var set func()
 	urls, browser, _ := serveNodes(t, MiddlewareOptions{}, func(w http.ResponseWriter, r *http.Request) {
 		switch s := From(r); r.URL.Path {

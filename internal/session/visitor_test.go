@@ -26,7 +26,7 @@ func begin(draft Draft) http.HandlerFunc {
 	return func(_ http.ResponseWriter, r *http.Request) { _, _ = From(r).start(draft) }
 }
 
-func TestAnEmptySessionIsNotStored(t *testing.T) {
+func TestMiddlewareDoesNotStoreEmptySession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for range 10 {
 			if set := visit(n.all[0], "", begin(Draft{})).Cookies(); len(set) != 0 {
@@ -46,7 +46,7 @@ func TestAnEmptySessionIsNotStored(t *testing.T) {
 
 // A robot ignores cookies, so each of its requests begins a new session. These sessions must expire soon, so that they do not
 // fill the store.
-func TestTheSessionOfAVisitorWhoNeverComesBackEndsSoon(t *testing.T) {
+func TestFirstIdleTimeout(t *testing.T) {
 	content := Draft{Attributes: map[string]Value{"x": Bytes([]byte("0"))}}
 	user := content
 	user.User = "ann"
@@ -96,7 +96,7 @@ func TestTheSessionOfAVisitorWhoNeverComesBackEndsSoon(t *testing.T) {
 	}
 }
 
-func TestWhatSharedCachesMayKeep(t *testing.T) {
+func TestMiddlewareCacheHeaders(t *testing.T) {
 	look := func(r *http.Request) { From(r).use() }
 	change := setX("1")
 	for name, test := range map[string]struct {
@@ -132,7 +132,7 @@ func TestWhatSharedCachesMayKeep(t *testing.T) {
 }
 
 // A shared cache must not keep the error page, because this page is about the session of one visitor.
-func TestAnErrorPageIsForItsVisitorAlone(t *testing.T) {
+func TestMiddlewareErrorPageIsPrivate(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxBytes = 1 << 10 }, func(t *testing.T, n *nodes) {
 		answer := visit(n.all[0], "", begin(Draft{Attributes: map[string]Value{"x": Bytes(make([]byte, 2000))}}))
 		if answer.StatusCode != http.StatusRequestEntityTooLarge || answer.Header.Get("Cache-Control") != "private" || answer.Header.Get("Vary") != "Cookie" {
@@ -142,7 +142,7 @@ func TestAnErrorPageIsForItsVisitorAlone(t *testing.T) {
 }
 
 // The version in a cookie may be forged. A forged version must not cost a read of the store for each request.
-func TestAForgedVersionCostsOneReadASecondAndIsMended(t *testing.T) {
+func TestMiddlewareRepairsForgedVersion(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		token := n.create(0, map[string]string{"x": "0"}).Token()
 		forged := token
@@ -161,7 +161,7 @@ func TestAForgedVersionCostsOneReadASecondAndIsMended(t *testing.T) {
 	})
 }
 
-func TestTheVisitorOfADamagedSessionGetsANewOne(t *testing.T) {
+func TestMiddlewareReplacesCorruptSession(t *testing.T) {
 	for name, opts := range map[string]MiddlewareOptions{"shared": {}, "exclusive": {Locking: Exclusive}} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {

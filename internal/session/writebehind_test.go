@@ -26,7 +26,7 @@ func (s *countingStore) slowly(d time.Duration) {
 	})
 }
 
-func TestALaterSaveIsSeenHereAtOnceAndElsewhereOnceItIsDurable(t *testing.T) {
+func TestWriteBehindVisibility(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		created := n.create(0, map[string]string{"x": "0", "y": "0"})
 		n.store.slowly(100 * time.Millisecond)
@@ -60,7 +60,7 @@ func TestALaterSaveIsSeenHereAtOnceAndElsewhereOnceItIsDurable(t *testing.T) {
 	})
 }
 
-func TestTheEndOfAManagerSavesWhatWaits(t *testing.T) {
+func TestWriteBehindFlushesOnClose(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.store.slowly(time.Second)
@@ -77,7 +77,7 @@ func TestTheEndOfAManagerSavesWhatWaits(t *testing.T) {
 	})
 }
 
-func TestWhatIsSavedLaterWaitsForALeaseAlsoWhileTheNodeLeaves(t *testing.T) {
+func TestWriteBehindWaitsForLeaseDuringShutdown(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder := n.acquire(1, id)
@@ -98,7 +98,7 @@ func TestWhatIsSavedLaterWaitsForALeaseAlsoWhileTheNodeLeaves(t *testing.T) {
 }
 
 // A client may keep its lock for longer than the node takes to stop. The node must not drop what it has acknowledged.
-func TestANodeThatLeavesSavesUnderTheLockOfAClient(t *testing.T) {
+func TestWriteBehindFlushesUnderClientLease(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { withWriteBehind(o); o.LeaseWait = MaxLeaseWait }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: MaxLease})
@@ -125,7 +125,7 @@ func TestANodeThatLeavesSavesUnderTheLockOfAClient(t *testing.T) {
 	})
 }
 
-func TestALaterSaveOutlastsAnOutageButNotTheNode(t *testing.T) {
+func TestWriteBehindSurvivesOutageButNotShutdown(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		change := func(value string) {
@@ -152,7 +152,7 @@ func TestALaterSaveOutlastsAnOutageButNotTheNode(t *testing.T) {
 	})
 }
 
-func TestALaterSaveThatIsRefusedIsTold(t *testing.T) {
+func TestWriteBehindReportsRejectedWrite(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { withWriteBehind(o); o.MaxBytes = 2000 }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		half := Bytes(make([]byte, 1200))
@@ -190,7 +190,7 @@ func TestALaterSaveThatIsRefusedIsTold(t *testing.T) {
 
 // A commit that writes at once must wait for earlier changes in the queue. Otherwise these older changes would overwrite the new
 // one.
-func TestAChangeUnderAConditionComesAfterThoseBeforeIt(t *testing.T) {
+func TestWriteBehindOrdersConditionalCommit(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		n.store.slowly(100 * time.Millisecond)
@@ -206,7 +206,7 @@ func TestAChangeUnderAConditionComesAfterThoseBeforeIt(t *testing.T) {
 	})
 }
 
-func TestALaterSaveWaitsForALease(t *testing.T) {
+func TestWriteBehindWaitsForLease(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder := n.acquire(1, id)
@@ -223,7 +223,7 @@ func TestALaterSaveWaitsForALease(t *testing.T) {
 }
 
 // Queued changes wait until the holder releases the lease. So the holder must not wait for the queue.
-func TestAHolderDoesNotWaitForLaterSaves(t *testing.T) {
+func TestWriteBehindDoesNotBlockHolder(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		later := func(name string) {
@@ -266,7 +266,7 @@ func TestAHolderDoesNotWaitForLaterSaves(t *testing.T) {
 	})
 }
 
-func TestASteadyStreamOfLaterSavesHoldsNobodyUp(t *testing.T) {
+func TestWriteBehindDoesNotStarveOthers(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.store.slowly(5 * time.Millisecond)
@@ -306,7 +306,7 @@ func (s *slowAnswers) Get(ctx context.Context, key proto.Key) (store.Record, err
 	return record, err
 }
 
-func TestALaterSaveIsSeenByAReadThatItOvertakes(t *testing.T) {
+func TestWriteBehindVisibleToOverlappingRead(t *testing.T) {
 	slow := &slowAnswers{}
 	configure := func(o *Options) {
 		withWriteBehind(o)
@@ -342,7 +342,7 @@ func (s *noReads) Get(ctx context.Context, key proto.Key) (store.Record, error) 
 	return s.Store.Get(ctx, key)
 }
 
-func TestALaterAdditionCountsOnceAlsoIfTheAnswerOfTheStoreIsLost(t *testing.T) {
+func TestWriteBehindAddAppliesOnce(t *testing.T) {
 	outage := &noReads{}
 	configure := func(o *Options) {
 		withWriteBehind(o)
