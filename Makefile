@@ -70,9 +70,8 @@ lint: ## run gofmt, go vet and staticcheck, and check that the injected bugs sti
 	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
 	$(GO) vet ./...
 	$(GO) vet -tags clockoffset,nogossip,smalllimits ./internal/node ./store/embedded
-	$(GO) vet -tags e2e,gossipcost,balancers ./test/...
-	$(GO) run $(STATICCHECK) -tags e2e ./...
-	cd test/couchbase && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./...
+	$(GO) run $(STATICCHECK) ./...
+	for module in examples test test/couchbase; do (cd $$module && $(GO) vet -tags e2e,gossipcost,balancers ./... && $(GO) run $(STATICCHECK) -tags e2e ./...) || exit 1; done
 	for module in redis caches deploy; do (cd test/$$module && $(GO) vet ./...) || exit 1; done
 	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
@@ -80,7 +79,7 @@ lint: ## run gofmt, go vet and staticcheck, and check that the injected bugs sti
 # The output is discarded, so it need not be optimized.
 .PHONY: cross
 cross: ## vet everything for macOS, and compile the library for Windows
-	GOOS=darwin GOARCH=arm64 $(GO) vet -gcflags='all=-N -l -dwarf=false' ./...
+	for module in . examples test; do GOOS=darwin GOARCH=arm64 $(GO) vet -C $$module -gcflags='all=-N -l -dwarf=false' ./... || exit 1; done
 	GOOS=windows GOARCH=amd64 $(GO) build -gcflags='all=-N -l -dwarf=false' . ./session/... ./store/...
 
 .PHONY: fuzz
@@ -103,7 +102,7 @@ tools: ## install what the targets below need, with apt-get, npm and micromamba 
 
 # The number of clusters that the end-to-end tests run at once. They mostly wait, so it may exceed the number of CPUs.
 CLUSTERS ?= 4
-E2E = $(GO) test -tags e2e -count=1 -parallel $(CLUSTERS)
+E2E = $(GO) test -C test -tags e2e -count=1 -parallel $(CLUSTERS)
 
 # The programs that the end-to-end tests start.
 .PHONY: e2e-build
@@ -117,10 +116,10 @@ e2e-build: build
 e2e: e2e-build ## test real clusters on SQLite and the Couchbase test server (RUN=TestAttack ARGS=-long: one test, for longer)
 	$(call need,haproxy curl nft ip chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
 ifdef RUN
-	$(E2E) -timeout 60m -run '$(RUN)' -v ./test/e2e -args $(ARGS)
+	$(E2E) -timeout 60m -run '$(RUN)' -v ./e2e -args $(ARGS)
 else
-	$(E2E) -timeout 15m ./test/e2e/...
-	$(E2E) -timeout 15m -run 'S[0-9]+|Agree|HAProxy|Sticky|Operations' -skip TestChaos ./test/e2e -args -couchbase
+	$(E2E) -timeout 15m ./e2e/...
+	$(E2E) -timeout 15m -run 'S[0-9]+|Agree|HAProxy|Sticky|Operations' -skip TestChaos ./e2e -args -couchbase
 endif
 
 # Debian has no Traefik and no Envoy. If they are in PATH, add them: BALANCERS="traefik envoy".
@@ -129,7 +128,7 @@ BALANCERS ?= haproxy nginx caddy
 .PHONY: balancers
 balancers: e2e-build ## kill a node behind each load balancer, sticky and non-sticky (BALANCERS="haproxy nginx caddy")
 	$(call need,$(BALANCERS))
-	$(GO) test -tags e2e,balancers -count=1 -timeout 15m -run "^TestBalancers$$/($$(echo $(BALANCERS) | tr ' ' '|'))" -v ./test/e2e
+	$(GO) test -C test -tags e2e,balancers -count=1 -timeout 15m -run "^TestBalancers$$/($$(echo $(BALANCERS) | tr ' ' '|'))" -v ./e2e
 
 .PHONY: openapi
 openapi: build ## lint docs/openapi.yaml, and run a client generated from it against a node
@@ -155,16 +154,16 @@ redis-suites: build ## run the test suites of Redis and its client libraries aga
 .PHONY: redis-diff
 redis-diff: build ## send random commands to klatch and to Redis, and compare the replies (COMMANDS=1000000, SEED)
 	$(call need,redis-server)
-	$(E2E) -timeout 120m -run '^TestKlatchAnswersAsRedis$$' -v ./test/e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
+	$(E2E) -timeout 120m -run '^TestKlatchAnswersAsRedis$$' -v ./e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
 
 # The test itself limits how many seeds run at once. ONLY is a regular expression for action names.
 .PHONY: lifecycle
 lifecycle: build ## let a random operator act on aged clusters under load (SEEDS=0-99 ACTIONS=15 ONLY=…; ARGS=-real-sizes)
 	$(call need,haproxy nft ip fsfreeze mkfs.ext4)
 	$(GO) build -tags smalllimits -o bin/klatch-smalllimits ./cmd/klatch
-	$(GO) build -o bin/lifecycle-application ./test/lifecycle/application
+	$(GO) build -C test -o ../bin/lifecycle-application ./lifecycle/application
 	cd test/couchbase && $(GO) build -o ../../bin/ ./cmd/cbserver
-	$(GO) test -tags e2e -count=1 -parallel 64 -timeout 12h -v ./test/lifecycle \
+	$(GO) test -C test -tags e2e -count=1 -parallel 64 -timeout 12h -v ./lifecycle \
 		-args -seeds $(or $(SEEDS),0-99) -actions $(or $(ACTIONS),15) -only '$(ONLY)' $(ARGS)
 
 .PHONY: lifecycle-faults
@@ -181,7 +180,7 @@ chaos: e2e-build ## run the chaos tests for long (RUNS=1000 seeds), with injecte
 	$(GO) test -count=1 -timeout 60m -run '^Test(Chaos|StampsUnderFaults)$$' -v ./internal/node ./internal/document -chaos.runs $(or $(RUNS),1000) | grep -v '^ *\(---\|===\)'
 	$(GOENV) internal/node/chaos-faults.sh
 	rm -rf bin/old && mkdir -p bin/old && git archive $(OLD) | tar -x -C bin/old && (cd bin/old && $(GO) build -o ../klatch-old ./cmd/klatch) && rm -rf bin/old
-	$(GO) test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./test/e2e -args -long -old $(CURDIR)/bin/klatch-old
+	$(GO) test -C test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./e2e -args -long -old $(CURDIR)/bin/klatch-old
 
 # Where make soak and make scaling put their charts.
 CHARTS ?= docs
@@ -189,7 +188,7 @@ CHARTS ?= docs
 .PHONY: soak
 soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h), and chart its resource use: docs/images/soak.svg
 	$(call need,haproxy nft ip gnuplot)
-	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./test/e2e -args -soak $(or $(SOAK),1h)
+	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./e2e -args -soak $(or $(SOAK),1h)
 	gnuplot -e 'chart = "$(CHARTS)/soak.svg"' test/e2e/soak.gnuplot
 
 ##@ Measure (docs/reference/benchmarks.md has the results)
@@ -226,7 +225,7 @@ situations: e2e-build ## measure sessions on memory, SQLite and the Couchbase te
 .PHONY: gossip-cost
 gossip-cost: e2e-build ## measure the throughput of three nodes with and without gossip (PAIRS=60)
 	$(GO) build -tags nogossip -o bin/klatch-nogossip ./cmd/klatch
-	$(GO) test -tags e2e,gossipcost -count=1 -timeout 60m -run '^TestGossipCost$$' -v ./test/e2e -pairs $(or $(PAIRS),60)
+	$(GO) test -C test -tags e2e,gossipcost -count=1 -timeout 60m -run '^TestGossipCost$$' -v ./e2e -pairs $(or $(PAIRS),60)
 
 NODES ?= 3,10,20,50,100
 

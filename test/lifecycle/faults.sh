@@ -13,14 +13,14 @@ chmod 755 "$work" # PostgreSQL runs as another user
 mkdir "$work/tree" "$work/bin"
 git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$work/tree"
 cd "$work/tree"
-go test -c -vet=off -tags e2e -o "$work/lifecycle.test" ./test/lifecycle
+go test -C test -c -vet=off -tags e2e -o "$work/lifecycle.test" ./lifecycle
 
 missed=0
 for name; do
 	patch=$faults/$name.patch
 	git apply "$patch"
 	go build -ldflags '-s -w' -tags smalllimits -o "$work/bin/klatch-smalllimits" ./cmd/klatch
-	go build -ldflags '-s -w' -o "$work/bin/lifecycle-application" ./test/lifecycle/application
+	go build -C test -ldflags '-s -w' -o "$work/bin/lifecycle-application" ./lifecycle/application
 	git apply -R "$patch"
 	tried=0 found=
 	for seed in $(sed -n 's/^Seeds: //p' "$patch" | tr , ' '); do

@@ -1,4 +1,4 @@
-// Package module tests that a publisher of klatch can give the Go module a public address.
+// Package module tests the structure of the repository: its import rules, Go modules and make targets.
 package module
 
 import (
@@ -35,9 +35,11 @@ func TestMakeModuleRenamesEverything(t *testing.T) {
 	// go list fails if a package of the module, or one of its tests, imports a package that does not exist. To compile
 	// all packages would take minutes, so compile only the package that users import.
 	run("go", "build", ".")
-	for imported := range strings.Lines(run("go", "list", "-deps", "-test", "./...")) {
-		if strings.HasPrefix(imported, "klatch") {
-			t.Errorf("a package still imports %s", imported)
+	for _, module := range []string{".", "examples", "test"} {
+		for imported := range strings.Lines(run("go", "list", "-C", module, "-deps", "-test", "./...")) {
+			if strings.HasPrefix(imported, "klatch") {
+				t.Errorf("a package in %q still imports %s", module, imported)
+			}
 		}
 	}
 	if unformatted := run("gofmt", "-l", "."); unformatted != "" {

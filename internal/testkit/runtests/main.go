@@ -29,6 +29,8 @@ type module struct {
 
 var modules = []module{
 	{dir: "."},
+	{dir: "examples"},
+	{dir: "test", flags: []string{"-count=1"}}, // Go's test cache ignores files outside the module
 	{dir: "test/couchbase", flags: []string{"-parallel=4"}, suppressions: "gocb.race"},
 }
 
