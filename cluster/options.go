@@ -32,6 +32,9 @@ type resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
+// Transport carries gossip packets and streams.
+type Transport = memberlist.Transport
+
 // Options configure a [Cluster]. Name, Incarnation, Handler and Keys are required.
 type Options struct {
 	// Name is the name of this node. It must be unique in the cluster: 1 to 32 characters of a-z, 0-9 and '-'.
@@ -89,7 +92,7 @@ type Options struct {
 	// resolver looks up DNS names. Default [net.DefaultResolver].
 	resolver resolver
 	// Transport replaces the network. Bind is then ignored. Default: UDP and TCP on Bind.
-	Transport memberlist.Transport
+	Transport Transport
 }
 
 const (

@@ -17,11 +17,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/memberlist"
 	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"klatch/cluster"
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/keyspace"
@@ -92,7 +92,7 @@ type Config struct {
 
 	// Transport replaces the gossip socket, so that tests can run whole nodes in virtual time. It cannot be combined
 	// with the embedded store.
-	Transport memberlist.Transport
+	Transport cluster.Transport
 
 	Backup BackupConfig
 

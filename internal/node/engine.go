@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
 
 	"klatch/cluster"
@@ -67,7 +66,7 @@ type engineOptions struct {
 	voters      func() []string      // names the nodes that vote on writes; nil: the nodes do not hold the store
 	restarting  func() bool          // see keyring.Options
 	socket      *cluster.Socket      // nil: the node has no network, or transport replaces it
-	transport   memberlist.Transport // nil: the network of socket
+	transport   cluster.Transport    // nil: the network of socket
 	paused      func() bool          // reports whether this node must not use the store now; nil: never
 	sameStore   func(time.Time) bool // reports whether cached state belongs to the records of the store; nil: always
 	now         func() time.Time

@@ -13,7 +13,7 @@ import (
 // matches returns the first group of each match of a pattern in a file of the repository.
 func matches(t *testing.T, file, pattern string) (found []string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../..", file))
+	text, err := os.ReadFile(filepath.Join(root, file))
 	if err != nil {
 		t.Fatal(err)
 	}

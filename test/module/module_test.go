@@ -17,7 +17,7 @@ const address = "example.org/you/sessions"
 func TestMakeModuleRenamesEverything(t *testing.T) {
 	testkit.Integration(t)
 	dir := t.TempDir()
-	copySource(t, "../..", dir)
+	copySource(t, root, dir)
 	run := func(name string, args ...string) string {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), name, args...)

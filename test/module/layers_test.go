@@ -1,0 +1,171 @@
+package module
+
+import (
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// layers lists the directories of the main module from the top down. Each entry includes its subdirectories, except
+// for ".", the root package. A package may import packages in its own row and in lower rows; the compiler rules out
+// cycles. Test files may import anything.
+var layers = [][]string{
+	{"internal/testkit", "store/storetest", "session/internal/pair"}, // at the top, so only tests can import them
+	{"cmd"},
+	{"internal/demo", "internal/bench"},
+	{"server"},
+	{"internal/server"},
+	{"."},
+	{"internal/node", "internal/config"},
+	{"internal/web"},
+	{
+		"session", "internal/session", "internal/document", "internal/keyspace", "internal/cache", "internal/tenant",
+		"internal/events", "internal/membership", "internal/storage/backup",
+	},
+	{"internal/record"},
+	{"cluster", "store", "internal/storage"},
+	{"proto", "httpcache", "docs"},
+	{"internal/telemetry", "internal/secret", "internal/sys"},
+}
+
+// servers do not import one another, except that the console may call the API.
+var servers = []string{apiServer, consoleServer, "internal/server/proxy", "internal/server/redis"}
+
+const apiServer, consoleServer = "internal/server/api", "internal/server/console"
+
+// owners lists, for some libraries, the only directories that may import them.
+var owners = map[string][]string{
+	"github.com/hashicorp/memberlist": {"cluster", "internal/testkit/netsim"},
+	"github.com/vmihailenco/msgpack":  {"proto", "cluster", "internal/cache"}, // records, RPC bodies, cached values
+	"github.com/couchbase":            {"store/couchbase", "cmd/klatch"},      // cmd sets the global logger
+	"github.com/jackc/pgx":            {"store/postgres", "internal/testkit/pgtest"},
+	"github.com/ncruces/go-sqlite3":   {"store/sqlite"},
+	"github.com/yuin/gopher-lua":      {"internal/server/redis"},
+	"go.etcd.io":                      {"store/etcd", "store/embedded", "store/internal/remote"},
+}
+
+// edge is an import. Packages of the main module are named by their directory, and others by their import path.
+type edge struct{ from, to string }
+
+func (e edge) within(other edge) bool { return under(e.from, other.from) && under(e.to, other.to) }
+
+// under reports whether pkg is dir or a package below it.
+func under(pkg, dir string) bool { return strings.HasPrefix(pkg+"/", dir+"/") }
+
+// exceptions are the known violations of the rules above. Remove entries; do not add any.
+var exceptions = []edge{
+	{"internal/membership/inspect", "internal/web/traffic"}, // reports contain slow requests
+	{"internal/storage/encryption", "internal/record"},      // updates the list of keys in use
+	{"internal/telemetry/logtail", "cluster"},               // reads the logs of peers
+}
+
+func TestImportsFollowTheLayers(t *testing.T) {
+	used := map[edge]bool{}
+	for e, file := range imports(t) {
+		rule := brokenRule(e)
+		if rule == "" {
+			continue
+		}
+		if i := slices.IndexFunc(exceptions, e.within); i >= 0 {
+			used[exceptions[i]] = true
+		} else {
+			t.Errorf("%s imports %s: %s", file, e.to, rule)
+		}
+	}
+	for _, e := range exceptions {
+		if !used[e] {
+			t.Errorf("the exception for %s importing %s is obsolete; remove it", e.from, e.to)
+		}
+	}
+}
+
+func TestBrokenRuleRecognizesViolations(t *testing.T) {
+	for e, want := range map[edge]bool{
+		{"session", "store/memory"}:                      false,
+		{"store/memory", "session"}:                      true,
+		{"cmd/klatch", "store/storetest"}:                true,
+		{".", "internal/server/api"}:                     true,
+		{"internal/unlisted", "proto"}:                   true,
+		{consoleServer, apiServer}:                       false,
+		{apiServer, consoleServer}:                       true,
+		{"cluster", "github.com/hashicorp/memberlist"}:   false,
+		{"session", "github.com/vmihailenco/msgpack/v5"}: true,
+	} {
+		if rule := brokenRule(e); (rule != "") != want {
+			t.Errorf("brokenRule(%v) = %q, want a violation = %t", e, rule, want)
+		}
+	}
+}
+
+// brokenRule describes the rule that an import breaks, or returns "".
+func brokenRule(e edge) string {
+	from, to := closest(e.from, servers), closest(e.to, servers)
+	library := closest(e.to, slices.Collect(maps.Keys(owners)))
+	switch {
+	case row(e.from) < 0:
+		return e.from + " is in no layer; add it to the table"
+	case row(e.to) >= 0 && row(e.to) < row(e.from):
+		return "a package may not import a higher layer"
+	case from != "" && to != "" && from != to && (edge{from, to} != edge{consoleServer, apiServer}):
+		return "a server may not import another server"
+	case library != "" && closest(e.from, owners[library]) == "":
+		return "it is reserved for " + strings.Join(owners[library], ", ")
+	}
+	return ""
+}
+
+// row returns the index of a package in layers, or -1.
+func row(pkg string) int {
+	dir := closest(pkg, slices.Concat(layers...))
+	return slices.IndexFunc(layers, func(dirs []string) bool { return slices.Contains(dirs, dir) })
+}
+
+// closest returns the longest of dirs that is pkg or a parent of it, or "".
+func closest(pkg string, dirs []string) (found string) {
+	for _, dir := range dirs {
+		if under(pkg, dir) && len(dir) > len(found) {
+			found = dir
+		}
+	}
+	return found
+}
+
+// imports returns the imports of the main module's non-test files, whatever their build tags, each with one file that
+// has it.
+func imports(t *testing.T) map[edge]string {
+	t.Helper()
+	module := matches(t, "go.mod", `^module (\S+)`)[0]
+	edges := map[edge]string{}
+	err := fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && slices.Contains([]string{".git", "bin", "examples", "test"}, name):
+			return fs.SkipDir
+		case !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go"):
+			return nil
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path.Join(root, name), nil, parser.ImportsOnly)
+		if err != nil {
+			return err
+		}
+		for _, spec := range file.Imports {
+			to := strings.TrimPrefix(strings.Trim(spec.Path.Value, `"`), module+"/")
+			if to == module {
+				to = "."
+			}
+			edges[edge{path.Dir(name), to}] = name
+		}
+		return nil
+	})
+	if err != nil || len(edges) == 0 {
+		t.Fatalf("found %d imports, %v, want some", len(edges), err)
+	}
+	return edges
+}
