@@ -119,7 +119,7 @@ ifdef RUN
 	$(E2E) -timeout 60m -run '$(RUN)' -v ./e2e -args $(ARGS)
 else
 	$(E2E) -timeout 15m ./e2e/...
-	$(E2E) -timeout 15m -run 'S[0-9]+|Agree|HAProxy|Sticky|Operations' -skip TestChaos ./e2e -args -couchbase
+	$(E2E) -timeout 15m -run '^Test(Session|Lease|Documents|StoreOperations)|HAProxy' ./e2e -args -couchbase
 endif
 
 # Debian has no Traefik and no Envoy. If they are in PATH, add them: BALANCERS="traefik envoy".
@@ -154,7 +154,7 @@ redis-suites: build ## run the test suites of Redis and its client libraries aga
 .PHONY: redis-diff
 redis-diff: build ## send random commands to klatch and to Redis, and compare the replies (COMMANDS=1000000, SEED)
 	$(call need,redis-server)
-	$(E2E) -timeout 120m -run '^TestKlatchAnswersAsRedis$$' -v ./e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
+	$(E2E) -timeout 120m -run '^TestRepliesMatchRedis$$' -v ./e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
 
 # The test itself limits how many seeds run at once. ONLY is a regular expression for action names.
 .PHONY: lifecycle
@@ -177,7 +177,7 @@ OLD ?= $(shell git describe --tags --abbrev=0 2>/dev/null || echo HEAD~50)
 .PHONY: chaos
 chaos: e2e-build ## run the chaos tests for long (RUNS=1000 seeds), with injected bugs and an upgrade from an OLD release
 	$(call need,haproxy nft ip)
-	$(GO) test -count=1 -timeout 60m -run '^Test(Chaos|StampsUnderFaults)$$' -v ./internal/node ./internal/document -chaos.runs $(or $(RUNS),1000) | grep -v '^ *\(---\|===\)'
+	$(GO) test -count=1 -timeout 60m -run '^Test(Chaos|PurgeUnderFaults)$$' -v ./internal/node ./internal/document -chaos.runs $(or $(RUNS),1000) | grep -v '^ *\(---\|===\)'
 	$(GOENV) internal/node/chaos-faults.sh
 	rm -rf bin/old && mkdir -p bin/old && git archive $(OLD) | tar -x -C bin/old && (cd bin/old && $(GO) build -o ../klatch-old ./cmd/klatch) && rm -rf bin/old
 	$(GO) test -C test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./e2e -args -long -old $(CURDIR)/bin/klatch-old

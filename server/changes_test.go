@@ -13,7 +13,7 @@ import (
 	"klatch/internal/node"
 )
 
-func TestAPasswordIsOnlyForItsServer(t *testing.T) {
+func TestChangeFeedSendsPasswordOnlyToItsServer(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "logins")
 	for text, valid := range map[string]bool{
 		"http://couch:5984/ ann:secret": true,
@@ -40,7 +40,7 @@ func TestAPasswordIsOnlyForItsServer(t *testing.T) {
 	}
 }
 
-func TestWhatAChangePurges(t *testing.T) {
+func TestChangeFeedPurgesAffectedURLs(t *testing.T) {
 	for name, c := range map[string]struct {
 		paths []string
 		want  []string

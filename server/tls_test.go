@@ -28,7 +28,7 @@ func certificates(t *testing.T, authority *testcert.Authority, hosts ...string) 
 	return cfg
 }
 
-func TestEachNameGetsItsCertificateAndAChangedOneWithoutARestart(t *testing.T) {
+func TestTLSSelectsCertificateByNameAndReloadsIt(t *testing.T) {
 	authority := testcert.New(t)
 	cfg := certificates(t, authority, "a.example", "b.example")
 	var files node.Reloader
@@ -78,7 +78,7 @@ func TestEachNameGetsItsCertificateAndAChangedOneWithoutARestart(t *testing.T) {
 	}
 }
 
-func TestTLSFilesThatCannotBeUsedEndTheStart(t *testing.T) {
+func TestStartFailsOnInvalidTLSFiles(t *testing.T) {
 	authority := testcert.New(t)
 	for want, spoil := range map[string]func(*config.Config){
 		"does not match": func(c *config.Config) { c.TLSKey[0], c.TLSKey[1] = c.TLSKey[1], c.TLSKey[0] },
@@ -95,7 +95,7 @@ func TestTLSFilesThatCannotBeUsedEndTheStart(t *testing.T) {
 }
 
 // If the other listeners asked for certificates, browsers would ask their users to choose one.
-func TestOnlyCallersOfTheAPIAreAskedForCertificates(t *testing.T) {
+func TestTLSRequestsClientCertificatesOnlyOnAPI(t *testing.T) {
 	authority := testcert.New(t)
 	cfg := certificates(t, authority, "a.example")
 	cfg.TLSClientCA = authority.File

@@ -12,7 +12,7 @@ import (
 )
 
 // To revoke a leaked token, an operator deletes its line. This must also work if the file has no other line.
-func TestTheLastTokenOfAFileEndsWithItsLine(t *testing.T) {
+func TestReloadRevokesLastTokenOfFile(t *testing.T) {
 	h := &host{config: &config.Config{}, guard: access.NewGuard(zap.NewNop()), logger: zap.NewNop()}
 	secret, line, err := access.NewToken("ops", "admin")
 	if err != nil {

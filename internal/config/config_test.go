@@ -56,7 +56,7 @@ func TestDefaultListenersAreOnLoopback(t *testing.T) {
 	}
 }
 
-func TestWrongChangeFeedsOfTenantsAreRefused(t *testing.T) {
+func TestChangeFeedRejectsInvalidTenantSettings(t *testing.T) {
 	node, err := Parse(map[string]string{"changes.feed": "http://127.0.0.1:5984/shop", "changes.urls": "/$0"})
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 	"klatch/internal/tenant"
 )
 
-//go:generate go test -run ^TestTheReferenceListsTheSettings$ . -update
+//go:generate go test -run ^TestSettingsReferenceIsComplete$ . -update
 
 // groups declares all settings. To add one, add a field to [Config] and an entry here, and run go generate ./internal/config.
 func (c *Config) groups() []group {

@@ -12,7 +12,7 @@ import (
 
 var update = flag.Bool("update", false, "write docs/reference/settings.md")
 
-func TestTheReferenceListsTheSettings(t *testing.T) {
+func TestSettingsReferenceIsComplete(t *testing.T) {
 	const path = "../../docs/reference/settings.md"
 	want := reference()
 	if *update {
@@ -75,7 +75,7 @@ The last column says when you can change a setting:
 	return b.String()
 }
 
-func TestWrongSettingsAreRefused(t *testing.T) {
+func TestSettingsRejectInvalidValues(t *testing.T) {
 	const proxy, feed = "proxy=127.0.0.1:0 origin=http://127.0.0.1:3000 ", "changes.feed=http://127.0.0.1:5984/shop "
 	for settings, names := range map[string]string{ // text in the error; empty: the settings are valid
 		proxy + "trusted-proxies=10.0.0.0/8,::1":     "",
@@ -137,7 +137,7 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 	}
 }
 
-func TestNodesOfOtherMachinesNeedNoPortsAndNoAddress(t *testing.T) {
+func TestSettingsDeriveGossipAddressFromSeeds(t *testing.T) {
 	for join, want := range map[string]string{
 		"":                        "127.0.0.1:7946",
 		"127.0.0.1:7947,[::1]:79": "127.0.0.1:7946 127.0.0.1:7947 [::1]:79",
@@ -151,7 +151,7 @@ func TestNodesOfOtherMachinesNeedNoPortsAndNoAddress(t *testing.T) {
 	}
 }
 
-func TestAllWrongSettingsAreNamedAtOnce(t *testing.T) {
+func TestSettingsReportAllErrorsTogether(t *testing.T) {
 	texts := map[string]string{"name": "A B", "http": "nowhere", "session.idle": "soon", "origin": "http://127.0.0.1:3000"}
 	_, err := Parse(texts, errors.New("a problem of the caller"))
 	lines := strings.Split(fmt.Sprint(err), "\n  ")

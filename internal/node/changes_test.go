@@ -54,8 +54,8 @@ func newCouch(t *testing.T) *couch {
 	return c
 }
 
-// TestEachTenantHasAChangeFeedOfItsOwn has two tenants with the same origin. Only tenant a follows the changes of the database.
-func TestEachTenantHasAChangeFeedOfItsOwn(t *testing.T) {
+// TestChangeFeedIsPerTenant has two tenants with the same origin. Only tenant a follows the changes of the database.
+func TestChangeFeedIsPerTenant(t *testing.T) {
 	database := newCouch(t)
 	file := filepath.Join(t.TempDir(), "logins")
 	if err := os.WriteFile(file, []byte("http://127.0.0.1:1 wrong:wrong\n"+database.URL+" klatch:a b:c\n"), 0o600); err != nil {

@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	chaosRuns = flag.Int("chaos.runs", 4, "how many seeds TestChaos tries, and TestStampsUnderFaults half as many; make chaos tries many")
+	chaosRuns = flag.Int("chaos.runs", 4, "how many seeds TestChaos tries, and TestPurgeUnderFaults half as many; make chaos tries many")
 	chaosSeed = flag.Uint64("chaos.seed", 1, "the first seed that they try")
 	chaosDump = flag.String("chaos.dump", "", "where TestChaos writes the history of a run that failed")
 )

@@ -32,7 +32,7 @@ func startAt(t *testing.T, name, dir string, logger *zap.Logger, change func(*Co
 	return n, err
 }
 
-func TestANodeThatStartsAloneMakesTheSecretAndSaysHowToShareIt(t *testing.T) {
+func TestSecretIsGeneratedByFirstNode(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "klatch-data")
 	core, logs := observer.New(zap.InfoLevel)
 	first, err := startAt(t, "n1", dir, zap.New(core), nil)
@@ -61,7 +61,7 @@ func TestANodeThatStartsAloneMakesTheSecretAndSaysHowToShareIt(t *testing.T) {
 	}
 }
 
-func TestANodeThatJoinsOthersMakesNoSecret(t *testing.T) {
+func TestSecretIsNotGeneratedByJoiningNode(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(*Config)
 		says   string
@@ -80,7 +80,7 @@ func TestANodeThatJoinsOthersMakesNoSecret(t *testing.T) {
 	}
 }
 
-func TestANodeThatKeepsTheDataWaitsForTheSecret(t *testing.T) {
+func TestSecretIsAwaitedByEmbeddedStoreMember(t *testing.T) {
 	cfg, dir := valid(), filepath.Join(t.TempDir(), "klatch")
 	cfg.Store, cfg.Join, cfg.SecretFile = "cluster:"+dir, []string{"klatch.example:7946"}, filepath.Join(dir, secret.FileName)
 	if problems := errors.Join(fileProblems(&cfg)...); problems != nil {
@@ -115,7 +115,7 @@ func TestANodeThatKeepsTheDataWaitsForTheSecret(t *testing.T) {
 	}
 }
 
-func TestANodeWithAnotherSecretIsRefusedWithinFiveSeconds(t *testing.T) {
+func TestSecretMismatchIsRejectedPromptly(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	member, err := startAt(t, "n1", t.TempDir(), zap.New(core), nil)
 	if err != nil {

@@ -73,7 +73,7 @@ func (r *rig) writeUnheard(id string) {
 	}
 }
 
-func TestACheckFindsNothingUnderTraffic(t *testing.T) {
+func TestCoherenceCheckPassesUnderTraffic(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
@@ -105,7 +105,7 @@ func TestACheckFindsNothingUnderTraffic(t *testing.T) {
 	})
 }
 
-func TestACheckFindsTheCopiesWhoseNewsWasNeverSent(t *testing.T) {
+func TestCoherenceCheckFindsMissedInvalidations(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		lost, kept, deleted := r.copies("0"), r.copies("0"), r.copies("0")
@@ -145,7 +145,7 @@ func (r *rig) writeDocumentUnheard(id string, end bool) {
 	}
 }
 
-func TestACheckFindsOldDocuments(t *testing.T) {
+func TestCoherenceCheckFindsStaleDocuments(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		ctx := context.Background()
@@ -176,7 +176,7 @@ func TestACheckFindsOldDocuments(t *testing.T) {
 	})
 }
 
-func TestACheckDoesNotCountCopiesThatAreNotServed(t *testing.T) {
+func TestCoherenceCheckSkipsUnservedEntries(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		id := r.copies("0")
@@ -197,7 +197,7 @@ func TestACheckDoesNotCountCopiesThatAreNotServed(t *testing.T) {
 	})
 }
 
-func TestACheckOfAnIdleClusterEndsAfterItsFirstLook(t *testing.T) {
+func TestCoherenceCheckOfIdleClusterTakesOnePass(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		r.copies("0")
@@ -215,7 +215,7 @@ func TestACheckOfAnIdleClusterEndsAfterItsFirstLook(t *testing.T) {
 	})
 }
 
-func TestACheckSaysWhyItCannotBeMade(t *testing.T) {
+func TestCoherenceCheckExplainsFailure(t *testing.T) {
 	t.Parallel()
 	inRig(t, 1, func(r *rig) {
 		r.copies("0")
@@ -241,7 +241,7 @@ func TestACheckSaysWhyItCannotBeMade(t *testing.T) {
 	})
 }
 
-func TestChecksThatNeverEndCountWhatTheySee(t *testing.T) {
+func TestCoherenceCheckRunsContinuously(t *testing.T) {
 	t.Parallel()
 	inRig(t, 2, func(r *rig) {
 		n := r.nodes[0].running()

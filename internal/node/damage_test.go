@@ -14,7 +14,7 @@ import (
 )
 
 // The disk has changed every record, apart from the tenants. A node must start, and its users must be able to log in.
-func TestANodeStartsWithDamagedRecords(t *testing.T) {
+func TestStartToleratesCorruptRecords(t *testing.T) {
 	dir := t.TempDir()
 	first, err := startAt(t, "n1", dir, zap.NewNop(), nil)
 	if err != nil {

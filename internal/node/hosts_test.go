@@ -12,7 +12,7 @@ import (
 
 // A web site can point its own host name to 127.0.0.1 (DNS rebinding). Then its pages can send requests to a node on the
 // visitor's machine.
-func TestWithoutTokensTheAPIIsNotForPagesOfOtherSites(t *testing.T) {
+func TestAPIWithoutTokensRejectsCrossSiteRequests(t *testing.T) {
 	tokens := filepath.Join(t.TempDir(), "tokens")
 	secret, line, err := access.NewToken("test", "admin")
 	if err != nil {

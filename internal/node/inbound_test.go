@@ -137,9 +137,9 @@ func http2Request(t *testing.T, address string, fields ...string) string {
 	}
 }
 
-// TestWhatIsNotAHostReachesNothing sends requests with invalid hosts to all listeners, in all forms that HTTP allows. None of
+// TestListenersRejectInvalidHost sends requests with invalid hosts to all listeners, in all forms that HTTP allows. None of
 // them may reach the origin.
-func TestWhatIsNotAHostReachesNothing(t *testing.T) {
+func TestListenersRejectInvalidHost(t *testing.T) {
 	rig := startGates(t)
 	paths := map[string]string{"http": "/v1/documents/none", "admin": "/v1/cluster", "app": "/app", "proxy": "/dir/static"}
 	for listener, path := range paths {
@@ -185,8 +185,8 @@ func TestWhatIsNotAHostReachesNothing(t *testing.T) {
 	}
 }
 
-// TestOneHostHasOnePage requests one page with different spellings of its host. The proxy must fetch the page only once.
-func TestOneHostHasOnePage(t *testing.T) {
+// TestProxyNormalizesHostInCacheKey requests one page with different spellings of its host. The proxy must fetch the page only once.
+func TestProxyNormalizesHostInCacheKey(t *testing.T) {
 	rig := startGates(t)
 	address := rig.plain.Address("proxy")
 	for _, request := range []string{
@@ -210,8 +210,8 @@ func TestOneHostHasOnePage(t *testing.T) {
 	}
 }
 
-// TestStrangersLearnNoNames checks that clients without any rights do not see the name of the node.
-func TestStrangersLearnNoNames(t *testing.T) {
+// TestUnauthenticatedClientsLearnNoNames checks that clients without any rights do not see the name of the node.
+func TestUnauthenticatedClientsLearnNoNames(t *testing.T) {
 	n := startGates(t).secure // its name is n2
 	for _, request := range []string{"GET /a", "GET /a", "GET /healthz", "GET /readyz", "PUT /a", "TRACE /", "PURGE /a"} {
 		status, header, body := http1Header(t, n.Address("proxy"), true, request+" HTTP/1.1\nHost: shop.example\nConnection: close")
@@ -221,9 +221,9 @@ func TestStrangersLearnNoNames(t *testing.T) {
 	}
 }
 
-// TestStrangersDoNotSteer sends headers that control klatch to the listeners that any client may use. The node must drop these
+// TestUnauthenticatedClientsCannotControlNode sends headers that control klatch to the listeners that any client may use. The node must drop these
 // headers.
-func TestStrangersDoNotSteer(t *testing.T) {
+func TestUnauthenticatedClientsCannotControlNode(t *testing.T) {
 	rig := startGates(t)
 	for _, address := range []string{rig.plain.Address("proxy"), rig.foreign} {
 		status, _ := http1(t, address, false, "GET /steer HTTP/1.1\nHost: shop.example\nKlatch-Read-Only: true\nklatch-tenant: a\nKlatch_Session: x\nKlatchy: 1")

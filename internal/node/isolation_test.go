@@ -69,9 +69,9 @@ func (n *Node) ask(t *testing.T, listener, host, method, path, body string, head
 	return reply{response.StatusCode, response.Header, string(text)}
 }
 
-// TestNoTenantReachesWhatAnotherHas tries to use the data of tenant a through tenant b, in every possible way. Each response
+// TestTenantDataIsIsolated tries to use the data of tenant a through tenant b, in every possible way. Each response
 // must be the same as for an id that has never existed.
-func TestNoTenantReachesWhatAnotherHas(t *testing.T) {
+func TestTenantDataIsIsolated(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	made := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{"attributes":{"secret":1},"principal":"ann"}`)
 	var session struct{ ID, Secret, Version string }
@@ -144,8 +144,8 @@ func TestNoTenantReachesWhatAnotherHas(t *testing.T) {
 	}
 }
 
-// TestNoTenantHearsOfAnother follows the events of tenant b while both tenants change data. Only the events of b may arrive.
-func TestNoTenantHearsOfAnother(t *testing.T) {
+// TestTenantEventsAreIsolated follows the events of tenant b while both tenants change data. Only the events of b may arrive.
+func TestTenantEventsAreIsolated(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -202,7 +202,7 @@ func TestMetricsNameATenantUntilItIsRemoved(t *testing.T) {
 	}
 }
 
-func TestATenantMadeAnewSeesNothingOfTheOldOne(t *testing.T) {
+func TestTenantRecreatedStartsEmpty(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	made := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{}`)
 	n.ask(t, "http", "a.example", http.MethodPut, "/v1/documents/doc", `old`)
@@ -220,9 +220,9 @@ func TestATenantMadeAnewSeesNothingOfTheOldOne(t *testing.T) {
 	}
 }
 
-// TestFollowersOfARemovedTenantAreSentAway follows the events of a tenant, and then removes the tenant. The event stream must
+// TestTenantRemovalDisconnectsSubscribers follows the events of a tenant, and then removes the tenant. The event stream must
 // end.
-func TestFollowersOfARemovedTenantAreSentAway(t *testing.T) {
+func TestTenantRemovalDisconnectsSubscribers(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
@@ -272,7 +272,7 @@ func TestHostsWithoutATenant(t *testing.T) {
 	}
 }
 
-func TestATenantHasItsOwnSettings(t *testing.T) {
+func TestTenantHasItsOwnSettings(t *testing.T) {
 	n := startWithTenants(t, func(c *Config) { c.Limits.Rate = 1000 })
 	settings := map[string]string{"session.idle": "7m", "session.per-user": "1", "session.over-limit": "refuse", "cookie.name": "sid", "cookie.same-site": "strict", "limits.rate": "0.001", "limits.burst": "4"}
 	if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}, Settings: settings}); err != nil {
@@ -296,7 +296,7 @@ func TestATenantHasItsOwnSettings(t *testing.T) {
 	}
 }
 
-func TestATenantHasNoCookieThatBrowsersRefuse(t *testing.T) {
+func TestTenantCookieIsValidForBrowsers(t *testing.T) {
 	n := startWithTenants(t, func(c *Config) { c.Cookie.Domain = "shop.example" })
 	for domain, good := range map[string]bool{"shop.example": false, "": true} {
 		settings := map[string]string{"cookie.name": "__Host-id", "cookie.domain": domain}
@@ -307,8 +307,8 @@ func TestATenantHasNoCookieThatBrowsersRefuse(t *testing.T) {
 	}
 }
 
-// TestTheProxyKeepsTenantsApart requests the same path from two tenants, and purges it for one of them.
-func TestTheProxyKeepsTenantsApart(t *testing.T) {
+// TestProxyIsolatesTenants requests the same path from two tenants, and purges it for one of them.
+func TestProxyIsolatesTenants(t *testing.T) {
 	origins := map[string]*httptest.Server{}
 	for _, name := range []string{"a", "b"} {
 		fetches := 0

@@ -74,7 +74,7 @@ func (c *chaosNode) refuses(change keyring.Change, why string) {
 	}
 }
 
-func TestARotationLosesNoNewsAndNoNode(t *testing.T) {
+func TestSecretRotationLosesNoMessageOrNode(t *testing.T) {
 	t.Parallel()
 	old, fresh := aSecret(1), aSecret(2)
 	inRigWithFiles(t, old, func(r *rig) {
@@ -132,7 +132,7 @@ func TestARotationLosesNoNewsAndNoNode(t *testing.T) {
 	})
 }
 
-func TestAStepThatWouldShutANodeOutIsRefused(t *testing.T) {
+func TestSecretRotationRefusesToLockOutANode(t *testing.T) {
 	t.Parallel()
 	old, fresh := aSecret(1), aSecret(2)
 	use := keyring.Change{Step: keyring.Use, Fingerprint: fresh.Fingerprint()}
@@ -186,7 +186,7 @@ func TestAStepThatWouldShutANodeOutIsRefused(t *testing.T) {
 	})
 }
 
-func TestAMissingNodeIsRememberedWhileAnyNodeHasKnownIt(t *testing.T) {
+func TestMissingNodeIsRememberedWhileAnyPeerKnowsIt(t *testing.T) {
 	t.Parallel()
 	old, fresh := aSecret(1), aSecret(2)
 	inRigWithFiles(t, old, func(r *rig) {
@@ -204,7 +204,7 @@ func TestAMissingNodeIsRememberedWhileAnyNodeHasKnownIt(t *testing.T) {
 	})
 }
 
-func TestASecretThatCannotBeSavedIsSaidToBeInUseOnly(t *testing.T) {
+func TestSecretRotationReportsUnsavedSecret(t *testing.T) {
 	t.Parallel()
 	inRigWithFiles(t, aSecret(1), func(r *rig) {
 		b := r.nodes[1]
@@ -223,7 +223,7 @@ func TestASecretThatCannotBeSavedIsSaidToBeInUseOnly(t *testing.T) {
 	})
 }
 
-func TestSecretsInAChangedFileAreUsedAfterAReload(t *testing.T) {
+func TestSecretFileIsReloaded(t *testing.T) {
 	t.Parallel()
 	old, fresh := aSecret(1), aSecret(2)
 	inRigWithFiles(t, old, func(r *rig) {

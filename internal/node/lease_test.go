@@ -15,7 +15,7 @@ import (
 
 // A node has restarted and acquired a lease. Another node does not know of the restart yet. The other node must not take over
 // this lease as if the lease belonged to the crashed boot.
-func TestTheLeaseOfARestartedNodeIsLeftToIt(t *testing.T) {
+func TestLeaseOfRestartedNodeIsKept(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		holder, other := r.nodes[0], r.nodes[1]
@@ -34,7 +34,7 @@ func TestTheLeaseOfARestartedNodeIsLeftToIt(t *testing.T) {
 	})
 }
 
-func TestTheLeaseOfAKilledNodeIsFreeWhenItIsBack(t *testing.T) {
+func TestLeaseOfKilledNodeIsFreeAfterRestart(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		holder, other := r.nodes[0], r.nodes[1]
@@ -58,7 +58,7 @@ func TestTheLeaseOfAKilledNodeIsFreeWhenItIsBack(t *testing.T) {
 }
 
 // This test runs for lockTimeout, because the node lets the request wait that long.
-func TestANodeThatLeavesSendsAwayWhoWaitsForALease(t *testing.T) {
+func TestLeaseWaitersAreReleasedOnLeave(t *testing.T) {
 	t.Parallel()
 	n, err := Start(t.Context(), valid(), NewServers(), "test", zap.NewNop())
 	if err != nil {

@@ -69,9 +69,9 @@ func (l liar) value(of reflect.Type) reflect.Value {
 	return reflect.ValueOf(value)
 }
 
-// TestNewsInformsAndTheStoreDecides sends false news to a node. After that, all nodes must still answer with the data in the
+// TestGossipInformsAndStoreDecides sends false news to a node. After that, all nodes must still answer with the data in the
 // store. The store must not contain any of the false data.
-func TestNewsInformsAndTheStoreDecides(t *testing.T) {
+func TestGossipInformsAndStoreDecides(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -164,9 +164,9 @@ func lieToNodes(r *rig, seed uint64) {
 	}
 }
 
-// TestAFalseFarewellFreesNoLock adds a member that sends a false message: the node that holds a lock has left the cluster. The
+// TestForgedLeaveReleasesNoLock adds a member that sends a false message: the node that holds a lock has left the cluster. The
 // lock must stay with that node.
-func TestAFalseFarewellFreesNoLock(t *testing.T) {
+func TestForgedLeaveReleasesNoLock(t *testing.T) {
 	t.Parallel()
 	inRig(t, 2, func(r *rig) {
 		holder, victim := r.nodes[0], r.nodes[1]

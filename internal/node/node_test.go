@@ -46,7 +46,7 @@ func parseURL(t *testing.T, text string) *url.URL {
 	return parsed
 }
 
-func TestANodeServesDrainsAndLeavesNoGoroutineBehind(t *testing.T) {
+func TestNodeServesDrainsAndLeaksNoGoroutine(t *testing.T) {
 	config := valid()
 	config.DrainGrace = time.Millisecond
 	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
@@ -75,7 +75,7 @@ func TestANodeServesDrainsAndLeavesNoGoroutineBehind(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-func TestAStartThatFailsUndoesWhatItHadDone(t *testing.T) {
+func TestStartFailureReleasesResources(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

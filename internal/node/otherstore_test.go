@@ -29,7 +29,7 @@ func startWithStore(t *testing.T, secretFile, name, file string, join ...string)
 	return n
 }
 
-func TestANodeWithAnotherStoreThanTheClusterNeverBecomesReady(t *testing.T) {
+func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 	secretFile, dir := filepath.Join(t.TempDir(), "secret"), t.TempDir()
 	shared, own, copied := filepath.Join(dir, "klatch.db"), filepath.Join(t.TempDir(), "klatch.db"), filepath.Join(dir, "copy.db")
 	old := startWithStore(t, secretFile, "n0", shared)
@@ -66,7 +66,7 @@ func TestANodeWithAnotherStoreThanTheClusterNeverBecomesReady(t *testing.T) {
 	awaitState(t, second, "ready")
 }
 
-func TestTheStoreOfTheLongestServingNodeCounts(t *testing.T) {
+func TestStoreMismatchFavorsOldestNode(t *testing.T) {
 	member := func(name, store string, started uint64, state proto.NodeState) cluster.Member {
 		return cluster.Member{Name: name, Alive: true, Meta: proto.NodeMeta{StoreID: store, Store: store, Started: started, State: state}}
 	}
@@ -98,7 +98,7 @@ func TestTheStoreOfTheLongestServingNodeCounts(t *testing.T) {
 	}
 }
 
-func TestTheWayOutDependsOnTheOtherStore(t *testing.T) {
+func TestStoreMismatchAdviceDependsOnOtherStore(t *testing.T) {
 	for want, meta := range map[string]proto.NodeMeta{
 		"--store=couchbase://db1/klatch": {StoreID: "ABC", Store: "couchbase://db1/klatch"},
 		"--store=sqlite:/srv/klatch.db":  {StoreID: "ABC@0123", Store: "sqlite:/srv/klatch.db"},
@@ -110,7 +110,7 @@ func TestTheWayOutDependsOnTheOtherStore(t *testing.T) {
 	}
 }
 
-func TestNodesNoticeThatTheFileOfTheirStoreIsGoneOrReplaced(t *testing.T) {
+func TestStoreFileRemovalOrReplacementIsDetected(t *testing.T) {
 	secretFile, file := filepath.Join(t.TempDir(), "secret"), filepath.Join(t.TempDir(), "klatch.db")
 	first := startWithStore(t, secretFile, "n1", file)
 	awaitState(t, first, "ready")

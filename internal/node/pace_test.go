@@ -18,9 +18,9 @@ import (
 	"klatch/internal/testkit"
 )
 
-// TestABodyThatTricklesInEndsItsConnection sends one byte per second to each listener. The node must close the connection, and
+// TestSlowRequestBodyClosesConnection sends one byte per second to each listener. The node must close the connection, and
 // also end the request to the origin behind the proxy.
-func TestABodyThatTricklesInEndsItsConnection(t *testing.T) {
+func TestSlowRequestBodyClosesConnection(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	ended := make(chan error, 1)

@@ -107,8 +107,8 @@ func (o *origin) check(t *testing.T, node, scope string, content int, asked time
 	}
 }
 
-// TestStampsUnderFaults purges on a cluster with random faults, and checks all answers of the caches with origin.check.
-func TestStampsUnderFaults(t *testing.T) {
+// TestPurgeUnderFaults purges on a cluster with random faults, and checks all answers of the caches with origin.check.
+func TestPurgeUnderFaults(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	gets, purges, unconfirmed := 0, 0, 0

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 )
 
-func TestANodeWhoseNameIsTakenIsNotReadyUntilItIsFree(t *testing.T) {
+func TestNameConflictKeepsNodeUnreadyUntilResolved(t *testing.T) {
 	secretFile := filepath.Join(t.TempDir(), "secret")
 	start := func(join ...string) *Node {
 		t.Helper()
@@ -34,7 +34,7 @@ func TestANodeWhoseNameIsTakenIsNotReadyUntilItIsFree(t *testing.T) {
 	awaitState(t, second, "ready")
 }
 
-func TestTheSecondLiveNodeOfANameIsRefusedAndACrashedOneIsReplacedAtOnce(t *testing.T) {
+func TestNameIsRefusedIfLiveAndReusedAfterCrash(t *testing.T) {
 	dir := t.TempDir()
 	start := func() (*Node, error) {
 		config := valid()

@@ -17,7 +17,7 @@ import (
 	"klatch/internal/config"
 )
 
-func TestAChangedFileIsPutInForceOnceItIsWhole(t *testing.T) {
+func TestReloadAppliesFileOnceComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "file")
 		write := func(text string) {
@@ -76,7 +76,7 @@ func TestAChangedFileIsPutInForceOnceItIsWhole(t *testing.T) {
 	})
 }
 
-func TestAFileThatMakesNoSenseEndsTheStart(t *testing.T) {
+func TestStartFailsOnInvalidFile(t *testing.T) {
 	cfg := valid()
 	cfg.APITokens = filepath.Join(t.TempDir(), "tokens")
 	for _, text := range []string{"", "shop secret read\n"} {
@@ -95,7 +95,7 @@ func TestAFileThatMakesNoSenseEndsTheStart(t *testing.T) {
 	}
 }
 
-func TestACertificateWithoutAKeyIsOneProblem(t *testing.T) {
+func TestSettingsReportMissingTLSKeyOnce(t *testing.T) {
 	cfg := config.Default()
 	cfg.TLSCert = []string{"x"}
 	if err := Check(&cfg, NewServers()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "--tls-key has 0") {

@@ -8,7 +8,7 @@ import (
 	"klatch/internal/testkit/netsim"
 )
 
-func TestARestartedNodeIsAMemberAtOnceWhateverItsClockSays(t *testing.T) {
+func TestRestartRejoinsDespiteClockSkew(t *testing.T) {
 	t.Parallel()
 	for _, clock := range []time.Duration{0, -900 * time.Millisecond, 900 * time.Millisecond} {
 		t.Run(clock.String(), func(t *testing.T) {
@@ -38,7 +38,7 @@ func TestARestartedNodeIsAMemberAtOnceWhateverItsClockSays(t *testing.T) {
 	}
 }
 
-func TestTwoNodesOfOneNameHearEachOtherAndTheLaterIsNotReady(t *testing.T) {
+func TestNameConflictMakesLaterNodeUnready(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		first := r.nodes[1]

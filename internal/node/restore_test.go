@@ -21,7 +21,7 @@ import (
 )
 
 // A node has a session in memory, and a browser has seen its newest version. Then an older backup is restored.
-func TestNoCopyAndNoTokenWinsOverARestoredStore(t *testing.T) {
+func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 	secretFile, file := filepath.Join(t.TempDir(), "secret"), filepath.Join(t.TempDir(), "klatch.db")
 	n := startWithStore(t, secretFile, "n1", file)
 	awaitState(t, n, "ready")

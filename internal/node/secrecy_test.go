@@ -122,9 +122,9 @@ func (s *suspect) follow(n *Node, topics string) {
 	}()
 }
 
-// TestOnlyTheCookieLogsAnybodyIn uses every feature of sessions once, also with requests that must fail. Then it searches all
+// TestOnlyTheCookieAuthenticates uses every feature of sessions once, also with requests that must fail. Then it searches all
 // data that others may see for secrets.
-func TestOnlyTheCookieLogsAnybodyIn(t *testing.T) {
+func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	found := &evidence{all: map[string]*bytes.Buffer{}}
 	dir := t.TempDir()
 	a, b, listener := startTapped(t, dir, found)

@@ -58,7 +58,7 @@ func (c *chaosNode) fences() (n uint64) {
 
 func (c *chaosNode) bus() cluster.Stats { return c.running().cluster.Stats() }
 
-func TestOneLostFrameIsRepairedAndCostsNoOtherCopy(t *testing.T) {
+func TestLostFrameIsRepairedWithoutEvictingOtherEntries(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
@@ -86,7 +86,7 @@ func TestOneLostFrameIsRepairedAndCostsNoOtherCopy(t *testing.T) {
 	})
 }
 
-func TestALostLastFrameIsFoundWithinTheMarkBound(t *testing.T) {
+func TestLostLastFrameIsDetectedWithinMarkBound(t *testing.T) {
 	t.Parallel()
 	// Heartbeats are sent 25, 100 and 400 ms after the last batch, and then every second. Each heartbeat may be lost too.
 	for _, tt := range []struct{ deaf, bound time.Duration }{
@@ -115,7 +115,7 @@ func TestALostLastFrameIsFoundWithinTheMarkBound(t *testing.T) {
 	}
 }
 
-func TestUnderLossDuplicatesAndReorderingAllCopiesEndEqual(t *testing.T) {
+func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	inRig(t, 5, func(r *rig) {
@@ -160,7 +160,7 @@ func TestUnderLossDuplicatesAndReorderingAllCopiesEndEqual(t *testing.T) {
 	})
 }
 
-func TestARingOverrunInAFreezeRaisesTheFence(t *testing.T) {
+func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
@@ -190,7 +190,7 @@ func TestARingOverrunInAFreezeRaisesTheFence(t *testing.T) {
 	})
 }
 
-func TestNewsDuringALoadIsNotForgotten(t *testing.T) {
+func TestInvalidationDuringFillIsApplied(t *testing.T) {
 	t.Parallel()
 	inRig(t, 2, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
@@ -210,7 +210,7 @@ func TestNewsDuringALoadIsNotForgotten(t *testing.T) {
 	})
 }
 
-func TestManyReadersOfAColdKeyCostOneStoreReadPerNode(t *testing.T) {
+func TestColdKeyCostsOneStoreReadPerNode(t *testing.T) {
 	t.Parallel()
 	inRig(t, 4, func(r *rig) {
 		id := r.nodes[0].create("cold")
@@ -287,7 +287,7 @@ func (s *series) look(n *chaosNode) {
 	}
 }
 
-func TestAPartitionOf90SecondsShowsNothingOldAndHeals(t *testing.T) {
+func TestPartitionServesNothingStaleAndHeals(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	inRig(t, 5, func(r *rig) {
@@ -307,7 +307,7 @@ func TestAPartitionOf90SecondsShowsNothingOldAndHeals(t *testing.T) {
 	})
 }
 
-func TestAOneWayCutShowsNothingOld(t *testing.T) {
+func TestOneWayPartitionServesNothingStale(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		a, b := r.newSeries(r.nodes[0]), r.newSeries(r.nodes[1])
@@ -325,7 +325,7 @@ func TestAOneWayCutShowsNothingOld(t *testing.T) {
 	})
 }
 
-func TestBlockedDatagramsShowNothingOld(t *testing.T) {
+func TestBlockedDatagramsServeNothingStale(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		a := r.newSeries(r.nodes[0])
@@ -338,7 +338,7 @@ func TestBlockedDatagramsShowNothingOld(t *testing.T) {
 	})
 }
 
-func TestAWrongClockLosesNothingAndShowsNothingOld(t *testing.T) {
+func TestClockSkewLosesNothingAndServesNothingStale(t *testing.T) {
 	t.Parallel()
 	for _, wrong := range []time.Duration{5 * time.Second, -5 * time.Second} {
 		t.Run(wrong.String(), func(t *testing.T) {

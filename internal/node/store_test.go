@@ -18,7 +18,7 @@ import (
 	_ "klatch/store/couchbase"
 )
 
-func TestCouchbaseSettingsThatAreRefused(t *testing.T) {
+func TestCouchbaseRejectsInvalidSettings(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(file, []byte("hunter2\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -51,7 +51,7 @@ func TestCouchbaseSettingsThatAreRefused(t *testing.T) {
 	}
 }
 
-func TestThePasswordOfTheStoreIsNeverShown(t *testing.T) {
+func TestStorePasswordIsRedacted(t *testing.T) {
 	config := Config{StoreUser: "u", StorePassword: "hunter2"}
 	for _, format := range []string{"%v", "%+v", "%#v", "%s"} {
 		if shown := fmt.Sprintf(format, config); strings.Contains(shown, "hunter2") {
@@ -71,7 +71,7 @@ func TestThePasswordOfTheStoreIsNeverShown(t *testing.T) {
 	}
 }
 
-func TestANodeListsItsSessions(t *testing.T) {
+func TestNodeListsItsSessions(t *testing.T) {
 	config := valid()
 	config.Store = "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())

@@ -59,7 +59,7 @@ func (n *Node) awaitProblem(t *testing.T, name, text string) (took time.Duration
 	}
 }
 
-func TestAFullDiskIsReportedAndRefusesChangesAtOnce(t *testing.T) {
+func TestFullDiskIsReportedAndFailsWritesFast(t *testing.T) {
 	disktest.Run(t, func(t *testing.T, disk string) {
 		config := valid()
 		config.Store, config.SecretFile = "sqlite:"+filepath.Join(disk, "klatch.db"), filepath.Join(t.TempDir(), "secret")
@@ -100,7 +100,7 @@ func TestAFullDiskIsReportedAndRefusesChangesAtOnce(t *testing.T) {
 }
 
 // Another program may lock the file of the store for long, for example to copy it.
-func TestALockedFileRefusesChangesAtOnceAndAnswersReads(t *testing.T) {
+func TestLockedStoreFileFailsWritesFastAndServesReads(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "klatch.db")
 	config := valid()
 	config.Store = "sqlite:" + file
@@ -138,7 +138,7 @@ func TestALockedFileRefusesChangesAtOnceAndAnswersReads(t *testing.T) {
 	}
 }
 
-func TestAStoreOnANetworkFileSystemIsAProblem(t *testing.T) {
+func TestStoreOnNetworkFileSystemIsReported(t *testing.T) {
 	disktest.Run(t, func(t *testing.T, dir string) {
 		disktest.MountRemote(t, dir)
 		config := valid()

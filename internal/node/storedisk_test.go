@@ -13,7 +13,7 @@ import (
 )
 
 // If the disk of the store is nearly full, an operator must get a warning before the store refuses sessions.
-func TestANodeSaysThatTheDiskOfItsSessionsIsNearlyFull(t *testing.T) {
+func TestNearlyFullDiskIsReported(t *testing.T) {
 	config := valid()
 	config.Store, config.StoreMinFree = "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), 1<<60 // more than any disk has
 	core, logs := observer.New(zap.WarnLevel)

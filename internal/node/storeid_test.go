@@ -8,7 +8,7 @@ import (
 	"klatch/store/memory"
 )
 
-func TestAllNodesSeeOneIDOfAStore(t *testing.T) {
+func TestStoreIDIsEqualOnAllNodes(t *testing.T) {
 	s, other := memory.New(memory.Options{}), memory.New(memory.Options{})
 	defer s.Close()
 	defer other.Close()

@@ -96,7 +96,7 @@ func (k *keyed) readable() (found bool) {
 	return found
 }
 
-func TestTheKeyOfTheStoreChangesWhileANodeRuns(t *testing.T) {
+func TestStoreKeyRotatesWithoutDowntime(t *testing.T) {
 	old := "none"
 	k := startKeyed(t, t.TempDir(), old)
 	for _, next := range []string{secret.New().Encode(), secret.New().Encode(), "none"} {
@@ -114,7 +114,7 @@ func TestTheKeyOfTheStoreChangesWhileANodeRuns(t *testing.T) {
 	}
 }
 
-func TestStepsOfAKeyChangeInTheWrongOrderAreRefused(t *testing.T) {
+func TestStoreKeyRotationRejectsStepsOutOfOrder(t *testing.T) {
 	old := secret.New().Encode()
 	k := startKeyed(t, t.TempDir(), old)
 	ahead, err := encryption.Parse([]byte(secret.New().Encode() + "\n" + old))
@@ -152,7 +152,7 @@ func TestStartWaitsForAPeerToAnnounceItsKeys(t *testing.T) {
 	}
 }
 
-func TestTheCopyOfAStoreNeedsTheSameKey(t *testing.T) {
+func TestStoreCopyNeedsTheSameKey(t *testing.T) {
 	k := startKeyed(t, t.TempDir(), secret.New().Encode())
 	k.must(k.stop(t.Context()))
 	from, err := OpenStore(t.Context(), k.config, zap.NewNop())
@@ -166,7 +166,7 @@ func TestTheCopyOfAStoreNeedsTheSameKey(t *testing.T) {
 	}
 }
 
-func TestABackupNeedsItsKey(t *testing.T) {
+func TestBackupNeedsItsKey(t *testing.T) {
 	key := secret.New().Encode()
 	k := startKeyed(t, t.TempDir(), key)
 	var taken bytes.Buffer

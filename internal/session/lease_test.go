@@ -52,7 +52,7 @@ func (n *nodes) value(id, name string) string {
 // handOver is the longest time that a node may need to pass a lease to another node. In these tests, messages take no time.
 const handOver = time.Millisecond
 
-// Scenario S2 of test/e2e with exclusive locking: parallel requests increment a counter, and no increment may be lost.
+// With exclusive locking: parallel requests increment a counter, and no increment may be lost.
 func TestLeaseSerializesIncrements(t *testing.T) {
 	const increments = 200
 	for _, sticky := range []bool{false, true} {
@@ -84,7 +84,7 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 	}
 }
 
-// Scenario S4 of test/e2e: a client's lease ends if it is not renewed. The store refuses later saves of this client.
+// A client's lease ends if it is not renewed. The store refuses later saves of this client.
 func TestLeaseFencesLateHolder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -135,7 +135,7 @@ func TestCommitClearsExpiredLease(t *testing.T) {
 	})
 }
 
-// Scenario S5 of test/e2e: messages wake the waiting requests, so they do not have to poll. Each node serves its requests in the
+// Messages wake the waiting requests, so they do not have to poll. Each node serves its requests in the
 // order in which they came.
 func TestLockerWakesWaitersInOrder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
@@ -209,7 +209,7 @@ func TestReleaseCompletesAfterCancellation(t *testing.T) {
 	}
 }
 
-// Scenario S6 of test/e2e: the node with the lease dies while other requests wait.
+// The node with the lease dies while other requests wait.
 func TestLeaseOfDeadHolderIsTakenOverOnce(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
@@ -266,7 +266,7 @@ func TestLeaseOfDepartedNodeIsFree(t *testing.T) {
 	})
 }
 
-// Scenario S7 of test/e2e: reads do not wait for a lease.
+// Reads do not wait for a lease.
 func TestLoadDoesNotWaitForLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -322,7 +322,7 @@ func TestCommitWaitsForLeaseHolder(t *testing.T) {
 	})
 }
 
-// Scenarios S8 and S18 of test/e2e: the owner of a session needs the store only for changes, also with 50 parallel requests.
+// The owner of a session needs the store only for changes, also with 50 parallel requests.
 func TestLeaseOwnerCommitsInOneWrite(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()

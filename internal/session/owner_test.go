@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Scenario S17 of test/e2e: the owner of a session has stopped. Then the cookie must name the node that serves the session now.
+// The owner of a session has stopped. Then the cookie must name the node that serves the session now.
 func TestMiddlewareAdoptsSessionOfStoppedOwner(t *testing.T) {
 	gone := false
 	n := newNodes(t, func(o *Options) {

@@ -21,7 +21,7 @@ func (n *nodes) rotate(node int, s *Session) {
 	}
 }
 
-// Scenario S13 of test/e2e without users: requests that run during a login can still save their changes.
+// Without users: requests that run during a login can still save their changes.
 func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"}).ID()

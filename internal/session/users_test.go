@@ -54,7 +54,7 @@ func (n *nodes) revokeAll(node int, name string) {
 	}
 }
 
-// Scenario S14 of test/e2e without the network: all sessions of a user are ended at once.
+// Without the network: all sessions of a user are ended at once.
 func TestRevokeAllEndsEverySession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var sessions []*Session

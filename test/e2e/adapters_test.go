@@ -28,7 +28,7 @@ import (
 
 // Each subtest starts three programs that use the same session library, scs or gorilla. Each program runs one klatch
 // node. HAProxy sends each request to the next program. All programs must see the same session.
-func TestOtherLibrariesOnThreeNodesBehindHAProxy(t *testing.T) {
+func TestAdaptersShareSessionsBehindHAProxy(t *testing.T) {
 	t.Parallel()
 	programs := map[string]func(*session.Manager) http.Handler{
 		"scs": func(m *session.Manager) http.Handler {

@@ -10,7 +10,7 @@ import (
 
 // The commands klatch bench cache and klatch bench proxy start all servers that they need. They must exit without an
 // error and print a complete report.
-func TestTheLoadToolsForCaches(t *testing.T) {
+func TestBenchRunsCacheWorkloads(t *testing.T) {
 	for name, c := range map[string]struct {
 		args []string
 		rows int

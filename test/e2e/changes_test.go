@@ -144,9 +144,9 @@ func (d *device) missed(changes []string) (missing, twice string) {
 	return "", twice
 }
 
-// C11: a user has three devices, and each device follows the events of another node. Each device must get each change
+// A user has three devices, and each device follows the events of another node. Each device must get each change
 // once and in order, even if it moves to another node. A read after an event must return this change or a newer one.
-func TestC11OneUserThreeDevices(t *testing.T) {
+func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
 	const changes = 30
 	s := openShop(t)
 	devices := make([]*device, 3)
@@ -186,7 +186,7 @@ func TestC11OneUserThreeDevices(t *testing.T) {
 
 // The node that publishes the changes is killed while clients change the database. Another node must continue. Each
 // device on a live node must get each change once, or a reset event if changes were lost.
-func TestTheNodeThatTellsChangesIsKilled(t *testing.T) {
+func TestChangeFeedSurvivesKillOfItsOwner(t *testing.T) {
 	const changes = 300
 	s := openShop(t)
 	holder := s.watching()

@@ -314,8 +314,8 @@ var briefFaults = []fault{
 	},
 }
 
-// TestAMachineThatWasCutOffIsReadyWhenItsStoreWorks asks the node as a load balancer does.
-func TestAMachineThatWasCutOffIsReadyWhenItsStoreWorks(t *testing.T) {
+// TestPartitionedNodeIsReadyOnceItsStoreWorks asks the node as a load balancer does.
+func TestPartitionedNodeIsReadyOnceItsStoreWorks(t *testing.T) {
 	t.Parallel()
 	r := startHeld(t, 3)
 	r.voters(3)

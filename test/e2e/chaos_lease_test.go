@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// S6 with a network fault: a node with a lease is killed, and two other nodes wait for the lease. They get no gossip
+// With a network fault: a node with a lease is killed, and two other nodes wait for the lease. They get no gossip
 // from each other, so only the store decides which node gets the lease.
-func TestChaosS6TheWaitersOfAKilledNodeAreCutOff(t *testing.T) {
+func TestChaosLeaseTakeoverWithPartitionedWaiters(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3, "--session.locking", "exclusive")
 	a, b, c := n.nodes[0], n.nodes[1], n.nodes[2]
@@ -24,9 +24,9 @@ func TestChaosS6TheWaitersOfAKilledNodeAreCutOff(t *testing.T) {
 	n.waitWhole()
 }
 
-// S9 with a network fault: the node that has a lease is frozen, and another node takes over. When the first node
+// With a network fault: the node that has a lease is frozen, and another node takes over. When the first node
 // continues, gossip does not reach it, so it does not know about the newer changes.
-func TestChaosS9AnOwnerWakesDeaf(t *testing.T) {
+func TestChaosFrozenLeaseHolderResumesPartitioned(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3, "--session.mode", "sticky", "--session.locking", "exclusive")
 	a, b, c := n.nodes[0], n.nodes[1], n.nodes[2]
@@ -34,9 +34,9 @@ func TestChaosS9AnOwnerWakesDeaf(t *testing.T) {
 	heals(t, n)
 }
 
-// S12 for leases: a lease must never have two holders. The test checks this while one node is isolated, and again when
+// For leases: a lease must never have two holders. The test checks this while one node is isolated, and again when
 // the network works.
-func TestChaosS12NoLeaseHasTwoHolders(t *testing.T) {
+func TestChaosLeaseNeverHasTwoHolders(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"non-sticky", "sticky"} {
 		t.Run(mode, func(t *testing.T) {

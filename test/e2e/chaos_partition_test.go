@@ -30,9 +30,9 @@ func heals(t *testing.T, n *network) {
 	}
 }
 
-// S12: one node gets no gossip for ten seconds. Meanwhile, clients change and delete sessions on the other nodes. The
+// One node gets no gossip for ten seconds. Meanwhile, clients change and delete sessions on the other nodes. The
 // isolated node must not return copies that are too old.
-func TestChaosS12LostNews(t *testing.T) {
+func TestChaosLostInvalidations(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3)
 	a, b, c := n.nodes[0], n.nodes[1], n.nodes[2]
@@ -102,7 +102,7 @@ func TestChaosPartitionOfTwoAgainstThree(t *testing.T) {
 
 // The network fails in one direction: the second node gets no packets from the first. The first node still gets packets
 // from the second.
-func TestChaosOneWayCut(t *testing.T) {
+func TestChaosOneWayPartition(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3)
 	traffic := newTraffic(n, 30)
@@ -130,7 +130,7 @@ func TestChaosDatagramsBlocked(t *testing.T) {
 
 // The network loses a fifth of all gossip packets while four clients write. At the end, all nodes must return the same
 // sessions as the store.
-func TestChaosLossOfAFifth(t *testing.T) {
+func TestChaosPacketLoss(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 5)
 	traffic := newTraffic(n, 30)

@@ -13,7 +13,7 @@ import (
 
 // A process is stopped for a while and goes on, as when its machine is suspended. It must return nothing that is older than the
 // bound, nor save under a lock that another node has taken over. Its return must not flood the store or the other nodes.
-func TestChaosPauseAndGoOn(t *testing.T) {
+func TestChaosPauseAndResume(t *testing.T) {
 	t.Parallel()
 	pauses := []time.Duration{time.Second, 10 * time.Second}
 	if *long {

@@ -112,8 +112,8 @@ func (n *network) load(address string) (stop func() (rounds, operations int)) {
 	}
 }
 
-// S15: under load, one node after the other drains and restarts. No request may fail.
-func TestChaosS15RollingRestart(t *testing.T) { rollingRestart(t, binary) }
+// Under load, one node after the other drains and restarts. No request may fail.
+func TestChaosRollingRestart(t *testing.T) { rollingRestart(t, binary) }
 
 // The same, but the nodes run an older release before they restart.
 func TestChaosRollingUpgrade(t *testing.T) {
@@ -153,9 +153,9 @@ func rollingRestart(t *testing.T, program string) {
 	}
 }
 
-// S16: under load, two of three nodes are killed and restarted, one after the other. Only requests at the time of a
+// Under load, two of three nodes are killed and restarted, one after the other. Only requests at the time of a
 // kill may fail.
-func TestChaosS16KillUnderLoad(t *testing.T) {
+func TestChaosKillUnderLoad(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3)
 	clients := n.count(12, n.balance().nonsticky)

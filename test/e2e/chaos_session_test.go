@@ -13,9 +13,9 @@ import (
 	"klatch/internal/testkit"
 )
 
-// S3 with a network fault: node A runs a slow request, and node B deletes the session of this request. Gossip does not
+// With a network fault: node A runs a slow request, and node B deletes the session of this request. Gossip does not
 // reach A, so A does not know about the delete. The request must still not save its change.
-func TestChaosS3LogoutBeatsASlowSaveOfADeafNode(t *testing.T) {
+func TestChaosLogoutWinsOverSlowSaveOnPartitionedNode(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3)
 	a, b := n.nodes[0], n.nodes[1]
@@ -50,9 +50,9 @@ func TestChaosS3LogoutBeatsASlowSaveOfADeafNode(t *testing.T) {
 	}
 }
 
-// S14 with a network fault: all sessions of a user are ended, but gossip does not reach one node. After three seconds
+// With a network fault: all sessions of a user are ended, but gossip does not reach one node. After three seconds
 // without gossip, this node checks every read with the store. From then on, the node must refuse the sessions too.
-func TestChaosS14ADeafNodeRefusesRevokedSessions(t *testing.T) {
+func TestChaosPartitionedNodeRejectsRevokedSessions(t *testing.T) {
 	const sessions = 50
 	t.Parallel()
 	n := startNetwork(t, 3)

@@ -35,7 +35,7 @@ func klatch(t *testing.T, dir string, env []string, args ...string) (code int, s
 	return command.ProcessState.ExitCode(), out.String(), errOut.String()
 }
 
-func TestMistakesGetOneClearLineAndTheRightExitCode(t *testing.T) {
+func TestCLIReportsErrorsWithOneLineAndExitCode(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	write := func(name, text string) string {
@@ -122,7 +122,7 @@ func TestMistakesGetOneClearLineAndTheRightExitCode(t *testing.T) {
 	}
 }
 
-func TestASettingIsTakenFromFlagThenEnvironmentThenFileThenDefault(t *testing.T) {
+func TestSettingsPreferFlagThenEnvironmentThenFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	config := filepath.Join(dir, "klatch.yaml")
@@ -140,7 +140,7 @@ func TestASettingIsTakenFromFlagThenEnvironmentThenFileThenDefault(t *testing.T)
 	}
 }
 
-func TestANodeThatMayOpenTooFewFilesSaysHowToRaiseTheLimit(t *testing.T) {
+func TestServeExplainsLowFileLimit(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []string{"12", "20", "40"} {
 		command := exec.CommandContext(t.Context(), "sh", "-c", "ulimit -n "+limit+` && exec "$0" serve --http 127.0.0.1:0 --admin 127.0.0.1:0 --gossip 127.0.0.1:0`, binary)
@@ -152,7 +152,7 @@ func TestANodeThatMayOpenTooFewFilesSaysHowToRaiseTheLimit(t *testing.T) {
 	}
 }
 
-func TestADeadSeedKeepsNoNodeFromServing(t *testing.T) {
+func TestServeToleratesDeadSeed(t *testing.T) {
 	t.Parallel()
 	n := startNodes(t, 1, "--join", testkit.ReserveAddress(t))[0]
 	n.create(`{}`)
@@ -162,7 +162,7 @@ func TestADeadSeedKeepsNoNodeFromServing(t *testing.T) {
 	}
 }
 
-func TestTheOperatorsCommands(t *testing.T) {
+func TestCLIOperatorCommands(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 2)
 	admin := []string{"--admin", "http://" + cluster[0].admin}

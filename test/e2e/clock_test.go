@@ -20,7 +20,7 @@ import (
 // The clock of one node is wrong by five seconds. The node must report that it is not ready, so that balancers send it
 // no requests. If it still gets requests, no change may be lost. Versions contain a time, and the other nodes must
 // still create versions with the correct time.
-func TestANodeWithAWrongClockIsNotReadyAndDoesNoHarm(t *testing.T) {
+func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 	t.Parallel()
 	for _, off := range []time.Duration{5 * time.Second, -5 * time.Second} {
 		t.Run(off.String(), func(t *testing.T) {

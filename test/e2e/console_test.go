@@ -34,7 +34,7 @@ type operator struct {
 	all nodes
 }
 
-func TestAnOperatorUsesTheConsole(t *testing.T) {
+func TestConsoleWorksInABrowser(t *testing.T) {
 	t.Parallel()
 	var price atomic.Int64
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -66,7 +66,7 @@ func (c *couchbase) command(text string) {
 
 // This test uses the Couchbase test server of another project. If klatch and its own test server misunderstand the
 // protocol in the same way, only this test fails.
-func TestTheLoadToolMeetsNoErrorOnTheServerOfAnotherProject(t *testing.T) {
+func TestCouchbaseCavesServesLoadWithoutErrors(t *testing.T) {
 	t.Parallel()
 	server := exec.Command(caves)
 	input, err := server.StdinPipe() // the server exits when its standard input is closed
@@ -120,7 +120,7 @@ func (n *node) waitReadiness(status int, degraded string) {
 	})
 }
 
-func TestNodesStartWithoutTheStoreAndBecomeReadyWhenItAppears(t *testing.T) {
+func TestStartWithoutStoreBecomesReadyWhenItAppears(t *testing.T) {
 	t.Parallel()
 	server := startCouchbase(t)
 	server.command("stop")
@@ -144,7 +144,7 @@ func TestNodesStartWithoutTheStoreAndBecomeReadyWhenItAppears(t *testing.T) {
 	cluster[0].do(http.MethodGet, unknown, "", notFound)
 }
 
-func TestWarmSessionsAreReadWhileTheStoreIsLostAndNothingIsLost(t *testing.T) {
+func TestStoreOutageServesCachedSessionsAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	for _, way := range []struct{ lose, back string }{{"freeze", "thaw"}, {"stop", "start"}} {
 		t.Run(way.lose, func(t *testing.T) {
@@ -202,7 +202,7 @@ func TestWarmSessionsAreReadWhileTheStoreIsLostAndNothingIsLost(t *testing.T) {
 }
 
 // The store answers each write after 5 s. Requests must not wait for it, and must work again when the store is fast.
-func TestASlowStoreDoesNotHoldUpRequests(t *testing.T) {
+func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 	t.Parallel()
 	server := startCouchbase(t)
 	cluster := launchNodes(t, 1, server.url)
@@ -278,7 +278,7 @@ func (n *node) expectOperations(what string, times, reads, writes int, do func(i
 	}
 }
 
-func TestANodeThatEndsWithoutTheStoreSaysWhatIsNotSaved(t *testing.T) {
+func TestShutdownWithoutStoreReportsUnsavedWrites(t *testing.T) {
 	t.Parallel()
 	server := startCouchbase(t)
 	cluster := launchNodes(t, 2, server.url, "--session.idle", "10s")

@@ -88,7 +88,7 @@ func (d *demoCluster) expectAllGone(t *testing.T) {
 	}
 }
 
-func TestTheDemoServesSurvivesAKillGrowsAndLeavesNothingBehind(t *testing.T) {
+func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t)
 	if len(d.Nodes) != 3 {
@@ -147,7 +147,7 @@ func TestTheDemoServesSurvivesAKillGrowsAndLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-func TestTheNodesOfTheDemoEndWithIt(t *testing.T) {
+func TestDemoNodesExitWithTheirParent(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, "--nodes", "2")
 	if err := d.process.Process.Signal(syscall.SIGKILL); err != nil {
@@ -157,7 +157,7 @@ func TestTheNodesOfTheDemoEndWithIt(t *testing.T) {
 	d.expectAllGone(t)
 }
 
-func TestASecondDemoOnTheSamePortsSaysWhatToDo(t *testing.T) {
+func TestDemoExplainsPortConflict(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, "--nodes", "1")
 	out, err := exec.Command(binary, "demo", "--base-port", d.basePort).CombinedOutput()

@@ -287,7 +287,7 @@ func runInit(t *testing.T, server *restAPI, adminPassword, storePassword string)
 	return out.String(), err
 }
 
-func TestTheCouchbaseInitialiserMakesWhatIsMissingAndMayRunAgain(t *testing.T) {
+func TestCouchbaseInitIsIdempotent(t *testing.T) {
 	t.Parallel()
 	const adminPassword, storePassword = `quotes" and \ and +&=%`, `s p a c e s '"\+&=%`
 	for edition, roles := range map[string]string{
@@ -332,7 +332,7 @@ func TestTheCouchbaseInitialiserMakesWhatIsMissingAndMayRunAgain(t *testing.T) {
 
 // In a container, health checks and other klatch commands have the environment of the node, but no shell. These commands
 // must work with environment variables such as KLATCH_TOKEN_FILE.
-func TestCommandsBesideANodeUseItsSettings(t *testing.T) {
+func TestCLIUsesSettingsOfLocalNode(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	tokens, token := filepath.Join(dir, "tokens"), filepath.Join(dir, "token")

@@ -90,10 +90,10 @@ func (d *device) versions() (versions []string) {
 	return versions
 }
 
-// S14: a user has three devices, and each device follows the events of another node. Each device must get each change
+// A user has three devices, and each device follows the events of another node. Each device must get each change
 // of a session once and in order, even if it moves to another node. Then all sessions of the user are ended at once. No
 // node may accept the old session, even after a restart.
-func TestS14DevicesOfOneUser(t *testing.T) {
+func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 	t.Parallel()
 	const changes = 60
 	cluster := startNodes(t, 3)

@@ -67,8 +67,8 @@ func (m *machine) serve(args ...string) {
 	})
 }
 
-// TestThreeMachinesNeedOneInitTwoCopiesAndThreeStarts runs what README.md tells a newcomer to type.
-func TestThreeMachinesNeedOneInitTwoCopiesAndThreeStarts(t *testing.T) {
+// TestInitBootstrapsThreeMachines runs what README.md tells a newcomer to type.
+func TestInitBootstrapsThreeMachines(t *testing.T) {
 	all := machines(t)
 	began := time.Now()
 	said := all[0].klatch("init", all[0].dir)

@@ -23,7 +23,7 @@ type visit struct {
 // Two clients change one session without a pause, each through its own node. While one request has the lease, the
 // request on the other node waits. The test measures the time from the end of one request's save to the moment when the
 // waiting request has the lease and the session.
-func TestTheHandOverOfALeaseBetweenNodesIsMeasured(t *testing.T) {
+func TestHandoverLatencyBetweenNodes(t *testing.T) {
 	t.Parallel()
 	const each = 300
 	cluster := startNodes(t, 2, "--session.locking", "exclusive")

@@ -124,7 +124,7 @@ func loadTool(ctx context.Context, start func(*exec.Cmd) error, address string, 
 // attributes of 100 bytes, and a pause of 5 ms between requests.
 var classicLoad = []string{"-t", "16", "-ct", "2", "-i", "5", "-ci", "20", "-a", "20", "-s", "100", "-ts", "5"}
 
-func TestTheLoadToolMeetsNoErrorThroughHAProxy(t *testing.T) {
+func TestHAProxyServesLoadWithoutErrors(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	balancer := startHAProxy(t, cluster)
@@ -141,7 +141,7 @@ func TestTheLoadToolMeetsNoErrorThroughHAProxy(t *testing.T) {
 	}
 }
 
-func TestStickyKeepsASessionOnItsNodeAndFollowsWhenItDies(t *testing.T) {
+func TestHAProxyStickySessionFailsOver(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	balancer := startHAProxy(t, cluster)
@@ -183,7 +183,7 @@ func TestStickyKeepsASessionOnItsNodeAndFollowsWhenItDies(t *testing.T) {
 
 // A node drains under load, and no request may fail. The node first reports that it is not ready, so HAProxy sends new
 // requests to other nodes. If the node refuses a connection, HAProxy tries another node.
-func TestDrainThroughHAProxyFailsNoRequest(t *testing.T) {
+func TestHAProxyDrainFailsNoRequest(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--drain-grace", "2s")
 	balancer := startHAProxy(t, cluster)
@@ -202,9 +202,9 @@ func TestDrainThroughHAProxyFailsNoRequest(t *testing.T) {
 	}
 }
 
-// TestHAProxyLetsNoClientSpeakForIt sends headers that only a proxy or an operator may set, such as X-Forwarded-For.
+// TestHAProxyStripsSpoofedHeaders sends headers that only a proxy or an operator may set, such as X-Forwarded-For.
 // HAProxy must remove these headers. The caching proxy trusts HAProxy, and would send them to the origin.
-func TestHAProxyLetsNoClientSpeakForIt(t *testing.T) {
+func TestHAProxyStripsSpoofedHeaders(t *testing.T) {
 	t.Parallel()
 	seen := make(chan http.Header, 1)
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -258,9 +258,9 @@ func TestHAProxyLetsNoClientSpeakForIt(t *testing.T) {
 	}
 }
 
-// TestAWebSocketMayBeSilentThroughHAProxy checks that HAProxy's timeouts do not close a silent WebSocket. To save time,
+// TestHAProxyKeepsIdleWebSocketOpen checks that HAProxy's timeouts do not close a silent WebSocket. To save time,
 // it changes the timeouts of the shipped configuration from 60 seconds to one second.
-func TestAWebSocketMayBeSilentThroughHAProxy(t *testing.T) {
+func TestHAProxyKeepsIdleWebSocketOpen(t *testing.T) {
 	t.Parallel()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") == "" {

@@ -91,7 +91,7 @@ func (p player) chips() int {
 	return count
 }
 
-func TestPlayersFinishTheirRoundWhenTheServerThatDealsIsKilled(t *testing.T) {
+func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t)
 	visit := openBrowser(t)

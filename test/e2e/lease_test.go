@@ -96,8 +96,8 @@ func (all nodes) expectAttribute(path, name, want string) {
 	}
 }
 
-// S2 with leases: eight clients increment a counter 200 times through three nodes. No increment may be lost.
-func TestS2LockedIncrementsAreAllCountedWithoutAConflict(t *testing.T) {
+// With leases: eight clients increment a counter 200 times through three nodes. No increment may be lost.
+func TestLeaseSerializesIncrements(t *testing.T) {
 	t.Parallel()
 	const writers, increments = 8, 200
 	cluster := startNodes(t, 3, "--session.locking", "exclusive", "--session.lease-wait", "30s")
@@ -138,9 +138,9 @@ func TestS2LockedIncrementsAreAllCountedWithoutAConflict(t *testing.T) {
 	}
 }
 
-// S4: a client gets a lease of one second and does not renew it. After another client has taken over the lease, the
+// A client gets a lease of one second and does not renew it. After another client has taken over the lease, the
 // first client can neither save nor release.
-func TestS4ALateHolderCanNeitherSaveNorFree(t *testing.T) {
+func TestLeaseFencesExpiredHolder(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	a, b := cluster[0], cluster[1]
@@ -167,9 +167,9 @@ func TestS4ALateHolderCanNeitherSaveNorFree(t *testing.T) {
 	cluster.expectAttribute(path, "x", "2")
 }
 
-// S5: 20 requests on three nodes wait for the same lease. Each node must serve its waiting requests in the order of
+// 20 requests on three nodes wait for the same lease. Each node must serve its waiting requests in the order of
 // their arrival.
-func TestS5WaitersAreWokenInOrderAndDoNotPoll(t *testing.T) {
+func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 	t.Parallel()
 	const waiters = 20
 	cluster := startNodes(t, 3)
@@ -242,9 +242,9 @@ func TestS5WaitersAreWokenInOrderAndDoNotPoll(t *testing.T) {
 	}
 }
 
-// S6: a node is killed while one of its requests has the lease. Requests on the other nodes must get the lease, one at
+// A node is killed while one of its requests has the lease. Requests on the other nodes must get the lease, one at
 // a time.
-func TestS6TheLeaseOfAKilledNodeIsTakenOverByOneAtATime(t *testing.T) {
+func TestLeaseOfKilledNodePassesToOneWaiterAtATime(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--session.locking", "exclusive")
 	outlive(t, cluster[0], cluster[1:], func() {})
@@ -310,8 +310,8 @@ func outlive(t *testing.T, holder *node, others nodes, fault func()) {
 	others.expectAttribute(path, "x", "0")
 }
 
-// S7: the flag --session.read-only names requests that only read. These requests must not wait for a lease.
-func TestS7ReadsDoNotQueue(t *testing.T) {
+// The flag --session.read-only names requests that only read. These requests must not wait for a lease.
+func TestLeaseDoesNotBlockReads(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--session.locking", "exclusive", "--session.read-only", "GET /app")
 	path, created := cluster[0].create(`{"x":0}`)
@@ -342,9 +342,9 @@ func TestS7ReadsDoNotQueue(t *testing.T) {
 	cluster[1].do(http.MethodPatch, path+"?release", `{"x":1}`, ok, lease.header) // succeeds only if the client still has the lease
 }
 
-// S8: in sticky mode, one node keeps the lease of a session. This node must answer reads without the store, and write
+// In sticky mode, one node keeps the lease of a session. This node must answer reads without the store, and write
 // to the store only for changes. When a request reaches another node, that node takes over.
-func TestS8TheStickyOwnerAsksTheStoreNothing(t *testing.T) {
+func TestLeaseLetsStickyOwnerReadWithoutTheStore(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--session.mode", "sticky", "--session.locking", "exclusive")
 	a, b := cluster[0], cluster[1]
@@ -379,9 +379,9 @@ func TestS8TheStickyOwnerAsksTheStoreNothing(t *testing.T) {
 	cluster.expectAttribute(path, "n", "12")
 }
 
-// S9: the node that has the lease of a session is frozen, and another node takes over. When the first node continues,
+// The node that has the lease of a session is frozen, and another node takes over. When the first node continues,
 // it must not overwrite newer changes. The test does this once with a running request and once without.
-func TestS9AnOwnerThatWakesOverwritesNothing(t *testing.T) {
+func TestLeaseFencesResumedOwner(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--session.mode", "sticky", "--session.locking", "exclusive")
 	failOverAndBack(t, cluster[0], cluster[1], func() {})
@@ -436,9 +436,9 @@ func failOverAndBack(t *testing.T, a, b *node, fault func()) {
 	}
 }
 
-// S18: 50 parallel requests change one session on the node that has its lease. The node must acquire the lease only
+// 50 parallel requests change one session on the node that has its lease. The node must acquire the lease only
 // once.
-func TestS18ParallelRequestsOnTheOwnerShareOneLease(t *testing.T) {
+func TestLeaseIsSharedByParallelRequestsOnOwner(t *testing.T) {
 	t.Parallel()
 	const tabs = 50
 	cluster := startNodes(t, 3, "--session.mode", "sticky", "--session.locking", "exclusive", "--session.lease-wait", "30s")

@@ -88,7 +88,7 @@ func (n *node) hammer(path string) (stop func() (requests int, failures []string
 	return stop
 }
 
-func TestTheSecretIsRotatedWhileTheClusterRuns(t *testing.T) {
+func TestSecretRotatesWithoutDowntime(t *testing.T) {
 	t.Parallel()
 	secret := func(digit string) string { return base64.StdEncoding.EncodeToString([]byte(strings.Repeat(digit, 32))) }
 	old, fresh := secret("1"), secret("2")
@@ -161,7 +161,7 @@ func TestTheSecretIsRotatedWhileTheClusterRuns(t *testing.T) {
 	}
 }
 
-func TestSIGHUPReadsTheFilesAgainAndEndsNothing(t *testing.T) {
+func TestSIGHUPReloadsFiles(t *testing.T) {
 	t.Parallel()
 	all, files := withFiles(t, 1, secret.New().Encode()) // the test fails if the node does not exit with 0 at the end
 	text, err := os.ReadFile(files[0])
@@ -180,7 +180,7 @@ func TestSIGHUPReadsTheFilesAgainAndEndsNothing(t *testing.T) {
 	})
 }
 
-func TestANodeSaysThatItCanOpenFewMoreFiles(t *testing.T) {
+func TestNodeWarnsNearFileLimit(t *testing.T) {
 	t.Parallel()
 	n := startNodes(t, 1)[0]
 	if err := limitFiles(n.process.Process.Pid, 150); errors.Is(err, errors.ErrUnsupported) {
@@ -214,7 +214,7 @@ func TestANodeSaysThatItCanOpenFewMoreFiles(t *testing.T) {
 	expect(false)
 }
 
-func TestANodeThatIsGoneForGoodIsForgotten(t *testing.T) {
+func TestMembersRemoveDropsFailedNode(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	a, b, c := cluster[0], cluster[1], cluster[2]
@@ -239,7 +239,7 @@ func TestANodeThatIsGoneForGoodIsForgotten(t *testing.T) {
 
 // A purge stamp marks all older cached responses of a scope, such as a tag, as invalid. When the API confirms a purge,
 // all nodes must already apply the stamp.
-func TestStampsAreKnownOnAllNodesWhenTheyAreAnswered(t *testing.T) {
+func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	type receipt struct {
@@ -293,7 +293,7 @@ func TestStampsAreKnownOnAllNodesWhenTheyAreAnswered(t *testing.T) {
 	}
 }
 
-func TestTheCoherenceOfARunningClusterIsChecked(t *testing.T) {
+func TestCoherenceCheckOnRunningCluster(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--coherence.rate", "50")
 	path, _ := cluster[0].create(`{"x":0}`)

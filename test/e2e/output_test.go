@@ -43,7 +43,7 @@ func unreadPipe(t *testing.T, closed bool) *os.File {
 	return writer
 }
 
-func TestANodeWorksAlthoughNoProcessReadsItsLog(t *testing.T) {
+func TestNodeServesWhileItsLogIsBlocked(t *testing.T) {
 	t.Parallel()
 	for name, closed := range map[string]bool{"closed": true, "full": false} {
 		t.Run(name, func(t *testing.T) {
@@ -63,7 +63,7 @@ func TestANodeWorksAlthoughNoProcessReadsItsLog(t *testing.T) {
 	}
 }
 
-func TestADemoWhoseTerminalIsClosedLeavesNothingBehind(t *testing.T) {
+func TestDemoCleansUpWhenTerminalCloses(t *testing.T) {
 	t.Parallel()
 	for _, end := range []os.Signal{os.Interrupt, syscall.SIGHUP} {
 		t.Run(fmt.Sprint(end), func(t *testing.T) {

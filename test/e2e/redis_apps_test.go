@@ -52,7 +52,7 @@ const (
 )
 
 // Real applications use klatch in place of Redis. One of three nodes is killed and comes back. Then they run on Redis, which stays up.
-func TestApplicationsForRedisRunOnKlatch(t *testing.T) {
+func TestRedisApplicationsRunUnchanged(t *testing.T) {
 	lasts := 9 * time.Second
 	if *long {
 		lasts = 45 * time.Second

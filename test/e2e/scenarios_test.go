@@ -21,9 +21,9 @@ var (
 	notFound = []int{http.StatusNotFound}
 )
 
-// S1: two requests on two nodes change different attributes of a session. Both start from the same version. The nodes
+// Two requests on two nodes change different attributes of a session. Both start from the same version. The nodes
 // must keep both changes.
-func TestS1MergeKeepsBothChanges(t *testing.T) {
+func TestSessionMergeKeepsBothChanges(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	a, b := cluster[0], cluster[1]
@@ -51,7 +51,7 @@ func TestS1MergeKeepsBothChanges(t *testing.T) {
 	}
 }
 
-func TestS1ConditionsRefuseTheSecondAndStoreNothing(t *testing.T) {
+func TestSessionConditionRejectsSecondWriter(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	a, b := cluster[0], cluster[1]
@@ -72,7 +72,7 @@ func TestS1ConditionsRefuseTheSecondAndStoreNothing(t *testing.T) {
 	}
 }
 
-func TestS1StrictRefusesTheSecondWriterOfOneAttribute(t *testing.T) {
+func TestSessionStrictModeRejectsConflictingWrite(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 2, "--session.conflict", "strict")
 	_, created := cluster[0].create(`{"x":0}`)
@@ -99,9 +99,9 @@ func TestS1StrictRefusesTheSecondWriterOfOneAttribute(t *testing.T) {
 	}
 }
 
-// S2 without leases: six clients increment a counter 200 times through three nodes. Each client reads the value, and
+// Without leases: six clients increment a counter 200 times through three nodes. Each client reads the value, and
 // saves the new value on condition that the version has not changed. No increment may be lost.
-func TestS2ConditionalIncrementsAreAllCounted(t *testing.T) {
+func TestSessionConditionalIncrementsAllCount(t *testing.T) {
 	t.Parallel()
 	const increments = 200
 	cluster := startNodes(t, 3)
@@ -142,9 +142,9 @@ func TestS2ConditionalIncrementsAreAllCounted(t *testing.T) {
 	t.Logf("%d increments met %d conflicts", increments, conflicts.Load())
 }
 
-// S3: a slow request loads a session on node A. Meanwhile, node B deletes the session. Then the request must not save
+// A slow request loads a session on node A. Meanwhile, node B deletes the session. Then the request must not save
 // its change, because this would restore the session.
-func TestS3LogoutBeatsASlowSave(t *testing.T) {
+func TestSessionLogoutWinsOverSlowSave(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	a, b := cluster[0], cluster[1]
@@ -185,9 +185,9 @@ type failedRequest struct {
 	what       string
 }
 
-// S16: one node is killed under load. Only requests on this node may fail. Afterwards, the other nodes must have each
+// One node is killed under load. Only requests on this node may fail. Afterwards, the other nodes must have each
 // update for which a client received a success response.
-func TestS16KillUnderLoad(t *testing.T) {
+func TestSessionWritesSurviveKillUnderLoad(t *testing.T) {
 	t.Parallel()
 	const clients = 24
 	cluster := startNodes(t, 3)
@@ -249,7 +249,7 @@ func TestS16KillUnderLoad(t *testing.T) {
 }
 
 // Clients change one session through all nodes. When they have stopped, all nodes must return the same version.
-func TestAllNodesAgreeAfterTheLoad(t *testing.T) {
+func TestSessionsConvergeAfterLoad(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	path, _ := cluster[0].create(`{}`)

@@ -18,9 +18,9 @@ import (
 	"klatch/store/sqlite"
 )
 
-// S10: each read extends the life of a session, but few reads cause a write. After the last read, a session must live
+// Each read extends the life of a session, but few reads cause a write. After the last read, a session must live
 // for its full idle limit, and at most a tenth longer.
-func TestS10ReadsExtendASessionByFewWrites(t *testing.T) {
+func TestSessionReadsExtendIdleTimeoutWithFewWrites(t *testing.T) {
 	t.Parallel()
 	const idle = 5 * time.Second
 	cluster := startNodes(t, 3)
@@ -62,8 +62,8 @@ func TestS10ReadsExtendASessionByFewWrites(t *testing.T) {
 	}
 }
 
-// S11: all nodes enforce the time limits of a session, and return these limits to clients, also after a restart.
-func TestS11Lifetimes(t *testing.T) {
+// All nodes enforce the time limits of a session, and return these limits to clients, also after a restart.
+func TestSessionTimeoutsHoldOnAllNodes(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	limits := []string{"never", "696h", "720h", "744h", "9600h"} // 29, 30, 31 and 400 days
@@ -101,9 +101,9 @@ func TestS11Lifetimes(t *testing.T) {
 	}
 }
 
-// S13: a client logs in while nine of its other requests are running. The session gets a new id, and no change of the
+// A client logs in while nine of its other requests are running. The session gets a new id, and no change of the
 // running requests may be lost.
-func TestS13RotateUnderLoad(t *testing.T) {
+func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	path, created := cluster[0].create(`{"x":"0"}`)
@@ -161,9 +161,9 @@ func TestS13RotateUnderLoad(t *testing.T) {
 	})
 }
 
-// S17: the node that serves a sticky session is killed, and another node takes over. The new cookie must name this
+// The node that serves a sticky session is killed, and another node takes over. The new cookie must name this
 // node, so that the balancer sends the next requests to it.
-func TestS17TheRouteFollowsATakeOver(t *testing.T) {
+func TestSessionRouteFollowsTakeover(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--session.mode", "sticky")
 	balancer := startHAProxy(t, cluster)
@@ -199,9 +199,9 @@ func TestS17TheRouteFollowsATakeOver(t *testing.T) {
 	}
 }
 
-// S19: the stored record of one session is damaged. Requests for this session must get a clear error, and a metric must
+// The stored record of one session is damaged. Requests for this session must get a clear error, and a metric must
 // count it. All other sessions must still work.
-func TestS19ADamagedRecordHarmsNoOtherSession(t *testing.T) {
+func TestSessionCorruptionAffectsNoOtherSession(t *testing.T) {
 	t.Parallel()
 	url := newStore(t)
 	cluster := launchNodes(t, 3, url)

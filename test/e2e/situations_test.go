@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestTheTableOfSituationsHasNoErrorsAndLeavesNothingBehind(t *testing.T) {
+func TestBenchSituationsSucceedAndCleanUp(t *testing.T) {
 	t.Parallel()
 	temp := t.TempDir()
 	args := []string{"bench", "sessions", "--situations", "--couchbase", startCouchbase(t).url, "-t", "2", "-i", "1", "-ci", "5", "-ts", "0", "-o", "json"}
@@ -40,7 +40,7 @@ func TestTheTableOfSituationsHasNoErrorsAndLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedTableEndsItsNodes(t *testing.T) {
+func TestBenchInterruptStopsItsNodes(t *testing.T) {
 	t.Parallel()
 	temp := t.TempDir()
 	tool := exec.Command(binary, "bench", "sessions", "--situations")

@@ -31,9 +31,9 @@ func (n *node) as(host, method, path string) int {
 	return response.StatusCode
 }
 
-// TestATenantAmongManyIsServedByAllNodes adds tenants to a cluster that already has 2,000 tenants. All nodes must serve
+// TestTenantAmongManyIsServedByAllNodes adds tenants to a cluster that already has 2,000 tenants. All nodes must serve
 // each new tenant. After a tenant is removed, no node may serve it.
-func TestATenantAmongManyIsServedByAllNodes(t *testing.T) {
+func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
 	all := startNodes(t, 3, "--host", "localhost")
 	for batch := range 2 {
 		var drafts []string

@@ -48,7 +48,7 @@ func matchOutput(pattern, text string) error {
 	return nil
 }
 
-func TestTheTerminalShowsWhatHappensOnAnotherNode(t *testing.T) {
+func TestTerminalShowsActivityOfAnotherNode(t *testing.T) {
 	t.Parallel()
 	all := startNodes(t, 2)
 	prints := func(command, pattern string) {

@@ -62,7 +62,7 @@ func (s *spans) trace(id string) (tree, ids map[string]string) {
 	return tree, ids
 }
 
-func TestTracesGoFromTheClientThroughTheNodeToTheOrigin(t *testing.T) {
+func TestTracesPropagateFromClientToOrigin(t *testing.T) {
 	var found spans
 	endpoint := httptest.NewServer(&found)
 	defer endpoint.Close()

@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	commands = flag.Int("commands", 20_000, "how many random commands TestKlatchAnswersAsRedis sends")
+	commands = flag.Int("commands", 20_000, "how many random commands TestRepliesMatchRedis sends")
 	seed     = flag.Uint64("seed", 1, "the seed of its first stream; each further one has the next number")
 )
 
@@ -116,7 +116,7 @@ func judge(command []string, redis, klatch reply) (same, ends bool) {
 }
 
 // Random commands get the same answers from klatch and from Redis.
-func TestKlatchAnswersAsRedis(t *testing.T) {
+func TestRepliesMatchRedis(t *testing.T) {
 	p := pair{startRedis(t), startKlatch(t)}
 	t.Logf("-seed %d", *seed)
 	began, found, known := time.Now(), 0, map[string]bool{}
