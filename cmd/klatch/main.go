@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"klatch/internal/bench/report"
+	"klatch/internal/bench"
 	"klatch/internal/config"
 	"klatch/internal/demo"
 	"klatch/internal/telemetry/output"
@@ -60,7 +60,7 @@ func printError(err error) int {
 	fmt.Fprintln(out, "klatch:", err)
 	out.Flush(maxFlush)
 	var usage usageError
-	if errors.As(err, &usage) || errors.Is(err, config.ErrInvalid) || errors.Is(err, demo.ErrOptions) || errors.Is(err, report.ErrOptions) {
+	if errors.As(err, &usage) || errors.Is(err, config.ErrInvalid) || errors.Is(err, demo.ErrOptions) || errors.Is(err, bench.ErrOptions) {
 		return exitUsage
 	}
 	return exitFailed

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench/peers"
+	"klatch/internal/bench/launch"
 	"klatch/internal/testkit"
 )
 
@@ -27,7 +27,7 @@ type shop struct {
 
 func openShop(t *testing.T) *shop {
 	t.Helper()
-	origin, err := peers.StartDatabase(t.Context(), filepath.Dir(binary), "shop")
+	origin, err := launch.Database(t.Context(), filepath.Dir(binary), "shop")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package cache
 import (
 	"bytes"
 	"errors"
+	"io"
 	"math"
 	"math/rand/v2"
 	"net/http"
@@ -16,14 +17,16 @@ import (
 
 	"go.uber.org/goleak"
 
+	"klatch/internal/bench"
 	"klatch/internal/bench/report"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestSizesHaveTheExpectedMean(t *testing.T) {
-	for w, want := range map[Workload]float64{BestEffort: 13 * kib, HTML: 8 * kib, Image: 16 * kib, Download: 2 * mib} {
-		objects := w.catalogue(int64(want)*20_000, 1)
+func TestCatalogMeanSize(t *testing.T) {
+	means := map[string]float64{"best-effort": 13 * kib, "html": 8 * kib, "image": 16 * kib, "download": 2 * mib}
+	for w, want := range means {
+		objects := catalog(w, int64(want)*20_000, 1)
 		mean, least := 0.0, int64(math.MaxInt64)
 		for _, o := range objects {
 			mean += float64(o.size) / float64(len(objects))
@@ -32,20 +35,20 @@ func TestSizesHaveTheExpectedMean(t *testing.T) {
 		if math.Abs(mean/want-1) > 0.05 {
 			t.Errorf("%s: mean %.0f, want %.0f", w, mean, want)
 		}
-		if w == Download && least < mib {
-			t.Errorf("a download of %d bytes", least)
+		if w == "download" && least < mib {
+			t.Errorf("smallest download = %d bytes, want at least 1 MiB", least)
 		}
 	}
 }
 
-func TestTheSeedDecidesTheObjects(t *testing.T) {
-	one, again, other := Mixed.catalogue(mib, 7), Mixed.catalogue(mib, 7), Mixed.catalogue(mib, 8)
+func TestCatalogIsDeterministic(t *testing.T) {
+	one, again, other := catalog("mixed", mib, 7), catalog("mixed", mib, 7), catalog("mixed", mib, 8)
 	if !reflect.DeepEqual(one, again) || reflect.DeepEqual(one, other) {
-		t.Error("two catalogues of one seed differ, or two of different seeds do not")
+		t.Error("catalogs must be equal for the same seed, and differ otherwise")
 	}
 }
 
-func TestPopularityFollowsZipf(t *testing.T) {
+func TestZipfPopularity(t *testing.T) {
 	const draws = 200_000
 	random, shares := rand.New(rand.NewPCG(1, 1)), zipf(1000, 0.9)
 	seen := make([]float64, 1000)
@@ -58,92 +61,91 @@ func TestPopularityFollowsZipf(t *testing.T) {
 }
 
 // The proxy in this test stores nothing, so it must have no hits.
-func TestPhasesAreMeasured(t *testing.T) {
-	objects, c := HTML.catalogue(mib, 1), newContent(1)
-	from, err := startOrigin(objects, c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := from.stop(); err != nil {
-			t.Error(err)
-		}
-	}()
-	behind := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: from.address})
+func TestTrialMeasuresEachPhase(t *testing.T) {
+	o := newOrigin(catalog("html", mib, 1))
+	server := httptest.NewServer(o)
+	defer server.Close()
+	behind := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.Listener.Addr().String()})
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
 	behind.Transport = transport
 	proxy := httptest.NewServer(behind)
 	defer proxy.Close()
 
-	opts := Options{Clients: 2, Objects: mib, Steady: 50 * time.Millisecond, Rising: 50 * time.Millisecond}
-	if err := opts.setDefaults(); err != nil {
-		t.Fatal(err)
-	}
-	m := meter{origin: from, usage: noUsage}
-	for _, p := range opts.phases(objects) {
-		p.load.addresses, p.load.objects, p.load.content = []string{proxy.Listener.Addr().String()}, objects, c
-		row, err := m.run(t.Context(), p)
-		if err != nil || row.Errors > 0 || row.Requests == 0 || row.DocumentHits != 0 || row.ByteHits != 0 {
-			t.Errorf("%s: %+v, %v", p.phase, row, err)
+	trial := &trial{Options: validOptions(), origin: o, address: proxy.Listener.Addr().String()}
+	for i, phase := range []string{fill, steady, rising} {
+		if err := trial.measure(t.Context(), phase); err != nil {
+			t.Fatal(err)
 		}
-		if p.phase == Fill && row.Requests != int64(len(objects)) {
-			t.Errorf("%d requests for %d objects", row.Requests, len(objects))
+		if row := trial.rows[i]; row.Errors > 0 || row.Requests == 0 || row.DocumentHits != 0 || row.ByteHits != 0 {
+			t.Errorf("%s: got %+v, want requests without errors or hits", phase, row)
 		}
 	}
-	behind.ModifyResponse = func(r *http.Response) error { r.StatusCode = http.StatusTeapot; return nil }
-	one := newClient(proxy.Listener.Addr().String(), c)
-	defer one.close()
-	if _, err := one.get(0, objects[0].size); err == nil {
-		t.Error("an answer with status 418 does not count as an error")
+	if got, want := trial.rows[0].Requests, int64(len(o.objects)); got != want {
+		t.Errorf("fill sent %d requests, want %d", got, want)
 	}
 }
 
-func TestAWrongByteIsFound(t *testing.T) {
-	c := newContent(1)
-	var sent bytes.Buffer
-	if _, err := c.write(&sent, 5, 3*mib); err != nil {
-		t.Fatal(err)
-	}
-	checker := newClient("", c)
-	if got, err := checker.check(bytes.NewReader(sent.Bytes()), 5); err != nil || got != 3*mib {
-		t.Errorf("%d bytes, %v", got, err)
-	}
-	sent.Bytes()[2*mib]++
-	if _, err := checker.check(&sent, 5); err == nil {
-		t.Error("a wrong byte was not found")
-	}
-}
-
-func TestWrongOptionsAreRefused(t *testing.T) {
-	for name, opts := range map[string]Options{
-		"workload": {Workloads: []Workload{"pages"}},
-		"cache":    {Caches: []string{"squid"}},
-		"clients":  {Clients: maxClients + 1},
-		"exponent": {Exponent: -1},
+func TestVerifyDetectsWrongResponse(t *testing.T) {
+	want := newOrigin([]object{{size: 3 * mib}}).body(0)
+	corrupt := bytes.Clone(want)
+	corrupt[2*mib]++
+	for name, c := range map[string]struct {
+		status int
+		body   []byte
+		ok     bool
+	}{
+		"intact":     {http.StatusOK, want, true},
+		"status":     {http.StatusTeapot, want, false},
+		"wrong byte": {http.StatusOK, corrupt, false},
+		"too short":  {http.StatusOK, want[:mib], false},
+		"too long":   {http.StatusOK, append(bytes.Clone(want), 0), false},
 	} {
-		if _, err := Run(t.Context(), opts); !errors.Is(err, report.ErrOptions) {
-			t.Errorf("%s: %v", name, err)
+		response := &http.Response{StatusCode: c.status, Body: io.NopCloser(bytes.NewReader(c.body))}
+		got, err := verify(response, want, make([]byte, 64*kib))
+		if (err == nil) != c.ok || c.ok && got != len(want) {
+			t.Errorf("%s: verify() = %d, %v, want success = %t", name, got, err, c.ok)
 		}
 	}
 }
 
-func TestTheReport(t *testing.T) {
-	row := func(cache string, requests int64) Row {
-		return Row{Cache: cache, Workload: HTML, Phase: Steady, Seconds: 2, Requests: requests, CPU: 0.5, DocumentHits: 0.75}
+func validOptions() Options {
+	return Options{Clients: 2, Capacity: 8, Steady: 50 * time.Millisecond, Rising: 50 * time.Millisecond, Exponent: 0.9}
+}
+
+func TestRunRejectsInvalidOptions(t *testing.T) {
+	for name, change := range map[string]func(*Options){
+		"workload": func(o *Options) { o.Workloads = []string{"pages"} },
+		"cache":    func(o *Options) { o.Caches = []string{"squid"} },
+		"clients":  func(o *Options) { o.Clients = maxClients + 1 },
+		"exponent": func(o *Options) { o.Exponent = -1 },
+	} {
+		o := validOptions()
+		change(&o)
+		if _, err := Run(t.Context(), o, t.Logf); !errors.Is(err, bench.ErrOptions) {
+			t.Errorf("%s: Run() = %v, want ErrOptions", name, err)
+		}
 	}
-	r := Result{Seed: 3, Missing: []string{"no varnishd"}, Rows: []Row{row("klatch", 1000), row("nginx", 2000), row(alone, 9000)}}
+}
+
+func TestResultReport(t *testing.T) {
+	row := func(cache string, requests int64) Row {
+		return Row{Cache: cache, Workload: "html", Phase: steady, Seconds: 2, Requests: requests, DocumentHits: 0.75}
+	}
+	r := Result{Seed: 3, Missing: []string{"no varnishd"}}
+	r.Rows = []Row{row("klatch", 1000), row("nginx", 2000), row(noCache, 9000)}
 	var out bytes.Buffer
-	if failed, err := report.Run(report.Output{Form: "text"}, &out, func() (Result, error) { return r, nil }); failed || err != nil {
-		t.Fatal(failed, err)
+	failed, err := report.Run(report.Output{Format: "text"}, &out, func() (Result, error) { return r, nil })
+	if failed || err != nil {
+		t.Fatalf("report.Run() = %t, %v, want false, nil", failed, err)
 	}
 	for _, part := range []string{"0.50 for html (nginx)", "500", "75.0", "no varnishd", "seed is 3"} {
 		if !strings.Contains(out.String(), part) {
-			t.Errorf("no %q in\n%s", part, out.String())
+			t.Errorf("output lacks %q:\n%s", part, out.String())
 		}
 	}
 	r.Rows[1].Errors, r.Rows[1].Sample = 1, "418"
 	if !r.Report().Failed || !(Result{}).Report().Failed {
-		t.Error("a report without rows or with errors has not failed")
+		t.Error("Failed = false for a report without rows or with errors, want true")
 	}
 }

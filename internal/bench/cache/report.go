@@ -2,130 +2,100 @@ package cache
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
+	"klatch/internal/bench"
+	"klatch/internal/bench/launch"
 	"klatch/internal/bench/report"
 )
 
-// Result has the results of [Run].
+// Result is the outcome of [Run].
 type Result struct {
-	Seed uint64 `json:"seed"`
-	// LoadCores is the number of CPUs for the load tool and the origin. CacheCores is the number of CPUs for the cache.
-	LoadCores  int `json:"loadCores"`
-	CacheCores int `json:"cacheCores"`
-
-	Rows    []Row    `json:"rows"`
-	Missing []string `json:"missing,omitempty"` // caches that are not installed
+	Seed       uint64   `json:"seed"`
+	LoadCores  int      `json:"loadCores"` // CPUs of the load generator and the origin
+	CacheCores int      `json:"cacheCores"`
+	Rows       []Row    `json:"rows"`
+	Missing    []string `json:"missing,omitempty"` // caches that are not installed
 }
 
-// Row has the results of one phase, for one workload and one cache.
+// Row is the outcome of one phase, for one workload and one cache.
 type Row struct {
-	Cache    string   `json:"cache"`
-	Workload Workload `json:"workload"`
-	Phase    Phase    `json:"phase"`
+	Cache    string `json:"cache"`
+	Workload string `json:"workload"`
+	Phase    string `json:"phase"`
 
 	Seconds  float64 `json:"seconds"`
 	Requests int64   `json:"requests"`
-	Bytes    int64   `json:"bytes"` // size of all bodies that the clients received
-	Errors   int64   `json:"errors"`
+	Bytes    int64   `json:"bytes"` // of all response bodies
+	Errors   int     `json:"errors"`
 	Sample   string  `json:"errorSample,omitempty"`
-	report.Times
+	bench.Times
 
 	DocumentHits float64 `json:"documentHits"` // share of the requests that did not reach the origin
 	ByteHits     float64 `json:"byteHits"`     // share of the bytes that did not come from the origin
 
-	CPU     float64 `json:"cpuSeconds"`     // CPU time of the cache's processes
-	LoadCPU float64 `json:"loadCpuSeconds"` // CPU time of the load tool and the origin
-	Memory  int64   `json:"memoryBytes"`
-	Disk    int64   `json:"diskBytes"`
+	launch.Usage         // of the cache: CPU time during the phase, memory and disk at its end
+	LoadCPU      float64 `json:"loadCpuSeconds"` // of the load generator and the origin
 }
 
-// PerSecond returns the requests per second.
-func (r Row) PerSecond() float64 { return float64(r.Requests) / max(r.Seconds, 1e-6) }
+// rate returns n per second of the phase.
+func (r Row) rate(n float64) float64 { return n / max(r.Seconds, 1e-6) }
 
-// CPUPerRequest returns the CPU time that the cache has used for each request, in µs.
-func (r Row) CPUPerRequest() float64 { return 1e6 * r.CPU / float64(max(r.Requests, 1)) }
+func (r Row) throughput() float64 { return r.rate(float64(r.Requests)) }
 
-// Report implements the interface of [report.Run].
-func (r Result) Report() report.Report {
-	steady := report.Table{
-		Title: "All phases", Names: 3, Compare: []string{"requests/s", "p99 ms", "hits %"},
-		Columns: []string{
-			"workload", "phase", "cache", "requests/s", "MiB/s", "p50 ms", "p99 ms", "hits %", "byte hits %", "errors", "CPU µs/request", "busy %",
-			"load tool busy %", "memory MiB", "disk MiB",
-		},
-	}
-	described := report.Report{Title: "klatch and other HTTP caches", Failed: len(r.Rows) == 0}
-	for _, row := range r.Rows {
-		steady.Rows = append(steady.Rows, []any{
-			string(row.Workload), string(row.Phase), row.Cache, row.PerSecond(), float64(row.Bytes) / mib / max(row.Seconds, 1e-6), row.P50, row.P99,
-			100 * row.DocumentHits, 100 * row.ByteHits, row.Errors, row.CPUPerRequest(), busy(row.CPU, row.Seconds, r.CacheCores),
-			busy(row.LoadCPU, row.Seconds, r.LoadCores), row.Memory / mib, row.Disk / mib,
-		})
+// Report implements [report.Result].
+func (res Result) Report() *report.Report {
+	r := &report.Report{Title: "klatch and other HTTP caches", Summary: res.summary(), Failed: len(res.Rows) == 0}
+	phases := r.Table("All phases", 3, "requests/s", "p99 ms", "hits %")
+	for _, row := range res.Rows {
+		phases.Add("workload", row.Workload, "phase", row.Phase, "cache", row.Cache,
+			"requests/s", row.throughput(), "MiB/s", row.rate(float64(row.Bytes)/mib),
+			"p50 ms", row.P50, "p99 ms", row.P99, "hits %", 100*row.DocumentHits, "byte hits %", 100*row.ByteHits,
+			"errors", row.Errors, "CPU µs/request", 1e6*row.CPU/float64(max(row.Requests, 1)),
+			"busy %", 100*row.rate(row.CPU)/float64(res.CacheCores),
+			"generator busy %", 100*row.rate(row.LoadCPU)/float64(res.LoadCores),
+			"memory MiB", row.Memory/mib, "disk MiB", row.Disk/mib)
 		if row.Errors > 0 {
-			described.Failed = true
-			described.Notes = append(described.Notes, fmt.Sprintf("%s, %s, %s: for example %s", row.Workload, row.Phase, row.Cache, row.Sample))
+			r.Failed = true
+			r.Notef("%s, %s, %s: for example %s", row.Workload, row.Phase, row.Cache, row.Sample)
+		}
+		switch title := "Response times of " + row.Workload; row.Phase {
+		case steady:
+			r.Bars("Requests per second, steady load").Set(row.Cache, row.Workload, row.throughput())
+			r.Lines(title+", steady load, ms").Percentiles(row.Cache, row.Times)
+		case rising:
+			r.Lines(title+", rising load, ms").Timeline(row.Cache, row.Times)
 		}
 	}
-	for _, what := range r.Missing {
-		described.Notes = append(described.Notes, "Not measured: "+what)
+	for _, name := range res.Missing {
+		r.Notef("Not measured: %s", name)
 	}
-	described.Summary, described.Tables, described.Charts = r.summary(), []report.Table{steady}, r.charts()
-	described.Notes = append(described.Notes,
-		fmt.Sprintf("The cache runs on %d CPUs, and the load tool with the origin on %d others. %s shows the load tool without a cache.", r.CacheCores, r.LoadCores, alone),
-		"If the load tool is busy to nearly 100 %, it limits the requests per second. Compare the CPU time for each request then.",
-		"nginx checks its size only every ten seconds. Until then it exceeds its limit, as the column disk shows, and has more hits.",
-		fmt.Sprintf("Memory and disk are those at the end of the phase. The seed is %d.", r.Seed))
-	return described
+	r.Notef("The cache runs on %d CPUs, and the load generator and origin on %d others. %s is the origin alone.",
+		res.CacheCores, res.LoadCores, noCache)
+	r.Notef("A load generator that is nearly 100 %% busy limits the throughput. Compare CPU time per request instead.")
+	r.Notef("nginx enforces its size limit only every ten seconds, which inflates its disk usage and its hit ratio.")
+	r.Notef("Memory and disk usage are measured at the end of each phase. The seed is %d.", res.Seed)
+	return r
 }
 
-// summary compares klatch with the fastest of the other caches.
-func (r Result) summary() string {
-	var parts []string
-	others := map[Workload]Row{}
-	for _, row := range r.Rows {
-		if row.Phase == Steady && row.Cache != alone && row.Cache != "klatch" && row.Errors == 0 && row.PerSecond() > others[row.Workload].PerSecond() {
-			others[row.Workload] = row
-		}
-	}
-	for _, row := range r.Rows {
-		if best, ok := others[row.Workload]; ok && row.Phase == Steady && row.Cache == "klatch" {
-			parts = append(parts, fmt.Sprintf("%.2f for %s (%s)", row.PerSecond()/best.PerSecond(), row.Workload, best.Cache))
-		}
-	}
-	if parts == nil {
-		return fmt.Sprintf("%d phases without another cache to compare with.", len(r.Rows))
-	}
-	return "Requests per second of klatch, divided by those of the fastest other cache: " + strings.Join(parts, ", ") + "."
-}
-
-func (r Result) charts() []report.Chart {
-	rates := report.Chart{Title: "Requests per second, steady load", Bars: true}
-	var workloads []Workload
-	steady, rising := map[Workload][]report.Line{}, map[Workload][]report.Line{}
-	for _, row := range r.Rows {
-		line := report.Line{Name: row.Cache, Times: row.Times}
-		switch row.Phase {
-		case Steady:
-			rates.Set(row.Cache, string(row.Workload), row.PerSecond())
-			if !slices.Contains(workloads, row.Workload) {
-				workloads = append(workloads, row.Workload)
+// summary compares klatch with the fastest other cache under steady load.
+func (res Result) summary() string {
+	var ratios []string
+	for _, own := range res.Rows {
+		var best Row
+		for _, row := range res.Rows {
+			rival := row.Cache != noCache && row.Cache != own.Cache && row.Errors == 0
+			if rival && row.Phase == steady && row.Workload == own.Workload && row.throughput() > best.throughput() {
+				best = row
 			}
-			steady[row.Workload] = append(steady[row.Workload], line)
-		case Rising:
-			rising[row.Workload] = append(rising[row.Workload], line)
+		}
+		if own.Cache == "klatch" && own.Phase == steady && best.Requests > 0 {
+			ratio := own.throughput() / best.throughput()
+			ratios = append(ratios, fmt.Sprintf("%.2f for %s (%s)", ratio, own.Workload, best.Cache))
 		}
 	}
-	charts := []report.Chart{rates}
-	for _, w := range workloads {
-		charts = append(charts, report.Percentiles(fmt.Sprintf("Response times of %s, steady load, ms", w), steady[w]...),
-			report.During(fmt.Sprintf("Response times of %s while the clients grow fourfold, ms", w), rising[w]...))
+	if ratios == nil {
+		return fmt.Sprintf("%d phases without another cache to compare with.", len(res.Rows))
 	}
-	return charts
-}
-
-// busy returns the used share of the CPU time, in percent.
-func busy(used, seconds float64, processors int) float64 {
-	return 100 * used / max(seconds*float64(processors), 1e-6)
+	return "Throughput of klatch relative to the fastest other cache: " + strings.Join(ratios, ", ") + "."
 }

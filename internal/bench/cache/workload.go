@@ -6,28 +6,6 @@ import (
 	"slices"
 )
 
-// Workload is a set of objects that clients request.
-type Workload string
-
-// The workloads. Except for BestEffort, all objects may be cached.
-const (
-	BestEffort Workload = "best-effort" // mean 13 KiB; a fifth of the objects must not be cached
-	HTML       Workload = "html"        // pages, mean 8 KiB
-	Image      Workload = "image"       // images, mean 16 KiB
-	Download   Workload = "download"    // files of 1 MiB and more, mean 2 MiB
-	Mixed      Workload = "mixed"       // 65 % images, 34.5 % pages, 0.5 % downloads
-
-	// These two show the cost of a hit. Use them with few objects.
-	Small Workload = "1k"  // answers of 1 KiB
-	Large Workload = "64k" // answers of 64 KiB
-)
-
-// Workloads returns the workloads that are measured by default.
-func Workloads() []Workload { return []Workload{BestEffort, HTML, Image, Download, Mixed} }
-
-// known reports whether a workload with this name exists.
-func (w Workload) known() bool { return w == Small || w == Large || slices.Contains(Workloads(), w) }
-
 const (
 	kib = 1 << 10
 	mib = 1 << 20
@@ -35,72 +13,66 @@ const (
 	maxObject = 16 * mib
 )
 
-// object is an object of the origin.
-type object struct {
-	size     int64
-	uncached bool // the origin forbids caches to store the object
+// class is a kind of object. Its size is fixed bytes plus a log-normal number of bytes with the given mean.
+type class struct {
+	share       float64 // of the workload's objects
+	fixed, mean float64
+	uncacheable bool
 }
 
-// catalogue returns objects whose sizes add up to at least the given number of bytes. The same seed gives the same
-// objects.
-func (w Workload) catalogue(bytes int64, seed uint64) []object {
-	random := rand.New(rand.NewPCG(seed, 0))
-	var objects []object
-	for total := int64(0); total < bytes; {
-		o := w.draw(random)
+// workloads has the classes of objects that each workload consists of.
+var workloads = map[string][]class{
+	"best-effort": {{0.8, 0, 13 * kib, false}, {0.2, 0, 13 * kib, true}},
+	"html":        {{1, 0, 8 * kib, false}},
+	"image":       {{1, 0, 16 * kib, false}},
+	"download":    {{1, mib, mib, false}},
+	"mixed":       {{0.65, 0, 16 * kib, false}, {0.345, 0, 8 * kib, false}, {0.005, mib, mib, false}},
+
+	// With few objects, these two show the cost of a hit.
+	"1k":  {{1, kib, 0, false}},
+	"64k": {{1, 64 * kib, 0, false}},
+}
+
+var defaultWorkloads = []string{"best-effort", "html", "image", "download", "mixed"}
+
+type object struct {
+	size        int64
+	uncacheable bool
+}
+
+// catalog returns objects of a workload whose sizes add up to at least bytes. It is deterministic for a given seed.
+func catalog(workload string, bytes int64, seed uint64) (objects []object) {
+	random, classes := rand.New(rand.NewPCG(seed, 0)), workloads[workload]
+	shares := newDistribution(len(classes), func(i int) float64 { return classes[i].share })
+	for bytes > 0 {
+		c := classes[shares.draw(random)]
+		// The logarithm has the variance ln(1 + (deviation/mean)²), which is ln 2.
+		size := c.fixed + c.mean*math.Exp(math.Sqrt(math.Ln2)*random.NormFloat64()-math.Ln2/2)
+		o := object{min(max(int64(size), 1), maxObject), c.uncacheable}
 		objects = append(objects, o)
-		total += o.size
+		bytes -= o.size
 	}
 	return objects
 }
 
-func (w Workload) draw(random *rand.Rand) object {
-	switch w {
-	case Small:
-		return object{size: kib}
-	case Large:
-		return object{size: 64 * kib}
-	case HTML:
-		return object{size: logNormal(random, 8*kib)}
-	case Image:
-		return object{size: logNormal(random, 16*kib)}
-	case Download:
-		return object{size: min(mib+logNormal(random, mib), maxObject)}
-	case Mixed:
-		kinds := []Workload{Image, HTML, Download}
-		shares := []float64{0.65, 0.995, 1} // cumulative
-		at, _ := slices.BinarySearch(shares, random.Float64())
-		return kinds[at].draw(random)
-	default:
-		return object{size: logNormal(random, 13*kib), uncached: random.IntN(5) == 0}
-	}
-}
+// distribution is a discrete probability distribution, as cumulative weights.
+type distribution []float64
 
-// logNormal returns a random size from a log-normal distribution. Its standard deviation is equal to the mean.
-func logNormal(random *rand.Rand, mean float64) int64 {
-	variance := math.Ln2 // variance of the logarithm of the size: ln(1 + (deviation/mean)²)
-	size := math.Exp(math.Log(mean) - variance/2 + math.Sqrt(variance)*random.NormFloat64())
-	return min(max(int64(size), 1), maxObject)
-}
-
-// popularity selects objects by Zipf's law: the frequency of object n is proportional to 1/n^exponent. The Zipf generator of
-// math/rand supports only exponents above 1.
-type popularity []float64 // the cumulative shares of the objects
-
-func zipf(objects int, exponent float64) popularity {
-	p := make(popularity, objects)
+func newDistribution(n int, weight func(i int) float64) (d distribution) {
 	sum := 0.0
-	for i := range p {
-		sum += math.Pow(float64(i+1), -exponent)
-		p[i] = sum
+	for i := range n {
+		sum += weight(i)
+		d = append(d, sum)
 	}
-	for i := range p {
-		p[i] /= sum
-	}
-	return p
+	return d
 }
 
-func (p popularity) draw(random *rand.Rand) int {
-	at, _ := slices.BinarySearch(p, random.Float64())
-	return min(at, len(p)-1)
+// zipf follows Zipf's law. Unlike rand.Zipf, it supports exponents up to 1.
+func zipf(n int, exponent float64) distribution {
+	return newDistribution(n, func(i int) float64 { return math.Pow(float64(i+1), -exponent) })
+}
+
+func (d distribution) draw(random *rand.Rand) int {
+	i, _ := slices.BinarySearch(d, random.Float64()*d[len(d)-1])
+	return i
 }

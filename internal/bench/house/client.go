@@ -1,104 +1,70 @@
 package house
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/sys/clock"
 )
 
 const (
-	replyTimeout = 5 * time.Second        // then the client repeats the request at the other server
-	giveUpAfter  = 30 * time.Second       // then the run has failed
-	repeatPause  = 2 * time.Millisecond   // after both servers have failed
-	anyReply     = 0                      // no padding
-	firstServer  = 0                      // the one that is killed
-	otherServer  = 1 - firstServer        // the one that survives
-	maxReply     = 1 << 20                // bytes
-	dialTimeout  = 500 * time.Millisecond // on this machine, a server accepts at once
+	victim = 0 // the server that is killed
+
+	attemptTimeout = 5 * time.Second      // then the client fails over
+	callTimeout    = 30 * time.Second     // then the run fails
+	retryBackoff   = 2 * time.Millisecond // after both servers have failed
 )
 
-// client sends its requests one after the other. It uses one server until a request fails there, and then the other one.
+// client uses one server until a request fails there, and then the other.
 type client struct {
+	bench.Conn
 	name      string
-	addresses [2]string
+	addresses []string
 	server    int
-
-	conn   net.Conn // nil if no connection is open
-	reader *bufio.Reader
+	padding   int // minimum size of a reply
 }
 
-func newClient(name string, c *cluster, server int) *client {
-	return &client{name: name, addresses: c.addresses, server: server, reader: bufio.NewReader(nil)}
+// reply is the outcome of a call.
+type reply struct {
+	probe
+	status  int
+	body    []byte
+	server  int // that replied
+	retries int
 }
 
-func (c *client) close() {
-	if c.conn != nil {
-		c.conn.Close()
-		c.conn = nil
-	}
-}
-
-// answer is the reply to a request.
-type answer struct {
-	status int
-	body   []byte
-	probe  probe
-	server int // the server that has answered
-	failed int // how often the request had no answer before
-}
-
-// call calls a method until it has an answer. arguments is JSON.
-func (c *client) call(ctx context.Context, method, arguments string, reply int) (answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, giveUpAfter)
-	defer cancel()
-	for failed := 0; ; {
-		a, err := c.exchange(method, arguments, reply)
-		if err == nil && a.status != http.StatusServiceUnavailable {
-			a.server, a.failed = c.server, failed
-			return a, nil
-		}
+// call calls a method with JSON arguments, retrying until a server replies. Any status but 200 is an error.
+func (c *client) call(ctx context.Context, method, arguments string) (r reply, err error) {
+	target := fmt.Sprintf("/%s?client=%s&reply=%d", method, c.name, c.padding)
+	for start := time.Now(); ; r.retries++ {
+		c.Address, c.Timeout, r.server = c.addresses[c.server], attemptTimeout, c.server
+		err = c.Send(http.MethodPost, target, arguments, r.read)
 		if err == nil {
-			err = fmt.Errorf("%s", a.body)
+			break
 		}
-		c.close()
 		c.server = 1 - c.server
-		if failed++; failed%2 == 0 && clock.Sleep(ctx, repeatPause) != nil {
-			return a, fmt.Errorf("%s has no answer from either server: %w", method, err)
+		if r.retries%2 == 1 && (clock.Sleep(ctx, retryBackoff) != nil || time.Since(start) > callTimeout) {
+			return r, fmt.Errorf("%s failed on both servers: %w", method, err)
 		}
 	}
+	if r.status != http.StatusOK || r.Method != method || r.Client != c.name {
+		err = fmt.Errorf("%s of client %s: got %d %s, %+v", method, c.name, r.status, r.body, r.probe)
+	}
+	return r, err
 }
 
-// exchange sends a request and reads the reply.
-func (c *client) exchange(method, arguments string, reply int) (a answer, err error) {
-	if c.conn == nil {
-		if c.conn, err = net.DialTimeout("tcp", c.addresses[c.server], dialTimeout); err != nil {
-			c.conn = nil
-			return a, err
-		}
-		c.reader.Reset(c.conn)
+// read reads a response. It returns an error if the request should be retried.
+func (r *reply) read(response *http.Response) (err error) {
+	if r.body, err = io.ReadAll(response.Body); err != nil {
+		return err
 	}
-	if err := c.conn.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
-		return a, err
+	if r.status = response.StatusCode; r.status == http.StatusServiceUnavailable {
+		return fmt.Errorf("%s", r.body)
 	}
-	if _, err := fmt.Fprintf(c.conn, "POST /%s?client=%s&reply=%d HTTP/1.1\r\nHost: house.test\r\nContent-Length: %d\r\n\r\n%s",
-		method, c.name, reply, len(arguments), arguments); err != nil {
-		return a, err
-	}
-	response, err := http.ReadResponse(c.reader, nil)
-	if err != nil {
-		return a, err
-	}
-	defer response.Body.Close()
-	if a.body, err = io.ReadAll(io.LimitReader(response.Body, maxReply)); err != nil {
-		return a, err
-	}
-	a.status = response.StatusCode
-	return a, json.Unmarshal([]byte(response.Header.Get(probeHeader)), &a.probe)
+	return json.Unmarshal([]byte(response.Header.Get(probeHeader)), &r.probe)
 }

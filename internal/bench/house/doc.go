@@ -1,18 +1,18 @@
-// Package house is the load tool for the casino of the demo: klatch bench house. It measures a replicated service in 48
-// combinations of clients, sizes of replies and pauses between requests.
+// Package house implements klatch bench house. It measures a replicated service, the casino of klatch demo, with 48
+// combinations of concurrency, reply size and think time.
 //
-// Each combination has two servers on one store. They are processes of their own. Half of the clients use one server, and half the other.
-// A client calls getPlayerName and readBalance in turn, always for the same player.
+// Each combination runs on two server processes that share a store, with half of the clients on each. A client
+// alternates between getPlayerName and readBalance, always for the same player.
 //
-// Seven values are taken for each request. The client notes when it sends the request, when it has the reply, and the method. The server
-// notes when it gets the request, when it has the reply, the method and the client. Both use their own monotonic clock. So only the length
-// of the two times is ever compared:
+// Seven values are recorded per request. The client records the send time, the receive time and the method. The server
+// records the arrival time, the completion time, the method and the client. Each uses its own monotonic clock, so only
+// durations are compared:
 //
-//	client      from the request to the reply, as the client sees it
-//	server      from the request to the reply, as the server sees it; a part of the time of the client
-//	middleware  the rest: the network, the HTTP library and the system on both sides
-//	store       the part of the server's time in which it reads the store
+//	client      from request to reply, as seen by the client
+//	server      from request to reply, as seen by the server; part of the client's time
+//	middleware  the remainder: network, HTTP library and operating system on both sides
+//	store       the part of the server's time that is spent reading the store
 //
-// With [Options.Crash], one server is killed in the middle of each run. Its clients repeat their requests at the other server. One more
-// player wins chips and places bets all the time, so that lost and repeated operations would change the number of chips.
+// With [Options.Crash], one server is killed halfway through each run, and its clients fail over to the other. An extra
+// player keeps winning chips and placing bets, so that a lost or duplicated operation would change the chip count.
 package house

@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/bench/report"
 	"klatch/internal/testkit"
 )
@@ -20,7 +20,7 @@ import (
 // TestMain runs the tests, or a server for them.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 4 && os.Args[3] == "server" {
-		fmt.Fprintln(os.Stderr, Serve(os.Args[4:]))
+		fmt.Fprintln(os.Stderr, Serve(os.Args[4], os.Args[5], os.Args[6], os.Args[7]))
 		os.Exit(1)
 	}
 	os.Exit(m.Run())
@@ -30,14 +30,13 @@ func TestMain(m *testing.M) {
 func measureShort(t *testing.T, crash bool) Result {
 	t.Helper()
 	result, err := Run(t.Context(), Options{
-		Clients: []int{1, 3}, Replies: []int{512}, Pauses: []time.Duration{0, 5 * time.Millisecond}, Calls: 150, PausedCalls: 30, Crash: crash,
-		Progress: func(what string) { t.Log(what) },
-	})
+		Clients: []int{1, 3}, Replies: []int{512}, Pauses: []int{5}, Calls: 150, PausedCalls: 30, Crash: crash,
+	}, t.Logf)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(result.Cells) != 4 {
-		t.Fatalf("%d combinations", len(result.Cells))
+		t.Fatalf("got %d combinations, want 4", len(result.Cells))
 	}
 	for _, c := range result.Cells {
 		calls := 150
@@ -45,83 +44,85 @@ func measureShort(t *testing.T, crash bool) Result {
 			calls = 30
 		}
 		if c.Client.Count != 2*calls*c.Clients || c.Negative != 0 || len(c.Slowest) != 2 {
-			t.Errorf("%s: %d requests, %d negative, %d taken apart", c, c.Client.Count, c.Negative, len(c.Slowest))
+			t.Errorf("%s: got %d requests, %d negative, %d slowest; want %d, 0, 2",
+				c, c.Client.Count, c.Negative, len(c.Slowest), 2*calls*c.Clients)
 		}
 		if sum := c.Server.Mean + c.Middleware.Mean; math.Abs(sum-c.Client.Mean) > 1e-6 || c.Store > c.Server.Mean {
-			t.Errorf("%s: client %f, server %f, middleware %f, store %f", c, c.Client.Mean, c.Server.Mean, c.Middleware.Mean, c.Store)
+			t.Errorf("%s: client %f, server %f, middleware %f, store %f: the parts do not add up",
+				c, c.Client.Mean, c.Server.Mean, c.Middleware.Mean, c.Store)
 		}
 	}
 	return result
 }
 
-func TestThePartsOfARequestAddUp(t *testing.T) {
+func TestRunLatencyPartsAddUp(t *testing.T) {
 	testkit.Integration(t)
 	result := measureShort(t, false)
 	for _, c := range result.Cells {
 		if c.Failed != 0 {
-			t.Errorf("%s: %d failed", c, c.Failed)
+			t.Errorf("%s: %d attempts failed, want 0", c, c.Failed)
 		}
 	}
 	var text bytes.Buffer
 	page := filepath.Join(t.TempDir(), "house.html")
-	failed, err := report.Run(report.Output{Form: "text", Page: page}, &text, func() (Result, error) { return result, nil })
+	output := report.Output{Format: "text", Page: page}
+	failed, err := report.Run(output, &text, func() (Result, error) { return result, nil })
 	if failed || err != nil {
-		t.Error(failed, err)
+		t.Errorf("report.Run() = %t, %v, want false, nil", failed, err)
 	}
 	if !strings.Contains(text.String(), "The two slowest requests") {
-		t.Error(text.String())
+		t.Errorf("report lacks the slowest requests:\n%s", text.String())
 	}
 }
 
-func TestClientsGoOnWhenAServerIsKilled(t *testing.T) {
+func TestRunFailsOverAfterCrash(t *testing.T) {
 	testkit.Integration(t)
 	result := measureShort(t, true)
 	for _, c := range result.Cells {
 		if c.ChipsOff != 0 {
-			t.Errorf("%s: %d chips are off", c, c.ChipsOff)
+			t.Errorf("%s: %d chips are off, want 0", c, c.ChipsOff)
 		}
 		if c.Repeated == 0 || c.Longest <= 0 {
-			t.Errorf("%s: %d requests were repeated, the longest after %f ms", c, c.Repeated, c.Longest)
+			t.Errorf("%s: %d requests were retried, the slowest in %f ms, want some", c, c.Repeated, c.Longest)
 		}
 	}
 }
 
-func TestSpansThatOverlapCountOnce(t *testing.T) {
-	others := join([]span{{90, 95}, {10, 30}, {0, 12}, {20, 25}, {28, 40}, {100, 200}, {1, 3}})
-	if got := (span{5, 100}).covered(others); got != 40 {
-		t.Error(got)
-	}
-}
-
-func TestTheCauseOfASlowRequest(t *testing.T) {
-	r := request{seen: span{1000, 2000}, probe: probe{In: 50_400, Out: 50_600}, server: 1} // 400 µs each way
+func TestStallsCause(t *testing.T) {
+	r := request{atClient: bench.Span{From: 1000, To: 2000}}
+	r.AtServer, r.server = bench.Span{From: 50_400, To: 50_600}, 1 // 400 µs each way
+	span := func(from, to int64) []bench.Span { return []bench.Span{{From: from, To: to}} }
+	gc := stalls{causeGC: span(50_000, 50_300)}
 	for _, c := range []struct {
-		cause string
-		held  held
+		cause  string
+		stalls allStalls
 	}{
-		{unknown, held{}},
-		{unknown, held{client: disturbances{scheduling: {{1900, 9000}}}}}, // a tenth of its time
-		{"scheduling at the client", held{client: disturbances{scheduling: {{1500, 1900}}, collection: {{1000, 1300}}}}},
-		{"garbage collection at the server", held{servers: [2]disturbances{1: {collection: {{50_000, 50_300}}}}}},
-		{unknown, held{servers: [2]disturbances{{collection: {{50_000, 50_300}}}}}}, // the other server
+		{causeUnknown, allStalls{}},
+		{causeUnknown, allStalls{client: stalls{causeScheduling: span(1900, 9000)}}}, // a tenth of its time
+		{
+			"scheduling at the client",
+			allStalls{client: stalls{causeScheduling: span(1500, 1900), causeGC: span(1000, 1300)}},
+		},
+		{"garbage collection at the server", allStalls{servers: [2]stalls{1: gc}}},
+		{causeUnknown, allStalls{servers: [2]stalls{0: gc}}}, // the other server
 	} {
-		if got := c.held.cause(&r); got != c.cause {
-			t.Errorf("%s, not %s", got, c.cause)
+		if got := c.stalls.cause(&r); got != c.cause {
+			t.Errorf("cause with stalls %v = %q, want %q", c.stalls, got, c.cause)
 		}
 	}
 }
 
-func TestGarbageCollectionsAreSeen(t *testing.T) {
-	w := &watcher{began: time.Now()}
+func TestMonitorDetectsGC(t *testing.T) {
+	m := &monitor{start: time.Now()}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	var watching sync.WaitGroup
-	watching.Go(func() { w.watch(ctx) })
-	for len(w.collections.all()) == 0 && ctx.Err() == nil {
-		runtime.GC()
+	defer cancel()
+	err := m.workload().While(ctx, func() error {
+		for m.gc.since(0) == nil && ctx.Err() == nil {
+			runtime.GC()
+		}
+		return nil
+	})
+	if err != nil {
+		t.Errorf("no garbage collection detected: %v", err)
 	}
-	if ctx.Err() != nil {
-		t.Error("none")
-	}
-	cancel()
-	watching.Wait()
 }

@@ -2,152 +2,196 @@ package house
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"klatch/internal/bench"
+	"klatch/internal/bench/launch"
+	"klatch/internal/sys/clock"
 )
 
-// Run measures all combinations. After an error, it returns the results until then.
-func Run(ctx context.Context, opts Options) (Result, error) {
-	opts.setDefaults()
-	ctx, cancel := context.WithCancel(ctx)
-	own := &watcher{began: time.Now()}
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	defer cancel()
-	watching.Go(func() { own.watch(ctx) })
+// Options configure [Run].
+type Options struct {
+	Clients []int // numbers of clients
+	Replies []int // minimum reply sizes, in bytes
+	Pauses  []int // think times in ms, ascending; each number of clients is also measured without one
 
-	result := Result{Crash: opts.Crash}
-	for _, combinations := range opts.runs() {
-		var names []string
-		for _, c := range combinations {
-			names = append(names, c.String())
-		}
-		opts.Progress(strings.Join(names, "; "))
-		cells, err := measure(ctx, &opts, own, combinations)
-		result.Cells = append(result.Cells, cells...)
-		if err != nil {
-			return result, fmt.Errorf("%s: %w", strings.Join(names, "; "), err)
-		}
-	}
-	result.Complete = true
-	return result, nil
+	Calls       int  // per method and client, without think time
+	PausedCalls int  // the same with think time
+	Crash       bool // kill a server halfway through each run
 }
 
-// measure measures some combinations at the same time, on servers of their own.
-func measure(ctx context.Context, opts *Options, own *watcher, combinations []Combination) (cells []Cell, err error) {
-	c, err := startCluster(ctx)
-	defer func() { err = errors.Join(err, c.stop()) }()
-	if err != nil {
-		return nil, err
+// Defaults returns the options for the 48 combinations.
+func Defaults() Options {
+	return Options{
+		Clients: []int{1, 4, 7, 10}, Replies: []int{0, 256, 512, 1024}, Pauses: []int{20, 40},
+		Calls: 5000, PausedCalls: 150,
 	}
-	if err := welcome(ctx, c); err != nil {
-		return nil, err
-	}
-	loads := makeLoads(opts, own, c, combinations)
-	var player *gambler
-	if opts.Crash {
-		if player, err = startGambler(ctx, c); err != nil {
-			return nil, err
-		}
-		defer player.client.close()
-	}
-	requests, err := runAll(ctx, loads, player)
-	if err != nil {
-		return nil, err
-	}
-	off := 0
-	if player != nil {
-		if off, err = player.chipsOff(ctx); err != nil {
-			return nil, err
-		}
-	}
-	held, err := heldUp(ctx, c, own, opts.Crash)
-	if err != nil {
-		return nil, err
-	}
-	for i, l := range loads {
-		cells = append(cells, newCell(l, requests[i], held, off))
-	}
-	return cells, nil
 }
 
-// makeLoads returns the loads of a run. All have their middle at the same time, which is when a server may be killed.
-func makeLoads(opts *Options, own *watcher, c *cluster, combinations []Combination) (loads []*load) {
-	longest := 0
-	for _, combination := range combinations {
-		longest = max(longest, combination.Pause)
-	}
-	for _, combination := range combinations {
-		l := &load{Combination: combination, calls: opts.calls(combination), cluster: c, clock: own, middle: func() {}}
-		l.delay = time.Duration(l.calls*(longest-l.Pause)) * time.Millisecond
-		if opts.Crash && l.Pause == longest {
-			l.middle = func() { c.kill(firstServer) }
-		}
-		loads = append(loads, l)
-	}
-	return loads
+// guestBalance is the balance of the player that all clients read.
+const guestBalance = 1000
+
+var methods = [...]struct{ name, arguments string }{
+	{"getPlayerName", `{"id":"guest"}`},
+	{"readBalance", `{"playerID":"guest"}`},
 }
 
-// runAll runs all loads, and a player beside them if there is one.
-func runAll(ctx context.Context, loads []*load, player *gambler) ([][]request, error) {
-	requests, failures := make([][]request, len(loads)), make([]error, len(loads)+1)
-	var running, playing sync.WaitGroup
-	during, end := context.WithCancel(ctx)
-	defer end()
-	if player != nil {
-		playing.Go(func() { failures[len(loads)] = player.play(during) })
-	}
-	for i, l := range loads {
-		running.Go(func() { requests[i], failures[i] = l.run(ctx) })
-	}
-	running.Wait()
-	end()
-	playing.Wait()
-	return requests, errors.Join(failures...)
-}
-
-// welcome creates the player that all clients read. It then reads the player once on each server, so that both have a copy in memory.
-func welcome(ctx context.Context, c *cluster) error {
-	for server := range c.addresses {
-		client := newClient("host", c, server)
-		defer client.close()
-		arguments := fmt.Sprintf(`{"uid":"host","oid":"1","id":%s,"name":"Guest","balance":%d}`, guest, guestBalance)
-		if a, err := client.call(ctx, "savePlayer", arguments, anyReply); err != nil || a.status != http.StatusOK {
-			return errors.Join(err, fmt.Errorf("savePlayer got %d %s", a.status, a.body))
-		}
-		for _, m := range methods {
-			if _, err := client.call(ctx, m.name, m.arguments, anyReply); err != nil {
-				return err
+// Run measures all combinations. After an error, it returns the results so far.
+func Run(ctx context.Context, o Options, logf bench.Logf) (Result, error) {
+	result, own := Result{Crash: o.Crash}, &monitor{start: time.Now()}
+	err := own.workload().While(ctx, func() error {
+		for _, clients := range o.Clients {
+			for _, size := range o.Replies {
+				// Combinations with think time leave the machine almost idle, so they run concurrently.
+				for _, pauses := range [][]int{{0}, o.Pauses} {
+					r := &run{Options: o, monitor: own}
+					for _, pause := range pauses {
+						r.combinations = append(r.combinations, Combination{clients, size, pause})
+					}
+					logf("%v", r.combinations)
+					cells, err := r.measure(ctx)
+					if err != nil {
+						return fmt.Errorf("%v: %w", r.combinations, err)
+					}
+					result.Cells = append(result.Cells, cells...)
+				}
 			}
+		}
+		return nil
+	})
+	result.Complete = err == nil
+	return result, err
+}
+
+// run measures some combinations concurrently, on fresh servers.
+type run struct {
+	Options
+	combinations []Combination
+	monitor      *monitor // of this process
+	servers      *launch.Group
+}
+
+func (r *run) newClient(name string, server int) client {
+	return client{name: name, addresses: r.servers.Addresses, server: server}
+}
+
+func (r *run) measure(ctx context.Context) (cells []Cell, err error) {
+	if r.servers, err = launch.Start(ctx, launch.Spec{Name: "house", Nodes: 2}); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, r.servers.Stop()) }()
+	if err := r.warmUp(ctx); err != nil {
+		return nil, err
+	}
+	player := &gambler{client: r.newClient("gambler", victim)}
+	defer player.Close()
+	gambling := bench.Workload{Pause: gamblerPause, Do: player.play}
+	if r.Crash {
+		gambling.Clients = 1
+		if err := player.join(ctx); err != nil {
+			return nil, err
+		}
+	}
+	cells = make([]Cell, len(r.combinations))
+	requests := make([][]request, len(cells))
+	err = gambling.While(ctx, func() error {
+		loads, ctx := errgroup.WithContext(ctx)
+		for i, c := range r.combinations {
+			cells[i].Combination = c
+			loads.Go(func() (err error) {
+				requests[i], err = r.load(ctx, &cells[i])
+				return err
+			})
+		}
+		return loads.Wait()
+	})
+	if err != nil {
+		return nil, err
+	}
+	chipsOff := 0
+	if r.Crash {
+		chipsOff, err = player.chipsOff(ctx)
+	}
+	stalls, stallsErr := r.stalls(ctx)
+	for i := range cells {
+		cells[i].ChipsOff = chipsOff
+		cells[i].analyze(requests[i], &stalls)
+	}
+	return cells, errors.Join(err, stallsErr)
+}
+
+// warmUp creates the player that all clients read, and gets it cached on both servers.
+func (r *run) warmUp(ctx context.Context) error {
+	save := fmt.Sprintf(`{"uid":"host","oid":"1","id":"guest","name":"Guest","balance":%d}`, guestBalance)
+	for server := range r.servers.Addresses {
+		c := r.newClient("host", server)
+		defer c.Close()
+		_, err := c.call(ctx, "savePlayer", save)
+		for _, m := range methods {
+			if err == nil {
+				_, err = c.call(ctx, m.name, m.arguments)
+			}
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// heldUp returns what held up this process and the servers. It is not known of a server that was killed.
-func heldUp(ctx context.Context, c *cluster, own *watcher, crash bool) (held held, err error) {
-	held.client = own.disturbances()
-	for server, address := range c.addresses {
-		if crash && server == firstServer {
-			continue
+// load runs the clients of a cell, and stores their latencies in it.
+func (r *run) load(ctx context.Context, cell *Cell) ([]request, error) {
+	calls, longest := r.Calls, r.combinations[len(r.combinations)-1].Pause
+	if cell.Pause > 0 {
+		calls = r.PausedCalls
+	}
+	// The delay makes all loads of a run reach their midpoint, where a server may be killed, at the same time.
+	if err := clock.Sleep(ctx, time.Duration(calls*(longest-cell.Pause))*time.Millisecond); err != nil {
+		return nil, err
+	}
+	clients := make([]client, cell.Clients)
+	for i := range clients {
+		clients[i] = r.newClient(fmt.Sprint(i+1), i%2)
+		clients[i].padding = cell.Reply
+		defer clients[i].Close()
+	}
+	total, server, middleware := bench.NewRecorder(), bench.NewRecorder(), bench.NewRecorder()
+	w := bench.Workload{Clients: cell.Clients, Requests: calls * len(methods)}
+	w.Pause = time.Duration(cell.Pause) * time.Millisecond
+	requests := make([]request, w.Clients*w.Requests)
+	var done atomic.Int64
+	w.Do = func(ctx context.Context, client, n int) (err error) {
+		m, q := methods[n%len(methods)], &requests[client*w.Requests+n]
+		q.number, q.atClient.From = n+1, r.monitor.now()
+		q.reply, err = clients[client].call(ctx, m.name, m.arguments)
+		q.atClient.To, q.body = r.monitor.now(), nil
+		total.Add(time.Duration(q.atClient.Length())*time.Microsecond, err)
+		server.Add(time.Duration(q.AtServer.Length())*time.Microsecond, err)
+		middleware.Add(time.Duration(q.middleware())*time.Microsecond, err)
+		if done.Add(1) == int64(len(requests)/2) && r.Crash && cell.Pause == longest {
+			r.servers.Kill(victim)
 		}
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/disturbances", nil)
-		if err != nil {
-			return held, err
-		}
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			return held, err
-		}
-		defer response.Body.Close()
-		if err := json.NewDecoder(response.Body).Decode(&held.servers[server]); err != nil {
-			return held, err
+		return err
+	}
+	err := w.Run(ctx)
+	cell.Client, cell.Server, cell.Middleware = total.Timeline(), server.Timeline(), middleware.Timeline()
+	return requests, err
+}
+
+// stalls collects the stalls of this process and of the surviving servers.
+func (r *run) stalls(ctx context.Context) (all allStalls, err error) {
+	all.client = r.monitor.stalls()
+	client := bench.NewClient()
+	defer client.CloseIdleConnections()
+	for i, address := range r.servers.Addresses {
+		if err == nil && (i != victim || !r.Crash) {
+			_, err = client.Send(ctx, bench.Request{URL: "http://" + address + stallsPath, JSON: &all.servers[i]})
 		}
 	}
-	return held, nil
+	return all, err
 }

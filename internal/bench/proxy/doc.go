@@ -1,13 +1,12 @@
-// Package proxy measures caching proxies that gossip: klatch bench proxy. It repeats the three experiments of the
-// thesis that introduced such proxies. The origin is a database with the API of CouchDB. In front of it are one single
-// proxy, and a group of three that gossip.
+// Package proxy implements klatch bench proxy, which repeats the three experiments of the thesis that introduced
+// gossiping caching proxies. The origin is a database with the API of CouchDB. In front of it are a standalone proxy
+// and a cluster of three.
 //
-//	requests  one client requests the same document many times. It takes turns between four ways: the origin, the origin with
-//	          a client cache that validates each time, the single proxy, and a proxy of the group
-//	told      a document changes in the database, and the proxies send an event to three devices. The tool measures the time
-//	          from the line in the database's change feed to each event. Then the devices read the document
-//	load      many clients request a hundred documents in parallel
+//	requests  one client requests the same document repeatedly, alternating between four routes: the origin, the
+//	          origin with a client cache that always revalidates, the standalone proxy, and a proxy of the cluster
+//	told      a document changes in the database, and the proxies notify three devices, which then read it. The
+//	          latency is the time from the entry in the database's change feed to each event
+//	load      many clients request a hundred documents concurrently
 //
-// The thesis used other machines, so do not compare the times. Compare the ratios between the rows of one run with the
-// same ratios in the thesis.
+// The thesis used different hardware, so only the ratios between the rows of a run are comparable with it.
 package proxy

@@ -2,94 +2,107 @@ package proxy
 
 import (
 	"fmt"
+	"math"
 	"strings"
 
+	"klatch/internal/bench"
 	"klatch/internal/bench/report"
 )
 
-// Experiment is one of the three experiments.
-type Experiment string
-
 // The experiments.
 const (
-	Requests Experiment = "requests"
-	Told     Experiment = "told"
-	Load     Experiment = "load"
+	requestsExperiment    = "requests"
+	propagationExperiment = "told"
+	loadExperiment        = "load"
 )
 
-// These are the ways to get a document: directly from the origin, or through a proxy.
+// The routes to a document.
 const (
-	Origin           = "origin"
-	ClientCache      = "client cache"
-	SingleProxy      = "one proxy"
-	GossipingProxies = "gossiping proxies"
-	// OneAmongOthers is a gossiping proxy that serves all clients. The other two proxies only purge ten documents per
-	// second. This shows the cost of gossip alone: if all three proxies served clients, they would share the CPUs of
-	// one machine.
-	OneAmongOthers = "one that gossips"
+	viaOrigin      = "origin"
+	viaClientCache = "client cache"
+	viaSingle      = "one proxy"
+	viaCluster     = "gossiping proxies"
+	// viaMember is one proxy of the cluster, while the other two only purge ten documents per second. It isolates the
+	// cost of gossip: three proxies that all serve clients would compete for the CPUs of one machine.
+	viaMember = "one that gossips"
 )
 
-// Result has the results of [Run].
+// The ratios in the thesis. Over 30 requests, its gossiping proxies took 0.121 s per request and its single proxy
+// 0.071 s; under load, 4.65 ms and 2.70 ms. The gossiping proxies served 219 requests per second, the single proxy 576,
+// and the origin 560.
+const (
+	thesisRequests      = 30
+	thesisLatency       = "1.70"
+	thesisLoadLatency   = "1.72"
+	thesisSingleRate    = "1.03"
+	thesisGossipingRate = "0.39"
+)
+
+// Result is the outcome of [Run].
 type Result struct {
 	Rows []Row `json:"rows"`
 }
 
-// Row has the results of one way in one experiment. Times are in ms.
+// Row is the outcome of one experiment on one route.
 type Row struct {
-	Experiment Experiment `json:"experiment"`
-	Way        string     `json:"way"`
-	Size       int        `json:"size"` // number of requests, of devices or of parallel clients
-	// Errors counts failed requests. It also counts reads that returned an older document than the last event had
-	// reported.
-	Errors int `json:"errors"`
-	report.Times
+	Experiment string `json:"experiment"`
+	Route      string `json:"way"`
+	Size       int    `json:"size"`   // number of requests, devices or concurrent clients
+	Errors     int    `json:"errors"` // failed requests, and stale reads after an event
+	bench.Times
 	PerSecond float64 `json:"requestsPerSecond,omitempty"`
 }
 
-// Report implements the interface of [report.Run].
-func (r Result) Report() report.Report {
-	times := report.Table{
-		Title: "Response times", Names: 3, Columns: append(append([]string{"experiment", "size", "way"}, report.TimesColumns...), "requests/s", "errors"),
-		Compare: []string{"mean ms", "p50 ms", "p99 ms"},
-	}
-	ratios := report.Table{Title: "Ratios, and those of the thesis", Names: 3, Columns: []string{"experiment", "size", "ratio", "klatch", "of medians", "thesis"}, Compare: []string{"klatch"}}
-	described := report.Report{Title: "Caching proxies that gossip", Failed: len(r.Rows) == 0, Notes: []string{
-		"Size is the number of requests, of devices or of parallel clients.",
-	}}
-	loads := map[int][]report.Line{}
-	var sizes []int
-	rates := report.Chart{Title: "Requests per second, by the number of clients", Bars: true}
-	for _, row := range r.Rows {
-		var rate any = "" // only measured under load
-		if row.PerSecond > 0 {
-			rate = row.PerSecond
-		}
-		cells := append([]any{string(row.Experiment), row.Size, row.Way}, row.Cells()...)
-		times.Rows = append(times.Rows, append(cells, rate, row.Errors))
-		described.Failed = described.Failed || row.Errors > 0
-		if row.Experiment == Load {
-			rates.Set(row.Way, fmt.Sprint(row.Size), row.PerSecond)
-			if loads[row.Size] == nil {
-				sizes = append(sizes, row.Size)
-			}
-			loads[row.Size] = append(loads[row.Size], report.Line{Name: row.Way, Times: row.Times})
+// sibling returns the row for another route with the same experiment and size, or a zero Row.
+func (res Result) sibling(of Row, route string) Row {
+	for _, row := range res.Rows {
+		if row.Experiment == of.Experiment && row.Size == of.Size && row.Route == route {
+			return row
 		}
 	}
-	described.Charts = []report.Chart{rates}
-	for _, size := range sizes {
-		described.Charts = append(described.Charts, report.Percentiles(fmt.Sprintf("Response times with %d clients, ms", size), loads[size]...))
-	}
-	cost := []string{}
-	for _, c := range r.ratios() {
-		ratios.Rows = append(ratios.Rows, []any{string(c.experiment), c.size, c.what, c.mean, c.median, c.original})
-		if c.experiment == Load && c.way == OneAmongOthers {
-			cost = append(cost, fmt.Sprintf("%.2f (%d clients)", c.mean, c.size))
+	return Row{}
+}
+
+// Report implements [report.Result].
+func (res Result) Report() *report.Report {
+	r := &report.Report{Title: "Gossiping caching proxies", Failed: len(res.Rows) == 0}
+	r.Notef("Size is the number of requests, devices or concurrent clients.")
+	times := r.Table("Response times", 3, "mean ms", "p50 ms", "p99 ms")
+	ratios := r.Table("Ratios, compared with the thesis", 3, "klatch")
+	var overheads []string
+	for _, row := range res.Rows {
+		r.Failed = r.Failed || row.Errors > 0
+		var rate any = "" // measured only under load
+		thesis := ""
+		if row.Experiment == loadExperiment {
+			rate, thesis = row.PerSecond, thesisLoadLatency
+			r.Bars("Requests per second by number of clients").Set(row.Route, fmt.Sprint(row.Size), row.PerSecond)
+			r.Lines(fmt.Sprintf("Response times with %d clients, ms", row.Size)).Percentiles(row.Route, row.Times)
+		} else if row.Experiment == requestsExperiment && row.Size == thesisRequests {
+			thesis = thesisLatency
+		}
+		times.Add("experiment", row.Experiment, "size", row.Size, "way", row.Route).WithTimes(row.Times)
+		times.With("requests/s", rate, "errors", row.Errors)
+
+		single, origin := res.sibling(row, viaSingle), res.sibling(row, viaOrigin)
+		if single.Count == 0 || row.Count == 0 || row.Route != viaMember && row.Route != viaCluster {
+			continue
+		}
+		add := func(what string, mean, median float64, thesis string) {
+			ratios.Add("experiment", row.Experiment, "size", row.Size, "ratio", what,
+				"klatch", mean, "of medians", median, "thesis", thesis)
+		}
+		add("time, "+row.Route+" to one proxy", row.Mean/single.Mean, row.P50/max(single.P50, 1e-3), thesis)
+		if row.Route == viaMember {
+			overheads = append(overheads, fmt.Sprintf("%.2f (%d clients)", row.Mean/single.Mean, row.Size))
+		} else if base := origin.PerSecond; base > 0 {
+			add("requests/s, one proxy to origin", single.PerSecond/base, math.NaN(), thesisSingleRate)
+			add("requests/s, gossiping proxies to origin", row.PerSecond/base, math.NaN(), thesisGossipingRate)
 		}
 	}
-	described.Summary = "Response time of a proxy that gossips, divided by that of one that is alone: " + strings.Join(cost, ", ") + "."
-	if len(cost) == 0 {
-		described.Summary = fmt.Sprintf("%d measurements, none of them of proxies under load.", len(r.Rows))
+	r.Summary = "Latency of a gossiping proxy relative to a standalone one: " + strings.Join(overheads, ", ") + "."
+	if overheads == nil {
+		r.Summary = fmt.Sprintf("%d measurements, none of proxies under load.", len(res.Rows))
 	}
-	described.Tables = []report.Table{times, ratios}
-	return described
+	return r
 }

@@ -7,24 +7,23 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/bench/report"
 )
 
 func sampleResult() Result {
-	times := func(all ...time.Duration) *series { return &series{times: all, took: time.Second} }
-	return Result{Rows: []Row{
-		times(8*time.Millisecond, 12*time.Millisecond).row(Load, Origin, 10),
-		times(time.Millisecond, 3*time.Millisecond, 2*time.Millisecond, 2*time.Millisecond).row(Load, SingleProxy, 10),
-		times(time.Millisecond, 2*time.Millisecond, 3*time.Millisecond, 4*time.Millisecond).row(Load, GossipingProxies, 10),
-	}}
+	row := func(route string, mean, median, perSecond float64) Row {
+		times := bench.Times{Count: 4, Mean: mean, P50: median}
+		return Row{Experiment: loadExperiment, Route: route, Size: 10, Times: times, PerSecond: perSecond}
+	}
+	return Result{Rows: []Row{row(viaOrigin, 10, 8, 2), row(viaSingle, 2, 2, 4), row(viaCluster, 2.5, 2, 4)}}
 }
 
-func TestRatiosAreWithinOneRun(t *testing.T) {
+func TestResultRatios(t *testing.T) {
 	var got []string
-	for _, c := range sampleResult().ratios() {
-		got = append(got, fmt.Sprintf("%s: %.2f, %.2f", c.what, c.mean, c.median))
+	for _, row := range sampleResult().Report().Tables[1].Rows {
+		got = append(got, fmt.Sprintf("%s: %.2f, %.2f", row[2:5]...))
 	}
 	want := []string{
 		"time, gossiping proxies to one proxy: 1.25, 1.00",
@@ -36,23 +35,30 @@ func TestRatiosAreWithinOneRun(t *testing.T) {
 	}
 }
 
-func TestTheReport(t *testing.T) {
+func TestResultReport(t *testing.T) {
 	var out bytes.Buffer
-	if failed, err := report.Run(report.Output{Form: "text"}, &out, func() (Result, error) { return sampleResult(), nil }); failed || err != nil {
-		t.Fatal(failed, err)
+	failed, err := report.Run(report.Output{Format: "text"}, &out, func() (Result, error) {
+		return sampleResult(), nil
+	})
+	if failed || err != nil {
+		t.Fatalf("report.Run() = %t, %v, want false, nil", failed, err)
 	}
-	if !strings.Contains(out.String(), "1.25") || !strings.Contains(out.String(), originalLoad) {
-		t.Error(out.String())
+	if !strings.Contains(out.String(), "1.25") || !strings.Contains(out.String(), thesisLoadLatency) {
+		t.Errorf("report lacks the ratios:\n%s", out.String())
 	}
 	if !(Result{}).Report().Failed || !(Result{Rows: []Row{{Errors: 1}}}).Report().Failed {
-		t.Error("a report without rows or with errors has not failed")
+		t.Error("Failed = false for a report without rows or with errors, want true")
 	}
 }
 
-func TestWrongOptionsAreRefused(t *testing.T) {
-	for _, opts := range []Options{{Rounds: -1}, {Requests: 1 << 30}, {Concurrency: []int{0}}} {
-		if _, err := Run(t.Context(), opts); !errors.Is(err, report.ErrOptions) {
-			t.Errorf("%+v: %v", opts, err)
+func TestRunRejectsInvalidOptions(t *testing.T) {
+	for _, o := range []Options{
+		{Rounds: -1, Sequence: 1, Changes: 1, Requests: 1, Concurrency: []int{1}},
+		{Rounds: 1, Sequence: 1, Changes: 1, Requests: 1 << 30, Concurrency: []int{1}},
+		{Rounds: 1, Sequence: 1, Changes: 1, Requests: 1, Concurrency: []int{0}},
+	} {
+		if _, err := Run(t.Context(), o, t.Logf); !errors.Is(err, bench.ErrOptions) {
+			t.Errorf("Run(%+v) = %v, want ErrOptions", o, err)
 		}
 	}
 }

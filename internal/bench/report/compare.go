@@ -1,89 +1,53 @@
 package report
 
 import (
-	"fmt"
 	"math"
 	"slices"
 )
 
-// compare adds the figures of an earlier run to the report: a table for each table that both have, and lines in the charts.
-func (r *Report) compare(earlier Report) {
-	var tables []Table
+// compare adds an earlier run to the tables and charts that have the same title in both reports.
+func (r *Report) compare(earlier *Report) {
 	for _, t := range r.Tables {
-		i := slices.IndexFunc(earlier.Tables, func(old Table) bool { return old.Title == t.Title })
-		if i >= 0 && len(t.Compare) > 0 {
-			tables = append(tables, t.beside(earlier.Tables[i]))
-		}
-	}
-	r.Tables = append(r.Tables, tables...)
-	addEarlier(r.Charts, earlier.Charts)
-	addEarlier(r.Details, earlier.Details)
-}
-
-// addEarlier adds the lines of the charts of an earlier run to those with the same titles.
-func addEarlier(charts, earlier []Chart) {
-	for i := range charts {
-		for _, old := range earlier {
-			if old.Title == charts[i].Title {
-				charts[i].addEarlier(old)
+		for _, old := range earlier.Tables {
+			if old.Title == t.Title && t.compared != nil {
+				r.Table(t.Title+": the earlier run and this one", t.Keys).compare(old, t)
 			}
 		}
 	}
+	for _, c := range r.Charts {
+		c.compare(earlier.Lines(c.Title))
+	}
 }
 
-// beside returns a table with the compared figures of both runs and their ratio, for the rows that both have.
-func (t Table) beside(old Table) Table {
-	both := Table{Title: t.Title + ": the earlier run and this one", Columns: slices.Clone(t.Columns[:t.Names]), Names: t.Names}
-	for _, name := range t.Compare {
-		both.Columns = append(both.Columns, name+", earlier", "now", "ratio")
-	}
-	for _, row := range t.Rows {
-		i := slices.IndexFunc(old.Rows, func(o []any) bool { return slices.Equal(o[:t.Names], row[:t.Names]) })
+// compare fills t with the compared columns of both runs and their ratios, for the rows that both have.
+func (t *Table) compare(old, now *Table) {
+	for _, row := range now.Rows {
+		i := slices.IndexFunc(old.Rows, func(o []any) bool { return slices.Equal(o[:t.Keys], row[:t.Keys]) })
 		if i < 0 {
 			continue
 		}
-		line := slices.Clone(row[:t.Names])
-		for _, name := range t.Compare {
-			column := slices.Index(t.Columns, name)
-			before, now := old.Rows[i][column], row[column]
+		t.Add()
+		for key := range t.Keys {
+			t.With(now.Columns[key], row[key])
+		}
+		for _, name := range now.compared {
+			before := old.Rows[i][slices.Index(old.Columns, name)].(float64)
+			after := row[slices.Index(now.Columns, name)].(float64)
 			ratio := math.NaN()
-			if b := number(before); b != 0 {
-				ratio = number(now) / b
+			if before != 0 {
+				ratio = after / before
 			}
-			line = append(line, before, now, ratio)
+			t.With(name+", earlier", before, "now", after, "ratio", ratio)
 		}
-		both.Rows = append(both.Rows, line)
 	}
-	return both
 }
 
-// number returns the value of a cell that is an int or a float.
-func number(cell any) float64 {
-	switch n := cell.(type) {
-	case float64:
-		return n
-	case int:
-		return float64(n)
-	case int64:
-		return float64(n)
-	}
-	panic(fmt.Sprintf("the cell %v is compared, but is no number", cell))
-}
-
-// addEarlier adds each series of an earlier run after the same series of this run. The two runs may have different labels.
-func (c *Chart) addEarlier(old Chart) {
+// compare inserts each series of old after the series of the same name.
+func (c *Chart) compare(old *Chart) {
 	for _, s := range old.Series {
-		i := slices.IndexFunc(c.Series, func(now Series) bool { return now.Name == s.Name })
-		if i < 0 {
-			continue
+		if i := c.index(s.Name); i >= 0 {
+			s.Name, s.Class = s.Name+", earlier", c.Series[i].Class+" earlier"
+			c.Series = slices.Insert(c.Series, i+1, s)
 		}
-		values := make([]float64, len(c.Labels))
-		for at, label := range c.Labels {
-			values[at] = math.NaN()
-			if from := slices.Index(old.Labels, label); from >= 0 {
-				values[at] = s.Values[from]
-			}
-		}
-		c.Series = slices.Insert(c.Series, i+1, Series{Name: s.Name + ", earlier", Values: values, earlier: true})
 	}
 }

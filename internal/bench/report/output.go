@@ -1,6 +1,7 @@
 package report
 
 import (
+	"bytes"
 	"encoding/csv"
 	"encoding/json"
 	"errors"
@@ -9,55 +10,40 @@ import (
 	"os"
 	"strings"
 	"text/tabwriter"
+
+	"klatch/internal/bench"
 )
 
-// Output says in which forms [Run] prints a report.
+// Output configures [Run].
 type Output struct {
-	Version string // release of klatch, for the page
-	Form    string // text, csv or json
-	Page    string // file for the web page; empty: none
-	Earlier string // file with the JSON of an earlier run; empty: none
+	Version string // of klatch, for the web page
+	Format  string // text, csv or json
+	Page    string // path of the web page to write, if any
+	Earlier string // path of an earlier run's JSON, if any
 }
 
-// AddFlags adds --report and --compare. Both flag.FlagSet and pflag.FlagSet have the method that it needs.
+// AddFlags adds --report and --compare to a flag.FlagSet or pflag.FlagSet.
 func (o *Output) AddFlags(flags interface {
-	StringVar(value *string, name, usual, usage string)
+	StringVar(p *string, name, value, usage string)
 }) {
-	flags.StringVar(&o.Page, "report", "", "also write the report with charts to this HTML `file`")
-	flags.StringVar(&o.Earlier, "compare", "", "show an earlier run beside this one: a `file` with its output of -o json")
+	flags.StringVar(&o.Page, "report", "", "also write a report with charts to this HTML `file`")
+	flags.StringVar(&o.Earlier, "compare", "", "compare with an earlier run, given as a `file` written by -o json")
 }
 
-// Run measures and prints the report. After an error, it prints what was measured until then. It returns failed as true if the report
-// says so. Run opens the files before it measures, so that a wrong name
-// does not waste a long measurement.
-func Run[R interface{ Report() Report }](o Output, w io.Writer, measure func() (R, error)) (failed bool, err error) {
-	if o.Form != "text" && o.Form != "csv" && o.Form != "json" {
-		return true, fmt.Errorf("%w: -o %q: use text, csv or json", ErrOptions, o.Form)
-	}
+// Result is the raw data of a benchmark.
+type Result interface{ Report() *Report }
+
+// Run calls measure and writes the report to w, even if measure fails with a partial result. It checks its files first,
+// so that a typo does not waste a long run. failed is [Report.Failed].
+func Run[R Result](o Output, w io.Writer, measure func() (R, error)) (failed bool, err error) {
 	var earlier R
-	if o.Earlier != "" {
-		data, err := os.ReadFile(o.Earlier)
-		if err == nil {
-			err = json.Unmarshal(data, &earlier)
-		}
-		if err != nil {
-			return true, fmt.Errorf("%w: --compare %s: %w", ErrOptions, o.Earlier, err)
-		}
-	}
-	if o.Page != "" {
-		page, err := os.OpenFile(o.Page, os.O_CREATE|os.O_WRONLY, 0o644)
-		if err != nil {
-			return true, fmt.Errorf("%w: --report: %w", ErrOptions, err)
-		}
-		page.Close()
+	if err := o.prepare(&earlier); err != nil {
+		return true, err
 	}
 	result, err := measure()
-	if errors.Is(err, ErrOptions) {
-		return true, err
-	}
 	data, encodeErr := json.Marshal(result)
-	if err := errors.Join(err, encodeErr); encodeErr != nil {
-		return true, err
+	if errors.Is(err, bench.ErrOptions) || encodeErr != nil {
+		return true, errors.Join(err, encodeErr)
 	}
 	r := result.Report()
 	if o.Earlier != "" {
@@ -67,49 +53,67 @@ func Run[R interface{ Report() Report }](o Output, w io.Writer, measure func() (
 	if o.Page != "" {
 		err = errors.Join(err, r.writePage(o, data))
 	}
-	switch o.Form {
-	case "json":
-		_, printErr := fmt.Fprintf(w, "%s\n", data)
-		return r.Failed, errors.Join(err, printErr)
-	case "csv":
-		return r.Failed, errors.Join(err, r.writeCSV(w))
+	var out bytes.Buffer
+	switch {
+	case o.Format == "json":
+		fmt.Fprintf(&out, "%s\n", data)
+	case o.Format == "csv":
+		_ = csv.NewWriter(&out).WriteAll(r.Tables[0].lines(func(cell any) string { return fmt.Sprint(cell) }))
+	case r.Text != "":
+		out.WriteString(r.Text)
 	default:
-		return r.Failed, errors.Join(err, r.writeText(w))
+		r.writeText(&out)
 	}
+	_, writeErr := out.WriteTo(w)
+	return r.Failed, errors.Join(err, writeErr)
 }
 
-func (r Report) writeText(w io.Writer) error {
-	if r.Text != "" {
-		_, err := io.WriteString(w, r.Text)
-		return err
+// prepare validates o and decodes the earlier run.
+func (o Output) prepare(earlier any) error {
+	if o.Format != "text" && o.Format != "csv" && o.Format != "json" {
+		return bench.Invalid("-o %q: use text, csv or json", o.Format)
 	}
-	fmt.Fprintln(w, r.Summary)
+	if o.Earlier != "" {
+		data, err := os.ReadFile(o.Earlier)
+		if err == nil {
+			err = json.Unmarshal(data, earlier)
+		}
+		if err != nil {
+			return bench.Invalid("--compare %s: %w", o.Earlier, err)
+		}
+	}
+	if o.Page != "" {
+		page, err := os.OpenFile(o.Page, os.O_CREATE|os.O_WRONLY, 0o644)
+		if err != nil {
+			return bench.Invalid("--report: %w", err)
+		}
+		page.Close()
+	}
+	return nil
+}
+
+func (r *Report) writeText(out *bytes.Buffer) {
+	fmt.Fprintln(out, r.Summary)
 	for _, t := range r.Tables {
-		fmt.Fprintf(w, "\n%s\n", t.Title)
-		lines := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-		fmt.Fprintln(lines, strings.Join(t.Columns, "\t")+"\t")
-		for _, row := range t.Rows {
-			for _, cell := range row {
-				fmt.Fprint(lines, text(cell), "\t")
-			}
-			fmt.Fprintln(lines)
+		fmt.Fprintf(out, "\n%s\n", t.Title)
+		aligned := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
+		for _, line := range t.lines(text) {
+			fmt.Fprintln(aligned, strings.Join(line, "\t")+"\t")
 		}
-		if err := lines.Flush(); err != nil {
-			return err
-		}
+		_ = aligned.Flush() // writing to a buffer cannot fail
 	}
-	_, err := fmt.Fprintln(w, "\n"+strings.Join(r.Notes, "\n"))
-	return err
+	fmt.Fprintln(out, "\n"+strings.Join(r.Notes, "\n"))
 }
 
-func (r Report) writeCSV(w io.Writer) error {
-	lines := [][]string{r.Tables[0].Columns}
-	for _, row := range r.Tables[0].Rows {
-		line := make([]string, len(row))
-		for i, cell := range row {
-			line[i] = fmt.Sprint(cell)
+// lines returns the header and the formatted rows.
+func (t *Table) lines(format func(any) string) [][]string {
+	lines := [][]string{t.Columns}
+	for _, row := range t.Rows {
+		var line []string
+		for _, cell := range row {
+			line = append(line, format(cell))
 		}
 		lines = append(lines, line)
 	}
-	return csv.NewWriter(w).WriteAll(lines)
+	return lines
 }

@@ -20,8 +20,8 @@ var pageText string
 
 var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{"text": text}).Parse(pageText))
 
-// writePage writes the web page. It is one file: the raw data is in a link.
-func (r Report) writePage(o Output, data []byte) error {
+// writePage writes a self-contained web page that embeds the raw data.
+func (r *Report) writePage(o Output, data []byte) error {
 	var page bytes.Buffer
 	err := pageTemplate.Execute(&page, map[string]any{
 		"Report":  r,
@@ -37,7 +37,7 @@ func (r Report) writePage(o Output, data []byte) error {
 	return os.WriteFile(o.Page, page.Bytes(), 0o644)
 }
 
-// command returns the command line that repeats the run.
+// command returns the shell command that reproduces the run.
 func command(args []string) string {
 	line := []string{"klatch"}
 	for _, arg := range args[1:] {
@@ -49,25 +49,20 @@ func command(args []string) string {
 	return strings.Join(line, " ")
 }
 
-// fact is a name and its value.
-type fact struct{ Name, Value string }
-
-// machine describes the machine and the software. It leaves out what the system does not tell.
-func machine(version string) []fact {
-	facts := []fact{{"klatch", version}, {"Go", runtime.Version()}}
+// machine describes the hardware and software, as far as the system exposes them.
+func machine(version string) map[string]string {
+	facts := map[string]string{"klatch": version, "Go": runtime.Version()}
 	var system unix.Utsname
 	if unix.Uname(&system) == nil {
-		facts = append(facts, fact{"Kernel", unix.ByteSliceToString(system.Sysname[:]) + " " + unix.ByteSliceToString(system.Release[:])})
+		facts["Kernel"] = unix.ByteSliceToString(system.Sysname[:]) + " " + unix.ByteSliceToString(system.Release[:])
 	}
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
 		return facts
 	}
-	if all := processors(proc); all != "" {
-		facts = append(facts, fact{"Processors", all})
-	}
+	facts["CPUs"] = cpus(proc)
 	if memory, err := proc.Meminfo(); err == nil && memory.MemTotalBytes != nil {
-		facts = append(facts, fact{"Memory", text(float64(*memory.MemTotalBytes)/(1<<30)) + " GiB"})
+		facts["Memory"] = text(float64(*memory.MemTotalBytes)/(1<<30)) + " GiB"
 	}
 	return facts
 }

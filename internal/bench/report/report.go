@@ -1,57 +1,89 @@
-// Package report prints what a load tool has measured: as text, CSV and JSON, as a web page with charts, and beside an earlier run.
+// Package report renders benchmark results as text, CSV, JSON or a web page with charts, optionally compared with an
+// earlier run.
 //
-// The tool has a type for its results. Its JSON is the raw data, and its method Report describes the data for people:
+// A benchmark has a result type whose JSON encoding is the raw data, and whose Report method presents it:
 //
-//	type Result struct {
-//		Cells []Cell `json:"cells"`
-//	}
-//
-//	func (r Result) Report() report.Report {
-//		times := report.Table{Title: "Response times", Names: 1, Columns: []string{"clients", "mean ms", "p99 ms"}, Compare: []string{"mean ms"}}
-//		for _, c := range r.Cells {
-//			times.Rows = append(times.Rows, []any{c.Clients, c.Mean, c.P99})
+//	func (result Result) Report() *report.Report {
+//		r := &report.Report{Title: "Latency by concurrency", Summary: "…"}
+//		times := r.Table("Response times", 1, "mean ms")
+//		for _, c := range result.Cells {
+//			times.Add("clients", c.Clients, "mean ms", c.Mean)
+//			r.Lines("Response times, ms").Percentiles(c.Name, c.Times)
 //		}
-//		return report.Report{Title: "The house", Summary: "…", Tables: []report.Table{times}, Charts: …}
+//		return r
 //	}
 //
-// The command adds the options -o, --report and --compare with [Output.AddFlags], and measures within [Run]. A [Recorder] collects response
-// times, and [Percentiles] and [OverTime] draw them.
+// The command registers its flags with [Output.AddFlags] and runs the benchmark through [Run].
 package report
 
 import (
-	"errors"
 	"fmt"
 	"math"
+	"slices"
+
+	"klatch/internal/bench"
 )
 
-// Report describes the results of a load tool.
+// Report presents the results of a benchmark.
 type Report struct {
-	Title   string   // what the tool has measured
-	Summary string   // what came out, in one sentence
-	Failed  bool     // there were errors, or the run is not complete; the exit code is then 1
-	Tables  []Table  // -o csv prints the first
-	Charts  []Chart  // only the page has them
-	Details []Chart  // more charts, below the tables of the page
-	Notes   []string // what a reader must know to understand the figures
+	Title   string
+	Summary string   // the outcome, in one sentence
+	Failed  bool     // the run had errors or is incomplete; the exit status is then 1
+	Tables  []*Table // -o csv prints the first
+	Charts  []*Chart // only on the web page
+	Notes   []string // what a reader needs to interpret the figures
 
-	// Text is the output of -o text, for a tool whose lines other programs read. If it is empty, or with --compare, the text has the
-	// tables.
+	// Text, if set, replaces the output of -o text, except with --compare. It is for output that other programs parse.
 	Text string
+}
+
+// Notef adds a note.
+func (r *Report) Notef(format string, args ...any) {
+	r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
 }
 
 // Table has rows of strings, ints and floats.
 type Table struct {
 	Title   string
+	Keys    int // number of leading columns that identify a row
 	Columns []string
-	Names   int      // how many of the first columns name a row
-	Compare []string // the columns that --compare shows for both runs
 	Rows    [][]any
+
+	compared []string
 }
 
-// ErrOptions is returned by a load tool for invalid options.
-var ErrOptions = errors.New("invalid options")
+// Table adds an empty table. --compare shows the compared columns, which must be floats, for both runs.
+func (r *Report) Table(title string, keys int, compared ...string) *Table {
+	t := &Table{Title: title, Keys: keys, compared: compared}
+	r.Tables = append(r.Tables, t)
+	return t
+}
 
-// text formats a cell. It rounds a float to three digits, but never an integer part.
+// Add starts a row. Its arguments alternate between column names and values. All rows must have the same columns.
+func (t *Table) Add(pairs ...any) *Table {
+	t.Rows = append(t.Rows, nil)
+	return t.With(pairs...)
+}
+
+// With extends the last row.
+func (t *Table) With(pairs ...any) *Table {
+	last := len(t.Rows) - 1
+	for pair := range slices.Chunk(pairs, 2) {
+		if last == 0 {
+			t.Columns = append(t.Columns, pair[0].(string))
+		}
+		t.Rows[last] = append(t.Rows[last], pair[1])
+	}
+	return t
+}
+
+// WithTimes extends the last row by latency statistics.
+func (t *Table) WithTimes(s bench.Times) *Table {
+	return t.With("count", s.Count, "mean ms", s.Mean, "dev ms", s.Dev,
+		"p50 ms", s.P50, "p90 ms", s.P90, "p99 ms", s.P99, "p99.9 ms", s.P999, "max ms", s.Max)
+}
+
+// text formats a cell. It rounds floats to about three digits, but never their integer part.
 func text(cell any) string {
 	f, ok := cell.(float64)
 	switch size := math.Abs(f); {
@@ -59,13 +91,9 @@ func text(cell any) string {
 		return fmt.Sprint(cell)
 	case math.IsNaN(f):
 		return ""
-	case size >= 100 || f == 0:
-		return fmt.Sprintf("%.0f", f)
-	case size >= 10:
-		return fmt.Sprintf("%.1f", f)
-	case size >= 1:
-		return fmt.Sprintf("%.2f", f)
+	case f == 0:
+		return "0"
 	default:
-		return fmt.Sprintf("%.3f", f)
+		return fmt.Sprintf("%.*f", int(min(max(2-math.Floor(math.Log10(size)), 0), 3)), f)
 	}
 }

@@ -1,50 +1,47 @@
-// Package sessions is the load tool klatch bench sessions. It sends requests to the test application through a balancer.
+// Package sessions implements klatch bench sessions, which loads the test application through a balancer.
 //
-// Each parent thread creates a session (CREATE). Its children work on the session at the same time: they read it
-// (REFRESH) or change one attribute (UPDATE). Then the parent deletes the session (DELETE). The children share the
-// cookie of the session, like the tabs of a browser. They keep the cookie with the highest version.
+// Each parent thread creates a session (CREATE). Its children then use the session concurrently: they read it (REFRESH)
+// or change one attribute (UPDATE). Finally the parent deletes it (DELETE). Like the tabs of a browser, the children
+// share the session cookie; they keep the one with the highest version.
 //
-// The tool counts errors by kind:
+// Errors are counted by kind:
 //
-//	STALE        the answer has an older version of the session than the request
-//	STATUS nnn   the status is not a success. The tool does not follow redirects, so that all load goes to -b
-//	TRANSPORT    there was no answer, or the connection broke. The tool repeats no request
-//	BODY         the answer is not the JSON of the application
-//	ATTRIBUTES   the session has another number of attributes than at its creation
-//	COOKIE       a new session came without a cookie
+//	STALE        the response has an older session version than the request
+//	STATUS nnn   the status is not 2xx; redirects are not followed, so that all load goes to -b
+//	TRANSPORT    there was no response, or the connection broke; requests are never retried
+//	BODY         the response is not the application's JSON
+//	ATTRIBUTES   the number of attributes has changed since the session was created
+//	COOKIE       a session was created without a cookie
 //
-// The times include only successful operations. Operations per second include failed ones. Quantiles come from a
-// histogram with three digits; mean, deviation and maximum are exact.
+// Latencies include only successful operations. Operations per second also include failed ones.
 //
-// # Waiting
+// # Lock wait
 //
-// If children share a session (-ct 2), their requests may wait for each other: with exclusive locking, only one request
-// works on a session at a time. A request waits longer if the other requests work longer, so the whole wait says little
-// about klatch. The tool reports WAIT beyond work instead: the part of the wait in which no request worked on the
-// session. This is the cost of the locking itself: messages between nodes, writes of leases and reads of the store.
+// With exclusive locking, children that share a session (-ct 2) wait for each other. The total wait depends mostly on
+// how long the application holds the lock, so the report shows "WAIT beyond work" instead: the part of the wait during
+// which no request was working on the session. That is the overhead of locking: messages between nodes, lease writes
+// and store reads.
 //
-// Each answer of the application has three times: when the request reached the node, when its session was loaded, and
-// when its changes were saved. A request waits from the first time to the second, and works from the second to the
-// third. The times do not include the network, the balancer and the tool. They come from the clocks of the nodes, so
-// differences between these clocks make them inexact. The tool does not know the work of failed requests and counts it
-// as zero.
+// Each response has three timestamps: when the request reached the node, when its session was loaded, and when its
+// changes were saved. A request waits from the first to the second, and works from the second to the third. The
+// timestamps exclude the network, the balancer and the load generator, but are subject to clock skew between nodes.
+// Failed requests count as no work.
 //
 // # Situations
 //
-// With --situations the tool starts several kinds of clusters itself, like klatch demo, and prints a table.
+// With --situations, the benchmark starts several kinds of cluster, as klatch demo does, and prints a table.
 //
 // # JSON
 //
-// With -o json the report is one object (times in ms):
+// With -o json, the report is one object, in which empty fields may be omitted:
 //
 //	{
 //	  "errors": 0, "errorKinds": {"STALE": 0, …}, "errorSamples": ["UPDATE STALE: …"],
-//	  "operations": {"CREATE": {"count", "mean_ms", "dev_ms", "p50_ms", "p90_ms", "p99_ms", "p99_9_ms", "max_ms"}, "REFRESH": …},
+//	  "operations": {"CREATE": {"count", "mean_ms", "dev_ms", "p50_ms", …, "max_ms", "overTime"}, "REFRESH": …},
 //	  "waitsBeyondWork": {"count", "mean_ms", …},
 //	  "seconds": 1.5, "operationsPerSecond": 2000, "interrupted": true
 //	}
 //
-// The operations also have "overTime": the percentiles of each part of the run. errorKinds has the kinds that occurred, and errorSamples the first few errors. Empty fields may be missing. With
-// --situations the object is {"situations": [{"situation", "attributes", "bytes", …}]}, where each element also has all
-// fields above. "missing" says what was not measured.
+// With --situations, it is {"situations": [{"situation", "attributes", "bytes", …}], "missing": "…"}. Each element
+// also has the fields above, and "missing" names what was not measured.
 package sessions

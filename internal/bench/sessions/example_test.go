@@ -21,7 +21,8 @@ func ExampleMain() {
 	defer app.Close()
 
 	var out strings.Builder
-	code := sessions.Main(context.Background(), "test", []string{"-b", app.URL, "-ct", "2", "-ci", "5", "-ur", "0"}, &out, os.Stderr)
+	args := []string{"-b", app.URL, "-ct", "2", "-ci", "5", "-ur", "0"}
+	code := sessions.Main(context.Background(), "test", args, &out, os.Stderr)
 
 	fmt.Println("exit code", code)
 	fmt.Println(strings.Join(regexp.MustCompile(`ERRORS: \d+|[A-Z]+ count: \d+`).FindAllString(out.String(), -1), "\n"))

@@ -16,10 +16,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeApp is a simple version of the test application. It answers correctly. A test can set misbehave to give wrong
-// answers.
+// fakeApp is a minimal, correct version of the test application.
 type fakeApp struct {
-	// misbehave may answer a request and return true. If it returns false, the application answers the request.
+	// misbehave intercepts requests. It returns false to pass one on to the application.
 	misbehave func(w http.ResponseWriter, r *http.Request) bool
 
 	mu       sync.Mutex // guards the fields below
@@ -78,18 +77,20 @@ func (a *fakeApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodPost || r.Method == http.MethodPut {
 		setCookie(w, id, s.version)
 	}
-	answer(w, s.version, s.attributes)
+	respond(w, s.version, s.attributes)
 }
 
 func setCookie(w http.ResponseWriter, id string, version int) {
 	http.SetCookie(w, &http.Cookie{Name: "klatch", Value: fmt.Sprintf("%s~%d.n1", id, version)})
 }
 
-func answer(w http.ResponseWriter, version, attributes int) {
-	_ = json.NewEncoder(w).Encode(map[string]any{"node": "n1", "session": "8d85aaaa", "version": strconv.Itoa(version), "attributes": attributes})
+func respond(w http.ResponseWriter, version, attributes int) {
+	_ = json.NewEncoder(w).Encode(map[string]any{
+		"node": "n1", "session": "8d85aaaa", "version": strconv.Itoa(version), "attributes": attributes,
+	})
 }
 
-// only returns a function for fakeApp.misbehave. This function calls misbehave for requests with the given method.
+// only returns a fakeApp.misbehave that intercepts the requests with the given method.
 func only(method string, misbehave http.HandlerFunc) func(http.ResponseWriter, *http.Request) bool {
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == method {
@@ -99,7 +100,7 @@ func only(method string, misbehave http.HandlerFunc) func(http.ResponseWriter, *
 	}
 }
 
-// execute runs the tool with -o json. It returns the exit code and the report.
+// execute runs the benchmark with -o json. It returns the exit status and the report.
 func execute(t *testing.T, base string, args ...string) (code int, got result) {
 	t.Helper()
 	var stdout, stderr bytes.Buffer

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-func TestTheJarKeepsTheHighestVersion(t *testing.T) {
+func TestJarKeepsHighestVersion(t *testing.T) {
 	for name, c := range map[string]struct {
-		answers []string
+		cookies []string
 		want    string
 		version uint64
 	}{
@@ -23,7 +23,7 @@ func TestTheJarKeepsTheHighestVersion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var j jar
-			for _, a := range c.answers {
+			for _, a := range c.cookies {
 				j.put(a)
 			}
 			if value, version := j.get(); value != c.want || version != c.version {
@@ -33,7 +33,7 @@ func TestTheJarKeepsTheHighestVersion(t *testing.T) {
 	}
 }
 
-func TestTheJarIsSharedByChildren(t *testing.T) {
+func TestJarConcurrentUse(t *testing.T) {
 	var j jar
 	var children sync.WaitGroup
 	for i := range 8 {

@@ -2,186 +2,141 @@ package sessions
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
+
+	"klatch/internal/bench"
 )
 
-// operation is a kind of request.
-type operation string
-
+// The operations.
 const (
-	create  operation = "CREATE"
-	refresh operation = "REFRESH"
-	update  operation = "UPDATE"
-	remove  operation = "DELETE"
+	create  = "CREATE"
+	refresh = "REFRESH"
+	update  = "UPDATE"
+	remove  = "DELETE"
 )
 
-var allOperations = []operation{create, refresh, update, remove}
-
-var methods = map[operation]string{
-	create: http.MethodPost, refresh: http.MethodGet, update: http.MethodPut, remove: http.MethodDelete,
-}
-
-// failure is the error of an operation.
-type failure struct {
-	kind   string
-	detail string
-}
-
-func (f *failure) Error() string { return f.kind + ": " + f.detail }
+var (
+	operations = []string{create, refresh, update, remove}
+	methods    = map[string]string{create: "POST", refresh: "GET", update: "PUT", remove: "DELETE"}
+)
 
 const (
-	requestTimeout = 30 * time.Second // in addition to the sleep inside the operation
-	maxAnswer      = 1 << 20          // bytes
-	// maxValue is the largest value that an update sends in its URL. If the values are larger, the update sends no
-	// value. The application then makes a new value of the same size as the old one.
+	requestTimeout = 30 * time.Second // in addition to -os
+	// maxValue is the largest value that an update sends in its URL. Above that, the application generates the value.
 	maxValue = 4096
 )
 
-// kindStale is the failure if an answer has an older version of the session than the request.
-const kindStale = "STALE"
-
-// reply is an answer of the application.
+// reply is the response body of the application.
 type reply struct {
-	Node       string `json:"node"`
-	Session    string `json:"session"`
-	Version    string `json:"version"`
-	Attributes int    `json:"attributes"`
-	visit
+	Node, Session string
+	Version       *uint64 `json:",string"`
+	Attributes    int
+	timing
 }
 
-// perform sends one operation on the session of j and checks the answer.
-func (r *run) perform(ctx context.Context, op operation, j *jar, random *rand.Rand) (reply, error) {
-	carried := uint64(0)
-	request, err := http.NewRequestWithContext(ctx, methods[op], r.operationURL(op, random), nil)
-	if err != nil {
-		return reply{}, &failure{"REQUEST", err.Error()}
+// timing has the timestamps of a request, in Unix µs by the clock of its node.
+type timing struct {
+	Arrived int64 `json:"came"`
+	Loaded  int64 `json:"began"`
+	Saved   int64 `json:"ended"`
+}
+
+// idleWaits returns how long each request waited for the session while no request was working on it.
+func idleWaits(requests []timing) (waits []time.Duration) {
+	var work []bench.Span
+	for _, r := range requests {
+		work = append(work, bench.Span{From: r.Loaded, To: r.Saved})
 	}
+	work = bench.Union(work)
+	for _, r := range requests {
+		wait := bench.Span{From: r.Arrived, To: r.Loaded}
+		waits = append(waits, time.Duration(wait.Length()-wait.Overlap(work))*time.Microsecond)
+	}
+	return waits
+}
+
+// perform sends one operation on the session in j and verifies the response.
+func (r *run) perform(ctx context.Context, op string, j *jar) (got reply, err error) {
+	request := bench.Request{Method: methods[op], URL: r.base + "/app?" + r.query(op).Encode(), JSON: &got}
+	cookie, sent := j.get()
 	if op != create {
-		var cookie string
-		cookie, carried = j.get()
-		request.Header.Set("Cookie", "klatch="+cookie)
+		request.Header = http.Header{"Cookie": {"klatch=" + cookie}}
 	}
-	response, text, err := r.exchange(request)
-	if err != nil {
-		return reply{}, &failure{"TRANSPORT", err.Error()}
+	response, err := r.sendOnce(ctx, request)
+	switch {
+	case err != nil:
+		return got, err
+	case got.Version == nil:
+		return got, bench.Errorf("BODY", "no version")
+	case *got.Version < sent:
+		return got, bench.Errorf("STALE", "%s returned version %d to a request with version %d",
+			got.Node, *got.Version, sent)
+	case op == remove:
+		return got, nil
 	}
-	if response.StatusCode/100 != 2 {
-		return reply{}, &failure{"STATUS " + strconv.Itoa(response.StatusCode), fmt.Sprintf("%.200s", strings.Join(strings.Fields(string(text)), " "))}
-	}
-	var answer reply
-	if err := json.Unmarshal(text, &answer); err != nil {
-		return reply{}, &failure{"BODY", err.Error()}
-	}
-	version, err := strconv.ParseUint(answer.Version, 10, 64)
-	if err != nil {
-		return answer, &failure{"BODY", err.Error()}
-	}
-	if version < carried {
-		return answer, &failure{kindStale, fmt.Sprintf("%s answered version %d to a request with version %d", answer.Node, version, carried)}
-	}
-	for _, cookie := range response.Cookies() {
-		if cookie.Name == "klatch" && op != remove {
-			j.put(cookie.Value)
+	for _, c := range response.Cookies() {
+		if c.Name == "klatch" {
+			cookie = c.Value
+			j.put(cookie)
 		}
 	}
-	if want := r.options.attributes; op != remove && answer.Attributes != want {
-		return answer, &failure{"ATTRIBUTES", fmt.Sprintf("%s answered %d attributes, want %d", answer.Node, answer.Attributes, want)}
+	switch {
+	case got.Attributes != r.attributes:
+		err = bench.Errorf("ATTRIBUTES", "%s returned %d attributes, want %d", got.Node, got.Attributes, r.attributes)
+	case op == create && cookie == "":
+		err = bench.Errorf("COOKIE", "%s created a session without setting a cookie", got.Node)
 	}
-	if value, _ := j.get(); op == create && value == "" {
-		return answer, &failure{"COOKIE", answer.Node + " made a session and set no cookie"}
-	}
-	return answer, nil
+	return got, err
 }
 
-var errBroke = errors.New("the connection broke after the request was sent")
+var errRetry = bench.Errorf("TRANSPORT", "the connection broke after the request was sent")
 
-// exchange sends a request and reads the whole answer. After a broken connection, http.Transport would send a safe
-// request again. exchange prevents this and returns an error, because the tool must report the broken connection.
-func (r *run) exchange(request *http.Request) (*http.Response, []byte, error) {
-	ctx, cancel := context.WithTimeout(request.Context(), requestTimeout+r.options.operationSleep)
+// sendOnce reports a broken connection, which http.Transport would hide by retrying an idempotent request.
+func (r *run) sendOnce(ctx context.Context, request bench.Request) (*http.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout+time.Duration(r.sleepMs)*time.Millisecond)
 	defer cancel()
-	var sent, broke atomic.Bool
-	request = request.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	var sent atomic.Bool
+	response, err := r.client.Send(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		WroteRequest: func(info httptrace.WroteRequestInfo) { sent.Store(info.Err == nil) },
 		GetConn: func(string) {
 			if sent.Load() {
-				broke.Store(true)
-				cancel()
+				abort(errRetry)
 			}
 		},
-		WroteRequest: func(wrote httptrace.WroteRequestInfo) {
-			if wrote.Err == nil {
-				sent.Store(true)
-			}
-		},
-	}))
-	response, err := r.client.Do(request)
-	if broke.Load() {
-		if err == nil {
-			response.Body.Close()
-		}
-		return nil, nil, errBroke
+	}), request)
+	if errors.Is(context.Cause(ctx), errRetry) {
+		return nil, errRetry
 	}
-	if err != nil {
-		return nil, nil, err
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
-	return response, text, err
+	return response, err
 }
 
-func (r *run) operationURL(op operation, random *rand.Rand) string {
+func (r *run) query(op string) url.Values {
 	query := url.Values{}
 	switch op {
 	case create:
-		query.Set("attributes", strconv.Itoa(r.options.attributes))
-		query.Set("size", strconv.Itoa(r.options.size))
+		query.Set("attributes", fmt.Sprint(r.attributes))
+		query.Set("size", fmt.Sprint(r.size))
 	case update:
-		query.Set("name", "a"+strconv.Itoa(random.IntN(r.options.attributes)))
-		if r.options.size <= maxValue {
-			query.Set("value", randomValue(random, r.options.size))
+		query.Set("name", fmt.Sprint("a", rand.N(r.attributes)))
+		if r.size <= maxValue {
+			value := make([]byte, r.size)
+			for i := range value {
+				value[i] = "abcdefghijklmnopqrstuvwxyz012345"[rand.N(32)]
+			}
+			query.Set("value", string(value))
 		}
 	}
-	if ms := r.options.operationSleep.Milliseconds(); ms > 0 {
-		query.Set("sleep", strconv.FormatInt(ms, 10))
+	if r.sleepMs > 0 {
+		query.Set("sleep", fmt.Sprint(r.sleepMs))
 	}
-	return r.options.base.String() + "/app?" + query.Encode()
-}
-
-func randomValue(random *rand.Rand, size int) string {
-	const letters = "abcdefghijklmnopqrstuvwxyz012345" // 32 letters, so each takes five random bits
-	value := make([]byte, size)
-	for i := range value {
-		value[i] = letters[random.Uint32()>>27]
-	}
-	return string(value)
-}
-
-// timed performs one operation, records its time and its error, and reports whether it succeeded.
-func (r *run) timed(ctx context.Context, who string, op operation, j *jar, random *rand.Rand) (reply, bool) {
-	begin := time.Now()
-	answer, err := r.perform(ctx, op, j, random)
-	took := time.Since(begin)
-	if err != nil && ctx.Err() != nil {
-		return answer, false // the user has ended the run, so do not count an error
-	}
-	r.stats.record(op, took, err)
-	if r.options.debug {
-		result := fmt.Sprintf("%s:%s", answer.Node, answer.Session)
-		if err != nil {
-			result = err.Error()
-		}
-		r.line("%s (%s): %s res=%s time=%d\n", begin.Format("15:04:05.000"), who, op, result, took.Milliseconds())
-	}
-	return answer, err == nil
+	return query
 }

@@ -5,59 +5,54 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"time"
 
 	"klatch/internal/bench/report"
 )
 
-func TestDefaults(t *testing.T) {
+func TestParseOptionsDefaults(t *testing.T) {
 	got, err := parseOptions(nil, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.base.String() != "http://127.0.0.1:8002" {
-		t.Errorf("base %s", got.base)
+	want := options{
+		base: "http://127.0.0.1:8002", parents: 1, children: 1, attributes: 10, size: 100, updatePercent: 50,
+		iterations: 1, operations: 1, output: report.Output{Format: "text"},
 	}
-	got.base = nil
-	want := options{parents: 1, children: 1, attributes: 10, size: 100, updatePercent: 50, iterations: 1, operations: 1, output: report.Output{Form: "text"}}
 	if got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
-func TestTheClassicCommandLine(t *testing.T) {
-	got, err := parseOptions(strings.Fields("-b http://balancer:8000/ -t 16 -ct 2 -a 20 -s 100 -ur 30 -os 5 -ts 7 -i 3 -ci 4 -d -o json"), io.Discard)
+func TestParseOptionsAllFlags(t *testing.T) {
+	const args = "-b http://balancer:8000/ -t 16 -ct 2 -a 20 -s 100 -ur 30 -os 5 -ts 7 -i 3 -ci 4 -d -o json"
+	got, err := parseOptions(strings.Fields(args), io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.base.String() != "http://balancer:8000" {
-		t.Errorf("base %s", got.base)
-	}
-	got.base = nil
 	want := options{
-		parents: 16, children: 2, attributes: 20, size: 100, updatePercent: 30, iterations: 3, operations: 4,
-		operationSleep: 5 * time.Millisecond, thinkTime: 7 * time.Millisecond, debug: true, output: report.Output{Form: "json"},
+		base: "http://balancer:8000", parents: 16, children: 2, attributes: 20, size: 100, updatePercent: 30,
+		iterations: 3, operations: 4, sleepMs: 5, thinkMs: 7, debug: true, output: report.Output{Format: "json"},
 	}
 	if got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
-func TestSituationsHaveTheirOwnLoadUnlessOneIsGiven(t *testing.T) {
+func TestParseOptionsSituationDefaults(t *testing.T) {
 	got, err := parseOptions(strings.Fields("--situations -i 3 --couchbase couchbase://host/b"), io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.parents != 16 || got.iterations != 3 || got.operations != 50 || got.thinkTime != 20*time.Millisecond || got.couchbase == "" {
-		t.Errorf("%+v", got)
+	if got.parents != 16 || got.iterations != 3 || got.operations != 50 || got.thinkMs != 20 || got.couchbase == "" {
+		t.Errorf("unexpected result %+v", got)
 	}
 }
 
-func TestWrongOptionsAreRefusedInOneLine(t *testing.T) {
+func TestMainRejectsInvalidOptions(t *testing.T) {
 	for args, says := range map[string]string{
 		"-t 0":                           "-t 0: use 1 to 10000",
 		"-ct 2000":                       "-ct 2000",
-		"-t 10000 -ct 1000 -ci 0":        "threads at once",
+		"-t 10000 -ct 1000 -ci 0":        "concurrent threads",
 		"-a -1":                          "-a -1",
 		"-a 0":                           "-ur 0",
 		"-s 2000000":                     "-s 2000000",
@@ -65,7 +60,7 @@ func TestWrongOptionsAreRefusedInOneLine(t *testing.T) {
 		"-os 70000":                      "-os 70000",
 		"-ts -5":                         "-ts -5",
 		"-i 0":                           "-i 0",
-		"-t 100 -i 1000 -ci 1000":        "operations in all: at most 10000000",
+		"-t 100 -i 1000 -ci 1000":        "operations in total: at most 10000000",
 		"-i x":                           "-i",
 		"-unknown":                       "-unknown",
 		"-o xml":                         "use text, csv or json",
@@ -74,25 +69,30 @@ func TestWrongOptionsAreRefusedInOneLine(t *testing.T) {
 		"-b http://127.0.0.1:8002/?a=b":  "use a URL such as",
 		"-b http://127.0.0.1:8002/#here": "use a URL such as",
 		"--situations -a 5":              "-a cannot be used with --situations",
-		"--couchbase couchbase://host/b": "--couchbase is for --situations",
+		"--couchbase couchbase://host/b": "--couchbase requires --situations",
 		"more":                           `unexpected argument "more"`,
 	} {
 		var stdout, stderr bytes.Buffer
 		code := Main(t.Context(), "test", strings.Fields(args), &stdout, &stderr)
-		if code != misuse || stdout.Len() > 0 || strings.Count(stderr.String(), "\n") != 1 || !strings.Contains(stderr.String(), says) {
-			t.Errorf("%s: exit code %d, %q and %q; want one line with %q", args, code, stdout.String(), stderr.String(), says)
+		if code != exitUsage || stdout.Len() > 0 || strings.Count(stderr.String(), "\n") != 1 ||
+			!strings.Contains(stderr.String(), says) {
+			t.Errorf("%s: exit status %d, %q and %q; want one line with %q",
+				args, code, stdout.String(), stderr.String(), says)
 		}
 	}
 }
 
-func TestHelpNamesEveryOptionAndShowsExamples(t *testing.T) {
+func TestMainHelp(t *testing.T) {
 	var stdout, stderr bytes.Buffer
-	if code := Main(t.Context(), "test", []string{"-h"}, &stdout, &stderr); code != ok || stderr.Len() > 0 {
-		t.Errorf("exit code %d, %s", code, stderr.String())
+	if code := Main(t.Context(), "test", []string{"-h"}, &stdout, &stderr); code != exitOK || stderr.Len() > 0 {
+		t.Errorf("exit status %d, %s", code, stderr.String())
 	}
-	for _, part := range []string{"Examples:", "-b URL", "-t threads", "-ct children", "-a attributes", "-s bytes", "-ur percent", "-os ms", "-ts ms", "-i sessions", "-ci operations", "-d", "-o form", "-report file", "-compare file"} {
+	for _, part := range []string{
+		"Examples:", "-b URL", "-t threads", "-ct children", "-a attributes", "-s bytes", "-ur percent",
+		"-os ms", "-ts ms", "-i sessions", "-ci operations", "-d", "-o form", "-report file", "-compare file",
+	} {
 		if !strings.Contains(stdout.String(), part) {
-			t.Errorf("no %q in\n%s", part, stdout.String())
+			t.Errorf("output lacks %q:\n%s", part, stdout.String())
 		}
 	}
 }

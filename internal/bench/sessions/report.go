@@ -4,110 +4,126 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/bench/report"
 )
 
-// result has the results of a run.
+// result is the outcome of a run.
 type result struct {
-	Errors     int                        `json:"errors"`
-	Kinds      map[string]int             `json:"errorKinds"`
-	Samples    []string                   `json:"errorSamples,omitempty"`
-	Operations map[operation]report.Times `json:"operations"`
-	// Waits has the times that requests waited for a session while no request worked on it; see idleWaits.
-	Waits   *report.Times `json:"waitsBeyondWork,omitempty"`
-	Seconds float64       `json:"seconds"`
-	// PerSecond is the number of operations divided by the duration of the run. It includes failed operations, and the
-	// duration includes sleeps.
-	PerSecond   float64 `json:"operationsPerSecond"`
-	Interrupted bool    `json:"interrupted,omitempty"`
+	Errors      int                    `json:"errors"`
+	Kinds       map[string]int         `json:"errorKinds"`
+	Samples     []string               `json:"errorSamples,omitempty"`
+	Operations  map[string]bench.Times `json:"operations"`
+	Waits       bench.Times            `json:"waitsBeyondWork,omitzero"` // see idleWaits
+	Seconds     float64                `json:"seconds"`
+	PerSecond   float64                `json:"operationsPerSecond"` // includes failed operations and think time
+	Interrupted bool                   `json:"interrupted,omitempty"`
 }
 
-func (s *stats) result(elapsed time.Duration, interrupted bool) result {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	elapsed = max(elapsed, time.Microsecond) // JSON has no infinite numbers
-	r := result{
-		Errors:      s.failures,
-		Kinds:       maps.Clone(s.kinds),
-		Samples:     slices.Clone(s.samples),
-		Operations:  map[operation]report.Times{},
-		Seconds:     elapsed.Seconds(),
-		PerSecond:   float64(s.done) / elapsed.Seconds(),
-		Interrupted: interrupted,
-	}
-	for op, recorder := range s.operations {
-		if times := recorder.Times(); times.Count > 0 {
-			times.OverTime = recorder.OverTime()
-			r.Operations[op] = times
+func (r *run) result(elapsed time.Duration, interrupted bool) result {
+	seconds, all := max(elapsed.Seconds(), 1e-6), r.all.Stats() // JSON cannot represent infinity
+	times := map[string]bench.Times{}
+	for op, recorder := range r.byOperation {
+		if t := recorder.Timeline(); t.Count > 0 {
+			if r.situations {
+				t.OverTime = nil // the table does not show it, and it would be most of the data
+			}
+			times[op] = t
 		}
 	}
-	if waits := s.waits.Times(); waits.Count > 0 {
-		r.Waits = &waits
+	return result{
+		Errors: all.Errors, Kinds: all.Kinds, Samples: all.Samples, Operations: times, Waits: r.waits.Stats().Times,
+		Seconds: seconds, PerSecond: float64(all.Count+all.Errors) / seconds, Interrupted: interrupted,
 	}
+}
+
+func (res result) failed() bool { return res.Errors > 0 || res.Interrupted }
+
+// Report implements [report.Result]. Its text has the line format of the classic session load generators.
+func (res result) Report() *report.Report {
+	r := &report.Report{Title: "Sessions through a balancer", Failed: res.failed()}
+	printf := func(format string, args ...any) { r.Text += fmt.Sprintf(format+"\n", args...) }
+	if res.Interrupted {
+		r.Summary = "Interrupted: "
+		printf("interrupted: the results are partial")
+	}
+	r.Summary += fmt.Sprintf("%.0f operations per second over %.1f s, with %d errors.",
+		res.PerSecond, res.Seconds, res.Errors)
+	r.Notef("Operations per second include failed operations and think time; response times do not.")
+	printf("ERRORS: %d", res.Errors)
+	for _, kind := range slices.Sorted(maps.Keys(res.Kinds)) {
+		printf("%s: %d", kind, res.Kinds[kind])
+		r.Notef("%s: %d errors", kind, res.Kinds[kind])
+	}
+	for _, sample := range res.Samples {
+		printf("  for example %s", sample)
+		r.Notef("For example %s", sample)
+	}
+	times := r.Table("Response times", 1, "mean ms", "p50 ms", "p99 ms")
+	for _, op := range operations {
+		if t, ok := res.Operations[op]; ok {
+			printf("%s count: %d mean: %.3f dev: %.3f p50: %.3f p99: %.3f max: %.3f",
+				op, t.Count, t.Mean, t.Dev, t.P50, t.P99, t.Max)
+			times.Add("operation", op).WithTimes(t)
+			r.Lines("Response times, ms").Percentiles(op, t)
+			r.Lines("Response times during the run, ms").Timeline(op, t)
+		}
+	}
+	if t := res.Waits; t.Count > 0 {
+		printf("WAIT beyond work count: %d mean: %.3f dev: %.3f p50: %.3f p90: %.3f p99: %.3f p99.9: %.3f max: %.3f",
+			t.Count, t.Mean, t.Dev, t.P50, t.P90, t.P99, t.P999, t.Max)
+		times.Add("operation", "WAIT beyond work").WithTimes(t)
+	}
+	printf("%.0f operations per second, all four kinds and failed ones together, over %.1f s (times in ms)",
+		res.PerSecond, res.Seconds)
 	return r
 }
 
-// good reports whether the run is complete and without errors.
-func (r result) good() bool { return r.Errors == 0 && !r.Interrupted }
-
-// text returns the lines of the classic load tools for sessions.
-func (r result) text() string {
-	var w strings.Builder
-	if r.Interrupted {
-		fmt.Fprintln(&w, "interrupted: the figures are those of what was done")
-	}
-	fmt.Fprintf(&w, "ERRORS: %d\n", r.Errors)
-	for _, kind := range slices.Sorted(maps.Keys(r.Kinds)) {
-		fmt.Fprintf(&w, "%s: %d\n", kind, r.Kinds[kind])
-	}
-	for _, sample := range r.Samples {
-		fmt.Fprintf(&w, "  for example %s\n", sample)
-	}
-	for _, op := range allOperations {
-		if t, ok := r.Operations[op]; ok {
-			fmt.Fprintf(&w, "%s count: %d mean: %.3f dev: %.3f p50: %.3f p99: %.3f max: %.3f\n", op, t.Count, t.Mean, t.Dev, t.P50, t.P99, t.Max)
-		}
-	}
-	if t := r.Waits; t != nil {
-		fmt.Fprintf(&w, "WAIT beyond work count: %d mean: %.3f dev: %.3f p50: %.3f p90: %.3f p99: %.3f p99.9: %.3f max: %.3f\n",
-			t.Count, t.Mean, t.Dev, t.P50, t.P90, t.P99, t.P999, t.Max)
-	}
-	fmt.Fprintf(&w, "%.0f operations per second, all four kinds and failed ones together, over %.1f s (times in ms)\n", r.PerSecond, r.Seconds)
-	return w.String()
+// table is the outcome of --situations.
+type table struct {
+	Runs    []situationRun `json:"situations"`
+	Missing string         `json:"missing,omitempty"` // what was not measured, and how to measure it
 }
 
-// Report implements the interface of [report.Run].
-func (r result) Report() report.Report {
-	times := report.Table{Title: "Response times", Names: 1, Columns: append([]string{"operation"}, report.TimesColumns...), Compare: []string{"mean ms", "p50 ms", "p99 ms"}}
-	var lines []report.Line
-	for _, op := range allOperations {
-		if t, ok := r.Operations[op]; ok {
-			times.Rows = append(times.Rows, append([]any{string(op)}, t.Cells()...))
-			lines = append(lines, report.Line{Name: string(op), Times: t})
+type situationRun struct {
+	Situation string `json:"situation"`
+	sessionSize
+	result
+}
+
+// Report implements [report.Result].
+func (t table) Report() *report.Report {
+	r := &report.Report{Title: "Sessions in several kinds of cluster", Failed: len(t.Runs) == 0}
+	r.Notef("Session sizes are attributes x bytes per attribute.")
+	times := r.Table("Response times, ms", 2, "CREATE mean", "REFRESH mean", "UPDATE mean", "DELETE mean")
+	count, errors := 0, 0
+	for _, run := range t.Runs {
+		size := fmt.Sprintf("%dx%d", run.Attributes, run.Bytes)
+		times.Add("situation", run.Situation, "session", size)
+		for _, op := range operations {
+			s := run.Operations[op]
+			times.With(op+" mean", s.Mean, "dev", s.Dev, "p99", s.P99)
+			count += s.Count
+			if op == refresh || op == update {
+				r.Bars("Mean time of "+op+", ms").Set(size, run.Situation, s.Mean)
+				if run.sessionSize == typicalSize {
+					r.Lines("Response times of "+op+", sessions of "+size+", ms").Percentiles(run.Situation, s)
+				}
+			}
+		}
+		times.With("errors", run.Errors)
+		errors += run.Errors
+		r.Failed = r.Failed || run.failed()
+		for _, sample := range run.Samples {
+			r.Notef("%s, %s: for example %s", run.Situation, size, sample)
 		}
 	}
-	if r.Waits != nil {
-		times.Rows = append(times.Rows, append([]any{"WAIT beyond work"}, r.Waits.Cells()...))
+	if t.Missing != "" {
+		r.Notef("Not measured: %s", t.Missing)
 	}
-	described := report.Report{
-		Title:   "Sessions through a balancer",
-		Summary: fmt.Sprintf("%.0f operations per second over %.1f s, with %d errors.", r.PerSecond, r.Seconds, r.Errors),
-		Failed:  !r.good(), Tables: []report.Table{times},
-		Charts: []report.Chart{report.Percentiles("Response times, ms", lines...), report.During("Response times during the run, ms", lines...)},
-		Notes:  []string{"Operations per second include failed ones and pauses; the response times do not."},
-		Text:   r.text(),
-	}
-	if r.Interrupted {
-		described.Summary = "Interrupted: " + described.Summary
-	}
-	for _, kind := range slices.Sorted(maps.Keys(r.Kinds)) {
-		described.Notes = append(described.Notes, fmt.Sprintf("%s: %d errors", kind, r.Kinds[kind]))
-	}
-	for _, sample := range r.Samples {
-		described.Notes = append(described.Notes, "For example "+sample)
-	}
-	return described
+	r.Summary = fmt.Sprintf("%d operations in %d runs, with %d errors.",
+		count, len(t.Runs), errors)
+	return r
 }

@@ -2,24 +2,28 @@ package sessions
 
 import (
 	"encoding/json"
+	"io"
 	"strings"
 	"testing"
 	"time"
+
+	"klatch/internal/bench"
 )
 
-func TestTheReport(t *testing.T) {
-	s := newStats()
+func TestResultReport(t *testing.T) {
+	s := newRun(options{}, io.Discard)
 	s.record(create, 2*time.Millisecond, nil)
 	s.record(refresh, time.Millisecond, nil)
 	s.record(refresh, 3*time.Millisecond, nil)
-	s.record(update, time.Millisecond, &failure{kindStale, "n2 answered version 1 to a request with version 2"})
+	s.record(update, time.Millisecond, bench.Errorf("STALE", "n2 returned version 1 to a request with version 2"))
 	got := s.result(2*time.Second, false).Report()
-	if !got.Failed || got.Summary != "2 operations per second over 2.0 s, with 1 errors." || len(got.Tables[0].Rows) != 2 {
-		t.Errorf("%+v", got)
+	if !got.Failed || got.Summary != "2 operations per second over 2.0 s, with 1 errors." ||
+		len(got.Tables[0].Rows) != 2 {
+		t.Errorf("unexpected result %+v", got)
 	}
 	want := `ERRORS: 1
 STALE: 1
-  for example UPDATE STALE: n2 answered version 1 to a request with version 2
+  for example UPDATE STALE: n2 returned version 1 to a request with version 2
 CREATE count: 1 mean: 2.000 dev: 0.000 p50: 2.000 p99: 2.000 max: 2.000
 REFRESH count: 2 mean: 2.000 dev: 1.414 p50: 1.000 p99: 3.000 max: 3.000
 2 operations per second, all four kinds and failed ones together, over 2.0 s (times in ms)
@@ -27,25 +31,28 @@ REFRESH count: 2 mean: 2.000 dev: 1.414 p50: 1.000 p99: 3.000 max: 3.000
 	if got.Text != want {
 		t.Errorf("got\n%s\nwant\n%s", got.Text, want)
 	}
-	if notes := strings.Join(got.Notes, "\n"); !strings.Contains(notes, "STALE: 1") || !strings.Contains(notes, "n2 answered version 1") {
-		t.Error(notes)
+	notes := strings.Join(got.Notes, "\n")
+	if !strings.Contains(notes, "STALE: 1") || !strings.Contains(notes, "n2 returned version 1") {
+		t.Errorf("notes lack the error and its sample:\n%s", notes)
 	}
 }
 
-func TestOnlyTheFirstFailuresAreKeptInWords(t *testing.T) {
-	s := newStats()
+func TestResultLimitsErrorSamples(t *testing.T) {
+	s := newRun(options{}, io.Discard)
 	for range 1000 {
-		s.record(update, time.Millisecond, &failure{"STATUS 500", "again"})
+		s.record(update, time.Millisecond, bench.Errorf("STATUS 500", "again"))
 	}
 	got := s.result(time.Second, false)
-	if got.Errors != 1000 || got.Kinds["STATUS 500"] != 1000 || len(got.Samples) != maxSamples || len(got.Operations) != 0 {
-		t.Errorf("%+v", got)
+	if got.Errors != 1000 || got.Kinds["STATUS 500"] != 1000 || len(got.Samples) != bench.MaxSamples ||
+		len(got.Operations) != 0 {
+		t.Errorf("unexpected result %+v", got)
 	}
 }
 
-func TestAReportOfNothingIsStillJSON(t *testing.T) {
+func TestResultEmptyIsValidJSON(t *testing.T) {
 	var text strings.Builder
-	if err := json.NewEncoder(&text).Encode(newStats().result(0, true)); err != nil || !strings.Contains(text.String(), `"interrupted":true`) {
-		t.Errorf("%s, %v", text.String(), err)
+	err := json.NewEncoder(&text).Encode(newRun(options{}, io.Discard).result(0, true))
+	if err != nil || !strings.Contains(text.String(), `"interrupted":true`) {
+		t.Errorf("got %s, %v, want JSON for an interrupted run", text.String(), err)
 	}
 }

@@ -6,184 +6,153 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"slices"
-	"sync"
 	"time"
 
+	"golang.org/x/term"
+
+	"klatch/internal/bench"
 	"klatch/internal/bench/report"
-	"klatch/internal/sys/clock"
 )
 
-// Exit codes of Main.
+// Exit statuses of Main.
 const (
-	ok     = 0
-	failed = 1
-	misuse = 2
+	exitOK = iota
+	exitFailed
+	exitUsage
 )
 
-// run is one execution of the tool.
-type run struct {
-	options options
-	client  *http.Client
-	stats   *stats
-	seed    uint64 // seed of the random numbers
-
-	mu    sync.Mutex // held while a line is written to debug, so that lines do not mix
-	debug io.Writer
-}
-
-// Main runs the tool of the given release of klatch with its command line, and returns its exit code: 0 if all went well, 1 if there were
-// errors or ctx ended early, 2 for a wrong command line. If ctx ends early, it reports what was done so far.
+// Main runs the benchmark and returns its exit status: 0 on success, 1 if there were errors or ctx was canceled, and 2
+// for an invalid command line. If ctx is canceled, it reports the results so far.
 func Main(ctx context.Context, version string, args []string, stdout, stderr io.Writer) int {
-	opts, err := parseOptions(args, stdout)
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-		return ok
-	case err != nil:
-		fmt.Fprintf(stderr, "klatch bench sessions: %v (see -h)\n", err)
-		return misuse
+	o, err := parseOptions(args, stdout)
+	if errors.Is(err, flag.ErrHelp) {
+		return exitOK
 	}
-	opts.output.Version = version
-	var incomplete bool
-	if opts.situations {
-		incomplete, err = report.Run(opts.output, stdout, func() (table, error) { return demoClusters(stderr).measure(ctx, opts, stdout, stderr) })
+	if err != nil {
+		fmt.Fprintf(stderr, "klatch bench sessions: %v (see -h)\n", err)
+		return exitUsage
+	}
+	o.output.Version = version
+	var failed bool
+	if o.situations {
+		failed, err = report.Run(o.output, stdout, func() (table, error) {
+			return measureSituations(ctx, o, demoCluster, stdout, stderr)
+		})
 	} else {
-		incomplete, err = report.Run(opts.output, stdout, func() (result, error) { return load(ctx, opts, stdout, stderr), nil })
+		failed, err = report.Run(o.output, stdout, func() (result, error) {
+			return measure(ctx, o, stdout, stderr), nil
+		})
 	}
 	if err != nil {
 		fmt.Fprintln(stderr, "klatch bench sessions:", err)
 	}
 	switch {
-	case errors.Is(err, report.ErrOptions):
-		return misuse
-	case err != nil || incomplete:
-		return failed
+	case errors.Is(err, bench.ErrOptions):
+		return exitUsage
+	case err != nil || failed:
+		return exitFailed
 	}
-	return ok
+	return exitOK
 }
 
-// load runs the load once.
-func load(ctx context.Context, opts options, stdout, stderr io.Writer) result {
-	threads := opts.parents * opts.children
-	transport := &http.Transport{
-		MaxIdleConns:        threads,
-		MaxIdleConnsPerHost: threads,
-		DisableCompression:  true,
-		// This must be shorter than the idle limits of servers and balancers. If it is longer, the tool may send a
-		// request on a connection that the server is just closing.
-		IdleConnTimeout: 30 * time.Second,
-	}
-	defer transport.CloseIdleConnections()
+// run is one execution of the workload.
+type run struct {
+	options
+	client      *bench.Client
+	all, waits  *bench.Recorder
+	byOperation map[string]*bench.Recorder
+	trace       *log.Logger // for -d
+}
+
+func newRun(o options, trace io.Writer) *run {
 	r := &run{
-		options: opts,
-		client: &http.Client{
-			Transport:     transport,
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		},
-		stats: newStats(),
-		seed:  rand.Uint64(),
-		debug: stdout,
+		options: o, client: bench.NewClient(), trace: log.New(trace, "", 0),
+		all: bench.NewRecorder(), waits: bench.NewRecorder(), byOperation: map[string]*bench.Recorder{},
 	}
-	if opts.output.Form != "text" {
-		r.debug = stderr // stdout must have only the JSON object or the CSV
+	for _, op := range operations {
+		r.byOperation[op] = bench.NewRecorder()
 	}
-	endProgress := r.showProgress(stderr)
-	begin := time.Now()
-	r.all(ctx)
-	elapsed := time.Since(begin)
-	endProgress()
-
-	return r.stats.result(elapsed, ctx.Err() != nil)
+	return r
 }
 
-func (r *run) all(ctx context.Context) {
-	var parents sync.WaitGroup
-	for i := range r.options.parents {
-		parents.Go(func() { r.parent(ctx, fmt.Sprintf("parent-%d", i+1), i*r.options.children) })
+func measure(ctx context.Context, o options, stdout, stderr io.Writer) result {
+	if o.output.Format != "text" {
+		stdout = stderr // keep the JSON or CSV clean
 	}
-	parents.Wait()
+	r := newRun(o, stdout)
+	defer r.client.CloseIdleConnections()
+	progress := bench.Workload{Period: 250 * time.Millisecond, Do: func(context.Context, int, int) error {
+		s := r.all.Stats()
+		fmt.Fprintf(stderr, "\r%d of %.0f operations, %d errors ", s.Count+s.Errors, o.total(), s.Errors)
+		return nil
+	}}
+	if file, ok := stderr.(*os.File); ok && term.IsTerminal(int(file.Fd())) && !o.debug {
+		progress.Clients = 1
+		defer fmt.Fprint(stderr, "\r\033[K")
+	}
+	start := time.Now()
+	parents := bench.Workload{Clients: o.parents, Requests: o.iterations, Do: r.session}
+	err := progress.While(ctx, func() error { return parents.Run(ctx) }) // fails only if ctx is canceled
+	return r.result(time.Since(start), err != nil)
 }
 
-// parent creates sessions, one after the other. The number of its first child is firstChild+1.
-func (r *run) parent(ctx context.Context, name string, firstChild int) {
-	for iteration := range r.options.iterations {
-		if ctx.Err() != nil {
-			return
-		}
-		session := &jar{}
-		if _, made := r.timed(ctx, name, create, session, nil); made {
-			var children sync.WaitGroup
-			visits := make([][]visit, r.options.children)
-			for i := range r.options.children {
-				number := firstChild + i + 1
-				random := rand.New(rand.NewPCG(r.seed, uint64(number)<<32|uint64(iteration)))
-				children.Go(func() { visits[i] = r.child(ctx, fmt.Sprintf("%s|child-%d", name, number), session, random) })
+// session creates a session, lets the parent's children use it, and deletes it.
+func (r *run) session(ctx context.Context, parent, _ int) error {
+	name, cookie := fmt.Sprint("parent-", parent+1), &jar{}
+	if _, ok := r.timed(ctx, name, create, cookie); ok && r.operations > 0 {
+		timings := make([][]timing, r.children)
+		children := bench.Workload{Clients: r.children, Requests: r.operations}
+		children.Pause = time.Duration(r.thinkMs) * time.Millisecond
+		children.Do = func(ctx context.Context, child, _ int) error {
+			op := refresh
+			if rand.N(100) < r.updatePercent {
+				op = update
 			}
-			children.Wait()
-			if r.options.children > 1 {
-				r.stats.recordWaits(idleWaits(slices.Concat(visits...)))
+			got, ok := r.timed(ctx, fmt.Sprintf("%s|child-%d", name, parent*r.children+child+1), op, cookie)
+			if ok && got.Arrived > 0 && r.children > 1 {
+				timings[child] = append(timings[child], got.timing)
 			}
+			return nil
 		}
-		if value, _ := session.get(); value != "" { // create may return an error although it has made a session
-			r.timed(ctx, name, remove, session, nil)
+		_ = children.Run(ctx) // the parents' workload reports the cancellation
+		for _, wait := range idleWaits(slices.Concat(timings...)) {
+			r.waits.Add(wait, nil)
 		}
 	}
+	if value, _ := cookie.get(); value != "" { // even a failed CREATE may have created a session
+		r.timed(ctx, name, remove, cookie)
+	}
+	return nil
 }
 
-// child sends requests for a session. It returns the times of the successful requests.
-func (r *run) child(ctx context.Context, name string, session *jar, random *rand.Rand) (visits []visit) {
-	for i := range r.options.operations {
-		if i > 0 && clock.Sleep(ctx, r.options.thinkTime) != nil {
-			return visits
-		}
-		op := refresh
-		if random.IntN(100) < r.options.updatePercent {
-			op = update
-		}
-		if answer, ok := r.timed(ctx, name, op, session, random); ok && answer.Came > 0 {
-			visits = append(visits, answer.visit)
-		}
+// timed performs and records an operation, and reports whether it succeeded.
+func (r *run) timed(ctx context.Context, thread, op string, j *jar) (reply, bool) {
+	start := time.Now()
+	got, err := r.perform(ctx, op, j)
+	latency := time.Since(start)
+	if err != nil && ctx.Err() != nil {
+		return got, false // an interruption is not an error
 	}
-	return visits
+	r.record(op, latency, err)
+	if r.debug {
+		var outcome any = got.Node + ":" + got.Session
+		if err != nil {
+			outcome = err
+		}
+		r.trace.Printf("%s (%s): %s res=%s time=%d",
+			start.Format("15:04:05.000"), thread, op, outcome, latency.Milliseconds())
+	}
+	return got, err == nil
 }
 
-func (r *run) line(format string, args ...any) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	fmt.Fprintf(r.debug, format, args...)
-}
-
-// showProgress shows the progress if w is a terminal. Call end to stop it.
-func (r *run) showProgress(w io.Writer) (end func()) {
-	terminal, isFile := w.(*os.File)
-	if !isFile || r.options.debug {
-		return func() {}
+func (r *run) record(op string, latency time.Duration, err error) {
+	r.byOperation[op].Add(latency, err)
+	if err != nil {
+		err = fmt.Errorf("%s %w", op, err)
 	}
-	if info, err := terminal.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
-		return func() {}
-	}
-	total := r.options.parents * r.options.iterations * (2 + r.options.children*r.options.operations)
-	stop := make(chan struct{})
-	var showing sync.WaitGroup
-	showing.Go(func() {
-		tick := time.NewTicker(250 * time.Millisecond)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				done, failures := r.stats.progress()
-				fmt.Fprintf(w, "\r%d of %d operations, %d errors ", done, total, failures)
-			case <-stop:
-				fmt.Fprint(w, "\r\033[K")
-				return
-			}
-		}
-	})
-	return func() {
-		close(stop)
-		showing.Wait()
-	}
+	r.all.Add(latency, err)
 }

@@ -11,11 +11,11 @@ import (
 	"testing"
 )
 
-func TestARunDoesWhatItsOptionsSay(t *testing.T) {
+func TestRunOperationCounts(t *testing.T) {
 	app, base := startFake(t, nil)
 	code, got := execute(t, base, "-t", "3", "-ct", "2", "-i", "4", "-ci", "5", "-ur", "50", "-a", "7", "-s", "20")
-	if code != ok || got.Errors != 0 {
-		t.Fatalf("exit code %d: %+v", code, got)
+	if code != exitOK || got.Errors != 0 {
+		t.Fatalf("exit status %d: %+v", code, got)
 	}
 	if n := got.Operations[create].Count; n != 12 {
 		t.Errorf("%d CREATE, want 12", n)
@@ -31,25 +31,27 @@ func TestARunDoesWhatItsOptionsSay(t *testing.T) {
 	}
 }
 
-func TestTheWaitBeyondWorkIsShownWhereChildrenShareASession(t *testing.T) {
+func TestRunReportsWaitsForSharedSessions(t *testing.T) {
 	_, base := startFake(t, only(http.MethodGet, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write([]byte(`{"version":"100","attributes":10,"came":1000,"began":3000,"ended":4000}`))
 	}))
-	if _, alone := execute(t, base, "-ur", "0", "-ci", "5"); alone.Waits != nil {
-		t.Errorf("%+v", alone.Waits)
+	if _, alone := execute(t, base, "-ur", "0", "-ci", "5"); alone.Waits.Count != 0 {
+		t.Errorf("unexpected result %+v", alone.Waits)
 	}
 	_, shared := execute(t, base, "-ur", "0", "-ci", "5", "-ct", "2")
-	if shared.Waits == nil || shared.Waits.Count != 10 || shared.Waits.P99 != 2 {
-		t.Errorf("%+v", shared.Waits)
+	if shared.Waits.Count != 10 || shared.Waits.P99 != 2 {
+		t.Errorf("unexpected result %+v", shared.Waits)
 	}
 }
 
-func TestRequestsCarryTheOptions(t *testing.T) {
+func TestRunSendsOptions(t *testing.T) {
 	app, base := startFake(t, nil)
-	if code, got := execute(t, base, "-a", "1", "-s", "12", "-os", "3", "-ur", "100"); code != ok {
-		t.Fatalf("%+v", got)
+	if code, got := execute(t, base, "-a", "1", "-s", "12", "-os", "3", "-ur", "100"); code != exitOK {
+		t.Fatalf("unexpected result %+v", got)
 	}
-	want := []string{`^POST attributes=1&size=12&sleep=3$`, `^PUT name=a0&sleep=3&value=[a-z0-9]{12}$`, `^DELETE sleep=3$`}
+	want := []string{
+		`^POST attributes=1&size=12&sleep=3$`, `^PUT name=a0&sleep=3&value=[a-z0-9]{12}$`, `^DELETE sleep=3$`,
+	}
 	for i, pattern := range want {
 		if !regexp.MustCompile(pattern).MatchString(app.requests[i]) {
 			t.Errorf("request %d is %q, want %s", i, app.requests[i], pattern)
@@ -57,7 +59,13 @@ func TestRequestsCarryTheOptions(t *testing.T) {
 	}
 }
 
-func TestFailuresAreCountedByKind(t *testing.T) {
+func TestRunCountsErrorsByKind(t *testing.T) {
+	reply := func(version, attributes int) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { respond(w, version, attributes) }
+	}
+	text := func(status int, body string) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, status) }
+	}
 	hangUp := func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := w.(http.Hijacker).Hijack()
 		if err == nil {
@@ -70,22 +78,21 @@ func TestFailuresAreCountedByKind(t *testing.T) {
 		kind      string
 		sample    string
 	}{
-		"stale":          {http.MethodGet, func(w http.ResponseWriter, _ *http.Request) { answer(w, 99, 10) }, "STALE", "version 99 to a request with version 100"},
-		"server error":   {http.MethodPut, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "out of\nlemons", 500) }, "STATUS 500", "out of lemons"},
-		"gone":           {http.MethodDelete, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "", 404) }, "STATUS 404", ""},
-		"redirect":       {http.MethodGet, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) }, "STATUS 302", ""},
-		"no JSON":        {http.MethodGet, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) }, "BODY", ""},
-		"no version":     {http.MethodGet, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"attributes":10}`)) }, "BODY", ""},
-		"lost attribute": {http.MethodGet, func(w http.ResponseWriter, _ *http.Request) { answer(w, 100, 9) }, "ATTRIBUTES", "9 attributes, want 10"},
+		"stale":          {http.MethodGet, reply(99, 10), "STALE", "version 99 to a request with version 100"},
+		"server error":   {http.MethodPut, text(500, "out of\nlemons"), "STATUS 500", "out of lemons"},
+		"gone":           {http.MethodDelete, text(404, ""), "STATUS 404", ""},
+		"redirect":       {http.MethodGet, http.RedirectHandler("/", http.StatusFound).ServeHTTP, "STATUS 302", ""},
+		"no JSON":        {http.MethodGet, text(200, "<html>"), "BODY", ""},
+		"no version":     {http.MethodGet, text(200, `{"attributes":10}`), "BODY", ""},
+		"lost attribute": {http.MethodGet, reply(100, 9), "ATTRIBUTES", "9 attributes, want 10"},
+		"no cookie":      {http.MethodPost, reply(100, 10), "COOKIE", ""},
 		"hangs up":       {http.MethodPut, hangUp, "TRANSPORT", ""},
-		// net/http sends a GET again if it fails on a connection that was used before. CREATE has used this connection,
-		// so the tool must prevent the second GET.
+		// net/http would retry a GET that fails on a reused connection, and CREATE has used this one.
 		"hangs up on GET": {http.MethodGet, hangUp, "TRANSPORT", ""},
-		"half an answer": {http.MethodGet, func(w http.ResponseWriter, _ *http.Request) {
+		"truncated body": {http.MethodGet, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Length", "100")
 			_, _ = w.Write([]byte(`{"node"`))
 		}, "TRANSPORT", ""},
-		"no cookie": {http.MethodPost, func(w http.ResponseWriter, _ *http.Request) { answer(w, 100, 10) }, "COOKIE", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, base := startFake(t, only(c.method, c.misbehave))
@@ -94,21 +101,22 @@ func TestFailuresAreCountedByKind(t *testing.T) {
 				percent = "100"
 			}
 			code, got := execute(t, base, "-ur", percent)
-			if code != failed || got.Errors != 1 || got.Kinds[c.kind] != 1 {
-				t.Errorf("exit code %d, %+v; want one %s", code, got, c.kind)
+			if code != exitFailed || got.Errors != 1 || got.Kinds[c.kind] != 1 {
+				t.Errorf("exit status %d, %+v; want one %s", code, got, c.kind)
 			}
-			if len(got.Samples) != 1 || !strings.Contains(got.Samples[0], c.sample) || strings.Contains(got.Samples[0], "\n") {
+			if len(got.Samples) != 1 || !strings.Contains(got.Samples[0], c.sample) ||
+				strings.Contains(got.Samples[0], "\n") {
 				t.Errorf("samples %q, want %q in one line", got.Samples, c.sample)
 			}
 		})
 	}
 }
 
-func TestARequestIsNeverRepeated(t *testing.T) {
+func TestRunNeverRetries(t *testing.T) {
 	var reads atomic.Int32
 	_, base := startFake(t, only(http.MethodGet, func(http.ResponseWriter, *http.Request) {
 		reads.Add(1)
-		panic(http.ErrAbortHandler) // the connection closes without an answer
+		panic(http.ErrAbortHandler) // the connection closes without a response
 	}))
 	execute(t, base, "-ur", "0")
 	if n := reads.Load(); n != 1 {
@@ -116,7 +124,7 @@ func TestARequestIsNeverRepeated(t *testing.T) {
 	}
 }
 
-func TestASessionThatIsNotAsItShouldBeIsEnded(t *testing.T) {
+func TestRunDeletesInvalidSession(t *testing.T) {
 	app, base := startFake(t, nil)
 	app.misbehave = func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodPost {
@@ -125,32 +133,32 @@ func TestASessionThatIsNotAsItShouldBeIsEnded(t *testing.T) {
 		return false
 	}
 	code, got := execute(t, base, "-a", "2")
-	if code != failed || got.Kinds["ATTRIBUTES"] != 1 || got.Operations[remove].Count != 1 {
-		t.Errorf("exit code %d: %+v", code, got)
+	if code != exitFailed || got.Kinds["ATTRIBUTES"] != 1 || got.Operations[remove].Count != 1 {
+		t.Errorf("exit status %d: %+v", code, got)
 	}
 	if len(app.sessions) != 0 {
 		t.Error("the session is left")
 	}
 }
 
-// Two children update at the same time, and the answer with the older version arrives last. Later requests must still
+// Two children update at the same time, and the response with the older version arrives last. Later requests must still
 // send the newer version.
-func TestChildrenKeepTheHighestVersionWhateverTheOrderOfAnswers(t *testing.T) {
+func TestRunKeepsHighestVersion(t *testing.T) {
 	const newer, older = 300, 200
 	var updates atomic.Int32
-	newerAnswered := make(chan struct{})
+	newerSent := make(chan struct{})
 	app, base := startFake(t, nil)
 	app.misbehave = func(w http.ResponseWriter, r *http.Request) bool {
 		switch r.Method {
 		case http.MethodPut:
 			if updates.Add(1) == 1 {
-				<-newerAnswered
+				<-newerSent
 				setCookie(w, "made-1", older)
-				answer(w, older, 10)
+				respond(w, older, 10)
 			} else {
 				setCookie(w, "made-1", newer)
-				answer(w, newer, 10)
-				close(newerAnswered)
+				respond(w, newer, 10)
+				close(newerSent)
 			}
 			return true
 		case http.MethodDelete:
@@ -158,21 +166,22 @@ func TestChildrenKeepTheHighestVersionWhateverTheOrderOfAnswers(t *testing.T) {
 			if cookie.Value != "made-1~300.n1" {
 				t.Errorf("the last request carries %s, want version %d", cookie.Value, newer)
 			}
-			answer(w, newer, 0)
+			respond(w, newer, 0)
 			return true
 		}
 		return false
 	}
-	if code, got := execute(t, base, "-ct", "2", "-ur", "100"); code != ok {
-		t.Errorf("%+v", got)
+	if code, got := execute(t, base, "-ct", "2", "-ur", "100"); code != exitOK {
+		t.Errorf("unexpected result %+v", got)
 	}
 }
 
-func TestDebugPrintsALinePerOperation(t *testing.T) {
+func TestRunDebugPrintsOperations(t *testing.T) {
 	_, base := startFake(t, nil)
 	var stdout, stderr bytes.Buffer
-	if code := Main(t.Context(), "test", []string{"-b", base, "-d", "-ct", "2", "-ur", "0"}, &stdout, &stderr); code != ok {
-		t.Fatalf("exit code %d: %s", code, stderr.String())
+	code := Main(t.Context(), "test", []string{"-b", base, "-d", "-ct", "2", "-ur", "0"}, &stdout, &stderr)
+	if code != exitOK {
+		t.Fatalf("exit status %d: %s", code, stderr.String())
 	}
 	line := regexp.MustCompile(`(?m)^\d\d:\d\d:\d\d\.\d{3} \(parent-1\|child-2\): REFRESH res=n1:8d85aaaa time=\d+$`)
 	if !line.MatchString(stdout.String()) {
@@ -180,7 +189,7 @@ func TestDebugPrintsALinePerOperation(t *testing.T) {
 	}
 }
 
-func TestDebugLeavesTheJSONAlone(t *testing.T) {
+func TestRunDebugKeepsJSONValid(t *testing.T) {
 	_, base := startFake(t, nil)
 	var stdout, stderr bytes.Buffer
 	Main(t.Context(), "test", []string{"-b", base, "-d", "-o", "json"}, &stdout, &stderr)
@@ -189,7 +198,7 @@ func TestDebugLeavesTheJSONAlone(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedRunReportsWhatWasDone(t *testing.T) {
+func TestRunInterruptedReportsPartialResult(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	app, base := startFake(t, nil)
@@ -202,17 +211,17 @@ func TestAnInterruptedRunReportsWhatWasDone(t *testing.T) {
 	}
 	var stdout, stderr bytes.Buffer
 	code := Main(ctx, "test", []string{"-b", base, "-i", "1000000", "-ur", "0"}, &stdout, &stderr)
-	if code != failed || !strings.HasPrefix(stdout.String(), "interrupted") {
-		t.Errorf("exit code %d:\n%s", code, stdout.String())
+	if code != exitFailed || !strings.HasPrefix(stdout.String(), "interrupted") {
+		t.Errorf("exit status %d:\n%s", code, stdout.String())
 	}
 	if !strings.Contains(stdout.String(), "ERRORS: 0\n") || !strings.Contains(stdout.String(), "CREATE count: ") {
-		t.Errorf("what was cut off is no error, and the rest is reported:\n%s", stdout.String())
+		t.Errorf("want no errors and partial results, got:\n%s", stdout.String())
 	}
 }
 
-func TestNobodyThere(t *testing.T) {
+func TestRunUnreachableServer(t *testing.T) {
 	code, got := execute(t, "http://127.0.0.1:1")
-	if code != failed || got.Kinds["TRANSPORT"] != 1 || len(got.Operations) != 0 {
-		t.Errorf("exit code %d: %+v", code, got)
+	if code != exitFailed || got.Kinds["TRANSPORT"] != 1 || len(got.Operations) != 0 {
+		t.Errorf("exit status %d: %+v", code, got)
 	}
 }

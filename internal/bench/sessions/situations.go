@@ -1,10 +1,10 @@
 package sessions
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"net/url"
 	"time"
 
 	"klatch/internal/demo"
@@ -13,108 +13,80 @@ import (
 
 // situation is a kind of cluster to measure.
 type situation struct {
-	name     string
-	nodes    int
-	store    string // URL; empty: a SQLite file that the nodes share
-	settings []string
-	sticky   bool // whether the balancer is sticky
+	name   string
+	nodes  int
+	store  string // URL; empty for a shared SQLite file
+	sticky bool
 }
 
-// situationsOf returns the situations of the table. couchbase is the URL of a Couchbase, or "" to leave it out.
-func situationsOf(couchbase string) []situation {
-	all := []situation{{name: "memory, one node", nodes: 1, store: "memory:"}}
-	add := func(name, store string) {
-		all = append(all,
-			situation{name: name + ", sticky", nodes: 3, store: store, settings: []string{"--session.mode", "sticky"}, sticky: true},
-			situation{name: name + ", non-sticky", nodes: 3, store: store},
-		)
-	}
-	add("SQLite", "")
-	if couchbase != "" {
-		add("Couchbase", couchbase)
-	}
-	return all
-}
-
-// sessionSize is the size of the sessions in a run.
 type sessionSize struct {
 	Attributes int `json:"attributes"`
-	Bytes      int `json:"bytes"` // size of each attribute
+	Bytes      int `json:"bytes"` // per attribute
 }
 
-var situationSizes = []sessionSize{{1, 50}, {4, 50}, {20, 100}, {40, 200}}
+var (
+	typicalSize  = sessionSize{20, 100}
+	sessionSizes = []sessionSize{{1, 50}, {4, 50}, typicalSize, {40, 200}}
+)
 
-// situationLimit limits the time of one situation. The usual load takes two minutes.
-const situationLimit = 10 * time.Minute
+// situationTimeout limits one situation, which takes two minutes with the default options.
+const situationTimeout = 10 * time.Minute
 
-// measured has the results of one run: one situation with one session size.
-type measured struct {
-	Situation string `json:"situation"`
-	sessionSize
-	result
-}
+// withCluster runs a cluster for the duration of use, which receives the URL of its balancer.
+type withCluster func(ctx context.Context, s situation, stderr io.Writer, use func(base string) error) error
 
-// clusters starts a cluster, calls use with the URL of its balancer, and stops the cluster when use returns.
-type clusters func(ctx context.Context, s situation, use func(base *url.URL) error) error
-
-// measure runs the load on each situation with each size.
-func (c clusters) measure(ctx context.Context, opts options, stdout, stderr io.Writer) (table, error) {
-	t := table{Runs: []measured{}}
-	if opts.couchbase == "" {
-		t.Missing = "Couchbase: name one by --couchbase URL, or run make situations, which starts a test server"
+// measureSituations runs the workload on each situation with each session size.
+func measureSituations(ctx context.Context, o options, with withCluster, stdout, stderr io.Writer) (table, error) {
+	t := table{Runs: []situationRun{}}
+	situations := []situation{
+		{"memory, one node", 1, "memory:", false},
+		{"SQLite, sticky", 3, "", true},
+		{"SQLite, non-sticky", 3, "", false},
 	}
-	for _, s := range situationsOf(opts.couchbase) {
-		err := c(ctx, s, func(base *url.URL) error {
-			ctx, cancel := context.WithTimeout(ctx, situationLimit)
+	if o.couchbase == "" {
+		t.Missing = "Couchbase: pass --couchbase URL, or run make situations, which starts a test server"
+	} else {
+		situations = append(situations,
+			situation{"Couchbase, sticky", 3, o.couchbase, true},
+			situation{"Couchbase, non-sticky", 3, o.couchbase, false})
+	}
+	for _, s := range situations {
+		err := with(ctx, s, stderr, func(base string) error {
+			ctx, cancel := context.WithTimeout(ctx, situationTimeout)
 			defer cancel()
-			for _, size := range situationSizes {
-				o := opts
+			for _, size := range sessionSizes {
 				o.base, o.attributes, o.size = base, size.Attributes, size.Bytes
-				fmt.Fprintf(stderr, "%s, %dx%d\n", s.name, size.Attributes, size.Bytes)
-				r := load(ctx, o, stdout, stderr)
-				for op, times := range r.Operations {
-					times.OverTime = nil // the table does not show it, and it is most of the data
-					r.Operations[op] = times
-				}
-				t.Runs = append(t.Runs, measured{s.name, size, r})
+				fmt.Fprintf(stderr, "%s, %dx%d\n", s.name, o.attributes, o.size)
+				t.Runs = append(t.Runs, situationRun{s.name, size, measure(ctx, o, stdout, stderr)})
 				if ctx.Err() != nil {
-					return context.Cause(ctx)
+					break
 				}
 			}
-			return nil
+			return context.Cause(ctx)
 		})
-		if err == nil {
-			err = context.Cause(ctx)
-		}
-		if err != nil {
+		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
 			return t, fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
 	return t, nil
 }
 
-// demoClusters starts nodes and balancers like klatch demo, on free ports.
-func demoClusters(stderr io.Writer) clusters {
-	return func(ctx context.Context, s situation, use func(base *url.URL) error) error {
-		ports, err := reserve.Ports(demo.PortCount(s.nodes))
-		if err != nil {
-			return err
-		}
-		defer ports.Release()
-		opts := demo.Options{
-			Nodes: s.nodes, BasePort: ports.First, Store: s.store, Stderr: stderr,
-			Settings: append([]string{"--drain-grace", "300ms"}, s.settings...),
-		}
-		return demo.During(ctx, opts, func(c demo.Cluster) error {
-			balancer := c.Nonsticky
-			if s.sticky {
-				balancer = c.Sticky
-			}
-			base, err := url.Parse(balancer)
-			if err != nil {
-				return err
-			}
-			return use(base)
-		})
+// demoCluster runs the nodes and balancers of klatch demo on free ports.
+func demoCluster(ctx context.Context, s situation, stderr io.Writer, use func(base string) error) error {
+	ports, err := reserve.Ports(demo.PortCount(s.nodes))
+	if err != nil {
+		return err
 	}
+	defer ports.Release()
+	settings := []string{"--drain-grace", "300ms"}
+	if s.sticky {
+		settings = append(settings, "--session.mode", "sticky")
+	}
+	o := demo.Options{Nodes: s.nodes, BasePort: ports.First, Store: s.store, Stderr: stderr, Settings: settings}
+	return demo.During(ctx, o, func(c demo.Cluster) error {
+		if s.sticky {
+			return use(c.Sticky)
+		}
+		return use(c.Nonsticky)
+	})
 }

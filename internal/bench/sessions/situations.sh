@@ -1,10 +1,9 @@
 #!/bin/bash
-# Runs klatch bench sessions --situations with a Couchbase test server of its own, which ends with it. Further options
-# are passed on.
+# Runs klatch bench sessions --situations against a temporary Couchbase test server. Arguments are passed on.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
-# In a session of its own, or Ctrl-C would end it before the nodes have left.
+# setsid keeps Ctrl-C from stopping the server before the nodes have left.
 coproc server { exec setsid bin/cbserver -kv 0 -mgmt 0; }
 pid=$server_PID
 trap 'kill "$pid"; wait "$pid" || true' EXIT

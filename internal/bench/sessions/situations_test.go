@@ -6,36 +6,31 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"net/url"
 	"strings"
 	"testing"
 
 	"klatch/internal/bench/report"
 )
 
-// fakeClusters returns clusters that are only a fakeApp in this process. It appends each situation to seen.
-func fakeClusters(t *testing.T, seen *[]situation) clusters {
-	return func(_ context.Context, s situation, use func(*url.URL) error) error {
+// fakeClusters runs a fakeApp in place of each cluster, and appends each situation to seen.
+func fakeClusters(t *testing.T, seen *[]situation) withCluster {
+	return func(_ context.Context, s situation, _ io.Writer, use func(string) error) error {
 		*seen = append(*seen, s)
-		_, address := startFake(t, nil)
-		base, err := url.Parse(address)
-		if err != nil {
-			return err
-		}
+		_, base := startFake(t, nil)
 		return use(base)
 	}
 }
 
 func situationOptions(t *testing.T, args ...string) options {
 	t.Helper()
-	opts, err := parseOptions(append([]string{"--situations", "-t", "2", "-i", "1", "-ci", "3", "-ts", "0"}, args...), io.Discard)
+	opts, err := parseOptions(append(strings.Fields("--situations -t 2 -i 1 -ci 3 -ts 0"), args...), io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return opts
 }
 
-func TestEachSituationIsMeasuredWithEachSize(t *testing.T) {
+func TestSituationsCoverAllSizes(t *testing.T) {
 	for name, c := range map[string]struct {
 		args       []string
 		situations int
@@ -46,7 +41,8 @@ func TestEachSituationIsMeasuredWithEachSize(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var started []situation
-			got, err := fakeClusters(t, &started).measure(t.Context(), situationOptions(t, c.args...), io.Discard, io.Discard)
+			fake := fakeClusters(t, &started)
+			got, err := measureSituations(t.Context(), situationOptions(t, c.args...), fake, io.Discard, io.Discard)
 			if err != nil || got.Report().Failed {
 				t.Fatalf("%v: %+v", err, got)
 			}
@@ -54,29 +50,34 @@ func TestEachSituationIsMeasuredWithEachSize(t *testing.T) {
 				t.Errorf("%d clusters, %d runs, missing %q", len(started), len(got.Runs), got.Missing)
 			}
 			for _, run := range got.Runs {
-				if run.Operations[create].Count != 2 || run.Operations[refresh].Count+run.Operations[update].Count != 6 {
-					t.Errorf("%+v", run)
+				if run.Operations[create].Count != 2 ||
+					run.Operations[refresh].Count+run.Operations[update].Count != 6 {
+					t.Errorf("unexpected result %+v", run)
 				}
 			}
 		})
 	}
 }
 
-func TestTheTable(t *testing.T) {
+func TestSituationsReport(t *testing.T) {
 	var started []situation
-	got, err := fakeClusters(t, &started).measure(t.Context(), situationOptions(t), io.Discard, io.Discard)
+	got, err := measureSituations(t.Context(), situationOptions(t), fakeClusters(t, &started), io.Discard, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var text, object bytes.Buffer
 	for form, out := range map[string]io.Writer{"text": &text, "json": &object} {
-		if _, err := report.Run(report.Output{Form: form}, out, func() (table, error) { return got, nil }); err != nil {
+		_, err := report.Run(report.Output{Format: form}, out, func() (table, error) { return got, nil })
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, part := range []string{"memory, one node", "SQLite, sticky", "SQLite, non-sticky", "1x50", "40x200", "errors", "Not measured: Couchbase"} {
+	for _, part := range []string{
+		"memory, one node", "SQLite, sticky", "SQLite, non-sticky", "1x50", "40x200", "errors",
+		"Not measured: Couchbase",
+	} {
 		if !strings.Contains(text.String(), part) {
-			t.Errorf("no %q in\n%s", part, text.String())
+			t.Errorf("output lacks %q:\n%s", part, text.String())
 		}
 	}
 	var decoded struct {
@@ -90,33 +91,39 @@ func TestTheTable(t *testing.T) {
 	if err := json.Unmarshal(object.Bytes(), &decoded); err != nil || len(decoded.Situations) != 12 {
 		t.Fatalf("%v: %s", err, object.String())
 	}
-	if last := decoded.Situations[11]; last.Situation != "SQLite, non-sticky" || last.Attributes != 40 || last.Bytes != 200 || last.Operations["CREATE"].Count != 2 {
-		t.Errorf("%+v", last)
+	last := decoded.Situations[11]
+	if last.Situation != "SQLite, non-sticky" || last.Attributes != 40 || last.Bytes != 200 ||
+		last.Operations["CREATE"].Count != 2 {
+		t.Errorf("unexpected result %+v", last)
 	}
 }
 
-func TestAClusterThatDoesNotStartEndsTheTable(t *testing.T) {
+func TestSituationsStopAtStartFailure(t *testing.T) {
 	broken := errors.New("port 1 is in use")
 	starts := 0
-	c := clusters(func(context.Context, situation, func(*url.URL) error) error { starts++; return broken })
-	got, err := c.measure(t.Context(), situationOptions(t), io.Discard, io.Discard)
-	if !errors.Is(err, broken) || !strings.Contains(err.Error(), "memory, one node") || starts != 1 || !got.Report().Failed {
+	c := withCluster(func(context.Context, situation, io.Writer, func(string) error) error {
+		starts++
+		return broken
+	})
+	got, err := measureSituations(t.Context(), situationOptions(t), c, io.Discard, io.Discard)
+	if !errors.Is(err, broken) || !strings.Contains(err.Error(), "memory, one node") || starts != 1 ||
+		!got.Report().Failed {
 		t.Errorf("%d starts, %v, %+v", starts, err, got)
 	}
 }
 
-func TestAnInterruptedTableShowsWhatWasDone(t *testing.T) {
+func TestSituationsInterruptedReportPartialResult(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	var started []situation
 	fake := fakeClusters(t, &started)
-	c := clusters(func(ctx context.Context, s situation, use func(*url.URL) error) error {
+	c := withCluster(func(ctx context.Context, s situation, _ io.Writer, use func(string) error) error {
 		if len(started) == 1 {
 			interrupt()
 		}
-		return fake(ctx, s, use)
+		return fake(ctx, s, io.Discard, use)
 	})
-	got, err := c.measure(ctx, situationOptions(t), io.Discard, io.Discard)
+	got, err := measureSituations(ctx, situationOptions(t), c, io.Discard, io.Discard)
 	if !errors.Is(err, context.Canceled) || len(started) != 2 || len(got.Runs) != 5 || !got.Report().Failed {
 		t.Errorf("%v after %d clusters and %d runs", err, len(started), len(got.Runs))
 	}

@@ -2,127 +2,94 @@ package tenants
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
-	"syscall"
 	"time"
+
+	"klatch/internal/bench"
+	"klatch/internal/sys/platform"
 )
 
-// turn is the length of one measurement of a cell. Each cell is measured in many turns.
-const turn = 50 * time.Millisecond
+// timeSlice is the length of one measurement of a cell.
+const timeSlice = 50 * time.Millisecond
 
-// Cell is the result for one number of tenants, handlers and threads.
-type Cell struct {
-	Tenants  int     `json:"tenants"`
-	Handlers int     `json:"handlers"`
-	Threads  int     `json:"threads"`
-	Rate     float64 `json:"rps"`
-	P50      float64 `json:"p50_ms"`
-	P99      float64 `json:"p99_ms"`
-	Baseline float64 `json:"baseline_rps"`
-	// Cost and BaselineCost are the processor time of one request, in microseconds.
-	Cost         float64 `json:"cpu_us"`
-	BaselineCost float64 `json:"baseline_cpu_us"`
-}
-
-// series has the measurements of one cell.
+// series has the measurements of one cell, per time slice.
 type series struct {
-	tenants, handlers int
-	times             *times
-	rates             []float64 // requests per second in each turn
-	costs             []float64 // processor time of one request in each turn, in microseconds
+	bench.Workload
+	rates []float64 // requests per second
+	costs []float64 // CPU time per request, in µs
 }
 
-// rate returns the ninth decile of the rates. Other load on the machine slows many turns, so the fast turns show the
-// true rate best.
-func (s *series) rate() float64 {
-	slices.Sort(s.rates)
-	return s.rates[len(s.rates)*9/10]
+// rate uses the best slices, because other load on the machine slows down many of them.
+func (s *series) rate() float64 { return decile(9, s.rates) }
+
+func (s *series) cost() float64 { return decile(1, s.costs) }
+
+func (s *series) measure(ctx context.Context) error {
+	before, cpu := s.Recorder.Stats(), platform.CPUTime()
+	err := s.Run(ctx)
+	cpu = platform.CPUTime() - cpu
+	after := s.Recorder.Stats()
+	requests := float64(after.Count - before.Count)
+	s.rates = append(s.rates, requests/(after.Seconds-before.Seconds))
+	s.costs = append(s.costs, float64(cpu.Microseconds())/max(requests, 1))
+	return err
 }
 
-// cost returns the first decile of the costs. Other load on the machine changes the cost less than the rate.
-func (s *series) cost() float64 {
-	slices.Sort(s.costs)
-	return s.costs[len(s.costs)/10]
-}
-
-// processor returns the processor time that this process has used so far. All clients and nodes run in this process.
-func processor() time.Duration {
-	var used syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // cannot fail for this process
-	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
-}
-
-// measureGrid measures all cells.
-func measureGrid(ctx context.Context, o Options, say func(string, ...any)) (cells []Cell, err error) {
-	houses := map[int]*house{}
-	defer func() {
-		for _, h := range houses {
-			err = errors.Join(err, h.close())
+// grid measures all cells.
+func (r *run) grid(ctx context.Context) error {
+	sites := map[int]*site{} // by number of tenants
+	for _, tenants := range append([]int{0}, r.Tenants...) {
+		r.logf("starting a node with %d tenants", tenants)
+		s, err := r.startSite(ctx, "", r.Handlers...)
+		if err == nil {
+			err = s.populate(ctx, tenants, sessionsPerSite)
 		}
-	}()
-	for _, tenants := range append([]int{0}, o.Tenants...) {
-		if houses[tenants] != nil {
-			continue
-		}
-		say("starting a node with %d tenants", tenants)
-		if houses[tenants], err = build(ctx, tenants, o.Handlers); err != nil {
-			delete(houses, tenants)
-			return nil, fmt.Errorf("start a node with %d tenants: %w", tenants, err)
-		}
-	}
-	for _, threads := range o.Threads {
-		say("measuring with %d threads", threads)
-		measured, err := measureThreads(ctx, o, houses, threads)
 		if err != nil {
-			return nil, err
+			return fmt.Errorf("start a node with %d tenants: %w", tenants, err)
 		}
-		cells = append(cells, measured...)
+		sites[tenants] = s
 	}
-	return cells, nil
+	for _, threads := range r.Threads {
+		r.logf("measuring with %d threads", threads)
+		if err := r.measureCells(ctx, sites, threads); err != nil {
+			return fmt.Errorf("%d threads: %w", threads, err)
+		}
+	}
+	return nil
 }
 
-// measureThreads measures all cells with one number of threads, in turns.
-func measureThreads(ctx context.Context, o Options, houses map[int]*house, threads int) ([]Cell, error) {
-	asking := newClients(threads)
-	defer asking.close()
-	var all []*series
-	for _, handlers := range o.Handlers {
-		for tenants := range houses {
-			all = append(all, &series{tenants: tenants, handlers: handlers})
+// measureCells measures the cells for one number of threads, interleaved.
+func (r *run) measureCells(ctx context.Context, sites map[int]*site, threads int) error {
+	type key struct{ tenants, handlers int }
+	var keys []key
+	for _, handlers := range r.Handlers {
+		for tenants := range sites {
+			keys = append(keys, key{tenants, handlers})
 		}
 	}
-	for round := range int(o.Time/turn) + 1 { // the first round is a warm-up
-		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-		for _, s := range all {
-			if round <= 1 {
-				s.times, s.rates, s.costs = newTimes(), nil, nil
+	cells := map[key]*series{}
+	for round := range int(r.Time/timeSlice) + 1 {
+		for _, i := range rand.Perm(len(keys)) {
+			k := keys[i]
+			if round <= 1 { // round 0 is a warm-up
+				cells[k] = &series{Workload: r.visitors(threads, k.handlers, sites[k.tenants])}
+				cells[k].Duration = timeSlice
 			}
-			began, used, before := time.Now(), processor(), s.times.micros.TotalCount()
-			asking.visitAll(ctx, houses[s.tenants], s.handlers, threads, turn, 0, s.times)
-			answered := float64(s.times.micros.TotalCount() - before)
-			s.rates = append(s.rates, answered/time.Since(began).Seconds())
-			s.costs = append(s.costs, float64((processor()-used).Microseconds())/max(answered, 1))
-			if err := errors.Join(ctx.Err(), s.times.failed); err != nil {
-				return nil, fmt.Errorf("%d tenants, %d handlers, %d threads: %w", s.tenants, s.handlers, threads, err)
+			if err := cells[k].measure(ctx); err != nil {
+				return fmt.Errorf("%d tenants, %d handlers: %w", k.tenants, k.handlers, err)
 			}
 		}
 	}
-	find := func(tenants, handlers int) *series {
-		return all[slices.IndexFunc(all, func(s *series) bool { return s.tenants == tenants && s.handlers == handlers })]
-	}
-	var cells []Cell
-	for _, tenants := range o.Tenants {
-		for _, handlers := range o.Handlers {
-			s, without := find(tenants, handlers), find(0, handlers)
-			cells = append(cells, Cell{
-				Tenants: tenants, Handlers: handlers, Threads: threads,
-				Rate: s.rate(), P50: s.times.ms(50), P99: s.times.ms(99), Baseline: without.rate(),
-				Cost: s.cost(), BaselineCost: without.cost(),
+	for _, tenants := range r.Tenants {
+		for _, handlers := range r.Handlers {
+			s, baseline := cells[key{tenants, handlers}], cells[key{0, handlers}]
+			times := s.Recorder.Stats()
+			r.result.Cells = append(r.result.Cells, Cell{
+				Tenants: tenants, Handlers: handlers, Threads: threads, P50: times.P50, P99: times.P99,
+				Rate: s.rate(), Baseline: baseline.rate(), Cost: s.cost(), BaselineCost: baseline.cost(),
 			})
 		}
 	}
-	return cells, nil
+	return nil
 }

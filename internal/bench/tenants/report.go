@@ -1,73 +1,79 @@
 package tenants
 
 import (
-	"context"
 	"fmt"
-	"io"
 
+	"klatch/internal/bench"
 	"klatch/internal/bench/report"
 )
 
-// Result has the results of a run.
+// Result is the outcome of [Run].
 type Result struct {
 	Cells []Cell `json:"cells"`
-	changes
-	neighbour
+
+	Add    Spread  `json:"add_ms"`
+	Remove Spread  `json:"remove_ms"`
+	Before Spread  `json:"others_before_ms"` // requests of other tenants before the changes
+	During Spread  `json:"others_during_ms"` // and during them
+	Start  float64 `json:"start_ms"`         // until a new node serves all tenants
+
+	Quiet Spread `json:"beside_quiet_ms"` // requests of a tenant while its neighbor is idle
+	Noisy Spread `json:"beside_noisy_ms"` // and while it is over its rate limit
 }
 
-// Run runs the benchmark. It writes to progress what it is doing.
-func Run(ctx context.Context, o Options, progress io.Writer) (r Result, err error) {
-	if err := o.Validate(); err != nil {
-		return r, fmt.Errorf("%w: %w", report.ErrOptions, err)
-	}
-	say := func(format string, args ...any) { fmt.Fprintf(progress, format+"\n", args...) }
-	if r.Cells, err = measureGrid(ctx, o, say); err != nil {
-		return r, err
-	}
-	if r.changes, err = measureChanges(ctx, o, say); err != nil {
-		return r, err
-	}
-	r.neighbour, err = measureNeighbour(ctx, o, say)
-	return r, err
+// Cell is the result for one number of tenants, handlers and threads.
+type Cell struct {
+	Tenants      int     `json:"tenants"`
+	Handlers     int     `json:"handlers"`
+	Threads      int     `json:"threads"`
+	Rate         float64 `json:"rps"`
+	P50          float64 `json:"p50_ms"`
+	P99          float64 `json:"p99_ms"`
+	Baseline     float64 `json:"baseline_rps"` // without tenants
+	Cost         float64 `json:"cpu_us"`       // CPU time per request
+	BaselineCost float64 `json:"baseline_cpu_us"`
 }
 
-// Report implements the interface of [report.Run].
-func (r Result) Report() report.Report {
-	grid := report.Table{
-		Title: "Requests", Names: 3, Compare: []string{"requests/s", "p99 ms"},
-		Columns: []string{"threads", "handlers", "tenants", "requests/s", "without tenants", "difference %", "p50 ms", "p99 ms", "processor µs", "without tenants"},
-	}
-	rates := report.Chart{Title: "Requests per second", Bars: true}
-	costs := report.Chart{Title: "Processor time of a request, µs", Bars: true}
+// Spread summarizes latencies, in ms.
+type Spread struct {
+	P50 float64 `json:"p50"`
+	P99 float64 `json:"p99"`
+	Max float64 `json:"max"`
+}
+
+func spreadOf(r *bench.Recorder) Spread {
+	s := r.Stats()
+	return Spread{s.P50, s.P99, s.Max}
+}
+
+// Report implements [report.Result].
+func (res Result) Report() *report.Report {
+	r := &report.Report{Title: "Many tenants and request handlers"}
+	grid := r.Table("Requests", 3, "requests/s", "p99 ms")
 	loss := 0.0
-	for _, c := range r.Cells {
+	for _, c := range res.Cells {
 		difference := 100 * (c.Rate/c.Baseline - 1)
 		loss = max(loss, -difference)
-		grid.Rows = append(grid.Rows, []any{c.Threads, c.Handlers, c.Tenants, c.Rate, c.Baseline, difference, c.P50, c.P99, c.Cost, c.BaselineCost})
-		label, series := fmt.Sprintf("%d threads, %d handlers", c.Threads, c.Handlers), fmt.Sprintf("%d tenants", c.Tenants)
-		rates.Set("no tenants", label, c.Baseline)
-		rates.Set(series, label, c.Rate)
-		costs.Set("no tenants", label, c.BaselineCost)
-		costs.Set(series, label, c.Cost)
+		grid.Add("threads", c.Threads, "handlers", c.Handlers, "tenants", c.Tenants,
+			"requests/s", c.Rate, "without tenants", c.Baseline, "difference %", difference,
+			"p50 ms", c.P50, "p99 ms", c.P99, "CPU µs", c.Cost, "without tenants", c.BaselineCost)
+		label := fmt.Sprintf("%d threads, %d handlers", c.Threads, c.Handlers)
+		series := fmt.Sprint(c.Tenants, " tenants")
+		r.Bars("Requests per second").Set("no tenants", label, c.Baseline).Set(series, label, c.Rate)
+		r.Bars("CPU time per request, µs").Set("no tenants", label, c.BaselineCost).Set(series, label, c.Cost)
 	}
-	times := report.Table{Title: "Changes and neighbours", Names: 1, Columns: []string{"what", "median ms", "p99 ms", "max ms"}, Compare: []string{"median ms", "p99 ms"}}
-	for _, row := range []struct {
-		what string
-		Spread
-	}{
-		{"until all of three nodes know a new tenant", r.Add},
-		{"until all of three nodes know that a tenant is removed", r.Remove},
-		{"requests of others meanwhile", r.During},
-		{"requests of others before", r.Before},
-		{"requests of a tenant beside a quiet one", r.Quiet},
-		{fmt.Sprintf("requests of a tenant beside one at %d times its limit", excess), r.Noisy},
-	} {
-		times.Rows = append(times.Rows, []any{row.what, row.P50, row.P99, row.Max})
+	times := r.Table("Tenant changes and noisy neighbors", 1, "median ms", "p99 ms")
+	add := func(what string, s Spread) {
+		times.Add("what", what, "median ms", s.P50, "p99 ms", s.P99, "max ms", s.Max)
 	}
-	return report.Report{
-		Title:   "Many tenants and request handlers",
-		Summary: fmt.Sprintf("Tenants cost at most %.1f %% of the requests per second. All nodes know a new tenant after %.1f ms (median).", loss, r.Add.P50),
-		Tables:  []report.Table{grid, times}, Charts: []report.Chart{rates, costs},
-		Notes: []string{fmt.Sprintf("A node that starts serves all tenants after %.0f ms.", r.Start)},
-	}
+	add("adding a tenant on all three nodes", res.Add)
+	add("removing a tenant on all three nodes", res.Remove)
+	add("other tenants' requests during the changes", res.During)
+	add("other tenants' requests before the changes", res.Before)
+	add("requests beside an idle tenant", res.Quiet)
+	add(fmt.Sprintf("requests beside a tenant at %d times its rate limit", noisyFactor), res.Noisy)
+	r.Summary = fmt.Sprintf("Tenants cost at most %.1f %% of the throughput. "+
+		"A new tenant reaches all nodes in %.1f ms (median).", loss, res.Add.P50)
+	r.Notef("A new node serves all tenants %.0f ms after its start.", res.Start)
+	return r
 }

@@ -2,15 +2,15 @@ package tenants
 
 import (
 	"encoding/json"
-	"io"
 	"testing"
 
 	"klatch/internal/testkit"
 )
 
-func TestTheReportHasTheFieldsThatAreNamed(t *testing.T) {
+func TestRunJSONFields(t *testing.T) {
 	testkit.Integration(t)
-	result, err := Run(t.Context(), Options{Tenants: []int{1, 20}, Handlers: []int{0, 3}, Threads: []int{2}, Time: turn, Changes: 2}, io.Discard)
+	o := Options{Tenants: []int{1, 20}, Handlers: []int{0, 3}, Threads: []int{2}, Time: timeSlice, Changes: 2}
+	result, err := Run(t.Context(), o, t.Logf)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,15 +23,18 @@ func TestTheReportHasTheFieldsThatAreNamed(t *testing.T) {
 		Add       map[string]float64 `json:"add_ms"`
 		RemovedMS map[string]float64 `json:"remove_ms"`
 	}
-	if err := json.Unmarshal(text, &got); err != nil || len(got.Cells) != 4 || got.Add["p50"] == 0 || got.RemovedMS["p50"] == 0 {
-		t.Fatalf("%v: %s", err, text)
+	err = json.Unmarshal(text, &got)
+	if err != nil || len(got.Cells) != 4 || got.Add["p50"] == 0 || got.RemovedMS["p50"] == 0 {
+		t.Fatalf("got %v, %s; want 4 cells and both propagation times", err, text)
 	}
-	for _, field := range []string{"tenants", "handlers", "threads", "rps", "p50_ms", "p99_ms", "baseline_rps", "cpu_us"} {
+	for _, field := range []string{
+		"tenants", "handlers", "threads", "rps", "p50_ms", "p99_ms", "baseline_rps", "cpu_us",
+	} {
 		if _, ok := got.Cells[3][field]; !ok {
-			t.Errorf("%s: %v", field, got.Cells[3])
+			t.Errorf("field %s is missing from %v", field, got.Cells[3])
 		}
 	}
 	if described := result.Report(); len(described.Tables[0].Rows) != 4 {
-		t.Errorf("%+v", described)
+		t.Errorf("got %d rows, want 4", len(described.Tables[0].Rows))
 	}
 }

@@ -1,0 +1,127 @@
+package bench
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Error is a failed request. A [Recorder] counts errors by kind.
+type Error struct{ Kind, Detail string }
+
+func (e *Error) Error() string { return e.Kind + ": " + e.Detail }
+
+// Errorf returns an [*Error] of the given kind.
+func Errorf(kind, format string, args ...any) error {
+	return &Error{kind, fmt.Sprintf(format, args...)}
+}
+
+const (
+	maxIdleConns = 10_000
+	maxBody      = 1 << 20
+)
+
+// Client is an HTTP client with a connection pool. It follows no redirects and requests no compression.
+type Client struct{ http.Client }
+
+// NewClient returns a client. The caller must call CloseIdleConnections.
+func NewClient() *Client {
+	return &Client{http.Client{
+		// IdleConnTimeout is shorter than that of servers and balancers, so that no request races with their close.
+		Transport: &http.Transport{
+			MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: 30 * time.Second, DisableCompression: true,
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
+}
+
+// Request is an HTTP request and the expectations for its response.
+type Request struct {
+	Method string // default GET
+	URL    string
+	Host   string // default: that of URL
+	Header http.Header
+	Body   string
+
+	Accept []int // statuses other than 2xx that count as success
+	JSON   any   // if not nil, receives the decoded response body
+}
+
+// Send sends a request and consumes the response body. A failure is an [*Error] of kind TRANSPORT, STATUS nnn or BODY.
+func (c *Client) Send(ctx context.Context, r Request) (*http.Response, error) {
+	request, err := http.NewRequestWithContext(ctx, r.Method, r.URL, strings.NewReader(r.Body))
+	if err != nil {
+		return nil, Errorf("REQUEST", "%v", err)
+	}
+	request.Host = r.Host
+	maps.Copy(request.Header, r.Header)
+	var body []byte
+	response, err := c.Do(request)
+	if err == nil {
+		defer response.Body.Close()
+		body, err = io.ReadAll(io.LimitReader(response.Body, maxBody))
+	}
+	if err != nil {
+		return nil, Errorf("TRANSPORT", "%v", err)
+	}
+	if status := response.StatusCode; status/100 != 2 && !slices.Contains(r.Accept, status) {
+		return nil, Errorf(fmt.Sprint("STATUS ", status), "%.200s", strings.Join(strings.Fields(string(body)), " "))
+	}
+	if r.JSON != nil {
+		if err := json.Unmarshal(body, r.JSON); err != nil {
+			return nil, Errorf("BODY", "%v", err)
+		}
+	}
+	return response, nil
+}
+
+// Conn is an HTTP/1.1 client with a single connection, for benchmarks in which the client's overhead matters. It needs
+// a third of the CPU time of a [Client], because it does not hand requests to other goroutines. It is not safe for
+// concurrent use.
+type Conn struct {
+	Address string        // host:port; call Close before changing it
+	Timeout time.Duration // per request
+
+	conn   net.Conn // nil while disconnected
+	reader *bufio.Reader
+}
+
+// Send sends a request, connecting first if necessary, and passes the response to read. It disconnects after an error.
+func (c *Conn) Send(method, target, body string, read func(*http.Response) error) (err error) {
+	if c.conn == nil {
+		if c.conn, err = net.DialTimeout("tcp", c.Address, c.Timeout); err != nil {
+			return err
+		}
+		c.reader = bufio.NewReaderSize(c.conn, 64<<10)
+	}
+	_ = c.conn.SetDeadline(time.Now().Add(c.Timeout)) // if this fails, so does the write
+	const format = "%s %s HTTP/1.1\r\nHost: bench.test\r\nContent-Length: %d\r\n\r\n%s"
+	var response *http.Response
+	if _, err = fmt.Fprintf(c.conn, format, method, target, len(body), body); err == nil {
+		response, err = http.ReadResponse(c.reader, nil)
+	}
+	if err == nil {
+		defer response.Body.Close()
+		err = read(response)
+	}
+	if err != nil || response.Close {
+		c.Close()
+	}
+	return err
+}
+
+// Close disconnects. The next request reconnects.
+func (c *Conn) Close() {
+	if c.conn != nil {
+		c.conn.Close()
+		c.conn = nil
+	}
+}

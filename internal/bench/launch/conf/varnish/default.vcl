@@ -1,0 +1,3 @@
+vcl 4.1;
+# Varnish with its built-in rules.
+backend default { .host = "{origin-host}"; .port = "{origin-port}"; }

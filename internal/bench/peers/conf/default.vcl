@@ -1,3 +1,0 @@
-vcl 4.1;
-# Varnish with its built-in rules.
-backend default { .host = "{{.OriginHost}}"; .port = "{{.OriginPort}}"; }
