@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	_ "klatch/store/sqlite" // the driver of the default store
 )
 
 func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
