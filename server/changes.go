@@ -125,7 +125,8 @@ func (f *feeds) update() {
 		}
 		watcher, err := f.followTenant(t)
 		if err != nil {
-			f.logger.Warn("the change feed of a tenant cannot be followed: correct its settings changes.*", zap.String("tenant", t.Name), zap.Error(err))
+			f.logger.Warn("the change feed of a tenant cannot be followed: correct its settings changes.*",
+				zap.String("tenant", t.Name), zap.Error(err))
 		}
 		f.watchers[t] = watcher
 	}

@@ -43,13 +43,16 @@ func listen(key, address string) (net.Listener, error) {
 
 // newListener returns an HTTP server for a bound socket. It does not serve yet.
 func newListener(key string, socket net.Listener, tlsConfig *tls.Config, logger *zap.Logger) *listener {
+	errorLog := &connectionLog{
+		logger: logger.With(zap.String("listener", key)), few: rate.Sometimes{First: 10, Interval: time.Second},
+	}
 	return &listener{key: key, socket: socket, server: &http.Server{
 		TLSConfig:         tlsConfig,
 		ConnContext:       traffic.Connection,
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    64 << 10,
-		ErrorLog:          log.New(&connectionLog{logger: logger.With(zap.String("listener", key)), few: rate.Sometimes{First: 10, Interval: time.Second}}, "", 0),
+		ErrorLog:          log.New(errorLog, "", 0),
 	}}
 }
 

@@ -31,31 +31,31 @@ func reference() string {
 	var b strings.Builder
 	b.WriteString(`# Settings
 
-<!-- Made from internal/config/settings.go by: go generate ./internal/config -->
+<!-- Generated from internal/config/settings.go by: go generate ./internal/config -->
 
-You can give each setting in three ways. A flag wins over the environment, and the environment over the file:
+Each setting can be given in three ways. Flags override environment variables, which override the file:
 
 ` + "```sh" + `
 klatch serve --session.idle 2h               # a flag
-KLATCH_SESSION_IDLE=2h klatch serve          # the environment: capitals, and _ for . and -
+KLATCH_SESSION_IDLE=2h klatch serve          # an environment variable: upper case, with _ for . and -
 klatch serve --config klatch.yaml            # a YAML file with the line session.idle: 2h
-klatch serve --print-config                  # shows the result, as such a file
+klatch serve --print-config                  # prints the merged settings as YAML
 ` + "```" + `
 
-Write a list with commas between its values, a duration as ` + "`90s`, `30m` or `2h`" + `, and bytes as ` + "`1048576` or `1MiB`" + `. If settings are wrong,
-the node does not start, and names all of them.
+Lists are comma-separated. Write durations as ` + "`90s`, `30m` or `2h`" + `, and sizes as ` + "`1048576` or `1MiB`" + `.
+A node with invalid settings lists all errors and does not start.
 
-The last column says when you can change a setting:
+The last column shows how a change takes effect:
 
-- **restart**: give the node the new value and start it again.
-- **file**: change the file that the setting names. The node reads it within seconds.
-- **tenant**: a tenant can have its own value, at any time: ` + "`klatch tenant set shop --set session.idle=2h`" + `. A new value for all others needs a restart.
+- **restart**: restart the node with the new value.
+- **file**: edit the file that the setting names. The node reloads it within seconds.
+- **tenant**: a tenant can override it at runtime: ` + "`klatch tenant set shop --set session.idle=2h`" + `. Changing the node's own value needs a restart.
 `)
 	group := ""
 	for _, s := range Settings() {
 		if s.Group != group {
 			group = s.Group
-			fmt.Fprintf(&b, "\n## %s\n\n| setting | default | what it is | change |\n|---|---|---|---|\n", group)
+			fmt.Fprintf(&b, "\n## %s\n\n| setting | default | description | change |\n|---|---|---|---|\n", group)
 		}
 		standard, change := "", "restart"
 		if s.Default != "" {
