@@ -256,7 +256,7 @@ func (c *Cluster) Confirm(ctx context.Context, items ...proto.Notification) (unc
 }
 
 // InSync reports whether copies in memory may be used without checking the store. If InSync returns false, check every
-// read against the store. Trusted returns true while this node has all news that the other nodes published more than three
+// read against the store. InSync returns true while this node has all news that the other nodes published more than three
 // seconds ago. With [Options.Records], it must also know who the other nodes are: see [Cluster.StoreDown]. The call takes
 // a few nanoseconds.
 func (c *Cluster) InSync(now time.Time) bool { return c.health.inSync(now) }

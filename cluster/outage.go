@@ -29,7 +29,7 @@ type outage struct {
 // StoreDown records that a read of the node records has failed or stalled. The parameter at is the time when the
 // read began. voters names the nodes that vote on writes if the nodes hold the store themselves; otherwise it is nil.
 //
-// Until the next call of [Cluster.Present], this node confirms the outage to its peers, and [Cluster.Trusted] depends on
+// Until the next call of [Cluster.Present], this node confirms the outage to its peers, and [Cluster.InSync] depends on
 // their confirmations. Call StoreDown for each such read, because its effect expires after [MaxLag].
 func (c *Cluster) StoreDown(at time.Time, voters []string) {
 	if began := c.health.storeDown(at, voters); began {
@@ -40,7 +40,7 @@ func (c *Cluster) StoreDown(at time.Time, voters []string) {
 }
 
 // PossibleWriters returns the sorted names of the nodes that keep this node from using its cache during a store outage,
-// because they have not confirmed the outage. It returns nil if Trusted is true, or if the last successful read of the node
+// because they have not confirmed the outage. It returns nil if InSync is true, or if the last successful read of the node
 // records began less than [MaxLag] ago.
 func (c *Cluster) PossibleWriters() []string { return c.health.possibleWriters(c.now()) }
 

@@ -26,7 +26,7 @@ type Stats struct {
 	Fences         map[string]uint64 // by reason
 	Rejected       map[string]uint64 // refused messages from senders that are not members, by reason
 
-	// Staleness is the time since this node last had all news of every peer. Trusted is true if copies may be used without
+	// Staleness is the time since this node last had all news of every peer. InSync is true if copies may be used without
 	// checking the store. Bypassed is the total time during which InSync was false.
 	Staleness time.Duration
 	InSync    bool

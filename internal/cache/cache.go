@@ -22,6 +22,7 @@ import (
 	"klatch/internal/cache/purge"
 	"klatch/internal/document"
 	"klatch/internal/sys/clock"
+	"klatch/internal/sys/singleflight"
 )
 
 // Options configure a [Cache]. klatch.Options has the same fields, and documents them.
@@ -50,8 +51,8 @@ type Cache[K comparable, V any] struct {
 	format      string // stands for K, V and the kind of codec; only caches with the same format share values
 	values      *otter.Cache[K, *entry[V]]
 
-	mu    sync.Mutex // guards loads, and the order of writes to values
-	loads map[K]*flight[V]
+	mu    sync.Mutex // makes the end of a load atomic with the write of its result to values
+	loads singleflight.Group[K, *flight[V]]
 }
 
 // entry is a value in memory, or an error in its place.
@@ -92,7 +93,7 @@ func New[K comparable, V any](
 	}
 	c := &Cache[K, V]{
 		name: name, space: spacePrefix + name, load: load, opts: opts, hub: hub, purges: hub.purges,
-		shares: portable(reflect.TypeFor[K]()) && opts.Marshal != nil, format: format, loads: map[K]*flight[V]{},
+		shares: portable(reflect.TypeFor[K]()) && opts.Marshal != nil, format: format,
 	}
 	c.values = otter.Must(&otter.Options[K, *entry[V]]{
 		MaximumWeight: cmp.Or(opts.MaxBytes, defaultMaxBytes),

@@ -187,11 +187,9 @@ func (j *job[K, V]) finish(key K, result *entry[V]) {
 	default:
 		c.values.Set(key, result)
 	}
-	if c.loads[key] == load {
-		delete(c.loads, key)
-	}
+	c.loads.Remove(key, load)
 	load.result = result
-	close(load.done)
+	load.Finish(nil) // a load error is part of the result
 }
 
 // guard turns a panic of the program into an error. The function runs for many readers, so no single one can handle the panic.

@@ -9,6 +9,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
 	"klatch/internal/sys/clock"
+	"klatch/internal/sys/singleflight"
 )
 
 const (
@@ -24,15 +25,14 @@ const (
 
 // flight is the load of one value. Several readers may wait for it.
 type flight[V any] struct {
-	began  time.Time
+	singleflight.Call
 	node   string // the owner of the key
-	done   chan struct{}
-	result *entry[V] // set before done is closed
+	result *entry[V]
 }
 
 // want says which loads are good enough for a reader.
 type want struct {
-	since  time.Time     // the load began after this time
+	since  time.Time     // the load began no earlier than this
 	maxAge time.Duration // the value is younger; zero: its age does not matter
 	local  bool          // this node must load the value itself: if two nodes asked each other, both would wait for ever
 }
@@ -50,7 +50,7 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want, arrived ti
 		if results[i] = c.wait(ctx, keys[i], load, need); results[i] == nil {
 			return nil, context.Cause(ctx)
 		}
-		if load.began.Before(arrived) && !c.valid(ctx, results[i]) {
+		if load.Began().Before(arrived) && !c.valid(ctx, results[i]) {
 			outdated, places = append(outdated, keys[i]), append(places, i)
 		}
 	}
@@ -69,11 +69,11 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want, arrived ti
 func (c *Cache[K, V]) wait(ctx context.Context, key K, load *flight[V], need want) *entry[V] {
 	var slow <-chan time.Time
 	if !need.local { // another node has no use for an old value
-		slow = time.After(time.Until(load.began.Add(slowLoad)))
+		slow = time.After(time.Until(load.Began().Add(slowLoad)))
 	}
 	for {
 		select {
-		case <-load.done:
+		case <-load.Done():
 			return load.result
 		case <-ctx.Done():
 			return nil
@@ -97,18 +97,23 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	now := time.Now()
+	cutoff := singleflight.Cutoff{MaxAge: maxLoadTime, Now: now} // an older load ignores its context, and may hang
+	if !need.since.IsZero() {
+		cutoff.After = need.since.Add(-time.Nanosecond)
+	}
 	loads, started := make([]*flight[V], len(keys)), map[K]*flight[V]{}
 	for i, key := range keys {
 		if loads[i] = c.justLoaded(key, need); loads[i] != nil {
 			continue
 		}
-		running := c.loads[key]
-		hangs := running != nil && time.Since(running.began) > maxLoadTime // the program ignores the context
-		if running == nil || hangs || running.began.Before(need.since) || need.local && running.node != self {
-			running = &flight[V]{began: time.Now(), node: c.owner(nodes, key), done: make(chan struct{})}
-			c.loads[key], started[key] = running, running
+		if running := c.loads.Get(key); need.local && running != nil && running.node != self {
+			c.loads.Remove(key, running)
 		}
-		loads[i] = running
+		loads[i], _ = c.loads.Join(key, cutoff, func() *flight[V] {
+			started[key] = &flight[V]{Call: singleflight.Begin(now), node: c.owner(nodes, key)}
+			return started[key]
+		})
 	}
 	if len(started) > 0 {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxLoadTime) // others may wait when this reader has left
@@ -131,8 +136,8 @@ func (c *Cache[K, V]) justLoaded(key K, need want) *flight[V] {
 	if age := clock.Elapsed(found.asOf, time.Now()); age >= found.expires || need.maxAge > 0 && age >= need.maxAge {
 		return nil
 	}
-	load := &flight[V]{began: found.asOf, done: make(chan struct{}), result: found}
-	close(load.done)
+	load := &flight[V]{Call: singleflight.Begin(found.asOf), result: found}
+	load.Finish(nil)
 	return load
 }
 
