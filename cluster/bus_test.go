@@ -90,7 +90,7 @@ func TestOverflowingQueueMakesPeersRaiseTheFence(t *testing.T) {
 
 // quietReceiver returns a receiver without a running goroutine. The test calls the receiver's methods itself.
 func quietReceiver(handler Handler) *receiver {
-	opts := Options{Handler: handler, Logger: zap.NewNop(), Now: func() time.Time { return start }}
+	opts := Options{Handler: handler, Mux: new(Mux), Logger: zap.NewNop(), Now: func() time.Time { return start }}
 	r := newCluster(opts, self).receiver
 	r.broadcaster.seal = func(message []byte) ([]byte, error) { return message, nil }
 	r.broadcaster.transmit = func([]byte, string) (time.Time, error) { return start, nil }
