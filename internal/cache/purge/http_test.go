@@ -10,7 +10,7 @@ import (
 	"klatch/httpcache"
 )
 
-func TestAPurgeReachesTheObjectsThatItNames(t *testing.T) {
+func TestSelectorMatchesNamedResponses(t *testing.T) {
 	long := "/" + strings.Repeat("long/", 60) // more segments and more bytes than a scope may have
 	for _, c := range []struct {
 		purge Selector
@@ -65,7 +65,7 @@ func TestAPurgeReachesTheObjectsThatItNames(t *testing.T) {
 	}
 }
 
-func TestAPurgeOfNothingIsRefused(t *testing.T) {
+func TestSelectorRejectsEmptyOrInvalidPurge(t *testing.T) {
 	for _, purge := range []Selector{{}, {Soft: true}, {URLs: []string{""}}, {URLs: []string{"a"}}, {Prefix: "a"}, {URLs: []string{"http://[::1"}}} {
 		if scopes, err := purge.Scopes(); !errors.Is(err, ErrSelector) {
 			t.Errorf("%+v: %v, %v", purge, scopes, err)

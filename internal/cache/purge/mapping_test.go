@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestDocumentsHaveURLsAndAUser(t *testing.T) {
+func TestMappingExpandsURLsAndUser(t *testing.T) {
 	for name, c := range map[string]struct {
 		match string
 		urls  []string
@@ -34,7 +34,7 @@ func TestDocumentsHaveURLsAndAUser(t *testing.T) {
 	}
 }
 
-func TestWrongMappingsAreRefused(t *testing.T) {
+func TestNewMappingRejectsInvalidInput(t *testing.T) {
 	for name, c := range map[string]struct {
 		match string
 		urls  []string
