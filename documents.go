@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -36,16 +36,16 @@ type Document struct {
 
 // Get returns a copy of the document with this id, or ErrNotFound. The caller may change the copy.
 func (d *Documents) Get(ctx context.Context, id string) (*Document, error) {
-	return d.get(ctx, id, near.Session)
+	return d.get(ctx, id, record.Session)
 }
 
 // GetLatest is like Get, but linearizable: it never returns an older document than any program has written or read before. A document
 // that is read often still comes from memory. Its next write then waits for this node, or for a second if this node does not answer.
 func (d *Documents) GetLatest(ctx context.Context, id string) (*Document, error) {
-	return d.get(ctx, id, near.Latest)
+	return d.get(ctx, id, record.Latest)
 }
 
-func (d *Documents) get(ctx context.Context, id string, level near.Level) (*Document, error) {
+func (d *Documents) get(ctx context.Context, id string, level record.Level) (*Document, error) {
 	found, err := d.manager.Get(ctx, id, document.ReadOptions{Level: level})
 	if err != nil {
 		return nil, err

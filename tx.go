@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"klatch/internal/document"
-	"klatch/internal/record/once"
+	"klatch/internal/record"
 	"klatch/store"
 )
 
@@ -92,12 +92,12 @@ func (d *Documents) Transact(ctx context.Context, change func(*Tx) error) error 
 }
 
 // transact remembers the operation in the same step, unless change returns an error. operation may be nil.
-func (d *Documents) transact(ctx context.Context, operation *once.Operation, change func(*Tx) error) error {
+func (d *Documents) transact(ctx context.Context, operation *record.Operation, change func(*Tx) error) error {
 	for {
 		tx := &Tx{ctx: ctx, documents: d, used: map[string]*txDocument{}}
 		refused, commit := change(tx), ctx
 		if refused == nil {
-			commit = once.With(ctx, operation)
+			commit = record.WithOperation(ctx, operation)
 		}
 		switch _, _, err := d.manager.Transact(commit, tx.changes(refused != nil)); {
 		case errors.Is(err, ErrConflict):
@@ -119,7 +119,7 @@ func (d *Documents) transact(ctx context.Context, operation *once.Operation, cha
 // If Once runs twice at the same time, both may call change, but only the changes of one are made. So do not keep results in variables
 // of your own: let change write them to a document, and read this document after Once.
 func (n *Node) Once(ctx context.Context, key string, change func(*Tx) error) error {
-	if err := once.CheckKey(key); err != nil {
+	if err := record.CheckOperationKey(key); err != nil {
 		return err
 	}
 	documents := n.Documents()

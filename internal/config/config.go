@@ -25,7 +25,7 @@ import (
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/keyspace"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/sys/disk"
 	"klatch/internal/tenant"
@@ -110,7 +110,7 @@ type SessionConfig struct {
 	session.Settings
 	Exclusive   session.Patterns
 	ReadOnly    session.Patterns
-	Consistency near.Level
+	Consistency record.Level
 }
 
 // CacheConfig configures the cache of the proxy.
@@ -135,8 +135,8 @@ type ChangesConfig struct {
 // NearConfig configures the near cache.
 type NearConfig struct {
 	MaxBytes uint64
-	MaxAge   time.Duration // see near.Options
-	Outage   time.Duration // see near.Options
+	MaxAge   time.Duration // see record.Options
+	Outage   time.Duration // see record.Options
 	Share    uint64        // bytes that each tenant has for itself, in addition to MaxBytes
 	// PreferAvailability serves cache entries during a store outage even if other nodes may still write to the store.
 	PreferAvailability bool

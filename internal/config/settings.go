@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap/zapcore"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/tenant"
 )
@@ -131,8 +131,8 @@ func (c *Config) groups() []group {
 				Help: "`policy` for a login above that limit: drop-oldest destroys the user's oldest session, " +
 					"refuse fails the login"},
 			{Key: "session.consistency", Default: "session", PerTenant: true,
-				Value: choice(&sessions.Consistency, map[string]near.Level{
-					"local": near.Local, "session": near.Session, "latest": near.Latest}),
+				Value: choice(&sessions.Consistency, map[string]record.Level{
+					"local": record.Local, "session": record.Session, "latest": record.Latest}),
 				Help: "default consistency `level` of reads: local, session or latest"},
 			{Key: "session.write-behind", Default: "false", PerTenant: true, Value: yesNo(&sessions.WriteBehind),
 				Help: "acknowledge session writes before the store has them; a crash may lose them"},

@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/once"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -33,9 +32,6 @@ const (
 	// The clocks of nodes may differ by up to a second, so a shorter time to live would not be reliable.
 	minTTL = time.Second
 	maxTTL = 100 * 365 * 24 * time.Hour
-	// A tombstone must stay in the store as long as a node can use an older copy. kept is added to the maximum age of a copy,
-	// because nodes use copies for some minutes longer while the store does not answer.
-	kept = 15 * time.Minute
 )
 
 // Put writes the document with this id if the condition is met. created is true if the document did not exist before. Put fails
@@ -62,24 +58,24 @@ func (m *Manager) Delete(ctx context.Context, id string, condition Condition) (e
 	if err := checkID(id); err != nil {
 		return 0, nil, err
 	}
-	ctx, cancel := casput.Follow(ctx)
+	ctx, cancel := record.Detach(ctx)
 	defer cancel()
-	buried, _, err := m.change(ctx, id, condition, nil)
+	tombstone, _, err := m.change(ctx, id, condition, nil)
 	if err != nil {
 		return 0, nil, fmt.Errorf("deleting the document: %w", err)
 	}
-	end = buried.record.Version
-	return end, m.opts.News.Confirm(ctx, proto.Invalidate{Key: m.key(id), Version: end}), nil
+	end = tombstone.record.Version
+	return end, m.records.Confirm(ctx, proto.Invalidate{Key: m.key(id), Version: end}), nil
 }
 
 // change replaces the newest revision by the draft. If draft is nil, it writes a tombstone instead. It returns the revision that
 // the store has afterwards. created is true if the document did not exist before.
 func (m *Manager) change(ctx context.Context, id string, condition Condition, draft *Draft) (saved *revision, created bool, err error) {
-	if once.From(ctx) != nil {
+	if record.OperationFrom(ctx) != nil {
 		return m.changeInTransaction(ctx, id, condition, draft)
 	}
-	saved, err = casput.Update(ctx, m.near, m.key(id), func(old *revision) (*casput.Write[*revision], error) {
-		exists := old != nil && old.exists(m.opts.Now())
+	saved, err = m.table.Update(ctx, m.key(id), func(old *revision) (*record.Write[*revision], error) {
+		exists := old != nil && old.exists(m.records.Now())
 		created = !exists
 		if err := condition.check(id, old, exists); err != nil {
 			return nil, err
@@ -110,7 +106,7 @@ func (m *Manager) changeInTransaction(ctx context.Context, id string, condition 
 }
 
 // revise returns the write that replaces old by the draft, or by a tombstone if draft is nil.
-func (m *Manager) revise(id string, old *revision, exists bool, draft *Draft) *casput.Write[*revision] {
+func (m *Manager) revise(id string, old *revision, exists bool, draft *Draft) *record.Write[*revision] {
 	switch {
 	case draft != nil && exists:
 		return m.next(id, old, proto.Changed, draft)
@@ -119,7 +115,7 @@ func (m *Manager) revise(id string, old *revision, exists bool, draft *Draft) *c
 	case exists:
 		return m.next(id, old, proto.Destroyed, nil)
 	default:
-		return m.buryAgain(id, old)
+		return m.rewriteTombstone(id, old)
 	}
 }
 
@@ -129,79 +125,74 @@ func (c Condition) check(id string, old *revision, exists bool) error {
 		current = old.record.Version
 	}
 	switch {
-	case c != Condition{} && exists && old.damaged != nil:
-		return old.damaged
+	case c != Condition{} && exists && old.corrupt != nil:
+		return old.corrupt
 	case c.Absent && exists, c.Exists && !exists, c.Version != 0 && c.Version != current:
 		return &ConflictError{ID: id, Current: current}
 	}
 	return nil
 }
 
-// bury returns the write that replaces an expired document by a tombstone. If old has not expired, bury returns nil.
-func (m *Manager) bury(id string, old *revision) *casput.Write[*revision] {
-	if old == nil || !old.Expired(m.opts.Now()) {
+// expiryWrite returns the write that replaces an expired document by a tombstone. If old has not expired, expiryWrite returns nil.
+func (m *Manager) expiryWrite(id string, old *revision) *record.Write[*revision] {
+	if old == nil || !old.Expired(m.records.Now()) {
 		return nil
 	}
 	return m.next(id, old, proto.Expired, nil)
 }
 
-// buryAgain returns the write of a tombstone for a document that does not exist. It is needed because a write that creates the
-// document may still be on its way to the store. The tombstone makes this write fail. If there is a tombstone already, buryAgain
+// rewriteTombstone returns the write of a tombstone for a document that does not exist. It is needed because a write that creates the
+// document may still be on its way to the store. The tombstone makes this write fail. If there is a tombstone already, rewriteTombstone
 // writes the same one, because its new CAS is enough.
-func (m *Manager) buryAgain(id string, old *revision) *casput.Write[*revision] {
-	if write := m.bury(id, old); write != nil {
+func (m *Manager) rewriteTombstone(id string, old *revision) *record.Write[*revision] {
+	if write := m.expiryWrite(id, old); write != nil {
 		return write
 	}
 	if old != nil && old.record.Deleted {
-		return &casput.Write[*revision]{Value: old, Encoded: old.record.Encode(), TTL: m.ttl(old.record), Durable: true}
+		return &record.Write[*revision]{Value: old, Encoded: old.record.Encode(), TTL: m.ttl(old.record), Durable: true}
 	}
 	write := m.next(id, old, proto.Destroyed, nil)
-	write.News = nil // followers need no event
+	write.Notifications = nil // followers need no event
 	return write
 }
 
 // next returns the write for the revision after old. old is nil if the store has no record. The new revision has the content of
 // the draft. If draft is nil, the new revision is a tombstone.
-func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft) *casput.Write[*revision] {
+func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft) *record.Write[*revision] {
 	next := &proto.Document{}
 	if old != nil {
 		next = old.record.Clone()
 	}
-	var news []proto.Notification
-	tell := func(cause proto.Cause) {
+	var events []proto.Notification
+	addEvent := func(cause proto.Cause) {
 		previous := next.Version
-		next.Stamp(m.opts.Clock.Next(previous), m.opts.Writer)
-		news = append(news, proto.Event{Key: m.key(id), Cause: cause, Version: next.Version, Previous: previous})
+		next.Stamp(m.records.Clock.Next(previous), m.records.Writer)
+		events = append(events, proto.Event{Key: m.key(id), Cause: cause, Version: next.Version, Previous: previous})
 	}
-	if cause == proto.Created && old != nil && old.Expired(m.opts.Now()) {
-		tell(proto.Expired) // followers do not know yet that the previous document has expired
+	if cause == proto.Created && old != nil && old.Expired(m.records.Now()) {
+		addEvent(proto.Expired) // followers do not know yet that the previous document has expired
 	}
-	tell(cause)
+	addEvent(cause)
 	next.ID, next.Deleted, next.ContentType, next.Body, next.Expires = id, draft == nil, "", nil, time.Time{}
 	if draft != nil {
 		next.ContentType, next.Body = draft.ContentType, draft.Body
 		if draft.TTL > 0 { // round up to the whole milliseconds of the record, so that the document does not expire early
-			next.Expires = m.opts.Now().Add(draft.TTL + time.Millisecond - 1).Truncate(time.Millisecond)
+			next.Expires = m.records.Now().Add(draft.TTL + time.Millisecond - 1).Truncate(time.Millisecond)
 		}
 	}
 	encoded := next.Encode()
-	return &casput.Write[*revision]{
+	return &record.Write[*revision]{
 		Value: &revision{record: next, size: len(encoded)}, Encoded: encoded,
-		TTL: m.ttl(next), Durable: next.Deleted, News: news,
+		TTL: m.ttl(next), Durable: next.Deleted, Notifications: events,
 	}
 }
 
-// ttl returns how long the store must keep a record. A document that never expires stays forever. Otherwise the record stays
-// as long as a node may use an older copy, which does not show that the document has ended.
-//
-// If the clock of a node was wrong, the version of the record may be a time in the future. Then the store keeps the record until
-// that time has passed, so that the next document with this id gets a higher version.
-func (m *Manager) ttl(record *proto.Document) time.Duration {
-	if !record.Deleted && record.Expires.IsZero() {
+// ttl returns how long the store must keep a record.
+func (m *Manager) ttl(d *proto.Document) time.Duration {
+	if !d.Deleted && d.Expires.IsZero() {
 		return store.Forever
 	}
-	now := m.opts.Now()
-	return max(record.Expires.Sub(now), record.Version.Time().Sub(now), 0) + m.opts.MaxAge + kept
+	return m.records.Retention(d.Expires, d.Version)
 }
 
 func (m *Manager) check(id string, draft Draft) error {

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -126,7 +126,7 @@ func TestAnOldCopyDecidesNothing(t *testing.T) {
 		if _, _, err := n.all[1].Delete(t.Context(), "a", Condition{}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.all[0].Get(t.Context(), "a", ReadOptions{Level: near.Latest}); !errors.Is(err, ErrNotFound) {
+		if _, err := n.all[0].Get(t.Context(), "a", ReadOptions{Level: record.Latest}); !errors.Is(err, ErrNotFound) {
 			t.Errorf("the delete was not carried out: %v", err)
 		}
 	})
@@ -215,7 +215,7 @@ func TestLostAnswersLoseAndRepeatNothing(t *testing.T) {
 					writers.Go(func() {
 						for done := 0; done < 20; {
 							m := n.all[i%3]
-							got, err := m.Get(t.Context(), "n", ReadOptions{Level: near.Latest})
+							got, err := m.Get(t.Context(), "n", ReadOptions{Level: record.Latest})
 							if err != nil {
 								t.Error(err)
 								return
@@ -238,7 +238,7 @@ func TestLostAnswersLoseAndRepeatNothing(t *testing.T) {
 				}
 				writers.Wait()
 				n.store.hook(nil)
-				got, err := n.all[0].Get(t.Context(), "n", ReadOptions{Level: near.Latest})
+				got, err := n.all[0].Get(t.Context(), "n", ReadOptions{Level: record.Latest})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -438,7 +438,8 @@ func TestADamagedRecordIsReportedAndCanBeWrittenOver(t *testing.T) {
 func TestVersionsGrowAlsoPastOneFromTheFuture(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		ahead := proto.NewClock(func() time.Time { return time.Now().Add(time.Hour) })
-		wrong, err := New(Options{Store: n.store, News: wire{n, 2}, Tenant: "t", Writer: 9, Clock: ahead})
+		engine := record.New(record.Options{Store: n.store, Publisher: wire{n, 2}, Writer: 9, Clock: ahead})
+		wrong, err := New(Options{Records: engine, Tenant: "t"})
 		if err != nil {
 			t.Fatal(err)
 		}

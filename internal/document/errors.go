@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"klatch/internal/record/casput"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -27,7 +27,7 @@ var (
 
 	// ErrOutcomeUnknown is returned by Put and Delete when the store's answer was lost. The document may or may not have changed:
 	// read it again to find out.
-	ErrOutcomeUnknown = casput.ErrUnknown
+	ErrOutcomeUnknown = record.ErrOutcomeUnknown
 )
 
 // AbsentError says that there is no document with the id.

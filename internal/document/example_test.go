@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"klatch/internal/document"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store/memory"
 )
@@ -19,7 +20,9 @@ func (alone) Confirm(context.Context, ...proto.Notification) []string { return n
 
 // The client passes the version that it has read. If another client has changed the document since then, the write fails.
 func ExampleManager() {
-	m, err := document.New(document.Options{Store: memory.New(memory.Options{}), News: alone{}, Tenant: "shop", Writer: 1})
+	engine := record.New(record.Options{Store: memory.New(memory.Options{}), Publisher: alone{}, Writer: 1})
+	defer engine.Close()
+	m, err := document.New(document.Options{Records: engine, Tenant: "shop"})
 	if err != nil {
 		panic(err)
 	}

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"klatch/cluster"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -93,7 +93,7 @@ func (w wire) Publish(items ...proto.Notification) {
 		}
 		for i, m := range w.nodes.all {
 			if i != w.self && !w.nodes.cut.Load() {
-				m.Apply(item)
+				m.records.Apply(proto.Sender{}, item)
 			}
 		}
 	}
@@ -125,7 +125,10 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &nodes{t: t, store: &faultyStore{Store: memory.New(memory.Options{})}, all: make([]*Manager, 3)}
 		for i := range n.all {
-			m, err := New(Options{Store: n.store, News: wire{n, i}, Node: strconv.Itoa(i), Peers: n, Tenant: "t", Writer: uint64(i + 1), MaxBytes: 1000})
+			engine := record.New(record.Options{
+				Store: n.store, Publisher: wire{n, i}, Node: strconv.Itoa(i), Writer: uint64(i + 1),
+			})
+			m, err := New(Options{Records: engine, Peers: n, Tenant: "t", MaxBytes: 1000})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -137,6 +140,7 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 		}
 		for _, m := range n.all {
 			m.Close()
+			m.records.Close()
 		}
 		if err := n.store.Close(); err != nil {
 			t.Error(err)
@@ -153,8 +157,8 @@ func (n *nodes) last() proto.Event {
 
 func (n *nodes) checkCopies() {
 	for i, m := range n.all {
-		for _, key := range m.near.Sample(100) {
-			served, ok := m.near.Served(key)
+		for _, key := range m.records.Sample(100) {
+			served, ok := m.records.Served(key)
 			record, err := n.store.Store.Get(n.t.Context(), key)
 			if !ok || errors.Is(err, store.ErrNotFound) {
 				continue
@@ -187,7 +191,7 @@ func (n *nodes) expect(node int, id, body string) {
 func (n *nodes) expectNone(id string) (end proto.Version) {
 	n.t.Helper()
 	for i, m := range n.all {
-		for _, level := range []near.Level{near.Local, near.Session, near.Latest} {
+		for _, level := range []record.Level{record.Local, record.Session, record.Latest} {
 			got, err := m.Get(n.t.Context(), id, ReadOptions{Level: level})
 			var absent *AbsentError
 			if !errors.As(err, &absent) || !errors.Is(err, ErrNotFound) {

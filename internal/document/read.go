@@ -5,8 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -22,9 +21,9 @@ type Document struct {
 
 // ReadOptions say how a document is read.
 type ReadOptions struct {
-	// Level is the consistency; the zero value is near.Session.
-	Level near.Level
-	// After is the version that the client has seen last; see near.Want.
+	// Level is the consistency; the zero value is record.Session.
+	Level record.Level
+	// After is the version that the client has seen last; see record.Want.
 	After proto.Version
 }
 
@@ -33,15 +32,15 @@ func (m *Manager) Get(ctx context.Context, id string, opts ReadOptions) (*Docume
 	if err := checkID(id); err != nil {
 		return nil, err
 	}
-	now := m.opts.Now()
-	r, err := m.find(ctx, id, near.Want{Level: opts.Level, After: opts.After, Arrived: now})
+	now := m.records.Now()
+	r, err := m.find(ctx, id, record.Want{Level: opts.Level, After: opts.After, Arrived: now})
 	switch {
 	case err != nil:
 		return nil, err
 	case r == nil:
 		return nil, &AbsentError{}
-	case r.damaged != nil:
-		return nil, r.damaged
+	case r.corrupt != nil:
+		return nil, r.corrupt
 	case !r.exists(now):
 		return nil, &AbsentError{Since: r.record.Version}
 	}
@@ -53,8 +52,8 @@ func show(id string, record *proto.Document) *Document {
 }
 
 const (
-	// buryTimeout is how long a reader waits at most until an expired document is replaced by a tombstone.
-	buryTimeout = time.Second
+	// tombstoneTimeout is how long a reader waits at most until an expired document is replaced by a tombstone.
+	tombstoneTimeout = time.Second
 	// expireWithin is the time limit for replacing one document when its timer ends.
 	expireWithin = 5 * time.Second
 )
@@ -63,7 +62,7 @@ const (
 // expired.
 func (m *Manager) watch(id string, r *revision) {
 	if expires := r.record.Expires; !expires.IsZero() {
-		m.deadlines.Set(name{m.opts.Tenant, id}, m.opts.Now(), expires, m.expire)
+		m.deadlines.Set(name{m.opts.Tenant, id}, m.records.Now(), expires, m.expire)
 	}
 }
 
@@ -71,8 +70,8 @@ func (m *Manager) watch(id string, r *revision) {
 // the document again since then, expire sets a new timer.
 func (m *Manager) expire(ended name) {
 	m.tasks.Try(m.working, expireWithin, func(ctx context.Context) {
-		r, err := m.find(ctx, ended.id, near.Want{Arrived: m.opts.Now()})
-		if err == nil && r != nil && r.record.Writer == m.opts.Writer && r.exists(m.opts.Now()) {
+		r, err := m.find(ctx, ended.id, record.Want{Arrived: m.records.Now()})
+		if err == nil && r != nil && r.record.Writer == m.records.Writer && r.exists(m.records.Now()) {
 			m.watch(ended.id, r)
 		}
 	})
@@ -81,29 +80,29 @@ func (m *Manager) expire(ended name) {
 // find returns the revision of a document, or nil if the store has no record. want says how new the revision must be. The
 // revision may be a tombstone. If the document has expired, find replaces it by a tombstone. If this fails, find returns the
 // expired revision, and the next reader tries again.
-func (m *Manager) find(ctx context.Context, id string, want near.Want) (*revision, error) {
-	var copy *near.Copy[*revision]
+func (m *Manager) find(ctx context.Context, id string, want record.Want) (*revision, error) {
+	var entry *record.Entry[*revision]
 	var err error
-	if want.Level == near.Latest {
-		copy, err = m.latest(ctx, m.key(id), want.Arrived)
+	if want.Level == record.Latest {
+		entry, err = m.latest(ctx, m.key(id), want.Arrived)
 	} else {
-		copy, err = m.near.Get(ctx, m.key(id), want)
+		entry, err = m.table.Get(ctx, m.key(id), want)
 	}
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return nil, nil
 	case err != nil:
 		return nil, err
-	case !copy.Value.Expired(want.Arrived):
-		return copy.Value, nil
+	case !entry.Value.Expired(want.Arrived):
+		return entry.Value, nil
 	}
-	limited, cancel := context.WithTimeout(ctx, buryTimeout)
+	limited, cancel := context.WithTimeout(ctx, tombstoneTimeout)
 	defer cancel()
-	buried, err := casput.Update(limited, m.near, m.key(id), func(old *revision) (*casput.Write[*revision], error) {
-		return m.bury(id, old), nil
+	tombstone, err := m.table.Update(limited, m.key(id), func(old *revision) (*record.Write[*revision], error) {
+		return m.expiryWrite(id, old), nil
 	})
 	if err != nil {
-		return copy.Value, nil
+		return entry.Value, nil
 	}
-	return buried, nil
+	return tombstone, nil
 }

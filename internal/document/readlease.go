@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -36,7 +35,7 @@ const (
 	// maxReaders limits the list of readers, which keeps nodes that have ended until the next change.
 	maxReaders = 256
 	// abandonedAfter is the age from which a mark belongs to a writer that has died. Then a reader removes the mark.
-	abandonedAfter = 2 * casput.Timeout
+	abandonedAfter = 2 * record.WriteTimeout
 	// expiryMargin is how long before its expiry a document has no leases any more. So its tombstone need not wait for readers.
 	expiryMargin = 10 * time.Second
 )
@@ -53,23 +52,23 @@ var revokeMethod = cluster.Method[revocation, struct{}]{Name: "document.revoke",
 var errLeased = errors.New("the document has read leases")
 
 func (m *Manager) self() proto.Sender {
-	return proto.Sender{Node: m.opts.Node, Incarnation: m.opts.Writer}
+	return proto.Sender{Node: m.records.Node, Incarnation: m.records.Writer}
 }
 
 // latest returns the newest revision of a record: from memory if this node has a lease, and otherwise from the store.
-func (m *Manager) latest(ctx context.Context, key proto.Key, now time.Time) (*near.Copy[*revision], error) {
-	known, ok := m.near.Peek(key)
+func (m *Manager) latest(ctx context.Context, key proto.Key, now time.Time) (*record.Entry[*revision], error) {
+	known, ok := m.table.Peek(key)
 	if ok && m.grants(known.Value, now) && known.Age(now) < leaseTime {
 		return known, nil
 	}
-	read, err := m.near.Get(ctx, key, near.Want{Level: near.Latest, Arrived: now})
+	read, err := m.table.Get(ctx, key, record.Want{Level: record.Latest, Arrived: now})
 	if err != nil || !ok || known.Value.record.Version != read.Value.record.Version || known.Age(now) > hotPause {
 		return read, err
 	}
 	if reads := known.Value.reads.Load() + 1; reads < hotReads {
 		read.Value.reads.Store(reads)
 	} else {
-		m.tasks.Try(m.working, casput.Timeout, func(ctx context.Context) { m.becomeReader(ctx, key, read) })
+		m.tasks.Try(m.working, record.WriteTimeout, func(ctx context.Context) { m.becomeReader(ctx, key, read) })
 	}
 	return read, nil
 }
@@ -80,9 +79,9 @@ func (m *Manager) grants(r *revision, now time.Time) bool {
 }
 
 // becomeReader adds this node to the readers of a record.
-func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *near.Copy[*revision]) {
-	now, next := m.opts.Now(), base.Value.record.Clone()
-	if base.Value.damaged != nil || !base.Value.exists(now.Add(expiryMargin)) || m.grants(base.Value, now) ||
+func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *record.Entry[*revision]) {
+	now, next := m.records.Now(), base.Value.record.Clone()
+	if base.Value.corrupt != nil || !base.Value.exists(now.Add(expiryMargin)) || m.grants(base.Value, now) ||
 		len(next.Readers) >= maxReaders || now.Sub(next.Revoked) < abandonedAfter {
 		return
 	}
@@ -94,9 +93,12 @@ func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *near.Co
 }
 
 // rewrite writes a record whose content and version are the same as before.
-func (m *Manager) rewrite(ctx context.Context, key proto.Key, base *near.Copy[*revision], next *proto.Document) (*near.Copy[*revision], error) {
+func (m *Manager) rewrite(ctx context.Context, key proto.Key, base *record.Entry[*revision], next *proto.Document) (*record.Entry[*revision], error) {
 	encoded := next.Encode()
-	written, err := m.near.Put(ctx, key, &revision{record: next, size: len(encoded)}, encoded, store.PutOptions{CAS: base.CAS, TTL: m.ttl(next), Durable: true})
+	written, err := m.table.Put(ctx, record.Write[*revision]{
+		Key: key, Base: base, Value: &revision{record: next, size: len(encoded)}, Encoded: encoded,
+		TTL: m.ttl(next), Durable: true,
+	})
 	if errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrNotFound) {
 		err = store.ErrConflict // the next read shows what has happened
 	}
@@ -105,7 +107,7 @@ func (m *Manager) rewrite(ctx context.Context, key proto.Key, base *near.Copy[*r
 
 // revoke ends all leases on the records of the writes. It marks each record, so that no new lease begins, and makes the marked record
 // the base of its write. Then it waits for the readers. After store.ErrConflict, read the records again.
-func (m *Manager) revoke(ctx context.Context, writes []casput.Write[*revision]) error {
+func (m *Manager) revoke(ctx context.Context, writes []record.Write[*revision]) error {
 	held := map[proto.Sender][]proto.Key{}
 	for i := range writes {
 		w := &writes[i]
@@ -136,7 +138,7 @@ func (m *Manager) revoke(ctx context.Context, writes []casput.Write[*revision]) 
 
 // awaitReaders waits until the leases have ended. If a reader was silent, it then removes the readers from the records. Otherwise each
 // attempt would wait again, so a caller with little time, or a transaction with a busy document, would never succeed.
-func (m *Manager) awaitReaders(ctx context.Context, held map[proto.Sender][]proto.Key, writes []casput.Write[*revision]) (err error) {
+func (m *Manager) awaitReaders(ctx context.Context, held map[proto.Sender][]proto.Key, writes []record.Write[*revision]) (err error) {
 	leases, cancel := context.WithTimeout(ctx, revokeTime)
 	defer cancel()
 	var asking sync.WaitGroup
@@ -146,7 +148,7 @@ func (m *Manager) awaitReaders(ctx context.Context, held map[proto.Sender][]prot
 	if asking.Wait(); leases.Err() == nil {
 		return nil
 	}
-	ctx, cancel = casput.Follow(ctx)
+	ctx, cancel = record.Detach(ctx)
 	defer cancel()
 	for i := range writes {
 		if w := &writes[i]; leased(w) && err == nil {
@@ -158,17 +160,17 @@ func (m *Manager) awaitReaders(ctx context.Context, held map[proto.Sender][]prot
 	return err
 }
 
-func leased(w *casput.Write[*revision]) bool {
+func leased(w *record.Write[*revision]) bool {
 	return w.Base != nil && len(w.Base.Value.record.Readers) > 0
 }
 
 // stopGrants marks the base of a write. The mark of another writer is just as good.
-func (m *Manager) stopGrants(ctx context.Context, w *casput.Write[*revision]) (err error) {
+func (m *Manager) stopGrants(ctx context.Context, w *record.Write[*revision]) (err error) {
 	marked := w.Base.Value.record.Clone()
 	if !marked.Revoked.IsZero() {
 		return nil
 	}
-	marked.Revoked = m.opts.Now()
+	marked.Revoked = m.records.Now()
 	w.Base, err = m.rewrite(ctx, w.Key, w.Base, marked)
 	return err
 }
@@ -200,7 +202,7 @@ func (m *Manager) serveRevoke(_ context.Context, r revocation) (struct{}, error)
 		return struct{}{}, errors.New("the leases belong to another process with this name, which may still run")
 	}
 	for _, key := range r.Keys {
-		m.near.Apply(proto.Invalidate{Key: key, Dead: true}) // reads of the store that are under way keep no copy either
+		m.table.Invalidate(proto.Invalidate{Key: key, Dead: true}) // reads of the store that are under way keep no copy either
 	}
 	return struct{}{}, nil
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"klatch/cluster"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
@@ -29,7 +29,7 @@ func (n *nodes) readOften(node int, want string) (fromStore int64) {
 	before := n.store.gets.Load()
 	for range 2 * hotReads {
 		time.Sleep(time.Millisecond)
-		if got, err := n.all[node].Get(n.t.Context(), "a", ReadOptions{Level: near.Latest}); err != nil || string(got.Body) != want {
+		if got, err := n.all[node].Get(n.t.Context(), "a", ReadOptions{Level: record.Latest}); err != nil || string(got.Body) != want {
 			n.t.Fatalf("%+v, %v, want %q", got, err, want)
 		}
 	}
@@ -74,7 +74,7 @@ func TestLeasesComeBackAfterAWriterHasDied(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "a", "old")
 		n.readOften(1, "old")
-		begun, err := n.all[0].prepare(t.Context(), []Change{{ID: "a", Delete: true}}, near.Want{Level: near.Latest})
+		begun, err := n.all[0].prepare(t.Context(), []Change{{ID: "a", Delete: true}}, record.Want{Level: record.Latest})
 		if err != nil || n.all[0].stopGrants(t.Context(), &begun.writes[0]) != nil {
 			t.Fatal("no mark", err)
 		}
@@ -178,15 +178,17 @@ func (s *simulation) start(node int) {
 	// Timers cannot drift here. So the clock of a reader has the drift of the writer too: twice 1 %.
 	began, percent := time.Now(), time.Duration(98+2*s.draw(3))
 	var err error
-	p.manager, err = New(Options{
-		Store: p, News: p, Peers: p, Tenant: "t", Node: strconv.Itoa(node), Writer: uint64(s.numbers.Add(1)),
+	engine := record.New(record.Options{
+		Store: p, Publisher: p, Node: strconv.Itoa(node), Writer: uint64(s.numbers.Add(1)),
 		Now: func() time.Time { return began.Add(time.Since(began) * percent / 100) },
 	})
+	p.manager, err = New(Options{Records: engine, Peers: p, Tenant: "t"})
 	if err != nil {
 		panic(err)
 	}
 	s.processes[node].Store(p)
 	s.running.Go(func() {
+		defer engine.Close()
 		defer p.manager.Close()
 		var writing sync.WaitGroup
 		writing.Go(func() { p.repeat(8*time.Second, p.write) })
@@ -217,7 +219,7 @@ func (p *process) repeat(pause time.Duration, do func(*porcupine.Operation) erro
 }
 
 func (p *process) read(op *porcupine.Operation) error {
-	got, err := p.manager.Get(context.Background(), "a", ReadOptions{Level: near.Latest})
+	got, err := p.manager.Get(context.Background(), "a", ReadOptions{Level: record.Latest})
 	if op.Output = ""; err == nil {
 		op.Output = string(got.Body)
 	} else if !errors.Is(err, ErrNotFound) {

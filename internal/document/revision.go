@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/record/casput"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -12,24 +12,24 @@ import (
 type revision struct {
 	record  *proto.Document
 	size    int
-	damaged error        // why the record could not be decoded, or nil. A damaged record can only be replaced or deleted
+	corrupt error        // why the record could not be decoded, or nil. A damaged record can only be replaced or deleted
 	reads   atomic.Int32 // of this version at the level Latest, in a row: see hotReads
 }
 
-var _ casput.Value = (*revision)(nil)
+var _ record.Tracked = (*revision)(nil)
 
-// Stamps implements near.Value.
-func (r *revision) Stamps() (version, changed proto.Version) {
+// Versions implements record.Value.
+func (r *revision) Versions() (version, changed proto.Version) {
 	return r.record.Version, r.record.Version
 }
 
-// Writes implements casput.Value.
+// Writes implements record.Tracked.
 func (r *revision) Writes() []proto.Write { return r.record.Writes }
 
-// Size implements near.Value.
+// Size implements record.Value.
 func (r *revision) Size() int { return r.size + 300 }
 
-// Expired implements near.Value.
+// Expired implements record.Value.
 func (r *revision) Expired(now time.Time) bool {
 	return !r.record.Expires.IsZero() && !now.Before(r.record.Expires)
 }

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
-	"klatch/internal/record/once"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -35,7 +33,7 @@ const maxChanges = store.PortableChanges - 1
 // written has the result of each change, at the same index. Each document may occur once. unconfirmed is about the deleted documents,
 // as for Delete.
 //
-// If ctx has an operation, Transact remembers it in the same step: see [once.With]. It fails with once.ErrApplied if the operation was
+// If ctx has an operation, Transact remembers it in the same step: see [record.WithOperation]. It fails with record.ErrApplied if the operation was
 // applied before.
 //
 // Transact fails with the same errors as Put. A ConflictError names the document.
@@ -43,7 +41,7 @@ func (m *Manager) Transact(ctx context.Context, changes []Change) (written []Wri
 	if err := m.checkChanges(changes); err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := casput.Follow(ctx)
+	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	t, err := m.transact(ctx, changes)
 	if err != nil {
@@ -52,36 +50,28 @@ func (m *Manager) Transact(ctx context.Context, changes []Change) (written []Wri
 	return t.written, m.finish(ctx, changes, t), nil
 }
 
-// transact repeats the transaction until no other writer comes in between.
-func (m *Manager) transact(ctx context.Context, changes []Change) (*transaction, error) {
-	operation := once.From(ctx)
-	for attempt, want := 0, (near.Want{}); ; want.Level = near.Latest {
-		t, err := m.prepare(ctx, changes, want)
-		if err != nil && want.Level != near.Latest {
-			continue // the copies in memory may be old
+// transact commits the changes, after revoking the read leases on their documents.
+func (m *Manager) transact(ctx context.Context, changes []Change) (t *transaction, err error) {
+	err = m.records.Txn(ctx, func(tx *record.Txn) (err error) {
+		if t, err = m.prepare(ctx, changes, record.Want{Level: tx.Level}); err != nil {
+			if tx.Level != record.Latest {
+				return record.ErrStale
+			}
+			return err
 		}
-		var memory []store.Change
-		if err == nil {
-			memory, err = operation.Remember(ctx, t.written)
+		tx.Require(t.checks...)
+		if err := tx.ApplyOnce(ctx, t.written); err != nil {
+			return err
 		}
-		if err == nil {
-			err = m.revoke(ctx, t.writes)
+		if err := m.revoke(ctx, t.writes); err != nil {
+			return err
 		}
-		if err == nil {
-			err = casput.Transact(ctx, m.near, t.writes, append(t.checks, memory...))
+		for _, w := range t.writes {
+			record.Stage(tx, m.table, w)
 		}
-		switch {
-		case err == nil:
-			operation.Applied()
-			return t, nil
-		case !errors.Is(err, store.ErrConflict):
-			return nil, err
-		}
-		if err := casput.BackOff(ctx, attempt); err != nil {
-			return nil, err
-		}
-		attempt++
-	}
+		return nil
+	})
+	return t, err
 }
 
 func (m *Manager) checkChanges(changes []Change) error {
@@ -107,17 +97,17 @@ func (m *Manager) checkChanges(changes []Change) error {
 
 // transaction has what the store must do for the changes of Transact.
 type transaction struct {
-	writes  []casput.Write[*revision]
+	writes  []record.Write[*revision]
 	checks  []store.Change
 	written []Written
 }
 
 // prepare reads the documents and checks the conditions.
-func (m *Manager) prepare(ctx context.Context, changes []Change, want near.Want) (*transaction, error) {
+func (m *Manager) prepare(ctx context.Context, changes []Change, want record.Want) (*transaction, error) {
 	t := &transaction{written: make([]Written, len(changes))}
 	for i, c := range changes {
 		key := m.key(c.ID)
-		base, err := m.near.Get(ctx, key, want)
+		base, err := m.table.Get(ctx, key, want)
 		var old *revision
 		switch {
 		case err == nil:
@@ -125,17 +115,13 @@ func (m *Manager) prepare(ctx context.Context, changes []Change, want near.Want)
 		case !errors.Is(err, store.ErrNotFound):
 			return nil, err
 		}
-		exists := old != nil && old.exists(m.opts.Now())
+		exists := old != nil && old.exists(m.records.Now())
 		if err := c.Condition.check(c.ID, old, exists); err != nil {
 			return nil, err
 		}
 		t.written[i].ID = c.ID
 		if c.Draft == nil && !c.Delete {
-			check := store.Change{Verb: store.Check, Key: key, PutOptions: store.PutOptions{CAS: store.Absent}}
-			if old != nil {
-				check.CAS = base.CAS
-			}
-			t.checks = append(t.checks, check)
+			t.checks = append(t.checks, record.Unchanged(key, base))
 			continue
 		}
 		write := m.revise(c.ID, old, exists, c.Draft)
@@ -160,5 +146,5 @@ func (m *Manager) finish(ctx context.Context, changes []Change, t *transaction) 
 	if len(deleted) == 0 {
 		return nil
 	}
-	return m.opts.News.Confirm(ctx, deleted...)
+	return m.records.Confirm(ctx, deleted...)
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -19,7 +19,7 @@ import (
 const jointAge = 10 * time.Second
 
 // snapshot holds records that the store had at one moment. A key without a record may map to nil.
-type snapshot map[proto.Key]*near.Copy[*revision]
+type snapshot map[proto.Key]*record.Entry[*revision]
 
 // Join says that the values of the unit belong together. Units that call Join see all changes of each other or none.
 func (u *Unit) Join() { u.joint = true }
@@ -55,7 +55,7 @@ func (u *Unit) readSnapshot(keys []proto.Key) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	entries, err := u.manager.near.GetMany(u.ctx, keys)
+	entries, err := u.manager.table.GetMany(u.ctx, keys)
 	if err != nil {
 		return fmt.Errorf("reading %d values: %w", len(keys), err)
 	}

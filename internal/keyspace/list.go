@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/sys/singleflight"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -56,7 +56,7 @@ const listAge = time.Minute
 // each key that was there when List was called. With another position it may use an older list, so a key that is added in the meantime
 // may be missing, as in Redis. Some stores cannot list their records: then List returns errors.ErrUnsupported.
 func (m *Manager) List(ctx context.Context, database int, after uint64) ([]Entry, error) {
-	arrived, key := m.opts.Now(), listKey{m.opts.Tenant, database}
+	arrived, key := m.records.Now(), listKey{m.opts.Tenant, database}
 	known := m.lists.get(key)
 	if known == nil || arrived.Sub(known.Began()) > listAge || after == 0 {
 		var err error
@@ -68,7 +68,7 @@ func (m *Manager) List(ctx context.Context, database int, after uint64) ([]Entry
 	if found {
 		at++
 	}
-	now := m.opts.Now()
+	now := m.records.Now()
 	return slices.DeleteFunc(slices.Clone(known.entries[at:]), func(e Entry) bool { return !e.expires.IsZero() && !now.Before(e.expires) }), nil
 }
 
@@ -134,12 +134,12 @@ func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
 
 // visit calls f for each live value of a database.
 func (m *Manager) visit(ctx context.Context, database int, f func(proto.Key, *Value) error) error {
-	now := m.opts.Now()
+	now := m.records.Now()
 	flushed, err := m.flushed(ctx, now, database)
 	if err != nil {
 		return err
 	}
-	return store.List(ctx, m.opts.Store, m.key(strconv.Itoa(database)+"/"), func(key proto.Key, record store.Record) error {
+	return store.List(ctx, m.records.Store, m.key(strconv.Itoa(database)+"/"), func(key proto.Key, record store.Record) error {
 		read, err := proto.DecodeValue(record.Value)
 		if err != nil { // klatch store check shows damaged records
 			return nil
@@ -154,7 +154,7 @@ func (m *Manager) visit(ctx context.Context, database int, f func(proto.Key, *Va
 // Flush deletes all keys of a database. It takes the same short time for any number of keys: it writes a version, and all values with a
 // lower version count as deleted. If the store can list its records, they are removed afterwards.
 func (m *Manager) Flush(ctx context.Context, database int) error {
-	if err := m.setFlushed(ctx, database, m.opts.Clock.Next(0)); err != nil {
+	if err := m.setFlushed(ctx, database, m.records.Clock.Next(0)); err != nil {
 		return err
 	}
 	m.tasks.Go(func() { m.sweep(database) })
@@ -168,19 +168,19 @@ const sweepTimeout = 10 * time.Minute
 func (m *Manager) sweep(database int) {
 	ctx, cancel := context.WithTimeout(m.life, sweepTimeout)
 	defer cancel()
-	flushed, err := m.flushed(ctx, m.opts.Now(), database)
+	flushed, err := m.flushed(ctx, m.records.Now(), database)
 	if err != nil {
 		return
 	}
 	dead := map[proto.Key]store.CAS{}
-	_ = store.List(ctx, m.opts.Store, m.key(strconv.Itoa(database)+"/"), func(key proto.Key, record store.Record) error {
+	_ = store.List(ctx, m.records.Store, m.key(strconv.Itoa(database)+"/"), func(key proto.Key, record store.Record) error {
 		if read, err := proto.DecodeValue(record.Value); err == nil && read.Version <= flushed {
 			dead[key] = record.CAS
 		}
 		return nil
 	})
 	for key, cas := range dead {
-		if err := m.opts.Store.Delete(ctx, key, cas); errors.Is(err, store.ErrUnavailable) {
+		if err := m.records.Store.Delete(ctx, key, cas); errors.Is(err, store.ErrUnavailable) {
 			return
 		}
 	}
@@ -219,15 +219,15 @@ func (m *Manager) flushed(ctx context.Context, now time.Time, database int) (pro
 	if database < 0 {
 		return 0, nil
 	}
-	copy, ok := m.near.Hit(m.key(flushIDs[database]), now)
+	entry, ok := m.table.Hit(m.key(flushIDs[database]), now)
 	if !ok {
 		var err error
-		if copy, err = m.read(ctx, flushIDs[database], near.Want{Arrived: now}); copy == nil || err != nil {
+		if entry, err = m.read(ctx, flushIDs[database], record.Want{Arrived: now}); entry == nil || err != nil {
 			return 0, err
 		}
 	}
-	if copy.Value.record.Type == 0 {
+	if entry.Value.record.Type == 0 {
 		return 0, nil
 	}
-	return flushVersion(copy.Value.record), nil
+	return flushVersion(entry.Value.record), nil
 }

@@ -5,11 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
+	"sync"
 	"unsafe"
 
-	"klatch/internal/record/damage"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/sys/batch"
 	"klatch/internal/sys/task"
 	"klatch/proto"
@@ -22,30 +21,19 @@ var ErrTooLarge = errors.New("the value would be too large")
 // Value is what a key holds. Values are shared, so do not change one; make a new one instead.
 type Value = proto.Value
 
-// Options configure a [Manager]. Store, News, Tenant and Writer are required.
+// Options configure a [Manager]. Records and Tenant are required.
 type Options struct {
-	Store  store.Store
-	News   near.Publisher
-	Tenant string
-	Writer uint64 // identifies this run of the node: a new number at each start
-
-	MaxBytes   int                      // size limit of one value. Default 1 MiB
-	NearBytes  uint64                   // memory for all cache entries. Default as in near.Options
-	MaxAge     time.Duration            // maximum age of a cache entry. Default as in near.Options
-	Outage     time.Duration            // see near.Options
-	InSync     func(now time.Time) bool // see near.Options. Default: always
-	ServeStale func() bool              // see near.Options. Default: never
-
-	Rules []Rule // see Mode
-
-	Clock *proto.Clock     // makes the versions of this node. Default: a new clock that reads Now
-	Now   func() time.Time // default time.Now
+	Records  *record.Engine
+	Tenant   string
+	MaxBytes int    // size limit of one value. Default 1 MiB
+	Rules    []Rule // see Mode
 }
 
 // Manager keeps the values of one tenant on one node. It is safe for concurrent use.
 type Manager struct {
 	opts     Options
-	near     *near.Cache[*revision]
+	records  *record.Engine
+	table    *record.Table[*revision]
 	watchers *watchers
 	lists    *lists
 	queues   *queues
@@ -57,31 +45,29 @@ type Manager struct {
 
 // New returns a manager. Call Close when you no longer need it.
 func New(opts Options) (*Manager, error) {
-	opts.MaxBytes = cmp.Or(opts.MaxBytes, 1<<20)
-	opts.MaxAge = cmp.Or(opts.MaxAge, time.Minute)
-	if opts.Now == nil {
-		opts.Now = time.Now
+	if opts.Records == nil || opts.Tenant == "" {
+		return nil, errors.New("keyspace: Records and Tenant are required")
 	}
-	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
+	opts.MaxBytes = cmp.Or(opts.MaxBytes, 1<<20)
 	m := &Manager{
-		opts: opts, tasks: &task.Group{},
+		opts: opts, records: opts.Records, tasks: &task.Group{},
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
 		lists:    &lists{all: map[listKey]*list{}, slot: make(chan struct{}, 1)},
 		queues:   &queues{all: map[proto.Key]*batch.Queue[*queued]{}},
 	}
 	m.life, m.end = context.WithCancel(context.Background())
-	var err error
-	m.near, err = near.New(near.Options[*revision]{
-		Store: opts.Store, Decode: m.decode, Missing: func() *revision { return &revision{record: &Value{}} }, News: opts.News,
-		MaxBytes: opts.NearBytes, MaxAge: opts.MaxAge, Outage: opts.Outage, InSync: opts.InSync,
-		ServeStale: opts.ServeStale, Now: opts.Now,
+	m.table = record.NewTable(m.records, record.Kind[*revision]{
+		ID: proto.KindValue, Decode: decode, Missing: absent, Tombstones: true,
+		// A client cannot repair a corrupt value, but it can set the key again.
+		Corrupt: func(error) (*revision, error) { return absent(), nil },
+		OnNotification: func(_ proto.Sender, n proto.Notification) {
+			if inv, ok := n.(proto.Invalidate); ok {
+				m.watchers.notify(inv.Key)
+			}
+		},
+		OnBarrier: m.watchers.notifyAll,
 	})
-	if err != nil {
-		return nil, err
-	}
-	if opts.InSync != nil {
-		m.tasks.Go(m.notifyWhileUntrusted)
-	}
+	m.watchers.start = sync.OnceFunc(func() { m.tasks.Go(m.notifyWhileOutOfSync) })
 	return m, nil
 }
 
@@ -101,51 +87,22 @@ func (m *Manager) Space() string {
 	return m.opts.Tenant
 }
 
-// Close stops the reads and background tasks of the managers of all tenants.
+// Close stops the background tasks of the managers of all tenants.
 func (m *Manager) Close() {
 	m.end()
 	m.tasks.Close()
-	m.near.Close()
 }
 
-// Stats returns the counts of the near cache.
-func (m *Manager) Stats() near.Stats { return m.near.Stats() }
-
-// Apply processes a change that another node has reported, for any tenant. It ignores items that are not about values.
-func (m *Manager) Apply(item proto.Notification) {
-	if news, ok := item.(proto.Invalidate); ok && news.Key.Kind == proto.KindValue {
-		m.opts.Clock.Observe(news.Version)
-		m.near.Apply(news)
-		m.watchers.tell(news.Key)
-	}
+func decode(_ proto.Key, data []byte) (*revision, error) {
+	value, err := proto.DecodeValue(data)
+	return &revision{record: value, size: len(data)}, err
 }
 
-// Fence makes this node compare each copy with the store before it uses the copy again.
-func (m *Manager) Fence() {
-	m.near.Fence()
-	m.watchers.tellAll()
-}
-
-// Reset drops all cached values.
-func (m *Manager) Reset() { m.near.Reset() }
-
-// decode also turns a damaged record into a tombstone, because a client cannot repair it, but can set the key again.
-func (m *Manager) decode(key proto.Key, value []byte) (*revision, error) {
-	record, err := proto.DecodeValue(value)
-	if errors.Is(err, proto.ErrCorrupt) {
-		damage.Report(m.opts.Store, key, value, err)
-		return &revision{record: &Value{}}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	m.opts.Clock.Observe(record.Version)
-	return &revision{record: record, size: len(value)}, nil
-}
+func absent() *revision { return &revision{record: &Value{}} }
 
 // Get returns the value of a key, or nil if there is none. A value in memory costs no allocation. A lock is always read from the store.
 func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, error) {
-	now := m.opts.Now()
+	now := m.records.Now()
 	flushed, err := m.flushed(ctx, now, database)
 	if err != nil {
 		return nil, err
@@ -156,27 +113,27 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 	var buffer [64]byte
 	id := recordID(buffer[:0], database, name)
 	// The key is only valid during this call, so the cache must not keep it.
-	if copy, ok := m.near.Hit(m.key(unsafe.String(&id[0], len(id))), now); ok {
-		if v := copy.Value.value(now, flushed); v == nil || !v.Lock {
+	if entry, ok := m.table.Hit(m.key(unsafe.String(&id[0], len(id))), now); ok {
+		if v := entry.Value.value(now, flushed); v == nil || !v.Lock {
 			return v, nil
 		}
 		return m.latest(ctx, database, name, flushed)
 	}
-	copy, err := m.read(ctx, string(id), near.Want{Arrived: now})
-	if copy == nil || err != nil {
+	entry, err := m.read(ctx, string(id), record.Want{Arrived: now})
+	if entry == nil || err != nil {
 		return nil, err
 	}
-	return copy.Value.value(now, flushed), nil
+	return entry.Value.value(now, flushed), nil
 }
 
 // latest reads the store.
 func (m *Manager) latest(ctx context.Context, database int, name []byte, flushed proto.Version) (*Value, error) {
-	now := m.opts.Now()
-	copy, err := m.read(ctx, string(recordID(nil, database, name)), near.Want{Level: near.Latest, Arrived: now})
-	if copy == nil || err != nil {
+	now := m.records.Now()
+	entry, err := m.read(ctx, string(recordID(nil, database, name)), record.Want{Level: record.Latest, Arrived: now})
+	if entry == nil || err != nil {
 		return nil, err
 	}
-	return copy.Value.value(now, flushed), nil
+	return entry.Value.value(now, flushed), nil
 }
 
 func (m *Manager) key(id string) proto.Key {
@@ -184,13 +141,13 @@ func (m *Manager) key(id string) proto.Key {
 }
 
 // read returns the record with this id, or nil if there is none.
-func (m *Manager) read(ctx context.Context, id string, want near.Want) (*near.Copy[*revision], error) {
-	copy, err := m.near.Get(ctx, m.key(id), want)
+func (m *Manager) read(ctx context.Context, id string, want record.Want) (*record.Entry[*revision], error) {
+	entry, err := m.table.Get(ctx, m.key(id), want)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading a value: %w", err)
 	}
-	return copy, nil
+	return entry, nil
 }

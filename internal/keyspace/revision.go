@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/record/casput"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -16,20 +16,20 @@ type revision struct {
 	touched atomic.Pointer[Value]
 }
 
-var _ casput.Value = (*revision)(nil)
+var _ record.Tracked = (*revision)(nil)
 
-// Stamps implements near.Value.
-func (r *revision) Stamps() (version, changed proto.Version) {
+// Versions implements record.Value.
+func (r *revision) Versions() (version, changed proto.Version) {
 	return r.record.Version, r.record.Version
 }
 
-// Writes implements casput.Value.
+// Writes implements record.Tracked.
 func (r *revision) Writes() []proto.Write { return r.record.Writes }
 
-// Size implements near.Value.
+// Size implements record.Value.
 func (r *revision) Size() int { return r.size + 32*len(r.record.Members) + 300 }
 
-// Expired implements near.Value.
+// Expired implements record.Value.
 func (r *revision) Expired(now time.Time) bool {
 	return !r.record.Expires.IsZero() && !now.Before(r.record.Expires.Add(r.record.Slack))
 }

@@ -7,8 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -21,7 +20,7 @@ type Unit struct {
 
 	ctx      context.Context
 	manager  *Manager
-	level    near.Level
+	level    record.Level
 	snapshot snapshot // see needsSnapshot
 	used     map[unitKey]*usedValue
 	order    []*usedValue // in the order of their first use
@@ -41,8 +40,8 @@ type unitKey struct {
 type usedValue struct {
 	unitKey
 	key     proto.Key
-	base    *near.Copy[*revision] // nil if there is no record
-	now     *Value                // with the changes of the unit; nil if there is no value
+	base    *record.Entry[*revision] // nil if there is no record
+	now     *Value                   // with the changes of the unit; nil if there is no value
 	written bool
 	bytes   int  // its part of Unit.bytes
 	touched bool // a client has moved the deadline
@@ -104,18 +103,18 @@ func (u *Unit) Changed(database int, name []byte) bool {
 // expects that there is no record. If there is one, the write meets a conflict, and Do calls work again.
 func (u *Unit) Put(database int, name []byte, value *Value) error {
 	key := unitKey{database, string(name)}
-	if u.used[key] != nil || u.level != near.Session || size(value) > u.manager.opts.MaxBytes {
+	if u.used[key] != nil || u.level != record.Session || size(value) > u.manager.opts.MaxBytes {
 		return u.Set(database, name, value)
 	}
-	record := u.manager.key(string(recordID(nil, database, name)))
-	if _, known := u.manager.near.Peek(record); known {
+	rec := u.manager.key(string(recordID(nil, database, name)))
+	if _, known := u.manager.table.Peek(rec); known {
 		return u.Set(database, name, value)
 	}
 	flushed, err := u.manager.flushed(u.ctx, u.Now, database)
 	if err != nil {
 		return err
 	}
-	v := &usedValue{unitKey: key, key: record, flushed: flushed, now: value, written: true, assumed: true}
+	v := &usedValue{unitKey: key, key: rec, flushed: flushed, now: value, written: true, assumed: true}
 	u.add(v)
 	return u.weigh(v)
 }
@@ -147,9 +146,9 @@ func (u *Unit) use(database int, name []byte) (*usedValue, error) {
 		return nil, err
 	}
 	id := string(recordID(nil, database, name))
-	want := near.Want{Level: u.level, Arrived: u.Now}
+	want := record.Want{Level: u.level, Arrived: u.Now}
 	if u.manager.mode(name) == Latest || u.writing && !u.manager.cached(id, u.Now) {
-		want.Level = near.Latest
+		want.Level = record.Latest
 	}
 	base, ok := u.snapshot[u.manager.key(id)]
 	if !ok {
@@ -158,7 +157,7 @@ func (u *Unit) use(database int, name []byte) (*usedValue, error) {
 		}
 	}
 	v := &usedValue{unitKey: unitKey{database, string(name)}, key: u.manager.key(id), base: base, flushed: flushed}
-	v.decides, v.fresh = u.writing, want.Level == near.Latest
+	v.decides, v.fresh = u.writing, want.Level == record.Latest
 	if base != nil {
 		v.now = base.Value.value(u.Now, flushed)
 	}
@@ -191,7 +190,7 @@ func (u *Unit) Isolate() {
 // When Do returns, the other nodes have dropped their old copies, so the next request of the client finds the changes on any node. Do
 // waits for them for at most a second. A node that does not answer in this time may use an old copy for up to two seconds more.
 func (m *Manager) Do(ctx context.Context, work func(*Unit) error) error {
-	ctx, cancel := casput.Follow(ctx)
+	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	return m.run(ctx, proto.Key{}, work)
 }
@@ -205,51 +204,60 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) erro
 		}
 	}
 	defer leave()
-	now := m.opts.Now()
-	var keys []proto.Key // to read from a snapshot
-	for attempt, level := 0, near.Session; ; attempt, level = attempt+1, near.Latest {
-		u := &Unit{Now: now, ctx: ctx, manager: m, level: level, used: map[unitKey]*usedValue{}}
-		barrier := m.near.Barrier()
-		if err := u.readSnapshot(keys); errors.Is(err, store.ErrConflict) {
-			continue // a corrupt record has been replaced
-		} else if err != nil {
+	var (
+		now           = m.records.Now()
+		u             *Unit
+		keys          []proto.Key  // to read from a snapshot
+		wait          func() error // set if the work has been queued behind another write of its key
+		invalidations []proto.Notification
+	)
+	err := m.records.Txn(ctx, func(tx *record.Txn) error {
+		u = &Unit{Now: now, ctx: ctx, manager: m, level: tx.Level, used: map[unitKey]*usedValue{}}
+		barrier := store.NewBarrier(m.records.Store)
+		if err := u.readSnapshot(keys); err != nil {
 			return err
 		}
 		if err := work(u); err != nil {
-			if errors.Is(err, ErrTooLarge) && level != near.Latest {
-				continue // a stale entry may be larger than the value in the store
+			if errors.Is(err, ErrTooLarge) && tx.Level != record.Latest {
+				return record.ErrStale // the value in the store may be smaller
 			}
 			return err
 		}
 		if u.needsSnapshot() {
 			keys = u.snapshotKeys()
-			continue
+			return record.ErrStale
 		}
 		if key, only := u.onlyWrite(); only && held == (proto.Key{}) {
-			if waiting, first := m.queues.enter(key, work); waiting != nil {
-				return waiting.wait(ctx, m, key)
-			} else if first {
+			waiting, first := m.queues.enter(key, work)
+			if waiting != nil {
+				wait = func() error { return waiting.wait(ctx, m, key) }
+				return nil
+			}
+			if first {
 				held = key
 			}
 		}
-		var news []proto.Notification
-		err := u.validate(barrier)
-		if err == nil {
-			news, err = u.commit()
-		}
-		switch {
-		case err == nil:
-			u.keepTouches()
-			leave()
-			m.tell(ctx, news, u.confirms())
-			return nil
-		case !errors.Is(err, store.ErrConflict) && !errors.Is(err, store.ErrNotFound):
+		if err := u.validate(barrier); err != nil {
 			return err
 		}
-		if err := casput.BackOff(ctx, attempt); err != nil {
-			return err
-		}
+		invalidations = u.stage(tx)
+		return nil
+	})
+	if err != nil {
+		return err
 	}
+	if wait != nil {
+		return wait()
+	}
+	u.keepTouches()
+	leave()
+	for _, n := range invalidations {
+		m.watchers.notify(n.(proto.Invalidate).Key)
+	}
+	if u.confirms() {
+		m.records.Confirm(ctx, invalidations...)
+	}
+	return nil
 }
 
 // onlyWrite returns the key of the value that the unit writes, if it writes one and depends on no other.
@@ -263,20 +271,6 @@ func (u *Unit) onlyWrite() (key proto.Key, only bool) {
 		}
 	}
 	return key, only
-}
-
-// tell tells this node and the others of changes.
-func (m *Manager) tell(ctx context.Context, news []proto.Notification, confirm bool) {
-	if len(news) == 0 {
-		return
-	}
-	for _, item := range news {
-		m.watchers.tell(item.(proto.Invalidate).Key)
-	}
-	if !confirm {
-		return // the write has published the news
-	}
-	m.opts.News.Confirm(ctx, news...)
 }
 
 // confirms reports whether a changed key needs the confirmation of the other nodes.
@@ -302,41 +296,26 @@ func (u *Unit) keepTouches() {
 	}
 }
 
-// commit writes the changes, and returns the news of them.
-func (u *Unit) commit() ([]proto.Notification, error) {
-	m := u.manager
-	var writes []casput.Write[*revision]
-	var checks []store.Change
-	var news []proto.Notification
+// stage adds the changes of the unit to a transaction, and returns their invalidations.
+func (u *Unit) stage(tx *record.Txn) (invalidations []proto.Notification) {
+	if !slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written }) {
+		return nil
+	}
 	for _, v := range u.order {
 		switch {
 		case v.written:
-			write := v.write(m, u.Now, u.joint && len(u.order) > 1)
-			writes, news = append(writes, write), append(news, write.News...)
+			write := v.write(u.manager, u.Now, u.joint && len(u.order) > 1)
+			record.Stage(tx, u.manager.table, write)
+			invalidations = append(invalidations, write.Notifications...)
 		case v.checked:
-			check := store.Change{Verb: store.Check, Key: v.key, PutOptions: store.PutOptions{CAS: store.Absent}}
-			if v.base != nil {
-				check.CAS = v.base.CAS
-			}
-			checks = append(checks, check)
+			tx.Require(record.Unchanged(v.key, v.base))
 		}
 	}
-	switch {
-	case len(writes) == 0:
-		return nil, nil
-	case len(writes) == 1 && len(checks) == 0:
-		_, _, err := casput.Put(u.ctx, m.near, writes[0])
-		return news, err
-	default:
-		return news, casput.Transact(u.ctx, m.near, writes, checks)
-	}
+	return invalidations
 }
 
-// kept is added to the maximum age of a copy: a tombstone stays in the store as long as a node can use an older copy.
-const kept = 15 * time.Minute
-
 // write returns the write that puts the changed value, or a tombstone, in the place of the old record.
-func (v *usedValue) write(m *Manager, now time.Time, joint bool) casput.Write[*revision] {
+func (v *usedValue) write(m *Manager, now time.Time, joint bool) record.Write[*revision] {
 	next := &Value{}
 	if v.base != nil {
 		next = v.base.Value.record.Clone()
@@ -351,7 +330,7 @@ func (v *usedValue) write(m *Manager, now time.Time, joint bool) casput.Write[*r
 		}
 	}
 	next.Name = v.name
-	next.Stamp(m.opts.Clock.Next(max(next.Version, v.flushed)), m.opts.Writer)
+	next.Stamp(m.records.Clock.Next(max(next.Version, v.flushed)), m.records.Writer)
 	if joint {
 		next.Joint = next.Version
 	}
@@ -369,12 +348,13 @@ func (v *usedValue) write(m *Manager, now time.Time, joint bool) casput.Write[*r
 	}
 	ttl := store.Forever
 	if next.Type == 0 || !next.Expires.IsZero() {
-		ttl = max(next.Expires.Add(next.Slack).Sub(now), next.Version.Time().Sub(now), 0) + m.opts.MaxAge + kept
+		ttl = m.records.Retention(next.Expires.Add(next.Slack), next.Version)
 	}
 	encoded := next.Encode()
 	volatile := v.release && v.now == nil && v.base != nil && v.base.Value.record.Lock && !v.base.Value.record.Expires.IsZero()
-	return casput.Write[*revision]{
+	return record.Write[*revision]{
 		Key: v.key, Base: v.base, Value: &revision{record: next, size: len(encoded)}, Encoded: encoded, TTL: ttl,
-		Durable: !volatile && (next.Type == 0 || next.Lock), Volatile: volatile, News: []proto.Notification{proto.Invalidate{Key: v.key, Version: next.Version}},
+		Durable: !volatile && (next.Type == 0 || next.Lock), Volatile: volatile,
+		Notifications: []proto.Notification{proto.Invalidate{Key: v.key, Version: next.Version}},
 	}
 }

@@ -4,8 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/store"
 )
 
@@ -15,7 +14,7 @@ import (
 func (u *Unit) Writing(yes bool) { u.writing, u.writer = yes, u.writer || yes }
 
 // cached reports whether a read of the record would come from memory.
-func (m *Manager) cached(id string, now time.Time) bool { return m.near.Usable(m.key(id), now) }
+func (m *Manager) cached(id string, now time.Time) bool { return m.table.Usable(m.key(id), now) }
 
 // validate returns store.ErrConflict if a write command has relied on a stale value that the commit does not compare with the
 // store. The barrier must be from before the first read of the unit.
@@ -44,12 +43,12 @@ func (u *Unit) validate(barrier store.Barrier) error {
 	if writes || len(u.order) == 0 {
 		return nil
 	}
-	return casput.Confirm(u.ctx, barrier)
+	return record.AwaitDurable(u.ctx, barrier)
 }
 
 // reread returns store.ErrConflict if the store has another revision of the value than the unit has used.
 func (u *Unit) reread(v *usedValue) error {
-	latest, err := u.manager.read(u.ctx, v.key.ID, near.Want{Level: near.Latest})
+	latest, err := u.manager.read(u.ctx, v.key.ID, record.Want{Level: record.Latest})
 	switch {
 	case err != nil:
 		return err
@@ -65,7 +64,7 @@ func (u *Unit) reread(v *usedValue) error {
 
 // rereadFlush returns store.ErrConflict if the database of the value was flushed since the unit has looked.
 func (u *Unit) rereadFlush(v *usedValue) error {
-	latest, err := u.manager.read(u.ctx, flushIDs[v.database], near.Want{Level: near.Latest})
+	latest, err := u.manager.read(u.ctx, flushIDs[v.database], record.Want{Level: record.Latest})
 	if latest != nil && latest.Value.record.Type != 0 && flushVersion(latest.Value.record) > v.flushed {
 		return store.ErrConflict
 	}

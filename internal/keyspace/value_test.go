@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -76,7 +77,7 @@ func (w wire) Publish(items ...proto.Notification) {
 	for i, m := range w.nodes.all {
 		for _, item := range items {
 			if i != w.self {
-				m.Apply(item)
+				m.records.Apply(proto.Sender{}, item)
 			}
 		}
 	}
@@ -92,7 +93,8 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &nodes{t: t, store: &lossyStore{Store: memory.New(memory.Options{})}, all: make([]*Manager, 3)}
 		for i := range n.all {
-			m, err := New(Options{Store: n.store, News: wire{n, i}, Tenant: "t", Writer: uint64(i + 1), MaxBytes: 1000})
+			engine := record.New(record.Options{Store: n.store, Publisher: wire{n, i}, Writer: uint64(i + 1)})
+			m, err := New(Options{Records: engine, Tenant: "t", MaxBytes: 1000})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -101,6 +103,7 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 		test(t, n)
 		for _, m := range n.all {
 			m.Close()
+			m.records.Close()
 		}
 		if err := n.store.Close(); err != nil {
 			t.Error(err)
@@ -469,7 +472,8 @@ func TestTheKeyOfARecordDoesNotShowTheName(t *testing.T) {
 func TestAReadFromMemoryAllocatesNothing(t *testing.T) {
 	s := memory.New(memory.Options{})
 	defer s.Close()
-	m, err := New(Options{Store: s, News: wire{nodes: &nodes{}}, Tenant: "t", Writer: 1})
+	engine := record.New(record.Options{Store: s, Publisher: wire{nodes: &nodes{}}, Writer: 1})
+	m, err := New(Options{Records: engine, Tenant: "t"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 // watchers are functions that wait for changes of values.
 type watchers struct {
+	start func()                         // starts notifyWhileOutOfSync for the first watcher
 	count atomic.Int64                   // so that a change costs nothing while there are none
 	mu    sync.Mutex                     // guards all
 	all   map[proto.Key]map[*func()]bool // the functions for all keys of a tenant have a key with only the tenant
@@ -26,20 +27,21 @@ func (m *Manager) WatchAll(changed func()) (stop func()) {
 	return m.watchers.add(proto.Key{Tenant: m.opts.Tenant}, changed)
 }
 
-// trustCheckEvery is how often notifyWhileUntrusted checks whether invalidations may be missing.
-const trustCheckEvery = 250 * time.Millisecond
+// syncCheckEvery is how often notifyWhileOutOfSync checks whether invalidations may be missing.
+const syncCheckEvery = 250 * time.Millisecond
 
-// notifyWhileUntrusted calls all watchers repeatedly while invalidations may be missing. Otherwise a client that caches values
+// notifyWhileOutOfSync calls all watchers repeatedly while invalidations may be missing. Otherwise a client that caches values
 // would keep them for as long as a partition lasts. It returns when the manager is closed.
-func (m *Manager) notifyWhileUntrusted() {
-	for clock.Sleep(m.life, trustCheckEvery) == nil {
-		if !m.opts.InSync(m.opts.Now().Add(trustCheckEvery)) {
-			m.watchers.tellAll()
+func (m *Manager) notifyWhileOutOfSync() {
+	for clock.Sleep(m.life, syncCheckEvery) == nil {
+		if !m.records.InSync(m.records.Now().Add(syncCheckEvery)) {
+			m.watchers.notifyAll()
 		}
 	}
 }
 
 func (w *watchers) add(key proto.Key, changed func()) (stop func()) {
+	w.start()
 	w.count.Add(1)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -57,8 +59,8 @@ func (w *watchers) add(key proto.Key, changed func()) (stop func()) {
 	}
 }
 
-// tell calls the functions that wait for a change of this key.
-func (w *watchers) tell(key proto.Key) {
+// notify calls the functions that wait for a change of this key.
+func (w *watchers) notify(key proto.Key) {
 	if w.count.Load() == 0 {
 		return
 	}
@@ -71,8 +73,8 @@ func (w *watchers) tell(key proto.Key) {
 	}
 }
 
-// tellAll calls all functions, because changes may have been missed.
-func (w *watchers) tellAll() {
+// notifyAll calls all functions, because changes may have been missed.
+func (w *watchers) notifyAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, functions := range w.all {

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
@@ -182,7 +182,7 @@ func (c *chaosClient) read(at *chaosNode, level string) {
 	if level == history.Session {
 		o.Token = c.tokens[key]
 	}
-	parsed, err := near.ParseLevel(level)
+	parsed, err := record.ParseLevel(level)
 	if err != nil {
 		c.rig.t.Error(err)
 	}
@@ -252,7 +252,7 @@ func (c *chaosClient) end(at *chaosNode, key, id string) {
 func (k *keys) final(at *chaosNode) (map[string]history.Final, error) {
 	all := map[string]history.Final{}
 	for key, id := range k.ids {
-		s, err := at.running().sessions.Load(context.Background(), id, session.LoadOptions{Level: near.Latest, Passive: true})
+		s, err := at.running().sessions.Load(context.Background(), id, session.LoadOptions{Level: record.Latest, Passive: true})
 		if errors.Is(err, session.ErrNotFound) {
 			continue
 		}

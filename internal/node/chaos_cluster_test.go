@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/membership/keyring"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/secret"
 	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
@@ -219,7 +219,7 @@ func (c *chaosNode) alive() (n int) {
 	return n
 }
 
-func (c *chaosNode) near() near.Stats { return c.running().sessions.Stats().Near }
+func (c *chaosNode) near() record.Stats { return c.running().records.Stats() }
 
 // The test fails if one of the methods below gets an error.
 
@@ -232,7 +232,7 @@ func (c *chaosNode) create(value string) (id string) {
 	return s.ID()
 }
 
-func (c *chaosNode) read(id string, level near.Level) string {
+func (c *chaosNode) read(id string, level record.Level) string {
 	c.rig.t.Helper()
 	return c.load(id, session.LoadOptions{Level: level, Passive: true})
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
@@ -90,7 +90,7 @@ func (c *documentClient) read(at *chaosNode, id, level string) {
 	if level == history.Session {
 		o.Token = c.tokens[id]
 	}
-	parsed, err := near.ParseLevel(level)
+	parsed, err := record.ParseLevel(level)
 	if err != nil {
 		c.rig.t.Error(err)
 	}
@@ -124,7 +124,7 @@ func (r *rig) finalDocuments(final map[string]history.Final, givenUp map[string]
 	for _, id := range chaosDocuments {
 		for _, n := range r.nodes {
 			var seen [2]history.Answer
-			for i, level := range []near.Level{near.Local, near.Latest} {
+			for i, level := range []record.Level{record.Local, record.Latest} {
 				answer, err := foundDocument(n.running().documents.Get(context.Background(), id, document.ReadOptions{Level: level}))
 				if err != nil {
 					return fmt.Errorf("reading %s at the end: %w", id, err)

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/history"
@@ -215,7 +215,7 @@ func (r *rig) agree(keys *keys, givenUp map[string]bool) {
 			continue
 		}
 		for _, n := range r.nodes {
-			load := func(level near.Level) (proto.Version, error) {
+			load := func(level record.Level) (proto.Version, error) {
 				s, err := n.running().sessions.Load(context.Background(), id, session.LoadOptions{Level: level, Passive: true})
 				if errors.Is(err, session.ErrNotFound) {
 					return 0, nil
@@ -225,8 +225,8 @@ func (r *rig) agree(keys *keys, givenUp map[string]bool) {
 				}
 				return s.Version(), nil
 			}
-			copy, err := load(near.Local)
-			truth, err2 := load(near.Latest)
+			copy, err := load(record.Local)
+			truth, err2 := load(record.Latest)
 			if err := errors.Join(err, err2); err != nil {
 				r.t.Fatal(err)
 			}

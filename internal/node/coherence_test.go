@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"klatch/internal/document"
+	"klatch/internal/record"
 	"klatch/internal/record/coherence"
-	"klatch/internal/record/near"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
@@ -93,7 +93,7 @@ func TestCoherenceCheckPassesUnderTraffic(t *testing.T) {
 				id := ids[i%len(ids)]
 				r.nodes[i%3].write(id, fmt.Sprint(i))
 				for _, n := range r.nodes {
-					n.read(id, near.Local)
+					n.read(id, record.Local)
 				}
 			}
 		}()
@@ -245,7 +245,7 @@ func TestCoherenceCheckRunsContinuously(t *testing.T) {
 	t.Parallel()
 	inRig(t, 2, func(r *rig) {
 		n := r.nodes[0].running()
-		always := coherence.New(coherence.Options{Copies: []coherence.Copies{n.sessions}, Peers: n.cluster, Rate: 10})
+		always := coherence.New(coherence.Options{Records: n.records, Peers: n.cluster, Rate: 10})
 		defer always.Close()
 		id := r.copies("0")
 		r.writeUnheard(id)

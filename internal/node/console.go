@@ -57,7 +57,7 @@ func (n *Node) setLogLevel(text string) error {
 
 // counts reads what the node has counted since its start.
 func (n *Node) counts() vitals.Counts {
-	near := n.sessions.Stats().Near.With(n.documents.Stats()).With(n.values.Stats())
+	near := n.records.Stats()
 	c := vitals.Counts{
 		Reads: near.Hits + near.Misses, Hits: near.Hits,
 		News: n.cluster.Stats().ItemsSent, Processor: platform.CPUTime(), Memory: memoryUsed(),

@@ -19,6 +19,7 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
+	"klatch/internal/record"
 	"klatch/internal/record/coherence"
 	"klatch/internal/secret"
 	"klatch/internal/session"
@@ -34,6 +35,7 @@ type engine struct {
 	events      *events.Log
 	news        *news
 	versions    *proto.Clock
+	records     *record.Engine
 	sessions    *session.Manager
 	documents   *document.Manager
 	values      *keyspace.Manager
@@ -88,9 +90,7 @@ func (e *engine) start(ctx context.Context, opts engineOptions) error {
 	e.news = &news{events: e.events, records: opts.records, sameStore: opts.sameStore}
 	for _, start := range []func(context.Context) error{
 		e.startPurging,
-		e.startValues,
-		e.startDocuments,
-		e.startSessions,
+		e.startRecords,
 		e.startTenants,
 		e.startServers,
 		e.claimName,
@@ -109,68 +109,38 @@ func (e *engine) self() proto.Sender {
 	return proto.Sender{Node: e.opts.config.Name, Incarnation: e.opts.incarnation}
 }
 
-// documentsShare divides the memory of the near cache: documents get a quarter of it. If there is a listener for clients of Redis, their
-// values get a quarter too. Sessions get the rest.
-const documentsShare = 4
-
-// valuesBytes returns how much of the near cache is for the values of the Redis protocol.
-func valuesBytes(c *config.Config) uint64 {
-	if c.Redis == "" {
-		return 1 // there are none, and zero would mean the default
-	}
-	return c.Near.MaxBytes / documentsShare
-}
-
-func (e *engine) startSessions(context.Context) (err error) {
-	near := e.opts.config.Near
-	e.sessions, err = session.New(session.Options{
-		Store:      e.opts.store,
-		News:       e.news,
-		Node:       e.opts.config.Name,
-		Writer:     e.opts.incarnation,
-		Settings:   e.opts.config.Session.Settings,
-		NearBytes:  near.MaxBytes - near.MaxBytes/documentsShare - valuesBytes(e.opts.config),
-		MaxAge:     near.MaxAge,
-		Outage:     near.OutageOption(),
-		InSync:     e.news.InSync,
-		ServeStale: e.serveStale,
-		Clock:      e.versions,
-		Now:        e.opts.now,
-		Gone:       e.news.Gone,
-		Serving:    e.news.Serving,
+// startRecords starts the record engine and the services that register their kinds with it.
+func (e *engine) startRecords(context.Context) (err error) {
+	cfg, near := e.opts.config, e.opts.config.Near
+	e.records = record.New(record.Options{
+		Store: e.opts.store, Publisher: e.news, Node: cfg.Name, Writer: e.opts.incarnation,
+		MaxBytes: near.MaxBytes, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(),
+		InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
-	if err == nil {
-		e.services.pushCloser(e.sessions.Close)
-	}
-	return err
-}
-
-func (e *engine) startDocuments(context.Context) (err error) {
-	near := e.opts.config.Near
-	e.documents, err = document.New(document.Options{
-		Store: e.opts.store, Tenant: proto.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
-		Node: e.opts.config.Name, Peers: e.news, NearBytes: near.MaxBytes / documentsShare,
-		MaxAge: near.MaxAge, Outage: near.OutageOption(),
-		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
-	})
-	if err == nil {
-		e.services.pushFunc(e.documents.Close)
-	}
-	return err
-}
-
-func (e *engine) startValues(context.Context) (err error) {
-	near := e.opts.config.Near
+	e.services.pushFunc(e.records.Close)
 	e.values, err = keyspace.New(keyspace.Options{
-		Store: e.opts.store, Tenant: proto.DefaultTenant, Writer: e.opts.incarnation, MaxBytes: e.opts.config.Session.MaxBytes,
-		Rules: e.opts.config.RedisConsistency, NearBytes: valuesBytes(e.opts.config),
-		MaxAge: near.MaxAge, Outage: near.OutageOption(),
-		News: e.news, InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
+		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.Session.MaxBytes,
+		Rules: cfg.RedisConsistency,
 	})
-	if err == nil {
-		e.services.pushFunc(e.values.Close)
+	if err != nil {
+		return err
 	}
-	return err
+	e.services.pushFunc(e.values.Close)
+	e.documents, err = document.New(document.Options{
+		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.Session.MaxBytes, Peers: e.news,
+	})
+	if err != nil {
+		return err
+	}
+	e.services.pushFunc(e.documents.Close)
+	e.sessions, err = session.New(session.Options{
+		Records: e.records, Settings: cfg.Session.Settings, Gone: e.news.Gone, Serving: e.news.Serving,
+	})
+	if err != nil {
+		return err
+	}
+	e.services.pushCloser(e.sessions.Close)
+	return nil
 }
 
 func (e *engine) startPurging(context.Context) (err error) {
@@ -224,11 +194,11 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Secrets: e.opts.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.opts.keeper, Restarting: e.opts.restarting,
 	})
 	e.checker = coherence.New(coherence.Options{
-		Copies: []coherence.Copies{e.documents, e.sessions},
-		Peers:  e.cluster,
-		Rate:   cfg.CoherenceRate,
-		Now:    e.opts.now,
-		Logger: e.opts.logger.Named("coherence"),
+		Records: e.records,
+		Peers:   e.cluster,
+		Rate:    cfg.CoherenceRate,
+		Now:     e.opts.now,
+		Logger:  e.opts.logger.Named("coherence"),
 	})
 	e.services.pushFunc(e.checker.Close)
 	e.registerHandlers()

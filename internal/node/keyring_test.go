@@ -16,7 +16,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/membership/keyring"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/secret"
 	"klatch/internal/testkit/netsim"
 )
@@ -112,7 +112,7 @@ func TestSecretRotationLosesNoMessageOrNode(t *testing.T) {
 		time.Sleep(pause) // until the news of the last write has arrived
 
 		for _, node := range r.nodes {
-			if got := node.read(id, near.Session); got != fmt.Sprint(n) {
+			if got := node.read(id, record.Session); got != fmt.Sprint(n) {
 				t.Errorf("%s reads %s after %d writes", node.name, got, n)
 			}
 			if secrets, err := node.file.Load(); err != nil || !slices.Equal(secrets, []secret.Secret{fresh}) {

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"klatch/internal/document"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
@@ -112,7 +112,7 @@ func lieToNodes(r *rig, seed uint64) {
 		incarnations: []uint64{victim.incarnation, other.incarnation},
 	}
 	mad := proto.Sender{Node: forged, Incarnation: 666}
-	handler := receiver{victim.sessions, victim.documents, victim.values, victim.tenants, victim.purges, victim.events}
+	handler := victim.receiver()
 	for range 20_000 {
 		handler.Apply(mad, l.item())
 		if l.IntN(1000) == 0 {
@@ -123,7 +123,7 @@ func lieToNodes(r *rig, seed uint64) {
 	for range 2 { // once now, and once after all copies have reached their maximum age
 		for _, n := range r.nodes {
 			e := n.running()
-			if value := n.read(free, near.Session); value != "free" {
+			if value := n.read(free, record.Session); value != "free" {
 				t.Errorf("%s: the session has %q", n.name, value)
 			}
 			if doc, err := e.documents.Get(ctx, "doc", document.ReadOptions{}); err != nil || string(doc.Body) != "true" {
@@ -154,8 +154,8 @@ func lieToNodes(r *rig, seed uint64) {
 			if name == "" {
 				continue
 			}
-			check(r.store.List(ctx, proto.Key{Tenant: name, Kind: kind}, func(key proto.Key, record store.Record) error {
-				if strings.Contains(key.Wire(), forged) || strings.Contains(string(record.Value), forged) {
+			check(r.store.List(ctx, proto.Key{Tenant: name, Kind: kind}, func(key proto.Key, rec store.Record) error {
+				if strings.Contains(key.Wire(), forged) || strings.Contains(string(rec.Value), forged) {
 					t.Errorf("the store has what was only said: %s", key.Wire())
 				}
 				return nil

@@ -23,13 +23,13 @@ var (
 	nearReads       = metrics.New("klatch_near_reads_total", "Reads of the near cache: hits, and misses that needed the store; joined ones shared a read under way.", "result")
 	nearInvalidated = metrics.New("klatch_near_invalidated_total",
 		"Near-cache entries invalidated by peers.")
-	nearUnkept = metrics.New("klatch_near_discarded_fills_total",
+	nearDiscarded = metrics.New("klatch_near_discarded_fills_total",
 		"Store reads that were not cached because a newer invalidation had arrived.")
-	nearFences = metrics.New("klatch_near_barriers_total",
+	nearBarriers = metrics.New("klatch_near_barriers_total",
 		"Staleness barriers raised in the near cache.")
 	nearBytes = metrics.New("klatch_near_bytes",
 		"Memory used by the near cache.")
-	nearCopies = metrics.New("klatch_near_entries",
+	nearEntries = metrics.New("klatch_near_entries",
 		"Entries in the near cache.")
 	leasesTotal     = metrics.New("klatch_leases_total", "Leases on sessions: taken in the store; waits for one that another node or a client has; requests refused after waiting; leases lost before their requests had ended.", "event")
 	leaseSeconds    = metrics.New("klatch_lease_wait_duration_seconds", "Time that requests have waited for a locked session, by who had locked it: a request of this node, or another node or a client.", "holder")
@@ -106,15 +106,15 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 	}
 
 	sessions := n.sessions.Stats()
-	near := sessions.Near.With(n.documents.Stats()).With(n.values.Stats())
+	near := n.records.Stats()
 	counter(nearReads, near.Hits, "hit")
 	counter(nearReads, near.Misses-near.Joins, "miss")
 	counter(nearReads, near.Joins, "joined")
 	counter(nearInvalidated, near.Invalidated)
-	counter(nearUnkept, near.Unkept)
-	counter(nearFences, near.Fences)
+	counter(nearDiscarded, near.Discarded)
+	counter(nearBarriers, near.Barriers)
 	gauge(nearBytes, float64(near.Bytes))
-	gauge(nearCopies, float64(near.Copies))
+	gauge(nearEntries, float64(near.Entries))
 
 	counter(leasesTotal, sessions.LeasesTaken, "taken")
 	counter(leasesTotal, sessions.LeaseWaits, "waited")

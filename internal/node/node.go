@@ -15,7 +15,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
-	"klatch/internal/record/damage"
+	"klatch/internal/record/corruption"
 	"klatch/internal/secret"
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
@@ -47,7 +47,7 @@ type Node struct {
 	store      store.Conn
 	storeKeys  atomic.Pointer[encryption.Keys]
 	observed   *monitor.Store
-	damaged    *damage.Store // encrypts values, and passes all operations to observed
+	damaged    *corruption.Store // encrypts values, and passes all operations to observed
 	disk       storeDisk
 	storeWatch storeWatch
 	rollbacks  rollbacks

@@ -54,9 +54,7 @@ func (n *Node) handleRollback(event rollback.Event) {
 }
 
 func (n *Node) dropCachedRecords() {
-	n.sessions.Reset()
-	n.documents.Reset()
-	n.values.Reset()
+	n.records.Reset()
 	n.tenants.Reset()
 	n.receiver().Fence("rollback") // also notifies subscribers and clients that cache Redis keys
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
@@ -35,7 +35,7 @@ func (r *rig) copies(value string) (id string) {
 	id = r.nodes[0].create(value)
 	time.Sleep(time.Millisecond) // until the news of the new session has arrived
 	for _, n := range r.nodes {
-		n.read(id, near.Local)
+		n.read(id, record.Local)
 	}
 	return id
 }
@@ -72,10 +72,10 @@ func TestLostFrameIsRepairedWithoutEvictingOtherEntries(t *testing.T) {
 		r.loseNews(writer, reader, id)
 		writer.write(id, "new")
 		writer.write(next, "new") // the number of this batch shows the reader that an earlier batch is missing
-		r.await(100*time.Millisecond, "the reader serves what was written", func() bool { return reader.read(id, near.Local) == "new" })
+		r.await(100*time.Millisecond, "the reader serves what was written", func() bool { return reader.read(id, record.Local) == "new" })
 
 		for _, other := range others {
-			reader.read(other, near.Local)
+			reader.read(other, record.Local)
 		}
 		if after := reader.near(); after.Misses != before.Misses+1 {
 			t.Errorf("%d reads asked the store, want the one of the lost key", after.Misses-before.Misses)
@@ -105,11 +105,11 @@ func TestLostLastFrameIsDetectedWithinMarkBound(t *testing.T) {
 				writer.write(id, "new")
 				begin := time.Now()
 				time.Sleep(tt.deaf)
-				if got := reader.read(id, near.Local); got != "old" {
+				if got := reader.read(id, record.Local); got != "old" {
 					t.Fatalf("the reader serves %q, so nothing was lost", got)
 				}
 				r.network.Heal()
-				r.await(tt.bound-time.Since(begin), "the reader serves what was written", func() bool { return reader.read(id, near.Local) == "new" })
+				r.await(tt.bound-time.Since(begin), "the reader serves what was written", func() bool { return reader.read(id, record.Local) == "new" })
 			})
 		})
 	}
@@ -131,7 +131,7 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 				for n := range 20 * 50 {
 					id := ids[(n*7+i*3)%len(ids)]
 					writer.write(id, fmt.Sprint(i, " ", n))
-					r.nodes[(n+i)%len(r.nodes)].read(id, near.Local)
+					r.nodes[(n+i)%len(r.nodes)].read(id, record.Local)
 					time.Sleep(20 * time.Millisecond)
 				}
 			})
@@ -141,9 +141,9 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 		time.Sleep(2 * time.Second) // long enough for a heartbeat, even if some are lost
 
 		for _, id := range ids {
-			truth := r.nodes[0].read(id, near.Latest)
+			truth := r.nodes[0].read(id, record.Latest)
 			for _, n := range r.nodes {
-				if got := n.read(id, near.Local); got != truth {
+				if got := n.read(id, record.Local); got != truth {
 					t.Errorf("%s serves %q of %.8s, the store has %q", n.name, got, id, truth)
 				}
 			}
@@ -176,14 +176,14 @@ func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 		}
 		r.network.Thaw(reader.addr)
 
-		r.await(1500*time.Millisecond, "the reader serves the last write", func() bool { return reader.read(id, near.Local) == "1" })
+		r.await(1500*time.Millisecond, "the reader serves the last write", func() bool { return reader.read(id, record.Local) == "1" })
 		if got := reader.bus().Fences[cluster.FenceGap]; got != fences+1 {
 			t.Errorf("the fence was raised %d times because of a gap, want once", got-fences)
 		}
 		// The node checks a copy from before the fence with the store once. Then it uses the copy again.
 		misses := reader.near().Misses
-		reader.read(quiet, near.Local)
-		reader.read(quiet, near.Local)
+		reader.read(quiet, record.Local)
+		reader.read(quiet, record.Local)
 		if got := reader.near().Misses - misses; got != 1 {
 			t.Errorf("two reads of a quiet key asked the store %d times, want once", got)
 		}
@@ -197,14 +197,14 @@ func TestInvalidationDuringFillIsApplied(t *testing.T) {
 		id := writer.create("old")
 		release := reader.faults.holdReads(id)
 		var load sync.WaitGroup
-		load.Go(func() { reader.read(id, near.Local) })
+		load.Go(func() { reader.read(id, record.Local) })
 		synctest.Wait()
 
 		writer.write(id, "new")
 		time.Sleep(50 * time.Millisecond)
 		release()
 		load.Wait()
-		if got := reader.read(id, near.Local); got != "new" {
+		if got := reader.read(id, record.Local); got != "new" {
 			t.Errorf("after the load that the news overtook, the copy is %q", got)
 		}
 	})
@@ -219,7 +219,7 @@ func TestColdKeyCostsOneStoreReadPerNode(t *testing.T) {
 		for _, n := range cold {
 			n.faults.set(5*time.Millisecond, 0, false)
 			for range 200 {
-				readers.Go(func() { n.read(id, near.Session) })
+				readers.Go(func() { n.read(id, record.Session) })
 			}
 		}
 		readers.Wait()
@@ -271,7 +271,7 @@ func (s *series) run(until time.Time, clients *sync.WaitGroup) {
 
 func (s *series) look(n *chaosNode) {
 	asked := time.Now()
-	number, err := strconv.Atoi(n.read(s.id, near.Local))
+	number, err := strconv.Atoi(n.read(s.id, record.Local))
 	if err != nil {
 		s.rig.t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
-	"klatch/internal/record/damage"
+	"klatch/internal/record/corruption"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
@@ -57,7 +57,7 @@ func (n *Node) wrapStore(ctx context.Context) error {
 	})
 	confirmed := &confirmedMisses{Store: n.observed, raw: n.store, pin: &n.storePin}
 	encrypted := encryption.Store{Store: confirmed, Keys: func() encryption.Keys { return *n.storeKeys.Load() }}
-	n.damaged = damage.New(damage.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
+	n.damaged = corruption.New(corruption.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
 	n.resources.pushFunc(n.observed.Close)
 	n.resources.pushFunc(n.damaged.Close)
 	if found, err := n.identifyStore(ctx); err == nil { // else watchStore does it when the store answers

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"klatch/internal/config"
-	"klatch/internal/record/casput"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -21,18 +21,18 @@ var idKey = proto.StoreIDKey(proto.DefaultTenant)
 // the store has been replaced.
 func storeID(ctx context.Context, s store.Store, first string) (string, error) {
 	next := first
-	ids := casput.Uncached[string]{
+	ids := record.Uncached[string]{
 		Store: s, Decode: func(b []byte) (string, error) { return string(b), nil },
-		Damaged: func() string { next = rand.Text(); return "" }, // the store was not emptied, so nodes follow this ID
+		Corrupt: func() string { next = rand.Text(); return "" }, // the store was not emptied, so nodes follow this ID
 	}
-	id, err := casput.Update(ctx, ids, idKey, func(known string) (*casput.Write[string], error) {
+	id, err := record.Update(ctx, ids, idKey, func(known string) (*record.Write[string], error) {
 		if known != "" {
 			return nil, nil
 		}
 		if next == "" {
 			return nil, store.ErrNotFound
 		}
-		return &casput.Write[string]{Value: next, Encoded: []byte(next), TTL: store.Forever, Durable: true}, nil
+		return &record.Write[string]{Value: next, Encoded: []byte(next), TTL: store.Forever, Durable: true}, nil
 	})
 	if err != nil {
 		return "", fmt.Errorf("read the id of the store: %w", err)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"klatch/internal/record/casput"
+	"klatch/internal/record"
 	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
 )
@@ -18,7 +18,7 @@ func (n *Node) watchStoreKeys() error {
 	return n.files.Add("store-key-file", func(texts [][]byte) error {
 		keys, err := encryption.Parse(texts[0])
 		if err == nil && n.storeKeys.Load() != nil { // checkStoreKeys registers the first keys, when the store answers
-			ctx, cancel := context.WithTimeout(context.Background(), casput.Timeout)
+			ctx, cancel := context.WithTimeout(context.Background(), record.WriteTimeout)
 			defer cancel()
 			err = keys.Register(ctx, n.store, n.config.Name)
 		}

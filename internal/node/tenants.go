@@ -15,7 +15,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/keyspace"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/sys/authority"
 	"klatch/internal/tenant"
@@ -32,7 +32,7 @@ type Tenant struct {
 	Middleware  *session.Middleware // makes the cookies
 	Limiter     *tenant.Limiter     // limits the requests to this tenant; nil means no limit
 	Sessions    session.Manager     // not a pointer, so that it is in memory next to the other fields
-	Consistency near.Level          // for reads without the parameter consistency
+	Consistency record.Level        // for reads without the parameter consistency
 	Documents   *document.Manager
 	Name        string
 	Space       string          // prefix of the tenant's keys, purges and events
@@ -207,10 +207,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 			logger.Warn("browsers refuse the cookie of a tenant", zap.Error(err))
 		}
 	}
-	ofDocuments := config.Near.Share / documentsShare
-	if err := errors.Join(made.Sessions.SetShare(config.Near.Share-ofDocuments), made.Documents.SetShare(ofDocuments)); err != nil {
-		logger.Warn("a tenant has no memory of its own for copies", zap.Error(err))
-	}
+	e.records.SetShare(space, config.Near.Share)
 	return made
 }
 
@@ -222,9 +219,8 @@ func (e *engine) closeTenant(t *Tenant) {
 	if p := e.startedProxy(); p != nil {
 		p.Forget(t.Space)
 	}
-	if err := errors.Join(t.Sessions.Forget(), t.Documents.SetShare(0)); err != nil {
-		e.opts.logger.Warn("the memory of a removed tenant is not freed", zap.String("tenant", t.Name), zap.Error(err))
-	}
+	t.Sessions.Forget()
+	e.records.SetShare(t.Space, 0)
 }
 
 // Middleware gives each request its session, with the settings and the limits of its tenant. It is for Go programs that run a

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"klatch/internal/record"
 	"klatch/store"
 	"klatch/store/memory"
 	"klatch/store/sqlite"
@@ -90,7 +91,8 @@ func BenchmarkDurableUpdate64Writers(b *testing.B) {
 
 func benchManager(b testing.TB, s store.Store) *Manager {
 	b.Helper()
-	m, err := New(Options{Store: s, News: wire{nodes: &nodes{}}, Node: "n1", Writer: 1})
+	engine := record.New(record.Options{Store: s, Publisher: wire{nodes: &nodes{}}, Node: "n1", Writer: 1})
+	m, err := New(Options{Records: engine})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -7,8 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -59,7 +58,7 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 			return nil, err
 		}
 	}
-	now := m.opts.Now().Truncate(time.Millisecond) // records store milliseconds
+	now := m.records.Now().Truncate(time.Millisecond) // records store milliseconds
 	record := &proto.Session{
 		Created:    now,
 		LastAccess: now,
@@ -105,7 +104,7 @@ func CheckTimeout(name string, timeout time.Duration) error {
 const maxNewIDs = 3
 
 // saveNew saves a session for the first time, and puts it on the list of its user.
-func (m *Manager) saveNew(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (*near.Copy[*revision], error) {
+func (m *Manager) saveNew(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (*record.Entry[*revision], error) {
 	b := &binding{name: s.record.User, secret: s.secret, session: proto.UserSession{ID: s.id, Label: s.label, Bound: s.record.Created}}
 	for {
 		if b.name != "" {
@@ -149,7 +148,7 @@ func (m *Manager) tryNewID(b *binding, err error) error {
 	m.abandon(old)
 	b.abandoned = append(b.abandoned, old.ID)
 	b.secret, b.session.ID = secret, secret.ID()
-	if errors.Is(err, casput.ErrUnseen) && len(b.abandoned) < maxNewIDs {
+	if errors.Is(err, record.ErrUnseen) && len(b.abandoned) < maxNewIDs {
 		return nil
 	}
 	return err

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
-	"klatch/internal/record/once"
+	"klatch/internal/record"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -44,7 +42,7 @@ func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []s
 	if s.base == nil || s.record.Successor != nil && s.lease == nil {
 		return nil, nil
 	}
-	ctx, cancel := casput.Follow(ctx)
+	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	key := s.base.Value.key
 	switch newest, err := m.newest(ctx, key); {
@@ -60,9 +58,9 @@ func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []s
 // such session. An earlier attempt with an unknown outcome may have deleted it, so DeleteCookie then confirms that the
 // deletion is durable, and invalidates the session on all nodes. The results are as for Delete.
 func (m *Manager) DeleteCookie(ctx context.Context, cookie Token) (unconfirmed []string, err error) {
-	ctx, cancel := casput.Follow(ctx)
+	ctx, cancel := record.Detach(ctx)
 	defer cancel()
-	id, barrier := cookie.Secret.ID(), m.near.Barrier()
+	id, barrier := cookie.Secret.ID(), store.NewBarrier(m.records.Store)
 	s, err := m.Load(ctx, id, LoadOptions{Passive: true})
 	if err == nil {
 		return m.DeleteLoaded(ctx, s)
@@ -70,10 +68,10 @@ func (m *Manager) DeleteCookie(ctx context.Context, cookie Token) (unconfirmed [
 	if !errors.Is(err, ErrNotFound) {
 		return nil, err
 	}
-	if err := casput.Confirm(ctx, barrier); err != nil {
+	if err := record.AwaitDurable(ctx, barrier); err != nil {
 		return nil, err
 	}
-	return m.opts.News.Confirm(ctx, proto.Invalidate{Key: m.key(id), Dead: true}), nil
+	return m.records.Confirm(ctx, proto.Invalidate{Key: m.key(id), Dead: true}), nil
 }
 
 // delete removes the record of a session from the store, and sends the news to all nodes. If check is set, delete calls it with
@@ -83,22 +81,21 @@ func (m *Manager) delete(ctx context.Context, id string, check func(newest *prot
 	if !ValidID(id) {
 		return nil, ErrNotFound
 	}
-	ctx, cancel := casput.Follow(ctx)
+	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	key, cas := m.key(id), store.Any
 	var known *revision // nil if the record cannot be read; the record is deleted all the same
 	if check == nil {
-		if copy, err := m.near.Get(ctx, key, near.Want{Level: near.Local}); err == nil {
+		if copy, err := m.table.Get(ctx, key, record.Want{Level: record.Local}); err == nil {
 			known = copy.Value
 		}
 	}
-	operation := once.From(ctx)
+	operation := record.OperationFrom(ctx)
 	var lost error // the first lost answer: the session may be gone, even if a later attempt fails
-	for {
-		err = nil
+	err = record.Retry(ctx, func(record.Level) (err error) {
 		if check != nil {
-			var newest *near.Copy[*revision]
-			barrier := m.near.Barrier()
+			var newest *record.Entry[*revision]
+			barrier := store.NewBarrier(m.records.Store)
 			if newest, err = m.get(ctx, key, m.latest()); err == nil {
 				known, cas, err = newest.Value, newest.CAS, check(newest.Value.record)
 			} else if errors.Is(err, ErrNotFound) {
@@ -111,16 +108,16 @@ func (m *Manager) delete(ctx context.Context, id string, check func(newest *prot
 		}
 		var memory []store.Change
 		if err == nil {
-			memory, err = operation.Remember(ctx, nil)
+			memory, err = operation.Prepare(ctx, nil)
 		}
 		if err == nil {
 			m.deadlines.Yield(key)
-			unconfirmed, err = m.near.DeleteConfirmed(ctx, key, cas, news, memory...)
+			unconfirmed, err = m.table.DeleteConfirmed(ctx, key, cas, news, memory...)
 		}
 		if err == nil {
 			operation.Applied()
 		}
-		notFound := errors.Is(err, store.ErrNotFound) || errors.Is(err, ErrNotFound) || errors.Is(err, once.ErrApplied)
+		notFound := errors.Is(err, store.ErrNotFound) || errors.Is(err, ErrNotFound) || errors.Is(err, record.ErrApplied)
 		switch {
 		case err == nil || notFound:
 			m.locks.queues.wake(key) // requests that wait for the lease of this session fail now
@@ -128,21 +125,22 @@ func (m *Manager) delete(ctx context.Context, id string, check func(newest *prot
 				m.Users().unlistLater(known)
 			}
 			if notFound && lost == nil {
-				return unconfirmed, ErrNotFound
+				return ErrNotFound
 			}
 			if notFound { // an earlier attempt has deleted the session, but its news was not sent
-				unconfirmed = m.opts.News.Confirm(ctx, news)
+				unconfirmed = m.records.Confirm(ctx, news)
 			}
-			return unconfirmed, nil
+			return nil
 		case errors.Is(err, store.ErrAmbiguous):
 			lost = err
-		case errors.Is(err, store.ErrConflict): // another write came first: check the condition again
-			continue
-		case lost == nil || errors.Is(err, ErrConflict):
-			return unconfirmed, err
+		case lost == nil || errors.Is(err, store.ErrConflict) || errors.Is(err, ErrConflict):
+			return err
 		}
-		if clock.Sleep(ctx, casput.Pause) != nil {
-			return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, lost)
-		}
+		_ = clock.Sleep(ctx, record.RetryPause) // Retry reports the end of ctx
+		return store.ErrConflict
+	})
+	if lost != nil && errors.Is(err, store.ErrUnavailable) {
+		return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, lost)
 	}
+	return unconfirmed, err
 }

@@ -43,7 +43,7 @@ func (s unreadable) Get(ctx context.Context, key proto.Key) (store.Record, error
 
 func TestDeleteLoadedFailsIfItCannotLookForANewID(t *testing.T) {
 	var fails atomic.Bool
-	onVirtualTime(t, func(o *Options) { o.Store = unreadable{o.Store, &fails} }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Records.Store = unreadable{o.Records.Store, &fails} }, func(t *testing.T, n *nodes) {
 		login := n.create(0, nil)
 		logout := n.load(1, login.ID())
 		if _, err := n.all[0].Rotate(t.Context(), login, Login{}); err != nil {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"klatch/internal/record/casput"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -17,7 +17,7 @@ var (
 	ErrConflict       = errors.New("session write conflict")
 	ErrTooLarge       = errors.New("session too large")
 	ErrInvalid        = errors.New("invalid session")
-	ErrOutcomeUnknown = casput.ErrUnknown
+	ErrOutcomeUnknown = record.ErrOutcomeUnknown
 	ErrLocked         = errors.New("session locked by another request")
 	ErrLeaseLost      = errors.New("session lease lost")
 	ErrTooMany        = errors.New("too many sessions for this user")

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -15,7 +15,7 @@ const expireWithin = 5 * time.Second
 // to clients that follow the session, even if no request reads the session any more.
 func (m *Manager) watch(r *revision) {
 	if deadline, ok := r.deadline(); ok {
-		m.deadlines.Set(r.key, m.opts.Now(), deadline, m.expire)
+		m.deadlines.Set(r.key, m.records.Now(), deadline, m.expire)
 	}
 	if r.record.Successor != nil { // the session goes on under another id
 		m.deadlines.Yield(r.key)
@@ -25,8 +25,8 @@ func (m *Manager) watch(r *revision) {
 // expire deletes the session if its deadline has passed. If the session was used since, it sets the timer again.
 func (m *Manager) expire(key proto.Key) {
 	m.background(expireWithin, func(ctx context.Context) {
-		copy, err := m.get(ctx, key, near.Want{Level: near.Session, Arrived: m.opts.Now()})
-		if err == nil && copy.Value.record.Writer == m.opts.Writer { // otherwise the node that wrote it last has the timer
+		copy, err := m.get(ctx, key, record.Want{Level: record.Session, Arrived: m.records.Now()})
+		if err == nil && copy.Value.record.Writer == m.records.Writer { // otherwise the node that wrote it last has the timer
 			m.watch(copy.Value)
 		}
 	})

@@ -72,7 +72,7 @@ func (p *inFlightShard) check() {
 	for c := p.first; c != nil; c = c.after {
 		// If another goroutine holds c.mu, the request is saving or waits for a lock. Then the next check looks again.
 		if c.mu.TryLock() {
-			c.keepAlive(c.manager.opts.Now())
+			c.keepAlive(c.manager.records.Now())
 			c.mu.Unlock()
 		}
 	}

@@ -45,7 +45,7 @@ func TestListVisitsLiveSessions(t *testing.T) {
 }
 
 func TestListUnsupportedWithoutLister(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Store = struct{ store.Store }{o.Store} }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Records.Store = struct{ store.Store }{o.Records.Store} }, func(t *testing.T, n *nodes) {
 		if err := n.all[0].List(context.Background(), nil); !errors.Is(err, errors.ErrUnsupported) {
 			t.Errorf("error %v, want errors.ErrUnsupported", err)
 		}

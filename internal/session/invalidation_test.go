@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -29,7 +29,7 @@ func lies(key proto.Key) (items []proto.Notification) {
 func (n *nodes) lie(key proto.Key) {
 	for _, item := range lies(key) {
 		for _, m := range n.all {
-			m.Apply(mad, item)
+			m.records.Apply(mad, item)
 		}
 	}
 }
@@ -69,9 +69,9 @@ func TestTouchIgnoresForgedMessages(t *testing.T) {
 			time.Sleep(time.Minute)
 			n.lie(n.all[0].key(id))
 			n.load(1, id)
-			n.all[1].Apply(mad, proto.Touched{Key: n.all[0].key(id)})
+			n.all[1].records.Apply(mad, proto.Touched{Key: n.all[0].key(id)})
 		}
-		if _, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: near.Latest}); err != nil {
+		if _, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: record.Latest}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -101,9 +101,9 @@ func TestLeasePassesOnlyToRequester(t *testing.T) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease
 		for i := range 100 {
-			n.all[0].Apply(mad, proto.Waiting{Key: proto.NewKey(fmt.Sprint("t", i), proto.KindSession, id), Holder: "n1"})
+			n.all[0].records.Apply(mad, proto.Waiting{Key: proto.NewKey(fmt.Sprint("t", i), proto.KindSession, id), Holder: "n1"})
 		}
-		n.all[0].Apply(mad, proto.Waiting{Key: n.all[0].key(id), Holder: "n1"})
+		n.all[0].records.Apply(mad, proto.Waiting{Key: n.all[0].key(id), Holder: "n1"})
 		time.Sleep(time.Second)
 		stored, err := n.store.Get(t.Context(), n.all[0].key(id))
 		if err != nil {

@@ -121,7 +121,7 @@ func (l *Lease) handOver() (keep bool, next proto.Sender) {
 	if l.next.Incarnation != 0 {
 		return false, l.next
 	}
-	keep, l.next = l.locker.queues.handOver(l.waiter, l.locker.m.settings.Sticky, l.locker.m.opts.Now())
+	keep, l.next = l.locker.queues.handOver(l.waiter, l.locker.m.settings.Sticky, l.locker.m.records.Now())
 	return keep, l.next
 }
 

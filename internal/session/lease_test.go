@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -41,7 +41,7 @@ func (n *nodes) commit(l *Lease, name, value string) error {
 
 func (n *nodes) value(id, name string) string {
 	n.t.Helper()
-	s, err := n.all[0].Load(n.t.Context(), id, LoadOptions{Level: near.Latest, Passive: true})
+	s, err := n.all[0].Load(n.t.Context(), id, LoadOptions{Level: record.Latest, Passive: true})
 	if err != nil {
 		n.t.Fatal(err)
 	}

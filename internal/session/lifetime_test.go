@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -98,7 +98,7 @@ func TestLoadDoesNotWaitForTouch(t *testing.T) {
 		}
 		close(blocked)
 		synctest.Wait()
-		if got, err := n.all[1].Load(t.Context(), id, LoadOptions{Level: near.Latest, Passive: true}); err != nil || !got.LastAccess().Equal(begin) {
+		if got, err := n.all[1].Load(t.Context(), id, LoadOptions{Level: record.Latest, Passive: true}); err != nil || !got.LastAccess().Equal(begin) {
 			t.Errorf("the access at %s was not written: last access %v, error %v", begin, got.LastAccess(), err)
 		}
 	})
@@ -191,7 +191,7 @@ func TestCloseFlushesPendingTouches(t *testing.T) {
 			case !back && (err == nil || !strings.Contains(err.Error(), "1 sessions may expire early")):
 				t.Errorf("with the store away: %v", err)
 			}
-			got, err := n.all[1].Load(t.Context(), used, LoadOptions{Level: near.Latest, Passive: true})
+			got, err := n.all[1].Load(t.Context(), used, LoadOptions{Level: record.Latest, Passive: true})
 			if err != nil || got.LastAccess().Equal(accessed) != back {
 				t.Errorf("last access in the store: %v, %v; want %v", got.LastAccess(), err, accessed)
 			}

@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -14,13 +13,13 @@ import (
 
 // Level says how new a session must be when a request reads it. By default, no client sees an older state than it has seen
 // before, on any node.
-type Level = near.Level
+type Level = record.Level
 
 const (
 	// Local accepts the copy in the memory of this node. It may miss changes that another node has just saved.
-	Local = near.Local
+	Local = record.Local
 	// Latest always asks the store.
-	Latest = near.Latest
+	Latest = record.Latest
 )
 
 // LoadOptions say how a session is read.
@@ -48,19 +47,19 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	ctx, span := tracing.Start(ctx, "load session")
 	defer span.End()
 	key := m.key(id)
-	now := m.opts.Now()
+	now := m.records.Now()
 	var queued []*batch
 	if m.settings.WriteBehind {
 		queued = m.writeBehind.unsaved(key)
 	}
-	copy, err := m.get(ctx, key, near.Want{Level: opts.Level, After: opts.After, Arrived: now})
+	copy, err := m.get(ctx, key, record.Want{Level: opts.Level, After: opts.After, Arrived: now})
 	if err != nil {
 		return nil, err
 	}
 	if lease := copy.Value.record.Lease; !copy.Value.shows(now) && (lease == nil || lease.Token != opts.lease) {
 		return nil, ErrNotFound
 	}
-	if err := m.checkSuccessor(ctx, copy, near.Want{Level: opts.Level, Arrived: now}); err != nil {
+	if err := m.checkSuccessor(ctx, copy, record.Want{Level: opts.Level, Arrived: now}); err != nil {
 		return nil, err
 	}
 	if !opts.Passive {
@@ -73,56 +72,56 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	return s, nil
 }
 
-// get returns a revision that is new enough for want. It fails with ErrNotFound if there is none. If the session has expired or
-// was revoked, get deletes it.
-func (m *Manager) get(ctx context.Context, key proto.Key, want near.Want) (*near.Copy[*revision], error) {
-	var lost proto.Notification // the news to send if a delete has succeeded but the answer of the store was lost
-	for {
-		copy, err := m.near.Get(ctx, key, want)
+// get returns a revision that satisfies want, or ErrNotFound. It deletes a session that has expired or was revoked.
+func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (live *record.Entry[*revision], err error) {
+	var unpublished proto.Notification // the event of an ambiguous delete
+	err = record.Retry(ctx, func(level record.Level) error {
+		if level == record.Latest {
+			want = m.latest()
+		}
+		entry, err := m.table.Get(ctx, key, want)
 		if errors.Is(err, store.ErrNotFound) {
-			if lost != nil {
-				m.opts.News.Publish(lost)
+			if unpublished != nil {
+				m.records.Publish(unpublished)
 			}
-			return nil, ErrNotFound
+			return ErrNotFound
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if copy.Value.isTombstone() {
-			return nil, ErrNotFound
+		if entry.Value.isTombstone() {
+			return ErrNotFound
 		}
-		revoked, err := m.Users().revoked(ctx, copy.Value, want)
+		revoked, err := m.Users().revoked(ctx, entry.Value, want)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if !revoked && !copy.Value.Expired(want.Arrived) {
-			return copy, nil
+		if !revoked && !entry.Value.Expired(want.Arrived) {
+			live = entry
+			return nil
 		}
-		// If several nodes delete the session, only one of them succeeds and sends the news. On a conflict, another request has
-		// just used the session, so read it again.
-		err = m.near.Delete(ctx, key, copy.CAS, copy.Value.endEvent(revoked))
+		// Of several nodes that delete the session, only one succeeds and publishes the event. A conflict means that
+		// another request has just used the session.
+		err = m.table.Delete(ctx, key, entry.CAS, entry.Value.endEvent(revoked))
 		m.deadlines.Yield(key)
 		switch {
 		case err == nil && !revoked:
-			m.Users().unlistLater(copy.Value)
-			return nil, ErrNotFound
+			m.Users().unlistLater(entry.Value)
+			return ErrNotFound
 		case err == nil || errors.Is(err, store.ErrNotFound):
-			return nil, ErrNotFound
-		case errors.Is(err, store.ErrAmbiguous):
-			lost = copy.Value.endEvent(revoked)
-			if clock.Sleep(ctx, casput.Pause) != nil {
-				return nil, err
-			}
-		case !errors.Is(err, store.ErrConflict):
-			return nil, err
+			return ErrNotFound
+		case errors.Is(err, store.ErrAmbiguous) && clock.Sleep(ctx, record.RetryPause) == nil:
+			unpublished = entry.Value.endEvent(revoked)
+			return record.ErrStale
 		}
-		want = m.latest()
-	}
+		return err
+	})
+	return live, err
 }
 
 // newest returns the latest revision of a session that the request has loaded before. If the session has got a new id since,
 // newest finds it there. It fails with ErrGone if the session has ended.
-func (m *Manager) newest(ctx context.Context, key proto.Key) (*near.Copy[*revision], error) {
+func (m *Manager) newest(ctx context.Context, key proto.Key) (*record.Entry[*revision], error) {
 	for {
 		copy, err := m.get(ctx, key, m.latest())
 		if errors.Is(err, ErrNotFound) {
@@ -136,6 +135,6 @@ func (m *Manager) newest(ctx context.Context, key proto.Key) (*near.Copy[*revisi
 }
 
 // latest returns the options for a read that must come from the store.
-func (m *Manager) latest() near.Want {
-	return near.Want{Level: near.Latest, Arrived: m.opts.Now()}
+func (m *Manager) latest() record.Want {
+	return record.Want{Level: record.Latest, Arrived: m.records.Now()}
 }

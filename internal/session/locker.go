@@ -52,7 +52,7 @@ func (k Locker) Queued(id string) int { return k.queues.length(k.m.key(id)) }
 //
 // It fails with ErrLocked after LeaseOptions.Wait, with ErrNotFound if there is no such session, or with an error of the store.
 func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lease, error) {
-	w, locked, err := k.acquire(ctx, id, opts, proto.Lease{Holder: k.m.opts.Node, Writer: k.m.opts.Writer, TTL: ownLease})
+	w, locked, err := k.acquire(ctx, id, opts, proto.Lease{Holder: k.m.records.Node, Writer: k.m.records.Writer, TTL: ownLease})
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (k Locker) AcquireForClient(ctx context.Context, id string, opts LeaseOptio
 	if err != nil {
 		return 0, nil, err
 	}
-	w, locked, err := k.acquire(ctx, id, opts, proto.Lease{Holder: k.m.opts.Node, TTL: ttl})
+	w, locked, err := k.acquire(ctx, id, opts, proto.Lease{Holder: k.m.records.Node, TTL: ttl})
 	if err != nil {
 		return 0, nil, err
 	}

@@ -13,7 +13,7 @@ import (
 
 // inSync reports whether this node hears all live nodes.
 func (k Locker) inSync() bool {
-	return k.m.opts.InSync == nil || k.m.opts.InSync(k.m.opts.Now())
+	return k.m.records.InSync(k.m.records.Now())
 }
 
 // requestViaStore asks the holder of a lease for it through the store. If another write comes first, the caller asks again after a while.
@@ -24,7 +24,7 @@ func (k Locker) requestViaStore(ctx context.Context, key proto.Key) {
 	}
 	lease := copy.Value.record.Lease
 	if lease == nil || lease.Writer == 0 || k.holds(lease) || slices.ContainsFunc(copy.Value.record.Writes, func(w proto.Write) bool {
-		return w.Writer == k.m.opts.Writer && w.Version > lease.Token
+		return w.Writer == k.m.records.Writer && w.Version > lease.Token
 	}) {
 		return
 	}
@@ -41,7 +41,7 @@ func (k Locker) requesterInStore(record *proto.Session) (waiting proto.Sender) {
 		if w.Version <= record.Lease.Token {
 			break
 		}
-		if w.Writer != k.m.opts.Writer {
+		if w.Writer != k.m.records.Writer {
 			waiting.Incarnation = w.Writer
 		}
 	}

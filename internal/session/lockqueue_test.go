@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
 
 // slowNews delays messages as a cluster does. If no node waits for a message, it is sent later, together with others.
-type slowNews struct{ near.Publisher }
+type slowNews struct{ record.Publisher }
 
 func (s slowNews) Publish(items ...proto.Notification) {
 	for _, item := range items {
@@ -30,7 +30,7 @@ func (s slowNews) Publish(items ...proto.Notification) {
 func TestLockerWakesWaiterArrivingDuringCommit(t *testing.T) {
 	for _, sticky := range []bool{false, true} {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
-			onVirtualTime(t, func(o *Options) { o.News, o.Sticky = slowNews{o.News}, sticky }, func(t *testing.T, n *nodes) {
+			onVirtualTime(t, func(o *Options) { o.Records.Publisher, o.Sticky = slowNews{o.Records.Publisher}, sticky }, func(t *testing.T, n *nodes) {
 				id := n.create(0, nil).ID()
 				holder := n.acquire(0, id)
 				n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
@@ -62,7 +62,7 @@ func TestLockerWakesWaiterArrivingDuringCommit(t *testing.T) {
 // A client of node 0 sends each request right after the last one. A request that waits on node 1 must still get the lease soon,
 // although the message that wakes it takes longer than the pause of the client.
 func TestLockerIsFairToClients(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.News = slowNews{o.News} }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Records.Publisher = slowNews{o.Records.Publisher} }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		stop := time.Now().Add(time.Second)
 		var busy sync.WaitGroup
@@ -96,7 +96,7 @@ func TestLockerServesPartitionedNode(t *testing.T) {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
 			var apart func() bool
 			onVirtualTime(t, func(o *Options) {
-				o.Sticky, o.InSync = sticky, func(time.Time) bool { return !apart() }
+				o.Sticky, o.Records.InSync = sticky, func(time.Time) bool { return !apart() }
 			}, func(t *testing.T, n *nodes) {
 				apart = n.apart.Load
 				id := n.create(0, nil).ID()

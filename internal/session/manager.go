@@ -1,10 +1,8 @@
 package session
 
 import (
-	"errors"
 	"fmt"
 
-	"klatch/internal/record/damage"
 	"klatch/proto"
 )
 
@@ -32,16 +30,15 @@ func (m *Manager) key(id string) proto.Key {
 	return proto.Key{Tenant: m.tenant, Kind: proto.KindSession, ID: id}
 }
 
-func (m *Manager) decode(key proto.Key, value []byte) (*revision, error) {
-	record, err := proto.DecodeSession(value)
-	if errors.Is(err, proto.ErrCorrupt) {
-		m.corrupt.Add(1)
-		damage.Report(m.opts.Store, key, value, err)
-		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
-	}
+func decode(key proto.Key, data []byte) (*revision, error) {
+	s, err := proto.DecodeSession(data)
 	if err != nil {
 		return nil, err
 	}
-	m.opts.Clock.Observe(record.Version)
-	return newRevision(key, record), nil
+	return newRevision(key, s), nil
+}
+
+func (m *Manager) corruptSession(err error) (*revision, error) {
+	m.corrupt.Add(1)
+	return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 }

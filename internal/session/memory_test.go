@@ -47,7 +47,7 @@ func TestMemoryOfACachedSession(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		used, counted := (liveBytes()-before)/sessions, int(reader.near.Stats().Bytes)/sessions
+		used, counted := (liveBytes()-before)/sessions, int(reader.records.Stats().Bytes)/sessions
 		runtime.KeepAlive(ids)
 
 		t.Logf("1 KiB in %d attributes: %d bytes on the heap, counted as %d", attributes, used, counted)

@@ -115,7 +115,7 @@ func (e *exchange) GoString() string { return e.String() }
 // Serve is [Manager.Middleware] for one request.
 func (mw *Middleware) Serve(m *Manager, next http.Handler, w http.ResponseWriter, r *http.Request) {
 	opts, e := &mw.opts, &exchange{Context: r.Context()}
-	e.current = Current{manager: m, readOnly: opts.ReadOnly(r), request: r, opts: opts, lastUse: m.opts.Now()}
+	e.current = Current{manager: m, readOnly: opts.ReadOnly(r), request: r, opts: opts, lastUse: m.records.Now()}
 	if err := e.current.load(&e.session); err != nil {
 		opts.fail(w, r, err)
 		return
@@ -223,12 +223,12 @@ func (c *Current) visit(spare *Session, token Token, exclusive bool) (s *Session
 // the session. adopt makes this node the owner, so that the balancer sends further requests here. If adopt fails, the next
 // request tries again.
 func (m *Manager) adopt(ctx context.Context, s *Session) {
-	if !m.settings.Sticky || s.lease != nil || s.record.Successor != nil || s.Route() == m.opts.Node || m.opts.Serving(s.Route()) {
+	if !m.settings.Sticky || s.lease != nil || s.record.Successor != nil || s.Route() == m.records.Node || m.opts.Serving(s.Route()) {
 		return
 	}
 	next := m.nextRecord(s.base)
-	next.Route, next.FirstIdle = m.opts.Node, 0
-	next.LastAccess = later(next.LastAccess, m.opts.Now())
+	next.Route, next.FirstIdle = m.records.Node, 0
+	next.LastAccess = later(next.LastAccess, m.records.Now())
 	key := s.base.Value.key
 	if adopted, err := m.write(ctx, key, s.base, next, proto.Touched{Key: key}); err == nil {
 		s.base, s.record = adopted, adopted.Value.record
@@ -239,6 +239,6 @@ func (m *Manager) adopt(ctx context.Context, s *Session) {
 // the session. The other reason is that the old cookie has a higher version than the store. Each request with such a cookie would
 // have to read the store.
 func (m *Manager) outdated(s *Session, token Token, level Level) bool {
-	moved := m.settings.Sticky && s.Route() == m.opts.Node && token.Route != m.opts.Node
+	moved := m.settings.Sticky && s.Route() == m.records.Node && token.Route != m.records.Node
 	return moved || level != Local && token.Version > s.Version()
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -17,9 +17,9 @@ import (
 //   - If the login, or a request with the new id, has changed the same attribute, the save fails with a ConflictError.
 
 // loadReplaced returns the newest record under an id that a login has replaced. It fails with ErrGone when the id is no longer valid.
-func (m *Manager) loadReplaced(ctx context.Context, id string) (*near.Copy[*revision], error) {
+func (m *Manager) loadReplaced(ctx context.Context, id string) (*record.Entry[*revision], error) {
 	copy, err := m.get(ctx, m.key(id), m.latest())
-	if err == nil && !copy.Value.shows(m.opts.Now()) {
+	if err == nil && !copy.Value.shows(m.records.Now()) {
 		err = ErrNotFound
 	}
 	if err == nil {
@@ -33,7 +33,7 @@ func (m *Manager) loadReplaced(ctx context.Context, id string) (*near.Copy[*revi
 
 // checkSuccessor fails with ErrNotFound if a login has replaced the id of a record, and the session has ended since under its new
 // id. Otherwise the old secret would still show the user after a logout.
-func (m *Manager) checkSuccessor(ctx context.Context, copy *near.Copy[*revision], want near.Want) error {
+func (m *Manager) checkSuccessor(ctx context.Context, copy *record.Entry[*revision], want record.Want) error {
 	for copy.Value.record.Successor != nil {
 		next, err := m.get(ctx, m.key(copy.Value.record.Successor.ID), want)
 		if err != nil {
@@ -45,7 +45,7 @@ func (m *Manager) checkSuccessor(ctx context.Context, copy *near.Copy[*revision]
 }
 
 // lendUnderOldID lets a client use its lease under the replaced id too, because it does not know the new one.
-func (k Locker) lendUnderOldID(ctx context.Context, id string, lease *proto.Lease) (*near.Copy[*revision], error) {
+func (k Locker) lendUnderOldID(ctx context.Context, id string, lease *proto.Lease) (*record.Entry[*revision], error) {
 	copy, err := k.m.loadReplaced(ctx, id)
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (m *Manager) saveUnderOldID(ctx context.Context, id string, mutate mutation
 }
 
 // recordAfter returns the record that the view shows after its changes were saved.
-func (s *Session) recordAfter(saved *near.Copy[*revision]) *proto.Session {
+func (s *Session) recordAfter(saved *record.Entry[*revision]) *proto.Session {
 	if saved.Value.key.ID == s.id { // no login has replaced the id
 		return saved.Value.record
 	}

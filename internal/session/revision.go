@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/record/casput"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -12,7 +12,7 @@ import (
 // the store.
 const idleTolerance = 10
 
-var _ casput.Value = (*revision)(nil)
+var _ record.Tracked = (*revision)(nil)
 
 // revision is one decoded record in memory. Requests share it, so only touched and recorded may change.
 type revision struct {
@@ -35,21 +35,21 @@ func newRevision(key proto.Key, record *proto.Session) *revision {
 	return r
 }
 
-// Stamps implements near.Value.
-func (r *revision) Stamps() (version, changed proto.Version) {
+// Versions implements record.Value.
+func (r *revision) Versions() (version, changed proto.Version) {
 	return r.record.Version, r.record.Changed
 }
 
-// Writes implements casput.Value.
+// Writes implements record.Tracked.
 func (r *revision) Writes() []proto.Write { return r.record.Writes }
 
-// Size implements near.Value.
+// Size implements record.Value.
 func (r *revision) Size() int {
 	const structs, perWrite = 304, 16 // TestMemoryOfACachedSession compares the result with the heap
 	return structs + r.record.Attributes.Size() + perWrite*cap(r.record.Writes) + len(r.record.User) + len(r.record.Route)
 }
 
-// Expired implements near.Value.
+// Expired implements record.Value.
 func (r *revision) Expired(now time.Time) bool {
 	deadline, ok := r.deadline()
 	return ok && !now.Before(deadline)

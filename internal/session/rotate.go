@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -63,7 +63,7 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 	}
 	r := &rotation{session: fork, login: login, old: fork.base, lease: fork.lease, binding: &binding{
 		secret:   secret,
-		session:  proto.UserSession{ID: secret.ID(), Label: login.Label, Bound: m.opts.Now()},
+		session:  proto.UserSession{ID: secret.ID(), Label: login.Label, Bound: m.records.Now()},
 		replaces: fork.base.Value.key.ID,
 	}}
 	err = m.moveToNewID(ctx, r)
@@ -80,17 +80,17 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 		r.lease.moveTo(r.next.Value.key)
 	}
 	fork.state = state{id: r.binding.session.ID, secret: r.binding.secret, record: r.next.Value.record, base: r.next, lease: fork.lease}
-	return m.opts.News.Confirm(ctx, proto.Invalidate{Key: r.old.Value.key, Version: r.old.Value.record.Version}), nil
+	return m.records.Confirm(ctx, proto.Invalidate{Key: r.old.Value.key, Version: r.old.Value.record.Version}), nil
 }
 
 // rotation is a session that is getting a new id.
 type rotation struct {
 	session *Session // a fork, with the changes of the request
 	login   Login
-	binding *binding              // the new id and secret, and the change of the user's list
-	old     *near.Copy[*revision] // the record under the old id
-	next    *near.Copy[*revision] // the record under the new id; nil until it is written
-	lease   *Lease                // the lease of the request, or a lease that the rotation has acquired; nil for none
+	binding *binding                 // the new id and secret, and the change of the user's list
+	old     *record.Entry[*revision] // the record under the old id
+	next    *record.Entry[*revision] // the record under the new id; nil until it is written
+	lease   *Lease                   // the lease of the request, or a lease that the rotation has acquired; nil for none
 }
 
 // maxLostRotations is how often a rotation starts again because another writer came first. After that, the rotation acquires the
@@ -131,7 +131,7 @@ func (m *Manager) moveToNewID(ctx context.Context, r *rotation) error {
 func (m *Manager) undoRotation(ctx context.Context, r *rotation, err error) error {
 	if r.next != nil && !errors.Is(err, ErrOutcomeUnknown) {
 		// If the delete fails too, the record stays until it expires. This is safe, because no client has the secret.
-		_ = m.near.Delete(ctx, r.next.Value.key, store.Any, nil)
+		_ = m.table.Delete(ctx, r.next.Value.key, store.Any, nil)
 	}
 	if errors.Is(err, ErrNotFound) {
 		err = ErrGone
@@ -170,7 +170,7 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 		}
 		key := m.key(r.binding.session.ID)
 		event := m.stampChange(key, record, r.next == nil)
-		record.FirstIdle, record.LastAccess = 0, later(record.LastAccess, m.opts.Now())
+		record.FirstIdle, record.LastAccess = 0, later(record.LastAccess, m.records.Now())
 		next, err := m.write(ctx, key, r.next, record, event)
 		if err == nil {
 			r.next = next
@@ -188,7 +188,7 @@ func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 	if alias.Lease = r.next.Value.record.Lease; alias.Lease != nil && alias.Lease.Writer != 0 {
 		alias.Lease = nil // only clients look for a lease under the old id; nodes use the new record
 	}
-	alias.Successor = &proto.Successor{ID: r.binding.session.ID, Until: m.opts.Now().Add(rotateGrace)}
+	alias.Successor = &proto.Successor{ID: r.binding.session.ID, Until: m.records.Now().Add(rotateGrace)}
 	event := proto.Event{Key: key, Cause: proto.Rotated, Version: alias.Version, Previous: alias.Changed, User: alias.User}
 	old, err := m.write(ctx, key, r.old, alias, event)
 	if err != nil {
@@ -231,7 +231,7 @@ func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error
 	}
 	// The session under the new id may have ended: if users may have one session only, the second of three logins ends the first.
 	old, err := m.get(ctx, m.key(s.id), m.latest())
-	if errors.Is(err, ErrNotFound) || err == nil && !old.Value.shows(m.opts.Now()) {
+	if errors.Is(err, ErrNotFound) || err == nil && !old.Value.shows(m.records.Now()) {
 		return ErrGone
 	}
 	if err != nil {
@@ -261,9 +261,9 @@ func (m *Manager) Rotated(ctx context.Context, s *Session) bool {
 	if s.base == nil || s.replaced() {
 		return s.base != nil
 	}
-	copy, ok := m.near.Peek(s.base.Value.key)
+	copy, ok := m.table.Peek(s.base.Value.key)
 	if !ok || copy.Value.record.Version < s.record.Version {
-		newest, err := m.get(ctx, s.base.Value.key, near.Want{Level: near.Session, After: s.record.Changed, Arrived: m.opts.Now()})
+		newest, err := m.get(ctx, s.base.Value.key, record.Want{Level: record.Session, After: s.record.Changed, Arrived: m.records.Now()})
 		if err != nil {
 			return errors.Is(err, ErrNotFound)
 		}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -235,7 +235,7 @@ func TestRotateSetsCookieOnlyOnce(t *testing.T) {
 	if !ok || token.Secret == old.Token().Secret {
 		t.Fatalf("the login sets %v", cookies)
 	}
-	s, err := n.all[1].Load(t.Context(), token.Secret.ID(), LoadOptions{Level: near.Latest})
+	s, err := n.all[1].Load(t.Context(), token.Secret.ID(), LoadOptions{Level: record.Latest})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,14 +1,13 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
-	"klatch/internal/record/once"
+	"klatch/internal/record"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"
@@ -32,8 +31,8 @@ type CommitOptions struct {
 	behind  bool // as in LeaseOptions
 	visited bool // the request's cookie names this session
 
-	operation *once.Operation                            // what the save must apply only once; nil for none
-	show      func(saved *near.Copy[*revision]) *Session // makes the result of the operation
+	operation *record.Operation                             // what the save must apply only once; nil for none
+	show      func(saved *record.Entry[*revision]) *Session // makes the result of the operation
 }
 
 // Commit saves the changes of s. It merges them into the newest revision, so that changes of other requests are kept. Then s
@@ -58,7 +57,7 @@ func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) er
 		}
 	}
 	mutate := func(next *proto.Session) (bool, error) { return m.merge(fork, fork.record, next, opts) }
-	var saved *near.Copy[*revision]
+	var saved *record.Entry[*revision]
 	var err error
 	if fork.base == nil {
 		if saved, err = m.saveNew(ctx, fork, opts, mutate); err == nil {
@@ -92,13 +91,13 @@ func (m *Manager) Update(ctx context.Context, id string, load LoadOptions, opts 
 		return nil, err
 	}
 	var made *Session // the latest attempt
-	show := func(saved *near.Copy[*revision]) *Session {
+	show := func(saved *record.Entry[*revision]) *Session {
 		made.record = loaded.record
 		updated := view(id, saved)
 		updated.record = made.recordAfter(saved)
 		return updated
 	}
-	opts.operation, opts.show = once.From(ctx), show
+	opts.operation, opts.show = record.OperationFrom(ctx), show
 	saved, err := m.save(ctx, loaded, opts, func(next *proto.Session) (bool, error) {
 		// change gets a clone of the record, because it may keep the session after it has returned.
 		attempt := &Session{state: state{id: id, record: next.Clone(), base: loaded.base}}
@@ -124,7 +123,7 @@ type mutation func(next *proto.Session) (changed bool, err error)
 //   - If another writer came first, start again with the newest revision.
 //
 // It returns the revision that is then in the store. If another request has locked the session, save waits for the lock.
-func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (saved *near.Copy[*revision], err error) {
+func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (saved *record.Entry[*revision], err error) {
 	ctx, span := tracing.Start(ctx, "save session")
 	defer func() {
 		span.Fail(err)
@@ -138,58 +137,54 @@ func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, muta
 		defer func() { s.lease.endSave(opts.Release && saved != nil, err) }() // also if mutate panics
 	}
 	base, key := s.base, s.key(m)
-	reload := base != nil && (base.Value.superseded || s.record.Successor != nil)
+	outdated := base != nil && (base.Value.superseded || s.record.Successor != nil)
 	keptOldID := false
-	barrier := m.near.Barrier()
-	var refusal error // of the change for base, which may be stale
-	for attempt := 0; ; attempt++ {
+	barrier := store.NewBarrier(m.records.Store)
+	var refusal error // of mutate. It may come from the application, so Retry must not interpret it
+	err = record.Retry(ctx, func(level record.Level) (err error) {
+		reload := outdated || level == record.Latest
 		if reload {
 			before := base
-			if base, err = m.newest(ctx, key); err != nil {
-				return nil, err
+			if base, err = m.newest(ctx, key); err != nil || refusal != nil && base.CAS == before.CAS {
+				return err
 			}
-			if refusal != nil && base.CAS == before.CAS {
-				return nil, refusal
-			}
-			refusal = nil
-			key = base.Value.key
+			refusal, key = nil, base.Value.key
 		}
-		next, news, err := m.revise(s, base, opts.Passive, lease, mutate)
+		next, notifications, err := m.revise(s, base, opts.Passive, lease, mutate)
 		// A lease does not prove that base is current: another node may have taken it over.
 		switch isNewest := reload || base == nil || s.lease != nil && !s.hasChanges(); {
 		case next != nil:
-			// If a login has replaced the id, write there first: the write below may pass the lease to a request that reads it.
+			// If a login has replaced the ID, write there first: the write below may pass the lease to a request that
+			// reads it.
 			if key.ID != s.id && lease.token != 0 && !keptOldID {
 				keptOldID = true
 				m.saveUnderOldID(ctx, s.id, mutate)
 			}
-			saved, err := m.writeOnce(ctx, &opts, key, base, next, news...)
-			if !errors.Is(err, store.ErrConflict) {
-				return saved, err
-			}
-			if err := casput.BackOff(ctx, attempt); err != nil {
-				return nil, err
-			}
-		case !isNewest: // a cache entry cannot prove that the change has nothing to do, or that it fails
+			saved, err = m.writeOnce(ctx, &opts, key, base, next, notifications...)
+			return err
+		case !isNewest:
 			if !dependsOnRevision(err) {
 				refusal = err
 			}
-		case errors.Is(err, ErrLocked) && s.lease == nil:
-			return m.saveLocked(ctx, s, opts, mutate)
+			return record.ErrStale
 		case err != nil:
-			return nil, err
+			refusal = err
 		default:
-			if err := casput.Confirm(ctx, barrier); err != nil {
-				return nil, err
+			if err := record.AwaitDurable(ctx, barrier); err != nil {
+				return err
 			}
-			return base, nil
+			saved = base
 		}
-		reload = true
+		return nil
+	})
+	if err == nil && errors.Is(refusal, ErrLocked) && s.lease == nil {
+		return m.saveLocked(ctx, s, opts, mutate)
 	}
+	return saved, cmp.Or(err, refusal)
 }
 
 // saveLocked saves a session that another request has locked. It waits for the lease, and releases it with the save.
-func (m *Manager) saveLocked(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (*near.Copy[*revision], error) {
+func (m *Manager) saveLocked(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (*record.Entry[*revision], error) {
 	lease, err := m.Locker().Acquire(ctx, s.key(m).ID, LeaseOptions{saving: true, loaded: true, Wait: opts.Wait, Passive: opts.Passive, behind: opts.behind})
 	if err != nil {
 		return nil, err
@@ -201,7 +196,7 @@ func (m *Manager) saveLocked(ctx context.Context, s *Session, opts CommitOptions
 
 // revise makes a change on a copy of base. If base is nil, it uses the record of a new session. It returns the changed copy and
 // the news for the other nodes, or nil if there is nothing to write.
-func (m *Manager) revise(s *Session, base *near.Copy[*revision], passive bool, lease heldLease, mutate mutation) (*proto.Session, []proto.Notification, error) {
+func (m *Manager) revise(s *Session, base *record.Entry[*revision], passive bool, lease heldLease, mutate mutation) (*proto.Session, []proto.Notification, error) {
 	if s.record.Successor != nil && lease.token == 0 {
 		return nil, nil, ErrReplaced
 	}
@@ -225,7 +220,7 @@ func (m *Manager) revise(s *Session, base *near.Copy[*revision], passive bool, l
 		m.stamp(next)
 	}
 	if !passive {
-		next.LastAccess = later(next.LastAccess, m.opts.Now())
+		next.LastAccess = later(next.LastAccess, m.records.Now())
 	}
 	if lease.release {
 		had := next.Lease
@@ -237,7 +232,7 @@ func (m *Manager) revise(s *Session, base *near.Copy[*revision], passive bool, l
 
 // stamp makes record a new revision, written by this node.
 func (m *Manager) stamp(record *proto.Session) {
-	record.Stamp(m.opts.Clock.Next(record.Version), m.opts.Writer)
+	record.Stamp(m.records.Clock.Next(record.Version), m.records.Writer)
 }
 
 // stampChange makes record a new revision with changed content. It returns the event for clients that follow the session.
@@ -247,7 +242,7 @@ func (m *Manager) stampChange(key proto.Key, record *proto.Session, isNew bool) 
 		event.Cause, event.Previous = proto.Created, 0
 	}
 	m.stamp(record)
-	record.Changed, record.Route = record.Version, m.opts.Node
+	record.Changed, record.Route = record.Version, m.records.Node
 	event.Version = record.Version
 	return event
 }
@@ -258,15 +253,15 @@ func dependsOnRevision(err error) bool {
 }
 
 // writeOnce is like write. If the save must be applied only once, it writes the memory of the operation in the same step.
-func (m *Manager) writeOnce(ctx context.Context, opts *CommitOptions, key proto.Key, base *near.Copy[*revision], record *proto.Session, news ...proto.Notification) (*near.Copy[*revision], error) {
+func (m *Manager) writeOnce(ctx context.Context, opts *CommitOptions, key proto.Key, base *record.Entry[*revision], rec *proto.Session, news ...proto.Notification) (*record.Entry[*revision], error) {
 	if opts.operation == nil {
-		return m.write(ctx, key, base, record, news...)
+		return m.write(ctx, key, base, rec, news...)
 	}
-	memory, err := opts.operation.Remember(ctx, opts.show(&near.Copy[*revision]{Value: newRevision(key, record)}))
+	memory, err := opts.operation.Prepare(ctx, opts.show(&record.Entry[*revision]{Value: newRevision(key, rec)}))
 	if err != nil {
 		return nil, err
 	}
-	saved, err := m.writeWith(ctx, memory, key, base, record, news...)
+	saved, err := m.writeWith(ctx, memory, key, base, rec, news...)
 	if err == nil {
 		opts.operation.Applied()
 	}
@@ -275,46 +270,39 @@ func (m *Manager) writeOnce(ctx context.Context, opts *CommitOptions, key proto.
 
 // write writes a stamped record to the store. The record replaces base, or is new if base is nil. write keeps a copy in memory
 // and sends news to the other nodes. It fails with store.ErrConflict if the store has another revision than base.
-func (m *Manager) write(ctx context.Context, key proto.Key, base *near.Copy[*revision], record *proto.Session, news ...proto.Notification) (*near.Copy[*revision], error) {
+func (m *Manager) write(ctx context.Context, key proto.Key, base *record.Entry[*revision], record *proto.Session, news ...proto.Notification) (*record.Entry[*revision], error) {
 	return m.writeWith(ctx, nil, key, base, record, news...)
 }
 
 // writeWith is like write. The store makes the other changes in the same step.
-func (m *Manager) writeWith(ctx context.Context, others []store.Change, key proto.Key, base *near.Copy[*revision], record *proto.Session, news ...proto.Notification) (*near.Copy[*revision], error) {
-	encoded := record.Encode()
-	if record.Changed == record.Version { // an access or a lease is written even if MaxBytes is lower now
+func (m *Manager) writeWith(ctx context.Context, others []store.Change, key proto.Key, base *record.Entry[*revision], rec *proto.Session, news ...proto.Notification) (*record.Entry[*revision], error) {
+	encoded := rec.Encode()
+	if rec.Changed == rec.Version { // an access or a lease is written even if MaxBytes is lower now
 		if err := m.checkSize(len(encoded)); err != nil {
 			return nil, err
 		}
 	}
-	next := newRevision(key, record)
-	write := casput.Write[*revision]{
-		Key: key, Base: base, Value: next, Encoded: encoded, News: news, Once: true,
+	next := newRevision(key, rec)
+	write := record.Write[*revision]{
+		Key: key, Base: base, Value: next, Encoded: encoded, Notifications: news, Once: true,
 		TTL:     m.ttl(next),
-		Durable: record.Lease != nil || base != nil && base.Value.record.Lease != nil,
+		Durable: rec.Lease != nil || base != nil && base.Value.record.Lease != nil,
 	}
-	var saved *near.Copy[*revision]
-	var newest bool
-	var err error
-	if len(others) == 0 {
-		saved, newest, err = casput.Put(ctx, m.near, write)
-	} else {
-		err = casput.Transact(ctx, m.near, []casput.Write[*revision]{write}, others)
-		saved = &near.Copy[*revision]{Value: newRevision(key, record)} // its CAS is not known, so it is not the newest
-	}
+	saved, newest, err := m.table.Commit(ctx, write, others...)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return nil, fmt.Errorf("%w: %w", ErrGone, err)
 	case errors.Is(err, ErrOutcomeUnknown):
-		m.Locker().noteAmbiguousWrite(record.Version)
+		m.Locker().noteAmbiguousWrite(rec.Version)
 		return nil, err
 	case err != nil:
 		return nil, err
 	}
 	if !newest {
+		saved.Value = newRevision(key, rec) // next may be in the cache
 		saved.Value.superseded = true
 	}
-	if base != nil && base.Value.record.Lease != nil && record.Lease == nil {
+	if base != nil && base.Value.record.Lease != nil && rec.Lease == nil {
 		m.locks.queues.wake(key)
 	}
 	m.watch(saved.Value)
@@ -339,11 +327,11 @@ func (m *Manager) ttl(r *revision) time.Duration {
 	if !ok {
 		return store.Forever
 	}
-	return max(deadline.Sub(m.opts.Now()), 0) + ttlSlack
+	return max(deadline.Sub(m.records.Now()), 0) + ttlSlack
 }
 
 // nextRecord returns a copy of a record, stamped as the next write of this node.
-func (m *Manager) nextRecord(copy *near.Copy[*revision]) *proto.Session {
+func (m *Manager) nextRecord(copy *record.Entry[*revision]) *proto.Session {
 	next := copy.Value.record.Clone()
 	m.stamp(next)
 	return next

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -38,7 +38,7 @@ func TestCommitDoesNotTrustStaleNoOp(t *testing.T) {
 		if err := n.all[1].Commit(t.Context(), late, CommitOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		got, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: near.Latest})
+		got, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: record.Latest})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -119,7 +119,7 @@ func TestCommitStaleNoOpFailsAfterDelete(t *testing.T) {
 func TestCommitPreconditionIgnoresStaleEntry(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id, current := behind(t, n, set("2"))
-		updated, err := n.all[1].Update(t.Context(), id, LoadOptions{Level: near.Local}, CommitOptions{IfMatch: current.Version()}, func(s *Session) error {
+		updated, err := n.all[1].Update(t.Context(), id, LoadOptions{Level: record.Local}, CommitOptions{IfMatch: current.Version()}, func(s *Session) error {
 			s.Set("y", Bytes([]byte("3")))
 			return nil
 		})
@@ -133,7 +133,7 @@ func TestCommitPreconditionIgnoresStaleEntry(t *testing.T) {
 func TestCommitStrictDetectsNoOpConflict(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
 		id, current := behind(t, n, set("2"))
-		late, err := n.all[1].Load(t.Context(), id, LoadOptions{Level: near.Local})
+		late, err := n.all[1].Load(t.Context(), id, LoadOptions{Level: record.Local})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -260,8 +260,9 @@ func TestCreateLateWriteSucceeds(t *testing.T) {
 
 func TestCommitKeepsLastAccessMonotonic(t *testing.T) {
 	onVirtualTime(t, func(o *Options) {
-		if o.Node == "n2" { // the clock of n2 is half a minute behind
-			o.Now = func() time.Time { return time.Now().Add(-30 * time.Second) }
+		if o.Records.Node == "n2" { // the clock of n2 is half a minute behind
+			o.Records.Now = func() time.Time { return time.Now().Add(-30 * time.Second) }
+			o.Records.Clock = proto.NewClock(o.Records.Now)
 		}
 	}, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -35,10 +35,10 @@ type Session struct {
 
 type state struct {
 	id       string
-	secret   Secret                // empty if the session was loaded by its id alone
-	given    bool                  // the secret comes from Draft.Secret, so a save must not replace it
-	record   *proto.Session        // the revision that the view shows. Other requests use it too, so never modify it
-	base     *near.Copy[*revision] // the stored copy of this revision; nil if the session was never saved
+	secret   Secret                   // empty if the session was loaded by its id alone
+	given    bool                     // the secret comes from Draft.Secret, so a save must not replace it
+	record   *proto.Session           // the revision that the view shows. Other requests use it too, so never modify it
+	base     *record.Entry[*revision] // the stored copy of this revision; nil if the session was never saved
 	changes  changes
 	timeouts timeouts
 	lease    *Lease // the lease of the request; nil if it has none
@@ -50,7 +50,7 @@ type state struct {
 // timeouts are the timeouts that SetTimeouts has set in the view. Zero leaves the stored limit as it is.
 type timeouts struct{ idle, absolute time.Duration }
 
-func view(id string, copy *near.Copy[*revision]) *Session {
+func view(id string, copy *record.Entry[*revision]) *Session {
 	return &Session{state: state{id: id, record: copy.Value.record, base: copy}}
 }
 
@@ -128,7 +128,7 @@ func (s *Session) discard() (stored bool) {
 }
 
 // stored returns the revision that the view is based on, or nil if the session was never saved.
-func (s *Session) stored() *near.Copy[*revision] {
+func (s *Session) stored() *record.Entry[*revision] {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.base

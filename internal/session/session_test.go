@@ -16,7 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -130,7 +130,7 @@ func (w wire) Publish(items ...proto.Notification) {
 	for i, m := range w.nodes.all {
 		if i != w.self && !(w.nodes.apart.Load() && (i == last || w.self == last)) {
 			for _, item := range items {
-				m.Apply(proto.Sender{Node: w.nodes.all[w.self].opts.Node, Incarnation: w.nodes.all[w.self].opts.Writer}, item)
+				m.records.Apply(proto.Sender{Node: w.nodes.all[w.self].records.Node, Incarnation: w.nodes.all[w.self].records.Writer}, item)
 			}
 		}
 	}
@@ -145,7 +145,10 @@ func newNodes(t *testing.T, configure func(*Options)) *nodes {
 	t.Helper()
 	n := &nodes{t: t, store: &countingStore{Store: memory.New(memory.Options{})}, all: make([]*Manager, 3)}
 	for i := range n.all {
-		opts := Options{Store: n.store, News: wire{n, i}, Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1), Rand: &n.secrets}
+		engine := record.New(record.Options{
+			Store: n.store, Publisher: wire{n, i}, Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
+		})
+		opts := Options{Records: engine, Rand: &n.secrets}
 		if configure != nil {
 			configure(&opts)
 		}
@@ -161,6 +164,7 @@ func newNodes(t *testing.T, configure func(*Options)) *nodes {
 func (n *nodes) close() {
 	for _, m := range n.all {
 		m.Close()
+		m.records.Close()
 	}
 	if err := n.store.Store.Close(); err != nil {
 		n.t.Error(err)
@@ -202,7 +206,7 @@ func (n *nodes) load(node int, id string) *Session {
 
 func (n *nodes) expectGone(node int, id string) {
 	n.t.Helper()
-	for _, level := range []near.Level{near.Local, near.Session, near.Latest} {
+	for _, level := range []record.Level{record.Local, record.Session, record.Latest} {
 		if _, err := n.all[node].Load(n.t.Context(), id, LoadOptions{Level: level, Passive: true}); !errors.Is(err, ErrNotFound) {
 			n.t.Errorf("loading at level %s on node %d: %v, want ErrNotFound", level, node, err)
 		}

@@ -66,7 +66,7 @@ func TestLeaseHandOffUsesTenantSettings(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if route := lease.Session().Route(); route != m.opts.Node {
+			if route := lease.Session().Route(); route != m.records.Node {
 				t.Errorf("the session of request %d goes to %s", i, route)
 			}
 			if err := lease.Release(t.Context()); err != nil {

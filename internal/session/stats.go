@@ -1,14 +1,11 @@
 package session
 
 import (
-	"klatch/internal/record/near"
 	"klatch/internal/telemetry/metrics"
 )
 
 // Stats count what a manager has done since its start.
 type Stats struct {
-	Near near.Stats
-
 	LeasesTaken   uint64 // leases taken in the store
 	LeaseWaits    uint64 // waits for a lease of another node or a client
 	LeasesRefused uint64 // requests that gave up waiting
@@ -33,7 +30,6 @@ func (m *Manager) Stats() Stats {
 	return Stats{
 		Corrupt: m.corrupt.Load(),
 		Unsaved: unsaved, Reverted: reverted,
-		Near:           m.near.Stats(),
 		LeasesTaken:    m.locks.counts.taken.Load(),
 		LeaseWaits:     m.locks.counts.waits.Load(),
 		LeasesRefused:  m.locks.counts.refused.Load(),

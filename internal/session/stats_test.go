@@ -6,13 +6,17 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store/memory"
 )
 
 func TestStatsCountLiveSessionsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, err := New(Options{Store: memory.New(memory.Options{}), News: wire{nodes: &nodes{}}, Node: "n1", Writer: 1})
+		engine := record.New(record.Options{
+			Store: memory.New(memory.Options{}), Publisher: wire{nodes: &nodes{}}, Node: "n1", Writer: 1,
+		})
+		m, err := New(Options{Records: engine})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -36,7 +40,7 @@ func TestStatsCountLiveSessionsOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		expect("after a logout", 3)
-		m.Apply(proto.Sender{Node: "n2", Incarnation: 2}, proto.Invalidate{Key: m.key(made[1].ID()), Version: made[1].Version() + 1})
+		m.records.Apply(proto.Sender{Node: "n2", Incarnation: 2}, proto.Invalidate{Key: m.key(made[1].ID()), Version: made[1].Version() + 1})
 		expect("after a write of another node", 2)
 		made[2].Set("x", Bytes([]byte("y")))
 		if err := m.Commit(t.Context(), made[2], CommitOptions{}); err != nil {
@@ -51,7 +55,10 @@ func TestStatsCountLiveSessionsOnce(t *testing.T) {
 
 func TestStatsReportLockWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, err := New(Options{Store: memory.New(memory.Options{}), News: wire{nodes: &nodes{}}, Node: "n1", Writer: 1})
+		engine := record.New(record.Options{
+			Store: memory.New(memory.Options{}), Publisher: wire{nodes: &nodes{}}, Node: "n1", Writer: 1,
+		})
+		m, err := New(Options{Records: engine})
 		if err != nil {
 			t.Fatal(err)
 		}

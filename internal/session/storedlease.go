@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -19,7 +19,7 @@ import (
 
 // acquire waits until the request has the turn on this node. Then it waits for the lease in the store. The caller removes the
 // waiter from its queue when the lease has ended.
-func (k Locker) acquire(ctx context.Context, id string, opts LeaseOptions, lease proto.Lease) (_ *waiter, locked *near.Copy[*revision], err error) {
+func (k Locker) acquire(ctx context.Context, id string, opts LeaseOptions, lease proto.Lease) (_ *waiter, locked *record.Entry[*revision], err error) {
 	if !ValidID(id) {
 		return nil, nil, ErrNotFound
 	}
@@ -27,7 +27,7 @@ func (k Locker) acquire(ctx context.Context, id string, opts LeaseOptions, lease
 	if wait > MaxLeaseWait {
 		return nil, nil, fmt.Errorf("%w: a wait of %s for a lease: use at most %s", ErrInvalid, wait, MaxLeaseWait)
 	}
-	until := k.m.opts.Now().Add(max(wait, 0))
+	until := k.m.records.Now().Add(max(wait, 0))
 	if !opts.saving {
 		if err := k.m.catchUp(ctx, k.m.key(id), wait); err != nil {
 			return nil, nil, err
@@ -37,7 +37,7 @@ func (k Locker) acquire(ctx context.Context, id string, opts LeaseOptions, lease
 	if opts.behind {
 		stopped = nil
 	}
-	w, known, err := k.awaitHead(ctx, k.m.key(id), until.Sub(k.m.opts.Now()), stopped)
+	w, known, err := k.awaitHead(ctx, k.m.key(id), until.Sub(k.m.records.Now()), stopped)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -46,7 +46,7 @@ func (k Locker) acquire(ctx context.Context, id string, opts LeaseOptions, lease
 	var span tracing.Span
 	defer func() {
 		if !waits.IsZero() {
-			k.leaseWaits.Observe(k.m.opts.Now().Sub(waits))
+			k.leaseWaits.Observe(k.m.records.Now().Sub(waits))
 			span.End()
 		}
 		if err != nil && w != nil {
@@ -54,11 +54,11 @@ func (k Locker) acquire(ctx context.Context, id string, opts LeaseOptions, lease
 		}
 	}()
 	woken := true
-	for want := (near.Want{Level: near.Session, After: opts.After, Arrived: k.m.opts.Now()}); ; want = k.m.latest() {
+	for want := (record.Want{Level: record.Session, After: opts.After, Arrived: k.m.records.Now()}); ; want = k.m.latest() {
 		w.clearWake() // drop older signals, because tryAcquire reads the lease after them
 		locked, held, err := k.tryAcquire(ctx, w.key, opts.Passive, lease, want)
 		if errors.Is(err, ErrGone) && known {
-			if w, err = k.follow(ctx, w, until.Sub(k.m.opts.Now()), stopped); err == nil {
+			if w, err = k.follow(ctx, w, until.Sub(k.m.records.Now()), stopped); err == nil {
 				continue
 			}
 		}
@@ -66,11 +66,11 @@ func (k Locker) acquire(ctx context.Context, id string, opts LeaseOptions, lease
 			return w, locked, err
 		}
 		known = true
-		if held == nil || want.Level != near.Latest { // the copy may be old, so ask the store before waiting
+		if held == nil || want.Level != record.Latest { // the copy may be old, so ask the store before waiting
 			continue
 		}
 		if waits.IsZero() {
-			waits = k.m.opts.Now()
+			waits = k.m.records.Now()
 			_, span = tracing.Start(ctx, "wait for a lock")
 		}
 		if woken, err = k.awaitRelease(ctx, w, held, woken, until, stopped); err != nil {
@@ -86,12 +86,12 @@ func (k Locker) awaitHead(ctx context.Context, key proto.Key, wait time.Duration
 		err = ErrLocked
 	} else if !w.hasTurn() {
 		_, span := tracing.Start(ctx, "wait for a lock")
-		began := k.m.opts.Now()
+		began := k.m.records.Now()
 		defer func() {
-			k.queueWaits.Observe(k.m.opts.Now().Sub(began))
+			k.queueWaits.Observe(k.m.records.Now().Sub(began))
 			span.End()
 		}()
-		copy, failed := k.m.get(ctx, key, near.Want{Level: near.Local, Arrived: k.m.opts.Now()})
+		copy, failed := k.m.get(ctx, key, record.Want{Level: record.Local, Arrived: k.m.records.Now()})
 		known = failed == nil && copy.Value.record.Successor == nil
 		err = k.queues.await(ctx, w, wait, stopped)
 	}
@@ -119,7 +119,7 @@ func (k Locker) follow(ctx context.Context, w *waiter, wait time.Duration, stopp
 // If this node still holds the lease from an earlier request, the request uses that lease. This is safe: the caller has the turn,
 // so no other request of this node uses the lease. A lease without a holder's name was passed to this node through the store: it must
 // be written again, so that other nodes know whom to ask.
-func (k Locker) tryAcquire(ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want near.Want) (locked *near.Copy[*revision], held *proto.Lease, err error) {
+func (k Locker) tryAcquire(ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want record.Want) (locked *record.Entry[*revision], held *proto.Lease, err error) {
 	copy, err := k.m.get(ctx, key, want)
 	if err != nil {
 		return nil, nil, err
@@ -145,15 +145,15 @@ func (k Locker) tryAcquire(ctx context.Context, key proto.Key, passive bool, lea
 }
 
 // writeLease writes a new lease into a record. The caller has checked that no other holder has a valid lease.
-func (k Locker) writeLease(ctx context.Context, key proto.Key, copy *near.Copy[*revision], passive bool, lease proto.Lease) (*near.Copy[*revision], error) {
+func (k Locker) writeLease(ctx context.Context, key proto.Key, copy *record.Entry[*revision], passive bool, lease proto.Lease) (*record.Entry[*revision], error) {
 	next := k.m.nextRecord(copy)
 	if !passive {
-		next.LastAccess, next.FirstIdle = later(next.LastAccess, k.m.opts.Now()), 0
+		next.LastAccess, next.FirstIdle = later(next.LastAccess, k.m.records.Now()), 0
 	}
 	lease.Token, lease.Renewed = next.Version, next.Version
 	next.Lease = &lease
 	if lease.Writer != 0 && k.m.settings.Sticky {
-		next.Route = k.m.opts.Node
+		next.Route = k.m.records.Node
 	}
 	var news proto.Notification = proto.Touched{Key: key}
 	if copy.Value.record.Lease != nil {
@@ -173,8 +173,8 @@ func (k Locker) writeLease(ctx context.Context, key proto.Key, copy *near.Copy[*
 func (k Locker) awaitRelease(ctx context.Context, w *waiter, held *proto.Lease, wokenBefore bool, until time.Time, stopped <-chan struct{}) (woken bool, err error) {
 	// Send this news even if the request gives up now. The holder may serve requests from memory without renewing its lease.
 	// It must learn that another node waits, before that node takes over the expired lease.
-	k.m.opts.News.Publish(proto.Waiting{Key: w.key, Holder: held.Holder})
-	if !k.m.opts.Now().Before(until) {
+	k.m.records.Publish(proto.Waiting{Key: w.key, Holder: held.Holder})
+	if !k.m.records.Now().Before(until) {
 		k.counts.refused.Add(1)
 		return false, ErrLocked
 	}
@@ -182,7 +182,7 @@ func (k Locker) awaitRelease(ctx context.Context, w *waiter, held *proto.Lease, 
 	if !wokenBefore && !k.inSync() {
 		k.requestViaStore(ctx, w.key)
 	}
-	now := k.m.opts.Now()
+	now := k.m.records.Now()
 	timeout := time.NewTimer(min(held.TTL-k.observed.age(w.key, held, now), k.pollInterval(), until.Sub(now)))
 	defer timeout.Stop()
 	defer tracing.WaitFor(ctx, tracing.Lock).End()
@@ -200,7 +200,7 @@ func (k Locker) awaitRelease(ctx context.Context, w *waiter, held *proto.Lease, 
 
 // holds reports whether this node has the lease for its own requests.
 func (k Locker) holds(lease *proto.Lease) bool {
-	return lease != nil && lease.Writer == k.m.opts.Writer
+	return lease != nil && lease.Writer == k.m.records.Writer
 }
 
 // expired reports whether another node may take over the lease. The lease has expired if its holder has left or restarted, or has
@@ -209,7 +209,7 @@ func (k Locker) expired(key proto.Key, lease *proto.Lease) bool {
 	if lease.Writer != 0 && k.m.opts.Gone(proto.Sender{Node: lease.Holder, Incarnation: lease.Writer}) {
 		return true
 	}
-	return k.observed.age(key, lease, k.m.opts.Now()) >= lease.TTL
+	return k.observed.age(key, lease, k.m.records.Now()) >= lease.TTL
 }
 
 // noteAmbiguousWrite remembers a write of this node whose outcome is unknown. The store may still apply this write later, between
@@ -242,9 +242,8 @@ func (k Locker) checkLease(key proto.Key, next *proto.Session, under heldLease) 
 // changeLease applies change to the lease in the record. The content stays the same. It fails with
 // ErrLeaseLost if the record has no lease with this token.
 func (k Locker) changeLease(ctx context.Context, key proto.Key, token proto.Version, change func(next *proto.Session)) error {
-	want := near.Want{Level: near.Session, Arrived: k.m.opts.Now()}
-	for {
-		copy, err := k.m.get(ctx, key, want)
+	return record.Retry(ctx, func(level record.Level) error {
+		copy, err := k.m.get(ctx, key, record.Want{Level: level, Arrived: k.m.records.Now()})
 		if err != nil {
 			return err
 		}
@@ -263,14 +262,12 @@ func (k Locker) changeLease(ctx context.Context, key proto.Key, token proto.Vers
 			next := k.m.nextRecord(copy)
 			change(next)
 			_, err := k.m.write(ctx, key, copy, next, leaseNews(key, lease, next))
-			if !errors.Is(err, store.ErrConflict) {
-				return err
-			}
-		case want.Level == near.Latest:
+			return err
+		case level == record.Latest:
 			return ErrLeaseLost
 		}
-		want = k.m.latest()
-	}
+		return record.ErrStale
+	})
 }
 
 // renewal returns a change that renews the lease, with a new time to live unless ttl is zero. Unless passive is set, it also records
@@ -278,7 +275,7 @@ func (k Locker) changeLease(ctx context.Context, key proto.Key, token proto.Vers
 func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
 	return func(next *proto.Session) {
 		if !passive {
-			next.LastAccess = later(next.LastAccess, k.m.opts.Now())
+			next.LastAccess = later(next.LastAccess, k.m.records.Now())
 		}
 		lease := *next.Lease
 		lease.TTL, lease.Renewed = cmp.Or(ttl, lease.TTL), next.Version
@@ -333,13 +330,13 @@ func (k Locker) handOff(key proto.Key, node proto.Sender) {
 			return
 		}
 		defer k.queues.remove(w)
-		copy, err := k.m.get(ctx, key, near.Want{Level: near.Session, Arrived: k.m.opts.Now()})
+		copy, err := k.m.get(ctx, key, record.Want{Level: record.Session, Arrived: k.m.records.Now()})
 		if err != nil {
 			return
 		}
 		switch lease := copy.Value.record.Lease; {
 		case lease == nil: // the lease is free, but the other node did not know it yet
-			k.m.opts.News.Publish(leaseNews(key, nil, copy.Value.record))
+			k.m.records.Publish(leaseNews(key, nil, copy.Value.record))
 		case k.holds(lease):
 			_ = k.changeLease(ctx, key, lease.Token, k.passTo(node)) // if it fails, the other node asks again
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"klatch/internal/record"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -20,11 +21,13 @@ func (r *revision) isTombstone() bool { return r.record.Changed == 0 }
 
 // writeTombstone writes a tombstone in place of any record.
 func (m *Manager) writeTombstone(ctx context.Context, key proto.Key) error {
-	now := m.opts.Now()
+	now := m.records.Now()
 	tombstone := &proto.Session{Created: now.Add(-time.Second), LastAccess: now, Absolute: time.Millisecond}
 	m.stamp(tombstone)
-	encoded := tombstone.Encode()
-	_, err := m.near.Put(ctx, key, newRevision(key, tombstone), encoded, store.PutOptions{CAS: store.Any, TTL: tombstoneTTL, Durable: true})
+	_, err := m.table.Put(ctx, record.Write[*revision]{
+		Key: key, Base: &record.Entry[*revision]{CAS: store.Any}, Value: newRevision(key, tombstone),
+		Encoded: tombstone.Encode(), TTL: tombstoneTTL, Durable: true,
+	})
 	return err
 }
 

@@ -5,9 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
-	"klatch/store"
 )
 
 const (
@@ -20,7 +19,7 @@ const (
 
 // touch records that a request has used the session at now. It writes in the background, and only if the store has no recent
 // access.
-func (m *Manager) touch(key proto.Key, copy *near.Copy[*revision], now time.Time) {
+func (m *Manager) touch(key proto.Key, copy *record.Entry[*revision], now time.Time) {
 	unclaim, due := copy.Value.claimTouch(now)
 	if !due {
 		return
@@ -44,7 +43,7 @@ func (m *Manager) background(within time.Duration, do func(context.Context)) boo
 // writeTouch writes that a session was used at now. The caller gets unclaim from claimTouch. If another writer comes first,
 // writeTouch tries again, unless the other writer has recorded an access too. If the store fails, writeTouch calls unclaim, so
 // that the next read tries again.
-func (m *Manager) writeTouch(ctx context.Context, key proto.Key, copy *near.Copy[*revision], unclaim func(), now time.Time) (failed error) {
+func (m *Manager) writeTouch(ctx context.Context, key proto.Key, copy *record.Entry[*revision], unclaim func(), now time.Time) (failed error) {
 	defer func() {
 		if failed == nil {
 			m.pendingTouches.remove(key)
@@ -52,32 +51,26 @@ func (m *Manager) writeTouch(ctx context.Context, key proto.Key, copy *near.Copy
 			m.pendingTouches.add(key, now)
 		}
 	}()
-	for outdated := copy.Value.recorded.Load(); ; outdated = false {
-		err := store.ErrConflict
-		if !outdated {
-			next := m.nextRecord(copy)
-			next.LastAccess, next.FirstIdle = later(next.LastAccess, now), 0
-			_, err = m.write(ctx, key, copy, next, proto.Touched{Key: key})
+	err := record.Retry(ctx, func(level record.Level) (err error) {
+		if level == record.Latest {
+			if copy, err = m.get(ctx, key, m.latest()); err != nil {
+				return err
+			}
+			var due bool
+			if unclaim, due = copy.Value.claimTouch(now); !due {
+				return nil
+			}
+		} else if copy.Value.recorded.Load() {
+			return record.ErrStale
 		}
-		switch {
-		case err == nil, errors.Is(err, ErrGone):
-			return nil
-		case !errors.Is(err, store.ErrConflict):
-			unclaim()
-			return err
-		}
-		newest, err := m.get(ctx, key, m.latest())
-		if errors.Is(err, ErrNotFound) {
-			return nil
-		}
-		if err != nil {
-			unclaim()
-			return err
-		}
-		copy = newest
-		var due bool
-		if unclaim, due = copy.Value.claimTouch(now); !due {
-			return nil
-		}
+		next := m.nextRecord(copy)
+		next.LastAccess, next.FirstIdle = later(next.LastAccess, now), 0
+		_, err = m.write(ctx, key, copy, next, proto.Touched{Key: key})
+		return err
+	})
+	if err == nil || errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {
+		return nil
 	}
+	unclaim()
+	return err
 }

@@ -9,9 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/damage"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -61,32 +59,29 @@ type userRecord struct {
 	damaged bool // the stored record cannot be decoded
 }
 
-var _ near.Value = (*userRecord)(nil)
+var _ record.Value = (*userRecord)(nil)
 
-// Stamps implements near.Value.
-func (p *userRecord) Stamps() (version, changed proto.Version) {
+// Versions implements record.Value.
+func (p *userRecord) Versions() (version, changed proto.Version) {
 	return p.record.Version, p.record.Version
 }
 
-// Size implements near.Value.
+// Size implements record.Value.
 func (p *userRecord) Size() int { return 2*p.size + 100 }
 
-// Expired implements near.Value. The record never expires: it says which sessions are revoked.
+// Expired implements record.Value. The record never expires: it says which sessions are revoked.
 func (p *userRecord) Expired(time.Time) bool { return false }
 
-// decodeUser decodes a record. If the record is damaged, all sessions of the user count as revoked, because the record may
-// have revoked any of them. The next login replaces the damaged record.
-func (m *Manager) decodeUser(key proto.Key, value []byte) (*userRecord, error) {
-	record, err := proto.DecodeUser(value)
-	if errors.Is(err, proto.ErrCorrupt) {
-		m.corrupt.Add(1)
-		damage.Report(m.opts.Store, key, value, err)
-		return &userRecord{record: &proto.User{}, size: len(value), damaged: true}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return &userRecord{record: record, size: len(value)}, nil
+func decodeUser(_ proto.Key, data []byte) (*userRecord, error) {
+	user, err := proto.DecodeUser(data)
+	return &userRecord{record: user, size: len(data)}, err
+}
+
+// corruptUser substitutes a record that revokes all sessions of the user, because the corrupt one may have revoked any of
+// them. The next login replaces it.
+func (m *Manager) corruptUser(error) (*userRecord, error) {
+	m.corrupt.Add(1)
+	return &userRecord{record: &proto.User{}, damaged: true}, nil
 }
 
 // Device is one live session of a user.
@@ -112,7 +107,7 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 		case errors.Is(err, ErrCorrupt): // one damaged session must not hide the others
 			devices = append(devices, Device{ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound, LastAccess: listed.Bound})
 		case errors.Is(err, ErrNotFound):
-			if u.m.opts.Now().Sub(listed.Bound) > bindingTime {
+			if u.m.records.Now().Sub(listed.Bound) > bindingTime {
 				dead = append(dead, listed.ID)
 			}
 		case err != nil:
@@ -131,7 +126,7 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 // RevokeAll ends all sessions of a user on all nodes, with one write. Later logins are not affected. RevokeAll waits at most one
 // second for all live nodes to confirm. It returns the names of the nodes that have not confirmed; see Delete.
 func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []string, err error) {
-	ctx, cancel := casput.Follow(ctx)
+	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	var ended []proto.UserSession
 	revoked, err := u.update(ctx, name, func(p *proto.User) error {
@@ -144,7 +139,7 @@ func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []st
 		return nil, err
 	}
 	u.m.background(clearTimeout, func(ctx context.Context) { u.clear(ctx, ended) })
-	return u.m.opts.News.Confirm(ctx, proto.Invalidate{Key: u.key(name), Version: revoked.Version}), nil
+	return u.m.records.Confirm(ctx, proto.Invalidate{Key: u.key(name), Version: revoked.Version}), nil
 }
 
 // clear deletes the records of revoked sessions. It reads each session with get, which deletes a revoked session and sends the
@@ -156,7 +151,7 @@ func (u UserIndex) clear(ctx context.Context, ended []proto.UserSession) {
 			return
 		default:
 		}
-		if _, err := u.m.get(ctx, u.m.key(s.ID), near.Want{Level: near.Session, Arrived: u.m.opts.Now()}); errors.Is(err, store.ErrUnavailable) {
+		if _, err := u.m.get(ctx, u.m.key(s.ID), record.Want{Level: record.Session, Arrived: u.m.records.Now()}); errors.Is(err, store.ErrUnavailable) {
 			return
 		}
 	}
@@ -179,7 +174,7 @@ type binding struct {
 // bind adds a session to the list. After the session is saved, the caller must call bound. If the save fails, the caller must
 // call unbind.
 func (u UserIndex) bind(ctx context.Context, b *binding) error {
-	known, err := u.get(ctx, b.name, near.Want{Level: near.Session, Arrived: u.m.opts.Now()})
+	known, err := u.get(ctx, b.name, record.Want{Level: record.Session, Arrived: u.m.records.Now()})
 	if err != nil {
 		return err
 	}
@@ -188,7 +183,7 @@ func (u UserIndex) bind(ctx context.Context, b *binding) error {
 		gone[id] = true
 	}
 	for _, listed := range u.sample(known.Sessions) {
-		if _, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true}); errors.Is(err, ErrNotFound) && u.m.opts.Now().Sub(listed.Bound) > bindingTime {
+		if _, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true}); errors.Is(err, ErrNotFound) && u.m.records.Now().Sub(listed.Bound) > bindingTime {
 			gone[listed.ID] = true
 		}
 	}
@@ -277,7 +272,7 @@ func (u UserIndex) unbind(b *binding, err error) (undone <-chan struct{}) {
 // end.
 func (u UserIndex) relist(b *binding, back []proto.UserSession, off string) <-chan struct{} {
 	done := make(chan struct{})
-	if !u.m.background(casput.Timeout, func(ctx context.Context) {
+	if !u.m.background(record.WriteTimeout, func(ctx context.Context) {
 		defer close(done)
 		// If the update fails, the list may miss a live session, or keep an ended session until the next check.
 		_, _ = u.update(ctx, b.name, func(p *proto.User) error {
@@ -311,7 +306,7 @@ func (u UserIndex) unlist(ctx context.Context, name string, ids ...string) error
 // session.
 func (u UserIndex) unlistLater(ended *revision) {
 	if name := ended.record.User; name != "" {
-		u.m.background(casput.Timeout, func(ctx context.Context) { _ = u.unlist(ctx, name, ended.key.ID) })
+		u.m.background(record.WriteTimeout, func(ctx context.Context) { _ = u.unlist(ctx, name, ended.key.ID) })
 	}
 }
 
@@ -325,7 +320,7 @@ func (u UserIndex) repair(ctx context.Context, live *revision) {
 	if name == "" {
 		return
 	}
-	if known, err := u.get(ctx, name, near.Want{Level: near.Local}); err != nil || lists(known, id) {
+	if known, err := u.get(ctx, name, record.Want{Level: record.Local}); err != nil || lists(known, id) {
 		return
 	}
 	if newest, err := u.m.get(ctx, live.key, u.m.latest()); err != nil || newest.Value.record.Successor != nil {
@@ -349,20 +344,20 @@ func sortByLogin(p *proto.User) {
 // update changes the record of a user. It may call change again although the store has applied the first call, so change must
 // be safe to repeat.
 func (u UserIndex) update(ctx context.Context, name string, change func(*proto.User) error) (*proto.User, error) {
-	saved, err := casput.Update(ctx, u.m.users, u.key(name), func(old *userRecord) (*casput.Write[*userRecord], error) {
+	saved, err := u.m.users.Update(ctx, u.key(name), func(old *userRecord) (*record.Write[*userRecord], error) {
 		next := &proto.User{}
 		if old != nil {
 			next = old.record.Clone()
 		}
 		if old != nil && old.damaged { // the epoch is lost. A version is higher than any epoch, so all old sessions end
-			next.Epoch = uint64(u.m.opts.Clock.Next(0))
+			next.Epoch = uint64(u.m.records.Clock.Next(0))
 		}
 		if err := change(next); err != nil {
 			return nil, err
 		}
-		next.Version = u.m.opts.Clock.Next(next.Version)
+		next.Version = u.m.records.Clock.Next(next.Version)
 		encoded := next.Encode()
-		return &casput.Write[*userRecord]{
+		return &record.Write[*userRecord]{
 			Value: &userRecord{record: next, size: len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true,
 		}, nil
 	})
@@ -373,7 +368,7 @@ func (u UserIndex) update(ctx context.Context, name string, change func(*proto.U
 }
 
 // get returns the record of a user. It is empty for a user without sessions.
-func (u UserIndex) get(ctx context.Context, name string, want near.Want) (*proto.User, error) {
+func (u UserIndex) get(ctx context.Context, name string, want record.Want) (*proto.User, error) {
 	copy, err := u.m.users.Get(ctx, u.key(name), want)
 	if errors.Is(err, store.ErrNotFound) {
 		return &proto.User{}, nil
@@ -385,12 +380,12 @@ func (u UserIndex) get(ctx context.Context, name string, want near.Want) (*proto
 }
 
 // revoked reports whether the session was ended by RevokeAll.
-func (u UserIndex) revoked(ctx context.Context, r *revision, want near.Want) (bool, error) {
+func (u UserIndex) revoked(ctx context.Context, r *revision, want record.Want) (bool, error) {
 	if r.record.User == "" {
 		return false, nil
 	}
 	key := u.key(r.record.User)
-	known, err := u.m.users.Get(ctx, key, near.Want{Level: want.Level, Arrived: want.Arrived})
+	known, err := u.m.users.Get(ctx, key, record.Want{Level: want.Level, Arrived: want.Arrived})
 	if err == nil && known.Value.damaged { // a login may have replaced the damaged record since
 		known, err = u.m.users.Get(ctx, key, u.m.latest())
 	}

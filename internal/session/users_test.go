@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -208,7 +208,7 @@ func TestLoadFromCacheSeesRevocation(t *testing.T) {
 		var accepted atomic.Int64
 		n.revokeAll(2, "ann")
 		for range 1000 {
-			if _, err := n.all[0].Load(t.Context(), id, LoadOptions{Level: near.Local}); err == nil {
+			if _, err := n.all[0].Load(t.Context(), id, LoadOptions{Level: record.Local}); err == nil {
 				accepted.Add(1)
 			}
 		}
@@ -269,7 +269,8 @@ func TestUserIndexRepairsList(t *testing.T) {
 			}
 		}
 		for range 300 {
-			mortal, err := New(Options{Store: n.store, News: wire{n, 0}, Node: "n4", Writer: 4, Settings: Settings{Idle: time.Minute}})
+			engine := record.New(record.Options{Store: n.store, Publisher: wire{n, 0}, Node: "n4", Writer: 4})
+			mortal, err := New(Options{Records: engine, Settings: Settings{Idle: time.Minute}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -320,7 +321,7 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 					}
 				}
 				for _, m := range n.all {
-					m.Fence()
+					m.records.RaiseBarrier()
 				}
 				time.Sleep(time.Second)
 				n.expectGone(2, living.ID())

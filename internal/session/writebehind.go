@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -305,7 +305,7 @@ func (m *Manager) saveOnce(key proto.Key, passive, evenLocked bool, mutate mutat
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	copy, err := m.get(ctx, key, near.Want{Level: near.Session, Arrived: m.opts.Now()})
+	copy, err := m.get(ctx, key, record.Want{Level: record.Session, Arrived: m.records.Now()})
 	if err == nil && copy.Value.record.Successor != nil { // a login has given the session a new id since the change
 		copy, err = m.newest(ctx, key)
 	}

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -181,7 +181,7 @@ func TestWriteBehindReportsRejectedWrite(t *testing.T) {
 		if told != 1 {
 			t.Errorf("%d readers were told that a change is lost, want 1", told)
 		}
-		s, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: near.Latest})
+		s, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: record.Latest})
 		if err != nil || s.Len() != 1 {
 			t.Errorf("%v, %v", content(s), err)
 		}
@@ -310,8 +310,8 @@ func TestWriteBehindVisibleToOverlappingRead(t *testing.T) {
 	slow := &slowAnswers{}
 	configure := func(o *Options) {
 		withWriteBehind(o)
-		slow.Store = o.Store
-		o.Store = slow
+		slow.Store = o.Records.Store
+		o.Records.Store = slow
 	}
 	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
@@ -321,7 +321,7 @@ func TestWriteBehindVisibleToOverlappingRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		slow.delay = 10 * time.Millisecond
-		read, err := n.all[0].Load(t.Context(), s.ID(), LoadOptions{Level: near.Latest})
+		read, err := n.all[0].Load(t.Context(), s.ID(), LoadOptions{Level: record.Latest})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -346,8 +346,8 @@ func TestWriteBehindAddAppliesOnce(t *testing.T) {
 	outage := &noReads{}
 	configure := func(o *Options) {
 		withWriteBehind(o)
-		outage.Store = o.Store
-		o.Store = outage
+		outage.Store = o.Records.Store
+		o.Records.Store = outage
 	}
 	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)

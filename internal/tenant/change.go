@@ -7,8 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -51,7 +50,7 @@ func (c Condition) check(known *proto.Tenant) error {
 // existing tenant. Put checks the condition for each tenant.
 //
 // Put returns the tenants in the order of the drafts. For a new tenant, Made equals Version. Put fails with ErrInvalid, a
-// ConditionError, a HostTakenError, casput.ErrUnknown or an error of the store.
+// ConditionError, a HostTakenError, record.ErrOutcomeUnknown or an error of the store.
 func (r *Registry[T]) Put(ctx context.Context, condition Condition, drafts ...Draft) ([]*proto.Tenant, error) {
 	if len(drafts) == 0 || len(drafts) > MaxAtOnce {
 		return nil, fmt.Errorf("%w: %d tenants at once: give 1 to %d", ErrInvalid, len(drafts), MaxAtOnce)
@@ -170,7 +169,7 @@ func (r *Registry[T]) Remove(ctx context.Context, name string, condition Conditi
 // change calls edit with the newest state. Then it writes all definitions that edit has returned, in one write. If edit returns
 // no definitions, change writes nothing.
 func (r *Registry[T]) change(ctx context.Context, edit func(*state[T]) ([]*proto.Tenant, error)) (changed []*proto.Tenant, err error) {
-	ctx, cancel := casput.Follow(ctx)
+	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	size, err := r.updateLog(ctx, func(known *state[T]) (*proto.TenantLog, error) {
 		if changed, err = edit(known); err != nil || len(changed) == 0 {
@@ -195,19 +194,20 @@ func (r *Registry[T]) change(ctx context.Context, edit func(*state[T]) ([]*proto
 // updateLog calls next with the newest state, and writes the log that next returns. If next returns nil, updateLog writes
 // nothing. It returns the number of tenants in the new log.
 func (r *Registry[T]) updateLog(ctx context.Context, next func(*state[T]) (*proto.TenantLog, error)) (size int, err error) {
-	logs := &followedLog[T]{Cache: r.logs, registry: r}
-	saved, err := casput.Update(ctx, logs, proto.TenantLogKey(r.opts.Home), func(*log) (*casput.Write[*log], error) {
-		record, err := next(logs.state)
-		if err != nil || record == nil {
+	logs := &followedLog[T]{Table: r.logs, registry: r}
+	saved, err := record.Update(ctx, logs, proto.TenantLogKey(r.opts.Home), func(*log) (*record.Write[*log], error) {
+		rec, err := next(logs.state)
+		if err != nil || rec == nil {
 			return nil, err
 		}
-		news := proto.TenantChanged{Version: record.Version}
-		if n := len(record.Recent); n > 0 && record.Recent[n-1].Version == record.Version {
-			news = newsOf(record.Recent[n-1])
+		news := proto.TenantChanged{Version: rec.Version}
+		if n := len(rec.Recent); n > 0 && rec.Recent[n-1].Version == rec.Version {
+			news = newsOf(rec.Recent[n-1])
 		}
-		encoded := record.Encode()
-		return &casput.Write[*log]{
-			Value: &log{record, len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true, News: []proto.Notification{news},
+		encoded := rec.Encode()
+		return &record.Write[*log]{
+			Value: &log{rec, len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true,
+			Notifications: []proto.Notification{news},
 		}, nil
 	})
 	if err != nil || saved == nil {
@@ -216,15 +216,15 @@ func (r *Registry[T]) updateLog(ctx context.Context, next func(*state[T]) (*prot
 	return len(saved.Recent), nil
 }
 
-// followedLog reads and writes the log for [casput.Update]. After each read or write, it also updates the state of the registry.
+// followedLog reads and writes the log for [record.Update]. After each read or write, it also updates the state of the registry.
 type followedLog[T any] struct {
-	*near.Cache[*log]
+	*record.Table[*log]
 	registry *Registry[T]
 	state    *state[T] // the state after the last read
 }
 
 // Get reads the log from the store.
-func (l *followedLog[T]) Get(ctx context.Context, _ proto.Key, _ near.Want) (*near.Copy[*log], error) {
+func (l *followedLog[T]) Get(ctx context.Context, _ proto.Key, _ record.Want) (*record.Entry[*log], error) {
 	known, err := l.registry.refresh(ctx)
 	if err != nil {
 		return nil, err
@@ -236,8 +236,8 @@ func (l *followedLog[T]) Get(ctx context.Context, _ proto.Key, _ near.Want) (*ne
 	return known.log, nil
 }
 
-func (l *followedLog[T]) Put(ctx context.Context, key proto.Key, value *log, encoded []byte, opts store.PutOptions, news ...proto.Notification) (*near.Copy[*log], error) {
-	copy, err := l.Cache.Put(ctx, key, value, encoded, opts, news...)
+func (l *followedLog[T]) Put(ctx context.Context, w record.Write[*log]) (*record.Entry[*log], error) {
+	copy, err := l.Table.Put(ctx, w)
 	if err == nil {
 		l.registry.step(copy)
 	}

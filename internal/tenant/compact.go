@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/record/casput"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -84,8 +84,8 @@ func (r *Registry[T]) compactOnce(ctx context.Context) error {
 // no change is applied twice. A damaged shard is built anew from known, which has all tenants.
 func (r *Registry[T]) updateShard(ctx context.Context, i int, known *state[T], changes []*proto.Tenant, through proto.Version) error {
 	shards := r.shards()
-	shards.Damaged = func() *proto.TenantShard { return &proto.TenantShard{Tenants: known.shard(i)} }
-	_, err := casput.Update(ctx, shards, proto.TenantShardKey(r.opts.Home, i), func(shard *proto.TenantShard) (*casput.Write[*proto.TenantShard], error) {
+	shards.Corrupt = func() *proto.TenantShard { return &proto.TenantShard{Tenants: known.shard(i)} }
+	_, err := record.Update(ctx, shards, proto.TenantShardKey(r.opts.Home, i), func(shard *proto.TenantShard) (*record.Write[*proto.TenantShard], error) {
 		if shard == nil {
 			shard = &proto.TenantShard{}
 		}
@@ -93,7 +93,7 @@ func (r *Registry[T]) updateShard(ctx context.Context, i int, known *state[T], c
 			return nil, nil
 		}
 		next := merged(shard, changes, through)
-		return &casput.Write[*proto.TenantShard]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}, nil
+		return &record.Write[*proto.TenantShard]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}, nil
 	})
 	if err != nil {
 		return fmt.Errorf("write shard %d of the tenants: %w", i, err)

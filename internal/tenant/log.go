@@ -3,8 +3,7 @@ package tenant
 import (
 	"time"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -14,7 +13,7 @@ type log struct {
 	size int
 }
 
-var _ casput.Value = (*log)(nil)
+var _ record.Tracked = (*log)(nil)
 
 func decodeLog(_ proto.Key, value []byte) (*log, error) {
 	record, err := proto.DecodeTenantLog(value)
@@ -24,28 +23,28 @@ func decodeLog(_ proto.Key, value []byte) (*log, error) {
 	return &log{record, len(value)}, nil
 }
 
-// Stamps implements near.Value.
-func (l *log) Stamps() (version, changed proto.Version) { return l.Version, l.Version }
+// Versions implements record.Value.
+func (l *log) Versions() (version, changed proto.Version) { return l.Version, l.Version }
 
-// Writes implements casput.Value.
+// Writes implements record.Tracked.
 func (l *log) Writes() []proto.Write { return l.TenantLog.Writes }
 
-// Size implements near.Value.
+// Size implements record.Value.
 func (l *log) Size() int { return 3 * l.size }
 
-// Expired implements near.Value.
+// Expired implements record.Value.
 func (l *log) Expired(time.Time) bool { return false }
 
 // state is what a node knows of all tenants at one moment. It is immutable.
 type state[T any] struct {
 	*table[T]
-	log *near.Copy[*log] // nil if the store has no log yet
+	log *record.Entry[*log] // nil if the store has no log yet
 }
 
 // record returns the log, or an empty log if the store has none.
 func (s *state[T]) record() *proto.TenantLog { return recordOf(s.log) }
 
-func recordOf(copy *near.Copy[*log]) *proto.TenantLog {
+func recordOf(copy *record.Entry[*log]) *proto.TenantLog {
 	if copy == nil {
 		return &proto.TenantLog{}
 	}

@@ -7,8 +7,7 @@ import (
 	"hash/fnv"
 	"sync"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -43,8 +42,8 @@ func (r *Registry[T]) refresh(ctx context.Context) (newest *state[T], err error)
 }
 
 // read returns the log from the store, or nil if the store has none.
-func (r *Registry[T]) read(ctx context.Context) (*near.Copy[*log], error) {
-	copy, err := r.logs.Get(ctx, proto.TenantLogKey(r.opts.Home), near.Want{Level: near.Latest})
+func (r *Registry[T]) read(ctx context.Context) (*record.Entry[*log], error) {
+	copy, err := r.logs.Get(ctx, proto.TenantLogKey(r.opts.Home), record.Want{Level: record.Latest})
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	}
@@ -56,7 +55,7 @@ func (r *Registry[T]) read(ctx context.Context) (*near.Copy[*log], error) {
 
 // step applies the changes in a newer log to the current state, and returns the new state. The log must contain all changes since
 // the current state. If the log is not newer, step changes nothing.
-func (r *Registry[T]) step(copy *near.Copy[*log]) *state[T] {
+func (r *Registry[T]) step(copy *record.Entry[*log]) *state[T] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known, record := r.current.Load(), recordOf(copy)
@@ -127,15 +126,15 @@ func (r *Registry[T]) replace(before, next *state[T]) bool {
 	return r.current.CompareAndSwap(before, next)
 }
 
-func (r *Registry[T]) shards() casput.Uncached[*proto.TenantShard] {
-	return casput.Uncached[*proto.TenantShard]{Store: r.opts.Store, Decode: proto.DecodeTenantShard}
+func (r *Registry[T]) shards() record.Uncached[*proto.TenantShard] {
+	return record.Uncached[*proto.TenantShard]{Store: r.opts.Store, Decode: proto.DecodeTenantShard}
 }
 
 // readShards reads all shards. The result contains nil for each shard that the store does not have.
 func (r *Registry[T]) readShards(ctx context.Context) ([]*proto.TenantShard, error) {
 	shards := make([]*proto.TenantShard, proto.TenantShards)
 	return shards, forEachShard(func(i int) error {
-		copy, err := r.shards().Get(ctx, proto.TenantShardKey(r.opts.Home, i), near.Want{})
+		copy, err := r.shards().Get(ctx, proto.TenantShardKey(r.opts.Home, i), record.Want{})
 		switch {
 		case err == nil:
 			shards[i] = copy.Value

@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/sys/task"
 	"klatch/proto"
 	"klatch/store"
@@ -30,15 +30,15 @@ const (
 	trustCheckEvery = 250 * time.Millisecond
 	// refreshTimeout is the time limit for one read of the log. This includes the shards, if they must be read too.
 	refreshTimeout = 10 * time.Second
-	// logCopies is the memory limit for copies of the log, in bytes.
-	logCopies = 4 << 20
+	// logBytes is the memory limit for copies of the log, in bytes.
+	logBytes = 4 << 20
 )
 
 // Options configure a [Registry]. Store, News, Home, Writer and Make are required.
 type Options[T any] struct {
 	Store  store.Store
 	Lister store.Lister // finds the records of removed tenants. If nil, these records stay until they expire
-	News   near.Publisher
+	News   record.Publisher
 	Home   string // the first part of the keys of the log and the shards
 	Writer uint64 // identifies this run of the node: a new number at each start
 
@@ -65,8 +65,9 @@ type Options[T any] struct {
 
 // Registry knows all tenants on one node. It is safe for concurrent use.
 type Registry[T any] struct {
-	opts Options[T]
-	logs *near.Cache[*log]
+	opts   Options[T]
+	engine *record.Engine
+	logs   *record.Table[*log]
 
 	current  atomic.Pointer[state[T]] // never nil
 	mu       sync.Mutex               // held while current is replaced
@@ -105,11 +106,13 @@ func New[T any](opts Options[T]) (*Registry[T], error) {
 	}
 	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
-	logs, err := near.New(near.Options[*log]{Store: opts.Store, Decode: decodeLog, News: opts.News, MaxBytes: logCopies, Now: opts.Now})
-	if err != nil {
-		return nil, err
+	// The log is invalidated by TenantChanged and always read from the store, so it stays out of the node's near cache.
+	engine := record.New(record.Options{Store: opts.Store, Publisher: opts.News, MaxBytes: logBytes, Now: opts.Now})
+	logs := record.NewTable(engine, record.Kind[*log]{ID: proto.KindTenant, Decode: decodeLog})
+	r := &Registry[T]{
+		opts: opts, engine: engine, logs: logs,
+		loaded: make(chan struct{}), wake: make(chan struct{}, 1),
 	}
-	r := &Registry[T]{opts: opts, logs: logs, loaded: make(chan struct{}), wake: make(chan struct{}, 1)}
 	r.life, r.cancel = context.WithCancel(context.Background())
 	r.current.Store(&state[T]{table: newTable[T]()})
 	r.tasks.Go(r.run)
@@ -120,7 +123,7 @@ func New[T any](opts Options[T]) (*Registry[T], error) {
 func (r *Registry[T]) Close() {
 	r.cancel()
 	r.tasks.Close()
-	r.logs.Close()
+	r.engine.Close()
 }
 
 // Loaded returns a channel that is closed when this node has read all tenants. Until then, Find returns nil.
@@ -225,7 +228,7 @@ func (r *Registry[T]) Fence() { r.refreshSoon() }
 // Reset makes the registry read all tenants again soon. Call it when the store may have gone back in time: the log may then be newer
 // than the known one without containing it.
 func (r *Registry[T]) Reset() {
-	r.logs.Reset()
+	r.engine.Reset()
 	r.resets.Add(1)
 	r.refreshSoon()
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -141,9 +141,10 @@ func (nowhere) Confirm(context.Context, ...proto.Notification) []string { return
 func newRace(t *testing.T) *race {
 	r := &race{T: t, node: startNode(t, cbnode.Options{})}
 	for i := range racers {
-		m, err := session.New(session.Options{
-			Store: open(t, options(t, r.node, faultURL)), News: nowhere{}, Node: fmt.Sprint("n", i), Writer: uint64(i + 1),
+		engine := record.New(record.Options{
+			Store: open(t, options(t, r.node, faultURL)), Publisher: nowhere{}, Node: fmt.Sprint("n", i), Writer: uint64(i + 1),
 		})
+		m, err := session.New(session.Options{Records: engine})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -234,7 +235,7 @@ func (r *race) check() {
 	<-settle.C
 	var value int64
 	testkit.WaitFor(r.T, maxWait, "the counter is read", func() bool {
-		s, err := r.managers[0].Load(r.Context(), r.id, session.LoadOptions{Level: near.Latest})
+		s, err := r.managers[0].Load(r.Context(), r.id, session.LoadOptions{Level: record.Latest})
 		if err != nil {
 			return false
 		}

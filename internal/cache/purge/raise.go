@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/sys/batch"
 	"klatch/proto"
 	"klatch/store"
@@ -114,10 +113,10 @@ func (r *Register) write(t *tenant, scopes []string) (items []proto.Notification
 	ctx, cancel := context.WithTimeout(r.life, storeTimeout)
 	defer cancel()
 	var before proto.PurgeRecord
-	next, err := casput.Update(ctx, remembered{r.records, t}, proto.PurgesKey(t.name), func(old proto.PurgeRecord) (*casput.Write[proto.PurgeRecord], error) {
+	next, err := record.Update(ctx, remembered{r.records, t}, proto.PurgesKey(t.name), func(old proto.PurgeRecord) (*record.Write[proto.PurgeRecord], error) {
 		before = old
 		next := r.stamped(old, t, scopes)
-		return &casput.Write[proto.PurgeRecord]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}, nil
+		return &record.Write[proto.PurgeRecord]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}, nil
 	})
 	if err != nil {
 		return nil, 0, fmt.Errorf("raise stamps: %w", err)
@@ -134,20 +133,22 @@ func (r *Register) write(t *tenant, scopes []string) (items []proto.Notification
 // remembered reads and writes the record of a tenant in the store. It keeps the record that this node wrote last, so that the
 // next write needs no read. But it reads the store if news has a higher epoch, or if the caller wants the latest record.
 type remembered struct {
-	casput.Uncached[proto.PurgeRecord]
+	record.Uncached[proto.PurgeRecord]
 	tenant *tenant
 }
 
-func (r remembered) Get(ctx context.Context, key proto.Key, want near.Want) (*near.Copy[proto.PurgeRecord], error) {
+func (r remembered) Get(ctx context.Context, key proto.Key, want record.Want) (*record.Entry[proto.PurgeRecord], error) {
 	t := r.tenant
-	if heard := t.view.Load().heard; t.last != nil && t.last.Value.Epoch >= heard && want.Level != near.Latest {
+	if heard := t.view.Load().heard; t.last != nil && t.last.Value.Epoch >= heard && want.Level != record.Latest {
 		return t.last, nil
 	}
 	return r.Uncached.Get(ctx, key, want)
 }
 
-func (r remembered) Put(ctx context.Context, key proto.Key, value proto.PurgeRecord, encoded []byte, opts store.PutOptions, news ...proto.Notification) (copy *near.Copy[proto.PurgeRecord], err error) {
-	r.tenant.last, err = r.Uncached.Put(ctx, key, value, encoded, opts, news...)
+func (r remembered) Put(
+	ctx context.Context, w record.Write[proto.PurgeRecord],
+) (copy *record.Entry[proto.PurgeRecord], err error) {
+	r.tenant.last, err = r.Uncached.Put(ctx, w)
 	return r.tenant.last, err
 }
 

@@ -8,8 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/sys/batch"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/task"
@@ -71,7 +70,7 @@ const (
 // Register has the stamps of all tenants on one node. It is safe for concurrent use.
 type Register struct {
 	opts    Options
-	records casput.Uncached[proto.PurgeRecord]
+	records record.Uncached[proto.PurgeRecord]
 	fence   atomic.Pointer[time.Time]
 	floor   atomic.Uint64 // see PurgeBefore
 	stats   counters
@@ -108,7 +107,7 @@ func New(opts Options) (*Register, error) {
 	}
 	life, cancel := context.WithCancel(context.Background())
 	return &Register{
-		opts: opts, records: casput.Uncached[proto.PurgeRecord]{Store: opts.Store, Decode: proto.DecodePurgeRecord, Damaged: opts.all},
+		opts: opts, records: record.Uncached[proto.PurgeRecord]{Store: opts.Store, Decode: proto.DecodePurgeRecord, Corrupt: opts.all},
 		life: life, cancel: cancel, tenants: map[string]*tenant{},
 	}, nil
 }
@@ -337,10 +336,12 @@ func (r *Register) renew(t *tenant, next proto.PurgeRecord) {
 func (r *Register) load(ctx context.Context, tenant string) (proto.PurgeRecord, error) {
 	key, damaged := proto.PurgesKey(tenant), false
 	records := r.records
-	records.Damaged = func() proto.PurgeRecord { damaged = true; return r.opts.all() }
-	copy, err := records.Get(ctx, key, near.Want{})
+	records.Corrupt = func() proto.PurgeRecord { damaged = true; return r.opts.all() }
+	copy, err := records.Get(ctx, key, record.Want{})
 	if damaged {
-		copy, err = records.Put(ctx, key, copy.Value, copy.Value.Encode(), store.PutOptions{CAS: copy.CAS, TTL: store.Forever, Durable: true})
+		copy, err = records.Put(ctx, record.Write[proto.PurgeRecord]{
+			Key: key, Base: copy, Value: copy.Value, Encoded: copy.Value.Encode(), TTL: store.Forever, Durable: true,
+		})
 	}
 	if errors.Is(err, store.ErrNotFound) {
 		return proto.PurgeRecord{}, nil

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/sys/batch"
 	"klatch/internal/sys/singleflight"
 	"klatch/proto"
@@ -39,7 +39,7 @@ type tenant struct {
 
 	queue *batch.Queue[*raise] // purges that wait to be written
 
-	last *near.Copy[proto.PurgeRecord] // the record that this node wrote last; used only by the goroutine that works on the queue
+	last *record.Entry[proto.PurgeRecord] // the record that this node wrote last; used only by the goroutine that works on the queue
 }
 
 // told is a stamp from news.

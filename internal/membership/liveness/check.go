@@ -8,8 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/record/casput"
-	"klatch/internal/record/near"
+	"klatch/internal/record"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -130,10 +129,10 @@ func (p *Monitor) list() error {
 }
 
 // index reads and writes the list of all nodes.
-func (p *Monitor) index() casput.Uncached[proto.NodeIndex] {
-	return casput.Uncached[proto.NodeIndex]{
+func (p *Monitor) index() record.Uncached[proto.NodeIndex] {
+	return record.Uncached[proto.NodeIndex]{
 		Store: p.opts.Store, Decode: proto.DecodeNodeIndex,
-		Damaged: func() (empty proto.NodeIndex) { return empty }, // all live nodes soon add themselves again
+		Corrupt: func() (empty proto.NodeIndex) { return empty }, // all live nodes soon add themselves again
 	}
 }
 
@@ -141,7 +140,7 @@ func (p *Monitor) index() casput.Uncached[proto.NodeIndex] {
 func (p *Monitor) readIndex() (none proto.NodeIndex, err error) {
 	ctx, cancel := context.WithTimeout(p.ctx, storeTimeout)
 	defer cancel()
-	index, err := p.index().Get(ctx, proto.NodeIndexKey(p.opts.Tenant), near.Want{})
+	index, err := p.index().Get(ctx, proto.NodeIndexKey(p.opts.Tenant), record.Want{})
 	if errors.Is(err, store.ErrNotFound) {
 		return none, nil
 	}
@@ -156,7 +155,7 @@ func (p *Monitor) readIndex() (none proto.NodeIndex, err error) {
 func (p *Monitor) edit(ctx context.Context, change func(names []string) []string) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	_, err := casput.Update(ctx, p.index(), proto.NodeIndexKey(p.opts.Tenant), func(old proto.NodeIndex) (*casput.Write[proto.NodeIndex], error) {
+	_, err := record.Update(ctx, p.index(), proto.NodeIndexKey(p.opts.Tenant), func(old proto.NodeIndex) (*record.Write[proto.NodeIndex], error) {
 		next := old
 		next.Names = change(slices.Clone(old.Names))
 		slices.Sort(next.Names)
@@ -166,7 +165,7 @@ func (p *Monitor) edit(ctx context.Context, change func(names []string) []string
 		} else if slices.Equal(next.Names, old.Names) {
 			return nil, nil
 		}
-		return &casput.Write[proto.NodeIndex]{Value: next, Encoded: next.Encode(), TTL: store.Forever}, nil
+		return &record.Write[proto.NodeIndex]{Value: next, Encoded: next.Encode(), TTL: store.Forever}, nil
 	})
 	if err != nil {
 		return fmt.Errorf("change the index of nodes: %w", err)

@@ -14,17 +14,6 @@ import (
 	"klatch/proto"
 )
 
-// Copies gives access to the copies of one kind of record.
-type Copies interface {
-	// Sample returns the keys of up to n copies, drawn at random.
-	Sample(n int) []proto.Key
-	// Served returns the version of the content that a reader would get from memory now. ok is false if the reader would get the
-	// content from the store.
-	Served(key proto.Key) (content proto.Version, ok bool)
-	// Stored returns the version of the content in the store. ok is false if the store has no record.
-	Stored(ctx context.Context, key proto.Key) (content proto.Version, ok bool, err error)
-}
-
 // Plan says how many copies a check looks at, and when.
 type Plan struct {
 	Samples int             `json:"samples"` // copies on each node
@@ -86,11 +75,11 @@ type Result struct {
 	Error   string `json:"error,omitempty"` // why the check ended early
 }
 
-// stored is a sampled key. content is the version that the store had at the start of the check.
+// stored is what the store had for a sampled key at the start of the check.
 type stored struct {
-	copies  Copies // where the copy is
 	key     proto.Key
-	content proto.Version // 0 if the store had no record
+	content proto.Version
+	deleted bool
 }
 
 // check runs one check, and calls report after each look.
@@ -103,7 +92,7 @@ func (c *Checker) check(ctx context.Context, plan Plan, report func(Result)) {
 			break
 		}
 		if err = clock.Sleep(ctx, after-c.opts.Now().Sub(began)); err == nil {
-			look := c.look(sample, after)
+			look := c.look(ctx, sample, after)
 			r.Looks = append(slices.Clone(r.Looks), look)
 			report(r)
 			if plan.UntilFresh && look.Stale == 0 {
@@ -118,41 +107,42 @@ func (c *Checker) check(ctx context.Context, plan Plan, report func(Result)) {
 	report(r)
 }
 
-// baseline draws n copies at random and reads their records from the store. Each kind of record gets an equal part of n. If there
-// are not enough copies of one kind, the next kinds get more.
+// baseline samples n cache entries and reads their records from the store.
 func (c *Checker) baseline(ctx context.Context, n int) ([]stored, error) {
 	var sample []stored
-	for i, copies := range c.opts.Copies {
-		part := n / (len(c.opts.Copies) - i)
-		drawn := copies.Sample(part)
-		n -= len(drawn)
-		for _, key := range drawn {
-			content, ok, err := copies.Stored(ctx, key)
-			switch {
-			case errors.Is(err, proto.ErrCorrupt), errors.Is(err, proto.ErrSchema):
-				continue // no node can serve such a record
-			case err != nil:
-				return nil, fmt.Errorf("read the store: %w", err)
-			case !ok:
-				content = 0
-			}
-			sample = append(sample, stored{copies, key, content})
+	for _, key := range c.opts.Records.Sample(n) {
+		content, deleted, err := c.opts.Records.Stored(ctx, key)
+		switch {
+		case errors.Is(err, proto.ErrCorrupt), errors.Is(err, proto.ErrSchema):
+			continue // no node can serve such a record
+		case err != nil:
+			return nil, fmt.Errorf("read the store: %w", err)
 		}
+		sample = append(sample, stored{key, content, deleted})
 	}
 	return sample, nil
 }
 
+// stale reports whether an entry with the content version held is older than the baseline.
+func (c *Checker) stale(ctx context.Context, s stored, held proto.Version) bool {
+	if held == 0 && s.content != 0 { // a cached absence is correct if the record has been garbage-collected since
+		content, _, err := c.opts.Records.Stored(ctx, s.key)
+		return err == nil && content != 0
+	}
+	return s.deleted && held != 0 || held < s.content
+}
+
 // look counts the copies that the node would serve now. A copy is stale if the store had a newer record, or no record, at the
 // start of the check.
-func (c *Checker) look(sample []stored, after time.Duration) Look {
+func (c *Checker) look(ctx context.Context, sample []stored, after time.Duration) Look {
 	l := Look{After: after}
 	for _, s := range sample {
-		held, ok := s.copies.Served(s.key)
+		held, ok := c.opts.Records.Served(s.key)
 		if !ok {
 			continue
 		}
 		l.Served++
-		if s.content == 0 || held < s.content {
+		if c.stale(ctx, s, held) {
 			l.Stale++
 			if l.Stale <= maxLogged {
 				c.opts.Logger.Warn("a stale copy is served", zap.Stringer("key", s.key), zap.Duration("for at least", after),

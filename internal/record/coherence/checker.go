@@ -13,16 +13,15 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/record"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/task"
 )
 
-// Options configure a [Checker]. Copies and Peers are required.
+// Options configure a [Checker]. Records and Peers are required.
 type Options struct {
-	// Copies has one entry for each kind of record. Put the kind with the most copies last. If another kind has too few copies
-	// for its part of the sample, the later kinds supply the rest.
-	Copies []Copies
-	Peers  cluster.Peers
+	Records *record.Engine
+	Peers   cluster.Peers
 	// Rate is how many copies per second the background checks examine. They use the default plan. Default: no background checks.
 	Rate int
 

@@ -24,6 +24,7 @@ import (
 	"klatch/internal/cache/purge"
 	"klatch/internal/document"
 	"klatch/internal/events"
+	"klatch/internal/record"
 	"klatch/internal/server/access"
 	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
@@ -113,7 +114,8 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	t.Helper()
 	r := &rig{t: t, node: &fakeNode{state: proto.Ready, drained: make(chan bool, 1)}, problems: health.New(zap.NewNop()), store: records}
 	var err error
-	r.manager, err = session.New(session.Options{Store: r.store, News: alone{}, Node: "n1", Writer: writer, Settings: session.Settings{MaxBytes: 64 << 10}})
+	engine := record.New(record.Options{Store: r.store, Publisher: alone{}, Node: "n1", Writer: writer})
+	r.manager, err = session.New(session.Options{Records: engine, Settings: session.Settings{MaxBytes: 64 << 10}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +124,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(register.Close)
-	documents, err := document.New(document.Options{Store: r.store, News: alone{}, Tenant: proto.DefaultTenant, Writer: writer, MaxBytes: 64 << 10})
+	documents, err := document.New(document.Options{Records: engine, Tenant: proto.DefaultTenant, MaxBytes: 64 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}

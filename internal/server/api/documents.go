@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"klatch/internal/document"
-	"klatch/internal/record/once"
+	"klatch/internal/record"
 	"klatch/internal/web/problem"
 	"klatch/proto"
 )
@@ -67,7 +67,7 @@ func (a tenantAPI) putDocument(w http.ResponseWriter, r *http.Request) {
 	if draft.Body, ok = readBody(w, r, a.Documents.MaxBytes()); !ok {
 		return
 	}
-	written, created, err := a.Documents.Put(once.With(r.Context(), a.operation), r.PathValue("id"), draft, condition)
+	written, created, err := a.Documents.Put(record.WithOperation(r.Context(), a.operation), r.PathValue("id"), draft, condition)
 	if err != nil {
 		problem.OfDocument(err).Write(w)
 		return
@@ -90,7 +90,7 @@ func (a tenantAPI) deleteDocument(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	end, unconfirmed, err := a.Documents.Delete(once.With(r.Context(), a.operation), r.PathValue("id"), condition)
+	end, unconfirmed, err := a.Documents.Delete(record.WithOperation(r.Context(), a.operation), r.PathValue("id"), condition)
 	if err != nil {
 		problem.OfDocument(err).Write(w)
 		return

@@ -13,7 +13,7 @@ import (
 	"github.com/dunglas/httpsfv"
 
 	"klatch/internal/document"
-	"klatch/internal/record/once"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/web/problem"
 	"klatch/proto"
@@ -75,7 +75,7 @@ func (a tenantAPI) applyOnce(w http.ResponseWriter, r *http.Request, handle ofTe
 	}
 	answer := &heldAnswer{to: w, header: http.Header{}}
 	handle(a, answer, r)
-	if answer.status >= http.StatusBadRequest || errors.Is(a.operation.Keep(r.Context(), answer.memory(content)), once.ErrApplied) {
+	if answer.status >= http.StatusBadRequest || errors.Is(a.operation.Keep(r.Context(), answer.memory(content)), record.ErrApplied) {
 		// Another node may have applied the request at the same time, or the store's answer was lost.
 		switch done, err := a.operation.Find(r.Context()); {
 		case errors.Is(err, store.ErrAmbiguous):
@@ -96,7 +96,7 @@ func idempotencyKey(fields []string) (string, error) {
 	if err != nil || !ok {
 		return "", errors.New(`send one string in quotes, such as "8e03978e-40d5-43e8-bc93-6894a57f9324"`)
 	}
-	return key, once.CheckKey(key)
+	return key, record.CheckOperationKey(key)
 }
 
 // answer sends the result of a write that takes an Idempotency-Key.

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/record"
 	"klatch/internal/server/access"
 	"klatch/internal/session"
 	"klatch/internal/testkit/netsim"
@@ -128,7 +129,8 @@ func onVirtualTime(t *testing.T, wrap func(store.Store) store.Store, test func(t
 	synctest.Test(t, func(t *testing.T) {
 		kept := memory.New(memory.Options{})
 		defer kept.Close()
-		manager, err := session.New(session.Options{Store: wrap(kept), News: alone{}, Node: "n1", Writer: 1})
+		engine := record.New(record.Options{Store: wrap(kept), Publisher: alone{}, Node: "n1", Writer: 1})
+		manager, err := session.New(session.Options{Records: engine})
 		if err != nil {
 			t.Fatal(err)
 		}

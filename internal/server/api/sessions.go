@@ -10,8 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"klatch/internal/record/near"
-	"klatch/internal/record/once"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/web/problem"
 	"klatch/proto"
@@ -165,7 +164,7 @@ func (a tenantAPI) updateSession(w http.ResponseWriter, r *http.Request, change 
 	commit.Passive = load.Passive
 	r, cancel := a.waiting(w, r, commit.Wait)
 	defer cancel()
-	s, err := a.Sessions.Update(once.With(r.Context(), a.operation), r.PathValue("id"), load, commit, change)
+	s, err := a.Sessions.Update(record.WithOperation(r.Context(), a.operation), r.PathValue("id"), load, commit, change)
 	if err != nil {
 		problem.Of(err).Write(w)
 		return
@@ -182,7 +181,7 @@ func (a tenantAPI) deleteSession(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	ctx := once.With(r.Context(), a.operation)
+	ctx := record.WithOperation(r.Context(), a.operation)
 	var unconfirmed []string
 	var err error
 	if condition == 0 {
@@ -235,7 +234,7 @@ func (a tenantAPI) loadOptions(w http.ResponseWriter, r *http.Request, parameter
 	opts.Level, opts.After = a.Consistency, a.shown.Version
 	var err error
 	if level := query.Get("consistency"); level != "" {
-		if opts.Level, err = near.ParseLevel(level); err != nil {
+		if opts.Level, err = record.ParseLevel(level); err != nil {
 			problem.BadRequest("Query parameter consistency: %v.", err).Write(w)
 			return opts, false
 		}

@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"klatch/internal/node"
-	"klatch/internal/record/once"
+	"klatch/internal/record"
 	"klatch/internal/session"
 )
 
@@ -26,9 +26,9 @@ type Tenants interface {
 type tenantAPI struct {
 	*API
 	*Tenant
-	caller    string          // the name of the caller's token
-	shown     session.Token   // the value of the header Klatch-Session: see byCookie
-	operation *once.Operation // what the request must apply only once: see applyOnce. Nil without an Idempotency-Key
+	caller    string            // the name of the caller's token
+	shown     session.Token     // the value of the header Klatch-Session: see byCookie
+	operation *record.Operation // what the request must apply only once: see applyOnce. Nil without an Idempotency-Key
 }
 
 // finder finds the tenant of a request, by the host or by the header Klatch-Tenant.

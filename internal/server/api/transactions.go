@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/record/once"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/web/problem"
 	"klatch/proto"
@@ -66,7 +66,7 @@ func (a tenantAPI) transact(w http.ResponseWriter, r *http.Request) {
 		}
 		changes = append(changes, document.Change{ID: read.Document, Condition: condition})
 	}
-	changed, unconfirmed, err := a.Documents.Transact(once.With(r.Context(), a.operation), changes)
+	changed, unconfirmed, err := a.Documents.Transact(record.WithOperation(r.Context(), a.operation), changes)
 	if err != nil {
 		problem.OfDocument(err).Write(w)
 		return

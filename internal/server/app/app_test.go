@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/web/problem"
 	"klatch/proto"
@@ -36,7 +37,10 @@ type client struct {
 
 func newClient(t *testing.T) *client {
 	t.Helper()
-	m, err := session.New(session.Options{Store: memory.New(memory.Options{}), News: alone{}, Node: "n1", Writer: 1})
+	engine := record.New(record.Options{
+		Store: memory.New(memory.Options{}), Publisher: alone{}, Node: "n1", Writer: 1,
+	})
+	m, err := session.New(session.Options{Records: engine})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,6 +23,7 @@ import (
 	"klatch/internal/cache/purge"
 	"klatch/internal/events"
 	"klatch/internal/membership/inspect"
+	"klatch/internal/record"
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
 	"klatch/internal/session"
@@ -107,7 +108,10 @@ func (alone) Confirm(context.Context, ...proto.Notification) []string { return n
 
 func newSessions(t *testing.T) *session.Manager {
 	t.Helper()
-	m, err := session.New(session.Options{Store: memory.New(memory.Options{}), News: alone{}, Node: "n1", Writer: 1})
+	engine := record.New(record.Options{
+		Store: memory.New(memory.Options{}), Publisher: alone{}, Node: "n1", Writer: 1,
+	})
+	m, err := session.New(session.Options{Records: engine})
 	if err != nil {
 		t.Fatal(err)
 	}

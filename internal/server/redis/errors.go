@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"klatch/internal/keyspace"
-	"klatch/internal/record/casput"
+	"klatch/internal/record"
 	"klatch/store"
 )
 
@@ -75,7 +75,7 @@ func replyOf(err error) errorReply {
 		return own
 	case errors.Is(err, keyspace.ErrTooLarge):
 		return "ERR string exceeds maximum allowed size (session.max-bytes)"
-	case errors.Is(err, casput.ErrUnknown), errors.Is(err, store.ErrAmbiguous):
+	case errors.Is(err, record.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		return "ERR the store did not answer in time, so it is unknown whether the change was saved"
 	case errors.Is(err, store.ErrUnavailable):
 		return "TRYAGAIN the store does not answer; nothing was changed"

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap/zaptest"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/record"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
 	"klatch/internal/web/traffic"
@@ -51,7 +52,8 @@ func start(t *testing.T, password string, changes ...func(*Options)) *netsim.Lis
 func startOn(t *testing.T, s store.Store, writer uint64, password string, changes ...func(*Options)) *netsim.Listener {
 	t.Helper()
 	listener := netsim.Listen(t)
-	values, err := keyspace.New(keyspace.Options{Store: s, News: alone{}, Tenant: "t", Writer: writer})
+	engine := record.New(record.Options{Store: s, Publisher: alone{}, Writer: writer})
+	values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +149,8 @@ func TestCommandsAnswerAsRedisDoes(t *testing.T) {
 func TestAGetFromMemoryAllocatesNothing(t *testing.T) {
 	s := memory.New(memory.Options{})
 	defer s.Close()
-	values, err := keyspace.New(keyspace.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
+	engine := record.New(record.Options{Store: s, Publisher: alone{}, Writer: 1})
+	values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -41,7 +42,8 @@ func TestSlowlogShowsNoSecrets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := slowStore{memory.New(memory.Options{})}
 		t.Cleanup(func() { s.Close() })
-		values, err := keyspace.New(keyspace.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
+		engine := record.New(record.Options{Store: s, Publisher: alone{}, Writer: 1})
+		values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/record"
 	"klatch/internal/tenant"
 	"klatch/internal/web/traffic"
 	"klatch/store/memory"
@@ -45,7 +46,8 @@ func TestEachTenantHasItsOwnCountsAndRate(t *testing.T) {
 func TestAnErrorOfTheStoreCountsAsAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := memory.New(memory.Options{})
-		values, err := keyspace.New(keyspace.Options{Store: s, News: alone{}, Tenant: "t", Writer: 1})
+		engine := record.New(record.Options{Store: s, Publisher: alone{}, Writer: 1})
+		values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/record/casput"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -117,16 +117,16 @@ func readList(ctx context.Context, s store.Store, key proto.Key) ([]string, erro
 }
 
 func updateList(ctx context.Context, s store.Store, key proto.Key, change func(ids []string) ([]string, error)) error {
-	lists := casput.Uncached[[]string]{
+	lists := record.Uncached[[]string]{
 		Store: s, Decode: func(b []byte) ([]string, error) { return strings.Fields(string(b)), nil },
-		Damaged: func() []string { return nil },
+		Corrupt: func() []string { return nil },
 	}
-	_, err := casput.Update(ctx, lists, key, func(old []string) (*casput.Write[[]string], error) {
+	_, err := record.Update(ctx, lists, key, func(old []string) (*record.Write[[]string], error) {
 		ids, err := change(old)
 		if err != nil || slices.Equal(ids, old) {
 			return nil, err
 		}
-		return &casput.Write[[]string]{Value: ids, Encoded: []byte(strings.Join(ids, " ")), TTL: store.Forever, Durable: true}, nil
+		return &record.Write[[]string]{Value: ids, Encoded: []byte(strings.Join(ids, " ")), TTL: store.Forever, Durable: true}, nil
 	})
 	return err
 }

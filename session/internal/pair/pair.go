@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"klatch/internal/record"
 	isession "klatch/internal/session"
 	"klatch/proto"
 	"klatch/session"
@@ -28,18 +29,18 @@ func (n *Nodes) Internal(i int) *isession.Manager { return (*isession.Manager)(n
 
 // peer delivers the messages of one node to the other.
 type peer struct {
-	managers *[2]*isession.Manager
-	other    int
+	engines *[2]*record.Engine
+	other   int
 }
 
-// Publish implements near.Publisher.
+// Publish implements record.Publisher.
 func (p peer) Publish(items ...proto.Notification) {
 	for _, item := range items {
-		p.managers[p.other].Apply(proto.Sender{Node: fmt.Sprintf("n%d", 2-p.other), Incarnation: uint64(2 - p.other)}, item)
+		p.engines[p.other].Apply(proto.Sender{Node: fmt.Sprintf("n%d", 2-p.other), Incarnation: uint64(2 - p.other)}, item)
 	}
 }
 
-// Confirm implements near.Publisher.
+// Confirm implements record.Publisher.
 func (p peer) Confirm(_ context.Context, items ...proto.Notification) []string {
 	p.Publish(items...)
 	return nil
@@ -53,15 +54,17 @@ func New(t testing.TB, on store.Store) *Nodes {
 		t.Cleanup(func() { inMemory.Close() })
 		on = inMemory
 	}
-	nodes, managers := &Nodes{}, [2]*isession.Manager{}
+	nodes, engines := &Nodes{}, [2]*record.Engine{}
 	for i := range nodes {
-		m, err := isession.New(isession.Options{
-			Store: on, News: peer{&managers, 1 - i}, Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
+		engine := record.New(record.Options{
+			Store: on, Publisher: peer{&engines, 1 - i}, Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
 		})
+		m, err := isession.New(isession.Options{Records: engine})
 		if err != nil {
 			t.Fatal(err)
 		}
-		managers[i], nodes[i] = m, (*session.Manager)(m)
+		engines[i], nodes[i] = engine, (*session.Manager)(m)
+		t.Cleanup(engine.Close)
 		t.Cleanup(func() { m.Close() })
 	}
 	return nodes

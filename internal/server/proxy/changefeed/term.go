@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/record/damage"
+	"klatch/internal/record/corruption"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -41,7 +41,7 @@ func (t *term) load() error {
 		}
 		t.cas = found.CAS
 		if errors.Is(err, store.ErrDamaged) || errors.Is(err, proto.ErrCorrupt) { // begin as if there were no record: purge everything
-			damage.Report(t.opts.Store, t.key, found.Value, err)
+			corruption.Report(t.opts.Store, t.key, found.Value, err)
 			t.record, err = proto.ChangeRecord{}, nil
 		}
 		return err

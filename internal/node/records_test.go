@@ -1,0 +1,178 @@
+package node
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/internal/document"
+	"klatch/internal/keyspace"
+	"klatch/internal/record"
+	"klatch/internal/record/coherence"
+	"klatch/internal/storage/backup"
+	"klatch/internal/tenant"
+	"klatch/internal/testkit/netsim"
+	"klatch/proto"
+	"klatch/store"
+)
+
+func (r *rig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// wantLook runs a coherence check with one look, and compares its sums over all nodes.
+func (r *rig) wantLook(served, stale int) {
+	r.t.Helper()
+	got := r.nodes[0].check(coherence.Plan{After: []time.Duration{time.Second}})[time.Second]
+	if got.Served != served || got.Stale != stale {
+		r.t.Errorf("coherence check = %+v, want %d served and %d stale", got, served, stale)
+	}
+}
+
+func TestNewKindNeedsNoWiring(t *testing.T) {
+	t.Parallel()
+	inRig(t, 2, func(r *rig) {
+		t, ctx, node := r.t, r.t.Context(), r.nodes[0].running()
+		here, there := newTallies(node.records), newTallies(r.nodes[1].running().records)
+		key := proto.NewKey(proto.DefaultTenant, kindTally, "visits")
+		expect := func(when string, want int) {
+			t.Helper()
+			time.Sleep(100 * time.Millisecond)
+			if got, err := here.Get(ctx, key, record.Want{}); err != nil || got.Value.N != want {
+				t.Fatalf("%s: Get() = %+v, %v, want N = %d", when, got, err, want)
+			}
+		}
+
+		r.must(there.increment(ctx, key))
+		expect("first read", 1)
+		expect("cached read", 1)
+		r.must(there.increment(ctx, key))
+		expect("after an invalidation", 2)
+		if got := node.records.Stats(); got.Hits != 1 || got.Misses != 2 || got.Invalidated != 1 || got.Entries != 1 {
+			t.Errorf("Stats() = %+v, want 1 hit, 2 misses, 1 invalidation and 1 entry", got)
+		}
+
+		r.wantLook(2, 0)
+		unannounced, err := json.Marshal(tally{node.records.Clock.Next(0), 3})
+		r.must(err)
+		_, err = r.store.Put(ctx, key, unannounced, store.PutOptions{TTL: store.Forever})
+		r.must(err)
+		r.wantLook(2, 2)
+		node.receiver().Fence("test")
+		expect("after a staleness barrier", 3)
+
+		var file bytes.Buffer
+		_, err = backup.Write(ctx, r.store, time.Now(), &file)
+		if err != nil || !strings.Contains(file.String(), key.Wire()) {
+			t.Errorf("backup.Write() = %q, %v, want it to contain %s", &file, err, key.Wire())
+		}
+
+		const share = 8 << 10
+		node.records.SetShare("small", share)
+		before := node.records.Stats().Bytes
+		for i := range 200 {
+			r.must(here.increment(ctx, proto.NewKey("small", kindTally, fmt.Sprint(i))))
+		}
+		synctest.Wait()
+		if got := node.records.Stats().Bytes - before; got > share {
+			t.Errorf("the tenant's entries take %d bytes, want at most %d", got, share)
+		}
+	})
+}
+
+// setValues sets the Redis keys "0" to "n-1" to 10 KiB each.
+func (r *rig) setValues(values *keyspace.Manager, n int) {
+	r.t.Helper()
+	value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{make([]byte, 10<<10)}}
+	for i := range n {
+		r.must(values.Do(r.t.Context(), func(u *keyspace.Unit) error { return u.Set(0, fmt.Append(nil, i), value) }))
+	}
+	synctest.Wait()
+}
+
+func TestRedisValuesMayUseTheWholeNearCache(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const budget = 1 << 20
+		r := makeRig(t, 1, netsim.Options{})
+		r.configure = func(c *Config) { c.Near.MaxBytes = budget }
+		r.start()
+		node := r.nodes[0].running()
+		r.setValues(node.values, 200)
+		if got := node.records.Stats().Bytes; got < budget*9/10 || got > budget {
+			t.Errorf("the near cache holds %d bytes, want just under %d", got, budget)
+		}
+	})
+}
+
+func TestRedisValuesCountAgainstTheTenantShare(t *testing.T) {
+	t.Parallel()
+	inRig(t, 1, func(r *rig) {
+		node := r.nodes[0].running()
+		_, err := node.tenants.Put(r.t.Context(), tenant.Condition{}, tenant.Draft{
+			Name: "shop", Hosts: []string{"shop.example"}, Settings: map[string]string{"near.share": "1MiB"},
+		})
+		r.must(err)
+		shop, err := node.tenants.ByName("shop")
+		r.must(err)
+		r.setValues(shop.Values, 200)
+		if got := node.records.Stats().Bytes; got == 0 || got > 1<<20 {
+			r.t.Errorf("the near cache holds %d bytes, want at most the share of 1 MiB", got)
+		}
+	})
+}
+
+func TestCoherenceCheckCoversRedisValues(t *testing.T) {
+	t.Parallel()
+	inRig(t, 1, func(r *rig) {
+		ctx := r.t.Context()
+		r.setValues(r.nodes[0].running().values, 2)
+		r.wantLook(3, 0) // with the cached absence of the flush marker
+
+		var keys []proto.Key
+		prefix := proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindValue}
+		r.must(store.List(ctx, r.store, prefix, func(key proto.Key, _ store.Record) error {
+			keys = append(keys, key)
+			return nil
+		}))
+		newer := &proto.Value{}
+		newer.Stamp(r.nodes[0].running().records.Clock.Next(0), 99)
+		_, err := r.store.Put(ctx, keys[0], newer.Encode(), store.PutOptions{TTL: time.Hour})
+		r.must(errors.Join(err, r.store.Delete(ctx, keys[1], store.Any))) // garbage collection is not staleness
+		r.wantLook(3, 1)
+	})
+}
+
+func TestTombstonesOutliveStaleIfError(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const outage = 24 * time.Hour
+		r := makeRig(t, 1, netsim.Options{})
+		r.configure = func(c *Config) { c.Near.Outage = outage }
+		r.start()
+		node, ctx := r.nodes[0].running(), t.Context()
+		r.setValues(node.values, 1)
+		r.must(node.values.Do(ctx, func(u *keyspace.Unit) error { return u.Set(0, []byte("0"), nil) }))
+		_, _, err := node.documents.Delete(ctx, "a", document.Condition{})
+		r.must(err)
+		r.nodes[0].leave()
+
+		time.Sleep(outage + time.Minute)
+		for _, kind := range []proto.Kind{proto.KindDocument, proto.KindValue} {
+			got := 0
+			count := func(proto.Key, store.Record) error { got++; return nil }
+			r.must(store.List(ctx, r.store, proto.Key{Tenant: proto.DefaultTenant, Kind: kind}, count))
+			if got != 1 {
+				t.Errorf("the store has %d tombstones of kind %s after %s, want 1", got, kind, outage)
+			}
+		}
+	})
+}

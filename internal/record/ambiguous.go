@@ -1,0 +1,223 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// ErrOutcomeUnknown means that a write was ambiguous and the record does not show whether it was applied.
+var ErrOutcomeUnknown = errors.New("it is unknown whether the change was saved")
+
+// ErrUnseen means that an ambiguous write with [Write.Once] is not in the store, but may still arrive. Write the record
+// under another key. ErrUnseen wraps ErrOutcomeUnknown.
+var ErrUnseen = fmt.Errorf("%w: the store does not have it yet", ErrOutcomeUnknown)
+
+const (
+	// WriteTimeout limits a write whose caller has set no deadline.
+	WriteTimeout = 10 * time.Second
+	// RetryPause is the time between two attempts to find out whether a write was applied.
+	RetryPause = 50 * time.Millisecond
+	// maxWait limits a commit, including the resolution of an ambiguous outcome.
+	maxWait = 5 * time.Second
+	// maxReads is how often a commit looks for a record with Write.Once before it returns ErrUnseen.
+	maxReads = 4
+)
+
+// Tracked is a value that lists its recent writes, so that an ambiguous write can be found in it.
+type Tracked interface {
+	Value
+	// Writes returns the last writes of up to proto.MaxWrites nodes, newest last.
+	Writes() []proto.Write
+}
+
+// Write is one write of a record.
+type Write[V any] struct {
+	Key     proto.Key
+	Base    *Entry[V] // the revision to replace; nil if there is no record
+	Value   V
+	Encoded []byte // the stored form of Value
+
+	TTL               time.Duration
+	Durable, Volatile bool // see store.PutOptions
+
+	// Notifications are published to the peers. Default: an invalidation.
+	Notifications []proto.Notification
+	// Once forbids resending an ambiguous write that creates a record. Set it if deletes leave no tombstone, or the
+	// second attempt could resurrect a record that another client has deleted.
+	Once bool
+}
+
+// repeatable reports whether the write may be resent after an ambiguous outcome.
+func (w *Write[V]) repeatable() bool { return w.Base != nil || !w.Once }
+
+func (w *Write[V]) options() store.PutOptions {
+	return store.PutOptions{CAS: w.Base.cas(), TTL: w.TTL, Durable: w.Durable, Volatile: w.Volatile}
+}
+
+// commit is [Table.Commit] for one record.
+func commit[V any](ctx context.Context, records Records[V], w Write[V]) (entry *Entry[V], newest bool, err error) {
+	if ctx.Err() != nil {
+		return nil, false, fmt.Errorf("%w: %w", store.ErrUnavailable, context.Cause(ctx)) // nothing was sent
+	}
+	ctx, cancel := detach(ctx, maxWait)
+	defer cancel()
+	if isTracked(w.Value) {
+		defer records.pending().end(track(records.pending(), &w))
+	}
+	// The error of a resend says nothing about the first attempt, so each one is followed by a read.
+	var ambiguous error // the error of the first attempt that may have been applied
+	sinceSent := records.durability()
+	for unseen := 0; ; {
+		if ambiguous == nil || w.repeatable() {
+			entry, err := records.Put(ctx, w)
+			switch {
+			case err == nil:
+				return entry, true, nil
+			case ambiguous != nil:
+			case errors.Is(err, store.ErrAmbiguous) && isTracked(w.Value):
+				ambiguous = err
+			default:
+				return nil, false, err
+			}
+		}
+		entry, outcome, err := readBack(ctx, records, &w, sinceSent)
+		if outcome == applied || outcome == overtaken {
+			records.publish(w.Notifications...)
+		}
+		if outcome != open {
+			return entry, outcome == applied, err
+		}
+		if !w.repeatable() && errors.Is(err, store.ErrNotFound) {
+			if unseen++; unseen == maxReads {
+				return nil, false, fmt.Errorf("%w: %w", ErrUnseen, ambiguous)
+			}
+		}
+		if clock.Sleep(ctx, RetryPause) != nil {
+			return nil, false, fmt.Errorf("%w: %w", ErrOutcomeUnknown, ambiguous)
+		}
+	}
+}
+
+// track registers a write in flight and returns its version, for pending.end.
+func track[V any](pending *pendingWrites, w *Write[V]) proto.Version {
+	mine := last(w.Value)
+	if w.Base != nil {
+		pending.noteApplied(lastOf(mine.Writer, w.Base.Value).Version) // Value does not list this write any more
+	}
+	pending.begin(mine.Version)
+	return mine.Version
+}
+
+// outcome says whether a write was applied.
+type outcome uint8
+
+const (
+	open      outcome = iota // not known yet
+	applied                  // applied, and the record has not changed since
+	overtaken                // applied, and the record has changed again
+	failed                   // not applied, or there is no way to find out
+)
+
+// readBack reads the record to resolve an ambiguous write. A visible write counts as applied only once it is durable.
+// sinceSent is a barrier from before the first attempt.
+func readBack[V any](
+	ctx context.Context, records Records[V], w *Write[V], sinceSent store.Barrier,
+) (*Entry[V], outcome, error) {
+	barrier := records.durability()
+	entry, found, err := findWrite(ctx, records, w)
+	if found == overtaken {
+		barrier = sinceSent // the evidence may be an earlier read, by another write of this node
+	}
+	if found == applied || found == overtaken {
+		if err := barrier.Wait(ctx); err != nil {
+			return nil, open, fmt.Errorf("%w: %v", store.ErrUnavailable, err)
+		}
+	}
+	return entry, found, err
+}
+
+// findWrite reads the record and looks for a write in it.
+func findWrite[V any](ctx context.Context, records Records[V], w *Write[V]) (*Entry[V], outcome, error) {
+	current, err := records.Get(ctx, w.Key, Want{Level: Latest})
+	switch {
+	case errors.Is(err, store.ErrNotFound) && w.Base == nil:
+		// The write has not been applied yet. If the record had been written and deleted, there would be a tombstone.
+		return nil, open, err
+	case errors.Is(err, store.ErrNotFound):
+		// The write may have been applied before the record was deleted.
+		return nil, failed, fmt.Errorf("%w: the record was deleted", ErrOutcomeUnknown)
+	case errors.Is(err, store.ErrUnavailable):
+		return nil, open, err
+	case err != nil:
+		return nil, failed, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+	}
+	writes, mine := writesOf(current.Value), last(w.Value)
+	switch {
+	case last(current.Value) == mine:
+		return current, applied, nil
+	case slices.Contains(writes, mine), records.pending().wasApplied(mine.Version):
+		// Return the value that the caller wrote, not the newer one. The caller does not know the changes in the newer value.
+		// With the newer value as the base, the next write of the caller would undo these changes.
+		return &Entry[V]{Value: w.Value, CAS: current.CAS}, overtaken, nil
+	case w.Base != nil && current.CAS == w.Base.CAS:
+		return nil, open, nil
+	// If this write had been applied, it would be in the list in place of an earlier write of this node. A full list loses the
+	// lowest version first.
+	case len(writes) < proto.MaxWrites, writes[0].Version < mine.Version,
+		lastOf(mine.Writer, current.Value) != proto.Write{}:
+		return nil, failed, fmt.Errorf("%w: another write came first", store.ErrConflict)
+	default:
+		return nil, failed, fmt.Errorf("%w: more than %d nodes have written since", ErrOutcomeUnknown, proto.MaxWrites)
+	}
+}
+
+func isTracked(value any) bool {
+	_, ok := value.(Tracked)
+	return ok
+}
+
+func writesOf(value any) []proto.Write { return value.(Tracked).Writes() }
+
+// last returns the last write in the record's list, or the zero value if the list is empty.
+func last(value any) proto.Write {
+	writes := writesOf(value)
+	if len(writes) == 0 {
+		return proto.Write{}
+	}
+	return writes[len(writes)-1]
+}
+
+// lastOf returns the last write of a node in the record's list, or the zero value if there is none.
+func lastOf(writer uint64, value any) proto.Write {
+	for _, w := range slices.Backward(writesOf(value)) {
+		if w.Writer == writer {
+			return w
+		}
+	}
+	return proto.Write{}
+}
+
+// Detach returns a context for a write. It keeps the deadline of ctx, or else times out after [WriteTimeout], but
+// ignores cancellation: even if the client disconnects, the node needs the outcome to update its cache and its peers.
+func Detach(ctx context.Context) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok {
+		return context.WithDeadline(context.WithoutCancel(ctx), deadline)
+	}
+	return context.WithTimeout(context.WithoutCancel(ctx), WriteTimeout)
+}
+
+// detach is like Detach, but the new context ends after most at the latest.
+func detach(ctx context.Context, most time.Duration) (context.Context, context.CancelFunc) {
+	end := time.Now().Add(most)
+	if deadline, ok := ctx.Deadline(); ok && deadline.Before(end) {
+		end = deadline
+	}
+	return context.WithDeadline(context.WithoutCancel(ctx), end)
+}

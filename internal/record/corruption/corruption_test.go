@@ -1,0 +1,93 @@
+package corruption
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"klatch/internal/telemetry/health"
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// rotten is a memory store in which all records of users are damaged.
+type rotten struct{ *memory.Store }
+
+func (r rotten) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	record, err := r.Store.Get(ctx, key)
+	if err == nil && key.Kind == proto.KindUser {
+		err = store.ErrDamaged
+	}
+	return record, err
+}
+
+func TestCorruptBytesAreKeptForAWeek(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(Options{Store: memory.New(memory.Options{}), Problems: health.New(zap.NewNop()), Logger: zap.NewNop()})
+		defer s.Close()
+		Report(s, proto.NewKey("t", proto.KindDocument, "cart"), []byte("bytes"), proto.ErrCorrupt)
+		time.Sleep(7*24*time.Hour - time.Second)
+		for _, want := range []int{1, 0} {
+			got := 0
+			count := func(proto.Key, store.Record) error { got++; return nil }
+			err := s.List(t.Context(), proto.Key{Tenant: "t", Kind: proto.KindDamaged}, count)
+			if err != nil || got != want {
+				t.Errorf("List() found %d records, %v; want %d", got, err, want)
+			}
+			time.Sleep(2 * time.Second)
+		}
+	})
+}
+
+func TestADamagedRecordIsReportedAndCopiedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		core, logs := observer.New(zap.ErrorLevel)
+		problems := health.New(zap.NewNop())
+		backing := rotten{memory.New(memory.Options{})}
+		s := New(Options{Store: backing, Problems: problems, Logger: zap.New(core)})
+		defer s.Close()
+		user, cart := proto.NewKey("t", proto.KindUser, "ann"), proto.NewKey("t", proto.KindDocument, "cart")
+		for _, key := range []proto.Key{user, cart} {
+			if _, err := s.Put(t.Context(), key, []byte("bytes of "+key.ID), store.PutOptions{TTL: store.Forever}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for range 3 {
+			_, _ = s.Get(t.Context(), user)
+			read, err := s.Get(t.Context(), cart)
+			if err != nil {
+				t.Fatal(err)
+			}
+			Report(s, cart, read.Value, proto.ErrCorrupt) // its reader cannot decode it
+		}
+		synctest.Wait()
+
+		var copies []string
+		err := store.List(t.Context(), s, proto.Key{Tenant: "t", Kind: proto.KindDamaged}, func(_ proto.Key, r store.Record) error {
+			copies = append(copies, string(r.Value))
+			return nil
+		})
+		if slices.Sort(copies); err != nil || !slices.Equal(copies, []string{"bytes of ann", "bytes of cart"}) {
+			t.Errorf("copies %q, %v", copies, err)
+		}
+		if counts := s.Counts(); logs.Len() != 2 || counts[proto.KindUser] != 3 || counts[proto.KindDocument] != 3 {
+			t.Errorf("%d log lines, want one for each record; counts %v, want 3", logs.Len(), counts)
+		}
+		if !problems.Has(health.StoreCorrupt) {
+			t.Error("the node has no problem")
+		}
+		time.Sleep(quiet + time.Second)
+		if problems.Has(health.StoreCorrupt) {
+			t.Error("the problem stays although all records were replaced")
+		}
+	})
+}

@@ -1,0 +1,181 @@
+package record
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/sys/task"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Publisher sends notifications to the peers.
+type Publisher interface {
+	// Publish must not block.
+	Publish(notifications ...proto.Notification)
+	// Confirm publishes the notifications and waits, for a bounded time, until every peer has applied them. It returns
+	// the names of the nodes that did not confirm. Such a node soon bypasses its cache.
+	Confirm(ctx context.Context, notifications ...proto.Notification) (unconfirmed []string)
+}
+
+// Options configure an [Engine]. Store and Publisher are required.
+type Options struct {
+	Store store.Store
+	Publisher
+
+	Node   string // the name of this node
+	Writer uint64 // the incarnation of this node, which identifies its writes
+
+	// MaxBytes is the memory budget for the cache entries of all kinds. Tenants with a share of their own do not count
+	// against it. Default 256 MiB.
+	MaxBytes uint64
+	// MaxAge bounds the age of a cache entry, and with it the staleness after a node crashes between a write and its
+	// invalidation. Default 1 minute.
+	MaxAge time.Duration
+	// StaleIfError is added to MaxAge while the store is unavailable. Default 5 minutes.
+	StaleIfError time.Duration
+	// InSync reports whether this node has received all invalidations from its peers. If not, reads bypass the cache.
+	// Every read calls it, so it must be fast. Default: always true.
+	InSync func(now time.Time) bool
+	// ServeStale reports whether a read that cannot reach the store may return an entry that may have missed an
+	// invalidation. The caller must then warn its client. Default: always false.
+	ServeStale func() bool
+
+	Clock *proto.Clock     // issues this node's versions. Default: a new clock that reads Now
+	Now   func() time.Time // default time.Now
+}
+
+// Engine holds the state that all tables of a node share. It is safe for concurrent use.
+type Engine struct {
+	// Options has the defaults filled in. It must not change once the engine is in use.
+	Options
+
+	tables  sync.Map // anyTable by proto.Kind
+	barrier atomic.Pointer[time.Time]
+	memory  entryCache
+	stats   counters
+
+	life   context.Context // for store reads, which several callers may share; canceled by Close
+	cancel context.CancelFunc
+	reads  task.Group
+}
+
+// anyTable is a [Table] of any value type.
+type anyTable interface {
+	Invalidate(proto.Invalidate)
+	notify(proto.Sender, proto.Notification)
+	notifyBarrier()
+	drop(proto.Key)
+	abandonFills()
+	awaitFills()
+	served(proto.Key) (proto.Version, bool)
+	stored(context.Context, proto.Key) (proto.Version, bool, error)
+}
+
+// New returns an engine without tables. The caller must close it, after the services that use it.
+func New(opts Options) *Engine {
+	opts.MaxBytes = cmp.Or(opts.MaxBytes, 256<<20)
+	opts.MaxAge = cmp.Or(opts.MaxAge, time.Minute)
+	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
+	if opts.InSync == nil {
+		opts.InSync = func(time.Time) bool { return true }
+	}
+	if opts.ServeStale == nil {
+		opts.ServeStale = func() bool { return false }
+	}
+	if opts.Now == nil {
+		opts.Now = time.Now
+	}
+	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
+	e := &Engine{Options: opts}
+	e.memory.init(opts.MaxBytes)
+	e.life, e.cancel = context.WithCancel(context.Background())
+	return e
+}
+
+// Close cancels the store reads in flight and waits for them.
+func (e *Engine) Close() {
+	e.cancel()
+	e.reads.Close()
+	for p := range e.memory.partitions() {
+		p.StopAllGoroutines()
+	}
+}
+
+func (e *Engine) table(kind proto.Kind) (anyTable, bool) {
+	found, _ := e.tables.Load(kind)
+	t, ok := found.(anyTable)
+	return t, ok
+}
+
+func (e *Engine) eachTable(f func(anyTable)) {
+	for _, t := range e.tables.Range {
+		f(t.(anyTable))
+	}
+}
+
+// Apply handles a notification from a peer. It drops the cache entry that the notification supersedes, and then calls
+// [Kind.OnNotification]. It ignores notifications that are not about a record of a registered kind.
+func (e *Engine) Apply(from proto.Sender, notification proto.Notification) {
+	var about proto.Invalidate
+	switch n := notification.(type) {
+	case proto.Invalidate:
+		about = n
+	case proto.Event:
+		about = n.Invalidate()
+	case proto.LeaseFreed:
+		about = proto.Invalidate{Key: n.Key, Version: n.Version}
+	case proto.Touched:
+		about.Key = n.Key
+	case proto.Waiting:
+		about.Key = n.Key
+	}
+	t, ok := e.table(about.Key.Kind)
+	if !ok {
+		return
+	}
+	if about.Version != 0 || about.Dead {
+		e.Clock.Observe(about.Version)
+		t.Invalidate(about)
+	}
+	t.notify(from, notification)
+}
+
+// RaiseBarrier moves the staleness barrier to the present, so that every cache entry is checked against the store before
+// its next use. Call it when invalidations may have been lost. Its cost does not depend on the size of the cache.
+func (e *Engine) RaiseBarrier() {
+	now := e.Now()
+	for old := e.barrier.Load(); old == nil || now.After(*old); old = e.barrier.Load() {
+		if e.barrier.CompareAndSwap(old, &now) {
+			break
+		}
+	}
+	e.stats.barriers.Add(1)
+	e.eachTable(anyTable.notifyBarrier)
+}
+
+// Reset drops all entries, and keeps operations in flight from adding theirs. Call it when the store may have gone back
+// in time. A staleness barrier is not enough then: the entries would be served during an outage, and would win against
+// the lower versions in the store.
+func (e *Engine) Reset() {
+	e.eachTable(anyTable.abandonFills)
+	for p := range e.memory.partitions() {
+		p.InvalidateAll()
+	}
+}
+
+// retentionMargin covers delayed writes and clock skew.
+const retentionMargin = 10 * time.Minute
+
+// Retention returns the store TTL for a record of a kind with [Kind.Tombstones] that expires at deadline. For a
+// tombstone, deadline is zero.
+//
+// The record must outlive every older cache entry, including those served during an outage. If a wrong clock has put its
+// version in the future, it must also outlive that time, so that the next record with its key gets a higher version.
+func (e *Engine) Retention(deadline time.Time, version proto.Version) time.Duration {
+	now := e.Now()
+	return max(deadline.Sub(now), version.Time().Sub(now), 0) + e.MaxAge + e.StaleIfError + retentionMargin
+}

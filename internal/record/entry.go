@@ -1,0 +1,67 @@
+package record
+
+import (
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Value is a decoded record. All readers share it, so it must not change. Only fields that have their own lock may change.
+type Value interface {
+	// Versions returns the version of the last write and the version of the last change to the content.
+	Versions() (version, changed proto.Version)
+	// Expired reports whether the record's deadline has passed.
+	Expired(now time.Time) bool
+	// Size returns about how many bytes of memory the value needs.
+	Size() int
+}
+
+// Entry is one revision of a record.
+type Entry[V any] struct {
+	Value V
+	CAS   store.CAS
+
+	began time.Time // start of the store operation that read or wrote this revision
+	// refuted is true after a reader has sent a token above the version in the store. Either the token is forged, or the store
+	// was restored from a backup.
+	refuted atomic.Bool
+	size    uint32 // what the entry counts against the memory budget
+}
+
+func (e *Entry[V]) bytes() uint32 { return e.size }
+
+// cas returns the CAS that matches this revision. A nil entry stands for a missing record.
+func (e *Entry[V]) cas() store.CAS {
+	if e == nil {
+		return store.Absent
+	}
+	return e.CAS
+}
+
+// Age returns the time since the start of the store operation that read or wrote this revision.
+func (e *Entry[V]) Age(now time.Time) time.Duration { return clock.Elapsed(e.began, now) }
+
+// found returns the entry, or store.ErrNotFound if it is a cached absence.
+func (e *Entry[V]) found() (*Entry[V], error) {
+	if e.CAS == store.Absent {
+		return nil, store.ErrNotFound
+	}
+	return e, nil
+}
+
+// sameContent reports whether two revisions of a record have the same content.
+func sameContent[V Value](a, b *Entry[V]) bool {
+	_, ofA := a.Value.Versions()
+	_, ofB := b.Value.Versions()
+	return ofA == ofB
+}
+
+// newer reports whether a replaces b.
+func newer[V Value](a, b *Entry[V]) bool {
+	ofA, _ := a.Value.Versions()
+	ofB, _ := b.Value.Versions()
+	return ofA > ofB || (ofA == ofB && a.began.After(b.began))
+}

@@ -1,0 +1,127 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"klatch/proto"
+	"klatch/store"
+)
+
+const (
+	// operationTTL is how long the store keeps the idempotency record of an operation.
+	operationTTL = 24 * time.Hour
+	// maxOperationKey is the maximum length of the key that a client chooses.
+	maxOperationKey = 1024
+)
+
+// ErrApplied is returned if the operation was applied by another attempt. Nothing was changed.
+var ErrApplied = errors.New("the operation was applied before")
+
+// Operation makes a request idempotent across nodes. Its idempotency record is committed atomically with its changes, on
+// the condition that the record does not exist, so only one of several attempts can succeed. The code that performs the
+// write takes the operation from its context: see [WithOperation].
+//
+// An Operation is not safe for concurrent use. Prepare and Applied accept a nil receiver.
+type Operation struct {
+	store     store.Store
+	key       proto.Key
+	respond   func(result any) *proto.Operation
+	attempted bool
+	applied   bool
+}
+
+// NewOperation returns the operation with this key. respond builds the idempotency record from the result of the write,
+// before the commit. If it is nil, the record only says that the operation was applied.
+func NewOperation(records store.Store, key proto.Key, respond func(result any) *proto.Operation) *Operation {
+	return &Operation{store: records, key: key, respond: respond}
+}
+
+// Key returns the key of the idempotency record.
+func (o *Operation) Key() proto.Key { return o.key }
+
+// CheckOperationKey returns an error if a client may not use this key.
+func CheckOperationKey(key string) error {
+	if key == "" || len(key) > maxOperationKey {
+		return fmt.Errorf("the key of the operation has %d bytes: use 1 to %d", len(key), maxOperationKey)
+	}
+	return nil
+}
+
+// Find returns the idempotency record of the operation, or nil if it was not applied yet. It returns store.ErrAmbiguous if the record is
+// visible, but its durability is not confirmed.
+func (o *Operation) Find(ctx context.Context) (*proto.Operation, error) {
+	barrier := store.NewBarrier(o.store)
+	stored, err := o.store.Get(ctx, o.key)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	}
+	if err == nil {
+		err = barrier.Wait(ctx)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("looking up the operation: %w", err)
+	}
+	return proto.DecodeOperation(stored.Value)
+}
+
+// Prepare returns the change that writes the idempotency record, which the caller must commit atomically with its own.
+// After a conflict, call it again: it returns ErrApplied if another attempt has won.
+func (o *Operation) Prepare(ctx context.Context, result any) ([]store.Change, error) {
+	if o == nil {
+		return nil, nil
+	}
+	if o.attempted {
+		if done, err := o.Find(ctx); err != nil {
+			return nil, err
+		} else if done != nil {
+			return nil, ErrApplied
+		}
+	}
+	o.attempted = true
+	record := &proto.Operation{}
+	if o.respond != nil {
+		record = o.respond(result)
+	}
+	return []store.Change{{Verb: store.Put, Key: o.key, Value: record.Encode(), PutOptions: conditions}}, nil
+}
+
+var conditions = store.PutOptions{CAS: store.Absent, TTL: operationTTL}
+
+// Applied notes that the store has made the changes and the idempotency record.
+func (o *Operation) Applied() {
+	if o != nil {
+		o.applied = true
+	}
+}
+
+// Keep writes the idempotency record on its own, for an operation that changed nothing or is safe to repeat. It does
+// nothing after Applied, and returns ErrApplied if another attempt has won.
+func (o *Operation) Keep(ctx context.Context, record *proto.Operation) error {
+	if o.applied {
+		return nil
+	}
+	_, err := o.store.Put(ctx, o.key, record.Encode(), conditions)
+	if errors.Is(err, store.ErrConflict) {
+		return ErrApplied
+	}
+	return err
+}
+
+type contextKey struct{}
+
+// WithOperation returns a context for the write that applies the operation. If the operation is nil, WithOperation returns ctx.
+func WithOperation(ctx context.Context, o *Operation) context.Context {
+	if o == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, contextKey{}, o)
+}
+
+// OperationFrom returns the operation that a write applies, or nil.
+func OperationFrom(ctx context.Context) *Operation {
+	o, _ := ctx.Value(contextKey{}).(*Operation)
+	return o
+}

@@ -1,0 +1,77 @@
+package record
+
+import (
+	"errors"
+	"fmt"
+
+	"klatch/internal/record/corruption"
+	"klatch/proto"
+)
+
+// Kind describes one kind of record. ID and Decode are required.
+type Kind[V Value] struct {
+	ID proto.Kind
+
+	// Decode decodes a stored record. For corrupt data, which may be empty, its error must wrap proto.ErrCorrupt.
+	Decode func(key proto.Key, data []byte) (V, error)
+	// Corrupt returns what a read yields for a corrupt record: a substitute, which the next write replaces, or an error.
+	// Default: the error of Decode.
+	Corrupt func(err error) (V, error)
+	// Missing enables negative caching. It returns the value to cache for a key without a record, which must have version
+	// zero. [Table.Hit] returns that value; [Table.Get] returns store.ErrNotFound.
+	Missing func() V
+	// Tombstones declares that keys are reused, so that a delete writes a tombstone with [Engine.Retention] instead of
+	// removing the record.
+	Tombstones bool
+
+	// OnNotification is called for each notification from a peer about a record of this kind, after the cache has been
+	// updated. It must not block.
+	OnNotification func(from proto.Sender, notification proto.Notification)
+	// OnBarrier is called when notifications may have been lost. It must not block.
+	OnBarrier func()
+}
+
+// Table reads and writes the records of one kind, for all tenants. It is safe for concurrent use.
+type Table[V Value] struct {
+	engine *Engine
+	kind   Kind[V]
+	fills  *fills[V]
+	writes pendingWrites
+}
+
+// NewTable registers a kind with the engine. It panics if the kind is already registered.
+func NewTable[V Value](e *Engine, kind Kind[V]) *Table[V] {
+	t := &Table[V]{engine: e, kind: kind, fills: newFills[V]()}
+	if _, duplicate := e.tables.LoadOrStore(kind.ID, anyTable(t)); duplicate {
+		panic(fmt.Sprintf("record: kind %q is registered twice", kind.ID))
+	}
+	return t
+}
+
+// Decode decodes a record that the caller has read from the store. It reports corruption and advances the clock.
+func (t *Table[V]) Decode(key proto.Key, data []byte) (V, error) {
+	value, err := t.kind.Decode(key, data)
+	switch {
+	case err == nil:
+		version, _ := value.Versions()
+		t.engine.Clock.Observe(version)
+	case errors.Is(err, proto.ErrCorrupt):
+		corruption.Report(t.engine.Store, key, data, err)
+		if t.kind.Corrupt != nil {
+			return t.kind.Corrupt(err)
+		}
+	}
+	return value, err
+}
+
+func (t *Table[V]) notify(from proto.Sender, notification proto.Notification) {
+	if t.kind.OnNotification != nil {
+		t.kind.OnNotification(from, notification)
+	}
+}
+
+func (t *Table[V]) notifyBarrier() {
+	if t.kind.OnBarrier != nil {
+		t.kind.OnBarrier()
+	}
+}

@@ -1,0 +1,138 @@
+package record
+
+import (
+	"hash/maphash"
+	"iter"
+	"maps"
+	"sync"
+	"sync/atomic"
+
+	"github.com/maypok86/otter/v2"
+
+	"klatch/proto"
+)
+
+// entryCache holds the cache entries of all kinds. A tenant with a share has a partition of its own, and all other tenants
+// use the common one.
+type entryCache struct {
+	common *partition
+
+	mu   sync.Mutex // serializes changes of shares
+	seed maphash.Seed
+	own  [256]atomic.Pointer[map[string]*partition] // by tenant; copy-on-write, sharded to keep the copies small
+}
+
+type partition = otter.Cache[proto.Key, anyEntry]
+
+// anyEntry is an [Entry] of any value type.
+type anyEntry interface{ bytes() uint32 }
+
+func newPartition(maxBytes uint64) *partition {
+	return otter.Must(&otter.Options[proto.Key, anyEntry]{
+		MaximumWeight: maxBytes,
+		Weigher:       func(_ proto.Key, entry anyEntry) uint32 { return entry.bytes() },
+	})
+}
+
+func (m *entryCache) init(maxBytes uint64) {
+	m.common, m.seed = newPartition(maxBytes), maphash.MakeSeed()
+}
+
+func (m *entryCache) shares(tenant string) *atomic.Pointer[map[string]*partition] {
+	return &m.own[maphash.String(m.seed, tenant)%uint64(len(m.own))]
+}
+
+func (m *entryCache) of(tenant string) *partition {
+	if shares := m.shares(tenant).Load(); shares != nil {
+		if own := (*shares)[tenant]; own != nil {
+			return own
+		}
+	}
+	return m.common
+}
+
+// assign sets the partition of a tenant. If own is nil, the tenant returns to the common one.
+func (m *entryCache) assign(tenant string, own *partition) {
+	shard := m.shares(tenant)
+	next := map[string]*partition{}
+	if shares := shard.Load(); shares != nil {
+		maps.Copy(next, *shares)
+	}
+	next[tenant] = own
+	if own == nil {
+		delete(next, tenant)
+	}
+	shard.Store(&next)
+}
+
+func (m *entryCache) partitions() iter.Seq[*partition] {
+	return func(yield func(*partition) bool) {
+		if !yield(m.common) {
+			return
+		}
+		for i := range m.own {
+			shares := m.own[i].Load()
+			if shares == nil {
+				continue
+			}
+			for _, own := range *shares {
+				if !yield(own) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// size returns the bytes and the approximate number of all entries.
+func (m *entryCache) size() (bytes uint64, entries int) {
+	for p := range m.partitions() {
+		bytes += p.WeightedSize()
+		entries += p.EstimatedSize()
+	}
+	return bytes, entries
+}
+
+// Peek returns the cache entry for a key, even if it may not be served.
+func (t *Table[V]) Peek(key proto.Key) (*Entry[V], bool) {
+	found, _ := t.engine.memory.of(key.Tenant).GetIfPresent(key)
+	entry, ok := found.(*Entry[V])
+	return entry, ok
+}
+
+// entryOverhead is the approximate size of an entry without its key and value.
+const entryOverhead = 208
+
+// keep caches an entry. The caller holds the lock of the key's shard.
+func (t *Table[V]) keep(key proto.Key, entry *Entry[V]) {
+	entry.size = uint32(min(len(key.Tenant)+len(key.ID)+entry.Value.Size()+entryOverhead, 1<<31))
+	t.engine.memory.of(key.Tenant).Set(key, entry)
+}
+
+// evict removes an entry. The caller holds the lock of the key's shard.
+func (t *Table[V]) evict(key proto.Key) { t.engine.memory.of(key.Tenant).Invalidate(key) }
+
+// SetShare reserves memory for a tenant's entries of all kinds, in addition to MaxBytes, so that it and the other tenants
+// cannot evict each other's entries. Zero returns the tenant to the common budget.
+func (e *Engine) SetShare(tenant string, maxBytes uint64) {
+	m := &e.memory
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	own := m.of(tenant)
+	switch had := own != m.common; {
+	case maxBytes > 0 && had:
+		own.SetMaximum(maxBytes)
+	case maxBytes > 0:
+		m.assign(tenant, newPartition(maxBytes))
+	case had:
+		// Entries left in the common partition from before the share have missed every invalidation since. A fill that
+		// chose the partition back then may still be adding one.
+		e.eachTable(anyTable.awaitFills)
+		for key := range m.common.Keys() {
+			if key.Tenant == tenant {
+				m.common.Invalidate(key)
+			}
+		}
+		m.assign(tenant, nil)
+	}
+}

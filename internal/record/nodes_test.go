@@ -1,0 +1,119 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+// wire is a simulated network. It delivers the news of one cache to the other caches, with random delays and in any order.
+type wire struct {
+	peers   []*Table[*note]
+	pending sync.WaitGroup
+}
+
+type port struct {
+	*wire
+	self int
+}
+
+func (p port) Publish(items ...proto.Notification) {
+	for _, item := range items {
+		for i, peer := range p.peers {
+			if i != p.self {
+				p.pending.Go(func() {
+					time.Sleep(time.Duration(rand.IntN(5)) * time.Millisecond)
+					peer.Invalidate(item.(proto.Invalidate))
+				})
+			}
+		}
+	}
+}
+
+func (p port) Confirm(_ context.Context, items ...proto.Notification) []string {
+	p.Publish(items...)
+	return nil
+}
+
+func TestCopiesOfAllNodesEqualTheStoreOnceNewsHasArrived(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backing := memory.New(memory.Options{})
+		network := &wire{peers: make([]*Table[*note], 3)}
+		clock := proto.NewClock(time.Now)
+		for i := range network.peers {
+			network.peers[i] = newNotes(Options{Store: slow{backing}, Publisher: port{network, i}})
+		}
+		keys := make([]proto.Key, 4)
+		for i := range keys {
+			keys[i] = proto.NewKey("t", proto.KindDocument, fmt.Sprint(i))
+		}
+		var users sync.WaitGroup
+		for range 12 {
+			users.Go(func() {
+				for range 200 {
+					node, key := network.peers[rand.IntN(3)], keys[rand.IntN(len(keys))]
+					entry, err := node.Get(t.Context(), key, Want{Level: Level(rand.IntN(3))})
+					opts := store.PutOptions{CAS: store.Absent, TTL: store.Forever}
+					previous := proto.Version(0)
+					if err == nil {
+						opts.CAS, previous = entry.CAS, entry.Value.Version
+					}
+					if rand.IntN(2) == 0 {
+						next := at(clock.Next(previous), "x")
+						if _, err := node.Put(t.Context(), next.write(key, opts.CAS)); err != nil && !errors.Is(err, store.ErrConflict) {
+							t.Errorf("put: %v", err)
+						}
+					}
+				}
+			})
+		}
+		users.Wait()
+		network.pending.Wait()
+		synctest.Wait()
+		for _, key := range keys {
+			record, err := backing.Get(t.Context(), key)
+			if err != nil {
+				t.Fatal(err)
+			}
+			truth, err := decodeNote(key, record.Value)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i, node := range network.peers {
+				if entry, ok := node.Peek(key); ok && entry.Value.Version != truth.Version {
+					t.Errorf("node %d keeps version %d of %s, the store has %d", i, entry.Value.Version, key, truth.Version)
+				}
+			}
+		}
+		for _, node := range network.peers {
+			node.engine.Close()
+		}
+		if err := backing.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// slow waits a random time before and after each operation, so that many operations overlap.
+type slow struct{ *memory.Store }
+
+func (s slow) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
+	defer time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
+	return s.Store.Get(ctx, key)
+}
+
+func (s slow) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
+	defer time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
+	return s.Store.Put(ctx, key, value, opts)
+}

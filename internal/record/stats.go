@@ -1,0 +1,34 @@
+package record
+
+import "sync/atomic"
+
+type counters struct {
+	hits, misses, joins, discarded, invalidated, barriers atomic.Uint64
+}
+
+// Stats describes the near cache, summed over all kinds.
+type Stats struct {
+	Hits        uint64 // reads served from memory
+	Misses      uint64 // reads that needed the store
+	Joins       uint64 // misses that shared another caller's read
+	Discarded   uint64 // results not cached because they were already invalidated or expired
+	Invalidated uint64 // entries dropped by invalidations
+	Barriers    uint64 // times the staleness barrier was raised
+	Bytes       uint64 // memory in use
+	Entries     int    // approximate
+}
+
+// Stats returns the counts since the start of the engine.
+func (e *Engine) Stats() Stats {
+	bytes, entries := e.memory.size()
+	return Stats{
+		Hits:        e.stats.hits.Load(),
+		Misses:      e.stats.misses.Load(),
+		Joins:       e.stats.joins.Load(),
+		Discarded:   e.stats.discarded.Load(),
+		Invalidated: e.stats.invalidated.Load(),
+		Barriers:    e.stats.barriers.Load(),
+		Bytes:       bytes,
+		Entries:     entries,
+	}
+}

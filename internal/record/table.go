@@ -1,0 +1,237 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/singleflight"
+	"klatch/internal/telemetry/tracing"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Get returns an entry that satisfies want, from the cache if possible. Concurrent misses share one store read. It
+// returns the errors of store.Get and [Table.Decode]. The caller must check whether the record has expired.
+func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V], error) {
+	arrived := want.Arrived
+	if arrived.IsZero() {
+		arrived = t.engine.Now()
+	}
+	began, since := arrived, time.Time{}
+	if want.Level != Latest {
+		entry, ok := t.Peek(key)
+		if ok && t.usable(entry, want, arrived) {
+			t.engine.stats.hits.Add(1)
+			return entry.found()
+		}
+		if ok && entry.refuted.Load() && t.usable(entry, Want{}, arrived) { // only the reader's token rules the entry out
+			if err := clock.Sleep(ctx, tokenPause-clock.Elapsed(entry.began, arrived)); err != nil {
+				return nil, fmt.Errorf("%w: gave up waiting for the store: %w", store.ErrUnavailable, err)
+			}
+			began, since = t.engine.Now(), arrived
+		}
+	}
+	t.engine.stats.misses.Add(1)
+	// Callers of Get report an outage only if it was known when the request arrived. So decide before the read.
+	stale := t.engine.ServeStale()
+
+	f, joined := t.read(ctx, key, want.Level, began, since)
+	if err := f.await(ctx); err != nil {
+		return nil, err
+	}
+	if joined && want.Level == Session && f.below(want.After) && !f.Began().After(arrived) {
+		// The joined read may have begun before the write that the reader's token names. So read again. The second result is
+		// final, because the second read begins after this call.
+		f, _ = t.read(ctx, key, want.Level, t.engine.Now(), arrived)
+		if err := f.await(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if f.Err() == nil && want.Level != Local && f.below(want.After) {
+		f.entry.refuted.Store(true)
+	}
+	if errors.Is(f.Err(), store.ErrUnavailable) && want.Level != Latest {
+		now := t.engine.Now()
+		entry, ok := t.Peek(key)
+		if ok && (stale || t.inSync(entry, now)) && t.within(entry, want, now, t.engine.MaxAge+t.engine.StaleIfError) {
+			return entry.found()
+		}
+	}
+	if f.Err() != nil {
+		return nil, f.Err()
+	}
+	return f.entry.found()
+}
+
+// Hit returns the cache entry if a read at level Session may use it. Unlike Get, it does not retain key.
+func (t *Table[V]) Hit(key proto.Key, now time.Time) (entry *Entry[V], ok bool) {
+	entry, ok = t.Peek(key)
+	if !ok || !t.usable(entry, Want{}, now) {
+		return nil, false
+	}
+	t.engine.stats.hits.Add(1)
+	return entry, true
+}
+
+// Usable reports whether Hit would succeed. It does not count as a read.
+func (t *Table[V]) Usable(key proto.Key, now time.Time) bool {
+	entry, ok := t.Peek(key)
+	return ok && t.usable(entry, Want{}, now)
+}
+
+// readTimeout limits one store read.
+const readTimeout = 2 * time.Second
+
+// tokenPause rate-limits the store reads that a token above the stored version can force, because the token may be
+// forged.
+const tokenPause = time.Second
+
+func (t *Table[V]) pending() *pendingWrites { return &t.writes }
+
+func (t *Table[V]) durability() store.Barrier { return store.NewBarrier(t.engine.Store) }
+
+func (t *Table[V]) usable(entry *Entry[V], want Want, now time.Time) bool {
+	return t.within(entry, want, now, t.engine.MaxAge) && t.inSync(entry, now)
+}
+
+// inSync reports whether this node would have received an invalidation for the entry.
+func (t *Table[V]) inSync(entry *Entry[V], now time.Time) bool {
+	if barrier := t.engine.barrier.Load(); barrier != nil && !entry.began.After(*barrier) {
+		return false
+	}
+	return t.engine.InSync(now)
+}
+
+// within reports whether an entry is younger than maxAge, has not expired, and satisfies the reader's token.
+func (t *Table[V]) within(entry *Entry[V], want Want, now time.Time, maxAge time.Duration) bool {
+	if clock.Elapsed(entry.began, now) > maxAge || entry.Value.Expired(now) {
+		return false
+	}
+	_, changed := entry.Value.Versions()
+	return want.Level == Local || changed >= want.After
+}
+
+// below reports whether the result of a read is older than after, the version that the reader has seen.
+func (f *fill[V]) below(after proto.Version) bool {
+	if errors.Is(f.Err(), store.ErrNotFound) {
+		return after > 0
+	}
+	if f.Err() != nil {
+		return false
+	}
+	_, changed := f.entry.Value.Versions()
+	return changed < after
+}
+
+// await waits for the end of the read. The time counts as a wait for the store, also for a request that has joined the read.
+func (f *fill[V]) await(ctx context.Context) error {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
+	if err := f.Wait(ctx); err != nil {
+		return fmt.Errorf("%w: gave up waiting for the store: %w", store.ErrUnavailable, err)
+	}
+	return nil
+}
+
+// read joins a store read of the key, or starts one. If since is set, it accepts only reads and cache entries that
+// began after it. A reader at level Latest never joins, because every open read predates it. The read outlives ctx, but
+// is part of its trace.
+func (t *Table[V]) read(
+	ctx context.Context, key proto.Key, level Level, arrived, since time.Time,
+) (f *fill[V], joined bool) {
+	shard := t.fills.shard(key)
+	shard.mu.Lock()
+	defer shard.mu.Unlock()
+	if level == Latest {
+		shard.reads.Forget(key)
+	} else if !since.IsZero() {
+		if entry, ok := t.Peek(key); ok && entry.began.After(since) && t.usable(entry, Want{}, arrived) {
+			f := &fill[V]{Call: singleflight.Begin(entry.began), entry: entry}
+			f.Finish(nil)
+			return f, true
+		}
+	}
+	f, leader := shard.reads.Join(key, t.cutoff(arrived, since), func() *fill[V] { return shard.begin(key, arrived) })
+	if !leader {
+		t.engine.stats.joins.Add(1)
+		return f, true
+	}
+	started := t.engine.reads.Go(func() {
+		ctx, cancel := context.WithTimeout(tracing.Continue(t.engine.life, ctx), readTimeout)
+		defer cancel()
+		var err error
+		f.entry, err = t.load(ctx, key, arrived)
+		t.finish(key, f)
+		f.Finish(err)
+	})
+	if !started {
+		shard.close(key, f)
+		f.Finish(fmt.Errorf("%w: the near cache is closed", store.ErrUnavailable))
+	}
+	return f, false
+}
+
+// cutoff accepts reads that began after since and after the staleness barrier.
+func (t *Table[V]) cutoff(now, since time.Time) singleflight.Cutoff {
+	cutoff := singleflight.Cutoff{After: since, Now: now}
+	if barrier := t.engine.barrier.Load(); barrier != nil && barrier.After(since) {
+		cutoff.After = *barrier
+	}
+	if !t.engine.InSync(now) {
+		cutoff.MaxAge = joinWithin
+	}
+	return cutoff
+}
+
+// load reads and decodes a record. It turns a panic of the decoder into an error, so that no reader waits forever.
+func (t *Table[V]) load(ctx context.Context, key proto.Key, began time.Time) (entry *Entry[V], err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			entry, err = nil, fmt.Errorf("%w: decoding %s: panic: %v", proto.ErrCorrupt, key, p)
+		}
+	}()
+	record, err := t.engine.Store.Get(ctx, key)
+	if errors.Is(err, store.ErrNotFound) && t.kind.Missing != nil {
+		return &Entry[V]{Value: t.kind.Missing(), CAS: store.Absent, began: began}, nil
+	}
+	if errors.Is(err, store.ErrDamaged) {
+		if known, ok := t.Peek(key); ok && known.CAS == record.CAS { // the next write repairs the record
+			return &Entry[V]{Value: known.Value, CAS: known.CAS, began: began}, nil
+		}
+		record.Value, err = nil, nil // Decode says what a corrupt record means
+	}
+	if err != nil {
+		return nil, err
+	}
+	value, err := t.Decode(key, record.Value)
+	if err != nil {
+		return nil, err
+	}
+	return &Entry[V]{Value: value, CAS: record.CAS, began: began}, nil
+}
+
+// finish closes a fill and caches its result, unless it has been invalidated.
+func (t *Table[V]) finish(key proto.Key, f *fill[V]) {
+	shard := t.fills.shard(key)
+	shard.mu.Lock()
+	defer shard.mu.Unlock()
+	keep := shard.close(key, f)
+	if f.entry == nil {
+		return
+	}
+	old, ok := t.Peek(key)
+	deleted := f.entry.CAS == store.Absent && keep && ok && f.entry.began.After(old.began)
+	switch {
+	case ok && !newer(f.entry, old) && !deleted:
+	case keep && !f.entry.Value.Expired(t.engine.Now()):
+		if ok && sameContent(f.entry, old) {
+			f.entry.refuted.Store(old.refuted.Load())
+		}
+		t.keep(key, f.entry)
+	default:
+		t.evict(key) // the entry is older than this result, which may not be cached
+		t.engine.stats.discarded.Add(1)
+	}
+}

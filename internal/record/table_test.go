@@ -1,0 +1,495 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+func TestASecondReadDoesNotUseTheStore(t *testing.T) {
+	run(t, func(f *fixture) {
+		for range 5 {
+			f.expect("read", f.get(Want{}), "one")
+		}
+		f.expectReads(1)
+	})
+}
+
+func TestAMissingRecordIsRememberedUntilItIsCreated(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.cache.kind.Missing = func() *note { return &note{} }
+		f.key = proto.NewKey("t", proto.KindDocument, "missing")
+		missing := func() {
+			f.t.Helper()
+			if entry, err := f.cache.Get(f.t.Context(), f.key, Want{}); entry != nil || !errors.Is(err, store.ErrNotFound) {
+				f.t.Errorf("%v, %v", entry, err)
+			}
+		}
+		missing()
+		missing()
+		f.expectReads(1)
+		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 1})
+		release := f.store.holdReads()
+		waiting := f.goGet(Want{})
+		f.storeWrite(at(2, "two"))
+		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
+		release()
+		f.expect("a reader that came before the record", <-waiting, "error: "+store.ErrNotFound.Error())
+		f.expect("a reader that came after the news", f.get(Want{}), "two")
+		if err := f.store.Delete(f.t.Context(), f.key, store.Any); err != nil {
+			f.t.Fatal(err)
+		}
+		time.Sleep(2 * time.Minute) // the copy is too old
+		missing()
+		missing()
+		f.expectReads(4)
+	})
+}
+
+func TestColdReadersShareOneStoreRead(t *testing.T) {
+	run(t, func(f *fixture) {
+		release := f.store.holdReads()
+		var results []<-chan string
+		for range 200 {
+			results = append(results, f.goGet(Want{}))
+		}
+		release()
+		for _, result := range results {
+			f.expect("reader", <-result, "one")
+		}
+		f.expectReads(1)
+	})
+}
+
+func TestNewsDuringAReadKeepsTheOldResultOutOfTheCache(t *testing.T) {
+	run(t, func(f *fixture) {
+		release := f.store.holdReads()
+		waiting := f.goGet(Want{})
+		f.storeWrite(at(2, "two"))
+		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
+		f.store.readsPass()
+
+		f.expect("a reader that came after the news", f.get(Want{}), "two")
+		release()
+		f.expect("the reader that was waiting", <-waiting, "one")
+		f.expect("a later reader", f.get(Want{}), "two")
+	})
+}
+
+func TestAResultAtTheMarkIsKept(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.storeWrite(at(2, "two"))
+		release := f.store.holdReads()
+		waiting := f.goGet(Want{})
+		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
+		release()
+		f.expect("the waiting reader", <-waiting, "two")
+		f.expect("a later reader", f.get(Want{}), "two")
+		f.expectReads(1)
+	})
+}
+
+func TestADeleteDuringAReadKeepsTheResultOutOfTheCache(t *testing.T) {
+	run(t, func(f *fixture) {
+		release := f.store.holdReads()
+		waiting := f.goGet(Want{})
+		if err := f.cache.Delete(f.t.Context(), f.key, store.Any, nil); err != nil {
+			t.Fatal(err)
+		}
+		release()
+		<-waiting
+		if _, err := f.cache.Get(f.t.Context(), f.key, Want{}); !errors.Is(err, store.ErrNotFound) {
+			t.Errorf("after the delete: %v", err)
+		}
+	})
+}
+
+func TestAnOwnWriteDuringAReadIsNotUndone(t *testing.T) {
+	run(t, func(f *fixture) {
+		release := f.store.holdReads()
+		waiting := f.goGet(Want{})
+		if err := f.put(at(2, "two"), store.Any); err != nil {
+			t.Fatal(err)
+		}
+		release()
+		f.expect("the waiting reader", <-waiting, "one")
+		f.expect("a later reader", f.get(Want{}), "two")
+	})
+}
+
+func TestNewsDuringAWriteKeepsTheResultOutOfTheCache(t *testing.T) {
+	run(t, func(f *fixture) {
+		hold := make(chan struct{})
+		f.store.holdPut = hold
+		done := make(chan error, 1)
+		go func() { done <- f.put(at(2, "two"), store.Any) }()
+		synctest.Wait()
+		f.storeWrite(at(3, "three"))
+		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 3})
+		close(hold)
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+		f.expect("a later reader", f.get(Want{}), "three")
+	})
+}
+
+func TestAReaderDoesNotJoinAReadFromBeforeTheFence(t *testing.T) {
+	run(t, func(f *fixture) {
+		release := f.store.holdReads()
+		waiting := f.goGet(Want{})
+		time.Sleep(time.Millisecond)
+		f.cache.engine.RaiseBarrier()
+		time.Sleep(time.Millisecond)
+		f.storeWrite(at(2, "two"))
+		f.store.readsPass()
+		f.expect("a reader that came after the fence", f.get(Want{}), "two")
+		release()
+		f.expect("the reader that was waiting", <-waiting, "one")
+		f.expect("a later reader", f.get(Want{}), "two")
+	})
+}
+
+func TestACopyBehindTheFenceIsCheckedOnce(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		f.storeWrite(at(2, "two")) // the news is lost
+		f.expect("before the fence", f.get(Want{}), "one")
+		time.Sleep(time.Millisecond)
+		f.cache.engine.RaiseBarrier()
+		time.Sleep(time.Millisecond)
+		f.expect("after the fence", f.get(Want{}), "two")
+		f.get(Want{})
+		f.expectReads(2)
+	})
+}
+
+func TestATokenAboveTheCopyAsksTheStore(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		f.storeWrite(at(2, "two"))
+		f.expect("local", f.get(Want{Level: Local, After: 2}), "one")
+		f.expect("session", f.get(Want{Level: Session, After: 2}), "two")
+	})
+}
+
+func TestAForgedTokenCostsOneRead(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		f.expect("forged", f.get(Want{After: proto.MaxVersion}), "one")
+		f.expectReads(2)
+		f.expect("honest", f.get(Want{After: 1}), "one")
+		f.expectReads(2)
+	})
+}
+
+// A client may send forged tokens in many requests at the same time.
+func TestForgedTokensCostOneReadASecond(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		const seconds = 5
+		var results []<-chan string
+		for begun := time.Now(); time.Since(begun) < seconds*time.Second; {
+			results = append(results, f.goGet(Want{After: proto.Version(100 + len(results))}))
+			time.Sleep(19 * time.Millisecond) // not a divisor of a second, so no request arrives exactly when a read begins
+		}
+		for _, result := range results {
+			f.expect("forged", <-result, "one")
+		}
+		if reads := f.store.readCount() - 1; reads > seconds+2 {
+			t.Errorf("%d reads of the store in %d seconds", reads, seconds)
+		}
+		f.storeWrite(at(1000, "two")) // the news of this write is lost
+		f.expect("right after all", f.get(Want{After: 1000}), "two")
+	})
+}
+
+func TestForgedTokensDuringAReadCostOneMoreRead(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		release := f.store.holdReads()
+		var results []<-chan string
+		for range 50 {
+			results = append(results, f.goGet(Want{After: 100}))
+			time.Sleep(time.Millisecond)
+		}
+		release()
+		for _, result := range results {
+			f.expect("forged", <-result, "one")
+		}
+		if reads := f.store.readCount(); reads > 3 {
+			t.Errorf("%d reads of the store", reads)
+		}
+	})
+}
+
+func TestAJoinedReadBelowTheTokenIsReadAgain(t *testing.T) {
+	run(t, func(f *fixture) {
+		release := f.store.holdReads()
+		first := f.goGet(Want{})
+		f.storeWrite(at(2, "two")) // the news of this write has not arrived
+		second := f.goGet(Want{After: 2})
+		release()
+		f.expect("without a token", <-first, "one")
+		f.expect("with the token", <-second, "two")
+	})
+}
+
+func TestAJoinedReadThatFoundNothingIsReadAgainForAToken(t *testing.T) {
+	run(t, func(f *fixture) {
+		if err := f.store.Store.Delete(f.t.Context(), f.key, store.Any); err != nil {
+			t.Fatal(err)
+		}
+		release := f.store.holdReads()
+		f.goGet(Want{})
+		f.storeWrite(at(2, "two"))
+		second := f.goGet(Want{After: 2})
+		release()
+		f.expect("with the token", <-second, "two")
+	})
+}
+
+func TestWithoutTrustAReaderJoinsOnlyAReadThatHasJustBegun(t *testing.T) {
+	for _, tt := range []struct {
+		distrusted bool
+		after      time.Duration
+		reads      int
+	}{
+		{false, readTimeout - 1, 1}, // the node has received all news, so a reader may join an older read
+		{true, joinWithin, 1},
+		{true, joinWithin + 1, 2},
+	} {
+		run(t, func(f *fixture) {
+			f.distrusted.Store(tt.distrusted)
+			release := f.store.holdReads()
+			f.goGet(Want{})
+			time.Sleep(tt.after)
+			f.goGet(Want{Level: Local})
+			release()
+			synctest.Wait()
+			f.expectReads(tt.reads)
+		})
+	}
+}
+
+func TestLatestAlwaysReadsTheStore(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		release := f.store.holdReads()
+		first := f.goGet(Want{Level: Latest})
+		second := f.goGet(Want{Level: Latest})
+		release()
+		<-first
+		<-second
+		f.expectReads(3)
+	})
+}
+
+func TestACopyOverTheMaximumAgeIsChecked(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		time.Sleep(time.Minute)
+		f.get(Want{})
+		f.expectReads(1)
+		time.Sleep(time.Millisecond)
+		f.get(Want{})
+		f.expectReads(2)
+	})
+}
+
+func TestDuringAnOutageACopyIsUsedForALimitedTime(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		f.store.failGet.Store(true)
+		time.Sleep(time.Minute + 4*time.Minute)
+		f.expect("in the outage", f.get(Want{After: 1}), "one")
+		for what, want := range map[string]Want{"a newer token": {After: 2}, "latest": {Level: Latest}} {
+			if _, err := f.cache.Get(f.t.Context(), f.key, want); !errors.Is(err, store.ErrUnavailable) {
+				t.Errorf("%s: %v", what, err)
+			}
+		}
+		other := proto.NewKey("t", proto.KindDocument, "unknown")
+		if _, err := f.cache.Get(f.t.Context(), other, Want{}); !errors.Is(err, store.ErrUnavailable) {
+			t.Errorf("an unknown record: %v", err)
+		}
+		time.Sleep(time.Minute + time.Millisecond)
+		if _, err := f.cache.Get(f.t.Context(), f.key, Want{}); !errors.Is(err, store.ErrUnavailable) {
+			t.Errorf("after the bound: %v", err)
+		}
+	})
+}
+
+func TestACopyWithMissingNewsIsUsedOnlyInAKnownOutage(t *testing.T) {
+	for name, uninformed := range map[string]func(f *fixture){
+		"behind the fence": func(f *fixture) { f.cache.engine.RaiseBarrier() },
+		"without trust":    func(f *fixture) { f.distrusted.Store(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				f.get(Want{})
+				f.store.failGet.Store(true)
+				time.Sleep(time.Millisecond)
+				uninformed(f)
+				refused := func(what string, want Want) {
+					t.Helper()
+					if _, err := f.cache.Get(f.t.Context(), f.key, want); !errors.Is(err, store.ErrUnavailable) {
+						t.Errorf("%s: %v", what, err)
+					}
+				}
+				refused("a read that failed", Want{})
+				f.down.Store(true)
+				f.expect("in the outage", f.get(Want{After: 1}), "one")
+				refused("a newer token", Want{After: 2})
+				f.cache.Invalidate(proto.Invalidate{Key: f.key, Dead: true})
+				refused("a record known to be deleted", Want{})
+			})
+		})
+	}
+}
+
+func TestAgeCountsFromTheStartOfTheRead(t *testing.T) {
+	run(t, func(f *fixture) {
+		release := f.store.holdReads()
+		waiting := f.goGet(Want{})
+		time.Sleep(2 * time.Second)
+		release()
+		<-waiting
+		time.Sleep(time.Minute - time.Second)
+		f.store.readsPass()
+		f.get(Want{})
+		f.expectReads(2)
+	})
+}
+
+func TestAnExpiredCopyIsNotUsed(t *testing.T) {
+	run(t, func(f *fixture) {
+		mortal := at(2, "two")
+		mortal.Deadline = time.Now().Add(time.Second)
+		f.storeWrite(mortal)
+		f.get(Want{})
+		time.Sleep(time.Second)
+		f.storeWrite(at(3, "three"))
+		f.expect("after the deadline", f.get(Want{}), "three")
+	})
+}
+
+func TestNewsOfTheVersionInMemoryDropsNothing(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 1})
+		f.get(Want{})
+		f.expectReads(1)
+	})
+}
+
+func TestAReaderThatLeavesDoesNotEndTheReadOfOthers(t *testing.T) {
+	run(t, func(f *fixture) {
+		release := f.store.holdReads()
+		ctx, cancel := context.WithCancel(f.t.Context())
+		left := make(chan error, 1)
+		go func() {
+			_, err := f.cache.Get(ctx, f.key, Want{})
+			left <- err
+		}()
+		synctest.Wait()
+		stays := f.goGet(Want{})
+		cancel()
+		if err := <-left; !errors.Is(err, store.ErrUnavailable) || !errors.Is(err, context.Canceled) {
+			t.Errorf("the reader that left: %v", err)
+		}
+		release()
+		f.expect("the reader that stayed", <-stays, "one")
+	})
+}
+
+func TestCloseEndsReadsUnderWay(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.store.holdReads()
+		waiting := f.goGet(Want{})
+		f.cache.engine.Close()
+		if got := <-waiting; !strings.Contains(got, "unavailable") {
+			t.Errorf("got %q", got)
+		}
+	})
+}
+
+func TestMemoryIsBounded(t *testing.T) {
+	const limit, share = 1 << 20, 1 << 18
+	backing := memory.New(memory.Options{})
+	cache := newNotes(Options{Store: backing, Publisher: &recorder{}, MaxBytes: limit})
+	cache.engine.SetShare("noisy", share)
+	value := at(1, strings.Repeat("x", 1000))
+	fill := func(tenant string, records int) {
+		for i := range records {
+			key := proto.NewKey(tenant, proto.KindDocument, fmt.Sprint(i))
+			if _, err := cache.Put(t.Context(), value.write(key, store.Any)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	fill("quiet", 10)
+	fill("noisy", 10_000)
+	for p := range cache.engine.memory.partitions() {
+		p.CleanUp()
+	}
+	if bytes := cache.engine.memory.of("noisy").WeightedSize(); bytes > share {
+		t.Errorf("%d bytes of a tenant are kept, its share is %d", bytes, share)
+	}
+	for i := range 10 {
+		if _, ok := cache.Peek(proto.NewKey("quiet", proto.KindDocument, fmt.Sprint(i))); !ok {
+			t.Errorf("copy %d of another tenant was evicted", i)
+		}
+	}
+	fill("quiet", 10_000)
+	cache.engine.memory.common.CleanUp()
+	if bytes := cache.engine.memory.common.WeightedSize(); bytes > limit {
+		t.Errorf("%d bytes are kept, the limit is %d", bytes, limit)
+	}
+	cache.engine.Close()
+	if err := backing.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// A tenant gets a share and later loses it. Between these two changes, one of its records is written.
+func TestOldCopiesInTheCommonMemoryAreNotUsedAgain(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		for _, share := range []uint64{1 << 20, 1 << 19, 0} {
+			f.cache.engine.SetShare(f.key.Tenant, share)
+			if share == 1<<20 {
+				f.storeWrite(at(2, "two"))
+				f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
+			}
+			if got := f.get(Want{}); got != "two" {
+				t.Errorf("with a share of %d the reader gets %q", share, got)
+			}
+		}
+	})
+}
+
+func TestResetKeepsNothingFromBeforeARollback(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.storeWrite(at(3, "lost"))
+		f.get(Want{})
+		release := f.store.holdReads()
+		waiting := f.goGet(Want{Level: Latest})
+		time.Sleep(time.Millisecond)
+		f.storeWrite(at(2, "restored"))
+		f.cache.engine.Reset()
+		f.store.readsPass()
+		release()
+		f.expect("the read in flight", <-waiting, "lost")
+		f.expect("a later read", f.get(Want{}), "restored")
+		f.expect("a cached read", f.get(Want{}), "restored")
+		f.expectReads(3)
+	})
+}

@@ -1,0 +1,191 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Txn collects the changes of one attempt of [Engine.Txn].
+type Txn struct {
+	// Level is the level at which this attempt must read.
+	Level Level
+
+	engine    *Engine
+	writes    []anyWrite
+	others    []store.Change // conditions, and the idempotency record
+	operation *Operation
+}
+
+// Txn calls prepare, and commits the writes that it has staged atomically. They may be of any kinds. It starts over as
+// [Retry] does if the commit conflicts, or if prepare returns store.ErrConflict or [ErrStale].
+//
+// Txn returns ErrOutcomeUnknown if the writes may have been applied. After any other error, nothing was written.
+func (e *Engine) Txn(ctx context.Context, prepare func(*Txn) error) error {
+	tx := new(Txn)
+	return Retry(ctx, func(level Level) error {
+		*tx = Txn{Level: level, engine: e}
+		if err := prepare(tx); err != nil {
+			return err
+		}
+		var err error
+		switch {
+		case len(tx.writes) == 1 && len(tx.others) == 0:
+			err = tx.writes[0].commitAlone(ctx)
+		case len(tx.writes)+len(tx.others) > 0:
+			err = tx.commit(ctx)
+		}
+		if err == nil {
+			tx.operation.Applied()
+		} else if errors.Is(err, store.ErrNotFound) {
+			return store.ErrConflict
+		}
+		return err
+	})
+}
+
+// Stage adds a write to a transaction.
+func Stage[V Tracked](tx *Txn, t *Table[V], w Write[V]) {
+	tx.writes = append(tx.writes, &stagedWrite[V]{Write: w, table: t})
+}
+
+// Require makes the commit depend on conditions from [Unchanged].
+func (tx *Txn) Require(conditions ...store.Change) { tx.others = append(tx.others, conditions...) }
+
+// Unchanged returns the condition that a record still has the revision base or, if base is nil, does not exist.
+func Unchanged[V any](key proto.Key, base *Entry[V]) store.Change {
+	return store.Change{Verb: store.Check, Key: key, PutOptions: store.PutOptions{CAS: base.cas()}}
+}
+
+// ApplyOnce adds the idempotency record of the operation in ctx, if there is one. It returns ErrApplied if another
+// attempt has applied the operation.
+func (tx *Txn) ApplyOnce(ctx context.Context, result any) error {
+	tx.operation = OperationFrom(ctx)
+	changes, err := tx.operation.Prepare(ctx, result)
+	tx.others = append(tx.others, changes...)
+	return err
+}
+
+// commit sends the transaction and resolves an ambiguous outcome.
+func (tx *Txn) commit(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", store.ErrUnavailable, context.Cause(ctx)) // nothing was sent
+	}
+	ctx, cancel := detach(ctx, maxWait)
+	defer cancel()
+	changes := make([]store.Change, 0, len(tx.writes)+len(tx.others))
+	var notifications []proto.Notification
+	for _, w := range tx.writes {
+		pending, version := w.track()
+		defer pending.end(version)
+		changes, notifications = append(changes, w.change()), append(notifications, w.notifications()...)
+	}
+	changes = append(changes, tx.others...)
+	// All writes are applied or none, so one record shows the outcome. It must list a new write.
+	witness := max(0, slices.IndexFunc(tx.writes, anyWrite.listsNewWrite))
+	var ambiguous error // of the first attempt that may have been applied
+	sinceSent := store.NewBarrier(tx.engine.Store)
+	for {
+		sent := tx.send(ctx, changes, notifications)
+		switch {
+		case sent == nil:
+			return nil
+		case ambiguous != nil:
+		case !errors.Is(sent, store.ErrAmbiguous):
+			return sent
+		case len(tx.writes) == 0:
+			return fmt.Errorf("%w: %v", store.ErrUnavailable, sent) // no record could change
+		default:
+			ambiguous = sent
+		}
+		outcome, err := tx.writes[witness].readBack(ctx, sinceSent)
+		switch {
+		case outcome == applied, outcome == overtaken:
+			tx.engine.Publish(notifications...)
+			return nil
+		case outcome == failed:
+			return err
+		case errors.Is(sent, store.ErrConflict) && !errors.Is(err, store.ErrUnavailable):
+			return sent // another record has changed, so no attempt can be applied any more
+		case clock.Sleep(ctx, RetryPause) != nil:
+			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, ambiguous)
+		}
+	}
+}
+
+// send is to a transaction what [Table.Put] is to one write.
+func (tx *Txn) send(ctx context.Context, changes []store.Change, notifications []proto.Notification) error {
+	for _, w := range tx.writes {
+		w.beginFill()
+	}
+	written, err := tx.engine.Store.Transact(ctx, changes)
+	for i, w := range tx.writes {
+		var cas store.CAS
+		if err == nil {
+			cas = written[i]
+		}
+		w.endFill(cas, err)
+	}
+	if errors.Is(err, store.ErrConflict) {
+		for _, other := range tx.others {
+			if t, ok := tx.engine.table(other.Key.Kind); ok {
+				t.drop(other.Key)
+			}
+		}
+	}
+	tx.engine.publishOutcome(notifications, err)
+	return err
+}
+
+// anyWrite is a stagedWrite of any value type.
+type anyWrite interface {
+	change() store.Change
+	notifications() []proto.Notification
+	listsNewWrite() bool
+	track() (*pendingWrites, proto.Version)
+	beginFill()
+	endFill(store.CAS, error)
+	readBack(context.Context, store.Barrier) (outcome, error)
+	commitAlone(context.Context) error
+}
+
+type stagedWrite[V Value] struct {
+	Write[V]
+	table *Table[V]
+	fill  *fill[V]
+}
+
+func (w *stagedWrite[V]) change() store.Change {
+	return store.Change{Verb: store.Put, Key: w.Key, Value: w.Encoded, PutOptions: w.options()}
+}
+
+func (w *stagedWrite[V]) notifications() []proto.Notification { return notificationsOf(&w.Write) }
+
+func (w *stagedWrite[V]) listsNewWrite() bool {
+	return w.Base == nil || last(w.Base.Value) != last(w.Value)
+}
+
+func (w *stagedWrite[V]) track() (*pendingWrites, proto.Version) {
+	return w.table.pending(), track(w.table.pending(), &w.Write)
+}
+
+func (w *stagedWrite[V]) beginFill() { w.fill = w.table.beginFill(w.Key) }
+
+func (w *stagedWrite[V]) endFill(cas store.CAS, err error) {
+	w.table.endWrite(w.Key, w.fill, w.Value, cas, err)
+}
+
+func (w *stagedWrite[V]) readBack(ctx context.Context, sinceSent store.Barrier) (outcome, error) {
+	_, outcome, err := readBack(ctx, w.table, &w.Write, sinceSent)
+	return outcome, err
+}
+
+func (w *stagedWrite[V]) commitAlone(ctx context.Context) error {
+	_, _, err := commit(ctx, w.table, w.Write)
+	return err
+}

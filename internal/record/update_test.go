@@ -1,0 +1,198 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+var key = proto.NewKey("t", proto.KindDocument, "k")
+
+// lossyStore loses the answer of every third write. Half of the writes without an answer are not applied.
+type lossyStore struct {
+	*memory.Store
+	puts, gets atomic.Int64
+}
+
+func (s *lossyStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	s.gets.Add(1)
+	return s.Store.Get(ctx, key)
+}
+
+func (s *lossyStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	n := s.puts.Add(1)
+	if n%6 == 0 {
+		return 0, store.ErrAmbiguous
+	}
+	cas, err := s.Store.Put(ctx, key, value, opts)
+	if n%6 == 3 {
+		return 0, store.ErrAmbiguous
+	}
+	return cas, err
+}
+
+// silent is a publisher that drops all news.
+type silent struct{}
+
+func (silent) Publish(...proto.Notification)                           {}
+func (silent) Confirm(context.Context, ...proto.Notification) []string { return nil }
+
+// document implements Tracked.
+type document struct{ *proto.Document }
+
+func (d document) Versions() (version, changed proto.Version) { return d.Version, d.Version }
+func (d document) Expired(time.Time) bool                     { return false }
+func (d document) Size() int                                  { return 100 }
+func (d document) Writes() []proto.Write                      { return d.Document.Writes }
+
+func decodeDocument(_ proto.Key, data []byte) (document, error) {
+	d, err := proto.DecodeDocument(data)
+	return document{d}, err
+}
+
+func newCache(s store.Store) *Table[document] {
+	engine := New(Options{Store: s, Publisher: silent{}})
+	return NewTable(engine, Kind[document]{ID: proto.KindDocument, Decode: decodeDocument})
+}
+
+func TestEachUpdateIsAppliedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lossy := &lossyStore{Store: memory.New(memory.Options{})}
+		defer lossy.Close()
+		var nodes sync.WaitGroup
+		for node := range 3 {
+			nodes.Go(func() {
+				cache := newCache(lossy)
+				defer cache.engine.Close()
+				versions := proto.NewClock(time.Now)
+				for i := range 20 {
+					_, err := Update(t.Context(), cache, key, func(old document) (*Write[document], error) {
+						next := document{&proto.Document{}}
+						if old.Document != nil {
+							next.Document = old.Clone()
+						}
+						next.Body = fmt.Appendf(slices.Clip(next.Body), " %d/%d", node, i)
+						next.Stamp(versions.Next(next.Version), uint64(node+1))
+						return &Write[document]{Value: next, Encoded: next.Encode(), TTL: store.Forever}, nil
+					})
+					if err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		nodes.Wait()
+		record, err := lossy.Get(t.Context(), key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := proto.DecodeDocument(record.Value)
+		if err != nil {
+			t.Fatal(err)
+		}
+		words := strings.Fields(string(got.Body))
+		slices.Sort(words)
+		if len(words) != 60 || len(slices.Compact(words)) != 60 {
+			t.Errorf("60 updates have left %d entries: %q", len(words), got.Body)
+		}
+	})
+}
+
+func texts(s store.Store) Uncached[string] {
+	return Uncached[string]{Store: s, Decode: func(b []byte) (string, error) { return string(b), nil }}
+}
+
+// add returns a change that adds a word, if the record does not have it yet.
+func add(word string) func(string) (*Write[string], error) {
+	return func(old string) (*Write[string], error) {
+		if slices.Contains(strings.Fields(old), word) {
+			return nil, nil
+		}
+		next := old + " " + word
+		return &Write[string]{Value: next, Encoded: []byte(next), TTL: store.Forever}, nil
+	}
+}
+
+func TestAnUpdateOfAnUncachedRecordIsRepeatedWhenItsAnswerIsLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lossy := &lossyStore{Store: memory.New(memory.Options{})}
+		defer lossy.Close()
+		for i := range 20 {
+			if _, err := Update(t.Context(), texts(lossy), key, add(fmt.Sprint(i))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		got, err := texts(lossy).Get(t.Context(), key, Want{})
+		if err != nil || len(strings.Fields(got.Value)) != 20 {
+			t.Errorf("%v, %v, want 20 words", got, err)
+		}
+	})
+}
+
+func TestAChangeIsNotRefusedBecauseOfAnOldCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := memory.New(memory.Options{})
+		defer s.Close()
+		here, there := newCache(s), newCache(s)
+		defer here.engine.Close()
+		defer there.engine.Close()
+		refused := errors.New("refused")
+		writeOver := func(cache *Table[document], condition, body string) error {
+			_, err := Update(t.Context(), cache, key, func(old document) (*Write[document], error) {
+				next := document{&proto.Document{}}
+				if old.Document != nil {
+					next.Document = old.Clone()
+				}
+				if string(next.Body) != condition {
+					return nil, refused
+				}
+				next.Body = []byte(body)
+				next.Stamp(next.Version+1, 1)
+				return &Write[document]{Value: next, Encoded: next.Encode(), TTL: store.Forever}, nil
+			})
+			return err
+		}
+		if err := errors.Join(writeOver(here, "", "one"), writeOver(there, "one", "two"), writeOver(here, "two", "three")); err != nil {
+			t.Error(err)
+		}
+		if err := writeOver(there, "two", "four"); !errors.Is(err, refused) {
+			t.Errorf("error %v, want the error of the change", err)
+		}
+	})
+}
+
+func TestAnUpdateEndsWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := memory.New(memory.Options{})
+		defer s.Close()
+		for want, answer := range map[error]error{ErrOutcomeUnknown: store.ErrAmbiguous, store.ErrUnavailable: store.ErrConflict} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, err := Update(ctx, texts(failing{s, answer}), key, add("word"))
+			cancel()
+			if !errors.Is(err, want) {
+				t.Errorf("while writes fail with %q: %v, want %v", answer, err, want)
+			}
+		}
+	})
+}
+
+// failing is a store on which all writes fail.
+type failing struct {
+	store.Store
+	err error
+}
+
+func (s failing) Put(context.Context, proto.Key, []byte, store.PutOptions) (store.CAS, error) {
+	return 0, s.err
+}

@@ -1,0 +1,180 @@
+package record
+
+import (
+	"context"
+	"errors"
+
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Commit writes a record by compare-and-swap, caches it, publishes its notifications, and resolves an ambiguous outcome.
+// The store applies others atomically with the write; V must then be [Tracked]. The errors are:
+//   - store.ErrConflict if another writer came first,
+//   - store.ErrNotFound if the record to replace does not exist,
+//   - [ErrOutcomeUnknown] or [ErrUnseen] if the outcome stays unknown,
+//   - store.ErrAmbiguous if the write was ambiguous and V is not Tracked,
+//   - any other error of the store.
+//
+// If newest is false, another write may have followed, and entry must not be the base of the next one.
+func (t *Table[V]) Commit(
+	ctx context.Context, w Write[V], others ...store.Change,
+) (entry *Entry[V], newest bool, err error) {
+	if len(others) == 0 {
+		return commit(ctx, t, w)
+	}
+	tx := Txn{engine: t.engine, writes: []anyWrite{&stagedWrite[V]{Write: w, table: t}}, others: others}
+	if err := tx.commit(ctx); err != nil {
+		return nil, false, err
+	}
+	return &Entry[V]{Value: w.Value}, false, nil
+}
+
+// Put is like Commit, but sends the write once and returns the errors of store.Put. After ErrConflict and ErrAmbiguous it
+// drops the cache entry. After ErrAmbiguous it publishes invalidations in place of events.
+func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
+	f := t.beginFill(w.Key)
+	cas, err := t.engine.Store.Put(ctx, w.Key, w.Encoded, w.options())
+	t.endWrite(w.Key, f, w.Value, cas, err)
+	t.engine.publishOutcome(notificationsOf(&w), err)
+	return f.entry, err
+}
+
+func notificationsOf[V Value](w *Write[V]) []proto.Notification {
+	if len(w.Notifications) > 0 {
+		return w.Notifications
+	}
+	version, _ := w.Value.Versions()
+	return []proto.Notification{proto.Invalidate{Key: w.Key, Version: version}}
+}
+
+// beginFill opens a fill that no reader joins. The caller must call finish, or endWrite for a write.
+func (t *Table[V]) beginFill(key proto.Key) *fill[V] {
+	shard := t.fills.shard(key)
+	shard.mu.Lock()
+	defer shard.mu.Unlock()
+	return shard.begin(key, t.engine.Now())
+}
+
+// endWrite caches the written value, or drops the entry that the write has shown to be stale.
+func (t *Table[V]) endWrite(key proto.Key, f *fill[V], value V, cas store.CAS, err error) {
+	if err == nil {
+		f.entry = &Entry[V]{Value: value, CAS: cas, began: f.Began()}
+	}
+	shard := t.fills.shard(key)
+	shard.mu.Lock()
+	if err == nil || errors.Is(err, store.ErrAmbiguous) {
+		version, _ := value.Versions()
+		shard.note(key, version, false, f)
+	}
+	if err != nil && !errors.Is(err, store.ErrUnavailable) {
+		t.evict(key)
+	}
+	shard.mu.Unlock()
+	t.finish(key, f)
+}
+
+func (t *Table[V]) drop(key proto.Key) {
+	shard := t.fills.shard(key)
+	shard.mu.Lock()
+	defer shard.mu.Unlock()
+	t.evict(key)
+}
+
+// publishOutcome publishes the notifications of a write that has returned err.
+func (e *Engine) publishOutcome(notifications []proto.Notification, err error) {
+	switch {
+	case err == nil:
+		e.Publish(notifications...)
+	case errors.Is(err, store.ErrAmbiguous):
+		for _, n := range notifications {
+			if event, ok := n.(proto.Event); ok {
+				n = event.Invalidate() // subscribers must not see a change that may not exist
+			}
+			e.Publish(n)
+		}
+	}
+}
+
+func (t *Table[V]) publish(notifications ...proto.Notification) { t.engine.Publish(notifications...) }
+
+// Delete removes a record from the store and the cache, and publishes n, which must announce that the record is gone for
+// good. It publishes an invalidation instead if n is nil, there was no record, or the outcome is ambiguous.
+func (t *Table[V]) Delete(ctx context.Context, key proto.Key, cas store.CAS, n proto.Notification) error {
+	n, err := t.remove(ctx, key, cas, n)
+	if n != nil {
+		t.engine.Publish(n)
+	}
+	return err
+}
+
+// DeleteConfirmed is like Delete, but waits for a bounded time until every peer has dropped its entry, unless the
+// outcome is ambiguous. It returns the nodes that did not confirm. The store applies others atomically with the delete.
+func (t *Table[V]) DeleteConfirmed(
+	ctx context.Context, key proto.Key, cas store.CAS, n proto.Notification, others ...store.Change,
+) (unconfirmed []string, err error) {
+	n, err = t.remove(ctx, key, cas, n, others...)
+	switch {
+	case n == nil:
+	case errors.Is(err, store.ErrAmbiguous):
+		t.engine.Publish(n)
+	default:
+		unconfirmed = t.engine.Confirm(ctx, n)
+	}
+	return unconfirmed, err
+}
+
+// remove deletes a record and its cache entry. It returns the notification to publish, or nil if the record still
+// exists.
+func (t *Table[V]) remove(
+	ctx context.Context, key proto.Key, cas store.CAS, n proto.Notification, others ...store.Change,
+) (proto.Notification, error) {
+	var err error
+	if len(others) == 0 {
+		err = t.engine.Store.Delete(ctx, key, cas)
+	} else {
+		deletion := store.Change{Verb: store.Delete, Key: key, PutOptions: store.PutOptions{CAS: cas}}
+		_, err = t.engine.Store.Transact(ctx, append(others, deletion))
+	}
+	switch {
+	case err == nil, errors.Is(err, store.ErrAmbiguous), errors.Is(err, store.ErrNotFound):
+		gone := proto.Invalidate{Key: key, Dead: true}
+		t.Invalidate(gone)
+		if n == nil || err != nil {
+			n = gone
+		}
+		return n, err
+	case errors.Is(err, store.ErrConflict):
+		t.evict(key)
+	}
+	return nil, err
+}
+
+// Invalidate drops the cache entry if it is older than the invalidation, and keeps open fills from caching an older
+// result. It affects only this node.
+func (t *Table[V]) Invalidate(inv proto.Invalidate) {
+	shard := t.fills.shard(inv.Key)
+	shard.mu.Lock()
+	defer shard.mu.Unlock()
+	shard.note(inv.Key, inv.Version, inv.Dead, nil)
+	entry, ok := t.Peek(inv.Key)
+	if !ok {
+		return
+	}
+	if version, _ := entry.Value.Versions(); inv.Dead || version < inv.Version {
+		t.evict(inv.Key)
+		t.engine.stats.invalidated.Add(1)
+	}
+}
+
+// abandonFills keeps all open fills from caching their results.
+func (t *Table[V]) abandonFills() {
+	for i := range t.fills.shards {
+		shard := &t.fills.shards[i]
+		shard.mu.Lock()
+		for key := range shard.open {
+			shard.note(key, 0, true, nil)
+		}
+		shard.mu.Unlock()
+	}
+}
