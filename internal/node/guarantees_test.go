@@ -57,7 +57,7 @@ func (r *rig) rollBack(to map[proto.Key]string) {
 	for _, c := range r.nodes {
 		e := c.running()
 		n := &Node{logger: zap.NewNop(), problems: health.New(zap.NewNop()), engine: engine{
-			sessions: e.sessions, documents: e.documents, values: e.values,
+			records: e.records, sessions: e.sessions, documents: e.documents, values: e.values,
 			tenants: e.tenants, purges: e.purges, events: e.events,
 		}}
 		n.handleRollback(rollback.Event{Lost: time.Now()})
