@@ -93,7 +93,9 @@ func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *record.
 }
 
 // rewrite writes a record whose content and version are the same as before.
-func (m *Manager) rewrite(ctx context.Context, key proto.Key, base *record.Entry[*revision], next *proto.Document) (*record.Entry[*revision], error) {
+func (m *Manager) rewrite(
+	ctx context.Context, key proto.Key, base *record.Entry[*revision], next *proto.Document,
+) (*record.Entry[*revision], error) {
 	encoded := next.Encode()
 	written, err := m.table.Put(ctx, record.Write[*revision]{
 		Key: key, Base: base, Value: &revision{record: next, size: len(encoded)}, Encoded: encoded,
@@ -138,7 +140,9 @@ func (m *Manager) revoke(ctx context.Context, writes []record.Write[*revision]) 
 
 // awaitReaders waits until the leases have ended. If a reader was silent, it then removes the readers from the records. Otherwise each
 // attempt would wait again, so a caller with little time, or a transaction with a busy document, would never succeed.
-func (m *Manager) awaitReaders(ctx context.Context, held map[proto.Sender][]proto.Key, writes []record.Write[*revision]) (err error) {
+func (m *Manager) awaitReaders(
+	ctx context.Context, held map[proto.Sender][]proto.Key, writes []record.Write[*revision],
+) (err error) {
 	leases, cancel := context.WithTimeout(ctx, revokeTime)
 	defer cancel()
 	var asking sync.WaitGroup

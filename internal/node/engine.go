@@ -33,7 +33,7 @@ import (
 type engine struct {
 	opts        engineOptions
 	events      *events.Log
-	news        *news
+	publisher   *publisher
 	versions    *proto.Clock
 	records     *record.Engine
 	sessions    *session.Manager
@@ -87,7 +87,7 @@ func (e *engine) start(ctx context.Context, opts engineOptions) error {
 	e.versions = proto.NewClock(opts.now)
 	e.events = events.New(e.self(), opts.now)
 	e.services.pushFunc(e.events.Close)
-	e.news = &news{events: e.events, records: opts.records, sameStore: opts.sameStore}
+	e.publisher = &publisher{events: e.events, records: opts.records, sameStore: opts.sameStore}
 	for _, start := range []func(context.Context) error{
 		e.startPurging,
 		e.startRecords,
@@ -113,9 +113,9 @@ func (e *engine) self() proto.Sender {
 func (e *engine) startRecords(context.Context) (err error) {
 	cfg, near := e.opts.config, e.opts.config.Near
 	e.records = record.New(record.Options{
-		Store: e.opts.store, Publisher: e.news, Node: cfg.Name, Writer: e.opts.incarnation,
+		Store: e.opts.store, Publisher: e.publisher, Node: cfg.Name, Writer: e.opts.incarnation,
 		MaxBytes: near.MaxBytes, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(),
-		InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
+		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 	})
 	e.services.pushFunc(e.records.Close)
 	e.values, err = keyspace.New(keyspace.Options{
@@ -127,14 +127,14 @@ func (e *engine) startRecords(context.Context) (err error) {
 	}
 	e.services.pushFunc(e.values.Close)
 	e.documents, err = document.New(document.Options{
-		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.Session.MaxBytes, Peers: e.news,
+		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.Session.MaxBytes, Peers: e.publisher,
 	})
 	if err != nil {
 		return err
 	}
 	e.services.pushFunc(e.documents.Close)
 	e.sessions, err = session.New(session.Options{
-		Records: e.records, Settings: cfg.Session.Settings, Gone: e.news.Gone, Serving: e.news.Serving,
+		Records: e.records, Settings: cfg.Session.Settings, Gone: e.publisher.Gone, Serving: e.publisher.Serving,
 	})
 	if err != nil {
 		return err
@@ -147,9 +147,9 @@ func (e *engine) startPurging(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.purges, err = purge.New(purge.Options{
 		Store: e.opts.store, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(), Renew: e.raiseEpochs,
-		News: e.news, InSync: e.news.InSync, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
+		News: e.publisher, InSync: e.publisher.InSync, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
 	})
-	e.caches = cache.NewHub(e.opts.config.Name, e.news, e.purges)
+	e.caches = cache.NewHub(e.opts.config.Name, e.publisher, e.purges)
 	if err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	e.registerHandlers()
 	close(e.joined)
 	if gossip {
-		e.news.cluster.Store(e.cluster)
+		e.publisher.cluster.Store(e.cluster)
 	}
 	return nil
 }

@@ -15,9 +15,9 @@ import (
 	"klatch/store"
 )
 
-// news publishes the changes of this node to the cluster. The node creates news before the cluster, because the sessions need
-// news, and the cluster needs the sessions. Until the cluster has started, news sends nothing.
-type news struct {
+// publisher sends this node's notifications to the cluster. It exists before the cluster does, because the services need
+// a publisher and the cluster needs the services. Until the cluster has started, it sends nothing.
+type publisher struct {
 	events  *events.Log
 	records store.Store // the store with the records of the nodes
 	cluster atomic.Pointer[cluster.Cluster]
@@ -26,30 +26,30 @@ type news struct {
 	sameStore func(time.Time) bool // see engineOptions
 }
 
-// Publish implements record.Publisher. The event log first gives each event a number and passes it to the followers on this node.
-func (n *news) Publish(items ...proto.Notification) {
+// Publish implements record.Publisher. The event log numbers each event and delivers it to local subscribers.
+func (p *publisher) Publish(items ...proto.Notification) {
 	for _, item := range items {
 		if event, ok := item.(proto.Event); ok {
-			n.events.Publish(event, func(numbered proto.Event) { n.send(numbered) })
+			p.events.Publish(event, func(numbered proto.Event) { p.send(numbered) })
 		} else {
-			n.send(item)
+			p.send(item)
 		}
 	}
 }
 
-func (n *news) send(item proto.Notification) {
-	if c := n.cluster.Load(); c != nil {
+func (p *publisher) send(item proto.Notification) {
+	if c := p.cluster.Load(); c != nil {
 		c.Publish(item)
 	}
 }
 
 // Confirm implements record.Publisher.
-func (n *news) Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string) {
-	c := n.cluster.Load()
+func (p *publisher) Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string) {
+	c := p.cluster.Load()
 	confirmed := make([]proto.Notification, 0, len(items))
 	for _, item := range items {
 		if event, ok := item.(proto.Event); ok {
-			n.Publish(event)
+			p.Publish(event)
 			item = event.Invalidate() // a peer that confirms this item has also received the event, which was sent before
 		}
 		confirmed = append(confirmed, item)
@@ -61,51 +61,51 @@ func (n *news) Confirm(ctx context.Context, items ...proto.Notification) (unconf
 }
 
 // InSync reports whether copies may be used without checking them with the store.
-func (n *news) InSync(now time.Time) bool {
-	if n.sameStore != nil && !n.sameStore(now) {
+func (p *publisher) InSync(now time.Time) bool {
+	if p.sameStore != nil && !p.sameStore(now) {
 		return false
 	}
-	c := n.cluster.Load()
+	c := p.cluster.Load()
 	return !gossip || c != nil && c.InSync(now)
 }
 
 // Gone reports whether a boot (one start of a node) has certainly ended. It returns true only if the cluster knows that the boot
 // has ended and the store has no record of the boot.
-func (n *news) Gone(incarnation proto.Sender) bool {
-	if _, known := n.ended.Load(incarnation); known {
+func (p *publisher) Gone(incarnation proto.Sender) bool {
+	if _, known := p.ended.Load(incarnation); known {
 		return true
 	}
-	c := n.cluster.Load()
-	gone := c != nil && c.Gone(incarnation) && liveness.Ended(n.records, proto.DefaultTenant, incarnation)
+	c := p.cluster.Load()
+	gone := c != nil && c.Gone(incarnation) && liveness.Ended(p.records, proto.DefaultTenant, incarnation)
 	if gone {
-		n.ended.Store(incarnation, nil)
+		p.ended.Store(incarnation, nil)
 	}
 	return gone
 }
 
 // Members implements cluster.Peers.
-func (n *news) Members() []cluster.Member {
-	if c := n.cluster.Load(); c != nil {
+func (p *publisher) Members() []cluster.Member {
+	if c := p.cluster.Load(); c != nil {
 		return c.Members()
 	}
 	return nil
 }
 
 // Invoke implements cluster.Peers.
-func (n *news) Invoke(ctx context.Context, member string, method cluster.MethodSpec, request []byte) ([]byte, error) {
-	if c := n.cluster.Load(); c != nil {
+func (p *publisher) Invoke(ctx context.Context, member string, method cluster.MethodSpec, request []byte) ([]byte, error) {
+	if c := p.cluster.Load(); c != nil {
 		return c.Invoke(ctx, member, method, request)
 	}
 	return nil, cluster.ErrUnreachable
 }
 
 // Serving reports whether a node accepts requests. Before the cluster has started, it returns true.
-func (n *news) Serving(node string) bool {
-	c := n.cluster.Load()
+func (p *publisher) Serving(node string) bool {
+	c := p.cluster.Load()
 	return c == nil || c.Serving(node)
 }
 
-// receiver passes the news of other nodes to the parts of this node.
+// receiver dispatches the notifications of peers. The record engine handles those of every record kind.
 type receiver struct {
 	records *record.Engine
 	tenants *Tenants

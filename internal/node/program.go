@@ -76,4 +76,4 @@ func (n *Node) BeginDrain() {
 func (n *Node) Caches() *cache.Hub { return n.caches }
 
 // Peers returns the nodes of the cluster.
-func (n *Node) Peers() cluster.Peers { return n.news }
+func (n *Node) Peers() cluster.Peers { return n.publisher }

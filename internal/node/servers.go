@@ -77,7 +77,7 @@ func (e *engine) startServers(context.Context) (err error) {
 	}
 	e.proxy, err = e.opts.servers.Start(Services{
 		Self: e.self(), Store: e.opts.store, Tenants: e.tenants, Events: e.events, Purges: e.purges, Versions: e.versions,
-		Bus: e.news, Problems: e.opts.problems, Now: e.opts.now, OnStop: e.services.pushFunc,
+		Bus: e.publisher, Problems: e.opts.problems, Now: e.opts.now, OnStop: e.services.pushFunc,
 		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.opts.store, "") },
 	})
 	return err

@@ -64,7 +64,7 @@ func TestConfirmBeforeTheFirstCheckDoesNotAssumeToBeAlone(t *testing.T) {
 		withProgram(t, func(_, program *chaosNode, _ []cachedKind) {
 			program.faults.set(50*time.Millisecond, 0, down)
 			program.start()
-			if got := program.running().news.Confirm(context.Background()); !slices.Equal(got, []string{want}) {
+			if got := program.running().publisher.Confirm(context.Background()); !slices.Equal(got, []string{want}) {
 				t.Errorf("unconfirmed nodes with store down = %v: got %v, want %s", down, got, want)
 			}
 		})

@@ -170,9 +170,9 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Values:   e.values,
 	}}
 	e.tenants.Registry, err = tenant.New(tenant.Options[Tenant]{
-		Store: e.opts.store, Lister: lister, News: e.news, Home: proto.DefaultTenant, Writer: e.opts.incarnation,
+		Store: e.opts.store, Lister: lister, News: e.publisher, Home: proto.DefaultTenant, Writer: e.opts.incarnation,
 		Make: e.newTenant, Ended: e.closeTenant, Check: config.CheckTenant,
-		InSync: e.news.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
+		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 		Logger: logger.Named("tenants"),
 	})
 	if err != nil {

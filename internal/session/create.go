@@ -104,7 +104,9 @@ func CheckTimeout(name string, timeout time.Duration) error {
 const maxNewIDs = 3
 
 // saveNew saves a session for the first time, and puts it on the list of its user.
-func (m *Manager) saveNew(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (*record.Entry[*revision], error) {
+func (m *Manager) saveNew(
+	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
+) (*record.Entry[*revision], error) {
 	b := &binding{name: s.record.User, secret: s.secret, session: proto.UserSession{ID: s.id, Label: s.label, Bound: s.record.Created}}
 	for {
 		if b.name != "" {

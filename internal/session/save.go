@@ -123,7 +123,9 @@ type mutation func(next *proto.Session) (changed bool, err error)
 //   - If another writer came first, start again with the newest revision.
 //
 // It returns the revision that is then in the store. If another request has locked the session, save waits for the lock.
-func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (saved *record.Entry[*revision], err error) {
+func (m *Manager) save(
+	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
+) (saved *record.Entry[*revision], err error) {
 	ctx, span := tracing.Start(ctx, "save session")
 	defer func() {
 		span.Fail(err)
@@ -184,7 +186,9 @@ func (m *Manager) save(ctx context.Context, s *Session, opts CommitOptions, muta
 }
 
 // saveLocked saves a session that another request has locked. It waits for the lease, and releases it with the save.
-func (m *Manager) saveLocked(ctx context.Context, s *Session, opts CommitOptions, mutate mutation) (*record.Entry[*revision], error) {
+func (m *Manager) saveLocked(
+	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
+) (*record.Entry[*revision], error) {
 	lease, err := m.Locker().Acquire(ctx, s.key(m).ID, LeaseOptions{saving: true, loaded: true, Wait: opts.Wait, Passive: opts.Passive, behind: opts.behind})
 	if err != nil {
 		return nil, err
@@ -196,7 +200,9 @@ func (m *Manager) saveLocked(ctx context.Context, s *Session, opts CommitOptions
 
 // revise makes a change on a copy of base. If base is nil, it uses the record of a new session. It returns the changed copy and
 // the news for the other nodes, or nil if there is nothing to write.
-func (m *Manager) revise(s *Session, base *record.Entry[*revision], passive bool, lease heldLease, mutate mutation) (*proto.Session, []proto.Notification, error) {
+func (m *Manager) revise(
+	s *Session, base *record.Entry[*revision], passive bool, lease heldLease, mutate mutation,
+) (*proto.Session, []proto.Notification, error) {
 	if s.record.Successor != nil && lease.token == 0 {
 		return nil, nil, ErrReplaced
 	}
@@ -253,7 +259,9 @@ func dependsOnRevision(err error) bool {
 }
 
 // writeOnce is like write. If the save must be applied only once, it writes the memory of the operation in the same step.
-func (m *Manager) writeOnce(ctx context.Context, opts *CommitOptions, key proto.Key, base *record.Entry[*revision], rec *proto.Session, news ...proto.Notification) (*record.Entry[*revision], error) {
+func (m *Manager) writeOnce(
+	ctx context.Context, opts *CommitOptions, key proto.Key, base *record.Entry[*revision], rec *proto.Session, news ...proto.Notification,
+) (*record.Entry[*revision], error) {
 	if opts.operation == nil {
 		return m.write(ctx, key, base, rec, news...)
 	}
@@ -270,12 +278,16 @@ func (m *Manager) writeOnce(ctx context.Context, opts *CommitOptions, key proto.
 
 // write writes a stamped record to the store. The record replaces base, or is new if base is nil. write keeps a copy in memory
 // and sends news to the other nodes. It fails with store.ErrConflict if the store has another revision than base.
-func (m *Manager) write(ctx context.Context, key proto.Key, base *record.Entry[*revision], record *proto.Session, news ...proto.Notification) (*record.Entry[*revision], error) {
+func (m *Manager) write(
+	ctx context.Context, key proto.Key, base *record.Entry[*revision], record *proto.Session, news ...proto.Notification,
+) (*record.Entry[*revision], error) {
 	return m.writeWith(ctx, nil, key, base, record, news...)
 }
 
 // writeWith is like write. The store makes the other changes in the same step.
-func (m *Manager) writeWith(ctx context.Context, others []store.Change, key proto.Key, base *record.Entry[*revision], rec *proto.Session, news ...proto.Notification) (*record.Entry[*revision], error) {
+func (m *Manager) writeWith(
+	ctx context.Context, others []store.Change, key proto.Key, base *record.Entry[*revision], rec *proto.Session, news ...proto.Notification,
+) (*record.Entry[*revision], error) {
 	encoded := rec.Encode()
 	if rec.Changed == rec.Version { // an access or a lease is written even if MaxBytes is lower now
 		if err := m.checkSize(len(encoded)); err != nil {

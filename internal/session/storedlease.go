@@ -19,7 +19,9 @@ import (
 
 // acquire waits until the request has the turn on this node. Then it waits for the lease in the store. The caller removes the
 // waiter from its queue when the lease has ended.
-func (k Locker) acquire(ctx context.Context, id string, opts LeaseOptions, lease proto.Lease) (_ *waiter, locked *record.Entry[*revision], err error) {
+func (k Locker) acquire(
+	ctx context.Context, id string, opts LeaseOptions, lease proto.Lease,
+) (_ *waiter, locked *record.Entry[*revision], err error) {
 	if !ValidID(id) {
 		return nil, nil, ErrNotFound
 	}
@@ -119,7 +121,9 @@ func (k Locker) follow(ctx context.Context, w *waiter, wait time.Duration, stopp
 // If this node still holds the lease from an earlier request, the request uses that lease. This is safe: the caller has the turn,
 // so no other request of this node uses the lease. A lease without a holder's name was passed to this node through the store: it must
 // be written again, so that other nodes know whom to ask.
-func (k Locker) tryAcquire(ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want record.Want) (locked *record.Entry[*revision], held *proto.Lease, err error) {
+func (k Locker) tryAcquire(
+	ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want record.Want,
+) (locked *record.Entry[*revision], held *proto.Lease, err error) {
 	copy, err := k.m.get(ctx, key, want)
 	if err != nil {
 		return nil, nil, err
@@ -145,7 +149,9 @@ func (k Locker) tryAcquire(ctx context.Context, key proto.Key, passive bool, lea
 }
 
 // writeLease writes a new lease into a record. The caller has checked that no other holder has a valid lease.
-func (k Locker) writeLease(ctx context.Context, key proto.Key, copy *record.Entry[*revision], passive bool, lease proto.Lease) (*record.Entry[*revision], error) {
+func (k Locker) writeLease(
+	ctx context.Context, key proto.Key, copy *record.Entry[*revision], passive bool, lease proto.Lease,
+) (*record.Entry[*revision], error) {
 	next := k.m.nextRecord(copy)
 	if !passive {
 		next.LastAccess, next.FirstIdle = later(next.LastAccess, k.m.records.Now()), 0

@@ -43,7 +43,9 @@ func (m *Manager) background(within time.Duration, do func(context.Context)) boo
 // writeTouch writes that a session was used at now. The caller gets unclaim from claimTouch. If another writer comes first,
 // writeTouch tries again, unless the other writer has recorded an access too. If the store fails, writeTouch calls unclaim, so
 // that the next read tries again.
-func (m *Manager) writeTouch(ctx context.Context, key proto.Key, copy *record.Entry[*revision], unclaim func(), now time.Time) (failed error) {
+func (m *Manager) writeTouch(
+	ctx context.Context, key proto.Key, copy *record.Entry[*revision], unclaim func(), now time.Time,
+) (failed error) {
 	defer func() {
 		if failed == nil {
 			m.pendingTouches.remove(key)

@@ -137,7 +137,9 @@ type remembered struct {
 	tenant *tenant
 }
 
-func (r remembered) Get(ctx context.Context, key proto.Key, want record.Want) (*record.Entry[proto.PurgeRecord], error) {
+func (r remembered) Get(
+	ctx context.Context, key proto.Key, want record.Want,
+) (*record.Entry[proto.PurgeRecord], error) {
 	t := r.tenant
 	if heard := t.view.Load().heard; t.last != nil && t.last.Value.Epoch >= heard && want.Level != record.Latest {
 		return t.last, nil
