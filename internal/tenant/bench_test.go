@@ -22,7 +22,7 @@ func many(n int) *table[int] {
 	return known
 }
 
-func TestFindingATenantDoesNotAllocate(t *testing.T) {
+func TestFindDoesNotAllocate(t *testing.T) {
 	known := many(10_000)
 	for _, host := range []string{"t77.example.com", "t77.example.com:8080", "nobody.example.com", "[2001:db8::1]:80"} {
 		if n := testing.AllocsPerRun(100, func() {
@@ -32,7 +32,7 @@ func TestFindingATenantDoesNotAllocate(t *testing.T) {
 			}
 			known.find(parsed)
 		}); n != 0 {
-			t.Errorf("%s: %v allocations", host, n)
+			t.Errorf("find(%s) made %v allocations, want 0", host, n)
 		}
 	}
 }
@@ -56,8 +56,8 @@ func BenchmarkFind(b *testing.B) {
 	}
 }
 
-// BenchmarkChangeOneOf measures how long it takes to make a new table for one change.
-func BenchmarkChangeOneOf(b *testing.B) {
+// BenchmarkTableApply measures how long it takes to make a new table for one change.
+func BenchmarkTableApply(b *testing.B) {
 	for _, n := range []int{1, 100, 10_000} {
 		known := many(n)
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -70,7 +70,7 @@ func BenchmarkChangeOneOf(b *testing.B) {
 	}
 }
 
-func BenchmarkEnter(b *testing.B) {
+func BenchmarkLimiterAcquire(b *testing.B) {
 	for name, limits := range map[string]Limits{"without limits": {}, "refused": {Rate: 1, Burst: 1}} {
 		b.Run(name, func(b *testing.B) {
 			limiter := &Limiter{}

@@ -163,7 +163,7 @@ func (r *Registry[T]) Remove(ctx context.Context, name string, condition Conditi
 		return nil, err
 	}
 	r.tasks.Go(func() { r.sweep(changed[0]) })
-	return r.opts.News.Confirm(ctx, newsOf(changed[0])), nil
+	return r.opts.News.Confirm(ctx, notificationFor(changed[0])), nil
 }
 
 // change calls edit with the newest state. Then it writes all definitions that edit has returned, in one write. If edit returns
@@ -202,7 +202,7 @@ func (r *Registry[T]) updateLog(ctx context.Context, next func(*state[T]) (*prot
 		}
 		news := proto.TenantChanged{Version: rec.Version}
 		if n := len(rec.Recent); n > 0 && rec.Recent[n-1].Version == rec.Version {
-			news = newsOf(rec.Recent[n-1])
+			news = notificationFor(rec.Recent[n-1])
 		}
 		encoded := rec.Encode()
 		return &record.Write[*log]{
@@ -244,7 +244,7 @@ func (l *followedLog[T]) Put(ctx context.Context, w record.Write[*log]) (*record
 	return copy, err
 }
 
-// newsOf returns the news about a changed tenant.
-func newsOf(t *proto.Tenant) proto.TenantChanged {
+// notificationFor returns the news about a changed tenant.
+func notificationFor(t *proto.Tenant) proto.TenantChanged {
 	return proto.TenantChanged{Name: t.Name, Version: t.Version, Removed: t.State != proto.TenantLive}
 }

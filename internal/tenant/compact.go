@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// When the log has compactAt tenants, they are moved to the shards. The log must stay short, because each change writes the
-	// whole log.
-	compactAt = 128
+	// When the log has compactThreshold tenants, they are moved to the shards. The log must stay short, because each
+	// change writes the whole log.
+	compactThreshold = 128
 	// compactTimeout is the time limit for one compaction.
 	compactTimeout = 30 * time.Second
 )
 
-// compact starts a background task if the log has at least compactAt tenants. The task moves the tenants from the log to the
-// shards. If the log reaches 2*compactAt tenants, the task is too slow. Then compact moves the tenants itself before it returns.
-// This slows down the callers, so the log stops growing.
+// compact starts a background task if the log has at least compactThreshold tenants. The task moves the tenants from
+// the log to the shards. If the log reaches 2*compactThreshold tenants, the task is too slow. Then compact moves the
+// tenants itself before it returns. This slows down the callers, so the log stops growing.
 //
 // Several compactions may run at the same time. A shard ignores changes that it already has. A tenant leaves the log only after
 // its shard has been written.
 func (r *Registry[T]) compact(ctx context.Context, size int) {
 	switch {
-	case size < compactAt:
+	case size < compactThreshold:
 	case r.compacting.CompareAndSwap(false, true):
 		started := r.tasks.Go(func() {
 			defer r.compacting.Store(false)
@@ -37,7 +37,7 @@ func (r *Registry[T]) compact(ctx context.Context, size int) {
 		if !started {
 			r.compacting.Store(false)
 		}
-	case size >= 2*compactAt:
+	case size >= 2*compactThreshold:
 		r.compactNow(ctx)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"klatch/proto"
 )
 
-func TestHostsAreFoundInWhateverFormRequestsNameThem(t *testing.T) {
+func TestFindNormalizesHosts(t *testing.T) {
 	known := newTable[string]()
 	for name, hosts := range map[string][]string{
 		"shop": {"shop.example.com", "Bücher.example", "[2001:DB8::1]", "192.0.2.7:80", "my_app"},
@@ -54,15 +54,15 @@ func TestHostsAreFoundInWhateverFormRequestsNameThem(t *testing.T) {
 			got = known.find(host).Name
 		}
 		if got != want {
-			t.Errorf("%.40q: tenant %q, want %q", text, got, want)
+			t.Errorf("tenant for %.40q = %q, want %q", text, got, want)
 		}
 	}
 }
 
-func TestWhatIsNoHostIsRefused(t *testing.T) {
+func TestParseHostRejectsInvalid(t *testing.T) {
 	for _, text := range []string{"", "*", "*.", "a b", "https://shop.example.com", "a/b", "*.*.example.com", "a..b", strings.Repeat("a.", 200), strings.Repeat("a", 64) + ".com", "*.192.0.2.7:80:1", "192.0.2.7:http", "[::1]8080", "*.::1", "*.192.0.2.7"} {
 		if host, err := ParseHost(text); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%.40q: %q, %v", text, host, err)
+			t.Errorf("ParseHost(%.40q) = %q, %v, want ErrInvalid", text, host, err)
 		}
 	}
 }
@@ -77,18 +77,18 @@ func FuzzHosts(f *testing.F) {
 			return
 		}
 		if again, err := ParseHost(host); err != nil || again != host {
-			t.Errorf("%q is parsed as %q, and this as %q, %v", text, host, again, err)
+			t.Errorf("ParseHost(%q) = %q, but parsing that again = %q, %v, want no change", text, host, again, err)
 		}
 		if strings.HasPrefix(host, wildcard) {
 			return
 		}
 		if asked, err := authority.Parse(text); err == nil && authority.Name(asked) != host {
-			t.Errorf("%q is looked up as %q, and known as %q", text, authority.Name(asked), host)
+			t.Errorf("lookup key for %q = %q, want %q", text, authority.Name(asked), host)
 		}
 	})
 }
 
-func TestNamesAreChecked(t *testing.T) {
+func TestCheckName(t *testing.T) {
 	for name, reason := range map[string]string{
 		"shop": "", "a": "", "0-9": "", strings.Repeat("x", 63): "",
 		"": "1 to 63", "Shop": "1 to 63", "a/b": "1 to 63", "a~b": "1 to 63", strings.Repeat("x", 64): "1 to 63",
@@ -96,7 +96,7 @@ func TestNamesAreChecked(t *testing.T) {
 	} {
 		err := CheckName(name)
 		if (err == nil) != (reason == "") || err != nil && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), reason)) {
-			t.Errorf("%.20q: error %v, want %q", name, err, reason)
+			t.Errorf("CheckName(%.20q) = %v, want %q", name, err, reason)
 		}
 	}
 }

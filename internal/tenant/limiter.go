@@ -33,9 +33,9 @@ const (
 
 func (e LimitError) Error() string {
 	if e == RateExceeded {
-		return "the tenant makes too many requests"
+		return "tenant rate limit exceeded"
 	}
-	return "too many requests of the tenant are under way"
+	return "tenant concurrency limit exceeded"
 }
 
 // SetLimits replaces the limits. Requests that are already running continue.
@@ -62,7 +62,7 @@ func (l *Limiter) Acquire(now time.Time) error {
 	if l == nil {
 		return nil
 	}
-	if most := l.concurrent.Load(); l.active.Add(1) > most && most > 0 {
+	if limit := l.concurrent.Load(); l.active.Add(1) > limit && limit > 0 {
 		l.active.Add(-1)
 		return ConcurrentExceeded
 	}

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-func TestTheLimiterKeepsToItsLimits(t *testing.T) {
+func TestLimiterEnforcesLimits(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	limiter := &Limiter{}
 	if limiter.Acquire(now) != nil {
-		t.Error("refused without a limit")
+		t.Error("Acquire() without limits failed, want nil")
 	}
 	limiter.SetLimits(Limits{Rate: 10, Burst: 3, Concurrent: 2})
 	steps := []struct {
@@ -32,7 +32,7 @@ func TestTheLimiterKeepsToItsLimits(t *testing.T) {
 			limiter.Release()
 		}
 		if got := limiter.Acquire(now); got != step.want {
-			t.Errorf("step %d: got %v, want %v", i, got, step.want)
+			t.Errorf("step %d: Acquire() = %v, want %v", i, got, step.want)
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"klatch/store"
 )
 
-// atOnce is how many shards are read or written at the same time.
-const atOnce = 16
+// shardConcurrency is how many shards are read or written at the same time.
+const shardConcurrency = 16
 
 // refresh reads the log and returns the new state. The state includes all changes that were made before the call.
 func (r *Registry[T]) refresh(ctx context.Context) (newest *state[T], err error) {
@@ -145,13 +145,14 @@ func (r *Registry[T]) readShards(ctx context.Context) ([]*proto.TenantShard, err
 	})
 }
 
-// forEachShard calls do for each shard, for up to atOnce shards at the same time. It returns all errors, joined.
+// forEachShard calls do for each shard, for up to shardConcurrency shards at the same time. It returns all errors,
+// joined.
 func forEachShard(do func(i int) error) error {
 	var working sync.WaitGroup
 	failures := make([]error, proto.TenantShards)
-	for worker := range atOnce {
+	for worker := range shardConcurrency {
 		working.Go(func() {
-			for i := worker; i < proto.TenantShards; i += atOnce {
+			for i := worker; i < proto.TenantShards; i += shardConcurrency {
 				if failures[i] = do(i); failures[i] != nil {
 					return
 				}

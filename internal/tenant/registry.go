@@ -22,12 +22,12 @@ import (
 )
 
 const (
-	// refreshEvery is the pause between two reads of the log. After a failed read, the pause is retryEvery. While the node may
-	// have missed news, the pause is also retryEvery.
-	refreshEvery = time.Minute
-	retryEvery   = time.Second
-	// trustCheckEvery is how often the registry checks during a pause whether invalidations may be missing.
-	trustCheckEvery = 250 * time.Millisecond
+	// refreshInterval is the pause between two reads of the log. After a failed read, the pause is retryInterval. While
+	// the node may have missed news, the pause is also retryInterval.
+	refreshInterval = time.Minute
+	retryInterval   = time.Second
+	// syncCheckInterval is how often the registry checks during a pause whether invalidations may be missing.
+	syncCheckInterval = 250 * time.Millisecond
 	// refreshTimeout is the time limit for one read of the log. This includes the shards, if they must be read too.
 	refreshTimeout = 10 * time.Second
 	// logBytes is the memory limit for copies of the log, in bytes.
@@ -220,7 +220,7 @@ func (r *Registry[T]) Apply(item proto.Notification) {
 
 // Removal returns nil if the tenant can be served. If news says that the tenant was removed, the node must first read the log.
 // Then Removal returns a channel that is closed after this read. Wait for the channel, and look up the tenant again.
-func (r *Registry[T]) Removal(site *Site[T]) <-chan struct{} { return r.removals.about(site.Name) }
+func (r *Registry[T]) Removal(site *Site[T]) <-chan struct{} { return r.removals.wait(site.Name) }
 
 // Fence makes the registry read the log soon. Call it when this node may have missed news.
 func (r *Registry[T]) Fence() { r.refreshSoon() }
@@ -272,16 +272,16 @@ func (r *Registry[T]) run() {
 			known = true
 			close(r.loaded)
 		}
-		r.sweepOld()
+		r.sweepRemoved()
 		r.pause(failing)
 	}
 }
 
 // pause waits until the next read of the log is due, or until the registry is closed.
 func (r *Registry[T]) pause(failing bool) {
-	ticker := time.NewTicker(trustCheckEvery)
+	ticker := time.NewTicker(syncCheckInterval)
 	defer ticker.Stop()
-	for waited := trustCheckEvery; ; waited += trustCheckEvery {
+	for waited := syncCheckInterval; ; waited += syncCheckInterval {
 		select {
 		case <-r.life.Done():
 			return
@@ -290,8 +290,8 @@ func (r *Registry[T]) pause(failing bool) {
 		case <-ticker.C:
 		}
 		// Look one tick ahead, so that the read begins before the staleness bound is exceeded.
-		unsure := failing || !r.opts.InSync(r.opts.Now().Add(trustCheckEvery))
-		if waited >= refreshEvery || unsure && waited >= retryEvery {
+		unsure := failing || !r.opts.InSync(r.opts.Now().Add(syncCheckInterval))
+		if waited >= refreshInterval || unsure && waited >= retryInterval {
 			return
 		}
 	}

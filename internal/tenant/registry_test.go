@@ -22,7 +22,7 @@ func put(t testing.TB, r *Registry[string], name string, hosts ...string) *proto
 	return made[0]
 }
 
-func TestEveryNodeKnowsATenant(t *testing.T) {
+func TestRegistryPropagatesChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newNodes(t, 3)
 		made := put(t, all.all[0], "shop", "shop.example.com")
@@ -30,7 +30,7 @@ func TestEveryNodeKnowsATenant(t *testing.T) {
 		later := all.start(t)
 		for i, r := range all.all {
 			if site := r.Find("shop.example.com:443"); site == nil || site.Version != made.Version || *site.Value() != "shop " {
-				t.Errorf("node %d: %+v", i, site)
+				t.Errorf("node %d: Find() = %+v, want the tenant shop", i, site)
 			}
 		}
 		if _, err := later.Remove(t.Context(), "shop", Condition{}); err != nil {
@@ -38,31 +38,31 @@ func TestEveryNodeKnowsATenant(t *testing.T) {
 		}
 		for i, r := range all.all { // all nodes have confirmed the removal
 			if serves(r, "shop.example.com") {
-				t.Errorf("node %d serves a removed tenant", i)
+				t.Errorf("node %d: Find() after Remove returned the tenant, want nil", i)
 			}
 		}
 	})
 }
 
-func TestLostNewsIsMadeUpFor(t *testing.T) {
+func TestRegistryRecoversFromLostNotifications(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newNodes(t, 2)
 		all.deaf = true
 		put(t, all.all[0], "shop", "shop.example.com")
-		time.Sleep(refreshEvery + time.Second)
+		time.Sleep(refreshInterval + time.Second)
 		if all.all[1].Named("shop") == nil {
-			t.Error("the node has not found the tenant after a minute")
+			t.Error("Named(shop) after the periodic refresh = nil, want the tenant")
 		}
 		put(t, all.all[0], "blog", "blog.example.com")
 		all.all[1].Fence()
 		synctest.Wait()
 		if all.all[1].Named("blog") == nil {
-			t.Error("the node has not found the tenant after a fence")
+			t.Error("Named(blog) after a staleness barrier = nil, want the tenant")
 		}
 	})
 }
 
-func TestNoHostHasTwoTenants(t *testing.T) {
+func TestPutKeepsHostsUnique(t *testing.T) {
 	all := newNodes(t, 2)
 	var wins atomic.Int32
 	var adding sync.WaitGroup
@@ -81,11 +81,11 @@ func TestNoHostHasTwoTenants(t *testing.T) {
 	}
 	adding.Wait()
 	if wins.Load() != 1 {
-		t.Errorf("%d tenants got the host", wins.Load())
+		t.Errorf("%d concurrent Puts of one host succeeded, want 1", wins.Load())
 	}
 }
 
-func TestConditions(t *testing.T) {
+func TestRegistryConditions(t *testing.T) {
 	r := newNodes(t, 1).all[0]
 	old := put(t, r, "shop")
 	known := put(t, r, "shop", "shop.example.com")
@@ -107,7 +107,7 @@ func TestConditions(t *testing.T) {
 				_, err := r.Put(t.Context(), test.condition, Draft{Name: test.tenant})
 				var refused *ConditionError
 				if !errors.As(err, &refused) || refused.Current != test.current {
-					t.Errorf("error %v, want the current version %v", err, test.current)
+					t.Errorf("Put() = %v, want a ConditionError with version %v", err, test.current)
 				}
 				return
 			}
@@ -119,10 +119,10 @@ func TestConditions(t *testing.T) {
 	}
 	var refused *ConditionError
 	if _, err := r.Remove(t.Context(), "shop", Condition{Version: old.Version}); !errors.As(err, &refused) {
-		t.Errorf("removed with an old version: %v", err)
+		t.Errorf("Remove(old version) = %v, want a ConditionError", err)
 	}
 	if _, err := r.Remove(t.Context(), "blog", Condition{}); !errors.Is(err, ErrNotFound) {
-		t.Errorf("removed an unknown tenant: %v", err)
+		t.Errorf("Remove(unknown tenant) = %v, want ErrNotFound", err)
 	}
 }
 
@@ -133,7 +133,7 @@ func definition(site *Site[string]) *proto.Tenant {
 	return site.Tenant
 }
 
-func TestATenantMadeAnewHasASpaceOfItsOwn(t *testing.T) {
+func TestPutGivesRecreatedTenantNewSpace(t *testing.T) {
 	all := newNodes(t, 2)
 	first := put(t, all.all[0], "shop", "a.example.com")
 	if _, err := all.all[1].Remove(t.Context(), "shop", Condition{}); err != nil {
@@ -141,14 +141,14 @@ func TestATenantMadeAnewHasASpaceOfItsOwn(t *testing.T) {
 	}
 	second := put(t, all.all[0], "shop", "b.example.com")
 	if first.Space() == second.Space() {
-		t.Error("the new tenant sees a record of the old one")
+		t.Errorf("Space() of the recreated tenant = %q, want a new one", second.Space())
 	}
 	if r := all.all[0]; r.Find("a.example.com") != nil || r.Find("b.example.com") == nil {
-		t.Error("its hosts are not those of the new one")
+		t.Error("Find() does not match the recreated tenant, want only its new host")
 	}
 }
 
-func TestWhatARemovedTenantHadIsSwept(t *testing.T) {
+func TestSweepDeletesRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newNodes(t, 2)
 		made := put(t, all.all[0], "shop")
@@ -169,23 +169,23 @@ func TestWhatARemovedTenantHadIsSwept(t *testing.T) {
 		}
 		synctest.Wait()
 		write(keys[1]) // by a request that began before the removal
-		time.Sleep(3 * refreshEvery)
+		time.Sleep(3 * refreshInterval)
 		for i, want := range []error{store.ErrNotFound, store.ErrNotFound, nil, store.ErrNotFound} {
 			if _, err := all.store.Get(t.Context(), keys[i]); !errors.Is(err, want) {
-				t.Errorf("%s: error %v, want %v", keys[i], err, want)
+				t.Errorf("Get(%s) = %v, want %v", keys[i], err, want)
 			}
 		}
 		for _, r := range all.all {
-			if gone := r.current.Load().gone; len(gone) != 0 {
-				t.Errorf("left to sweep: %v", gone)
+			if removed := r.current.Load().removed; len(removed) != 0 {
+				t.Errorf("unswept tenants = %v, want none", removed)
 			}
 		}
 	})
 }
 
-func TestManyTenantsAreCompactedAndFoundAgain(t *testing.T) {
+func TestCompactKeepsAllTenants(t *testing.T) {
 	all := newNodes(t, 2)
-	const n = 3 * compactAt
+	const n = 3 * compactThreshold
 	for i := range n {
 		put(t, all.all[i%2], fmt.Sprintf("t%d", i), fmt.Sprintf("t%d.example.com", i))
 		if i%5 == 4 {
@@ -198,15 +198,15 @@ func TestManyTenantsAreCompactedAndFoundAgain(t *testing.T) {
 	for i := range n {
 		removed := i%5 == 3 && i < n-1
 		if site := fresh.Find(fmt.Sprintf("t%d.example.com", i)); (site == nil) != removed {
-			t.Errorf("t%d: found %v, removed %v", i, site != nil, removed)
+			t.Errorf("Find(t%d): found = %t, want %t", i, site != nil, !removed)
 		}
 	}
-	if size := len(fresh.current.Load().record().Recent); size > 2*compactAt {
-		t.Errorf("the log has grown to %d tenants", size)
+	if size := len(fresh.current.Load().record().Recent); size > 2*compactThreshold {
+		t.Errorf("log has %d tenants, want at most %d", size, 2*compactThreshold)
 	}
 }
 
-func TestListGoesByPages(t *testing.T) {
+func TestListPaginates(t *testing.T) {
 	r := newNodes(t, 1).all[0]
 	for _, name := range []string{"c", "a", "d", "b"} {
 		put(t, r, name)
@@ -221,25 +221,25 @@ func TestListGoesByPages(t *testing.T) {
 		got += "|"
 	}
 	if got != "abc|d|" {
-		t.Errorf("got %s", got)
+		t.Errorf("List() pages = %q, want %q", got, "abc|d|")
 	}
 }
 
-func TestASpaceFindsItsTenantWithoutAllocation(t *testing.T) {
+func TestInSpaceDoesNotAllocate(t *testing.T) {
 	r := newNodes(t, 1).all[0]
 	put(t, r, "shop", "shop.example.com")
 	site := r.Named("shop")
 	space := site.Space()
 	if n := testing.AllocsPerRun(100, func() {
 		if r.InSpace(space) != site || r.InSpace("shop~1") != nil {
-			t.Fatal("a space must find its own tenant, and no other one with the same name")
+			t.Fatal("InSpace() returned the wrong tenant, want a match only for its own space")
 		}
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("InSpace() made %v allocations, want 0", n)
 	}
 }
 
-func TestResetDropsTenantsOfADivergedLog(t *testing.T) {
+func TestResetDropsDivergedTenants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newNodes(t, 1)
 		r := all.all[0]

@@ -12,14 +12,14 @@ const maxRemovals = 1024
 // that begins after the news can show whether the tenant was removed. So each read has a number, and each removal is noted with
 // the number of the read that began last. The zero value is ready to use.
 type removals struct {
-	some atomic.Bool // whether names has entries; if not, requests need no lock
+	pending atomic.Bool // whether names has entries; if not, requests need no lock
 
 	mu    sync.Mutex        // guards all below
 	reads uint64            // how many reads have begun
 	names map[string]uint64 // for each removed tenant, the number of the last read before the news
 	// Requests for a removed tenant wait for one of these channels. The key is a number from names. A later successful read
 	// closes the channel.
-	ended map[uint64]chan struct{}
+	done map[uint64]chan struct{}
 }
 
 // add notes that a tenant was removed according to news. known says whether this node knows the tenant. An unknown tenant is
@@ -31,25 +31,25 @@ func (d *removals) add(name string, known bool) {
 		return
 	}
 	if d.names == nil {
-		d.names, d.ended = map[string]uint64{}, map[uint64]chan struct{}{}
+		d.names, d.done = map[string]uint64{}, map[uint64]chan struct{}{}
 	}
 	d.names[name] = d.reads
-	if d.ended[d.reads] == nil {
-		d.ended[d.reads] = make(chan struct{})
+	if d.done[d.reads] == nil {
+		d.done[d.reads] = make(chan struct{})
 	}
-	d.some.Store(true)
+	d.pending.Store(true)
 }
 
-// about returns nil if no removal of the tenant is noted. Otherwise it returns a channel. The channel is closed when a read of
+// wait returns nil if no removal of the tenant is noted. Otherwise it returns a channel. The channel is closed when a read of
 // the log has shown whether the tenant was removed.
-func (d *removals) about(name string) <-chan struct{} {
-	if !d.some.Load() {
+func (d *removals) wait(name string) <-chan struct{} {
+	if !d.pending.Load() {
 		return nil
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if read, ok := d.names[name]; ok {
-		return d.ended[read]
+		return d.done[read]
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (d *removals) begin() uint64 {
 // confirm is called after a successful read of the log. It forgets the removals that were noted before this read began, because
 // the read has shown whether the tenants still exist.
 func (d *removals) confirm(read uint64) {
-	if !d.some.Load() {
+	if !d.pending.Load() {
 		return
 	}
 	d.mu.Lock()
@@ -75,11 +75,11 @@ func (d *removals) confirm(read uint64) {
 			delete(d.names, name)
 		}
 	}
-	for before, ended := range d.ended {
+	for before, done := range d.done {
 		if before < read {
-			close(ended)
-			delete(d.ended, before)
+			close(done)
+			delete(d.done, before)
 		}
 	}
-	d.some.Store(len(d.names) > 0)
+	d.pending.Store(len(d.names) > 0)
 }

@@ -12,17 +12,18 @@ import (
 )
 
 const (
-	// settled is the time after the removal of a tenant during which requests may still write its records. After this time, all
-	// nodes know of the removal, and all requests of the tenant have ended. A sweep that begins earlier may miss records.
-	settled = time.Minute
+	// sweepGrace is the time after the removal of a tenant during which requests may still write its records. After
+	// this time, all nodes know of the removal, and all requests of the tenant have ended. A sweep that begins earlier
+	// may miss records.
+	sweepGrace = time.Minute
 	// sweepTimeout is the time limit for one sweep.
 	sweepTimeout = 10 * time.Minute
-	// atATime is how many keys are listed before their records are deleted.
-	atATime = 1000
+	// sweepBatchSize is how many keys are listed before their records are deleted.
+	sweepBatchSize = 1000
 )
 
-// swept has the kinds of records that a sweep deletes.
-var swept = [...]proto.Kind{proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindOperation, proto.KindValue, proto.KindPurges, proto.KindOrigin, proto.KindDamaged}
+// sweptKinds has the kinds of records that a sweep deletes.
+var sweptKinds = [...]proto.Kind{proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindOperation, proto.KindValue, proto.KindPurges, proto.KindOrigin, proto.KindDamaged}
 
 // ended returns the definition that replaces the definition of a removed tenant. Without a Lister, this node cannot find the
 // records of the tenant. Then the tenant counts as swept at once.
@@ -35,11 +36,11 @@ func (r *Registry[T]) ended(t *proto.Tenant) *proto.Tenant {
 	return &end
 }
 
-// sweepOld starts a background task that deletes the records of removed tenants. It skips tenants that were removed less than a
-// minute ago.
-func (r *Registry[T]) sweepOld() {
+// sweepRemoved starts a background task that deletes the records of removed tenants. It skips tenants that were removed
+// less than a minute ago.
+func (r *Registry[T]) sweepRemoved() {
 	var old []*proto.Tenant
-	for _, t := range r.current.Load().gone {
+	for _, t := range r.current.Load().removed {
 		if r.settled(t) {
 			old = append(old, t)
 		}
@@ -56,11 +57,11 @@ func (r *Registry[T]) sweepOld() {
 }
 
 func (r *Registry[T]) settled(t *proto.Tenant) bool {
-	return r.opts.Now().Sub(t.Version.Time()) > settled
+	return r.opts.Now().Sub(t.Version.Time()) > sweepGrace
 }
 
-// sweep deletes the records of a removed tenant, to free space in the store. No request can read these records any more. If the
-// time settled has passed since the removal, sweep also marks the tenant as swept in the log.
+// sweep deletes the records of a removed tenant, to free space in the store. No request can read these records any
+// more. If the time sweepGrace has passed since the removal, sweep also marks the tenant as swept in the log.
 func (r *Registry[T]) sweep(t *proto.Tenant) {
 	if r.opts.Lister == nil {
 		return
@@ -71,7 +72,7 @@ func (r *Registry[T]) sweep(t *proto.Tenant) {
 	n, err := r.delete(ctx, t.Space())
 	if err == nil && last {
 		_, err = r.change(ctx, func(known *state[T]) ([]*proto.Tenant, error) {
-			left := known.gone[t.Space()]
+			left := known.removed[t.Space()]
 			if left == nil {
 				return nil, nil // another node has already marked the tenant as swept
 			}
@@ -89,12 +90,12 @@ func (r *Registry[T]) sweep(t *proto.Tenant) {
 	}
 }
 
-// delete deletes all records of a space, and returns their number. It lists up to atATime keys, deletes their records, and then
-// lists again. Some stores do not allow changes during a list.
+// delete deletes all records of a space, and returns their number. It lists up to sweepBatchSize keys, deletes their
+// records, and then lists again. Some stores do not allow changes during a list.
 func (r *Registry[T]) delete(ctx context.Context, space string) (n int, err error) {
-	for _, kind := range swept {
+	for _, kind := range sweptKinds {
 		for {
-			keys, err := r.some(ctx, proto.Key{Tenant: space, Kind: kind})
+			keys, err := r.listBatch(ctx, proto.Key{Tenant: space, Kind: kind})
 			if err != nil {
 				return n, err
 			}
@@ -112,18 +113,18 @@ func (r *Registry[T]) delete(ctx context.Context, space string) (n int, err erro
 	return n, nil
 }
 
-var errEnough = errors.New("enough")
+var errBatchFull = errors.New("batch is full")
 
-// some returns the keys of up to atATime records. prefix has their tenant and kind.
-func (r *Registry[T]) some(ctx context.Context, prefix proto.Key) (keys []proto.Key, err error) {
+// listBatch returns the keys of up to sweepBatchSize records. prefix has their tenant and kind.
+func (r *Registry[T]) listBatch(ctx context.Context, prefix proto.Key) (keys []proto.Key, err error) {
 	err = r.opts.Lister.List(ctx, prefix, func(key proto.Key, _ store.Record) error {
 		keys = append(keys, key)
-		if len(keys) == atATime {
-			return errEnough
+		if len(keys) == sweepBatchSize {
+			return errBatchFull
 		}
 		return nil
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errBatchFull) {
 		err = nil
 	}
 	return keys, err

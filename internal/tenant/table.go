@@ -31,10 +31,10 @@ func (s *Site[T]) Value() *T {
 
 // table finds sites by host and by name. Do not change a table that is part of the current state.
 type table[T any] struct {
-	names index[*Site[T]]          // all sites; the key is the name of the tenant
-	exact index[*Site[T]]          // sites with an exact host; the key is the host
-	under index[*Site[T]]          // sites with a wildcard; the key of *.example.com is example.com
-	gone  map[string]*proto.Tenant // removed tenants that still have records; the key is the space
+	names     index[*Site[T]]          // all sites; the key is the name of the tenant
+	exact     index[*Site[T]]          // sites with an exact host; the key is the host
+	wildcards index[*Site[T]]          // sites with a wildcard; the key of *.example.com is example.com
+	removed   map[string]*proto.Tenant // removed tenants that still have records; the key is the space
 }
 
 func newTable[T any]() *table[T] {
@@ -44,7 +44,7 @@ func newTable[T any]() *table[T] {
 // clone returns a copy that may be changed.
 func (t *table[T]) clone() *table[T] {
 	next := *t
-	next.gone = maps.Clone(t.gone)
+	next.removed = maps.Clone(t.removed)
 	return &next
 }
 
@@ -56,7 +56,7 @@ func (t *table[T]) find(host string) *Site[T] {
 		return site
 	}
 	if dot := strings.IndexByte(name, '.'); dot > 0 {
-		return t.under.get(name[dot+1:])
+		return t.wildcards.get(name[dot+1:])
 	}
 	return nil
 }
@@ -70,7 +70,7 @@ func (t *table[T]) owner(host string) *Site[T] {
 // hosts returns the index that contains a host, and the key of the host in this index. Wildcards have their own index.
 func (t *table[T]) hosts(host string) (*index[*Site[T]], string) {
 	if rest, ok := strings.CutPrefix(host, wildcard); ok {
-		return &t.under, rest
+		return &t.wildcards, rest
 	}
 	return &t.exact, host
 }
@@ -103,10 +103,10 @@ func (t *table[T]) apply(definition *proto.Tenant, build func(*Site[T]) T) (ende
 		}
 	case proto.TenantRemoved:
 		t.drop(old)
-		t.gone[space] = definition
+		t.removed[space] = definition
 	default:
 		t.drop(old)
-		delete(t.gone, space)
+		delete(t.removed, space)
 	}
 	return old
 }
@@ -157,7 +157,7 @@ func (t *table[T]) shard(i int) (tenants []*proto.Tenant) {
 			tenants = append(tenants, site.Tenant)
 		}
 	}
-	for _, removed := range t.gone {
+	for _, removed := range t.removed {
 		if shardOf(removed.Name) == i {
 			tenants = append(tenants, removed)
 		}

@@ -26,8 +26,8 @@ type Change struct {
 }
 
 const (
-	// shortestFingerprint is the minimum length of the part of a fingerprint that an operator gives.
-	shortestFingerprint = 6
+	// minFingerprintLen is the minimum length of the part of a fingerprint that an operator gives.
+	minFingerprintLen = 6
 	// maxSecrets limits the secrets of a node. To decrypt a message, a node may have to try all of them.
 	maxSecrets = 8
 )
@@ -42,8 +42,8 @@ func (c Change) check() error {
 		return nil
 	case c.Step != Use && c.Step != Remove:
 		return fmt.Errorf("%w: unknown step %.20q: use install, use or remove", ErrInvalid, c.Step)
-	case len(c.Fingerprint) < shortestFingerprint:
-		return fmt.Errorf("%w: give at least %d characters of the secret's fingerprint; klatch keyring list shows them", ErrInvalid, shortestFingerprint)
+	case len(c.Fingerprint) < minFingerprintLen:
+		return fmt.Errorf("%w: give at least %d characters of the secret's fingerprint; klatch keyring list shows them", ErrInvalid, minFingerprintLen)
 	}
 	return nil
 }
@@ -79,9 +79,9 @@ func (c Change) apply(secrets []secret.Secret) ([]secret.Secret, error) {
 	return others, nil
 }
 
-// complete returns the full fingerprint of the secret whose fingerprint begins with part. It returns ErrRefused if no
-// secret matches, or more than one.
-func complete(part string, nodes []Node) (string, error) {
+// resolveFingerprint returns the full fingerprint of the secret whose fingerprint begins with part. It returns
+// ErrRefused if no secret matches, or more than one.
+func resolveFingerprint(part string, nodes []Node) (string, error) {
 	var found []string
 	for _, n := range nodes {
 		for _, fingerprint := range slices.Concat(n.Secrets, n.Saved) {

@@ -14,7 +14,7 @@ const (
 	newOne = "0000bbbb33334444"
 )
 
-func TestAChangeThatNoClusterCouldMakeIsInvalid(t *testing.T) {
+func TestChangeCheckRejectsInvalid(t *testing.T) {
 	for name, c := range map[string]Change{
 		"no step":                 {},
 		"another step":            {Step: "replace", Fingerprint: oldOne},
@@ -24,12 +24,12 @@ func TestAChangeThatNoClusterCouldMakeIsInvalid(t *testing.T) {
 		"too short a fingerprint": {Step: Remove, Fingerprint: oldOne[:5]},
 	} {
 		if err := c.check(); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: check() = %v, want ErrInvalid", name, err)
 		}
 	}
 }
 
-func TestEachStepChangesTheSecretsOfANode(t *testing.T) {
+func TestChangeApply(t *testing.T) {
 	a, b, c := secret.New(), secret.New(), secret.New()
 	all := []secret.Secret{a, b, c}
 	many := slices.Repeat(all, 3)[:maxSecrets]
@@ -50,29 +50,29 @@ func TestEachStepChangesTheSecretsOfANode(t *testing.T) {
 		before := slices.Clone(tt.before)
 		got, err := tt.change.apply(tt.before)
 		if !slices.Equal(got, tt.want) || errors.Is(err, ErrInvalid) != (tt.want == nil) {
-			t.Errorf("%s: %v, %v; want %v", name, got, err, tt.want)
+			t.Errorf("%s: apply() = %v, %v, want %v", name, got, err, tt.want)
 		}
 		if !slices.Equal(tt.before, before) {
-			t.Errorf("%s has written into the secrets before", name)
+			t.Errorf("%s: apply() modified its argument, want it unchanged", name)
 		}
 	}
 }
 
-func TestAFingerprintIsCompletedIfOneSecretAloneBeginsWithIt(t *testing.T) {
+func TestResolveFingerprintNeedsUniquePrefix(t *testing.T) {
 	nodes := []Node{
 		{Name: "n1", Secrets: []string{oldOne, newOne}, Saved: []string{oldOne}},
 		{Name: "n2", Secrets: []string{oldOne}, Saved: []string{oldOne}},
 		{Name: "n3", Problem: "it is not heard"},
 	}
 	for part, want := range map[string]string{oldOne: oldOne, "0000AA": oldOne, "0000bbbb": newOne, "0000": "", "ffffff": ""} {
-		got, err := complete(part, nodes)
+		got, err := resolveFingerprint(part, nodes)
 		if got != want || (err == nil) != (want != "") {
-			t.Errorf("%s is completed to %q, %v; want %q", part, got, err, want)
+			t.Errorf("resolveFingerprint(%q) = %q, %v, want %q", part, got, err, want)
 		}
 	}
 }
 
-func TestTheGuardNamesTheNodeThatWouldBeShutOut(t *testing.T) {
+func TestChangeGuardNamesLockedOutNode(t *testing.T) {
 	both := []string{oldOne, newOne}
 	whole := Node{Name: "n1", Secrets: both, Saved: both}
 	turned := Node{Name: "n1", Secrets: []string{newOne, oldOne}, Saved: []string{newOne, oldOne}}
@@ -99,9 +99,9 @@ func TestTheGuardNamesTheNodeThatWouldBeShutOut(t *testing.T) {
 		err := tt.change.guard(tt.nodes, tt.unseen)
 		switch {
 		case tt.says == "" && err != nil:
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: guard() = %v, want nil", name, err)
 		case tt.says != "" && (!errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), tt.says)):
-			t.Errorf("%s: %v, want a refusal with %q", name, err, tt.says)
+			t.Errorf("%s: guard() = %v, want ErrRefused with %q", name, err, tt.says)
 		}
 	}
 }

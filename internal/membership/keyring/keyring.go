@@ -104,7 +104,7 @@ func (r *Rotation) Change(ctx context.Context, c Change) ([]Node, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	reply, err := cluster.Call(ctx, r.opts.Peers, r.first(), changeMethod, c)
+	reply, err := cluster.Call(ctx, r.opts.Peers, r.coordinator(), changeMethod, c)
 	if err != nil {
 		return nil, err
 	}
@@ -129,17 +129,17 @@ func (r refusal) Error() string { return string(r) }
 // Is makes errors.Is find ErrRefused.
 func (r refusal) Is(target error) bool { return target == ErrRefused }
 
-// first returns the name of the node that all changes go through.
-func (r *Rotation) first() string {
+// coordinator returns the name of the node that all changes go through.
+func (r *Rotation) coordinator() string {
 	members := r.opts.Peers.Members() // sorted by name
 	return members[slices.IndexFunc(members, func(m cluster.Member) bool { return m.Alive })].Name
 }
 
 // Register adds the RPC handlers of r to mux.
 func (r *Rotation) Register(mux *cluster.Mux) {
-	cluster.Handle(mux, listMethod, func(context.Context, struct{}) (report, error) { return r.own(nil), nil })
+	cluster.Handle(mux, listMethod, func(context.Context, struct{}) (report, error) { return r.localReport(nil), nil })
 	cluster.Handle(mux, applyMethod, func(_ context.Context, c Change) (report, error) {
-		return r.own(r.apply(c)), nil
+		return r.localReport(r.apply(c)), nil
 	})
 	cluster.Handle(mux, changeMethod, func(ctx context.Context, c Change) (changeReply, error) {
 		return r.change(ctx, c), nil
@@ -153,7 +153,7 @@ func (r *Rotation) change(ctx context.Context, c Change) changeReply {
 	view := collect(ctx, r.opts.Peers, listMethod, struct{}{})
 	var err error
 	if c.Step != Install {
-		c.Fingerprint, err = complete(c.Fingerprint, view.nodes)
+		c.Fingerprint, err = resolveFingerprint(c.Fingerprint, view.nodes)
 	}
 	if err == nil {
 		err = c.guard(view.nodes, view.unseen)
@@ -168,7 +168,7 @@ func (r *Rotation) change(ctx context.Context, c Change) changeReply {
 func (r *Rotation) apply(c Change) error {
 	r.saving.Lock()
 	defer r.saving.Unlock()
-	secrets, err := r.take(c)
+	secrets, err := r.applyInMemory(c)
 	if err != nil {
 		return err
 	}
@@ -181,8 +181,8 @@ func (r *Rotation) apply(c Change) error {
 	return nil
 }
 
-// take changes the secrets in memory and the keys of the ring. It returns the new secrets.
-func (r *Rotation) take(c Change) ([]secret.Secret, error) {
+// applyInMemory changes the secrets in memory and the keys of the ring. It returns the new secrets.
+func (r *Rotation) applyInMemory(c Change) ([]secret.Secret, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	secrets, err := c.apply(r.secrets)
@@ -237,8 +237,8 @@ type report struct {
 	Unseen []string `json:"unseen,omitempty"`
 }
 
-// own returns the report of this node. failed is the error of the step that was just applied, or nil.
-func (r *Rotation) own(failed error) report {
+// localReport returns the report of this node. failed is the error of the step that was just applied, or nil.
+func (r *Rotation) localReport(failed error) report {
 	n := report{Node: Node{Secrets: secret.Fingerprints(r.Secrets())}, Unseen: r.opts.Peers.Unseen()}
 	n.Restarting = r.opts.Restarting != nil && r.opts.Restarting()
 	saved, err := r.saved()

@@ -16,52 +16,52 @@ import (
 
 // check finds out which nodes are alive, and passes them to Options.Report. A node is alive if gossip hears it. For all other
 // nodes, check reads their records in the store.
-func (p *Monitor) check(began time.Time) error {
-	index, err := p.readIndex()
+func (m *Monitor) check(began time.Time) error {
+	index, err := m.readIndex()
 	if err != nil {
 		return err
 	}
 	names := index.Names
-	alive := []proto.Sender{p.opts.Self}
+	alive := []proto.Sender{m.opts.Self}
 	var unreachable []Node
 	var stale []string
 	for _, name := range names {
-		if name == p.opts.Self.Node {
+		if name == m.opts.Self.Node {
 			continue
 		}
-		if incarnation, ok := p.opts.Incarnation(name); ok {
+		if incarnation, ok := m.opts.Incarnation(name); ok {
 			alive = append(alive, proto.Sender{Node: name, Incarnation: incarnation})
-			delete(p.seen, name)
+			delete(m.seen, name)
 			continue
 		}
-		record, age, err := p.read(name)
+		record, age, err := m.read(name)
 		switch {
 		case err != nil:
 			return err
-		case record.CAS != 0 && age <= lapseAfter:
+		case record.CAS != 0 && age <= recordTTL:
 			decoded, _ := proto.DecodeNodeRecord(record.Value) // if this fails, only the boot is unknown
 			alive = append(alive, proto.Sender{Node: name, Incarnation: decoded.Incarnation})
-			unreachable = append(unreachable, Node{name, decoded.Address, p.seen[name].renewals >= renewalsOfTheLiving})
-		case age > forgetAfter:
+			unreachable = append(unreachable, Node{name, decoded.Address, m.seen[name].renewals >= minRenewals})
+		case age > pruneAfter:
 			stale = append(stale, name)
 		}
 	}
-	if p.missed(index, alive) {
-		p.opts.Missed()
+	if m.missed(index, alive) {
+		m.opts.Missed()
 	}
-	p.opts.Report(began, alive)
-	p.opts.Unreachable(unreachable)
-	maps.DeleteFunc(p.seen, func(name string, _ *observed) bool { return !slices.Contains(names, name) })
-	p.unlisted.Store(!slices.Contains(names, p.opts.Self.Node))
-	p.stale.Store(&stale)
+	m.opts.Report(began, alive)
+	m.opts.Unreachable(unreachable)
+	maps.DeleteFunc(m.seen, func(name string, _ *observed) bool { return !slices.Contains(names, name) })
+	m.unlisted.Store(!slices.Contains(names, m.opts.Self.Node))
+	m.stale.Store(&stale)
 	return nil
 }
 
 // missed reports whether a node has registered since the previous check and is gone already. It also reports true if the index
 // cannot show that, because it was lost or too many nodes have registered.
-func (p *Monitor) missed(index proto.NodeIndex, alive []proto.Sender) bool {
-	before, first := p.registrations, !p.checked
-	p.registrations, p.checked = index.Registrations, true
+func (m *Monitor) missed(index proto.NodeIndex, alive []proto.Sender) bool {
+	before, first := m.registrations, !m.checked
+	m.registrations, m.checked = index.Registrations, true
 	if first {
 		return false // the caller has used nothing from memory yet
 	}
@@ -79,25 +79,25 @@ type observed struct {
 	renewals int // how often the record has changed
 }
 
-// renewalsOfTheLiving is how often a node that gossip does not hear must renew its record before the node counts as certainly alive.
-// The first change may come from a node that has just started, and that gossip will hear in a moment.
-const renewalsOfTheLiving = 2
+// minRenewals is how often a node that gossip does not hear must renew its record before the node counts as certainly
+// alive. The first change may come from a node that has just started, and that gossip will hear in a moment.
+const minRenewals = 2
 
 // read returns the record of a node. age is how long the record has not changed. If the store has no record, CAS is 0, and age is
 // how long the record has been missing.
-func (p *Monitor) read(name string) (record store.Record, age time.Duration, err error) {
-	now := p.opts.Now()
-	ctx, cancel := context.WithTimeout(p.ctx, storeTimeout)
+func (m *Monitor) read(name string) (record store.Record, age time.Duration, err error) {
+	now := m.opts.Now()
+	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
 	defer cancel()
-	record, err = p.opts.Store.Get(ctx, proto.NodeKey(p.opts.Tenant, name))
+	record, err = m.opts.Store.Get(ctx, proto.NodeKey(m.opts.Tenant, name))
 	// The node itself soon replaces a damaged record.
 	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrDamaged) {
 		return record, 0, fmt.Errorf("read the record of node %s: %w", name, err)
 	}
-	if p.seen[name] == nil {
-		p.seen[name] = &observed{cas: record.CAS}
+	if m.seen[name] == nil {
+		m.seen[name] = &observed{cas: record.CAS}
 	}
-	seen := p.seen[name]
+	seen := m.seen[name]
 	if seen.cas != record.CAS && record.CAS != 0 {
 		seen.cas = record.CAS
 		seen.renewals++
@@ -106,41 +106,41 @@ func (p *Monitor) read(name string) (record store.Record, age time.Duration, err
 }
 
 // list registers this node in the index of all nodes if necessary, and removes the stale names from the index.
-func (p *Monitor) list() error {
-	defer p.exclusively()()
+func (m *Monitor) list() error {
+	defer m.lockWrites()()
 	var stale []string
-	if found := p.stale.Swap(nil); found != nil {
+	if found := m.stale.Swap(nil); found != nil {
 		stale = *found
 	}
-	if p.unlisted.Swap(false) {
-		p.listed = false
+	if m.unlisted.Swap(false) {
+		m.listed = false
 	}
-	if p.gone || p.listed && len(stale) == 0 {
+	if m.gone || m.listed && len(stale) == 0 {
 		return nil
 	}
-	err := p.edit(p.ctx, func(names []string) []string {
+	err := m.edit(m.ctx, func(names []string) []string {
 		for _, name := range stale {
 			names = without(names, name)
 		}
-		return append(without(names, p.opts.Self.Node), p.opts.Self.Node)
+		return append(without(names, m.opts.Self.Node), m.opts.Self.Node)
 	})
-	p.listed = p.listed || err == nil
+	m.listed = m.listed || err == nil
 	return err
 }
 
 // index reads and writes the list of all nodes.
-func (p *Monitor) index() record.Uncached[proto.NodeIndex] {
+func (m *Monitor) index() record.Uncached[proto.NodeIndex] {
 	return record.Uncached[proto.NodeIndex]{
-		Store: p.opts.Store, Decode: proto.DecodeNodeIndex,
+		Store: m.opts.Store, Decode: proto.DecodeNodeIndex,
 		Corrupt: func() (empty proto.NodeIndex) { return empty }, // all live nodes soon add themselves again
 	}
 }
 
 // readIndex returns the index of all nodes. It is empty if the store has none.
-func (p *Monitor) readIndex() (none proto.NodeIndex, err error) {
-	ctx, cancel := context.WithTimeout(p.ctx, storeTimeout)
+func (m *Monitor) readIndex() (none proto.NodeIndex, err error) {
+	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
 	defer cancel()
-	index, err := p.index().Get(ctx, proto.NodeIndexKey(p.opts.Tenant), record.Want{})
+	index, err := m.index().Get(ctx, proto.NodeIndexKey(m.opts.Tenant), record.Want{})
 	if errors.Is(err, store.ErrNotFound) {
 		return none, nil
 	}
@@ -152,16 +152,16 @@ func (p *Monitor) readIndex() (none proto.NodeIndex, err error) {
 
 // edit replaces the names in the index by the names that change returns. It also adds a registration of this node if there
 // is no current one. The caller holds writing.
-func (p *Monitor) edit(ctx context.Context, change func(names []string) []string) error {
+func (m *Monitor) edit(ctx context.Context, change func(names []string) []string) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	_, err := record.Update(ctx, p.index(), proto.NodeIndexKey(p.opts.Tenant), func(old proto.NodeIndex) (*record.Write[proto.NodeIndex], error) {
+	_, err := record.Update(ctx, m.index(), proto.NodeIndexKey(m.opts.Tenant), func(old proto.NodeIndex) (*record.Write[proto.NodeIndex], error) {
 		next := old
 		next.Names = change(slices.Clone(old.Names))
 		slices.Sort(next.Names)
-		if !p.listed {
+		if !m.listed {
 			next.Registrations++
-			next.Recent = append(slices.Clone(old.Recent[max(len(old.Recent)+1-maxRecent, 0):]), p.opts.Self)
+			next.Recent = append(slices.Clone(old.Recent[max(len(old.Recent)+1-maxRecent, 0):]), m.opts.Self)
 		} else if slices.Equal(next.Names, old.Names) {
 			return nil, nil
 		}

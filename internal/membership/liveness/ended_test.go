@@ -9,11 +9,11 @@ import (
 	"klatch/store/memory"
 )
 
-func TestOnlyTheStoreSaysThatABootHasEnded(t *testing.T) {
+func TestEndedRequiresProofFromStore(t *testing.T) {
 	records := memory.New(memory.Options{})
 	incarnation := proto.Sender{Node: "n1", Incarnation: 7}
 	if !Ended(records, "t", incarnation) {
-		t.Error("one without a record has not ended")
+		t.Error("Ended() without a record = false, want true")
 	}
 	put := func(value []byte) {
 		if _, err := records.Put(context.Background(), proto.NodeKey("t", "n1"), value, store.PutOptions{TTL: store.Forever}); err != nil {
@@ -30,13 +30,13 @@ func TestOnlyTheStoreSaysThatABootHasEnded(t *testing.T) {
 	} {
 		put(test.value)
 		if Ended(records, "t", incarnation) != test.ended {
-			t.Errorf("%s: ended is %v", name, !test.ended)
+			t.Errorf("%s: Ended() = %t, want %t", name, !test.ended, test.ended)
 		}
 	}
 	if err := records.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if Ended(records, "t", incarnation) {
-		t.Error("a boot has ended because the store does not answer")
+		t.Error("Ended() with the store unavailable = true, want false")
 	}
 }

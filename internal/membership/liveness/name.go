@@ -14,31 +14,31 @@ import (
 //
 //   - At its start, a node replaces the record that it finds. Usually the process that wrote it is dead.
 //   - If this process is alive, it finds its record replaced, and writes it again. The new node then gives way.
-//   - A node that has not renewed its record for lapseAfter has lost its name to the one that has replaced it.
-func (p *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
-	key := proto.NodeKey(p.opts.Tenant, p.opts.Self.Node)
+//   - A node that has not renewed its record for recordTTL has lost its name to the one that has replaced it.
+func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
+	key := proto.NodeKey(m.opts.Tenant, m.opts.Self.Node)
 	put := func(cas store.CAS) (store.CAS, error) {
-		record := proto.NodeRecord{Incarnation: p.opts.Self.Incarnation, Address: p.opts.Address}
-		return p.opts.Store.Put(ctx, key, record.Encode(), store.PutOptions{CAS: cas, TTL: lapseAfter})
+		record := proto.NodeRecord{Incarnation: m.opts.Self.Incarnation, Address: m.opts.Address}
+		return m.opts.Store.Put(ctx, key, record.Encode(), store.PutOptions{CAS: cas, TTL: recordTTL})
 	}
-	first := p.renewed.IsZero()
+	first := m.renewed.IsZero()
 	if !first {
-		cas, err := put(p.cas)
+		cas, err := put(m.cas)
 		if !errors.Is(err, store.ErrConflict) && !errors.Is(err, store.ErrNotFound) {
 			return cas, err
 		}
 	}
-	found, err := p.opts.Store.Get(ctx, key)
+	found, err := m.opts.Store.Get(ctx, key)
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return 0, err
 	}
-	if other, err := proto.DecodeNodeRecord(found.Value); found.CAS != 0 && err == nil && other.Incarnation != p.opts.Self.Incarnation {
+	if other, err := proto.DecodeNodeRecord(found.Value); found.CAS != 0 && err == nil && other.Incarnation != m.opts.Self.Incarnation {
 		switch {
 		case first:
-			p.replaced = other.Incarnation
-		case other.Incarnation == p.replaced, clock.Elapsed(p.renewed, now) > lapseAfter:
-			p.gone = true
-			p.opts.Taken(other)
+			m.replaced = other.Incarnation
+		case other.Incarnation == m.replaced, clock.Elapsed(m.renewed, now) > recordTTL:
+			m.gone = true
+			m.opts.Taken(other)
 			return 0, nil
 		}
 	}

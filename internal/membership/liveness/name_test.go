@@ -29,59 +29,59 @@ func startNamed(t *testing.T, backing store.Store, incarnation uint64) (m *Monit
 	return m, taken
 }
 
-func TestTheSecondLiveNodeOfANameGivesWay(t *testing.T) {
+func TestMonitorDuplicateNameYields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		_, firstGone := startNamed(t, backing, 1)
-		wait(renewEvery / 2)
+		wait(renewInterval / 2)
 		second, secondGone := startNamed(t, backing, 2)
-		wait(2*renewEvery + checkEvery)
+		wait(2*renewInterval + checkInterval)
 		if len(firstGone) != 0 || len(secondGone) != 1 || <-secondGone != 1 {
-			t.Fatalf("%d times the first gives way, and %d times the second", len(firstGone), len(secondGone))
+			t.Fatalf("Taken calls = %d and %d, want 0 and 1", len(firstGone), len(secondGone))
 		}
 		if err := second.Leave(t.Context()); err != nil {
 			t.Error(err)
 		}
 		if Ended(backing, "default", proto.Sender{Node: "n", Incarnation: 1}) {
-			t.Error("the second has deleted the record of the first")
+			t.Error("Ended(first) after the second left = true, want false")
 		}
 	})
 }
 
-func TestANodeThatCrashedIsReplacedAtOnce(t *testing.T) {
+func TestMonitorReplacesCrashedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		first, _ := startNamed(t, backing, 1)
 		first.Close()
 		_, gone := startNamed(t, backing, 2)
 		if !Ended(backing, "default", proto.Sender{Node: "n", Incarnation: 1}) {
-			t.Error("the record is still from the first")
+			t.Error("Ended(crashed node) = false, want true")
 		}
-		wait(2 * lapseAfter)
+		wait(2 * recordTTL)
 		if len(gone) != 0 {
-			t.Error("the second gives way to a dead node")
+			t.Errorf("Taken calls = %d, want 0", len(gone))
 		}
 	})
 }
 
-func TestANodeThatWasAwayTooLongHasLostItsName(t *testing.T) {
+func TestMonitorLosesNameAfterExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		away := fake.NewStore(backing)
 		_, firstGone := startNamed(t, away, 1)
 		away.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
-		wait(lapseAfter)
+		wait(recordTTL)
 		_, secondGone := startNamed(t, backing, 2)
-		wait(renewEvery)
+		wait(renewInterval)
 		away.Inject(fake.Get|fake.Put, nil)
-		wait(2 * renewEvery)
+		wait(2 * renewInterval)
 		if len(firstGone) != 1 || len(secondGone) != 0 {
-			t.Errorf("%d times the first gives way, and %d times the second", len(firstGone), len(secondGone))
+			t.Errorf("Taken calls = %d and %d, want 1 and 0", len(firstGone), len(secondGone))
 		}
 	})
 }
 
-func TestANodeThatGossipDoesNotHearIsReportedWithItsAddress(t *testing.T) {
+func TestMonitorReportsUnreachableNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		unreachable := make(chan []Node, 100)
@@ -97,23 +97,23 @@ func TestANodeThatGossipDoesNotHearIsReportedWithItsAddress(t *testing.T) {
 		t.Cleanup(m.Close)
 		other, _ := startNamed(t, backing, 1)
 		last := func() (nodes []Node) {
-			wait(checkEvery)
+			wait(checkInterval)
 			for len(unreachable) > 0 {
 				nodes = <-unreachable
 			}
 			return nodes
 		}
 		if got := last(); len(got) != 1 || got[0] != (Node{Name: "n", Address: "10.0.0.1:7946"}) {
-			t.Errorf("unheard are %+v", got)
+			t.Errorf("Unreachable got %+v, want n with its address", got)
 		}
-		wait(renewalsOfTheLiving * renewEvery)
+		wait(minRenewals * renewInterval)
 		if got := last(); len(got) != 1 || !got[0].Renews {
-			t.Errorf("unheard are %+v, want one that is certainly alive", got)
+			t.Errorf("Unreachable got %+v, want one node with Renews set", got)
 		}
 		other.Close()
-		wait(lapseAfter)
+		wait(recordTTL)
 		if got := last(); len(got) != 0 {
-			t.Errorf("unheard are %+v, want none after its record has lapsed", got)
+			t.Errorf("Unreachable got %+v, want none after the record expired", got)
 		}
 	})
 }

@@ -8,9 +8,9 @@ import (
 	"klatch/store"
 )
 
-// TestATenantThatEndsBeforeItIsKnownStaysAway removes a tenant while another node reads the log. The answer to this read still
+// TestRemoveOvertakesSlowRefresh removes a tenant while another node reads the log. The answer to this read still
 // has the tenant.
-func TestATenantThatEndsBeforeItIsKnownStaysAway(t *testing.T) {
+func TestRemoveOvertakesSlowRefresh(t *testing.T) {
 	all := newNodes(t, 1)
 	put(t, all.all[0], "blog") // so that the store has a log
 	slow := fake.NewStore(all.store)
@@ -40,13 +40,13 @@ func TestATenantThatEndsBeforeItIsKnownStaysAway(t *testing.T) {
 	<-read // the second read has begun, so the first one was applied
 	close(arrive)
 	if serves(late, "shop.example.com") {
-		t.Error("a node serves a tenant although it has confirmed the removal")
+		t.Error("Find() after a confirmed removal returned the tenant, want nil")
 	}
 }
 
-// TestWhatWasMadeForATenantEnds uses a tenant, then changes it, and then removes it. The tenant is not used after the change.
+// TestRemoveCallsEnded uses a tenant, then changes it, and then removes it. The tenant is not used after the change.
 // Options.Ended must still be called.
-func TestWhatWasMadeForATenantEnds(t *testing.T) {
+func TestRemoveCallsEnded(t *testing.T) {
 	ended := make(chan string, 1)
 	all := newNodes(t, 1)
 	r := all.all[0]
@@ -65,8 +65,8 @@ func TestWhatWasMadeForATenantEnds(t *testing.T) {
 	}
 }
 
-// TestARestoredStoreBringsItsTenantsBack removes a tenant, and then restores an older log that still has the tenant.
-func TestARestoredStoreBringsItsTenantsBack(t *testing.T) {
+// TestRefreshAfterRestore removes a tenant, and then restores an older log that still has the tenant.
+func TestRefreshAfterRestore(t *testing.T) {
 	all := newNodes(t, 1)
 	r, key := all.all[0], proto.TenantLogKey("default")
 	put(t, r, "shop", "shop.example.com")
@@ -85,11 +85,11 @@ func TestARestoredStoreBringsItsTenantsBack(t *testing.T) {
 	}
 }
 
-func TestAMissingTenantCannotBeRemovedUnderAnyCondition(t *testing.T) {
+func TestRemoveMissingTenantFails(t *testing.T) {
 	r := newNodes(t, 1).all[0]
 	for _, condition := range []Condition{{}, {Absent: true}, {Exists: true}} {
 		if _, err := r.Remove(t.Context(), "shop", condition); err == nil {
-			t.Errorf("%+v: the tenant was removed", condition)
+			t.Errorf("Remove(%+v) = nil, want an error", condition)
 		}
 	}
 }

@@ -26,18 +26,19 @@ import (
 )
 
 const (
-	// renewEvery is how often a node renews its record. If the record was not renewed for lapseAfter, the node counts as dead.
-	renewEvery = 3 * time.Second
-	lapseAfter = 10 * time.Second
-	// checkEvery is how often a node checks which other nodes are alive.
-	checkEvery = time.Second
-	// forgetAfter is how long the index keeps the name of a node after its record has expired.
-	forgetAfter = time.Minute
+	// renewInterval is how often a node renews its record. If the record was not renewed for recordTTL, the node counts
+	// as dead.
+	renewInterval = 3 * time.Second
+	recordTTL     = 10 * time.Second
+	// checkInterval is how often a node checks which other nodes are alive.
+	checkInterval = time.Second
+	// pruneAfter is how long the index keeps the name of a node after its record has expired.
+	pruneAfter = time.Minute
 	// maxRecent is how many registrations the index lists.
 	maxRecent = 32
-	// stallAfter is how long a check may take before the store counts as down. It is short enough that the nodes have
+	// stallTimeout is how long a check may take before the store counts as down. It is short enough that the nodes have
 	// confirmed an outage to each other before their last successful checks are three seconds old.
-	stallAfter = 500 * time.Millisecond
+	stallTimeout = 500 * time.Millisecond
 	// storeTimeout is the time limit for one operation on the store.
 	storeTimeout = 2 * time.Second
 )
@@ -133,110 +134,110 @@ func Start(opts Options) (*Monitor, error) {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	p := &Monitor{
+	m := &Monitor{
 		opts:    opts,
 		ready:   make(chan struct{}),
 		writing: make(chan struct{}, 1),
 		seen:    map[string]*observed{},
 	}
-	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.tasks.Go(p.run)
-	return p, nil
+	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.tasks.Go(m.run)
+	return m, nil
 }
 
-// exclusively waits until no other goroutine writes the record of this node. Call the result at the end.
-func (p *Monitor) exclusively() (end func()) {
-	p.writing <- struct{}{}
-	return func() { <-p.writing }
+// lockWrites waits until no other goroutine writes the record of this node. Call the result at the end.
+func (m *Monitor) lockWrites() (end func()) {
+	m.writing <- struct{}{}
+	return func() { <-m.writing }
 }
 
 // Ready returns a channel that is closed after the first successful check. By then, the store has the record of this node, unless
 // it refuses writes: a node that starts while the disk is full must still answer reads.
-func (p *Monitor) Ready() <-chan struct{} { return p.ready }
+func (m *Monitor) Ready() <-chan struct{} { return m.ready }
 
 // Leave removes this node from the store. Call it while the other nodes still hear this node by gossip. If Leave fails, the other
 // nodes believe that this node is alive until its record expires.
-func (p *Monitor) Leave(ctx context.Context) error {
-	defer p.exclusively()()
-	if p.gone {
+func (m *Monitor) Leave(ctx context.Context) error {
+	defer m.lockWrites()()
+	if m.gone {
 		return nil
 	}
-	p.gone = true
-	p.noteLapse(p.opts.Now())
+	m.gone = true
+	m.checkExpiry(m.opts.Now())
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	key := proto.NodeKey(p.opts.Tenant, p.opts.Self.Node)
-	err := p.opts.Store.Delete(ctx, key, store.Any)
+	key := proto.NodeKey(m.opts.Tenant, m.opts.Self.Node)
+	err := m.opts.Store.Delete(ctx, key, store.Any)
 	if err == nil || errors.Is(err, store.ErrNotFound) {
-		err = p.edit(ctx, func(names []string) []string { return without(names, p.opts.Self.Node) })
+		err = m.edit(ctx, func(names []string) []string { return without(names, m.opts.Self.Node) })
 	}
 	if err != nil {
-		return fmt.Errorf("delete the record of node %s from the store: %w; the other nodes believe that it is alive for up to %v", p.opts.Self.Node, err, lapseAfter)
+		return fmt.Errorf("delete the record of node %s from the store: %w; the other nodes believe that it is alive for up to %v", m.opts.Self.Node, err, recordTTL)
 	}
 	return nil
 }
 
-// awaitEvery is the pause between two looks at the nodes that leave.
-const awaitEvery = 20 * time.Millisecond
+// awaitInterval is the pause between two looks at the nodes that leave.
+const awaitInterval = 20 * time.Millisecond
 
 // AwaitLeaving waits until all other nodes that are leaving have removed themselves from the store, or until ctx ends. If the nodes
 // hold the data of the store together, the others need this node until then. Call it after Leave.
-func (p *Monitor) AwaitLeaving(ctx context.Context, isLeaving func(node string) bool) {
+func (m *Monitor) AwaitLeaving(ctx context.Context, isLeaving func(node string) bool) {
 	for {
-		index, err := p.readIndex()
-		if err != nil || !slices.ContainsFunc(index.Names, isLeaving) || clock.Sleep(ctx, awaitEvery) != nil {
+		index, err := m.readIndex()
+		if err != nil || !slices.ContainsFunc(index.Names, isLeaving) || clock.Sleep(ctx, awaitInterval) != nil {
 			return
 		}
 	}
 }
 
 // Close stops the monitor. The record stays in the store until it expires, as after a crash.
-func (p *Monitor) Close() {
-	p.cancel()
-	p.tasks.Close()
+func (m *Monitor) Close() {
+	m.cancel()
+	m.tasks.Close()
 }
 
 // run writes the record of this node and the index. The checks have their own goroutine, so that slow writes do not delay
 // them. They begin when this node is registered.
-func (p *Monitor) run() {
+func (m *Monitor) run() {
 	watching, failing := false, false
 	for {
-		began := p.opts.Now()
-		err := p.renew()
+		began := m.opts.Now()
+		err := m.renew()
 		if err == nil || refused(err) { // a full store may still accept a change of the index
-			err = cmp.Or(p.list(), err)
+			err = cmp.Or(m.list(), err)
 		}
-		p.report(&failing, "write", err)
+		m.report(&failing, "write", err)
 		switch {
 		case watching:
 		case err == nil || refused(err):
 			watching = true
-			p.tasks.Go(p.watch)
+			m.tasks.Go(m.watch)
 		default:
-			p.opts.Down(began)
+			m.opts.Down(began)
 		}
-		if clock.Sleep(p.ctx, checkEvery) != nil {
+		if clock.Sleep(m.ctx, checkInterval) != nil {
 			return
 		}
 	}
 }
 
-// watch begins a check every checkEvery.
-func (p *Monitor) watch() {
+// watch begins a check every checkInterval.
+func (m *Monitor) watch() {
 	first, failing := true, false
 	for {
-		began, next := p.opts.Now(), time.Now().Add(checkEvery)
-		stalled := time.AfterFunc(stallAfter, func() { p.opts.Down(began) })
-		err := p.check(began)
+		began, next := m.opts.Now(), time.Now().Add(checkInterval)
+		stalled := time.AfterFunc(stallTimeout, func() { m.opts.Down(began) })
+		err := m.check(began)
 		if stalled.Stop() && err != nil {
-			p.opts.Down(began)
+			m.opts.Down(began)
 		}
-		p.report(&failing, "read", err)
+		m.report(&failing, "read", err)
 		if first && err == nil {
 			first = false
-			close(p.ready)
+			close(m.ready)
 		}
-		if clock.Sleep(p.ctx, time.Until(next)) != nil {
+		if clock.Sleep(m.ctx, time.Until(next)) != nil {
 			return
 		}
 	}
@@ -249,43 +250,43 @@ func refused(err error) bool {
 }
 
 // report logs the first of several failures, and the next success. failing is whether the previous attempt failed.
-func (p *Monitor) report(failing *bool, verb string, err error) {
-	if p.ctx.Err() != nil {
+func (m *Monitor) report(failing *bool, verb string, err error) {
+	if m.ctx.Err() != nil {
 		return
 	}
 	switch {
 	case err != nil && !*failing:
-		p.opts.Logger.Warn("cannot "+verb+" the node records in the store", zap.Error(err))
+		m.opts.Logger.Warn("cannot "+verb+" the node records in the store", zap.Error(err))
 	case err == nil && *failing:
-		p.opts.Logger.Info("can " + verb + " the node records in the store again")
+		m.opts.Logger.Info("can " + verb + " the node records in the store again")
 	}
 	*failing = err != nil
 }
 
-// noteLapse makes this node register again if its record may have expired: the others then count it as dead, and would miss its
-// next writes if it left before their next check. The caller holds writing.
-func (p *Monitor) noteLapse(now time.Time) {
-	if clock.Elapsed(p.renewed, now) > lapseAfter-time.Second { // some stores round a deadline to seconds
-		p.listed = false
+// checkExpiry makes this node register again if its record may have expired: the others then count it as dead, and
+// would miss its next writes if it left before their next check. The caller holds writing.
+func (m *Monitor) checkExpiry(now time.Time) {
+	if clock.Elapsed(m.renewed, now) > recordTTL-time.Second { // some stores round a deadline to seconds
+		m.listed = false
 	}
 }
 
 // renew writes this node's record if it is due.
-func (p *Monitor) renew() error {
-	defer p.exclusively()()
-	now := p.opts.Now()
-	if p.gone || p.opts.Paused() || !p.renewed.IsZero() && now.Sub(p.renewed) < renewEvery {
+func (m *Monitor) renew() error {
+	defer m.lockWrites()()
+	now := m.opts.Now()
+	if m.gone || m.opts.Paused() || !m.renewed.IsZero() && now.Sub(m.renewed) < renewInterval {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
 	defer cancel()
-	cas, err := p.write(ctx, now)
+	cas, err := m.write(ctx, now)
 	if err != nil {
-		return fmt.Errorf("renew the record of node %s: %w", p.opts.Self.Node, err)
+		return fmt.Errorf("renew the record of node %s: %w", m.opts.Self.Node, err)
 	}
-	if !p.gone {
-		p.noteLapse(p.opts.Now())
-		p.renewed, p.cas = now, cas
+	if !m.gone {
+		m.checkExpiry(m.opts.Now())
+		m.renewed, m.cas = now, cas
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // News alone does not remove a tenant. The node removes it only if the log says so.
-func TestNoNewsRemovesATenant(t *testing.T) {
+func TestApplyDoesNotTrustRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newNodes(t, 1).all[0]
 		made := put(t, r, "shop", "shop.example.com")
@@ -21,19 +21,19 @@ func TestNoNewsRemovesATenant(t *testing.T) {
 				r.Apply(proto.TenantChanged{Name: name, Version: version, Removed: true})
 			}
 			if !serves(r, "shop.example.com") {
-				t.Errorf("news of version %d has removed the tenant", version)
+				t.Errorf("Find() after a false removal with version %d = nil, want the tenant", version)
 			}
 		}
 		again := put(t, r, "shop", "shop.example.com")
 		if again.Made != made.Made || again.Version > proto.VersionAt(time.Now().Add(2*time.Second)) {
-			t.Errorf("the next change has version %v, which is not the current time", again.Version.Time())
+			t.Errorf("time of the next version = %v, want the current time", again.Version.Time())
 		}
 	})
 }
 
 // News says that a tenant was removed, but the store does not answer. Then the node does not serve this tenant, but it serves all
 // others.
-func TestADoubtLastsUntilTheStoreAnswers(t *testing.T) {
+func TestRemovalPendingUntilStoreRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newNodes(t, 1)
 		put(t, all.all[0], "shop", "shop.example.com")
@@ -44,16 +44,16 @@ func TestADoubtLastsUntilTheStoreAnswers(t *testing.T) {
 		r.Apply(proto.TenantChanged{Name: "shop", Version: proto.MaxVersion, Removed: true})
 		time.Sleep(time.Minute)
 		if r.Removal(r.Find("shop.example.com")) == nil || r.Removal(r.Find("blog.example.com")) != nil {
-			t.Error("Removal must return a channel for the tenant in the news, and only for this one")
+			t.Error("Removal() is pending for the wrong tenants, want only shop")
 		}
 		down.Inject(fake.Get, nil)
 		if !serves(r, "shop.example.com") {
-			t.Error("the tenant is gone although it was not removed")
+			t.Error("Find() after a false removal = nil, want the tenant")
 		}
 	})
 }
 
-func TestManyDoubtsAreBounded(t *testing.T) {
+func TestRemovalsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newNodes(t, 1).all[0]
 		put(t, r, "shop", "shop.example.com")
@@ -64,11 +64,11 @@ func TestManyDoubtsAreBounded(t *testing.T) {
 		n := len(r.removals.names)
 		r.removals.mu.Unlock()
 		if n > maxRemovals {
-			t.Errorf("%d names are remembered", n)
+			t.Errorf("got %d pending removals, want at most %d", n, maxRemovals)
 		}
 		synctest.Wait()
-		if r.removals.some.Load() {
-			t.Error("Removal still returns a channel after a read of the log")
+		if r.removals.pending.Load() {
+			t.Error("removals are pending after a refresh, want none")
 		}
 	})
 }

@@ -18,23 +18,23 @@ import (
 // observer runs a Monitor for one simulated node. The field alive has the nodes that the last check reported as alive.
 type observer struct {
 	*Monitor
-	mu    sync.Mutex // guards all below
-	hears map[string]uint64
-	alive []proto.Sender
-	looks int
+	mu        sync.Mutex // guards all below
+	reachable map[string]uint64
+	alive     []proto.Sender
+	reports   int
 }
 
-func (o *observer) heard(name string) (uint64, bool) {
+func (o *observer) incarnation(name string) (uint64, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	incarnation, ok := o.hears[name]
+	incarnation, ok := o.reachable[name]
 	return incarnation, ok
 }
 
 func (o *observer) report(_ time.Time, alive []proto.Sender) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.alive, o.looks = alive, o.looks+1
+	o.alive, o.reports = alive, o.reports+1
 }
 
 func (o *observer) sees(name string) bool {
@@ -45,10 +45,10 @@ func (o *observer) sees(name string) bool {
 
 func start(t *testing.T, backing store.Store, name string, incarnation uint64) *observer {
 	t.Helper()
-	o := &observer{hears: map[string]uint64{}}
+	o := &observer{reachable: map[string]uint64{}}
 	p, err := Start(Options{
 		Store: backing, Tenant: "default", Self: proto.Sender{Node: name, Incarnation: incarnation}, Address: "10.0.0.1:7946",
-		Incarnation: o.heard, Report: o.report,
+		Incarnation: o.incarnation, Report: o.report,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -65,44 +65,44 @@ func wait(d time.Duration) {
 	synctest.Wait()
 }
 
-func TestNodesThatNeverMetSeeEachOther(t *testing.T) {
+func TestMonitorDiscoversNodesWithoutGossip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		a := start(t, backing, "a", 1)
 		b := start(t, backing, "b", 2)
-		wait(checkEvery)
+		wait(checkInterval)
 		if !a.sees("b") || !b.sees("a") || !a.sees("a") {
-			t.Errorf("a sees %v, b sees %v", a.alive, b.alive)
+			t.Errorf("a sees %v and b sees %v, want both nodes", a.alive, b.alive)
 		}
-		wait(10 * lapseAfter)
+		wait(10 * recordTTL)
 		if !a.sees("b") || !b.sees("a") {
-			t.Error("a record that is renewed has lapsed")
+			t.Errorf("after renewals, a sees %v and b sees %v, want both nodes", a.alive, b.alive)
 		}
 	})
 }
 
-func TestRecordOfADeadNodeLapses(t *testing.T) {
+func TestMonitorExpiresDeadNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		a := start(t, backing, "a", 1)
 		b := start(t, backing, "b", 2)
 		b.Close()
-		wait(lapseAfter - renewEvery)
+		wait(recordTTL - renewInterval)
 		if !a.sees("b") {
-			t.Error("b counts as gone before its record has lapsed")
+			t.Error("sees(b) before its record expired = false, want true")
 		}
-		wait(renewEvery + checkEvery)
+		wait(renewInterval + checkInterval)
 		if a.sees("b") {
-			t.Error("b counts as alive after its record has lapsed")
+			t.Error("sees(b) after its record expired = true, want false")
 		}
-		wait(forgetAfter + checkEvery)
+		wait(pruneAfter + checkInterval)
 		if index, err := a.readIndex(); err != nil || !slices.Equal(index.Names, []string{"a"}) {
-			t.Errorf("listed are %v (%v), want a alone", index.Names, err)
+			t.Errorf("readIndex() = %v, %v, want [a], nil", index.Names, err)
 		}
 	})
 }
 
-func TestRecordThatIsNotRenewedLapsesAlsoIfTheStoreKeepsIt(t *testing.T) {
+func TestMonitorExpiresRecordWithoutStoreTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := fake.NewStore(memory.New(memory.Options{}))
 		backing.Inject(fake.Put, func(op *fake.Op) error { // records never expire
@@ -112,14 +112,14 @@ func TestRecordThatIsNotRenewedLapsesAlsoIfTheStoreKeepsIt(t *testing.T) {
 		a := start(t, backing, "a", 1)
 		b := start(t, backing, "b", 2)
 		b.Close()
-		wait(lapseAfter + 2*checkEvery)
+		wait(recordTTL + 2*checkInterval)
 		if a.sees("b") {
-			t.Error("b counts as alive")
+			t.Error("sees(b) = true, want false")
 		}
 	})
 }
 
-func TestNodeThatLeavesIsGoneAtOnce(t *testing.T) {
+func TestLeaveTakesEffectImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		a := start(t, backing, "a", 1)
@@ -127,62 +127,62 @@ func TestNodeThatLeavesIsGoneAtOnce(t *testing.T) {
 		if err := b.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		wait(2 * renewEvery) // after Leave, no renewal may write the record again
+		wait(2 * renewInterval) // after Leave, no renewal may write the record again
 		if a.sees("b") {
-			t.Error("b counts as alive")
+			t.Error("sees(b) = true, want false")
 		}
 		if index, _ := a.readIndex(); !slices.Equal(index.Names, []string{"a"}) {
-			t.Errorf("listed are %v, want a alone", index.Names)
+			t.Errorf("readIndex() = %v, want [a]", index.Names)
 		}
 	})
 }
 
-func TestRecordsOfHeardNodesAreNotRead(t *testing.T) {
+func TestMonitorSkipsReachableNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := fake.NewStore(memory.New(memory.Options{}))
 		a := start(t, backing, "a", 1)
-		a.hears["b"], a.hears["c"] = 2, 3
+		a.reachable["b"], a.reachable["c"] = 2, 3
 		b := start(t, backing, "b", 2)
 		c := start(t, backing, "c", 3)
-		wait(checkEvery)
+		wait(checkInterval)
 		b.Close()
 		c.Close()
 		before := backing.Calls(fake.Get)
-		wait(9 * checkEvery)
+		wait(9 * checkInterval)
 		if reads := backing.Calls(fake.Get) - before; reads != 9 {
 			t.Errorf("%d reads in 9 checks, want one each", reads)
 		}
 		if !a.sees("b") || !a.sees("c") {
-			t.Error("nodes that are heard do not count as alive")
+			t.Errorf("a sees %v, want b and c among them", a.alive)
 		}
 	})
 }
 
-func TestNoNodeIsReportedGoneWhileTheStoreIsDown(t *testing.T) {
+func TestMonitorSilentDuringStoreOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := fake.NewStore(memory.New(memory.Options{}))
 		a := start(t, backing, "a", 1)
 		b := start(t, backing, "b", 2)
-		wait(checkEvery)
+		wait(checkInterval)
 		backing.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
-		looks := a.looks
+		reports := a.reports
 		b.Close()
-		wait(2 * lapseAfter)
-		if a.looks != looks || !a.sees("b") {
-			t.Errorf("%d reports without a store", a.looks-looks)
+		wait(2 * recordTTL)
+		if a.reports != reports || !a.sees("b") {
+			t.Errorf("got %d reports during the outage, want none and b still alive", a.reports-reports)
 		}
 		if err := a.Leave(t.Context()); !errors.Is(err, store.ErrUnavailable) {
-			t.Errorf("leaving without a store: %v", err)
+			t.Errorf("Leave() during the outage = %v, want ErrUnavailable", err)
 		}
 		backing.Inject(fake.Get|fake.Put, nil)
-		wait(2 * checkEvery)
+		wait(2 * checkInterval)
 		if a.sees("b") {
-			t.Error("b counts as alive, but the store is back and its record has lapsed")
+			t.Error("sees(b) after the outage = true, want false")
 		}
 	})
 }
 
-func TestANodeWithAnUnreadableRecordCountsAsAliveWhileItRenewsIt(t *testing.T) {
+func TestMonitorAcceptsRenewedCorruptRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		damage := func() {
@@ -198,21 +198,21 @@ func TestANodeWithAnUnreadableRecordCountsAsAliveWhileItRenewsIt(t *testing.T) {
 		a := start(t, backing, "a", 1)
 		b := start(t, backing, "b", 2)
 		for range 5 {
-			wait(renewEvery)
+			wait(renewInterval)
 			damage() // writes the record again, as a live node with the name "odd" would do
 			if !a.sees("odd") || !a.sees("b") {
-				t.Fatalf("a sees %v", a.alive)
+				t.Fatalf("a sees %v, want odd and b among them", a.alive)
 			}
 		}
 		b.Close()
-		wait(lapseAfter + 2*checkEvery)
+		wait(recordTTL + 2*checkInterval)
 		if a.sees("odd") || a.sees("b") {
-			t.Errorf("a sees %v, whose records are not renewed", a.alive)
+			t.Errorf("a sees %v, want neither odd nor b", a.alive)
 		}
 	})
 }
 
-func TestManyNodesListThemselvesAtOnce(t *testing.T) {
+func TestMonitorConcurrentRegistration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		var started sync.WaitGroup
@@ -221,7 +221,7 @@ func TestManyNodesListThemselvesAtOnce(t *testing.T) {
 		}
 		started.Wait()
 		first := start(t, backing, "first", 100)
-		wait(checkEvery)
+		wait(checkInterval)
 		if len(first.alive) != 31 {
 			t.Errorf("%d nodes are seen, want 31", len(first.alive))
 		}
@@ -229,7 +229,7 @@ func TestManyNodesListThemselvesAtOnce(t *testing.T) {
 }
 
 // If all nodes restart while the disk is full, load balancers must still find nodes that answer reads.
-func TestAMonitorIsReadyAlthoughTheStoreRefusesWrites(t *testing.T) {
+func TestMonitorReadyWithReadOnlyStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		start(t, backing, "a", 1)
@@ -237,12 +237,12 @@ func TestAMonitorIsReadyAlthoughTheStoreRefusesWrites(t *testing.T) {
 		full.Inject(fake.Put, fake.Fail(&store.RefusedError{Reason: "the disk is full", Cause: errors.New("test")}))
 		b := start(t, full, "b", 2) // waits until b is ready
 		if !b.sees("a") {
-			t.Errorf("b sees %v", b.alive)
+			t.Errorf("b sees %v, want a among them", b.alive)
 		}
 	})
 }
 
-func TestMissedDoesNotTrustAnIncompleteIndex(t *testing.T) {
+func TestMissedDistrustsIncompleteIndex(t *testing.T) {
 	alive := []proto.Sender{{Node: "n1", Incarnation: 1}, {Node: "n2", Incarnation: 2}}
 	// The previous check saw 10 registrations, and all that the index lists are alive.
 	for registrations, want := range map[uint64]bool{9: true, 10: false, 12: false, 13: true} {
