@@ -1,6 +1,6 @@
 // Package session provides HTTP sessions that all nodes of a klatch cluster share.
 //
-// Wrap your handler in [klatch.Node.Middleware] and call [From] to get the session of a request:
+// Wrap your handler in klatch.Node.Middleware and call [From] to get the session of a request:
 //
 //	func count(w http.ResponseWriter, r *http.Request) {
 //		fmt.Fprintln(w, "visit", session.From(r).Add("visits", 1))

@@ -8,7 +8,7 @@ import (
 	"klatch/proto"
 )
 
-// Manager gives access to sessions by ID or by user, outside of a request. Get one from [klatch.Node.Sessions]. A
+// Manager gives access to sessions by ID or by user, outside of a request. Get one from klatch.Node.Sessions. A
 // Manager is safe for concurrent use.
 type Manager session.Manager
 
