@@ -61,7 +61,7 @@ func FuzzRequestsAreKeptApart(f *testing.F) {
 	known := &Tenants{unknown: &Tenant{}}
 	var err error
 	known.Registry, err = tenant.New(tenant.Options[Tenant]{
-		Store: memory.New(memory.Options{}), News: &publisher{}, Home: "default", Writer: 1,
+		Store: memory.New(memory.Options{}), Publisher: &publisher{}, Home: "default", Writer: 1,
 		Make: func(t *tenant.Site[Tenant]) (made Tenant) {
 			made.Name = t.Name
 			return made

@@ -52,7 +52,7 @@ func (n *Node) tenantUse(_ context.Context, about inspect.Subject) (use inspect.
 	if err != nil {
 		return use, err
 	}
-	use.Limits, use.Running, use.BurstUsed = found.Limiter.Use(time.Now())
+	use.Limits, use.Running, use.BurstUsed = found.Limiter.Usage(time.Now())
 	if use.Counted = !n.tenants.traffic.Shared(found.Traffic); use.Counted {
 		use.Requests, use.Errors = found.Traffic.Total()
 		commands := &found.Traffic.Redis

@@ -135,7 +135,7 @@ func (r receiver) Apply(from proto.Sender, item proto.Notification) {
 // Fence implements cluster.Handler.
 func (r receiver) Fence(reason string) {
 	r.records.RaiseBarrier()
-	r.tenants.Fence()
+	r.tenants.RaiseBarrier()
 	r.purges.Fence()
 	if reason != cluster.FenceFirstContact { // after the first contact with a node, the event log finds missing events itself
 		r.events.Fence()

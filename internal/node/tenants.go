@@ -170,8 +170,8 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Values:   e.values,
 	}}
 	e.tenants.Registry, err = tenant.New(tenant.Options[Tenant]{
-		Store: e.opts.store, Lister: lister, News: e.publisher, Home: proto.DefaultTenant, Writer: e.opts.incarnation,
-		Make: e.newTenant, Ended: e.closeTenant, Check: config.CheckTenant,
+		Store: e.opts.store, Lister: lister, Publisher: e.publisher, Home: proto.DefaultTenant, Writer: e.opts.incarnation,
+		Make: e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
 		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 		Logger: logger.Named("tenants"),
 	})

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// MaxAtOnce is the maximum number of tenants in one change.
-	MaxAtOnce = 1000
+	// MaxBatchSize is the maximum number of tenants in one change.
+	MaxBatchSize = 1000
 
 	maxHosts        = 100
 	maxSettings     = 100
@@ -52,8 +52,8 @@ func (c Condition) check(known *proto.Tenant) error {
 // Put returns the tenants in the order of the drafts. For a new tenant, Made equals Version. Put fails with ErrInvalid, a
 // ConditionError, a HostTakenError, record.ErrOutcomeUnknown or an error of the store.
 func (r *Registry[T]) Put(ctx context.Context, condition Condition, drafts ...Draft) ([]*proto.Tenant, error) {
-	if len(drafts) == 0 || len(drafts) > MaxAtOnce {
-		return nil, fmt.Errorf("%w: %d tenants at once: give 1 to %d", ErrInvalid, len(drafts), MaxAtOnce)
+	if len(drafts) == 0 || len(drafts) > MaxBatchSize {
+		return nil, fmt.Errorf("%w: %d tenants at once: give 1 to %d", ErrInvalid, len(drafts), MaxBatchSize)
 	}
 	wanted := make([]*proto.Tenant, len(drafts))
 	names := map[string]bool{}
@@ -163,7 +163,7 @@ func (r *Registry[T]) Remove(ctx context.Context, name string, condition Conditi
 		return nil, err
 	}
 	r.tasks.Go(func() { r.sweep(changed[0]) })
-	return r.opts.News.Confirm(ctx, notificationFor(changed[0])), nil
+	return r.opts.Publisher.Confirm(ctx, notificationFor(changed[0])), nil
 }
 
 // change calls edit with the newest state. Then it writes all definitions that edit has returned, in one write. If edit returns
@@ -200,14 +200,14 @@ func (r *Registry[T]) updateLog(ctx context.Context, next func(*state[T]) (*prot
 		if err != nil || rec == nil {
 			return nil, err
 		}
-		news := proto.TenantChanged{Version: rec.Version}
+		changed := proto.TenantChanged{Version: rec.Version}
 		if n := len(rec.Recent); n > 0 && rec.Recent[n-1].Version == rec.Version {
-			news = notificationFor(rec.Recent[n-1])
+			changed = notificationFor(rec.Recent[n-1])
 		}
 		encoded := rec.Encode()
 		return &record.Write[*log]{
 			Value: &log{rec, len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true,
-			Notifications: []proto.Notification{news},
+			Notifications: []proto.Notification{changed},
 		}, nil
 	})
 	if err != nil || saved == nil {

@@ -51,7 +51,7 @@ func (n *nodes) startOn(t testing.TB, on store.Store) *Registry[string] {
 	self := len(n.all)
 	n.mu.Unlock()
 	r, err := New(Options[string]{
-		Store: on, Lister: n.store, News: n.publisher(self), Home: "default", Writer: uint64(self + 1),
+		Store: on, Lister: n.store, Publisher: n.publisher(self), Home: "default", Writer: uint64(self + 1),
 		Make: func(s *Site[string]) string { return s.Name + " " + s.Settings["colour"] },
 	})
 	if err != nil {

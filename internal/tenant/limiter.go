@@ -80,8 +80,8 @@ func (l *Limiter) Release() {
 	}
 }
 
-// Use returns the limits, how many requests run now, and how much of the burst the last requests have used.
-func (l *Limiter) Use(now time.Time) (limits Limits, running, burstUsed int) {
+// Usage returns the limits, how many requests run now, and how much of the burst the last requests have used.
+func (l *Limiter) Usage(now time.Time) (limits Limits, running, burstUsed int) {
 	limits.Concurrent = int(l.concurrent.Load())
 	if bucket := l.rate.Load(); bucket != nil {
 		limits.Rate, limits.Burst = float64(bucket.Limit()), bucket.Burst()

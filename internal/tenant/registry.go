@@ -34,20 +34,20 @@ const (
 	logBytes = 4 << 20
 )
 
-// Options configure a [Registry]. Store, News, Home, Writer and Make are required.
+// Options configure a [Registry]. Store, Publisher, Home, Writer and Make are required.
 type Options[T any] struct {
-	Store  store.Store
-	Lister store.Lister // finds the records of removed tenants. If nil, these records stay until they expire
-	News   record.Publisher
-	Home   string // the first part of the keys of the log and the shards
-	Writer uint64 // identifies this run of the node: a new number at each start
+	Store     store.Store
+	Lister    store.Lister // finds the records of removed tenants. If nil, these records stay until they expire
+	Publisher record.Publisher
+	Home      string // the first part of the keys of the log and the shards
+	Writer    uint64 // identifies this run of the node: a new number at each start
 
 	// Make returns the value that the node keeps for a tenant. The registry calls Make when the value is first used. It calls
 	// Make again after the tenant has changed.
 	Make func(*Site[T]) T
-	// Ended is called after a tenant was removed, with the value of this tenant. Use it to free the memory that the node
+	// OnRemove is called after a tenant was removed, with the value of this tenant. Use it to free the memory that the node
 	// needs for the tenant. Default: a function that does nothing.
-	Ended func(*T)
+	OnRemove func(*T)
 	// Check returns an error if a tenant cannot have these settings. known has the present settings of the tenant. Check must
 	// accept each setting that has not changed, even if this release of klatch does not know the setting. A later release may
 	// have written it. Default: all settings are allowed.
@@ -86,14 +86,14 @@ type Registry[T any] struct {
 
 // New returns a registry and starts to read the tenants in the background. Call Close when you no longer need the registry.
 func New[T any](opts Options[T]) (*Registry[T], error) {
-	if opts.Store == nil || opts.News == nil || opts.Home == "" || opts.Writer == 0 || opts.Make == nil {
-		return nil, errors.New("tenant: Store, News, Home, Writer and Make are required")
+	if opts.Store == nil || opts.Publisher == nil || opts.Home == "" || opts.Writer == 0 || opts.Make == nil {
+		return nil, errors.New("tenant: Store, Publisher, Home, Writer and Make are required")
 	}
 	if opts.Check == nil {
 		opts.Check = func(_, _ map[string]string) error { return nil }
 	}
-	if opts.Ended == nil {
-		opts.Ended = func(*T) {}
+	if opts.OnRemove == nil {
+		opts.OnRemove = func(*T) {}
 	}
 	if opts.InSync == nil {
 		opts.InSync = func(time.Time) bool { return true }
@@ -107,7 +107,7 @@ func New[T any](opts Options[T]) (*Registry[T], error) {
 	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
 	// The log is invalidated by TenantChanged and always read from the store, so it stays out of the node's near cache.
-	engine := record.New(record.Options{Store: opts.Store, Publisher: opts.News, MaxBytes: logBytes, Now: opts.Now})
+	engine := record.New(record.Options{Store: opts.Store, Publisher: opts.Publisher, MaxBytes: logBytes, Now: opts.Now})
 	logs := record.NewTable(engine, record.Kind[*log]{ID: proto.KindTenant, Decode: decodeLog})
 	r := &Registry[T]{
 		opts: opts, engine: engine, logs: logs,
@@ -204,16 +204,16 @@ func (r *Registry[T]) newest(ctx context.Context) (*state[T], error) {
 // Apply processes news from another node. It ignores news that is not about tenants. If the news says that a tenant was removed,
 // this node must read the log before it serves the tenant again; see Removal.
 func (r *Registry[T]) Apply(item proto.Notification) {
-	news, ok := item.(proto.TenantChanged)
+	changed, ok := item.(proto.TenantChanged)
 	if !ok {
 		return
 	}
-	r.opts.Clock.Observe(news.Version)
-	if r.current.Load().record().Version >= news.Version {
+	r.opts.Clock.Observe(changed.Version)
+	if r.current.Load().record().Version >= changed.Version {
 		return // this node has read the change from the log already
 	}
-	if news.Removed {
-		r.removals.add(news.Name, r.Named(news.Name) != nil)
+	if changed.Removed {
+		r.removals.add(changed.Name, r.Named(changed.Name) != nil)
 	}
 	r.refreshSoon()
 }
@@ -222,8 +222,8 @@ func (r *Registry[T]) Apply(item proto.Notification) {
 // Then Removal returns a channel that is closed after this read. Wait for the channel, and look up the tenant again.
 func (r *Registry[T]) Removal(site *Site[T]) <-chan struct{} { return r.removals.wait(site.Name) }
 
-// Fence makes the registry read the log soon. Call it when this node may have missed news.
-func (r *Registry[T]) Fence() { r.refreshSoon() }
+// RaiseBarrier makes the registry read the log soon. Call it when this node may have missed news.
+func (r *Registry[T]) RaiseBarrier() { r.refreshSoon() }
 
 // Reset makes the registry read all tenants again soon. Call it when the store may have gone back in time: the log may then be newer
 // than the known one without containing it.
@@ -246,11 +246,11 @@ func (r *Registry[T]) refreshSoon() {
 	}
 }
 
-// retire calls Options.Ended for a removed tenant, in the background. It does nothing if site is nil. If the site has no value
-// yet, retire makes one. Ended must be called in any case, because an earlier definition of the tenant may have had a value.
+// retire calls Options.OnRemove for a removed tenant, in the background. It does nothing if site is nil. If the site has no value
+// yet, retire makes one. OnRemove must be called in any case, because an earlier definition of the tenant may have had a value.
 func (r *Registry[T]) retire(site *Site[T]) {
 	if site != nil {
-		r.tasks.Go(func() { r.opts.Ended(site.Value()) })
+		r.tasks.Go(func() { r.opts.OnRemove(site.Value()) })
 	}
 }
 

@@ -54,7 +54,7 @@ func TestRegistryRecoversFromLostNotifications(t *testing.T) {
 			t.Error("Named(shop) after the periodic refresh = nil, want the tenant")
 		}
 		put(t, all.all[0], "blog", "blog.example.com")
-		all.all[1].Fence()
+		all.all[1].RaiseBarrier()
 		synctest.Wait()
 		if all.all[1].Named("blog") == nil {
 			t.Error("Named(blog) after a staleness barrier = nil, want the tenant")

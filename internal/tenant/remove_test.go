@@ -31,7 +31,7 @@ func TestRemoveOvertakesSlowRefresh(t *testing.T) {
 		}
 		return err
 	})
-	late.Fence()
+	late.RaiseBarrier()
 	<-read
 	if _, err := all.all[0].Remove(t.Context(), "shop", Condition{}); err != nil {
 		t.Fatal(err)
@@ -44,13 +44,13 @@ func TestRemoveOvertakesSlowRefresh(t *testing.T) {
 	}
 }
 
-// TestRemoveCallsEnded uses a tenant, then changes it, and then removes it. The tenant is not used after the change.
-// Options.Ended must still be called.
-func TestRemoveCallsEnded(t *testing.T) {
+// TestRemoveCallsOnRemove uses a tenant, then changes it, and then removes it. The tenant is not used after the change.
+// Options.OnRemove must still be called.
+func TestRemoveCallsOnRemove(t *testing.T) {
 	ended := make(chan string, 1)
 	all := newNodes(t, 1)
 	r := all.all[0]
-	r.opts.Ended = func(made *string) { ended <- *made }
+	r.opts.OnRemove = func(made *string) { ended <- *made }
 	put(t, r, "shop", "shop.example.com")
 	r.Named("shop").Value()
 	put(t, r, "shop", "shop.example.org")
@@ -61,7 +61,7 @@ func TestRemoveCallsEnded(t *testing.T) {
 	select {
 	case <-ended:
 	default:
-		t.Error("Options.Ended was not called")
+		t.Error("Options.OnRemove was not called")
 	}
 }
 

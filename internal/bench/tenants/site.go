@@ -82,7 +82,7 @@ func (s *site) populate(ctx context.Context, tenants, sessions int) error {
 	for i := range tenants {
 		drafts = append(drafts, tenant.Draft{Name: fmt.Sprint("t", i), Hosts: []string{hostOf(i)}})
 	}
-	for batch := range slices.Chunk(drafts, tenant.MaxAtOnce) {
+	for batch := range slices.Chunk(drafts, tenant.MaxBatchSize) {
 		if _, err := s.Tenants().Put(ctx, tenant.Condition{}, batch...); err != nil {
 			return err
 		}

@@ -131,7 +131,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	t.Cleanup(documents.Close)
 	served := only{&Tenant{Middleware: session.NewMiddleware(session.MiddlewareOptions{}), Space: proto.DefaultTenant, Sessions: *r.manager, Documents: documents}}
 	registry, err := tenant.New(tenant.Options[string]{
-		Store: r.store, News: alone{}, Home: proto.DefaultTenant, Writer: 1, Make: func(*tenant.Site[string]) string { return "" },
+		Store: r.store, Publisher: alone{}, Home: proto.DefaultTenant, Writer: 1, Make: func(*tenant.Site[string]) string { return "" },
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -83,11 +83,11 @@ func (a *API) getTenants(w http.ResponseWriter, r *http.Request) {
 	if !knownParameters(w, r, "after", "limit") {
 		return
 	}
-	query, limit := r.URL.Query(), tenant.MaxAtOnce
+	query, limit := r.URL.Query(), tenant.MaxBatchSize
 	if text := query.Get("limit"); text != "" {
 		var err error
-		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > tenant.MaxAtOnce {
-			problem.BadRequest("Query parameter limit: use 1 to %d.", tenant.MaxAtOnce).Write(w)
+		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > tenant.MaxBatchSize {
+			problem.BadRequest("Query parameter limit: use 1 to %d.", tenant.MaxBatchSize).Write(w)
 			return
 		}
 	}
