@@ -165,8 +165,8 @@ func (f *feeds) follow(space string, cfg *config.ChangesConfig) (*changefeed.Wat
 	database.User = f.logins.find(cfg.Feed)
 	return changefeed.Start(changefeed.Options{
 		Database: &database, Mapping: mapping, Store: f.Store, Tenant: space, Self: f.Self, Gone: f.Bus.Gone,
-		Purge: func(ctx context.Context, paths []string) error { return f.purge(ctx, space, paths) },
-		News:  f.Bus, Clock: f.Versions, Stats: &f.feedStats, Now: f.Now,
+		Purge:     func(ctx context.Context, paths []string) error { return f.purge(ctx, space, paths) },
+		Publisher: f.Bus, Clock: f.Versions, Stats: &f.feedStats, Now: f.Now,
 		Logger: f.logger.Named("changes").With(zap.String("database", cfg.Feed.String())),
 	})
 }

@@ -24,7 +24,7 @@ func newHubs(t *testing.T, count int) []*Hub {
 	t.Helper()
 	c, shared := &testCluster{muxes: make([]cluster.Mux, count)}, memory.New(memory.Options{})
 	for i := range count {
-		purges, err := purge.New(purge.Options{Store: shared, News: c})
+		purges, err := purge.New(purge.Options{Store: shared, Publisher: c})
 		if err != nil {
 			t.Fatal(err)
 		}

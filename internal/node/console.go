@@ -60,7 +60,7 @@ func (n *Node) counts() vitals.Counts {
 	near := n.records.Stats()
 	c := vitals.Counts{
 		Reads: near.Hits + near.Misses, Hits: near.Hits,
-		News: n.cluster.Stats().ItemsSent, Processor: platform.CPUTime(), Memory: memoryUsed(),
+		Notifications: n.cluster.Stats().ItemsSent, Processor: platform.CPUTime(), Memory: memoryUsed(),
 		Sessions: n.sessionCount.Load(),
 	}
 	for _, times := range n.observed.Times() {

@@ -147,7 +147,7 @@ func (e *engine) startPurging(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.purges, err = purge.New(purge.Options{
 		Store: e.opts.store, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(), Renew: e.raiseEpochs,
-		News: e.publisher, InSync: e.publisher.InSync, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
+		Publisher: e.publisher, InSync: e.publisher.InSync, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
 	})
 	e.caches = cache.NewHub(e.opts.config.Name, e.publisher, e.purges)
 	if err != nil {

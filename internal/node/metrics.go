@@ -137,7 +137,7 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 	writeTraffic(n.tenants.traffic, out)
 
 	purges := n.purges.Stats()
-	counter(stampsTotal, purges.Raised, "issued")
+	counter(stampsTotal, purges.Purged, "issued")
 	counter(stampsTotal, purges.Applied, "applied")
 	counter(stampsTotal, purges.Compactions, "compacted")
 	counter(stampsReads, purges.Reads)

@@ -6,7 +6,7 @@
 // A purge needs no clocks. It also invalidates objects that are being fetched during the purge. Its cost does not depend on the
 // number of objects.
 //
-//	_, err := register.Heard(ctx, tenant) // before each use of an object
+//	_, err := register.Latest(ctx, tenant) // before each use of an object
 //	if register.Alive(tenant, object.Epoch, object.Scopes...) { answer from memory }
 //	...
 //	epoch, err := register.Current(ctx, tenant) // before each fetch

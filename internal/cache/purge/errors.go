@@ -3,10 +3,10 @@ package purge
 import "errors"
 
 var (
-	// ErrInvalid is returned by Raise if there are no scopes, too many scopes, or a scope that is too long.
+	// ErrInvalid is returned by Purge if there are no scopes, too many scopes, or a scope that is too long.
 	ErrInvalid = errors.New("invalid scopes")
 
-	// ErrBusy is returned by Raise if too many other calls for this tenant wait for the store. Nothing was purged; try again
+	// ErrBusy is returned by Purge if too many other calls for this tenant wait for the store. Nothing was purged; try again
 	// later.
 	ErrBusy = errors.New("too many purges wait for the store")
 

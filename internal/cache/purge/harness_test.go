@@ -24,7 +24,7 @@ type peers struct {
 	store     *fake.Store
 	registers []*Register
 	deaf      atomic.Bool // all news is lost
-	untrusted atomic.Bool // Options.InSync returns false
+	outOfSync atomic.Bool // Options.InSync returns false
 }
 
 // line sends the news of one register to the others.
@@ -59,7 +59,7 @@ func newPeers(t *testing.T, n int, change ...func(*Options)) *peers {
 
 func (p *peers) add(i int, change ...func(*Options)) *Register {
 	p.t.Helper()
-	opts := Options{Store: p.store, News: line{p, i}, InSync: func(time.Time) bool { return !p.untrusted.Load() }}
+	opts := Options{Store: p.store, Publisher: line{p, i}, InSync: func(time.Time) bool { return !p.outOfSync.Load() }}
 	for _, f := range change {
 		f(&opts)
 	}
@@ -81,7 +81,7 @@ func (p *peers) current(i int) (epoch uint64) {
 	return epoch
 }
 
-func (p *peers) raise(i int, scopes ...string) Receipt {
+func (p *peers) request(i int, scopes ...string) Receipt {
 	p.t.Helper()
 	receipt, err := p.registers[i].Purge(p.t.Context(), shop, scopes...)
 	if err != nil {

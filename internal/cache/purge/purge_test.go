@@ -22,7 +22,7 @@ func TestRaiseKillsWhatWasFetchedBefore(t *testing.T) {
 	before := p.current(0)
 	p.wants(true, before, "tag:red", "url:/a")
 
-	receipt := p.raise(1, "tag:red", "tag:green")
+	receipt := p.request(1, "tag:red", "tag:green")
 	if len(receipt.Unconfirmed) > 0 || receipt.Epoch <= before {
 		t.Errorf("receipt %+v after epoch %d", receipt, before)
 	}
@@ -34,7 +34,7 @@ func TestRaiseKillsWhatWasFetchedBefore(t *testing.T) {
 		t.Error("the stamp crossed into another tenant")
 	}
 
-	p.raise(2, whole)
+	p.request(2, whole)
 	p.wants(false, receipt.Epoch, "url:/a")
 	p.wants(false, receipt.Epoch)
 	p.wants(true, p.current(0), "tag:red")
@@ -43,7 +43,7 @@ func TestRaiseKillsWhatWasFetchedBefore(t *testing.T) {
 func TestRaiseKillsAFetchUnderWayOnEveryNode(t *testing.T) {
 	p := newPeers(t, 2)
 	began := p.current(1)            // the fetch begins
-	p.raise(0, "tag:red")            // the page changes at the origin, which has already answered the fetch
+	p.request(0, "tag:red")          // the page changes at the origin, which has already answered the fetch
 	p.wants(false, began, "tag:red") // the cache now keeps the answer with the old epoch, so it is invalid
 }
 
@@ -52,7 +52,7 @@ func TestANodeThatIsNotHeardKnowsAfterAFence(t *testing.T) {
 		p := newPeers(t, 2)
 		before := p.current(1)
 		p.deaf.Store(true)
-		if receipt := p.raise(0, "tag:red"); !slices.Equal(receipt.Unconfirmed, []string{"n1"}) {
+		if receipt := p.request(0, "tag:red"); !slices.Equal(receipt.Unconfirmed, []string{"n1"}) {
 			t.Errorf("receipt %+v, want one without n1", receipt)
 		}
 		if !p.alive(1, before, "tag:red") {
@@ -70,8 +70,8 @@ func TestANodeThatIsNotHeardKnowsAfterAFence(t *testing.T) {
 			t.Error("the fence costs more than one read")
 		}
 
-		p.raise(0, "tag:green")
-		p.untrusted.Store(true)
+		p.request(0, "tag:green")
+		p.outOfSync.Store(true)
 		if p.alive(1, before, "tag:green") {
 			t.Error("a purged object is used although the node may have missed news")
 		}
@@ -83,7 +83,7 @@ func TestWhatIsKnownAges(t *testing.T) {
 		p := newPeers(t, 2)
 		before := p.current(1)
 		p.deaf.Store(true)
-		p.raise(0, "tag:red")
+		p.request(0, "tag:red")
 		time.Sleep(time.Minute)
 		if !p.alive(1, before, "tag:red") {
 			t.Fatal("n1 knows already, so nothing was lost")
@@ -101,7 +101,7 @@ func TestWhatIsKnownIsEnoughForAWhileWithoutTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var down atomic.Bool
 		p := newPeers(t, 1, func(o *Options) { o.Down, o.MaxAge, o.StaleIfError = down.Load, time.Minute, 5*time.Minute })
-		before := p.raise(0, "tag:red").Epoch
+		before := p.request(0, "tag:red").Epoch
 		p.current(0)
 		fail := fake.Fail(store.ErrUnavailable)
 		p.store.Inject(fake.Get, fail)
@@ -115,9 +115,9 @@ func TestWhatIsKnownIsEnoughForAWhileWithoutTheStore(t *testing.T) {
 				t.Errorf("%s: %v", when, err)
 			}
 		}
-		p.untrusted.Store(true)
+		p.outOfSync.Store(true)
 		refused("where news may be missing")
-		p.untrusted.Store(false)
+		p.outOfSync.Store(false)
 		time.Sleep(time.Second)
 		refused("after the outage has lasted too long")
 		p.registers[0].Close()
@@ -130,7 +130,7 @@ func TestAnOldReadIsNotJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2)
 		before := p.current(1)
-		p.untrusted.Store(true)
+		p.outOfSync.Store(true)
 		p.deaf.Store(true)
 
 		release := make(chan struct{})
@@ -141,7 +141,7 @@ func TestAnOldReadIsNotJoined(t *testing.T) {
 		synctest.Wait()
 		p.store.Inject(fake.Get, nil)
 
-		p.raise(0, "tag:red")
+		p.request(0, "tag:red")
 		time.Sleep(joinWithin + 1)
 		if p.alive(1, before, "tag:red") {
 			t.Error("a purged object is used")
@@ -174,23 +174,23 @@ func TestManyReadersShareOneRead(t *testing.T) {
 func TestNewsInAnyOrderAddsUp(t *testing.T) {
 	p := newPeers(t, 1)
 	random := rand.New(rand.NewPCG(1, 0))
-	var news []proto.Notification
+	var received []proto.Notification
 	for range 300 {
 		scope := fmt.Sprint("tag:", random.IntN(20))
 		if random.IntN(50) == 0 {
 			scope = whole
 		}
-		news = append(news, proto.Purge{Tenant: shop, Scope: scope, Epoch: p.raise(0, scope).Epoch})
+		received = append(received, proto.Purge{Tenant: shop, Scope: scope, Epoch: p.request(0, scope).Epoch})
 	}
 	for range 20 {
 		other := p.add(1)
-		readAt := random.IntN(len(news))
-		for i, n := range random.Perm(len(news)) {
+		readAt := random.IntN(len(received))
+		for i, n := range random.Perm(len(received)) {
 			if i == readAt {
 				p.current(1)
 			}
-			other.Apply(news[n])
-			other.Apply(news[n/2])
+			other.Apply(received[n])
+			other.Apply(received[n/2])
 		}
 		for epoch := range p.current(0) + 2 {
 			for tag := range 20 {
@@ -207,15 +207,15 @@ func TestNewsInAnyOrderAddsUp(t *testing.T) {
 func TestConcurrentRaisesOnManyNodesAllCount(t *testing.T) {
 	p := newPeers(t, 4)
 	const each = 100
-	var raisers sync.WaitGroup
+	var purgers sync.WaitGroup
 	var mu sync.Mutex
 	epochs := map[uint64][]string{}
 	for i := range p.registers {
 		for n := range each {
-			raisers.Go(func() {
+			purgers.Go(func() {
 				scope := fmt.Sprintf("tag:%d-%d", i, n)
 				before := p.current(i)
-				receipt := p.raise(i, scope)
+				receipt := p.request(i, scope)
 				if receipt.Epoch <= before {
 					t.Errorf("epoch %d after %d", receipt.Epoch, before)
 				}
@@ -227,7 +227,7 @@ func TestConcurrentRaisesOnManyNodesAllCount(t *testing.T) {
 			})
 		}
 	}
-	raisers.Wait()
+	purgers.Wait()
 	for epoch, by := range epochs {
 		if slices.Sort(by); len(slices.Compact(by)) != 1 {
 			t.Errorf("epoch %d was given out by several nodes: %v", epoch, by)
@@ -251,9 +251,9 @@ func TestAnAmbiguousWriteIsMadeAgain(t *testing.T) {
 		return err
 	}
 	p.store.Inject(fake.Put, lose)
-	first := p.raise(0, "tag:red")
+	first := p.request(0, "tag:red")
 	p.wants(false, before, "tag:red")
-	if second := p.raise(1, "tag:green"); second.Epoch <= first.Epoch || times.Load() != 3 {
+	if second := p.request(1, "tag:green"); second.Epoch <= first.Epoch || times.Load() != 3 {
 		t.Errorf("epochs %d and %d after %d writes", first.Epoch, second.Epoch, times.Load())
 	}
 }
@@ -269,16 +269,16 @@ func TestRaiseWithoutAStore(t *testing.T) {
 	if !p.alive(1, before, "tag:red") {
 		t.Error("news was sent of a stamp that is not in the store")
 	}
-	p.untrusted.Store(true)
+	p.outOfSync.Store(true)
 	if _, err := p.registers[1].Current(t.Context(), shop); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("error %v", err)
 	}
 	p.store.Inject(fake.Get, nil)
-	p.raise(0, "tag:red")
+	p.request(0, "tag:red")
 	p.wants(false, before, "tag:red")
 }
 
-// The answer to the first attempt is lost, so the stamp may be in the store. Raise must say so, even if the next attempt
+// The answer to the first attempt is lost, so the stamp may be in the store. Purge must say so, even if the next attempt
 // certainly fails.
 func TestARaiseThatMayHaveSucceededSaysSo(t *testing.T) {
 	p := newPeers(t, 1)
@@ -309,13 +309,13 @@ func TestARaiseThatAlwaysLosesIsRefused(t *testing.T) {
 func TestAStoreThatWentBackKillsEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2)
-		p.raise(0, "tag:red")
+		p.request(0, "tag:red")
 		yesterday, err := p.store.Get(t.Context(), proto.PurgesKey(shop))
 		if err != nil {
 			t.Fatal(err)
 		}
 		before := p.current(1)
-		last := p.raise(0, "tag:green").Epoch
+		last := p.request(0, "tag:green").Epoch
 		if _, err := p.store.Put(t.Context(), proto.PurgesKey(shop), yesterday.Value, store.PutOptions{CAS: store.Any, TTL: store.Forever}); err != nil {
 			t.Fatal(err)
 		}
@@ -337,9 +337,9 @@ func TestStampsAreDroppedWhenNothingOlderCanLive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2, func(o *Options) { o.Lifetime, o.MaxAge = time.Hour, 24*time.Hour })
 		p.current(1)
-		p.raise(0, "tag:old")
+		p.request(0, "tag:old")
 		time.Sleep(time.Hour + time.Millisecond)
-		p.raise(0, "tag:new")
+		p.request(0, "tag:new")
 		stored, err := p.store.Get(t.Context(), proto.PurgesKey(shop))
 		if err != nil {
 			t.Fatal(err)
@@ -359,7 +359,7 @@ func TestTooManyStampsBecomeOneOfTheTenant(t *testing.T) {
 	p.current(1)
 	var epochs []uint64
 	for n := range 11 {
-		epochs = append(epochs, p.raise(0, fmt.Sprint("tag:", n)).Epoch)
+		epochs = append(epochs, p.request(0, fmt.Sprint("tag:", n)).Epoch)
 	}
 	p.wants(false, epochs[4], "never stamped") // purged by the stamp for the whole tenant
 	p.wants(true, epochs[5], "never stamped")
@@ -378,7 +378,7 @@ func TestRecentStampsTellANewNode(t *testing.T) {
 	before := p.current(2)
 	p.current(1)
 	p.registers = p.registers[:2] // the third register gets no news
-	p.raise(0, "tag:red")
+	p.request(0, "tag:red")
 	items := p.registers[0].Recent()
 	if len(items) != 1 {
 		t.Fatalf("%d recent items", len(items))
@@ -388,7 +388,7 @@ func TestRecentStampsTellANewNode(t *testing.T) {
 		t.Error("the recent stamps do not invalidate the object")
 	}
 	for n := range maxRecent * 2 {
-		p.raise(0, fmt.Sprint("tag:", n))
+		p.request(0, fmt.Sprint("tag:", n))
 	}
 	recent := p.registers[0].Recent()
 	if len(recent) != maxRecent || !slices.Contains(recent, proto.Notification(proto.Purge{Tenant: shop, Scope: fmt.Sprint("tag:", maxRecent*2-1), Epoch: p.current(0)})) {
@@ -424,10 +424,10 @@ func TestRaisesThatWaitAreBounded(t *testing.T) {
 		release := make(chan struct{})
 		hold := func(op *fake.Op) error { <-release; return op.Apply() }
 		p.store.Inject(fake.Get, hold)
-		var raisers sync.WaitGroup
+		var purgers sync.WaitGroup
 		var busy atomic.Int32
 		for n := range maxWaiting + 10 {
-			raisers.Go(func() {
+			purgers.Go(func() {
 				_, err := p.registers[0].Purge(t.Context(), shop, fmt.Sprint("tag:", n))
 				if errors.Is(err, ErrBusy) {
 					busy.Add(1)
@@ -438,7 +438,7 @@ func TestRaisesThatWaitAreBounded(t *testing.T) {
 			synctest.Wait() // the first raise leaves the queue before the others are added
 		}
 		close(release)
-		raisers.Wait()
+		purgers.Wait()
 		if busy.Load() != 9 {
 			t.Errorf("%d were refused, want 9: one is being written and %d wait", busy.Load(), maxWaiting)
 		}
@@ -447,7 +447,7 @@ func TestRaisesThatWaitAreBounded(t *testing.T) {
 
 func TestUseDoesNotAllocate(t *testing.T) {
 	p := newPeers(t, 1)
-	p.raise(0, "tag:red")
+	p.request(0, "tag:red")
 	p.current(0)
 	scopes := []string{"url:/a", "tag:red"}
 	if allocs := testing.AllocsPerRun(100, func() {
@@ -461,7 +461,7 @@ func TestUseDoesNotAllocate(t *testing.T) {
 }
 
 func BenchmarkUse(b *testing.B) {
-	r, err := New(Options{Store: memory.New(memory.Options{}), News: line{&peers{}, 0}})
+	r, err := New(Options{Store: memory.New(memory.Options{}), Publisher: line{&peers{}, 0}})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -477,7 +477,7 @@ func BenchmarkUse(b *testing.B) {
 
 func TestTheMemoryOfARemovedTenantIsFreed(t *testing.T) {
 	p := newPeers(t, 1)
-	p.raise(0, "tag:red")
+	p.request(0, "tag:red")
 	p.registers[0].Forget(shop)
 	if n := len(p.registers[0].tenants); n != 0 {
 		t.Errorf("%d tenants are remembered", n)

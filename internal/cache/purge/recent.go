@@ -12,20 +12,20 @@ const maxRecent = 256
 
 // recent has the stamps that this node itself raised last.
 type recent struct {
-	mu     sync.Mutex // guards all below
-	stamps [maxRecent]proto.Notification
-	n      int // how many stamps were added so far
+	mu          sync.Mutex // guards all below
+	generations [maxRecent]proto.Notification
+	n           int // how many stamps were added so far
 }
 
-func (r *recent) add(stamp proto.Purge) {
+func (r *recent) add(generation proto.Purge) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stamps[r.n%maxRecent] = stamp
+	r.generations[r.n%maxRecent] = generation
 	r.n++
 }
 
 func (r *recent) items() []proto.Notification {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return append([]proto.Notification(nil), r.stamps[:min(r.n, maxRecent)]...)
+	return append([]proto.Notification(nil), r.generations[:min(r.n, maxRecent)]...)
 }

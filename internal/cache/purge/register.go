@@ -16,17 +16,17 @@ import (
 	"klatch/store"
 )
 
-// News sends stamps to the other nodes.
-type News interface {
+// Publisher sends stamps to the other nodes.
+type Publisher interface {
 	// Confirm sends the items to all live nodes. It waits, for a limited time, until these nodes have applied the items. It
 	// returns the names of the nodes that have not confirmed in time.
 	Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string)
 }
 
-// Options configure a [Register]. Store and News are required.
+// Options configure a [Register]. Store and Publisher are required.
 type Options struct {
-	Store store.Store
-	News  News
+	Store     store.Store
+	Publisher Publisher
 	// InSync reports whether this node has received all news that the other nodes have sent so far. While it returns false,
 	// every call of Current asks the store. Default: always true.
 	InSync func(now time.Time) bool
@@ -86,8 +86,8 @@ type Register struct {
 
 // New returns an empty register. Call Close when you no longer need it.
 func New(opts Options) (*Register, error) {
-	if opts.Store == nil || opts.News == nil {
-		return nil, errors.New("purge: Store and News are required")
+	if opts.Store == nil || opts.Publisher == nil {
+		return nil, errors.New("purge: Store and Publisher are required")
 	}
 	if opts.InSync == nil {
 		opts.InSync = func(time.Time) bool { return true }
@@ -130,12 +130,12 @@ func (r *Register) Latest(ctx context.Context, tenant string) (epoch uint64, err
 	if err != nil {
 		return 0, err
 	}
-	return view.heard, nil
+	return view.latest, nil
 }
 
 // View stands for the stamps of one tenant that this node knew at one moment.
 type View struct {
-	heard  uint64 // this and looked are as in tenant
+	latest uint64 // this and looked are as in tenant
 	looked time.Time
 	ended  atomic.Bool
 }
@@ -209,14 +209,14 @@ func (r *Register) Alive(tenant string, epoch uint64, scopes ...string) bool {
 // objects. Apply ignores news that is not about stamps. It also ignores stamps of a tenant that this node has not served yet,
 // because the first request for this tenant reads the store.
 func (r *Register) Apply(item proto.Notification) {
-	stamp, ok := item.(proto.Purge)
+	generation, ok := item.(proto.Purge)
 	if !ok {
 		return
 	}
 	r.mu.RLock()
-	t := r.tenants[stamp.Tenant]
+	t := r.tenants[generation.Tenant]
 	r.mu.RUnlock()
-	if t == nil || !t.apply(r.opts.MaxGenerations, stamp) {
+	if t == nil || !t.apply(r.opts.MaxGenerations, generation) {
 		return
 	}
 	r.stats.applied.Add(1)
@@ -276,7 +276,7 @@ func (r *Register) tenant(name string) *tenant {
 	defer r.mu.Unlock()
 	if t = r.tenants[name]; t == nil {
 		t = &tenant{name: name, scopes: map[string]uint64{}}
-		t.queue = batch.New[*raise](batch.Options{Capacity: maxWaiting})
+		t.queue = batch.New[*request](batch.Options{Capacity: maxWaiting})
 		t.view.Store(&View{})
 		r.tenants[name] = t
 	}

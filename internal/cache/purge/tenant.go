@@ -31,32 +31,32 @@ type tenant struct {
 	scopes map[string]uint64 // stamps from the store: the epoch of each scope, if it is above the floor
 	looked time.Time         // when the last successful read began
 
-	told  map[string]told // stamps from news that were not found in the store yet; the key is the scope
-	heard uint64          // the highest epoch, from the store or from news
-	news  uint64          // how many stamps have come from news so far
-	blind uint64          // the value of news when stamps from news were last dropped; only a later read finds them
-	urged uint64          // epoch+1 at the time when behind last returned true; it prevents a second true for the same epoch
+	announced map[string]announced // stamps from news that were not found in the store yet; the key is the scope
+	latest    uint64               // the highest epoch, from the store or from news
+	received  uint64               // how many stamps have come from news so far
+	blind     uint64               // the value of news when stamps from news were last dropped; only a later read finds them
+	urged     uint64               // epoch+1 at the time when behind last returned true; it prevents a second true for the same epoch
 
-	queue *batch.Queue[*raise] // purges that wait to be written
+	queue *batch.Queue[*request] // purges that wait to be written
 
 	last *record.Entry[proto.PurgeRecord] // the record that this node wrote last; used only by the goroutine that works on the queue
 }
 
-// told is a stamp from news.
-type told struct {
-	epoch uint64
-	news  uint64 // the value of tenant.news after this stamp
+// announced is a stamp from news.
+type announced struct {
+	epoch    uint64
+	received uint64 // the value of tenant.news after this stamp
 }
 
 // read is a read of the tenant's record.
 type read struct {
 	singleflight.Call
-	news uint64 // the value of tenant.news when the read began
+	received uint64 // the value of tenant.news when the read began
 }
 
 // changed ends the current view, and begins the next one. The caller holds the lock.
 func (t *tenant) changed() {
-	t.view.Swap(&View{heard: t.heard, looked: t.looked}).ended.Store(true)
+	t.view.Swap(&View{latest: t.latest, looked: t.looked}).ended.Store(true)
 }
 
 // known returns the highest epoch that the store had.
@@ -71,7 +71,7 @@ func (t *tenant) known() uint64 {
 func (t *tenant) state() (epoch uint64, unsure bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.epoch, len(t.told) > 0
+	return t.epoch, len(t.announced) > 0
 }
 
 func (t *tenant) alive(epoch uint64, scopes []string) bool {
@@ -81,7 +81,7 @@ func (t *tenant) alive(epoch uint64, scopes []string) bool {
 		return false
 	}
 	for _, scope := range scopes {
-		if epoch < t.scopes[scope] || epoch < t.told[scope].epoch {
+		if epoch < t.scopes[scope] || epoch < t.announced[scope].epoch {
 			return false
 		}
 	}
@@ -91,24 +91,24 @@ func (t *tenant) alive(epoch uint64, scopes []string) bool {
 // apply adds a stamp from news, and reports whether the stamp is new. It does not add a stamp for the whole tenant. Instead, the
 // next use reads the store, so that one false message cannot invalidate the whole cache. The next use also reads the store if
 // there are too many stamps to remember.
-func (t *tenant) apply(maxStamps int, stamp proto.Purge) bool {
+func (t *tenant) apply(maxGenerations int, generation proto.Purge) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if stamp.Epoch <= t.epoch || stamp.Epoch <= t.told[stamp.Scope].epoch {
+	if generation.Epoch <= t.epoch || generation.Epoch <= t.announced[generation.Scope].epoch {
 		return false
 	}
 	defer t.changed()
-	t.news++
+	t.received++
 	t.reads.Forget(struct{}{})
-	if stamp.Scope == whole || len(t.told) >= maxStamps {
-		t.blind, t.looked = t.news, time.Time{} // the next read finds the stamps in the store
+	if generation.Scope == whole || len(t.announced) >= maxGenerations {
+		t.blind, t.looked = t.received, time.Time{} // the next read finds the stamps in the store
 		return true
 	}
-	if t.told == nil {
-		t.told = map[string]told{}
+	if t.announced == nil {
+		t.announced = map[string]announced{}
 	}
-	t.told[stamp.Scope] = told{stamp.Epoch, t.news}
-	t.heard = max(t.heard, stamp.Epoch)
+	t.announced[generation.Scope] = announced{generation.Epoch, t.received}
+	t.latest = max(t.latest, generation.Epoch)
 	return true
 }
 
@@ -116,9 +116,9 @@ func (t *tenant) apply(maxStamps int, stamp proto.Purge) bool {
 func (t *tenant) forgetRead() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.news++
+	t.received++
 	t.reads.Forget(struct{}{})
-	t.blind, t.looked = t.news, time.Time{}
+	t.blind, t.looked = t.received, time.Time{}
 	t.changed()
 }
 
@@ -127,7 +127,7 @@ func (t *tenant) forgetRead() {
 func (t *tenant) behind(many int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.told) < many || t.urged > t.epoch {
+	if len(t.announced) < many || t.urged > t.epoch {
 		return false
 	}
 	t.urged = t.epoch + 1
@@ -152,14 +152,14 @@ func (t *tenant) raiseFloor(floor uint64) {
 // merge applies a record from the store. news is the value of tenant.news when the read began. Stamps from earlier news are
 // forgotten: they are in the record now, or they were false. A known stamp that is not in the record is forgotten too: no object
 // is old enough to need it.
-func (t *tenant) merge(record proto.PurgeRecord, news uint64) {
+func (t *tenant) merge(record proto.PurgeRecord, received uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mergeLocked(record, news)
+	t.mergeLocked(record, received)
 	t.changed()
 }
 
-func (t *tenant) mergeLocked(record proto.PurgeRecord, news uint64) {
+func (t *tenant) mergeLocked(record proto.PurgeRecord, received uint64) {
 	for scope, epoch := range t.scopes {
 		if epoch <= record.Epoch {
 			delete(t.scopes, scope)
@@ -169,12 +169,12 @@ func (t *tenant) mergeLocked(record proto.PurgeRecord, news uint64) {
 		t.scopes[s.Scope] = max(t.scopes[s.Scope], s.Epoch)
 	}
 	t.epoch = max(t.epoch, record.Epoch)
-	t.heard = t.epoch
-	for scope, stamp := range t.told {
-		if stamp.epoch <= record.Epoch || stamp.news <= news {
-			delete(t.told, scope)
+	t.latest = t.epoch
+	for scope, generation := range t.announced {
+		if generation.epoch <= record.Epoch || generation.received <= received {
+			delete(t.announced, scope)
 		} else {
-			t.heard = max(t.heard, stamp.epoch)
+			t.latest = max(t.latest, generation.epoch)
 		}
 	}
 	t.raiseFloor(record.Floor)
@@ -184,8 +184,8 @@ func (t *tenant) mergeLocked(record proto.PurgeRecord, news uint64) {
 func (t *tenant) read(record proto.PurgeRecord, l *read) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mergeLocked(record, l.news)
-	if l.news >= t.blind && l.Began().After(t.looked) {
+	t.mergeLocked(record, l.received)
+	if l.received >= t.blind && l.Began().After(t.looked) {
 		t.looked = l.Began()
 	}
 	t.changed()
@@ -199,5 +199,5 @@ func (t *tenant) joinRead(barrier *time.Time, now time.Time) (r *read, leader bo
 	}
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.reads.Join(struct{}{}, cutoff, func() *read { return &read{singleflight.Begin(now), t.news} })
+	return t.reads.Join(struct{}{}, cutoff, func() *read { return &read{singleflight.Begin(now), t.received} })
 }

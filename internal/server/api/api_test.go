@@ -119,7 +119,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	register, err := purge.New(purge.Options{Store: r.store, News: alone{}})
+	register, err := purge.New(purge.Options{Store: r.store, Publisher: alone{}})
 	if err != nil {
 		t.Fatal(err)
 	}

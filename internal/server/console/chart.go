@@ -126,7 +126,7 @@ func (t *total) add(s vitals.Sample) {
 	t.nodes++
 	t.Requests.Add(s.Requests)
 	t.Store.Add(s.Store)
-	t.Reads, t.Hits, t.News = t.Reads+s.Reads, t.Hits+s.Hits, t.News+s.News
+	t.Reads, t.Hits, t.Notifications = t.Reads+s.Reads, t.Hits+s.Hits, t.Notifications+s.Notifications
 	t.Processor, t.Memory = t.Processor+s.Processor, t.Memory+s.Memory
 	if s.Sessions != nil { // one node counts them all
 		t.Sessions = s.Sessions

@@ -56,7 +56,7 @@ func (n node) news() float64 {
 	if len(n.Samples) == 0 {
 		return 0
 	}
-	return float64(n.Samples[len(n.Samples)-1].News) / vitals.Interval.Seconds()
+	return float64(n.Samples[len(n.Samples)-1].Notifications) / vitals.Interval.Seconds()
 }
 
 func drawLink(svg *strings.Builder, a, b node, from, to point) {

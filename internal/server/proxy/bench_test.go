@@ -20,7 +20,7 @@ func (d *discard) Header() http.Header         { return d.header }
 func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discard) WriteHeader(int)             {}
 
-// alone implements purge.News for a single node. There are no other nodes, so Confirm returns at once.
+// alone implements purge.Publisher for a single node. There are no other nodes, so Confirm returns at once.
 type alone struct{}
 
 func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
@@ -57,7 +57,7 @@ func BenchmarkHit(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			truth := durable.New(durable.Options{})
 			defer truth.Close()
-			register, err := purge.New(purge.Options{Store: truth, News: alone{}})
+			register, err := purge.New(purge.Options{Store: truth, Publisher: alone{}})
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -29,7 +29,7 @@ func TestWritesDropNoOtherPages(t *testing.T) {
 			var err error
 			toPeer := fake.Publisher{Deliver: func(n proto.Notification) { registers[1-i].Apply(n) }}
 			registers[i], err = purge.New(purge.Options{
-				Store: truth, News: toPeer, MaxGenerations: 256,
+				Store: truth, Publisher: toPeer, MaxGenerations: 256,
 				Renew: func(tenant string, epoch uint64) { nodes[i].RaiseEpochs(tenant, epoch) },
 			})
 			if err != nil {

@@ -19,11 +19,11 @@ const (
 
 // Counts are what a node has counted since its start. The fields below Processor are levels: they show the present state.
 type Counts struct {
-	Requests    metrics.Distribution // times until the answers began
-	Store       metrics.Distribution // times that the operations on the store took
-	Reads, Hits uint64               // reads of records and cached pages, and those that were answered from memory
-	News        uint64               // items of news sent to the other nodes
-	Processor   time.Duration        // processor time
+	Requests      metrics.Distribution // times until the answers began
+	Store         metrics.Distribution // times that the operations on the store took
+	Reads, Hits   uint64               // reads of records and cached pages, and those that were answered from memory
+	Notifications uint64               // items of news sent to the other nodes
+	Processor     time.Duration        // processor time
 
 	Memory   uint64 // bytes that the process uses
 	Sessions *int   // sessions in the store; nil if another node counts them
@@ -31,15 +31,15 @@ type Counts struct {
 
 // Sample is what a node has done in one interval.
 type Sample struct {
-	Number    int64         `json:"n"` // see the function Number
-	Requests  Times         `json:"q,omitempty"`
-	Store     Times         `json:"t,omitempty"`
-	Reads     uint64        `json:"r,omitempty"`
-	Hits      uint64        `json:"h,omitempty"`
-	News      uint64        `json:"w,omitempty"`
-	Processor time.Duration `json:"p,omitempty"`
-	Memory    uint64        `json:"m,omitempty"`
-	Sessions  *int          `json:"s,omitempty"`
+	Number        int64         `json:"n"` // see the function Number
+	Requests      Times         `json:"q,omitempty"`
+	Store         Times         `json:"t,omitempty"`
+	Reads         uint64        `json:"r,omitempty"`
+	Hits          uint64        `json:"h,omitempty"`
+	Notifications uint64        `json:"w,omitempty"`
+	Processor     time.Duration `json:"p,omitempty"`
+	Memory        uint64        `json:"m,omitempty"`
+	Sessions      *int          `json:"s,omitempty"`
 }
 
 // Number returns the number of the last interval that has ended. It is the same on all nodes, as far as their clocks are right.
@@ -75,7 +75,7 @@ func sample(at time.Time, last, next Counts) Sample {
 	return Sample{
 		Number:   Number(at.Add(Interval / 2)), // a timer may end a little early
 		Requests: since(last.Requests, next.Requests), Store: since(last.Store, next.Store),
-		Reads: more(last.Reads, next.Reads), Hits: more(last.Hits, next.Hits), News: more(last.News, next.News),
+		Reads: more(last.Reads, next.Reads), Hits: more(last.Hits, next.Hits), Notifications: more(last.Notifications, next.Notifications),
 		Processor: next.Processor - last.Processor, Memory: next.Memory, Sessions: next.Sessions,
 	}
 }

@@ -207,7 +207,7 @@ func (t *term) publish() error {
 		if err := t.opts.Purge(t.ctx, slices.Compact(purged)); err != nil {
 			return err
 		}
-		t.opts.News.Confirm(t.ctx, news...) // a node that misses these events raises its fence and resets its followers
+		t.opts.Publisher.Confirm(t.ctx, news...) // a node that misses these events raises its fence and resets its followers
 		t.opts.Stats.Told.Add(uint64(len(news)))
 	}
 	t.record.Pending = nil // the next write of the record removes these changes from the store too

@@ -30,8 +30,8 @@ const (
 	storeTimeout = 2 * time.Second
 )
 
-// News sends events to the followers on all nodes.
-type News interface {
+// Publisher sends events to the followers on all nodes.
+type Publisher interface {
 	// Confirm sends the items to all live nodes. It waits, for a limited time, until these nodes have confirmed. It returns the
 	// names of the nodes that have not confirmed in time.
 	Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string)
@@ -49,10 +49,10 @@ type Options struct {
 	Gone func(proto.Sender) bool
 	// Purge removes the URLs from the caches of all nodes. If urls is empty, it removes everything. It returns when the nodes
 	// know of the purge.
-	Purge func(ctx context.Context, urls []string) error
-	News  News
-	Clock *proto.Clock // makes the versions of the events
-	Stats *Stats
+	Purge     func(ctx context.Context, urls []string) error
+	Publisher Publisher
+	Clock     *proto.Clock // makes the versions of the events
+	Stats     *Stats
 
 	Client *http.Client     // default: a new client
 	Logger *zap.Logger      // default: nothing is logged
@@ -77,8 +77,8 @@ type Watcher struct {
 // Start starts a watcher in the background. It does not wait for the store or the database. Stop the watcher with Close.
 func Start(opts Options) (*Watcher, error) {
 	if opts.Database == nil || opts.Mapping == nil || opts.Store == nil || opts.Tenant == "" || opts.Self.Incarnation == 0 ||
-		opts.Gone == nil || opts.Purge == nil || opts.News == nil || opts.Clock == nil || opts.Stats == nil {
-		return nil, errors.New("changefeed: Database, Mapping, Store, Tenant, Self, Gone, Purge, News, Clock and Stats are required")
+		opts.Gone == nil || opts.Purge == nil || opts.Publisher == nil || opts.Clock == nil || opts.Stats == nil {
+		return nil, errors.New("changefeed: Database, Mapping, Store, Tenant, Self, Gone, Purge, Publisher, Clock and Stats are required")
 	}
 	opts.Client = cmp.Or(opts.Client, &http.Client{Transport: &http.Transport{}})
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())

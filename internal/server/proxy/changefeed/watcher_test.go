@@ -38,7 +38,7 @@ func (w *witness) purge(_ context.Context, urls []string) error {
 	return nil
 }
 
-// Confirm implements News.
+// Confirm implements Publisher.
 func (w *witness) Confirm(_ context.Context, items ...proto.Notification) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -83,7 +83,7 @@ func (s *stage) start(incarnation uint64, with store.Store) (*Watcher, *witness)
 		Database: &url.URL{Scheme: "http", Host: "couch", Path: "/shop", User: url.UserPassword("a", fmt.Sprint(incarnation))}, Mapping: mapping,
 		Store: with, Tenant: "default", Self: proto.Sender{Node: fmt.Sprintf("n%d", incarnation), Incarnation: incarnation},
 		Gone:  func(o proto.Sender) bool { _, gone := s.gone.Load(o.Incarnation); return gone },
-		Purge: seen.purge, News: seen, Clock: proto.NewClock(time.Now), Stats: &Stats{}, Client: &http.Client{Transport: s.database},
+		Purge: seen.purge, Publisher: seen, Clock: proto.NewClock(time.Now), Stats: &Stats{}, Client: &http.Client{Transport: s.database},
 	})
 	if err != nil {
 		s.t.Fatal(err)

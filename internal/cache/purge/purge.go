@@ -30,16 +30,16 @@ type Receipt struct {
 	Unconfirmed []string
 }
 
-// raise is a call of Purge that waits until its scopes are stamped and the other nodes have confirmed.
-type raise struct {
+// request is a call of Purge that waits until its scopes are stamped and the other nodes have confirmed.
+type request struct {
 	batch.Request
 	scopes  []string
 	receipt Receipt // set before Finish
 }
 
 // Purge purges scopes: it invalidates all objects with these scopes whose fetch began before now. The empty scope stands for all
-// objects of the tenant. Raise returns when the stamps are in the store and all live nodes have confirmed them. It waits for the
-// nodes only as long as News.Confirm does. Calls at the same time share one write.
+// objects of the tenant. Purge returns when the stamps are in the store and all live nodes have confirmed them. It waits for the
+// nodes only as long as Publisher.Confirm does. Calls at the same time share one write.
 //
 // Purge fails with ErrInvalid, ErrBusy, ErrClosed or an error of the store. After store.ErrAmbiguous, the stamps may be in the
 // store already, or arrive there later. It is safe to call Purge again.
@@ -53,7 +53,7 @@ func (r *Register) Purge(ctx context.Context, tenant string, scopes ...string) (
 		}
 	}
 	t := r.tenant(tenant)
-	one := &raise{scopes: scopes}
+	one := &request{scopes: scopes}
 	idle, err := t.queue.Add(one)
 	if errors.Is(err, batch.ErrFull) {
 		return Receipt{}, ErrBusy
@@ -67,14 +67,14 @@ func (r *Register) Purge(ctx context.Context, tenant string, scopes ...string) (
 	case err := <-one.Done():
 		return one.receipt, err
 	case <-ctx.Done():
-		return Receipt{}, fmt.Errorf("raise stamps: %w: %w", store.ErrAmbiguous, ctx.Err())
+		return Receipt{}, fmt.Errorf("purge: %w: %w", store.ErrAmbiguous, ctx.Err())
 	}
 }
 
 // nextBatch takes as many purges from the queue as fit into one write. If there are none, the worker must exit.
-func (t *tenant) nextBatch() []*raise {
+func (t *tenant) nextBatch() []*request {
 	scopes := 0
-	return t.queue.Take(nil, func(one *raise) bool {
+	return t.queue.Take(nil, func(one *request) bool {
 		scopes += len(one.scopes)
 		return scopes <= MaxScopes
 	})
@@ -93,7 +93,7 @@ func (r *Register) commit(t *tenant) {
 		confirm := func() {
 			var unconfirmed []string
 			if err == nil {
-				unconfirmed = r.opts.News.Confirm(r.life, items...)
+				unconfirmed = r.opts.Publisher.Confirm(r.life, items...)
 			}
 			for _, one := range group {
 				one.receipt = Receipt{epoch, unconfirmed}
@@ -115,18 +115,18 @@ func (r *Register) write(t *tenant, scopes []string) (items []proto.Notification
 	var before proto.PurgeRecord
 	next, err := record.Update(ctx, remembered{r.records, t}, proto.PurgesKey(t.name), func(old proto.PurgeRecord) (*record.Write[proto.PurgeRecord], error) {
 		before = old
-		next := r.stamped(old, t, scopes)
+		next := r.nextRecord(old, t, scopes)
 		return &record.Write[proto.PurgeRecord]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}, nil
 	})
 	if err != nil {
-		return nil, 0, fmt.Errorf("raise stamps: %w", err)
+		return nil, 0, fmt.Errorf("purge: %w", err)
 	}
 	if next.Floor > before.Floor {
 		t.merge(before, 0)
 		r.renew(t, next)
 	}
 	t.merge(next, 0)
-	r.stats.raised.Add(uint64(len(scopes)))
+	r.stats.purged.Add(uint64(len(scopes)))
 	return r.announce(t.name, before.Floor, next, scopes), next.Epoch, nil
 }
 
@@ -141,7 +141,7 @@ func (r remembered) Get(
 	ctx context.Context, key proto.Key, want record.Want,
 ) (*record.Entry[proto.PurgeRecord], error) {
 	t := r.tenant
-	if heard := t.view.Load().heard; t.last != nil && t.last.Value.Epoch >= heard && want.Level != record.Latest {
+	if latest := t.view.Load().latest; t.last != nil && t.last.Value.Epoch >= latest && want.Level != record.Latest {
 		return t.last, nil
 	}
 	return r.Uncached.Get(ctx, key, want)
@@ -154,8 +154,8 @@ func (r remembered) Put(
 	return r.tenant.last, err
 }
 
-// stamped returns the next record: the scopes get new stamps, and stamps that no object needs any more are removed.
-func (r *Register) stamped(record proto.PurgeRecord, t *tenant, scopes []string) proto.PurgeRecord {
+// nextRecord returns the next record: the scopes get new stamps, and stamps that no object needs any more are removed.
+func (r *Register) nextRecord(record proto.PurgeRecord, t *tenant, scopes []string) proto.PurgeRecord {
 	known, floor := t.known(), r.floor.Load()
 	next := proto.PurgeRecord{Epoch: max(record.Epoch, known, floor) + 1, Floor: record.Floor}
 	_, all := slices.BinarySearch(scopes, whole)
