@@ -12,9 +12,9 @@ import (
 
 	"klatch/internal/cache/purge"
 	"klatch/internal/config"
-	"klatch/internal/secret"
 	"klatch/internal/server/proxy/changefeed"
 	"klatch/internal/sys/clock"
+	"klatch/internal/sys/secret"
 	"klatch/internal/sys/task"
 	"klatch/proto"
 )

@@ -10,7 +10,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/node"
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 )
 
 // transport holds the TLS configurations of the listeners. When the files change, transport replaces the configurations. So a TLS

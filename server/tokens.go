@@ -5,8 +5,8 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/node"
-	"klatch/internal/secret"
 	"klatch/internal/server/access"
+	"klatch/internal/sys/secret"
 )
 
 // watchTokens loads the token file, and reloads it whenever it changes.

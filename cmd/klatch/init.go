@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/store/embedded"
 )
 

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"unicode"
 
-	"klatch/internal/secret"
 	"klatch/internal/server/access"
 	"klatch/internal/sys/atomicfile"
+	"klatch/internal/sys/secret"
 )
 
 const (

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/membership/keyring"
-	"klatch/internal/secret"
 	"klatch/internal/sys/clock"
+	"klatch/internal/sys/secret"
 )
 
 func newKeyring() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store/embedded"
 )

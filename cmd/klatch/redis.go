@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/cmd/klatch/internal/redisimport"
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 )
 
 // redisPasswordEnv is the environment variable with the password of a Redis server. redis-cli uses it too.

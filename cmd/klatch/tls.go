@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 )
 
 // tlsFiles are the files that a command needs to call a node with TLS.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/secret"
 	"klatch/internal/server/access"
+	"klatch/internal/sys/secret"
 )
 
 // tokenFileEnv is the environment variable with the path of the token file. Commands use it if --token-file is not set.

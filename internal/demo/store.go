@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/store/embedded"
 )
 

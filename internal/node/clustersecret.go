@@ -14,8 +14,8 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
-	"klatch/internal/secret"
 	"klatch/internal/sys/clock"
+	"klatch/internal/sys/secret"
 )
 
 // loadSecrets returns the secrets of the cluster, and the file that keeps them. If the file does not exist and this node joins no

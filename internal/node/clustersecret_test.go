@@ -14,7 +14,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/config"
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 )
 
 // startAt starts a node with a store in a directory, and stops it at the end of the test.

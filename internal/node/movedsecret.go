@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
 )

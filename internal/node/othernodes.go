@@ -7,7 +7,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/membership/liveness"
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )

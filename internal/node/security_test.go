@@ -15,9 +15,9 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"klatch/internal/secret"
 	"klatch/internal/server/access"
 	"klatch/internal/storage/backup"
+	"klatch/internal/sys/secret"
 )
 
 // The tests of this file check claims of SECURITY.md.

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"klatch/internal/record"
-	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/sys/secret"
 )
 
 // watchStoreKeys reads the key file, and makes the node follow its changes.

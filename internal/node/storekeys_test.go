@@ -13,10 +13,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/secret"
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"

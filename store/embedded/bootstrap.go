@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"klatch/internal/secret"
 	"klatch/internal/sys/platform"
+	"klatch/internal/sys/secret"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

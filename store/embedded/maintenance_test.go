@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"

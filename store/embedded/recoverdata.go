@@ -22,8 +22,8 @@ import (
 	"go.uber.org/zap"
 	pb "google.golang.org/protobuf/proto"
 
-	"klatch/internal/secret"
 	"klatch/internal/sys/clock"
+	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/etcd"

@@ -7,7 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 )
 
 // trusted returns the fingerprints of the secrets that nodes accept now, in a fixed order.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
 	"klatch/store"
 )

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
 )
 

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"klatch/internal/secret"
 	"klatch/internal/sys/atomicfile"
+	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
 )
 

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
 )
 

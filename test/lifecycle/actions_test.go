@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 )
 
 // operations are what an operator or an orchestrator does on purpose. They wait only for /readyz and for the exit of

@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/secret"
 	"klatch/internal/sys/atomicfile"
+	"klatch/internal/sys/secret"
 	"klatch/internal/testkit/netns"
 )
 

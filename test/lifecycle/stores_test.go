@@ -20,7 +20,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
 	"klatch/internal/testkit/pgtest"

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"klatch/internal/bench"
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 )
 
 // conf has a directory of configuration files for each recipe that needs any.

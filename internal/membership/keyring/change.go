@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 )
 
 // Step is one step of replacing a secret.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 )
 
 // Peers sends requests to the members of the cluster.

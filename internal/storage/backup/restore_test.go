@@ -15,9 +15,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/secret"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"

@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/crypto/chacha20poly1305"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
 )

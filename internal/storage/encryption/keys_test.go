@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"

@@ -13,9 +13,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"klatch/internal/secret"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/connqueue"
+	"klatch/internal/sys/secret"
 )
 
 // handshakeTimeout limits the TLS handshake of a connection from another node.

@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/store"
 )
 

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 	"klatch/store/etcd"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"klatch/internal/secret"
+	"klatch/internal/sys/secret"
 )
 
 // listen serves peers as the handler of a member, and returns a function that opens a response of it.
