@@ -28,9 +28,9 @@ var (
 	// Drivers return this error for every failed write, unless they know that the write was not applied.
 	ErrAmbiguous = errors.New("write outcome unknown")
 
-	// ErrDamaged is returned when the stored bytes are not the ones that were written. Get returns it with the record's CAS and the
+	// ErrCorrupt is returned when the stored bytes are not the ones that were written. Get returns it with the record's CAS and the
 	// damaged value, so that the caller can replace the record. If not even the CAS can be read, it is one that no record has.
-	ErrDamaged = errors.New("the stored record is damaged")
+	ErrCorrupt = errors.New("the stored record is damaged")
 
 	// ErrMissing is returned when the server responds, but the database or table of the store no longer exists. The
 	// error also wraps ErrUnavailable.

@@ -14,7 +14,7 @@ import (
 type Snapshotter interface {
 	// Snapshot calls visit for every live record of all tenants. Writes that happen during the call do not show. A zero time means
 	// that the record never expires. visit may keep the value. If visit returns an error, Snapshot stops and returns this error. If
-	// records are damaged, Snapshot visits all others, and then returns ErrDamaged.
+	// records are damaged, Snapshot visits all others, and then returns ErrCorrupt.
 	Snapshot(ctx context.Context, visit func(key proto.Key, value []byte, expires time.Time) error) error
 }
 

@@ -170,7 +170,7 @@ func isEmpty(ctx context.Context, s store.Store) (bool, error) {
 		}
 		return nil
 	})
-	if errors.Is(err, errFound) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, store.ErrDamaged) {
+	if errors.Is(err, errFound) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, store.ErrCorrupt) {
 		return false, nil
 	}
 	return err == nil, err

@@ -196,7 +196,7 @@ func (t *Table[V]) load(ctx context.Context, key proto.Key, began time.Time) (en
 	if errors.Is(err, store.ErrNotFound) && t.kind.Missing != nil {
 		return &Entry[V]{Value: t.kind.Missing(), CAS: store.Absent, began: began}, nil
 	}
-	if errors.Is(err, store.ErrDamaged) {
+	if errors.Is(err, store.ErrCorrupt) {
 		if known, ok := t.Peek(key); ok && known.CAS == record.CAS { // the next write repairs the record
 			return &Entry[V]{Value: known.Value, CAS: known.CAS, began: began}, nil
 		}

@@ -24,7 +24,7 @@ func (u Uncached[V]) Get(ctx context.Context, key proto.Key, _ Want) (*Entry[V],
 	if err == nil {
 		value, err = u.Decode(record.Value)
 	}
-	if u.Corrupt != nil && (errors.Is(err, store.ErrDamaged) || errors.Is(err, proto.ErrCorrupt)) {
+	if u.Corrupt != nil && (errors.Is(err, store.ErrCorrupt) || errors.Is(err, proto.ErrCorrupt)) {
 		corruption.Report(u.Store, key, record.Value, err)
 		value, err = u.Corrupt(), nil
 	}

@@ -67,7 +67,7 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 		for i, response := range reply.Responses {
 			rec := store.Record{CAS: store.Absent}
 			if kvs := response.GetResponseRange().Kvs; len(kvs) > 0 && live(kvs[0], now) {
-				if rec, err = decode(kvs[0]); errors.Is(err, store.ErrDamaged) {
+				if rec, err = decode(kvs[0]); errors.Is(err, store.ErrCorrupt) {
 					rec.Value = nil
 				} else if err != nil {
 					return nil, fmt.Errorf("get %s: %w", chunk[i], err)

@@ -53,14 +53,14 @@ func checksum(header, value []byte) uint32 {
 func decode(kv *mvccpb.KeyValue) (store.Record, error) {
 	rec := store.Record{Value: kv.Value, CAS: store.CAS(kv.ModRevision)}
 	if len(kv.Value) < headerBytes {
-		return rec, fmt.Errorf("%w: it is too short", store.ErrDamaged)
+		return rec, fmt.Errorf("%w: it is too short", store.ErrCorrupt)
 	}
 	header, value := kv.Value[:deadlineBytes+1], kv.Value[headerBytes:]
 	if header[deadlineBytes] > format {
 		return rec, store.ErrSchema
 	}
 	if checksum(header, value) != binary.BigEndian.Uint32(kv.Value[deadlineBytes+1:]) {
-		return rec, fmt.Errorf("%w: its checksum does not match", store.ErrDamaged)
+		return rec, fmt.Errorf("%w: its checksum does not match", store.ErrCorrupt)
 	}
 	rec.Value = value
 	return rec, nil

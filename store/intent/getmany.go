@@ -30,7 +30,7 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 		records := make([]store.Record, len(keys))
 		err := t.each(true, func(i int) error {
 			v, err := s.inspect(ctx, keys[i])
-			if records[i] = v.Record; errors.Is(err, store.ErrDamaged) {
+			if records[i] = v.Record; errors.Is(err, store.ErrCorrupt) {
 				records[i].Value, err = nil, nil
 			}
 			return err

@@ -75,7 +75,7 @@ func (s *Store) inspect(ctx context.Context, key proto.Key) (view, error) {
 		}
 		intent, err := proto.DecodeIntent(record.Value)
 		if err != nil {
-			return v, fmt.Errorf("%w: %w", store.ErrDamaged, err)
+			return v, fmt.Errorf("%w: %w", store.ErrCorrupt, err)
 		}
 		v = v.before(intent)
 		if v.held == (proto.Key{}) || v.stored == last {
@@ -133,7 +133,7 @@ func (s *Store) find(ctx context.Context, key proto.Key) (*commit, error) {
 	}
 	c := &commit{key: key, cas: record.CAS}
 	if c.Commit, err = proto.DecodeCommit(record.Value); err != nil {
-		return nil, fmt.Errorf("%w: %w", store.ErrDamaged, err)
+		return nil, fmt.Errorf("%w: %w", store.ErrCorrupt, err)
 	}
 	return c, nil
 }

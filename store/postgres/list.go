@@ -101,7 +101,7 @@ func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time
 		}
 		key, err := proto.ParseKey(string(wire))
 		if err != nil {
-			return fmt.Errorf("%w: %w", store.ErrDamaged, err)
+			return fmt.Errorf("%w: %w", store.ErrCorrupt, err)
 		}
 		if expires == nil {
 			expires = &time.Time{}

@@ -40,7 +40,7 @@ func (s *Store) checkStructure(ctx context.Context, visit func(proto.Key, []byte
 		faults, err := texts(r.conn, sql)
 		for _, fault := range faults {
 			if fault != "ok" {
-				visit(proto.Key{}, nil, fmt.Errorf("%w: %s", store.ErrDamaged, strings.ReplaceAll(fault, "\n", " ")))
+				visit(proto.Key{}, nil, fmt.Errorf("%w: %s", store.ErrCorrupt, strings.ReplaceAll(fault, "\n", " ")))
 			}
 		}
 		return err
@@ -57,7 +57,7 @@ func (s *Store) checkRecords(ctx context.Context, visit func(proto.Key, []byte, 
 			keys, err = texts(r.conn, "SELECT key FROM records WHERE key > ?1 ORDER BY key LIMIT ?2", after, atATime)
 			return err
 		})
-		if errors.Is(err, store.ErrDamaged) {
+		if errors.Is(err, store.ErrCorrupt) {
 			visit(proto.Key{}, nil, fmt.Errorf("%w: the records after %.80q cannot be listed", err, after))
 			return nil
 		}
@@ -76,14 +76,14 @@ func (s *Store) checkRecords(ctx context.Context, visit func(proto.Key, []byte, 
 func (s *Store) checkRecord(ctx context.Context, wire string, visit func(proto.Key, []byte, error)) error {
 	key, err := proto.ParseKey(wire)
 	if err != nil {
-		visit(proto.Key{}, nil, fmt.Errorf("%w: %w", store.ErrDamaged, err))
+		visit(proto.Key{}, nil, fmt.Errorf("%w: %w", store.ErrCorrupt, err))
 		return nil
 	}
 	record, err := s.Get(ctx, key)
 	switch {
 	case errors.Is(err, store.ErrNotFound): // deleted or expired since
 		return nil
-	case err != nil && !errors.Is(err, store.ErrDamaged):
+	case err != nil && !errors.Is(err, store.ErrCorrupt):
 		return err
 	}
 	visit(key, record.Value, err)

@@ -56,7 +56,7 @@ func TestADamagedFileNeverReturnsAlteredValues(t *testing.T) {
 			switch record, err := s.Get(context.Background(), key(id)); {
 			case err == nil && string(record.Value) != want:
 				t.Errorf("seed %d: %s has an altered value", seed, id)
-			case errors.Is(err, store.ErrDamaged):
+			case errors.Is(err, store.ErrCorrupt):
 				found++
 			case err != nil && !errors.Is(err, store.ErrNotFound): // a damaged index can hide a record
 				t.Errorf("seed %d: %v", seed, err)
@@ -93,13 +93,13 @@ func TestADamagedPageHarmsNoOtherRecord(t *testing.T) {
 	path, values := fill(t, 300)
 	ruin(t, path, values["session-100"])
 	s := open(t, sqlite.Options{Path: path})
-	if _, err := s.Get(t.Context(), key("session-100")); !errors.Is(err, store.ErrDamaged) {
+	if _, err := s.Get(t.Context(), key("session-100")); !errors.Is(err, store.ErrCorrupt) {
 		t.Errorf("a read of a damaged page: %v", err)
 	}
 	var writers sync.WaitGroup
 	for range 20 {
 		writers.Go(func() {
-			if _, err := s.Put(t.Context(), key("session-100"), []byte("new"), store.PutOptions{TTL: time.Hour}); !errors.Is(err, store.ErrDamaged) || !errors.Is(err, store.ErrUnavailable) {
+			if _, err := s.Put(t.Context(), key("session-100"), []byte("new"), store.PutOptions{TTL: time.Hour}); !errors.Is(err, store.ErrCorrupt) || !errors.Is(err, store.ErrUnavailable) {
 				t.Errorf("a write to a damaged page: %v", err)
 			}
 		})
@@ -199,7 +199,7 @@ func TestASnapshotHasAllRecordsButTheDamagedOnes(t *testing.T) {
 		}
 		return nil
 	})
-	if !errors.Is(err, store.ErrDamaged) || found < 2960 || found > 2997 {
+	if !errors.Is(err, store.ErrCorrupt) || found < 2960 || found > 2997 {
 		t.Errorf("%d of 3000 records, %v", found, err)
 	}
 }

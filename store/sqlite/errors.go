@@ -39,7 +39,7 @@ var (
 	// unreadable is the CAS of a record whose own CAS cannot be read. No record has it.
 	unreadable store.CAS = 1 << 63
 
-	errChecksum = fmt.Errorf("%w: its checksum does not match", store.ErrDamaged)
+	errChecksum = fmt.Errorf("%w: its checksum does not match", store.ErrCorrupt)
 )
 
 // openFailed turns err into the error that Open returns. The text says what an operator can do.
@@ -59,14 +59,14 @@ func openFailed(ctx context.Context, err error) error {
 }
 
 // malformed wraps the error for a part of the file that SQLite cannot read.
-func malformed(err error) error { return fmt.Errorf("%w: %w", store.ErrDamaged, err) }
+func malformed(err error) error { return fmt.Errorf("%w: %w", store.ErrCorrupt, err) }
 
 // unavailable wraps the error of a read, or of a write that was certainly not applied, in store.ErrUnavailable.
 func unavailable(err error) error {
 	switch {
 	case errors.Is(err, sqlite3.BUSY):
 		return fmt.Errorf("%w: other processes hold the file: %w", store.ErrUnavailable, err)
-	case errors.Is(err, sqlite3.CORRUPT) && !errors.Is(err, store.ErrDamaged):
+	case errors.Is(err, sqlite3.CORRUPT) && !errors.Is(err, store.ErrCorrupt):
 		err = malformed(err)
 	}
 	return fmt.Errorf("%w: %w", store.ErrUnavailable, err)

@@ -93,7 +93,7 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 			page, more, err = r.recordsFrom(from, to, s.opts.Now().UnixMilli())
 			return err
 		})
-		if errors.Is(err, store.ErrDamaged) {
+		if errors.Is(err, store.ErrCorrupt) {
 			page, more, err = s.pageByKeys(ctx, from, to)
 		}
 		if err != nil {
@@ -144,7 +144,7 @@ func (s *Store) appendListed(ctx context.Context, page []listed, wire string) ([
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return page, nil
-	case errors.Is(err, store.ErrDamaged):
+	case errors.Is(err, store.ErrCorrupt):
 		record.Value, err = nil, nil
 	}
 	return append(page, listed{wire, record}), err
@@ -160,7 +160,7 @@ func successor(prefix string) string {
 	return prefix[:last] + string([]byte{prefix[last] + 1})
 }
 
-// read calls do with an idle reader. If do fails with an error of SQLite, read returns store.ErrUnavailable, or store.ErrDamaged.
+// read calls do with an idle reader. If do fails with an error of SQLite, read returns store.ErrUnavailable, or store.ErrCorrupt.
 func (s *Store) read(ctx context.Context, do func(*reader) error) error {
 	if err := s.usable(ctx); err != nil {
 		return err
@@ -189,7 +189,7 @@ func (s *Store) read(ctx context.Context, do func(*reader) error) error {
 	s.readers <- r
 
 	switch {
-	case err == nil, errors.Is(err, store.ErrNotFound), errors.Is(err, store.ErrDamaged):
+	case err == nil, errors.Is(err, store.ErrNotFound), errors.Is(err, store.ErrCorrupt):
 		return err
 	case ctx.Err() != nil:
 		return unavailable(ctx.Err())

@@ -47,7 +47,7 @@ func newReader(d *dialer) (*reader, error) {
 	return r, nil
 }
 
-// record reads the live record whose key is in r.key. If the record is damaged, it returns the record and store.ErrDamaged.
+// record reads the live record whose key is in r.key. If the record is damaged, it returns the record and store.ErrCorrupt.
 func (r *reader) record(now int64) (rec store.Record, found bool, err error) {
 	if err := errors.Join(r.get.BindRawText(1, r.key), r.get.BindInt64(2, now)); err != nil {
 		return rec, false, err
@@ -75,7 +75,7 @@ func (r *reader) records(keys []proto.Key, now int64) (records []store.Record, e
 		switch record, found, err := r.record(now); {
 		case errors.Is(err, sqlite3.CORRUPT):
 			records[i].CAS = unreadable
-		case errors.Is(err, store.ErrDamaged):
+		case errors.Is(err, store.ErrCorrupt):
 			records[i].CAS = record.CAS
 		case err != nil:
 			return nil, err
@@ -89,7 +89,7 @@ func (r *reader) records(keys []proto.Key, now int64) (records []store.Record, e
 }
 
 // recordAt returns a copy of a record. column is the number of the column cas; the columns sum and value must follow it. If the
-// record is damaged, recordAt also returns store.ErrDamaged.
+// record is damaged, recordAt also returns store.ErrCorrupt.
 func recordAt(row *sqlite3.Stmt, column int, key []byte) (store.Record, error) {
 	raw := row.ColumnRawBlob(column + 2)
 	value := make([]byte, len(raw)) // never nil, even if the value is empty

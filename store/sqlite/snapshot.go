@@ -46,7 +46,7 @@ func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time
 		return err
 	}
 	if c.corrupt > 0 {
-		return fmt.Errorf("%w: at least %d records cannot be read", store.ErrDamaged, c.corrupt)
+		return fmt.Errorf("%w: at least %d records cannot be read", store.ErrCorrupt, c.corrupt)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (s *Store) sweepOnce(ctx context.Context) error {
 			rows, after, done, err = r.expiredRows(after, sweepWindow, s.opts.Now().UnixMilli(), sweepRows)
 			return err
 		})
-		if errors.Is(err, store.ErrDamaged) && skipped < maxSkipped {
+		if errors.Is(err, store.ErrCorrupt) && skipped < maxSkipped {
 			skipped++
 			after += sweepWindow
 			continue
@@ -60,7 +60,7 @@ func (s *Store) sweepOnce(ctx context.Context) error {
 		w := newWrite()
 		w.prepare(verbSweep, 0)
 		w.rows = rows
-		if _, err := s.submit(ctx, w); err != nil && !errors.Is(err, store.ErrDamaged) {
+		if _, err := s.submit(ctx, w); err != nil && !errors.Is(err, store.ErrCorrupt) {
 			return err
 		}
 	}

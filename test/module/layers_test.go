@@ -31,7 +31,7 @@ var layers = [][]string{
 	{"internal/record"},
 	{"cluster", "store", "internal/storage"},
 	{"proto", "httpcache", "docs"},
-	{"internal/telemetry", "internal/sys/secret", "internal/sys"},
+	{"internal/telemetry", "internal/sys"},
 }
 
 // servers do not import one another, except that the console may call the API.

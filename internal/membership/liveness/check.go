@@ -91,7 +91,7 @@ func (m *Monitor) read(name string) (record store.Record, age time.Duration, err
 	defer cancel()
 	record, err = m.opts.Store.Get(ctx, proto.NodeKey(m.opts.Tenant, name))
 	// The node itself soon replaces a damaged record.
-	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrDamaged) {
+	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {
 		return record, 0, fmt.Errorf("read the record of node %s: %w", name, err)
 	}
 	if m.seen[name] == nil {

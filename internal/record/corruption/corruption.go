@@ -101,7 +101,7 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 func (s *Store) Barrier() store.Barrier { return store.NewBarrier(s.Store) }
 
 func (s *Store) check(key proto.Key, value []byte, err error) {
-	if err != nil && errors.Is(err, store.ErrDamaged) {
+	if err != nil && errors.Is(err, store.ErrCorrupt) {
 		s.report(record{key, value, err})
 	}
 }

@@ -25,7 +25,7 @@ type rotten struct{ *memory.Store }
 func (r rotten) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	record, err := r.Store.Get(ctx, key)
 	if err == nil && key.Kind == proto.KindUser {
-		err = store.ErrDamaged
+		err = store.ErrCorrupt
 	}
 	return record, err
 }

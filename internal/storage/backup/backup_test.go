@@ -139,7 +139,7 @@ func TestADamagedBackupOpensNoStore(t *testing.T) {
 		t.Error("the store was opened before the backup was checked")
 		return nil, store.ErrUnavailable
 	}
-	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, backup.ErrDamaged) {
+	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, backup.ErrUnauthenticated) {
 		t.Error(err)
 	}
 }
@@ -181,7 +181,7 @@ func TestABackupHasTheRecordsOfOneMoment(t *testing.T) {
 type damaged struct{ kept }
 
 func (d damaged) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) error {
-	return errors.Join(d.kept.Snapshot(ctx, visit), store.ErrDamaged)
+	return errors.Join(d.kept.Snapshot(ctx, visit), store.ErrCorrupt)
 }
 
 func TestABackupOfADamagedStoreHasTheOtherRecordsAndSaysSo(t *testing.T) {

@@ -36,7 +36,7 @@ const (
 
 // Compare calls visit for each record that two stores do not have alike, and returns the number of records in the first store. Both
 // must be a [store.Snapshotter]. It calls read for each record that it reads. It needs about 150 bytes of memory for each record of
-// the second store. If records of a store are damaged, it compares all others, and then returns store.ErrDamaged.
+// the second store. If records of a store are damaged, it compares all others, and then returns store.ErrCorrupt.
 func Compare(ctx context.Context, from, to store.Store, read func(), visit func(Difference) error) (records int, err error) {
 	seed := maphash.MakeSeed()
 	known := map[string]digest{}
@@ -87,7 +87,7 @@ func Compare(ctx context.Context, from, to store.Store, read func(), visit func(
 
 // split tells damage, after which a snapshot has all other records, from other errors.
 func split(failure error) (damage, err error) {
-	if errors.Is(failure, store.ErrDamaged) && !errors.Is(failure, store.ErrUnavailable) {
+	if errors.Is(failure, store.ErrCorrupt) && !errors.Is(failure, store.ErrUnavailable) {
 		return failure, nil
 	}
 	return nil, failure

@@ -139,7 +139,7 @@ func (c *Copier) pass(ctx context.Context) (changed int, err error) {
 		w := newWriters(c.to.pinned(ctx))
 		changed, corrupt = 0, corruption{}
 		records, err = Compare(ctx, c.From, c.To, c.Read, func(d Difference) error {
-			if err := c.authenticate(d); errors.Is(err, store.ErrDamaged) {
+			if err := c.authenticate(d); errors.Is(err, store.ErrCorrupt) {
 				if corrupt.add(d.Key); d.Kind == Missing {
 					return nil
 				}

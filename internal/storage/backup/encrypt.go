@@ -37,7 +37,7 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func(
 				return nil
 			}
 			value, err := keys.Decrypt(key, stored)
-			if errors.Is(err, store.ErrDamaged) {
+			if errors.Is(err, store.ErrCorrupt) {
 				corrupt.add(key)
 				return nil
 			} else if err != nil {

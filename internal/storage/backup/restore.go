@@ -195,7 +195,7 @@ func (r Restorer) putAll(ctx context.Context, to *target, in io.ReadSeeker, vers
 	w := newWriters(to.pinned(ctx))
 	_, err := read(in, func(one record) error {
 		value, err := r.Keys.Decrypt(one.key, one.value)
-		if errors.Is(err, store.ErrDamaged) && r.SkipCorrupt {
+		if errors.Is(err, store.ErrCorrupt) && r.SkipCorrupt {
 			return nil
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", one.key, err)

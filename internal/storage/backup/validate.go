@@ -55,14 +55,14 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 	summary, err := read(in, func(one record) error {
 		_, err := r.Keys.Decrypt(one.key, one.value)
 		switch {
-		case errors.Is(err, store.ErrDamaged):
+		case errors.Is(err, store.ErrCorrupt):
 			corrupt.add(one.key)
 			return nil
 		case errors.Is(err, encryption.ErrNoKey) && !encryption.Encrypted(one.value):
 			plain++
 			return nil
 		case err == nil && one.key.Kind == proto.KindNode:
-			err = fmt.Errorf("%w: it has the internal record %s", ErrDamaged, one.key)
+			err = fmt.Errorf("%w: it has the internal record %s", ErrUnauthenticated, one.key)
 		case err == nil:
 			err = store.CheckPut(one.key, one.value, store.PutOptions{TTL: store.Forever})
 		}

@@ -110,7 +110,7 @@ func eachNode(ctx context.Context, s store.Store, visit func(node string, ids []
 
 func readList(ctx context.Context, s store.Store, key proto.Key) ([]string, error) {
 	record, err := s.Get(ctx, key)
-	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrDamaged) {
+	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrCorrupt) {
 		return nil, nil
 	}
 	return strings.Fields(string(record.Value)), err

@@ -85,13 +85,13 @@ func (k Keys) Encrypt(record proto.Key, value []byte) []byte {
 	return first.aead.Seal(header, header[nonceAt:], value, []byte(record.Wire()))
 }
 
-// Decrypt undoes Encrypt. It returns [ErrNoKey], or store.ErrDamaged for a value that was changed or belongs to another record.
+// Decrypt undoes Encrypt. It returns [ErrNoKey], or store.ErrCorrupt for a value that was changed or belongs to another record.
 func (k Keys) Decrypt(record proto.Key, stored []byte) ([]byte, error) {
 	if exempt(record) {
 		return stored, nil
 	}
 	if Encrypted(stored) && len(stored) < headerBytes {
-		return nil, fmt.Errorf("%w: it is truncated", store.ErrDamaged)
+		return nil, fmt.Errorf("%w: it is truncated", store.ErrCorrupt)
 	}
 	found, err := k.find(keyID(stored))
 	if err != nil {
@@ -102,7 +102,7 @@ func (k Keys) Decrypt(record proto.Key, stored []byte) ([]byte, error) {
 	}
 	value, err := found.aead.Open(nil, stored[nonceAt:headerBytes], stored[headerBytes:], []byte(record.Wire()))
 	if err != nil {
-		return nil, fmt.Errorf("%w: it cannot be decrypted", store.ErrDamaged)
+		return nil, fmt.Errorf("%w: it cannot be decrypted", store.ErrCorrupt)
 	}
 	return value, nil
 }

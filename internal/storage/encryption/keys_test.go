@@ -42,8 +42,8 @@ func TestOnlyTheRightKeyAndRecordDecryptAValue(t *testing.T) {
 		"another key":     {newKeys(t), cart, stored, ErrNoKey},
 		"no key":          {Off(), cart, stored, ErrNoKey},
 		"a planted value": {keys, cart, tea, ErrNoKey},
-		"another tenant":  {keys, proto.NewKey("u", proto.KindDocument, "cart"), stored, store.ErrDamaged},
-		"a changed value": {keys, cart, stored[:len(stored)-1], store.ErrDamaged},
+		"another tenant":  {keys, proto.NewKey("u", proto.KindDocument, "cart"), stored, store.ErrCorrupt},
+		"a changed value": {keys, cart, stored[:len(stored)-1], store.ErrCorrupt},
 	} {
 		if got, err := c.keys.Decrypt(c.record, c.stored); !errors.Is(err, c.want) || bytes.Equal(got, tea) != (c.want == nil) {
 			t.Errorf("%s: %q, %v; want %v", name, got, err, c.want)

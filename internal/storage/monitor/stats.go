@@ -45,7 +45,7 @@ func outcomeOf(err error) outcome {
 	switch {
 	case err == nil:
 		return outcomeOK
-	case errors.Is(err, store.ErrDamaged): // a write may wrap store.ErrUnavailable too
+	case errors.Is(err, store.ErrCorrupt): // a write may wrap store.ErrUnavailable too
 		return outcomeDamaged
 	case errors.Is(err, store.ErrNotFound):
 		return outcomeNotFound

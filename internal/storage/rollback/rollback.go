@@ -105,11 +105,11 @@ func (m *Monitor) Report() {
 // again; the probes of the node report such errors.
 func (m *Monitor) check(ctx context.Context) {
 	marker, markerErr := m.read(ctx, m.markerKey)
-	if markerErr != nil && !errors.Is(markerErr, store.ErrDamaged) {
+	if markerErr != nil && !errors.Is(markerErr, store.ErrCorrupt) {
 		return
 	}
 	shared, err := m.read(ctx, m.noticeKey)
-	if err != nil && !errors.Is(err, store.ErrDamaged) {
+	if err != nil && !errors.Is(err, store.ErrCorrupt) {
 		return
 	}
 	var stored notice

@@ -40,7 +40,7 @@ func (t *term) load() error {
 			t.record, err = proto.DecodeChangeRecord(found.Value)
 		}
 		t.cas = found.CAS
-		if errors.Is(err, store.ErrDamaged) || errors.Is(err, proto.ErrCorrupt) { // begin as if there were no record: purge everything
+		if errors.Is(err, store.ErrCorrupt) || errors.Is(err, proto.ErrCorrupt) { // begin as if there were no record: purge everything
 			corruption.Report(t.opts.Store, t.key, found.Value, err)
 			t.record, err = proto.ChangeRecord{}, nil
 		}
