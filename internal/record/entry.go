@@ -1,7 +1,6 @@
 package record
 
 import (
-	"sync/atomic"
 	"time"
 
 	"klatch/internal/sys/clock"
@@ -25,13 +24,8 @@ type Entry[V any] struct {
 	CAS   store.CAS
 
 	began time.Time // start of the store operation that read or wrote this revision
-	// refuted is true after a reader has sent a token above the version in the store. Either the token is forged, or the store
-	// was restored from a backup.
-	refuted atomic.Bool
-	size    uint32 // what the entry counts against the memory budget
+	slot
 }
-
-func (e *Entry[V]) bytes() uint32 { return e.size }
 
 // cas returns the CAS that matches this revision. A nil entry stands for a missing record.
 func (e *Entry[V]) cas() store.CAS {

@@ -39,8 +39,11 @@ func (e *Engine) Served(key proto.Key) (content proto.Version, ok bool) {
 }
 
 func (t *Table[V]) served(key proto.Key) (content proto.Version, ok bool) {
-	found, _ := t.engine.memory.of(key.Tenant).GetEntryQuietly(key)
-	entry, ok := found.Value.(*Entry[V])
+	found, ok := t.engine.memory.of(key.Tenant).GetEntryQuietly(key)
+	if !ok {
+		return 0, false
+	}
+	entry, ok := found.Value.entry.(*Entry[V])
 	if !ok || !t.usable(entry, Want{Level: Local}, t.engine.Now()) {
 		return 0, false
 	}

@@ -22,15 +22,22 @@ type entryCache struct {
 	own  [256]atomic.Pointer[map[string]*partition] // by tenant; copy-on-write, sharded to keep the copies small
 }
 
-type partition = otter.Cache[proto.Key, anyEntry]
+type partition = otter.Cache[proto.Key, *slot]
 
-// anyEntry is an [Entry] of any value type.
-type anyEntry interface{ bytes() uint32 }
+// slot is the part of an [Entry] that does not depend on its value type. Partitions hold a pointer to it, because they
+// would have to box an interface value, at the cost of an allocation for every write.
+type slot struct {
+	entry any    // the *Entry that contains this slot
+	size  uint32 // what the entry counts against the memory budget
+	// refuted is set once a reader has sent a token above the stored version. Either the token is forged, or the store
+	// was restored from a backup.
+	refuted atomic.Bool
+}
 
 func newPartition(maxBytes uint64) *partition {
-	return otter.Must(&otter.Options[proto.Key, anyEntry]{
+	return otter.Must(&otter.Options[proto.Key, *slot]{
 		MaximumWeight: maxBytes,
-		Weigher:       func(_ proto.Key, entry anyEntry) uint32 { return entry.bytes() },
+		Weigher:       func(_ proto.Key, s *slot) uint32 { return s.size },
 	})
 }
 
@@ -95,18 +102,22 @@ func (m *entryCache) size() (bytes uint64, entries int) {
 
 // Peek returns the cache entry for a key, even if it may not be served.
 func (t *Table[V]) Peek(key proto.Key) (*Entry[V], bool) {
-	found, _ := t.engine.memory.of(key.Tenant).GetIfPresent(key)
-	entry, ok := found.(*Entry[V])
+	found, ok := t.engine.memory.of(key.Tenant).GetIfPresent(key)
+	if !ok {
+		return nil, false
+	}
+	entry, ok := found.entry.(*Entry[V])
 	return entry, ok
 }
 
 // entryOverhead is the approximate size of an entry without its key and value.
-const entryOverhead = 208
+const entryOverhead = 216
 
 // keep caches an entry. The caller holds the lock of the key's shard.
 func (t *Table[V]) keep(key proto.Key, entry *Entry[V]) {
+	entry.slot.entry = entry
 	entry.size = uint32(min(len(key.Tenant)+len(key.ID)+entry.Value.Size()+entryOverhead, 1<<31))
-	t.engine.memory.of(key.Tenant).Set(key, entry)
+	t.engine.memory.of(key.Tenant).Set(key, &entry.slot)
 }
 
 // evict removes an entry. The caller holds the lock of the key's shard.
