@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -48,12 +49,12 @@ func TestWarmReadsAskTheStoreNothingAlsoForWhatWasDeleted(t *testing.T) {
 		if _, _, err := n.all[0].Delete(t.Context(), "dead", Condition{}); err != nil {
 			t.Fatal(err)
 		}
-		gets := n.store.gets.Load()
+		gets := n.store.Calls(fake.Get)
 		n.expect(0, "live", "x")
 		if _, err := n.all[0].Get(t.Context(), "dead", ReadOptions{}); !errors.Is(err, ErrNotFound) {
 			t.Error(err)
 		}
-		if asked := n.store.gets.Load() - gets; asked != 0 {
+		if asked := n.store.Calls(fake.Get) - gets; asked != 0 {
 			t.Errorf("%d reads of the store", asked)
 		}
 	})
@@ -198,16 +199,16 @@ func TestLostAnswersLoseAndRepeatNothing(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, n *nodes) {
 				n.put(0, "n", "0")
 				var calls atomic.Int64
-				n.store.hook(func(apply func() (store.CAS, error)) (store.CAS, error) {
+				n.store.Inject(writes, func(op *fake.Op) error {
 					lose := calls.Add(1)%3 == 0
 					if lose && lost == "requests" {
-						return 0, store.ErrAmbiguous
+						return store.ErrAmbiguous
 					}
-					cas, err := apply()
+					err := op.Apply()
 					if lose {
-						return 0, fmt.Errorf("%w: the answer was lost", store.ErrAmbiguous)
+						return fmt.Errorf("%w: the answer was lost", store.ErrAmbiguous)
 					}
-					return cas, err
+					return err
 				})
 				var acknowledged, unknown atomic.Int64
 				var writers sync.WaitGroup
@@ -237,7 +238,7 @@ func TestLostAnswersLoseAndRepeatNothing(t *testing.T) {
 					})
 				}
 				writers.Wait()
-				n.store.hook(nil)
+				n.store.Inject(writes, nil)
 				got, err := n.all[0].Get(t.Context(), "n", ReadOptions{Level: record.Latest})
 				if err != nil {
 					t.Fatal(err)
@@ -253,12 +254,12 @@ func TestLostAnswersLoseAndRepeatNothing(t *testing.T) {
 func TestACreateAndADeleteWhoseAnswersAreLostAreFollowedToTheirEnd(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		var calls atomic.Int64
-		n.store.hook(func(apply func() (store.CAS, error)) (store.CAS, error) {
+		n.store.Inject(writes, func(op *fake.Op) error {
 			if calls.Add(1)%2 == 0 {
-				return apply()
+				return op.Apply()
 			}
-			_, _ = apply()
-			return 0, store.ErrAmbiguous
+			_ = op.Apply()
+			return store.ErrAmbiguous
 		})
 		if _, created, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("x")}, Condition{Absent: true}); err != nil || !created {
 			t.Errorf("created %t, %v", created, err)
@@ -276,12 +277,12 @@ func TestACreateAndADeleteWhoseAnswersAreLostAreFollowedToTheirEnd(t *testing.T)
 func TestACreateThatWasLostAndOvertakenIsRefused(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		var first atomic.Bool
-		n.store.hook(func(apply func() (store.CAS, error)) (store.CAS, error) {
+		n.store.Inject(writes, func(op *fake.Op) error {
 			if !first.CompareAndSwap(false, true) {
-				return apply()
+				return op.Apply()
 			}
 			n.put(1, "a", "other")
-			return 0, store.ErrAmbiguous
+			return store.ErrAmbiguous
 		})
 		if _, _, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("mine")}, Condition{Absent: true}); !errors.Is(err, ErrConflict) {
 			t.Errorf("error %v, want ErrConflict", err)
@@ -384,7 +385,7 @@ func TestADocumentThatNobodyReadsExpiresInTime(t *testing.T) {
 func TestWhatNoDocumentCanBeIsRefusedAndChangesNothing(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "a", "x")
-		puts := n.store.puts.Load()
+		puts := n.store.Calls(writes)
 		for name, c := range map[string]struct {
 			id    string
 			draft Draft
@@ -402,7 +403,7 @@ func TestWhatNoDocumentCanBeIsRefusedAndChangesNothing(t *testing.T) {
 				t.Errorf("%s: %v, want %v", name, err, c.want)
 			}
 		}
-		if n.store.puts.Load() != puts {
+		if n.store.Calls(writes) != puts {
 			t.Error("something was written")
 		}
 		n.expect(2, "a", "x")
@@ -438,7 +439,7 @@ func TestADamagedRecordIsReportedAndCanBeWrittenOver(t *testing.T) {
 func TestVersionsGrowAlsoPastOneFromTheFuture(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		ahead := proto.NewClock(func() time.Time { return time.Now().Add(time.Hour) })
-		engine := record.New(record.Options{Store: n.store, Publisher: wire{n, 2}, Writer: 9, Clock: ahead})
+		engine := record.New(record.Options{Store: n.store, Publisher: n.publisher(2), Writer: 9, Clock: ahead})
 		wrong, err := New(Options{Records: engine, Tenant: "t"})
 		if err != nil {
 			t.Fatal(err)
@@ -467,19 +468,19 @@ func TestVersionsGrowAlsoPastOneFromTheFuture(t *testing.T) {
 func TestALateFirstWriteCreatesNoDocument(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		for _, state := range []string{"never existed", "deleted before"} {
-			var late func() (store.CAS, error)
-			n.store.hook(func(apply func() (store.CAS, error)) (store.CAS, error) {
-				late = apply
-				return 0, store.ErrAmbiguous
+			var late func() error
+			n.store.Inject(writes, func(op *fake.Op) error {
+				late = op.Apply
+				return store.ErrAmbiguous
 			})
 			if _, _, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("x")}, Condition{}); !errors.Is(err, ErrOutcomeUnknown) {
 				t.Errorf("%s: %v", state, err)
 			}
-			n.store.hook(nil)
+			n.store.Inject(writes, nil)
 			if _, _, err := n.all[1].Delete(t.Context(), "a", Condition{}); err != nil {
 				t.Error(err)
 			}
-			if _, err := late(); !errors.Is(err, store.ErrConflict) {
+			if err := late(); !errors.Is(err, store.ErrConflict) {
 				t.Errorf("%s: the late write: %v", state, err)
 			}
 			n.expectNone("a")

@@ -7,20 +7,13 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store/memory"
 )
 
-// alone is the News of a node that has no other nodes, so it does nothing. In a cluster, use cluster.Cluster instead.
-type alone struct{}
-
-func (alone) Publish(...proto.Notification) {}
-
-func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
-
 // The client passes the version that it has read. If another client has changed the document since then, the write fails.
 func ExampleManager() {
-	engine := record.New(record.Options{Store: memory.New(memory.Options{}), Publisher: alone{}, Writer: 1})
+	engine := record.New(record.Options{Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Writer: 1})
 	defer engine.Close()
 	m, err := document.New(document.Options{Records: engine, Tenant: "shop"})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -20,58 +21,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// faultyStore is a store that can lose writes and the answers to writes. The test decides when.
-type faultyStore struct {
-	*memory.Store
-	gets, puts atomic.Int64
-	onPut      atomic.Pointer[putHook]
-}
-
-// putHook is called instead of a write to the store. It may call apply to do the write.
-type putHook func(apply func() (store.CAS, error)) (store.CAS, error)
-
-func (s *faultyStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	s.gets.Add(1)
-	return s.Store.Get(ctx, key)
-}
-
-func (s *faultyStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	s.puts.Add(1)
-	apply := func() (store.CAS, error) { return s.Store.Put(context.WithoutCancel(ctx), key, value, opts) }
-	if hook := s.onPut.Load(); hook != nil {
-		return (*hook)(apply)
-	}
-	return apply()
-}
-
-// Transact lets the hook lose transactions too.
-func (s *faultyStore) Transact(ctx context.Context, changes []store.Change) (written []store.CAS, err error) {
-	s.puts.Add(1)
-	apply := func() (store.CAS, error) {
-		written, err = s.Store.Transact(context.WithoutCancel(ctx), changes)
-		return 0, err
-	}
-	if hook := s.onPut.Load(); hook != nil {
-		_, err = (*hook)(apply)
-		return written, err
-	}
-	_, err = apply()
-	return written, err
-}
-
-// hook sets the function that is called instead of writes. If it is nil, writes go to the store directly.
-func (s *faultyStore) hook(hook putHook) {
-	if hook == nil {
-		s.onPut.Store(nil)
-		return
-	}
-	s.onPut.Store(&hook)
-}
+// writes are the store methods that a manager writes with.
+const writes = fake.Put | fake.Transact
 
 // nodes are three managers on one store. A test can make them lose the news that they send each other.
 type nodes struct {
 	t     *testing.T
-	store *faultyStore
+	store *fake.Store
 	all   []*Manager
 	cut   atomic.Bool // all news is lost
 
@@ -79,29 +35,20 @@ type nodes struct {
 	events []proto.Event
 }
 
-type wire struct {
-	nodes *nodes
-	self  int
-}
-
-func (w wire) Publish(items ...proto.Notification) {
-	for _, item := range items {
+// publisher returns the bus of node self. It records events, and delivers synchronously.
+func (n *nodes) publisher(self int) fake.Publisher {
+	return fake.Publisher{Deliver: func(item proto.Notification) {
 		if event, ok := item.(proto.Event); ok {
-			w.nodes.mu.Lock()
-			w.nodes.events = append(w.nodes.events, event)
-			w.nodes.mu.Unlock()
+			n.mu.Lock()
+			n.events = append(n.events, event)
+			n.mu.Unlock()
 		}
-		for i, m := range w.nodes.all {
-			if i != w.self && !w.nodes.cut.Load() {
+		for i, m := range n.all {
+			if i != self && !n.cut.Load() {
 				m.records.Apply(proto.Sender{}, item)
 			}
 		}
-	}
-}
-
-func (w wire) Confirm(_ context.Context, items ...proto.Notification) []string {
-	w.Publish(items...)
-	return nil
+	}}
 }
 
 func (n *nodes) Invoke(ctx context.Context, node string, method cluster.MethodSpec, body []byte) ([]byte, error) {
@@ -123,10 +70,10 @@ func serveRPC(ctx context.Context, m *Manager, method cluster.MethodSpec, body [
 func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		n := &nodes{t: t, store: &faultyStore{Store: memory.New(memory.Options{})}, all: make([]*Manager, 3)}
+		n := &nodes{t: t, store: fake.NewStore(memory.New(memory.Options{})), all: make([]*Manager, 3)}
 		for i := range n.all {
 			engine := record.New(record.Options{
-				Store: n.store, Publisher: wire{n, i}, Node: strconv.Itoa(i), Writer: uint64(i + 1),
+				Store: n.store, Publisher: n.publisher(i), Node: strconv.Itoa(i), Writer: uint64(i + 1),
 			})
 			m, err := New(Options{Records: engine, Peers: n, Tenant: "t", MaxBytes: 1000})
 			if err != nil {

@@ -18,6 +18,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/record"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -26,14 +27,14 @@ import (
 // readOften reads the newest document many times, and returns how many reads the store has got.
 func (n *nodes) readOften(node int, want string) (fromStore int64) {
 	n.t.Helper()
-	before := n.store.gets.Load()
+	before := n.store.Calls(fake.Get)
 	for range 2 * hotReads {
 		time.Sleep(time.Millisecond)
 		if got, err := n.all[node].Get(n.t.Context(), "a", ReadOptions{Level: record.Latest}); err != nil || string(got.Body) != want {
 			n.t.Fatalf("%+v, %v, want %q", got, err, want)
 		}
 	}
-	return n.store.gets.Load() - before
+	return n.store.Calls(fake.Get) - before
 }
 
 func TestAWriterWaitsOnlyForReadersThatDoNotAnswer(t *testing.T) {
@@ -179,7 +180,7 @@ func (s *simulation) start(node int) {
 	began, percent := time.Now(), time.Duration(98+2*s.draw(3))
 	var err error
 	engine := record.New(record.Options{
-		Store: p, Publisher: p, Node: strconv.Itoa(node), Writer: uint64(s.numbers.Add(1)),
+		Store: p, Publisher: fake.Publisher{}, Node: strconv.Itoa(node), Writer: uint64(s.numbers.Add(1)),
 		Now: func() time.Time { return began.Add(time.Since(began) * percent / 100) },
 	})
 	p.manager, err = New(Options{Records: engine, Peers: p, Tenant: "t"})
@@ -280,9 +281,6 @@ func (p *process) Put(ctx context.Context, key proto.Key, value []byte, opts sto
 func (p *process) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
 	return useStore(p, store.ErrAmbiguous, func() ([]store.CAS, error) { return p.Store.Transact(ctx, changes) })
 }
-
-func (*process) Publish(...proto.Notification)                           {}
-func (*process) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 func (p *process) Invoke(ctx context.Context, node string, method cluster.MethodSpec, body []byte) ([]byte, error) {
 	i, _ := strconv.Atoi(node)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -97,14 +98,14 @@ func TestATransactionCountsOnceAlthoughAnswersAreLost(t *testing.T) {
 				n.put(0, "a", "0")
 				n.put(0, "b", "0")
 				var calls atomic.Int64
-				n.store.hook(func(apply func() (store.CAS, error)) (store.CAS, error) {
+				n.store.Inject(writes, func(op *fake.Op) error {
 					if calls.Add(1)%3 != 0 {
-						return apply()
+						return op.Apply()
 					}
 					if lost == "answers" {
-						_, _ = apply()
+						_ = op.Apply()
 					}
-					return 0, store.ErrAmbiguous
+					return store.ErrAmbiguous
 				})
 				var writers sync.WaitGroup
 				for i := range 6 {
@@ -132,7 +133,7 @@ func TestATransactionCountsOnceAlthoughAnswersAreLost(t *testing.T) {
 					})
 				}
 				writers.Wait()
-				n.store.hook(nil)
+				n.store.Inject(writes, nil)
 				for i := range n.all {
 					n.expect(i, "a", "60")
 					n.expect(i, "b", "60")

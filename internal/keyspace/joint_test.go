@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 )
 
@@ -51,8 +52,8 @@ func TestAReaderSeesAllOfAJointWriteOrNothing(t *testing.T) {
 		}
 
 		time.Sleep(jointAge)
-		before := n.store.reads.Load()
-		if n.do(1, read); n.store.reads.Load() != before {
+		before := n.store.Calls(fake.Get)
+		if n.do(1, read); n.store.Calls(fake.Get) != before {
 			t.Error("old values were not read from memory")
 		}
 	})
@@ -61,7 +62,7 @@ func TestAReaderSeesAllOfAJointWriteOrNothing(t *testing.T) {
 func TestMultiKeyReadIsNotStarvedByWriters(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.setBoth("0")
-		attempts, before := 0, n.store.reads.Load()
+		attempts, before := 0, n.store.Calls(fake.Get)
 		var got string
 		n.do(1, func(u *Unit) error {
 			u.Join()
@@ -74,7 +75,7 @@ func TestMultiKeyReadIsNotStarvedByWriters(t *testing.T) {
 			return errors.Join(err1, err2)
 		})
 		const wantReads = 4 // the flush marker, two keys, and the snapshot
-		if reads := n.store.reads.Load() - before; got != "1 1" || attempts != 2 || reads != wantReads {
+		if reads := n.store.Calls(fake.Get) - before; got != "1 1" || attempts != 2 || reads != wantReads {
 			t.Errorf("read %q in %d attempts and %d store reads, want %q, 2 and %d", got, attempts, reads, "1 1", wantReads)
 		}
 	})

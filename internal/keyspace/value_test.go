@@ -1,7 +1,6 @@
 package keyspace
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -23,77 +23,33 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// lossyStore loses the answer to each n-th write. A write takes pause.
-type lossyStore struct {
-	*memory.Store
-	every, writes, pause atomic.Int64
-	reads, volatile      atomic.Int64 // counts
-}
-
-func (s *lossyStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	s.reads.Add(1)
-	return s.Store.Get(ctx, key)
-}
-
-func (s *lossyStore) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
-	s.reads.Add(1)
-	return s.Store.GetMany(ctx, keys)
-}
-
-func (s *lossyStore) lose(err error) error {
-	if writes, every := s.writes.Add(1), s.every.Load(); every > 0 && writes%every == 0 && err == nil {
-		return store.ErrAmbiguous
-	}
-	return err
-}
-
-func (s *lossyStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	time.Sleep(time.Duration(s.pause.Load()))
-	if opts.Volatile {
-		s.volatile.Add(1)
-	}
-	cas, err := s.Store.Put(ctx, key, value, opts)
-	return cas, s.lose(err)
-}
-
-func (s *lossyStore) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
-	written, err := s.Store.Transact(ctx, changes)
-	return written, s.lose(err)
-}
+// writeMethods are the store methods that a manager writes with.
+const writeMethods = fake.Put | fake.Transact
 
 // nodes are three managers on one store.
 type nodes struct {
 	t     *testing.T
-	store *lossyStore
+	store *fake.Store
 	all   []*Manager
 }
 
-type wire struct {
-	nodes *nodes
-	self  int
-}
-
-func (w wire) Publish(items ...proto.Notification) {
-	for i, m := range w.nodes.all {
-		for _, item := range items {
-			if i != w.self {
+// publisher returns the bus of node self. It delivers synchronously.
+func (n *nodes) publisher(self int) fake.Publisher {
+	return fake.Publisher{Deliver: func(item proto.Notification) {
+		for i, m := range n.all {
+			if i != self {
 				m.records.Apply(proto.Sender{}, item)
 			}
 		}
-	}
-}
-
-func (w wire) Confirm(_ context.Context, items ...proto.Notification) []string {
-	w.Publish(items...)
-	return nil
+	}}
 }
 
 func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		n := &nodes{t: t, store: &lossyStore{Store: memory.New(memory.Options{})}, all: make([]*Manager, 3)}
+		n := &nodes{t: t, store: fake.NewStore(memory.New(memory.Options{})), all: make([]*Manager, 3)}
 		for i := range n.all {
-			engine := record.New(record.Options{Store: n.store, Publisher: wire{n, i}, Writer: uint64(i + 1)})
+			engine := record.New(record.Options{Store: n.store, Publisher: n.publisher(i), Writer: uint64(i + 1)})
 			m, err := New(Options{Records: engine, Tenant: "t", MaxBytes: 1000})
 			if err != nil {
 				t.Fatal(err)
@@ -167,9 +123,9 @@ func TestANewKeyIsSetWithoutARead(t *testing.T) {
 			}
 		}
 		put(0, "a")
-		before := n.store.reads.Load()
+		before := n.store.Calls(fake.Get)
 		put(0, "a", "b", "c")
-		if read := n.store.reads.Load() - before; read > 0 {
+		if read := n.store.Calls(fake.Get) - before; read > 0 {
 			t.Errorf("%d reads", read)
 		}
 		put(1, "a", "d") // this node does not know that a exists
@@ -205,6 +161,13 @@ func TestAFailedPutLeavesNoTrace(t *testing.T) {
 // The store may forget that a lock was released, because the lock then ends at its deadline. It may forget nothing else.
 func TestOnlyTheReleaseOfALockWithADeadlineIsVolatile(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		var volatile atomic.Int64
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
+			if op.Options.Volatile {
+				volatile.Add(1)
+			}
+			return op.Apply()
+		})
 		for i, held := range []*Value{
 			{Type: proto.StringValue, Lock: true, Expires: time.Now().Add(time.Minute)},
 			{Type: proto.StringValue, Lock: true},
@@ -217,8 +180,8 @@ func TestOnlyTheReleaseOfALockWithADeadlineIsVolatile(t *testing.T) {
 				t.Error(err)
 			}
 			n.expect(key, "none")
-			if n.store.volatile.Load() != 1 {
-				t.Errorf("%v: %d volatile writes", held, n.store.volatile.Load())
+			if volatile.Load() != 1 {
+				t.Errorf("%v: %d volatile writes", held, volatile.Load())
 			}
 		}
 	})
@@ -231,7 +194,14 @@ func TestUnitsAreAppliedOnceAndTogether(t *testing.T) {
 		for k := range keys {
 			n.set(0, strconv.Itoa(k), text(strings.Repeat("x", coins)))
 		}
-		n.store.every.Store(3)
+		var calls atomic.Int64
+		n.store.Inject(writeMethods, func(op *fake.Op) error {
+			err := op.Apply()
+			if calls.Add(1)%3 == 0 && err == nil {
+				return store.ErrAmbiguous
+			}
+			return err
+		})
 		var clients sync.WaitGroup
 		for c := range 9 {
 			clients.Go(func() {
@@ -258,7 +228,7 @@ func TestUnitsAreAppliedOnceAndTogether(t *testing.T) {
 			})
 		}
 		clients.Wait()
-		n.store.every.Store(0)
+		n.store.Inject(writeMethods, nil)
 		sum := 0
 		for k := range keys {
 			v, err := n.all[k%3].Get(t.Context(), 0, []byte(strconv.Itoa(k)))
@@ -312,12 +282,12 @@ func TestADeadlineThatMovesALittleIsWrittenOnlyAfterATenthOfTheTime(t *testing.T
 		v := text("x")
 		v.Expires = time.Now().Add(ttl)
 		n.set(0, "a", v)
-		before := n.store.writes.Load()
+		before := n.store.Calls(writeMethods)
 		for i := range 1000 {
 			time.Sleep(time.Minute)
 			touch(i % 3)
 		}
-		if writes := n.store.writes.Load() - before; writes > 9 {
+		if writes := n.store.Calls(writeMethods) - before; writes > 9 {
 			t.Errorf("%d writes for 1000 requests in 17 hours, want at most 9", writes)
 		}
 		time.Sleep(ttl - time.Millisecond)
@@ -372,8 +342,8 @@ func TestAFlushedDatabaseIsEmptyOnAllNodes(t *testing.T) {
 // A hot key is written once for many clients. Work that fails changes nothing, and no other work fails with it.
 func TestClientsOfOneNodeWriteAKeyTogether(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		n.store.pause.Store(int64(time.Millisecond))
-		before, refused := n.store.writes.Load(), errors.New("refused")
+		n.store.Inject(fake.Put, fake.Delay(time.Millisecond))
+		before, refused := n.store.Calls(writeMethods), errors.New("refused")
 		var clients sync.WaitGroup
 		for i := range 300 {
 			clients.Go(func() {
@@ -398,7 +368,7 @@ func TestClientsOfOneNodeWriteAKeyTogether(t *testing.T) {
 		}
 		clients.Wait()
 		n.expect("n", strings.Repeat("x", 270))
-		if writes := n.store.writes.Load() - before; writes > 200 {
+		if writes := n.store.Calls(writeMethods) - before; writes > 200 {
 			t.Errorf("%d writes for 270 changes on 3 nodes", writes)
 		}
 	})
@@ -472,7 +442,7 @@ func TestTheKeyOfARecordDoesNotShowTheName(t *testing.T) {
 func TestAReadFromMemoryAllocatesNothing(t *testing.T) {
 	s := memory.New(memory.Options{})
 	defer s.Close()
-	engine := record.New(record.Options{Store: s, Publisher: wire{nodes: &nodes{}}, Writer: 1})
+	engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1})
 	m, err := New(Options{Records: engine, Tenant: "t"})
 	if err != nil {
 		t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -11,7 +12,7 @@ import (
 
 func BenchmarkGetFromMemory(b *testing.B) {
 	backing := memory.New(memory.Options{})
-	cache := newNotes(Options{Store: backing, Publisher: &recorder{}})
+	cache := newNotes(Options{Store: backing, Publisher: fake.Publisher{}})
 	defer cache.engine.Close()
 	keys := make([]proto.Key, 1000)
 	value := at(1, "one")

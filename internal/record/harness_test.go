@@ -1,7 +1,6 @@
 package record
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"sync"
@@ -12,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -57,95 +57,36 @@ func at(version proto.Version, text string) *note {
 	return &note{Version: version, Changed: version, Text: text}
 }
 
-// gate is a memory store. A test can make it apply an operation, but delay the answer.
-type gate struct {
-	*memory.Store
-	failGet atomic.Bool
-
-	mu      sync.Mutex // guards all below
-	reads   int
-	holdGet chan struct{} // if not nil, reads return only after this channel is closed
-	holdPut chan struct{} // the same for writes
-	failPut error         // if not nil, writes are applied, but return this error
-}
-
-func (g *gate) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	if g.failGet.Load() {
-		return store.Record{}, fmt.Errorf("%w: test", store.ErrUnavailable)
-	}
-	record, err := g.Store.Get(ctx, key)
-	g.mu.Lock()
-	g.reads++
-	hold := g.holdGet
-	g.mu.Unlock()
-	if hold != nil {
+// holdReads applies later reads at once, but delays their responses until release is called.
+func (f *fixture) holdReads() (release func()) {
+	hold := make(chan struct{})
+	f.store.Inject(fake.Get, func(op *fake.Op) error {
+		err := op.Apply()
 		select {
 		case <-hold:
-		case <-ctx.Done():
-			return store.Record{}, fmt.Errorf("%w: %w", store.ErrUnavailable, ctx.Err())
+			return err
+		case <-op.Context.Done():
+			return fmt.Errorf("%w: %w", store.ErrUnavailable, op.Context.Err())
 		}
-	}
-	return record, err
-}
-
-func (g *gate) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	cas, err := g.Store.Put(ctx, key, value, opts)
-	g.mu.Lock()
-	hold, fail := g.holdPut, g.failPut
-	g.mu.Unlock()
-	if hold != nil {
-		<-hold
-	}
-	if fail != nil {
-		return 0, fail
-	}
-	return cas, err
-}
-
-// holdReads delays the answers of all reads that begin after this call, until the test calls release.
-func (g *gate) holdReads() (release func()) {
-	hold := make(chan struct{})
-	g.mu.Lock()
-	g.holdGet = hold
-	g.mu.Unlock()
+	})
 	return sync.OnceFunc(func() { close(hold) })
 }
 
-func (g *gate) readsPass() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.holdGet = nil
-}
-
-func (g *gate) readCount() int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.reads
-}
-
-// recorder is a publisher that keeps the published news for the test.
-type recorder struct {
-	mu    sync.Mutex // guards items
-	items []proto.Notification
-}
-
-func (r *recorder) Publish(items ...proto.Notification) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.items = append(r.items, items...)
-}
-
-func (r *recorder) Confirm(_ context.Context, items ...proto.Notification) []string {
-	r.Publish(items...)
-	return []string{"n2"}
+// record appends to f.published.
+func (f *fixture) record(item proto.Notification) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.published = append(f.published, item)
 }
 
 type fixture struct {
 	t     *testing.T
-	store *gate
-	news  *recorder
+	store *fake.Store
 	cache *Table[*note]
 	key   proto.Key
+
+	mu        sync.Mutex // guards published
+	published []proto.Notification
 
 	distrusted, down atomic.Bool
 }
@@ -155,9 +96,9 @@ func run(t *testing.T, test func(f *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
-		f := &fixture{t: t, store: &gate{Store: backing}, news: &recorder{}, key: proto.NewKey("t", proto.KindDocument, "k")}
+		f := &fixture{t: t, store: fake.NewStore(backing), key: proto.NewKey("t", proto.KindDocument, "k")}
 		f.cache = newNotes(Options{
-			Store: f.store, Publisher: f.news,
+			Store: f.store, Publisher: fake.Publisher{Deliver: f.record, Unconfirmed: []string{"n2"}},
 			InSync:     func(time.Time) bool { return !f.distrusted.Load() },
 			ServeStale: f.down.Load,
 		})
@@ -214,7 +155,7 @@ func (f *fixture) expect(what, got, want string) {
 
 func (f *fixture) expectReads(want int) {
 	f.t.Helper()
-	if got := f.store.readCount(); got != want {
+	if got := int(f.store.Calls(fake.Get)); got != want {
 		f.t.Errorf("%d store reads, want %d", got, want)
 	}
 }

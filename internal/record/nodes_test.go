@@ -1,7 +1,6 @@
 package record
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -10,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -21,27 +21,18 @@ type wire struct {
 	pending sync.WaitGroup
 }
 
-type port struct {
-	*wire
-	self int
-}
-
-func (p port) Publish(items ...proto.Notification) {
-	for _, item := range items {
-		for i, peer := range p.peers {
-			if i != p.self {
-				p.pending.Go(func() {
+// publisher returns the bus of node self.
+func (w *wire) publisher(self int) fake.Publisher {
+	return fake.Publisher{Deliver: func(item proto.Notification) {
+		for i, peer := range w.peers {
+			if i != self {
+				w.pending.Go(func() {
 					time.Sleep(time.Duration(rand.IntN(5)) * time.Millisecond)
 					peer.Invalidate(item.(proto.Invalidate))
 				})
 			}
 		}
-	}
-}
-
-func (p port) Confirm(_ context.Context, items ...proto.Notification) []string {
-	p.Publish(items...)
-	return nil
+	}}
 }
 
 func TestCopiesOfAllNodesEqualTheStoreOnceNewsHasArrived(t *testing.T) {
@@ -50,7 +41,7 @@ func TestCopiesOfAllNodesEqualTheStoreOnceNewsHasArrived(t *testing.T) {
 		network := &wire{peers: make([]*Table[*note], 3)}
 		clock := proto.NewClock(time.Now)
 		for i := range network.peers {
-			network.peers[i] = newNotes(Options{Store: slow{backing}, Publisher: port{network, i}})
+			network.peers[i] = newNotes(Options{Store: jittered(backing), Publisher: network.publisher(i)})
 		}
 		keys := make([]proto.Key, 4)
 		for i := range keys {
@@ -103,17 +94,13 @@ func TestCopiesOfAllNodesEqualTheStoreOnceNewsHasArrived(t *testing.T) {
 	})
 }
 
-// slow waits a random time before and after each operation, so that many operations overlap.
-type slow struct{ *memory.Store }
-
-func (s slow) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
-	defer time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
-	return s.Store.Get(ctx, key)
-}
-
-func (s slow) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
-	defer time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
-	return s.Store.Put(ctx, key, value, opts)
+// jittered wraps s so that it sleeps for a random time before and after each operation, and many operations overlap.
+func jittered(s store.Store) store.Store {
+	slow := fake.NewStore(s)
+	slow.Inject(fake.Get|fake.Put, func(op *fake.Op) error {
+		time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
+		defer time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
+		return op.Apply()
+	})
+	return slow
 }

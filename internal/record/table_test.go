@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -37,7 +38,7 @@ func TestAMissingRecordIsRememberedUntilItIsCreated(t *testing.T) {
 		missing()
 		f.expectReads(1)
 		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 1})
-		release := f.store.holdReads()
+		release := f.holdReads()
 		waiting := f.goGet(Want{})
 		f.storeWrite(at(2, "two"))
 		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
@@ -56,7 +57,7 @@ func TestAMissingRecordIsRememberedUntilItIsCreated(t *testing.T) {
 
 func TestColdReadersShareOneStoreRead(t *testing.T) {
 	run(t, func(f *fixture) {
-		release := f.store.holdReads()
+		release := f.holdReads()
 		var results []<-chan string
 		for range 200 {
 			results = append(results, f.goGet(Want{}))
@@ -71,11 +72,11 @@ func TestColdReadersShareOneStoreRead(t *testing.T) {
 
 func TestNewsDuringAReadKeepsTheOldResultOutOfTheCache(t *testing.T) {
 	run(t, func(f *fixture) {
-		release := f.store.holdReads()
+		release := f.holdReads()
 		waiting := f.goGet(Want{})
 		f.storeWrite(at(2, "two"))
 		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
-		f.store.readsPass()
+		f.store.Inject(fake.Get, nil)
 
 		f.expect("a reader that came after the news", f.get(Want{}), "two")
 		release()
@@ -87,7 +88,7 @@ func TestNewsDuringAReadKeepsTheOldResultOutOfTheCache(t *testing.T) {
 func TestAResultAtTheMarkIsKept(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.storeWrite(at(2, "two"))
-		release := f.store.holdReads()
+		release := f.holdReads()
 		waiting := f.goGet(Want{})
 		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
 		release()
@@ -99,7 +100,7 @@ func TestAResultAtTheMarkIsKept(t *testing.T) {
 
 func TestADeleteDuringAReadKeepsTheResultOutOfTheCache(t *testing.T) {
 	run(t, func(f *fixture) {
-		release := f.store.holdReads()
+		release := f.holdReads()
 		waiting := f.goGet(Want{})
 		if err := f.cache.Delete(f.t.Context(), f.key, store.Any, nil); err != nil {
 			t.Fatal(err)
@@ -114,7 +115,7 @@ func TestADeleteDuringAReadKeepsTheResultOutOfTheCache(t *testing.T) {
 
 func TestAnOwnWriteDuringAReadIsNotUndone(t *testing.T) {
 	run(t, func(f *fixture) {
-		release := f.store.holdReads()
+		release := f.holdReads()
 		waiting := f.goGet(Want{})
 		if err := f.put(at(2, "two"), store.Any); err != nil {
 			t.Fatal(err)
@@ -128,7 +129,11 @@ func TestAnOwnWriteDuringAReadIsNotUndone(t *testing.T) {
 func TestNewsDuringAWriteKeepsTheResultOutOfTheCache(t *testing.T) {
 	run(t, func(f *fixture) {
 		hold := make(chan struct{})
-		f.store.holdPut = hold
+		f.store.Inject(fake.Put, func(op *fake.Op) error {
+			err := op.Apply()
+			<-hold
+			return err
+		})
 		done := make(chan error, 1)
 		go func() { done <- f.put(at(2, "two"), store.Any) }()
 		synctest.Wait()
@@ -144,13 +149,13 @@ func TestNewsDuringAWriteKeepsTheResultOutOfTheCache(t *testing.T) {
 
 func TestAReaderDoesNotJoinAReadFromBeforeTheFence(t *testing.T) {
 	run(t, func(f *fixture) {
-		release := f.store.holdReads()
+		release := f.holdReads()
 		waiting := f.goGet(Want{})
 		time.Sleep(time.Millisecond)
 		f.cache.engine.RaiseBarrier()
 		time.Sleep(time.Millisecond)
 		f.storeWrite(at(2, "two"))
-		f.store.readsPass()
+		f.store.Inject(fake.Get, nil)
 		f.expect("a reader that came after the fence", f.get(Want{}), "two")
 		release()
 		f.expect("the reader that was waiting", <-waiting, "one")
@@ -204,7 +209,7 @@ func TestForgedTokensCostOneReadASecond(t *testing.T) {
 		for _, result := range results {
 			f.expect("forged", <-result, "one")
 		}
-		if reads := f.store.readCount() - 1; reads > seconds+2 {
+		if reads := int(f.store.Calls(fake.Get)) - 1; reads > seconds+2 {
 			t.Errorf("%d reads of the store in %d seconds", reads, seconds)
 		}
 		f.storeWrite(at(1000, "two")) // the news of this write is lost
@@ -215,7 +220,7 @@ func TestForgedTokensCostOneReadASecond(t *testing.T) {
 func TestForgedTokensDuringAReadCostOneMoreRead(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
-		release := f.store.holdReads()
+		release := f.holdReads()
 		var results []<-chan string
 		for range 50 {
 			results = append(results, f.goGet(Want{After: 100}))
@@ -225,7 +230,7 @@ func TestForgedTokensDuringAReadCostOneMoreRead(t *testing.T) {
 		for _, result := range results {
 			f.expect("forged", <-result, "one")
 		}
-		if reads := f.store.readCount(); reads > 3 {
+		if reads := int(f.store.Calls(fake.Get)); reads > 3 {
 			t.Errorf("%d reads of the store", reads)
 		}
 	})
@@ -233,7 +238,7 @@ func TestForgedTokensDuringAReadCostOneMoreRead(t *testing.T) {
 
 func TestAJoinedReadBelowTheTokenIsReadAgain(t *testing.T) {
 	run(t, func(f *fixture) {
-		release := f.store.holdReads()
+		release := f.holdReads()
 		first := f.goGet(Want{})
 		f.storeWrite(at(2, "two")) // the news of this write has not arrived
 		second := f.goGet(Want{After: 2})
@@ -248,7 +253,7 @@ func TestAJoinedReadThatFoundNothingIsReadAgainForAToken(t *testing.T) {
 		if err := f.store.Store.Delete(f.t.Context(), f.key, store.Any); err != nil {
 			t.Fatal(err)
 		}
-		release := f.store.holdReads()
+		release := f.holdReads()
 		f.goGet(Want{})
 		f.storeWrite(at(2, "two"))
 		second := f.goGet(Want{After: 2})
@@ -269,7 +274,7 @@ func TestWithoutTrustAReaderJoinsOnlyAReadThatHasJustBegun(t *testing.T) {
 	} {
 		run(t, func(f *fixture) {
 			f.distrusted.Store(tt.distrusted)
-			release := f.store.holdReads()
+			release := f.holdReads()
 			f.goGet(Want{})
 			time.Sleep(tt.after)
 			f.goGet(Want{Level: Local})
@@ -283,7 +288,7 @@ func TestWithoutTrustAReaderJoinsOnlyAReadThatHasJustBegun(t *testing.T) {
 func TestLatestAlwaysReadsTheStore(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
-		release := f.store.holdReads()
+		release := f.holdReads()
 		first := f.goGet(Want{Level: Latest})
 		second := f.goGet(Want{Level: Latest})
 		release()
@@ -308,7 +313,7 @@ func TestACopyOverTheMaximumAgeIsChecked(t *testing.T) {
 func TestDuringAnOutageACopyIsUsedForALimitedTime(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
-		f.store.failGet.Store(true)
+		f.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
 		time.Sleep(time.Minute + 4*time.Minute)
 		f.expect("in the outage", f.get(Want{After: 1}), "one")
 		for what, want := range map[string]Want{"a newer token": {After: 2}, "latest": {Level: Latest}} {
@@ -335,7 +340,7 @@ func TestACopyWithMissingNewsIsUsedOnlyInAKnownOutage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(f *fixture) {
 				f.get(Want{})
-				f.store.failGet.Store(true)
+				f.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
 				time.Sleep(time.Millisecond)
 				uninformed(f)
 				refused := func(what string, want Want) {
@@ -357,13 +362,13 @@ func TestACopyWithMissingNewsIsUsedOnlyInAKnownOutage(t *testing.T) {
 
 func TestAgeCountsFromTheStartOfTheRead(t *testing.T) {
 	run(t, func(f *fixture) {
-		release := f.store.holdReads()
+		release := f.holdReads()
 		waiting := f.goGet(Want{})
 		time.Sleep(2 * time.Second)
 		release()
 		<-waiting
 		time.Sleep(time.Minute - time.Second)
-		f.store.readsPass()
+		f.store.Inject(fake.Get, nil)
 		f.get(Want{})
 		f.expectReads(2)
 	})
@@ -392,7 +397,7 @@ func TestNewsOfTheVersionInMemoryDropsNothing(t *testing.T) {
 
 func TestAReaderThatLeavesDoesNotEndTheReadOfOthers(t *testing.T) {
 	run(t, func(f *fixture) {
-		release := f.store.holdReads()
+		release := f.holdReads()
 		ctx, cancel := context.WithCancel(f.t.Context())
 		left := make(chan error, 1)
 		go func() {
@@ -412,7 +417,7 @@ func TestAReaderThatLeavesDoesNotEndTheReadOfOthers(t *testing.T) {
 
 func TestCloseEndsReadsUnderWay(t *testing.T) {
 	run(t, func(f *fixture) {
-		f.store.holdReads()
+		f.holdReads()
 		waiting := f.goGet(Want{})
 		f.cache.engine.Close()
 		if got := <-waiting; !strings.Contains(got, "unavailable") {
@@ -424,7 +429,7 @@ func TestCloseEndsReadsUnderWay(t *testing.T) {
 func TestMemoryIsBounded(t *testing.T) {
 	const limit, share = 1 << 20, 1 << 18
 	backing := memory.New(memory.Options{})
-	cache := newNotes(Options{Store: backing, Publisher: &recorder{}, MaxBytes: limit})
+	cache := newNotes(Options{Store: backing, Publisher: fake.Publisher{}, MaxBytes: limit})
 	cache.engine.SetShare("noisy", share)
 	value := at(1, strings.Repeat("x", 1000))
 	fill := func(tenant string, records int) {
@@ -480,12 +485,12 @@ func TestResetKeepsNothingFromBeforeARollback(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.storeWrite(at(3, "lost"))
 		f.get(Want{})
-		release := f.store.holdReads()
+		release := f.holdReads()
 		waiting := f.goGet(Want{Level: Latest})
 		time.Sleep(time.Millisecond)
 		f.storeWrite(at(2, "restored"))
 		f.cache.engine.Reset()
-		f.store.readsPass()
+		f.store.Inject(fake.Get, nil)
 		release()
 		f.expect("the read in flight", <-waiting, "lost")
 		f.expect("a later read", f.get(Want{}), "restored")

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -19,34 +20,21 @@ import (
 
 var key = proto.NewKey("t", proto.KindDocument, "k")
 
-// lossyStore loses the answer of every third write. Half of the writes without an answer are not applied.
-type lossyStore struct {
-	*memory.Store
-	puts, gets atomic.Int64
+// lossyStore returns a store that loses the response to every third write. Half of those writes are not applied.
+func lossyStore() *fake.Store {
+	s := fake.NewStore(memory.New(memory.Options{}))
+	var puts atomic.Int64
+	s.Inject(fake.Put, func(op *fake.Op) error {
+		switch puts.Add(1) % 6 {
+		case 0:
+			return store.ErrAmbiguous
+		case 3:
+			return fake.FailAfter(store.ErrAmbiguous)(op)
+		}
+		return op.Apply()
+	})
+	return s
 }
-
-func (s *lossyStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	s.gets.Add(1)
-	return s.Store.Get(ctx, key)
-}
-
-func (s *lossyStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	n := s.puts.Add(1)
-	if n%6 == 0 {
-		return 0, store.ErrAmbiguous
-	}
-	cas, err := s.Store.Put(ctx, key, value, opts)
-	if n%6 == 3 {
-		return 0, store.ErrAmbiguous
-	}
-	return cas, err
-}
-
-// silent is a publisher that drops all news.
-type silent struct{}
-
-func (silent) Publish(...proto.Notification)                           {}
-func (silent) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 // document implements Tracked.
 type document struct{ *proto.Document }
@@ -62,13 +50,13 @@ func decodeDocument(_ proto.Key, data []byte) (document, error) {
 }
 
 func newCache(s store.Store) *Table[document] {
-	engine := New(Options{Store: s, Publisher: silent{}})
+	engine := New(Options{Store: s, Publisher: fake.Publisher{}})
 	return NewTable(engine, Kind[document]{ID: proto.KindDocument, Decode: decodeDocument})
 }
 
 func TestEachUpdateIsAppliedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		lossy := &lossyStore{Store: memory.New(memory.Options{})}
+		lossy := lossyStore()
 		defer lossy.Close()
 		var nodes sync.WaitGroup
 		for node := range 3 {
@@ -126,7 +114,7 @@ func add(word string) func(string) (*Write[string], error) {
 
 func TestAnUpdateOfAnUncachedRecordIsRepeatedWhenItsAnswerIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		lossy := &lossyStore{Store: memory.New(memory.Options{})}
+		lossy := lossyStore()
 		defer lossy.Close()
 		for i := range 20 {
 			if _, err := Update(t.Context(), texts(lossy), key, add(fmt.Sprint(i))); err != nil {
@@ -178,21 +166,13 @@ func TestAnUpdateEndsWithItsContext(t *testing.T) {
 		defer s.Close()
 		for want, answer := range map[error]error{ErrOutcomeUnknown: store.ErrAmbiguous, store.ErrUnavailable: store.ErrConflict} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			_, err := Update(ctx, texts(failing{s, answer}), key, add("word"))
+			failing := fake.NewStore(s)
+			failing.Inject(fake.Put, fake.Fail(answer))
+			_, err := Update(ctx, texts(failing), key, add("word"))
 			cancel()
 			if !errors.Is(err, want) {
 				t.Errorf("while writes fail with %q: %v, want %v", answer, err, want)
 			}
 		}
 	})
-}
-
-// failing is a store on which all writes fail.
-type failing struct {
-	store.Store
-	err error
-}
-
-func (s failing) Put(context.Context, proto.Key, []byte, store.PutOptions) (store.CAS, error) {
-	return 0, s.err
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -15,8 +16,8 @@ func TestAWriteKeepsACopyAndPublishesNews(t *testing.T) {
 		}
 		f.expect("read", f.get(Want{}), "two")
 		f.expectReads(0)
-		if want := (proto.Invalidate{Key: f.key, Version: 2}); len(f.news.items) != 1 || f.news.items[0] != want {
-			t.Errorf("published %v", f.news.items)
+		if want := (proto.Invalidate{Key: f.key, Version: 2}); len(f.published) != 1 || f.published[0] != want {
+			t.Errorf("published %v", f.published)
 		}
 	})
 }
@@ -32,8 +33,8 @@ func TestAConflictDropsTheOldCopyAndPublishesNothing(t *testing.T) {
 			t.Fatalf("put: %v", err)
 		}
 		f.expect("read", f.get(Want{Level: Local}), "two")
-		if len(f.news.items) != 0 {
-			t.Errorf("published %v", f.news.items)
+		if len(f.published) != 0 {
+			t.Errorf("published %v", f.published)
 		}
 	})
 }
@@ -41,13 +42,13 @@ func TestAConflictDropsTheOldCopyAndPublishesNothing(t *testing.T) {
 func TestAnAmbiguousWriteLeavesNoCopyAndPublishesNews(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
-		f.store.failPut = store.ErrAmbiguous
+		f.store.Inject(fake.Put, fake.FailAfter(store.ErrAmbiguous))
 		if err := f.put(at(2, "two"), store.Any); !errors.Is(err, store.ErrAmbiguous) {
 			t.Fatalf("put: %v", err)
 		}
 		f.expect("read", f.get(Want{Level: Local}), "two")
-		if len(f.news.items) != 1 {
-			t.Errorf("published %v", f.news.items)
+		if len(f.published) != 1 {
+			t.Errorf("published %v", f.published)
 		}
 	})
 }

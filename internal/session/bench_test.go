@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 	"klatch/store/memory"
 	"klatch/store/sqlite"
@@ -91,7 +92,7 @@ func BenchmarkDurableUpdate64Writers(b *testing.B) {
 
 func benchManager(b testing.TB, s store.Store) *Manager {
 	b.Helper()
-	engine := record.New(record.Options{Store: s, Publisher: wire{nodes: &nodes{}}, Node: "n1", Writer: 1})
+	engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Node: "n1", Writer: 1})
 	m, err := New(Options{Records: engine})
 	if err != nil {
 		b.Fatal(err)

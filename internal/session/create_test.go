@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -15,15 +16,15 @@ import (
 // let the store apply the write.
 func (n *nodes) losePut(which int64) (arrive func()) {
 	var calls atomic.Int64
-	var late func() (store.CAS, error)
-	n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+	var late func() error
+	n.store.Inject(fake.Put, func(op *fake.Op) error {
 		if calls.Add(1) == which {
-			late = apply
-			return 0, store.ErrAmbiguous
+			late = op.Apply
+			return store.ErrAmbiguous
 		}
-		return apply()
+		return op.Apply()
 	})
-	return func() { _, _ = late() } // the store may refuse the late write
+	return func() { _ = late() } // the store may refuse the late write
 }
 
 func TestCreateLateWriteDoesNotResurrect(t *testing.T) {
@@ -89,14 +90,14 @@ func TestCreateFailureEvictsNoSession(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		first := n.login(0, "ann", "phone")
 		var sessions, lists atomic.Int64
-		n.store.hook(func(key proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			switch {
-			case key.Kind == proto.KindSession && sessions.Add(1) == 1:
-				return 0, store.ErrAmbiguous
-			case key.Kind == proto.KindUser && lists.Add(1) == 2: // for the second attempt
-				return 0, store.ErrUnavailable
+			case op.Key.Kind == proto.KindSession && sessions.Add(1) == 1:
+				return store.ErrAmbiguous
+			case op.Key.Kind == proto.KindUser && lists.Add(1) == 2: // for the second attempt
+				return store.ErrUnavailable
 			}
-			return apply()
+			return op.Apply()
 		})
 		if _, err := n.all[0].Create(t.Context(), Draft{User: "ann"}); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("error %v, want ErrUnavailable", err)

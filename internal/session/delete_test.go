@@ -1,13 +1,11 @@
 package session
 
 import (
-	"context"
 	"errors"
 	"net/http"
-	"sync/atomic"
 	"testing"
 
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
 
@@ -28,31 +26,17 @@ func TestLogoutRetryInvalidatesOnAllNodes(t *testing.T) {
 	}
 }
 
-// unreadable is a store whose reads fail on demand, while its writes work.
-type unreadable struct {
-	store.Store
-	fails *atomic.Bool
-}
-
-func (s unreadable) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	if s.fails.Load() {
-		return store.Record{}, store.ErrUnavailable
-	}
-	return s.Store.Get(ctx, key)
-}
-
 func TestDeleteLoadedFailsIfItCannotLookForANewID(t *testing.T) {
-	var fails atomic.Bool
-	onVirtualTime(t, func(o *Options) { o.Records.Store = unreadable{o.Records.Store, &fails} }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		login := n.create(0, nil)
 		logout := n.load(1, login.ID())
 		if _, err := n.all[0].Rotate(t.Context(), login, Login{}); err != nil {
 			t.Fatal(err)
 		}
-		fails.Store(true)
+		n.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
 		if _, err := n.all[1].DeleteLoaded(t.Context(), logout); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("DeleteLoaded() = %v, want ErrUnavailable", err)
 		}
-		fails.Store(false)
+		n.store.Inject(fake.Get, nil)
 	})
 }

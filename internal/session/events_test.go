@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -38,16 +39,16 @@ func TestEventsOmitUncertainWrites(t *testing.T) {
 		told := n.told()
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		n.store.vanish.Store(true)
+		n.store.Inject(fake.Delete, fake.Fail(store.ErrAmbiguous))
 		if _, err := n.all[0].Delete(short, s.ID()); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Error(err)
 		}
-		n.store.vanish.Store(false)
+		n.store.Inject(fake.Delete, nil)
 		n.load(1, s.ID())
 
 		short, cancel = context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		n.store.hook(func(proto.Key, func() (store.CAS, error)) (store.CAS, error) { return 0, store.ErrAmbiguous })
+		n.store.Inject(fake.Put, fake.Fail(store.ErrAmbiguous))
 		s.Set("x", Bytes(nil))
 		if err := n.all[0].Commit(short, s, CommitOptions{}); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Error(err)
@@ -63,28 +64,28 @@ func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
 		s, other := n.create(0, nil), n.create(0, nil)
 		told := n.told()
 		lost := false
-		n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
-			cas, err := apply()
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
+			err := op.Apply()
 			if !lost {
 				lost = true
-				return 0, store.ErrAmbiguous
+				return store.ErrAmbiguous
 			}
-			return cas, err
+			return err
 		})
 		s.Set("x", Bytes(nil))
 		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		n.store.loseDeletes.Store(1)
+		n.loseDeletes(1, nil)
 		if _, err := n.all[0].Delete(t.Context(), s.ID()); err != nil {
 			t.Fatal(err)
 		}
-		n.store.loseDeletes.Store(1)
+		n.loseDeletes(1, nil)
 		if _, err := n.all[0].DeleteIfMatch(t.Context(), other.ID(), other.Version()); err != nil {
 			t.Fatal(err)
 		}
 		expiring := n.create(0, nil)
-		n.store.loseDeletes.Store(1)
+		n.loseDeletes(1, nil)
 		time.Sleep(time.Hour)
 		n.expectGone(1, expiring.ID())
 		if got := told(); !slices.Equal(got, []proto.Cause{proto.Changed, proto.Destroyed, proto.Destroyed, proto.Created, proto.Expired}) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -38,7 +39,7 @@ func TestApplyForgedMessagesOnlyCostReads(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		created := n.create(0, map[string]string{"x": "1"})
 		key := n.all[0].key(created.ID())
-		puts := n.store.puts.Load()
+		puts := n.store.Succeeded(fake.Put)
 		for _, about := range []proto.Key{
 			key, {}, proto.NewKey("another", proto.KindSession, created.ID()), proto.NewKey(proto.DefaultTenant, proto.KindUser, "ann"), proto.NewKey(proto.DefaultTenant, proto.KindPurges, "stamps"),
 		} {
@@ -47,7 +48,7 @@ func TestApplyForgedMessagesOnlyCostReads(t *testing.T) {
 				n.expectContent(n.load(node, created.ID()), map[string]string{"x": "1"})
 			}
 		}
-		if wrote := n.store.puts.Load() - puts; wrote != 0 {
+		if wrote := n.store.Succeeded(fake.Put) - puts; wrote != 0 {
 			t.Errorf("news caused %d writes, want none", wrote)
 		}
 		s := n.load(1, created.ID())

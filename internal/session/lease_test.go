@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
-	"klatch/store"
 )
 
 func (n *nodes) acquire(node int, id string) *Lease {
@@ -59,7 +59,7 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
 			onVirtualTime(t, func(o *Options) { o.Sticky = sticky }, func(t *testing.T, n *nodes) {
 				id := n.create(0, map[string]string{"n": "0"}).ID()
-				before := n.store.puts.Load()
+				before := n.store.Succeeded(fake.Put)
 				var writers sync.WaitGroup
 				for i := range increments {
 					writers.Go(func() {
@@ -76,7 +76,7 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 				if got := n.value(id, "n"); got != strconv.Itoa(increments) {
 					t.Errorf("counted %s", got)
 				}
-				if writes := n.store.puts.Load() - before; writes > 2*increments {
+				if writes := n.store.Succeeded(fake.Put) - before; writes > 2*increments {
 					t.Errorf("%d writes for %d locked requests", writes, increments)
 				}
 			})
@@ -155,9 +155,9 @@ func TestLockerWakesWaitersInOrder(t *testing.T) {
 			})
 			synctest.Wait() // let this request wait before the next one comes
 		}
-		reads := n.store.gets.Load()
+		reads := n.store.Calls(fake.Get)
 		time.Sleep(300 * time.Millisecond)
-		if polls := n.store.gets.Load() - reads; polls > 0 {
+		if polls := n.store.Calls(fake.Get) - reads; polls > 0 {
 			t.Errorf("%d reads of the store while nothing happened", polls)
 		}
 		released := time.Now()
@@ -185,10 +185,7 @@ func TestReleaseCompletesAfterCancellation(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				id := n.create(0, nil).ID()
 				l := n.acquire(0, id)
-				n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
-					time.Sleep(test.renewal)
-					return apply()
-				})
+				n.store.Inject(fake.Put, fake.Delay(test.renewal))
 				time.Sleep(renewEvery)
 				synctest.Wait()
 				begun := time.Now()
@@ -275,14 +272,14 @@ func TestLoadDoesNotWaitForLease(t *testing.T) {
 		}
 		holder := n.acquire(0, id)
 		holder.Session().Set("x", Bytes([]byte("1")))
-		reads, writes, begun := n.store.gets.Load(), n.store.puts.Load(), time.Now()
+		reads, writes, begun := n.store.Calls(fake.Get), n.store.Succeeded(fake.Put), time.Now()
 		for i := range 50 {
 			if v, _ := n.load(i%3, id).Get("x"); string(v.Data) != "0" {
 				t.Errorf("read %s", v.Data)
 			}
 		}
-		if time.Since(begun) > 0 || n.store.gets.Load() != reads || n.store.puts.Load() != writes {
-			t.Errorf("50 reads took %s, %d reads and %d writes of the store", time.Since(begun), n.store.gets.Load()-reads, n.store.puts.Load()-writes)
+		if time.Since(begun) > 0 || n.store.Calls(fake.Get) != reads || n.store.Succeeded(fake.Put) != writes {
+			t.Errorf("50 reads took %s, %d reads and %d writes of the store", time.Since(begun), n.store.Calls(fake.Get)-reads, n.store.Succeeded(fake.Put)-writes)
 		}
 		n.release(holder)
 	})
@@ -327,7 +324,7 @@ func TestLeaseOwnerCommitsInOneWrite(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		n.release(n.acquire(0, id))
-		reads, writes := n.store.gets.Load(), n.store.puts.Load()
+		reads, writes := n.store.Calls(fake.Get), n.store.Succeeded(fake.Put)
 		for range 1000 {
 			n.release(n.acquire(0, id))
 		}
@@ -340,7 +337,7 @@ func TestLeaseOwnerCommitsInOneWrite(t *testing.T) {
 			})
 		}
 		requests.Wait()
-		if reads, writes := n.store.gets.Load()-reads, n.store.puts.Load()-writes; reads != 0 || writes != 50 {
+		if reads, writes := n.store.Calls(fake.Get)-reads, n.store.Succeeded(fake.Put)-writes; reads != 0 || writes != 50 {
 			t.Errorf("%d reads and %d writes of the store, want 0 and 50", reads, writes)
 		}
 

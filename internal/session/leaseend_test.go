@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
 
@@ -41,13 +41,13 @@ func TestLeaseLateWriteIsNotOverwritten(t *testing.T) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		first := n.acquire(0, id)
 		late := make(chan error, 1)
-		n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
-			n.store.onPut.Store(nil)
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
+			n.store.Inject(fake.Put, nil)
 			time.AfterFunc(renewEvery/2, func() {
-				_, err := apply()
+				err := op.Apply()
 				late <- err
 			})
-			return 0, store.ErrAmbiguous
+			return store.ErrAmbiguous
 		})
 		impatient, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
@@ -76,11 +76,11 @@ func TestAcquireDoesNotReuseLostLease(t *testing.T) {
 		id := n.create(0, nil).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease, because it is sticky
 		var asked atomic.Int64
-		n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			if asked.Add(1) <= int64(ownLease/pollEvery) {
-				return 0, store.ErrUnavailable
+				return store.ErrUnavailable
 			}
-			return apply()
+			return op.Apply()
 		})
 		begun := time.Now()
 		next := n.acquire(1, id)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -18,13 +19,13 @@ func TestIdleTimeoutTolerance(t *testing.T) {
 	const idle = 10 * time.Second
 	onVirtualTime(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		writes := n.store.puts.Load()
+		writes := n.store.Succeeded(fake.Put)
 		end := time.Now().Add(30 * time.Second)
 		for i := 0; time.Now().Before(end); i++ { // 100 reads a second over three nodes
 			n.load(i%3, id)
 			time.Sleep(10 * time.Millisecond)
 		}
-		if touches := n.store.puts.Load() - writes; touches > 31 {
+		if touches := n.store.Succeeded(fake.Put) - writes; touches > 31 {
 			t.Errorf("%d touches in 30 s, want about one a second", touches)
 		}
 		time.Sleep(idle - 20*time.Millisecond) // the last read was 10 ms before the end
@@ -86,9 +87,9 @@ func TestLoadDoesNotWaitForTouch(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Second }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		blocked := make(chan struct{})
-		n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			<-blocked
-			return apply()
+			return op.Apply()
 		})
 		time.Sleep(2 * time.Second)
 		begin := time.Now()
@@ -175,12 +176,12 @@ func TestCloseFlushesPendingTouches(t *testing.T) {
 			used, idle := n.create(0, nil).ID(), n.create(0, nil).ID()
 			n.load(0, idle)
 			time.Sleep(2 * time.Second)
-			n.store.hook(func(proto.Key, func() (store.CAS, error)) (store.CAS, error) { return 0, store.ErrUnavailable })
+			n.store.Inject(fake.Put, fake.Fail(store.ErrUnavailable))
 			accessed := time.Now()
 			n.load(0, used)
 			synctest.Wait()
 			if back {
-				n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) { return apply() })
+				n.store.Inject(fake.Put, nil)
 			}
 			time.Sleep(time.Second)
 
@@ -274,12 +275,12 @@ func TestSetTimeoutsMergesWithConcurrentChanges(t *testing.T) {
 func TestTouchCoalescesWrites(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 30 * time.Minute }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		before := n.store.puts.Load()
+		before := n.store.Succeeded(fake.Put)
 		for i := range 1000 {
 			n.load(i%3, id)
 			time.Sleep(10 * time.Minute / 1000)
 		}
-		if writes := n.store.puts.Load() - before; writes > 12 {
+		if writes := n.store.Succeeded(fake.Put) - before; writes > 12 {
 			t.Errorf("%d writes", writes)
 		} else {
 			t.Logf("%d writes", writes)

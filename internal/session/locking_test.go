@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 )
 
@@ -297,7 +298,7 @@ func TestLockSkipsStoreForNewSession(t *testing.T) {
 		answer := visit(n.all[0], "", func(_ http.ResponseWriter, r *http.Request) {
 			s := From(r)
 			err := errors.Join(s.Lock(r.Context()), s.Set("x", 1), s.Lock(r.Context()))
-			if calls := n.store.gets.Load() + n.store.puts.Load(); err != nil || calls != 0 {
+			if calls := n.store.Calls(fake.Get) + n.store.Succeeded(fake.Put); err != nil || calls != 0 {
 				t.Errorf("%d calls of the store, %v", calls, err)
 			}
 		})

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
-	"klatch/store"
 )
 
 // slowNews delays messages as a cluster does. If no node waits for a message, it is sent later, together with others.
@@ -33,10 +33,7 @@ func TestLockerWakesWaiterArrivingDuringCommit(t *testing.T) {
 			onVirtualTime(t, func(o *Options) { o.Records.Publisher, o.Sticky = slowNews{o.Records.Publisher}, sticky }, func(t *testing.T, n *nodes) {
 				id := n.create(0, nil).ID()
 				holder := n.acquire(0, id)
-				n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
-					time.Sleep(2 * time.Millisecond)
-					return apply()
-				})
+				n.store.Inject(fake.Put, fake.Delay(2*time.Millisecond))
 				var saving sync.WaitGroup
 				saving.Go(func() {
 					if err := n.commit(holder, "x", "1"); err != nil {
@@ -101,7 +98,7 @@ func TestLockerServesPartitionedNode(t *testing.T) {
 				apart = n.apart.Load
 				id := n.create(0, nil).ID()
 				n.apart.Store(true)
-				n.store.slowly(200 * time.Microsecond)
+				n.store.Inject(fake.Put, fake.Delay(200*time.Microsecond))
 				var turns, refused [3]atomic.Int32
 				var running sync.WaitGroup
 				end := time.Now().Add(20 * time.Second)
@@ -139,7 +136,7 @@ func TestCommitHandsOffLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const changes = 100
 		id := n.create(0, nil).ID()
-		before := n.store.puts.Load()
+		before := n.store.Succeeded(fake.Put)
 		var clients sync.WaitGroup
 		for node := range 2 {
 			clients.Go(func() {
@@ -153,7 +150,7 @@ func TestCommitHandsOffLease(t *testing.T) {
 			})
 		}
 		clients.Wait()
-		if writes := n.store.puts.Load() - before; writes > 2*changes+10 {
+		if writes := n.store.Succeeded(fake.Put) - before; writes > 2*changes+10 {
 			t.Errorf("%d writes for %d changes", writes, 2*changes)
 		}
 	})

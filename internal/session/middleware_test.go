@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 	"klatch/store/memory"
 )
@@ -106,10 +106,10 @@ func TestMiddlewareSavesBeforeFirstByte(t *testing.T) {
 func TestMiddlewareSkipsUnchangedSession(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) { setX("0")(r) })
 	token := s.session(t).Token()
-	puts := s.nodes.store.puts.Load()
+	puts := s.nodes.store.Succeeded(fake.Put)
 	response, _ := s.get(t, token.Cookie())
-	if s.nodes.store.puts.Load() != puts || len(response.Cookies()) != 0 {
-		t.Errorf("headers %v after %d writes", response.Header, s.nodes.store.puts.Load()-puts)
+	if s.nodes.store.Succeeded(fake.Put) != puts || len(response.Cookies()) != 0 {
+		t.Errorf("headers %v after %d writes", response.Header, s.nodes.store.Succeeded(fake.Put)-puts)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestMiddlewareFailedSaveSendsOnlyErrorPage(t *testing.T) {
 		}
 	})
 	token := s.session(t).Token()
-	s.nodes.store.hook(func(proto.Key, func() (store.CAS, error)) (store.CAS, error) { return 0, store.ErrUnavailable })
+	s.nodes.store.Inject(fake.Put, fake.Fail(store.ErrUnavailable))
 	response, body := s.get(t, token.Cookie())
 	if response.StatusCode != http.StatusServiceUnavailable || response.Header.Get("Retry-After") == "" {
 		t.Errorf("status %d, headers %v", response.StatusCode, response.Header)
@@ -149,11 +149,11 @@ func TestMiddlewareSavesStreamOnce(t *testing.T) {
 		}
 	})
 	before := s.session(t)
-	puts := s.nodes.store.puts.Load()
+	puts := s.nodes.store.Succeeded(fake.Put)
 	if _, body := s.get(t, before.Token().Cookie()); body != "part part part " {
 		t.Errorf("body %q", body)
 	}
-	if n := s.nodes.store.puts.Load() - puts; n != 1 {
+	if n := s.nodes.store.Succeeded(fake.Put) - puts; n != 1 {
 		t.Errorf("%d writes", n)
 	}
 	s.nodes.expectContent(s.nodes.load(0, before.ID()), map[string]string{"x": "1"})
@@ -165,10 +165,10 @@ func TestMiddlewareSavesStreamOnce(t *testing.T) {
 func TestMiddlewareDoesNotSaveOnEarlyHints(t *testing.T) {
 	var s *site
 	s = serveSite(t, func(w http.ResponseWriter, r *http.Request) {
-		puts := s.nodes.store.puts.Load()
+		puts := s.nodes.store.Succeeded(fake.Put)
 		setX("1")(r)
 		w.WriteHeader(http.StatusEarlyHints)
-		if s.nodes.store.puts.Load() != puts {
+		if s.nodes.store.Succeeded(fake.Put) != puts {
 			t.Error("an informational answer saved the session")
 		}
 	})
@@ -262,9 +262,9 @@ func TestSaveFailsAfterFirstByte(t *testing.T) {
 			if visited {
 				cookie = s.session(t).Token().Cookie()
 			}
-			puts := s.nodes.store.puts.Load()
-			if s.get(t, cookie); s.nodes.store.puts.Load() != puts || s.late != 1 {
-				t.Errorf("%s, with a session %t: %d writes, reported %d times", name, visited, s.nodes.store.puts.Load()-puts, s.late)
+			puts := s.nodes.store.Succeeded(fake.Put)
+			if s.get(t, cookie); s.nodes.store.Succeeded(fake.Put) != puts || s.late != 1 {
+				t.Errorf("%s, with a session %t: %d writes, reported %d times", name, visited, s.nodes.store.Succeeded(fake.Put)-puts, s.late)
 			}
 		}
 	}
@@ -304,7 +304,7 @@ func TestFromWithoutMiddlewareStartsNoSession(t *testing.T) {
 
 func TestMiddlewareBoundsForgedCookieReads(t *testing.T) {
 	s := serveSite(t, func(http.ResponseWriter, *http.Request) {})
-	gets := s.nodes.store.gets.Load()
+	gets := s.nodes.store.Calls(fake.Get)
 	var cookies []string
 	for i := range 100 {
 		cookies = append(cookies, fmt.Sprintf("klatch=%027d", i))
@@ -319,7 +319,7 @@ func TestMiddlewareBoundsForgedCookieReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	response.Body.Close()
-	if n := s.nodes.store.gets.Load() - gets; n == 0 || n > maxCookies {
+	if n := s.nodes.store.Calls(fake.Get) - gets; n == 0 || n > maxCookies {
 		t.Errorf("%d reads of the store for 100 forged cookies, want 1 to %d", n, maxCookies)
 	}
 }

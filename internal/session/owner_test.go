@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"klatch/internal/testkit/fake"
 )
 
 // The owner of a session has stopped. Then the cookie must name the node that serves the session now.
@@ -42,8 +44,8 @@ func TestMiddlewareAdoptsSessionOfStoppedOwner(t *testing.T) {
 	if token, _ := ParseToken(set[0].Value); token != want {
 		t.Errorf("the cookie is %v, want %v", token, want)
 	}
-	writes := n.store.puts.Load()
-	if set := read(set[0].Value); len(set) != 0 || n.store.puts.Load() != writes {
-		t.Errorf("the next request sets %v after %d writes", set, n.store.puts.Load()-writes)
+	writes := n.store.Succeeded(fake.Put)
+	if set := read(set[0].Value); len(set) != 0 || n.store.Succeeded(fake.Put) != writes {
+		t.Errorf("the next request sets %v after %d writes", set, n.store.Succeeded(fake.Put)-writes)
 	}
 }

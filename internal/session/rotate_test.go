@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -312,7 +313,7 @@ func TestCommitFollowsHolderRotation(t *testing.T) {
 func TestRotateIsNotStarved(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		n.store.slowly(2 * time.Millisecond)
+		n.store.Inject(fake.Put, fake.Delay(2*time.Millisecond))
 		login := n.load(0, id)
 		var writing sync.WaitGroup
 		for node, m := range n.all {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -148,21 +149,21 @@ func TestCommitStrictDetectsNoOpConflict(t *testing.T) {
 // lateFirst loses the answer of the first write. The store applies the first write only when the second write arrives.
 func lateFirst(n *nodes, second error) {
 	var calls atomic.Int64
-	var late func() (store.CAS, error)
-	n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+	var late func() error
+	n.store.Inject(fake.Put, func(op *fake.Op) error {
 		switch calls.Add(1) {
 		case 1:
-			late = apply
-			return 0, store.ErrAmbiguous
+			late = op.Apply
+			return store.ErrAmbiguous
 		case 2:
-			if _, err := late(); err != nil {
-				return 0, err
+			if err := late(); err != nil {
+				return err
 			}
 			if second != nil {
-				return 0, second
+				return second
 			}
 		}
-		return apply()
+		return op.Apply()
 	})
 }
 
@@ -189,16 +190,16 @@ func TestCommitOutcomeUnknownAfterDelete(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				s := n.create(0, map[string]string{"x": "0"})
-				n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+				n.store.Inject(fake.Put, func(op *fake.Op) error {
 					if applied {
-						if _, err := apply(); err != nil {
+						if err := op.Apply(); err != nil {
 							t.Error(err)
 						}
 					}
 					if _, err := n.all[1].Delete(t.Context(), s.ID()); err != nil {
 						t.Error(err)
 					}
-					return 0, store.ErrAmbiguous
+					return store.ErrAmbiguous
 				})
 				s.Set("x", Bytes([]byte("1")))
 				if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrGone) {
@@ -217,19 +218,19 @@ func TestCommitOvertakenReturnsOwnVersion(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
 		var calls atomic.Int64
-		n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			if calls.Add(1) != 1 {
-				return apply()
+				return op.Apply()
 			}
-			if _, err := apply(); err != nil {
-				return 0, err
+			if err := op.Apply(); err != nil {
+				return err
 			}
 			other := n.load(1, s.ID())
 			other.Set("x", Bytes([]byte("theirs")))
 			if err := n.all[1].Commit(t.Context(), other, CommitOptions{}); err != nil {
-				return 0, err
+				return err
 			}
-			return 0, store.ErrAmbiguous
+			return store.ErrAmbiguous
 		})
 		s.Set("x", Bytes([]byte("mine")))
 		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
@@ -304,9 +305,9 @@ func TestCommitPublishesAfterCancellation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "1"})
 		blocked := make(chan struct{})
-		n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			<-blocked
-			return apply()
+			return op.Apply()
 		})
 		ctx, leave := context.WithCancel(t.Context())
 		saved := make(chan error, 1)
@@ -333,11 +334,11 @@ func TestDeleteRetriesLostReplies(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		first, second := n.create(0, nil), n.create(0, nil)
 		n.load(1, first.ID())
-		n.store.loseDeletes.Store(3)
+		n.loseDeletes(3, nil)
 		if _, err := n.all[0].Delete(t.Context(), first.ID()); err != nil {
 			t.Errorf("delete: %v", err)
 		}
-		n.store.loseDeletes.Store(1)
+		n.loseDeletes(1, nil)
 		if _, err := n.all[0].DeleteIfMatch(t.Context(), second.ID(), second.Version()); err != nil {
 			t.Errorf("conditional delete: %v", err)
 		}
@@ -353,12 +354,12 @@ func TestDeleteRetriesLostReplies(t *testing.T) {
 func TestDeleteReportsUnknownOutcome(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		first, second := n.create(0, nil), n.create(0, nil)
-		n.store.down.Store(true)
-		n.store.loseDeletes.Store(1)
+		down := fake.Fail(store.ErrUnavailable)
+		n.loseDeletes(1, down)
 		if _, err := n.all[0].Delete(t.Context(), first.ID()); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("delete: %v", err)
 		}
-		n.store.loseDeletes.Store(1)
+		n.loseDeletes(1, down)
 		if _, err := n.all[0].DeleteIfMatch(t.Context(), second.ID(), second.Version()); err != nil {
 			t.Errorf("conditional delete: %v, although the store no longer has the record", err)
 		}
@@ -372,7 +373,7 @@ func TestExpiryWithLostReplyIsNotFound(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Second }, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		time.Sleep(2 * time.Second)
-		n.store.loseDeletes.Store(2)
+		n.loseDeletes(2, nil)
 		n.expectGone(1, s.ID())
 	})
 }

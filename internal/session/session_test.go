@@ -1,7 +1,6 @@
 package session
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
@@ -17,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -24,59 +24,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// countingStore is a memory store that counts its operations. It can also lose requests and answers.
-type countingStore struct {
-	*memory.Store
-	gets, puts atomic.Int64 // reads, and writes that the store has applied
-	onPut      atomic.Pointer[putHook]
-
-	vanish      atomic.Bool  // deletes do not reach the store, and fail with ErrAmbiguous
-	loseDeletes atomic.Int64 // how many more deletes lose their answer and return ErrAmbiguous
-	down        atomic.Bool  // after the lost answers, all deletes fail with ErrUnavailable
-}
-
-// putHook is called instead of a write. It can call apply to do the write.
-type putHook func(key proto.Key, apply func() (store.CAS, error)) (store.CAS, error)
-
-func (s *countingStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	s.gets.Add(1)
-	return s.Store.Get(ctx, key)
-}
-
-func (s *countingStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	apply := func() (store.CAS, error) {
-		cas, err := s.Store.Put(context.WithoutCancel(ctx), key, value, opts)
-		if err == nil {
-			s.puts.Add(1)
-		}
-		return cas, err
-	}
-	if hook := s.onPut.Load(); hook != nil {
-		return (*hook)(key, apply)
-	}
-	return apply()
-}
-
-func (s *countingStore) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
-	if s.down.Load() && s.loseDeletes.Load() <= 0 {
-		return store.ErrUnavailable
-	}
-	if s.vanish.Load() {
-		return store.ErrAmbiguous
-	}
-	err := s.Store.Delete(ctx, key, cas)
-	if s.loseDeletes.Add(-1) >= 0 {
-		return store.ErrAmbiguous
-	}
-	return err
-}
-
-func (s *countingStore) hook(hook putHook) { s.onPut.Store(&hook) }
-
 // nodes are three managers that share one store. If cut is set, they get no news from each other.
 type nodes struct {
 	t     *testing.T
-	store *countingStore
+	store *fake.Store
 	all   []*Manager
 	cut   atomic.Bool
 	apart atomic.Bool              // the last node gets no news, and its news reaches no other node
@@ -112,41 +63,41 @@ func (n *nodes) cookie(id string) string {
 	return string(made.(Secret))
 }
 
-type wire struct {
-	nodes *nodes
-	self  int
-}
-
-func (w wire) Publish(items ...proto.Notification) {
-	if w.nodes.cut.Load() {
-		return
-	}
-	for _, item := range items {
-		if w.nodes.hear != nil {
-			w.nodes.hear(item)
+// publisher returns the bus of node self. It delivers synchronously.
+func (n *nodes) publisher(self int) fake.Publisher {
+	return fake.Publisher{Deliver: func(item proto.Notification) {
+		if n.cut.Load() {
+			return
 		}
-	}
-	last := len(w.nodes.all) - 1
-	for i, m := range w.nodes.all {
-		if i != w.self && !(w.nodes.apart.Load() && (i == last || w.self == last)) {
-			for _, item := range items {
-				m.records.Apply(proto.Sender{Node: w.nodes.all[w.self].records.Node, Incarnation: w.nodes.all[w.self].records.Writer}, item)
+		if n.hear != nil {
+			n.hear(item)
+		}
+		last := len(n.all) - 1
+		for i, m := range n.all {
+			if i != self && !(n.apart.Load() && (i == last || self == last)) {
+				m.records.Apply(proto.Sender{Node: n.all[self].records.Node, Incarnation: n.all[self].records.Writer}, item)
 			}
 		}
-	}
+	}}
 }
 
-func (w wire) Confirm(_ context.Context, items ...proto.Notification) []string {
-	w.Publish(items...)
-	return nil
+// loseDeletes applies the next count deletes but loses their responses. Later deletes get the fault then.
+func (n *nodes) loseDeletes(count int64, then fake.Fault) {
+	var calls atomic.Int64
+	n.store.Inject(fake.Delete, func(op *fake.Op) error {
+		if calls.Add(1) == count {
+			n.store.Inject(fake.Delete, then)
+		}
+		return fake.FailAfter(store.ErrAmbiguous)(op)
+	})
 }
 
 func newNodes(t *testing.T, configure func(*Options)) *nodes {
 	t.Helper()
-	n := &nodes{t: t, store: &countingStore{Store: memory.New(memory.Options{})}, all: make([]*Manager, 3)}
+	n := &nodes{t: t, store: fake.NewStore(memory.New(memory.Options{})), all: make([]*Manager, 3)}
 	for i := range n.all {
 		engine := record.New(record.Options{
-			Store: n.store, Publisher: wire{n, i}, Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
+			Store: n.store, Publisher: n.publisher(i), Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
 		})
 		opts := Options{Records: engine, Rand: &n.secrets}
 		if configure != nil {
@@ -166,7 +117,7 @@ func (n *nodes) close() {
 		m.Close()
 		m.records.Close()
 	}
-	if err := n.store.Store.Close(); err != nil {
+	if err := n.store.Close(); err != nil {
 		n.t.Error(err)
 	}
 }
@@ -303,13 +254,13 @@ func TestCommitIfMatch(t *testing.T) {
 func TestCommitWithoutChangesWritesNothing(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
-		version, puts := s.Version(), n.store.puts.Load()
+		version, puts := s.Version(), n.store.Succeeded(fake.Put)
 		s.Set("x", Bytes([]byte("0")))
 		s.Delete("y")
 		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		if n.store.puts.Load() != puts || s.Version() != version {
+		if n.store.Succeeded(fake.Put) != puts || s.Version() != version {
 			t.Error("an unchanged session was written")
 		}
 	})
@@ -359,16 +310,16 @@ func TestUpdateCountsConcurrentIncrements(t *testing.T) {
 				id := n.create(0, map[string]string{"n": "0"}).ID()
 				var calls atomic.Int64
 				lost := fmt.Errorf("%w: the answer was lost", store.ErrAmbiguous)
-				n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+				n.store.Inject(fake.Put, func(op *fake.Op) error {
 					lose := answers != "all arrive" && calls.Add(1)%3 == 0
 					if lose && answers == "some requests are lost" {
-						return 0, lost
+						return lost
 					}
-					cas, err := apply()
+					err := op.Apply()
 					if lose {
-						return 0, lost
+						return lost
 					}
-					return cas, err
+					return err
 				})
 				var acknowledged, unknown atomic.Int64
 				var writers sync.WaitGroup
@@ -423,12 +374,12 @@ func TestCommitResolvesLostReplyAfterManyWrites(t *testing.T) {
 				const others = 3 * proto.MaxWrites
 				s := n.create(0, map[string]string{"n": "0"})
 				var lost atomic.Bool
-				n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+				n.store.Inject(fake.Put, func(op *fake.Op) error {
 					if !lost.CompareAndSwap(false, true) {
-						return apply()
+						return op.Apply()
 					}
 					if test.applied {
-						if _, err := apply(); err != nil {
+						if err := op.Apply(); err != nil {
 							t.Error(err)
 						}
 					}
@@ -437,7 +388,7 @@ func TestCommitResolvesLostReplyAfterManyWrites(t *testing.T) {
 							t.Error(err)
 						}
 					}
-					return 0, store.ErrAmbiguous
+					return store.ErrAmbiguous
 				})
 				if _, err := n.all[0].Update(t.Context(), s.ID(), LoadOptions{}, CommitOptions{}, increment); err != nil {
 					t.Error(err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store/memory"
 )
@@ -14,7 +15,7 @@ import (
 func TestStatsCountLiveSessionsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		engine := record.New(record.Options{
-			Store: memory.New(memory.Options{}), Publisher: wire{nodes: &nodes{}}, Node: "n1", Writer: 1,
+			Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Node: "n1", Writer: 1,
 		})
 		m, err := New(Options{Records: engine})
 		if err != nil {
@@ -56,7 +57,7 @@ func TestStatsCountLiveSessionsOnce(t *testing.T) {
 func TestStatsReportLockWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		engine := record.New(record.Options{
-			Store: memory.New(memory.Options{}), Publisher: wire{nodes: &nodes{}}, Node: "n1", Writer: 1,
+			Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Node: "n1", Writer: 1,
 		})
 		m, err := New(Options{Records: engine})
 		if err != nil {

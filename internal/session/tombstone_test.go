@@ -6,24 +6,24 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
 
 // The first write of a session reaches the store only after the session has got another id.
 func TestTombstoneBlocksLateCreate(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		var late func() (store.CAS, error)
-		n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+		var late func() error
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			if late == nil {
-				late = apply
-				return 0, store.ErrAmbiguous
+				late = op.Apply
+				return store.ErrAmbiguous
 			}
-			return apply()
+			return op.Apply()
 		})
 		made := n.create(0, map[string]string{"x": "0"})
 		synctest.Wait()
-		if _, err := late(); !errors.Is(err, store.ErrConflict) {
+		if err := late(); !errors.Is(err, store.ErrConflict) {
 			t.Errorf("the late write: %v", err)
 		}
 		var found []string

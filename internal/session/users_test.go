@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -72,9 +73,9 @@ func TestRevokeAllEndsEverySession(t *testing.T) {
 			inFlight[i] = n.load(i%3, sessions[i].ID())
 			inFlight[i].Set("x", Bytes([]byte("late")))
 		}
-		writes := n.store.puts.Load()
+		writes := n.store.Succeeded(fake.Put)
 		n.revokeAll(1, "ann")
-		if writes := n.store.puts.Load() - writes; writes != 1 {
+		if writes := n.store.Succeeded(fake.Put) - writes; writes != 1 {
 			t.Errorf("%d writes", writes)
 		}
 		for i, s := range inFlight { // the store may accept a save, but the session stays revoked
@@ -198,11 +199,11 @@ func TestLoadFromCacheSeesRevocation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.login(0, "ann", "").ID()
 		n.load(0, id)
-		reads := n.store.gets.Load()
+		reads := n.store.Calls(fake.Get)
 		for range 100 {
 			n.load(0, id)
 		}
-		if reads := n.store.gets.Load() - reads; reads != 0 {
+		if reads := n.store.Calls(fake.Get) - reads; reads != 0 {
 			t.Errorf("%d reads of the store", reads)
 		}
 		var accepted atomic.Int64
@@ -269,7 +270,7 @@ func TestUserIndexRepairsList(t *testing.T) {
 			}
 		}
 		for range 300 {
-			engine := record.New(record.Options{Store: n.store, Publisher: wire{n, 0}, Node: "n4", Writer: 4})
+			engine := record.New(record.Options{Store: n.store, Publisher: n.publisher(0), Node: "n4", Writer: 4})
 			mortal, err := New(Options{Records: engine, Settings: Settings{Idle: time.Minute}})
 			if err != nil {
 				t.Fatal(err)
@@ -394,17 +395,17 @@ func TestLoginCrashHidesNoSession(t *testing.T) {
 			onVirtualTime(t, func(o *Options) { o.MaxSessions, o.Idle = 1, time.Hour }, func(t *testing.T, n *nodes) {
 				s := n.login(1, "ann", "phone")
 				writes := 0
-				n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+				n.store.Inject(fake.Put, func(op *fake.Op) error {
 					if writes++; writes > 1 {
-						return 0, store.ErrUnavailable // the node has died
+						return store.ErrUnavailable // the node has died
 					}
-					return apply()
+					return op.Apply()
 				})
 				if err := login(n, s); err == nil {
 					t.Fatal("the login succeeded")
 				}
 				synctest.Wait()
-				n.store.onPut.Store(nil)
+				n.store.Inject(fake.Put, nil)
 
 				time.Sleep(10 * time.Minute)
 				n.load(2, s.ID()) // records the access

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
 
@@ -102,8 +102,8 @@ func TestCurrentReadCreatesNoSession(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	if response := browse(t, browser, urls[0]); len(response.Cookies()) != 0 || n.store.puts.Load() != 0 {
-		t.Errorf("cookies %v, %d writes", response.Cookies(), n.store.puts.Load())
+	if response := browse(t, browser, urls[0]); len(response.Cookies()) != 0 || n.store.Succeeded(fake.Put) != 0 {
+		t.Errorf("cookies %v, %d writes", response.Cookies(), n.store.Succeeded(fake.Put))
 	}
 }
 
@@ -244,8 +244,7 @@ func TestSaveFailureKeepsSession(t *testing.T) {
 	browse(t, browser, urls[0]+"/login")
 	browse(t, browser, urls[0]+"/photo")
 	browse(t, browser, urls[0]+"/other")
-	n.store.hook(func(proto.Key, func() (store.CAS, error)) (store.CAS, error) { return 0, store.ErrUnavailable })
-	n.store.down.Store(true)
+	n.store.Inject(fake.Put|fake.Delete, fake.Fail(store.ErrUnavailable))
 	browse(t, browser, urls[0]+"/logout")
 	if page := browse(t, browser, urls[0]); page.Header.Get("User") != "ann" || page.Header.Get("Flash") == "" {
 		t.Errorf("the visitor is %q, and reads %q", page.Header.Get("User"), page.Header.Get("Flash"))

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -33,7 +34,7 @@ func TestMiddlewareDoesNotStoreEmptySession(t *testing.T) {
 				t.Errorf("cookies %v", set)
 			}
 		}
-		if writes := n.store.puts.Load(); writes != 0 {
+		if writes := n.store.Succeeded(fake.Put); writes != 0 {
 			t.Errorf("%d writes", writes)
 		}
 		replaced := n.create(0, map[string]string{"x": "0"})
@@ -65,9 +66,9 @@ func TestFirstIdleTimeout(t *testing.T) {
 		}, none, false},
 		"came back and read": {begin(content), func(n *nodes, cookie string) { visit(n.all[1], cookie, look) }, true},
 		"came back and changed": {begin(content), func(n *nodes, cookie string) {
-			writes := n.store.puts.Load()
+			writes := n.store.Succeeded(fake.Put)
 			visit(n.all[1], cookie, func(_ http.ResponseWriter, r *http.Request) { setX("1")(r) })
-			if writes = n.store.puts.Load() - writes; writes > 2 { // the change, and the access if it is written before the change
+			if writes = n.store.Succeeded(fake.Put) - writes; writes > 2 { // the change, and the access if it is written before the change
 				n.t.Errorf("the first change after the visitor came back took %d writes, want at most 2", writes)
 			}
 		}, true},
@@ -147,7 +148,7 @@ func TestMiddlewareRepairsForgedVersion(t *testing.T) {
 		token := n.create(0, map[string]string{"x": "0"}).Token()
 		forged := token
 		time.Sleep(time.Second)
-		begun, reads := time.Now(), n.store.gets.Load()
+		begun, reads := time.Now(), n.store.Calls(fake.Get)
 		for i := range 10 {
 			forged.Version = token.Version + proto.Version(i+1)<<20
 			set := visit(n.all[0], forged.Cookie(), func(http.ResponseWriter, *http.Request) {}).Cookies()
@@ -155,7 +156,7 @@ func TestMiddlewareRepairsForgedVersion(t *testing.T) {
 				t.Errorf("cookies %v, want %s", set, token.Cookie())
 			}
 		}
-		if reads, seconds := n.store.gets.Load()-reads, int64(time.Since(begun)/time.Second); reads > seconds+1 {
+		if reads, seconds := n.store.Calls(fake.Get)-reads, int64(time.Since(begun)/time.Second); reads > seconds+1 {
 			t.Errorf("%d reads of the store in %d seconds", reads, seconds)
 		}
 	})

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"context"
 	"errors"
 	"strconv"
 	"strings"
@@ -12,25 +11,17 @@ import (
 	"time"
 
 	"klatch/internal/record"
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
 
 func withWriteBehind(o *Options) { o.WriteBehind = true }
 
-// slowly makes each write take d.
-func (s *countingStore) slowly(d time.Duration) {
-	s.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
-		time.Sleep(d)
-		return apply()
-	})
-}
-
 func TestWriteBehindVisibility(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		created := n.create(0, map[string]string{"x": "0", "y": "0"})
-		n.store.slowly(100 * time.Millisecond)
-		writes := n.store.puts.Load()
+		n.store.Inject(fake.Put, fake.Delay(100*time.Millisecond))
+		writes := n.store.Succeeded(fake.Put)
 		begun := time.Now()
 		for i := range 100 {
 			s := n.load(0, created.ID())
@@ -54,7 +45,7 @@ func TestWriteBehindVisibility(t *testing.T) {
 		for node := range n.all {
 			n.expectContent(n.load(node, created.ID()), map[string]string{"x": "100"})
 		}
-		if writes := n.store.puts.Load() - writes; writes > 2 {
+		if writes := n.store.Succeeded(fake.Put) - writes; writes > 2 {
 			t.Errorf("%d writes for 100 changes, want at most 2", writes)
 		}
 	})
@@ -63,7 +54,7 @@ func TestWriteBehindVisibility(t *testing.T) {
 func TestWriteBehindFlushesOnClose(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		n.store.slowly(time.Second)
+		n.store.Inject(fake.Put, fake.Delay(time.Second))
 		s := n.load(0, id)
 		s.Set("x", Bytes([]byte("1")))
 		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
@@ -135,15 +126,15 @@ func TestWriteBehindSurvivesOutageButNotShutdown(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		down := func(proto.Key, func() (store.CAS, error)) (store.CAS, error) { return 0, store.ErrUnavailable }
-		n.store.hook(down)
+		down := fake.Fail(store.ErrUnavailable)
+		n.store.Inject(fake.Put, down)
 		change("1")
 		time.Sleep(time.Minute)
-		n.store.onPut.Store(nil)
+		n.store.Inject(fake.Put, nil)
 		time.Sleep(2 * savePause)
 		n.expectContent(n.load(1, id), map[string]string{"x": "1"})
 
-		n.store.hook(down)
+		n.store.Inject(fake.Put, down)
 		change("2")
 		if err := n.all[0].Close(); err == nil || !strings.Contains(err.Error(), "lost") {
 			t.Errorf("closed with %v", err)
@@ -161,7 +152,7 @@ func TestWriteBehindReportsRejectedWrite(t *testing.T) {
 		if err := n.all[0].Commit(t.Context(), whole, CommitOptions{}); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("a session that is too large by itself: %v", err)
 		}
-		n.store.slowly(100 * time.Millisecond)
+		n.store.Inject(fake.Put, fake.Delay(100*time.Millisecond))
 		for node, name := range []string{"a", "b"} { // the session has room for one of these values, but not for both
 			s := n.load(node, id)
 			s.Set(name, half)
@@ -193,7 +184,7 @@ func TestWriteBehindReportsRejectedWrite(t *testing.T) {
 func TestWriteBehindOrdersConditionalCommit(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
-		n.store.slowly(100 * time.Millisecond)
+		n.store.Inject(fake.Put, fake.Delay(100*time.Millisecond))
 		for i, opts := range []CommitOptions{{}, {Conflict: Strict}} {
 			s := n.load(0, id)
 			s.Set("x", Bytes([]byte(strconv.Itoa(i+1))))
@@ -269,7 +260,7 @@ func TestWriteBehindDoesNotBlockHolder(t *testing.T) {
 func TestWriteBehindDoesNotStarveOthers(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		n.store.slowly(5 * time.Millisecond)
+		n.store.Inject(fake.Put, fake.Delay(5*time.Millisecond))
 		end := time.Now().Add(time.Second)
 		var changing sync.WaitGroup
 		changing.Go(func() {
@@ -294,33 +285,18 @@ func TestWriteBehindDoesNotStarveOthers(t *testing.T) {
 	})
 }
 
-// slowAnswers is a store that delays the answers to reads.
-type slowAnswers struct {
-	store.Store
-	delay time.Duration
-}
-
-func (s *slowAnswers) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	record, err := s.Store.Get(ctx, key)
-	time.Sleep(s.delay)
-	return record, err
-}
-
 func TestWriteBehindVisibleToOverlappingRead(t *testing.T) {
-	slow := &slowAnswers{}
-	configure := func(o *Options) {
-		withWriteBehind(o)
-		slow.Store = o.Records.Store
-		o.Records.Store = slow
-	}
-	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
-		n.store.slowly(5 * time.Millisecond)
+		n.store.Inject(fake.Put, fake.Delay(5*time.Millisecond))
 		s.Set("x", Bytes([]byte("1")))
 		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		slow.delay = 10 * time.Millisecond
+		n.store.Inject(fake.Get, func(op *fake.Op) error {
+			defer time.Sleep(10 * time.Millisecond)
+			return op.Apply()
+		})
 		read, err := n.all[0].Load(t.Context(), s.ID(), LoadOptions{Level: record.Latest})
 		if err != nil {
 			t.Fatal(err)
@@ -329,40 +305,18 @@ func TestWriteBehindVisibleToOverlappingRead(t *testing.T) {
 	})
 }
 
-// noReads is a store whose reads fail while on is set.
-type noReads struct {
-	store.Store
-	on atomic.Bool
-}
-
-func (s *noReads) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	if s.on.Load() {
-		return store.Record{}, store.ErrUnavailable
-	}
-	return s.Store.Get(ctx, key)
-}
-
 func TestWriteBehindAddAppliesOnce(t *testing.T) {
-	outage := &noReads{}
-	configure := func(o *Options) {
-		withWriteBehind(o)
-		outage.Store = o.Records.Store
-		o.Records.Store = outage
-	}
-	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		var writes atomic.Int64
-		n.store.hook(func(_ proto.Key, apply func() (store.CAS, error)) (store.CAS, error) {
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			if writes.Add(1) == 1 {
 				time.Sleep(time.Second)
-				_, _ = apply()
-				outage.on.Store(true)
-				return 0, store.ErrAmbiguous
+				_ = op.Apply()
+				n.store.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
+				return store.ErrAmbiguous
 			}
-			if outage.on.Load() {
-				return 0, store.ErrUnavailable
-			}
-			return apply()
+			return op.Apply()
 		})
 		s.Add("visits", 1)
 		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
@@ -370,7 +324,7 @@ func TestWriteBehindAddAppliesOnce(t *testing.T) {
 		}
 		n.expectContent(n.load(0, s.ID()), map[string]string{"visits": "1"}) // the change is still in the queue
 		time.Sleep(20 * time.Second)
-		outage.on.Store(false)
+		n.store.Inject(fake.Get|fake.Put, nil)
 		time.Sleep(time.Second)
 		for node := range n.all {
 			n.expectContent(n.load(node, s.ID()), map[string]string{"visits": "1"})

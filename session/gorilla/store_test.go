@@ -18,7 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	isession "klatch/internal/session"
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/session"
 	"klatch/session/gorilla"
 	"klatch/session/internal/pair"
@@ -341,31 +341,18 @@ func TestStoreKeyRotation(t *testing.T) {
 	}
 }
 
-// flakyStore fails reads while it is down.
-type flakyStore struct {
-	*memory.Store
-	down atomic.Bool
-}
-
-func (s *flakyStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	if s.down.Load() {
-		return store.Record{}, store.ErrUnavailable
-	}
-	return s.Store.Get(ctx, key)
-}
-
 func TestSaveFailsAfterFailedLoad(t *testing.T) {
-	flaky := &flakyStore{Store: memory.New(memory.Options{})}
+	flaky := fake.NewStore(memory.New(memory.Options{}))
 	defer flaky.Close()
 	nodes := pair.New(t, flaky)
 	cookie := save(t, gorilla.New(nodes[0], oldKey))
-	flaky.down.Store(true)
+	flaky.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
 	r, w := request(t, cookie), httptest.NewRecorder()
 	s, err := gorilla.New(nodes[1], oldKey).Get(r, cookieName)
 	if !errors.Is(err, store.ErrUnavailable) || s == nil || !s.IsNew {
 		t.Fatalf("Get() = %v, %v, want a new session and ErrUnavailable", s, err)
 	}
-	flaky.down.Store(false)
+	flaky.Inject(fake.Get, nil)
 	if err := s.Save(r, w); !errors.Is(err, store.ErrUnavailable) || len(w.Result().Cookies()) != 0 {
 		t.Errorf("Save() = %v with cookies %v, want ErrUnavailable and none", err, w.Result().Cookies())
 	}

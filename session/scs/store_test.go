@@ -10,7 +10,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,7 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	isession "klatch/internal/session"
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/session"
 	"klatch/session/internal/pair"
 	"klatch/session/scs"
@@ -331,17 +330,6 @@ func TestAllUnsupportedWithoutLister(t *testing.T) {
 	}
 }
 
-// countingStore counts writes.
-type countingStore struct {
-	*memory.Store
-	puts atomic.Int64
-}
-
-func (s *countingStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	s.puts.Add(1)
-	return s.Store.Put(ctx, key, value, opts)
-}
-
 // visit sends a request without a network, because synctest cannot wait for one.
 func visit(t *testing.T, handler http.Handler, path, token string) (body, newToken string) {
 	t.Helper()
@@ -359,20 +347,20 @@ func visit(t *testing.T, handler http.Handler, path, token string) (body, newTok
 
 func TestCommitIdleTimeoutTolerance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		counting := &countingStore{Store: memory.New(memory.Options{})}
+		counting := fake.NewStore(memory.New(memory.Options{}))
 		defer counting.Close()
 		app := newApplication(pair.New(t, counting), func(sessions *upstream.SessionManager) {
 			sessions.IdleTimeout, sessions.Lifetime = 10*time.Minute, time.Hour
 		}, example)
 		_, token := visit(t, app.handler, "/put", "")
-		writes := counting.puts.Load()
+		writes := counting.Calls(fake.Put)
 		for range 49 { // 49 minutes
 			time.Sleep(time.Minute / 2)
 			visit(t, app.handler, "/get", token)
 			time.Sleep(time.Minute / 2)
 			visit(t, app.handler, "/get", token)
 		}
-		if writes = counting.puts.Load() - writes; writes > 40 {
+		if writes = counting.Calls(fake.Put) - writes; writes > 40 {
 			t.Errorf("got %d store writes for 98 read-only requests, want at most 40", writes)
 		}
 		time.Sleep(10*time.Minute - time.Second)

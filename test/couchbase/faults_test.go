@@ -13,7 +13,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/testkit"
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/test/couchbase/cbnode"
 )
 
@@ -131,18 +131,11 @@ type race struct {
 	acknowledged, unknown, refused atomic.Int64
 }
 
-// nowhere drops all news between the managers. This is the worst case for their near caches.
-type nowhere struct{}
-
-func (nowhere) Publish(...proto.Notification) {}
-
-func (nowhere) Confirm(context.Context, ...proto.Notification) []string { return nil }
-
 func newRace(t *testing.T) *race {
 	r := &race{T: t, node: startNode(t, cbnode.Options{})}
 	for i := range racers {
 		engine := record.New(record.Options{
-			Store: open(t, options(t, r.node, faultURL)), Publisher: nowhere{}, Node: fmt.Sprint("n", i), Writer: uint64(i + 1),
+			Store: open(t, options(t, r.node, faultURL)), Publisher: fake.Publisher{}, Node: fmt.Sprint("n", i), Writer: uint64(i + 1),
 		})
 		m, err := session.New(session.Options{Records: engine})
 		if err != nil {

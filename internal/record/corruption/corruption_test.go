@@ -1,7 +1,6 @@
 package corruption
 
 import (
-	"context"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -12,23 +11,13 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// rotten is a memory store in which all records of users are damaged.
-type rotten struct{ *memory.Store }
-
-func (r rotten) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	record, err := r.Store.Get(ctx, key)
-	if err == nil && key.Kind == proto.KindUser {
-		err = store.ErrCorrupt
-	}
-	return record, err
-}
 
 func TestCorruptBytesAreKeptForAWeek(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -52,7 +41,14 @@ func TestADamagedRecordIsReportedAndCopiedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.ErrorLevel)
 		problems := health.New(zap.NewNop())
-		backing := rotten{memory.New(memory.Options{})}
+		backing := fake.NewStore(memory.New(memory.Options{}))
+		backing.Inject(fake.Get, func(op *fake.Op) error { // all user records are corrupt
+			err := op.Apply()
+			if err == nil && op.Key.Kind == proto.KindUser {
+				return store.ErrCorrupt
+			}
+			return err
+		})
 		s := New(Options{Store: backing, Problems: problems, Logger: zap.New(core)})
 		defer s.Close()
 		user, cart := proto.NewKey("t", proto.KindUser, "ann"), proto.NewKey("t", proto.KindDocument, "cart")

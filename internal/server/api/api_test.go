@@ -29,6 +29,7 @@ import (
 	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
+	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/store"
@@ -49,18 +50,15 @@ func (n *fakeNode) Ready() (bool, string) {
 func (n *fakeNode) Drain(waitForBalancers bool)          { n.drained <- waitForBalancers }
 func (n *fakeNode) DescribeStore(context.Context) string { return "The data is on n1." }
 
-type alone struct{}
+type members struct{}
 
-func (alone) Publish(...proto.Notification) {}
-
-func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
-func (alone) Members() []cluster.Member {
+func (members) Members() []cluster.Member {
 	return []cluster.Member{
 		{Name: "n1", Address: "127.0.0.1:1", Meta: proto.NodeMeta{State: proto.Ready}, Self: true, Alive: true},
 		{Name: "n2", Address: "127.0.0.1:2", Meta: proto.NodeMeta{State: proto.Ready}},
 	}
 }
-func (alone) Forget(_ context.Context, name string) error {
+func (members) Forget(_ context.Context, name string) error {
 	switch name {
 	case "n1":
 		return cluster.ErrAlive
@@ -75,7 +73,7 @@ func (alone) Forget(_ context.Context, name string) error {
 	}
 }
 
-func (alone) Join(_ context.Context, addresses ...string) (int, error) {
+func (members) Join(_ context.Context, addresses ...string) (int, error) {
 	if addresses[0] == "dead:1" {
 		return 0, cluster.ErrUnreachable
 	}
@@ -114,12 +112,12 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	t.Helper()
 	r := &rig{t: t, node: &fakeNode{state: proto.Ready, drained: make(chan bool, 1)}, problems: health.New(zap.NewNop()), store: records}
 	var err error
-	engine := record.New(record.Options{Store: r.store, Publisher: alone{}, Node: "n1", Writer: writer})
+	engine := record.New(record.Options{Store: r.store, Publisher: fake.Publisher{}, Node: "n1", Writer: writer})
 	r.manager, err = session.New(session.Options{Records: engine, Settings: session.Settings{MaxBytes: 64 << 10}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	register, err := purge.New(purge.Options{Store: r.store, Publisher: alone{}})
+	register, err := purge.New(purge.Options{Store: r.store, Publisher: fake.Publisher{}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,13 +129,13 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	t.Cleanup(documents.Close)
 	served := only{&Tenant{Middleware: session.NewMiddleware(session.MiddlewareOptions{}), Space: proto.DefaultTenant, Sessions: *r.manager, Documents: documents}}
 	registry, err := tenant.New(tenant.Options[string]{
-		Store: r.store, Publisher: alone{}, Home: proto.DefaultTenant, Writer: 1, Make: func(*tenant.Site[string]) string { return "" },
+		Store: r.store, Publisher: fake.Publisher{}, Home: proto.DefaultTenant, Writer: 1, Make: func(*tenant.Site[string]) string { return "" },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(registry.Close)
-	r.api = New(Options{Tenants: served, Registry: registry, Events: events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now), Purges: register, Announce: r.announce, Node: r.node, Problems: r.problems, Membership: alone{}, Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+	r.api = New(Options{Tenants: served, Registry: registry, Events: events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now), Purges: register, Announce: r.announce, Node: r.node, Problems: r.problems, Membership: members{}, Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
 	t.Cleanup(func() { r.manager.Close() })
 	r.server = netsim.NewServer(t, r.api.Admin())
 	return r

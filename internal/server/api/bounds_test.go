@@ -1,16 +1,14 @@
 package api
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
 
@@ -48,35 +46,16 @@ func TestSessionBoundsAreExact(t *testing.T) {
 	}
 }
 
-// failingStore loses the response to the first write after it was armed. After that, all calls hang.
-type failingStore struct {
-	store.Store
-	armed, hangs atomic.Bool
-}
-
-func (s *failingStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	if s.hangs.Load() {
-		<-ctx.Done()
-		return store.Record{}, store.ErrUnavailable
-	}
-	return s.Store.Get(ctx, key)
-}
-
-func (s *failingStore) Put(ctx context.Context, key proto.Key, v []byte, opts store.PutOptions) (store.CAS, error) {
-	if !s.armed.Load() {
-		return s.Store.Put(ctx, key, v, opts)
-	}
-	if s.hangs.Swap(true) {
-		<-ctx.Done()
-	}
-	return 0, store.ErrAmbiguous
-}
-
 func TestRequestsEndInTimeWhenTheStoreHangs(t *testing.T) {
-	failing := &failingStore{}
-	wrap := func(s store.Store) store.Store { failing.Store = s; return failing }
+	var failing *fake.Store
+	wrap := func(s store.Store) store.Store { failing = fake.NewStore(s); return failing }
 	onVirtualTime(t, wrap, func(t *testing.T, path string, client *http.Client) {
-		failing.armed.Store(true)
+		// The first write loses its response, and all later calls hang.
+		failing.Inject(fake.Put, func(*fake.Op) error {
+			failing.Inject(fake.Get, func(op *fake.Op) error { <-op.Context.Done(); return store.ErrUnavailable })
+			failing.Inject(fake.Put, func(op *fake.Op) error { <-op.Context.Done(); return store.ErrAmbiguous })
+			return store.ErrAmbiguous
+		})
 		for _, c := range []struct {
 			method, body, problem string
 			bound                 time.Duration

@@ -2,7 +2,6 @@ package api
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"maps"
 	"net/http"
@@ -14,9 +13,9 @@ import (
 	"time"
 
 	"klatch/internal/session"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
-	"klatch/store/memory"
 )
 
 const opKey = `Idempotency-Key: "8e03978e-40d5-43e8-bc93-6894a57f9324"`
@@ -200,18 +199,6 @@ func TestTheHeaderIsRefusedWhereItCannotBeKept(t *testing.T) {
 	r.expect(http.StatusOK, http.MethodGet, path, "", opKey) // a read changes nothing, so the header does not matter
 }
 
-// faultyStore fails in transactions.
-type faultyStore struct {
-	*memory.Store
-	transact func(apply func([]store.Change) ([]store.CAS, error), changes []store.Change) ([]store.CAS, error)
-}
-
-func (s *faultyStore) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
-	return s.transact(func(changes []store.Change) ([]store.CAS, error) {
-		return s.Store.Transact(context.WithoutCancel(ctx), changes)
-	}, changes)
-}
-
 // TestANodeDiesAfterItHasAppliedARequest also plants a fault: a node that writes the memory in a step of its own. The test must see
 // that the request is applied twice.
 func TestANodeDiesAfterItHasAppliedARequest(t *testing.T) {
@@ -220,18 +207,20 @@ func TestANodeDiesAfterItHasAppliedARequest(t *testing.T) {
 			survivor := newRig(t)
 			path, _ := survivor.create(`{"attributes":{"n":0}}`)
 			dead, applied := make(chan struct{}), make(chan struct{})
-			dying := newRigOn(t, &faultyStore{survivor.store.(*memory.Store), func(apply func([]store.Change) ([]store.CAS, error), changes []store.Change) ([]store.CAS, error) {
+			faulty := fake.NewStore(survivor.store)
+			faulty.Inject(fake.Transact, func(op *fake.Op) error {
 				if !together {
-					changes = withoutMemory(changes)
+					op.Changes = withoutMemory(op.Changes)
 				}
-				_, err := apply(changes)
+				err := op.Apply()
 				if err != nil {
 					t.Error(err)
 				}
 				close(applied)
 				<-dead // the call never returns while the test runs
-				return nil, store.ErrUnavailable
-			}}, 2)
+				return store.ErrUnavailable
+			})
+			dying := newRigOn(t, faulty, 2)
 			var client sync.WaitGroup
 			defer client.Wait()
 			defer close(dead)
@@ -260,15 +249,17 @@ func TestARequestWhoseAnswerTheStoreLosesIsAppliedOnce(t *testing.T) {
 	good := newRig(t)
 	for _, arrives := range []bool{true, false} {
 		var calls atomic.Int32
-		r := newRigOn(t, &faultyStore{good.store.(*memory.Store), func(apply func([]store.Change) ([]store.CAS, error), changes []store.Change) ([]store.CAS, error) {
+		faulty := fake.NewStore(good.store)
+		faulty.Inject(fake.Transact, func(op *fake.Op) error {
 			if calls.Add(1)%2 == 0 {
-				return apply(changes)
+				return op.Apply()
 			}
 			if arrives {
-				_, _ = apply(changes)
+				_ = op.Apply()
 			}
-			return nil, store.ErrAmbiguous
-		}}, 2)
+			return store.ErrAmbiguous
+		})
+		r := newRigOn(t, faulty, 2)
 		path, _ := r.create(`{"attributes":{"n":0}}`)
 		for _, c := range []struct{ method, path, body string }{
 			{"POST", path + "/add", `{"n":1}`},

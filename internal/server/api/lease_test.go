@@ -15,8 +15,8 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/server/access"
 	"klatch/internal/session"
+	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
-	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
 )
@@ -129,7 +129,7 @@ func onVirtualTime(t *testing.T, wrap func(store.Store) store.Store, test func(t
 	synctest.Test(t, func(t *testing.T) {
 		kept := memory.New(memory.Options{})
 		defer kept.Close()
-		engine := record.New(record.Options{Store: wrap(kept), Publisher: alone{}, Node: "n1", Writer: 1})
+		engine := record.New(record.Options{Store: wrap(kept), Publisher: fake.Publisher{}, Node: "n1", Writer: 1})
 		manager, err := session.New(session.Options{Records: engine})
 		if err != nil {
 			t.Fatal(err)
@@ -186,25 +186,18 @@ func TestARequestMayWaitForLongerThanItMayWork(t *testing.T) {
 	})
 }
 
-// interrupted is a store that calls the function interrupt during a write.
-type interrupted struct {
-	store.Store
-	interrupt func()
-}
-
-func (s *interrupted) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	s.interrupt()
-	return s.Store.Put(ctx, key, value, opts)
-}
-
 func TestAClientThatLeavesWhileItGetsTheLeaseDoesNotKeepIt(t *testing.T) {
-	s := &interrupted{interrupt: func() {}}
-	onVirtualTime(t, func(kept store.Store) store.Store { s.Store = kept; return s }, func(t *testing.T, path string, client *http.Client) {
+	var s *fake.Store
+	onVirtualTime(t, func(kept store.Store) store.Store { s = fake.NewStore(kept); return s }, func(t *testing.T, path string, client *http.Client) {
 		ctx, leave := context.WithCancel(t.Context())
-		s.interrupt = func() {
+		s.Inject(fake.Put, func(op *fake.Op) error {
 			leave()
 			time.Sleep(time.Millisecond) // give the server time to notice that the client has disconnected
-		}
+			if op.Context.Err() != nil {
+				return store.ErrUnavailable
+			}
+			return op.Apply()
+		})
 		request, err := http.NewRequestWithContext(ctx, http.MethodPost, path+"/lease", nil)
 		if err != nil {
 			t.Fatal(err)

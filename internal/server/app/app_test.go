@@ -1,7 +1,6 @@
 package app
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -10,16 +9,11 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/session"
+	"klatch/internal/testkit/fake"
 	"klatch/internal/web/problem"
 	"klatch/proto"
 	"klatch/store/memory"
 )
-
-type alone struct{}
-
-func (alone) Publish(...proto.Notification) {}
-
-func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 type reply struct {
 	Node, Session, Version string
@@ -38,7 +32,7 @@ type client struct {
 func newClient(t *testing.T) *client {
 	t.Helper()
 	engine := record.New(record.Options{
-		Store: memory.New(memory.Options{}), Publisher: alone{}, Node: "n1", Writer: 1,
+		Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Node: "n1", Writer: 1,
 	})
 	m, err := session.New(session.Options{Records: engine})
 	if err != nil {

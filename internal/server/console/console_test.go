@@ -28,6 +28,7 @@ import (
 	"klatch/internal/server/api"
 	"klatch/internal/session"
 	"klatch/internal/telemetry/vitals"
+	"klatch/internal/testkit/fake"
 	"klatch/internal/web/traffic"
 	"klatch/proto"
 	"klatch/store/memory"
@@ -100,16 +101,10 @@ func (f *fakeCluster) ByHost(host string) (*api.Tenant, error) {
 	return f.ByName(strings.TrimSuffix(host, ".example"))
 }
 
-// alone is the news of a node without peers.
-type alone struct{}
-
-func (alone) Publish(...proto.Notification)                           {}
-func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
-
 func newSessions(t *testing.T) *session.Manager {
 	t.Helper()
 	engine := record.New(record.Options{
-		Store: memory.New(memory.Options{}), Publisher: alone{}, Node: "n1", Writer: 1,
+		Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Node: "n1", Writer: 1,
 	})
 	m, err := session.New(session.Options{Records: engine})
 	if err != nil {

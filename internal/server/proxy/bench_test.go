@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -9,7 +8,7 @@ import (
 	"testing"
 
 	"klatch/internal/cache/purge"
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	durable "klatch/store/memory"
 )
 
@@ -19,11 +18,6 @@ type discard struct{ header http.Header }
 func (d *discard) Header() http.Header         { return d.header }
 func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discard) WriteHeader(int)             {}
-
-// alone implements purge.Publisher for a single node. There are no other nodes, so Confirm returns at once.
-type alone struct{}
-
-func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 // BenchmarkMiss measures a request that the origin answers. It includes net/http, and the origin.
 func BenchmarkMiss(b *testing.B) {
@@ -57,7 +51,7 @@ func BenchmarkHit(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			truth := durable.New(durable.Options{})
 			defer truth.Close()
-			register, err := purge.New(purge.Options{Store: truth, Publisher: alone{}})
+			register, err := purge.New(purge.Options{Store: truth, Publisher: fake.Publisher{}})
 			if err != nil {
 				b.Fatal(err)
 			}

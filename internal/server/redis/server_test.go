@@ -17,20 +17,14 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/tenant"
+	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/internal/web/traffic"
-	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// alone is the news of a node without others.
-type alone struct{}
-
-func (alone) Publish(...proto.Notification)                           {}
-func (alone) Confirm(context.Context, ...proto.Notification) []string { return nil }
 
 // testClient is a client that sends and compares the bytes of the protocol.
 type testClient struct {
@@ -52,7 +46,7 @@ func start(t *testing.T, password string, changes ...func(*Options)) *netsim.Lis
 func startOn(t *testing.T, s store.Store, writer uint64, password string, changes ...func(*Options)) *netsim.Listener {
 	t.Helper()
 	listener := netsim.Listen(t)
-	engine := record.New(record.Options{Store: s, Publisher: alone{}, Writer: writer})
+	engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: writer})
 	values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
 	if err != nil {
 		t.Fatal(err)
@@ -149,7 +143,7 @@ func TestCommandsAnswerAsRedisDoes(t *testing.T) {
 func TestAGetFromMemoryAllocatesNothing(t *testing.T) {
 	s := memory.New(memory.Options{})
 	defer s.Close()
-	engine := record.New(record.Options{Store: s, Publisher: alone{}, Writer: 1})
+	engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1})
 	values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
 	if err != nil {
 		t.Fatal(err)

@@ -1,16 +1,13 @@
 package redis
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
-	"klatch/proto"
-	"klatch/store"
+	"klatch/internal/testkit/fake"
 	"klatch/store/memory"
 )
 
@@ -25,24 +22,12 @@ var secretCommands = []struct{ command, reply, logged string }{
 
 func hidden(key string) string { return keyspace.Hidden([]byte(key)) }
 
-// slowStore takes long enough for each write to appear in the slow log.
-type slowStore struct{ *memory.Store }
-
-func (s slowStore) Put(ctx context.Context, key proto.Key, data []byte, opts store.PutOptions) (store.CAS, error) {
-	time.Sleep(slow)
-	return s.Store.Put(ctx, key, data, opts)
-}
-
-func (s slowStore) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
-	time.Sleep(slow)
-	return s.Store.Transact(ctx, changes)
-}
-
 func TestSlowlogShowsNoSecrets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := slowStore{memory.New(memory.Options{})}
+		s := fake.NewStore(memory.New(memory.Options{}))
+		s.Inject(fake.Put|fake.Transact, fake.Delay(slow))
 		t.Cleanup(func() { s.Close() })
-		engine := record.New(record.Options{Store: s, Publisher: alone{}, Writer: 1})
+		engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1})
 		values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
 		if err != nil {
 			t.Fatal(err)

@@ -1,19 +1,17 @@
 package redis
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 	"klatch/store/memory"
 )
@@ -128,7 +126,7 @@ func TestWriteCommandsDoNotDependOnStaleEntries(t *testing.T) {
 // If the store cannot list its records, FLUSHDB leaves them unchanged.
 func TestWriteWithoutEffectNoticesAFlush(t *testing.T) {
 	examples := []string{"setnx k 2", "hset k f 1", "persist k", "msetnx new 1 k 1"}
-	wantNoEffectOfCache(t, []string{"set k 1"}, "flushdb", examples, func(s store.Store) store.Store { return &countedReads{Store: s} })
+	wantNoEffectOfCache(t, []string{"set k 1"}, "flushdb", examples, func(s store.Store) store.Store { return struct{ store.Store }{s} })
 }
 
 func TestExecValidatesWatchedKeysWithoutAWrite(t *testing.T) {
@@ -138,22 +136,11 @@ func TestExecValidatesWatchedKeysWithoutAWrite(t *testing.T) {
 	}
 }
 
-// countedReads is a store that counts its reads.
-type countedReads struct {
-	store.Store
-	reads atomic.Int64
-}
-
-func (s *countedReads) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	s.reads.Add(1)
-	return s.Store.Get(ctx, key)
-}
-
 func TestOnlyWritesWithoutEffectReadTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		t.Cleanup(func() { backing.Close() })
-		s := &countedReads{Store: backing}
+		s := fake.NewStore(struct{ store.Store }{backing})
 		c := connect(t, startOn(t, s, 1, ""))
 		c.pipeline("set k 1; get none; set other 1")
 		time.Sleep(time.Minute / 2)
@@ -165,9 +152,9 @@ func TestOnlyWritesWithoutEffectReadTheStore(t *testing.T) {
 			"del uncached":                                                  1,
 			"setnx k 2":                                                     2,
 		} {
-			before := s.reads.Load()
+			before := s.Calls(fake.Get)
 			c.pipeline(commands)
-			if got := s.reads.Load() - before; got != want {
+			if got := s.Calls(fake.Get) - before; got != want {
 				t.Errorf("%s: got %d store reads, want %d", commands, got, want)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/tenant"
+	"klatch/internal/testkit/fake"
 	"klatch/internal/web/traffic"
 	"klatch/store/memory"
 )
@@ -46,7 +47,7 @@ func TestEachTenantHasItsOwnCountsAndRate(t *testing.T) {
 func TestAnErrorOfTheStoreCountsAsAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := memory.New(memory.Options{})
-		engine := record.New(record.Options{Store: s, Publisher: alone{}, Writer: 1})
+		engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1})
 		values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
 		if err != nil {
 			t.Fatal(err)

@@ -19,7 +19,7 @@ type Method uint8
 
 // The methods that a [Store] counts and can inject faults into.
 const (
-	Get Method = 1 << iota
+	Get Method = 1 << iota // includes GetMany
 	Put
 	Delete
 	Transact
@@ -29,7 +29,7 @@ const (
 type Op struct {
 	Context context.Context
 	Method  Method
-	Key     proto.Key        // all methods except Transact
+	Key     proto.Key        // all methods except GetMany and Transact
 	Value   []byte           // Put
 	Options store.PutOptions // Put
 	Changes []store.Change   // Transact
@@ -41,7 +41,8 @@ type Op struct {
 // cancellation of op.Context, and may be called after the fault has returned.
 func (op *Op) Apply() error { return op.apply(context.WithoutCancel(op.Context)) }
 
-// A Fault runs in place of an operation. If it returns nil, the caller receives the result of [Op.Apply].
+// A Fault runs in place of an operation. If it returns nil, the caller receives the result of [Op.Apply]. A read
+// returns that result with an error too, as a driver does for a corrupt record.
 type Fault func(op *Op) error
 
 // Fail returns a fault that fails with err and does not apply the operation.
@@ -115,11 +116,11 @@ func run[T any](s *Store, op *Op, call func(context.Context) (T, error)) (T, err
 	var result, zero T // guarded by s.mu, because a fault may apply op late
 	op.apply = func(ctx context.Context) error {
 		value, err := call(ctx)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		result = value
 		if err == nil {
-			s.mu.Lock()
-			result = value
 			s.succeeded[op.Method]++
-			s.mu.Unlock()
 		}
 		return err
 	}
@@ -131,18 +132,25 @@ func run[T any](s *Store, op *Op, call func(context.Context) (T, error)) (T, err
 	if fault == nil {
 		fault = func(op *Op) error { return op.apply(op.Context) }
 	}
-	if err := fault(op); err != nil {
+	err := fault(op)
+	if err != nil && op.Method != Get {
 		return zero, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return result, nil
+	return result, err
 }
 
 // Get implements [store.Store].
 func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	op := &Op{Context: ctx, Method: Get, Key: key}
 	return run(s, op, func(ctx context.Context) (store.Record, error) { return s.Store.Get(ctx, op.Key) })
+}
+
+// GetMany implements [store.Store].
+func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	op := &Op{Context: ctx, Method: Get}
+	return run(s, op, func(ctx context.Context) ([]store.Record, error) { return s.Store.GetMany(ctx, keys) })
 }
 
 // Put implements [store.Store].

@@ -3,7 +3,6 @@
 package pair
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,6 +14,7 @@ import (
 
 	"klatch/internal/record"
 	isession "klatch/internal/session"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
@@ -27,25 +27,6 @@ type Nodes [2]*session.Manager
 // Internal returns the manager of node i with its internal API, which exposes raw attributes.
 func (n *Nodes) Internal(i int) *isession.Manager { return (*isession.Manager)(n[i]) }
 
-// peer delivers the messages of one node to the other.
-type peer struct {
-	engines *[2]*record.Engine
-	other   int
-}
-
-// Publish implements record.Publisher.
-func (p peer) Publish(items ...proto.Notification) {
-	for _, item := range items {
-		p.engines[p.other].Apply(proto.Sender{Node: fmt.Sprintf("n%d", 2-p.other), Incarnation: uint64(2 - p.other)}, item)
-	}
-}
-
-// Confirm implements record.Publisher.
-func (p peer) Confirm(_ context.Context, items ...proto.Notification) []string {
-	p.Publish(items...)
-	return nil
-}
-
 // New returns two nodes that end with the test. If on is nil, they use a new store in memory.
 func New(t testing.TB, on store.Store) *Nodes {
 	t.Helper()
@@ -56,9 +37,9 @@ func New(t testing.TB, on store.Store) *Nodes {
 	}
 	nodes, engines := &Nodes{}, [2]*record.Engine{}
 	for i := range nodes {
-		engine := record.New(record.Options{
-			Store: on, Publisher: peer{&engines, 1 - i}, Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
-		})
+		self := proto.Sender{Node: fmt.Sprintf("n%d", i+1), Incarnation: uint64(i + 1)}
+		toPeer := fake.Publisher{Deliver: func(n proto.Notification) { engines[1-i].Apply(self, n) }}
+		engine := record.New(record.Options{Store: on, Publisher: toPeer, Node: self.Node, Writer: self.Incarnation})
 		m, err := isession.New(isession.Options{Records: engine})
 		if err != nil {
 			t.Fatal(err)
