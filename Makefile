@@ -8,7 +8,6 @@ SHELL := $(or $(shell command -v bash 2>/dev/null),/bin/sh)
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 PREFIX ?= /usr/local
-STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.0
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@latest
 
 export PATH := $(CURDIR)/bin/tools/bin:$(PATH):/usr/sbin:/sbin
@@ -64,18 +63,6 @@ test: ## run the fast tests, and list what was skipped
 integration: ## run the tests that wait on real time, start many processes or write a lot of data
 	@go run ./internal/testkit/runtests -integration
 
-.PHONY: lint
-lint: ## run gofmt, go vet and staticcheck, and check that the injected bugs still apply
-	@git rev-parse --git-dir >/dev/null
-	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
-	$(GO) vet ./...
-	$(GO) vet -tags clockoffset,nogossip,smalllimits ./internal/node ./store/embedded
-	$(GO) run $(STATICCHECK) ./...
-	for module in examples test test/couchbase; do (cd $$module && $(GO) vet -tags e2e,gossipcost,balancers ./... && $(GO) run $(STATICCHECK) -tags e2e ./...) || exit 1; done
-	for module in redis caches deploy; do (cd test/$$module && $(GO) vet ./...) || exit 1; done
-	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
-		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
-
 # The output is discarded, so it need not be optimized.
 .PHONY: cross
 cross: ## vet everything for macOS, and compile the library for Windows
@@ -99,6 +86,17 @@ vuln: ## check the dependencies against the Go vulnerability database
 .PHONY: tools
 tools: ## install what the targets below need, with apt-get, npm and micromamba (ALL=1: for the manual targets too)
 	test/tools.sh $(if $(ALL),all)
+
+.PHONY: lint
+lint: ## run gofmt, go vet and golangci-lint, and check that the injected bugs still apply
+	$(call need,golangci-lint)
+	@git rev-parse --git-dir >/dev/null
+	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
+	for module in . examples test test/couchbase; do (cd $$module && $(GOENV) golangci-lint run) || exit 1; done
+	$(GO) vet -tags clockoffset,nogossip,smalllimits ./internal/node ./store/embedded
+	for module in redis caches deploy; do (cd test/$$module && $(GO) vet ./...) || exit 1; done
+	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
+		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
 
 # The number of clusters that the end-to-end tests run at once. They mostly wait, so it may exceed the number of CPUs.
 CLUSTERS ?= 4

@@ -97,11 +97,14 @@ install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps
 npm_install test/redis
 
-# Debian 12 has no Helm, and only version 1 of Compose.
+# Debian 12 has no Helm and no golangci-lint, and only version 1 of Compose.
 if command -v micromamba >/dev/null; then
-	[ -x bin/tools/bin/helm ] || micromamba create -qy -p "$PWD/bin/tools" -c conda-forge docker-compose kubernetes-helm
-elif ! command -v helm >/dev/null || ! command -v docker-compose >/dev/null; then
-	echo "There is no micromamba. For make deploy-check, install helm and docker-compose (2 or later) yourself." >&2
+	if [ ! -x bin/tools/bin/helm ] || [ ! -x bin/tools/bin/golangci-lint ]; then
+		rm -rf bin/tools
+		micromamba create -qy -p "$PWD/bin/tools" -c conda-forge docker-compose kubernetes-helm golangci-lint=2.12.2
+	fi
+elif ! hash helm docker-compose golangci-lint 2>/dev/null; then
+	echo "There is no micromamba. Install helm, docker-compose and golangci-lint (both 2 or later) yourself." >&2
 	status=1
 fi
 

@@ -87,7 +87,6 @@ func (s *shard[V]) note(key proto.Key, version proto.Version, dead bool, except 
 func (t *Table[V]) awaitFills() {
 	for i := range t.fills.shards {
 		t.fills.shards[i].mu.Lock()
-		//lint:ignore SA2001 this only waits until other goroutines have released the lock
-		t.fills.shards[i].mu.Unlock()
+		t.fills.shards[i].mu.Unlock() //nolint:staticcheck // SA2001: only waits for the current holder
 	}
 }
