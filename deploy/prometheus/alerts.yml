@@ -63,7 +63,7 @@ groups:
           summary: "{{ $labels.instance }} has the problem {{ $labels.problem }}: changes of sessions are refused."
           runbook: docs/reference/alerts.md#klatchstorefails
 
-      - alert: KlatchNewsLate
+      - alert: KlatchPropagationSlow
         expr: >
           rate(klatch_bus_bypass_seconds_total[5m]) > 0.1
           or histogram_quantile(0.99, sum by (job, instance, le) (rate(klatch_bus_propagation_seconds_bucket[5m]))) > 0.25
@@ -71,7 +71,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} receives invalidations late, and so reads the store more often."
-          runbook: docs/reference/alerts.md#klatchnewslate
+          runbook: docs/reference/alerts.md#klatchpropagationslow
 
       - alert: KlatchErrors
         expr: >

@@ -49,7 +49,7 @@ tests:
           - {labels: '{alertname="KlatchNodeDown"}', value: 1}
           - {labels: '{alertname="KlatchNodeFlaps"}', value: 1}
           - {labels: '{alertname="KlatchStoreFails"}', value: 1}
-          - {labels: '{alertname="KlatchNewsLate"}', value: 1}
+          - {labels: '{alertname="KlatchPropagationSlow"}', value: 1}
           - {labels: '{alertname="KlatchErrors"}', value: 1}
           - {labels: '{alertname="KlatchLocksWait"}', value: 1}
           - {labels: '{alertname="KlatchHitRateFallen"}', value: 1}
