@@ -23,8 +23,8 @@ import (
 	"klatch/store"
 )
 
-// ErrUnauthenticated is returned for a file that is no backup, is incomplete, or was changed.
-var ErrUnauthenticated = errors.New("the file is no complete backup")
+// ErrMalformed is returned for a file that is no backup, is incomplete, or was changed.
+var ErrMalformed = errors.New("the file is no complete backup")
 
 // format is the version of the file's format. Increase it with each change that older releases cannot read.
 const format = 1
@@ -127,7 +127,7 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 	first, err := lines.ReadBytes('\n')
 	var h header
 	if err != nil || json.Unmarshal(first, &h) != nil || h.Format == 0 {
-		return summary, fmt.Errorf("%w: it does not begin as a backup", ErrUnauthenticated)
+		return summary, fmt.Errorf("%w: it does not begin as a backup", ErrMalformed)
 	}
 	if h.Format > format {
 		return summary, fmt.Errorf("the backup was made by a newer release: its format is %d, this release reads up to %d", h.Format, format)
@@ -137,14 +137,14 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 		text, err := lines.ReadBytes('\n')
 		var l line
 		if err != nil || json.Unmarshal(text, &l) != nil {
-			return summary, fmt.Errorf("%w: it is truncated or corrupt after %d records", ErrUnauthenticated, summary.Records)
+			return summary, fmt.Errorf("%w: it is truncated or corrupt after %d records", ErrMalformed, summary.Records)
 		}
 		if l.Records != nil {
 			if *l.Records != summary.Records || l.SHA256 != hex.EncodeToString(sum.Sum(nil)) {
-				return summary, fmt.Errorf("%w: its checksum is wrong", ErrUnauthenticated)
+				return summary, fmt.Errorf("%w: its checksum is wrong", ErrMalformed)
 			}
 			if rest, err := io.ReadAll(io.LimitReader(lines, 64)); err != nil || len(bytes.TrimSpace(rest)) > 0 {
-				return summary, errors.Join(fmt.Errorf("%w: more data follows its end", ErrUnauthenticated), err)
+				return summary, errors.Join(fmt.Errorf("%w: more data follows its end", ErrMalformed), err)
 			}
 			summary.Damage = l.Damage
 			return summary, nil
@@ -152,7 +152,7 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 		sum.Write(text)
 		key, err := proto.ParseKey(l.Key)
 		if err != nil {
-			return summary, fmt.Errorf("%w: %w", ErrUnauthenticated, err)
+			return summary, fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 		summary.add(key, l.Value)
 		r := record{key: key, value: l.Value}

@@ -139,7 +139,7 @@ func TestADamagedBackupOpensNoStore(t *testing.T) {
 		t.Error("the store was opened before the backup was checked")
 		return nil, store.ErrUnavailable
 	}
-	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, backup.ErrUnauthenticated) {
+	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, backup.ErrMalformed) {
 		t.Error(err)
 	}
 }

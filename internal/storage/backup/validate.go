@@ -62,7 +62,7 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 			plain++
 			return nil
 		case err == nil && one.key.Kind == proto.KindNode:
-			err = fmt.Errorf("%w: it has the internal record %s", ErrUnauthenticated, one.key)
+			err = fmt.Errorf("%w: it has the internal record %s", ErrMalformed, one.key)
 		case err == nil:
 			err = store.CheckPut(one.key, one.value, store.PutOptions{TTL: store.Forever})
 		}
