@@ -8,28 +8,28 @@ import (
 	"time"
 )
 
-// Answer says which status and body answer a request. [Response.Answer] returns it.
+// Answer describes the status and body to send to the client. It is returned by [Response.Answer].
 type Answer struct {
-	// Status is the stored one, or 206, 304 or 416.
+	// Status is the stored status code, or 206, 304 or 416.
 	Status int
-	// Whole is true if the client gets the whole stored body. Otherwise send Pieces in their order. If there are no Pieces, the
-	// body is empty, as for HEAD.
+	// Whole is true if the entire stored body is to be sent. Otherwise send Pieces in order; no Pieces means an empty
+	// body, as for HEAD.
 	Whole  bool
 	Pieces []Piece
 }
 
-// Piece is a part of the body of an answer. If Text is not empty, send Text. Otherwise send Length bytes of the stored body,
-// starting at Offset.
+// Piece is a segment of a response body: Text if that is non-empty, otherwise Length bytes of the stored body starting
+// at Offset.
 type Piece struct {
 	Text           string
 	Offset, Length int64
 }
 
-// Answer returns how to answer a GET or HEAD request from the stored response. It handles conditions such as If-None-Match, and
+// Answer evaluates a GET or HEAD request against the stored response, including preconditions such as If-None-Match and
 // ranges (RFC 9110, sections 13 and 14). Size is the length of the stored body.
 //
-// Answer writes the fields of the answer into header, with Age and Content-Length. The header shares its values with the stored
-// response. You may replace values or append to them, but must not change them in place.
+// It writes the response fields, including Age and Content-Length, to header. The value slices are shared with the
+// stored response: callers may replace or append to them but must not modify them in place.
 func (r *Response) Answer(header http.Header, method string, request http.Header, size int64, now time.Time) Answer {
 	for _, f := range r.fields {
 		header[f.name] = f.values
@@ -52,7 +52,7 @@ func (r *Response) Answer(header http.Header, method string, request http.Header
 	return Answer{Status: r.Status, Whole: method != http.MethodHead}
 }
 
-// numbers has the values of Age and Content-Length. All answers within one second share them, so that a hit does not allocate.
+// numbers caches the formatted Age and Content-Length. Hits within the same second share it and so do not allocate.
 type numbers struct {
 	age, size         int64
 	ageText, sizeText [1]string
@@ -67,7 +67,7 @@ func (r *Response) numbersFor(age, size int64) *numbers {
 	return n
 }
 
-// notModified removes the fields that a 304 does not have (RFC 9110, section 15.4.5).
+// notModified strips the fields that do not belong in a 304 (RFC 9110, section 15.4.5).
 func (r *Response) notModified(header http.Header) Answer {
 	remove(header, "Content-Type", "Content-Encoding", "Content-Language", "Content-Range")
 	if r.etag != "" {
@@ -76,14 +76,14 @@ func (r *Response) notModified(header http.Header) Answer {
 	return Answer{Status: http.StatusNotModified}
 }
 
-// allowsRange reports whether the request may get a partial answer: it has no If-Range, or If-Range names this response.
+// allowsRange reports whether If-Range is absent or matches r, so that a partial response is allowed.
 func (r *Response) allowsRange(request http.Header) bool {
 	condition := request["If-Range"]
 	return len(condition) == 0 || r.matchesIfRange(condition[0])
 }
 
-// partial answers a request for ranges. The answer is 416 if all ranges are beyond the end of the body. Several ranges become a
-// multipart body (RFC 9110, sections 14.6, 15.3.7 and 15.5.17).
+// partial serves a range request: 416 if no range is satisfiable, and a multipart body for multiple ranges (RFC 9110,
+// sections 14.6, 15.3.7 and 15.5.17).
 func (r *Response) partial(header http.Header, spans []span, size int64) Answer {
 	switch len(spans) {
 	case 0:
@@ -125,8 +125,8 @@ func byteranges(spans []span, size int64, boundary, contentType string) (pieces 
 	return pieces, length
 }
 
-// boundary returns the text that separates the ranges in a multipart body. The body itself must not contain this text. So the
-// text is a hash that includes the arrival time in nanoseconds. The author of the body cannot know this time.
+// boundary returns the multipart boundary. It must not occur in the body, so it is derived from the receive time in
+// nanoseconds, which the body's author cannot predict.
 func (r *Response) boundary(size int64) string {
 	text := strconv.FormatInt(r.Received.UnixNano(), 36) + " " + strconv.FormatInt(size, 36) + r.etag
 	digest := sha256.Sum256([]byte(text))

@@ -6,9 +6,8 @@ import (
 	"time"
 )
 
-// unmodified reports whether the client already has this response, so that the answer is 304 (RFC 9110, section 13.2.2; RFC
-// 9111, section 4.3.2). If the request has If-None-Match, If-Modified-Since is ignored. Caches always ignore If-Match and
-// If-Unmodified-Since.
+// unmodified reports whether the request's preconditions call for a 304 (RFC 9110, section 13.2.2; RFC 9111, section
+// 4.3.2). If-None-Match takes precedence over If-Modified-Since. Caches ignore If-Match and If-Unmodified-Since.
 func (r *Response) unmodified(request http.Header) bool {
 	if lines := request["If-None-Match"]; len(lines) > 0 {
 		return r.etag != "" && hasTag(lines, r.etag) || trim(lines[0]) == "*"
@@ -24,8 +23,7 @@ func (r *Response) unmodified(request http.Header) bool {
 	return !changed.After(since)
 }
 
-// hasTag reports whether a list of entity tags contains etag. The comparison ignores the W/ of weak tags (RFC 9110, section
-// 8.8.3.2).
+// hasTag reports whether a list of entity tags contains etag, using weak comparison (RFC 9110, section 8.8.3.2).
 func hasTag(lines []string, etag string) bool {
 	etag = withoutWeak(etag)
 	for _, line := range lines {
@@ -39,8 +37,7 @@ func hasTag(lines []string, etag string) bool {
 	return false
 }
 
-// nextTag splits a list of entity tags after the first tag. A comma in quotes does not end the tag. A backslash is an ordinary
-// character.
+// nextTag splits off the first entity tag in list. Quoted commas are not separators, and backslash is not an escape.
 func nextTag(list string) (tag, rest string) {
 	list = strings.TrimLeft(list, " \t,")
 	quoted := false
@@ -57,12 +54,12 @@ func nextTag(list string) (tag, rest string) {
 	return trim(list), ""
 }
 
-// withoutWeak returns an entity tag without the W/ that marks a weak tag.
+// withoutWeak strips the W/ prefix from a weak entity tag.
 func withoutWeak(etag string) string { return strings.TrimPrefix(etag, "W/") }
 
-// matchesIfRange reports whether If-Range has the entity tag or the Last-Modified of this response. Last-Modified is accepted
-// only if it is at least one second before Date. Otherwise the response may have changed twice in the same second, with the
-// same Last-Modified (RFC 9110, sections 13.1.5 and 8.8.2.2).
+// matchesIfRange reports whether ifRange matches r's entity tag or Last-Modified. Last-Modified is a strong validator
+// only if it precedes Date by at least a second; otherwise the resource may have changed twice within that second (RFC
+// 9110, sections 13.1.5 and 8.8.2.2).
 func (r *Response) matchesIfRange(ifRange string) bool {
 	ifRange = trim(ifRange)
 	if strings.HasSuffix(ifRange, `"`) {

@@ -9,27 +9,26 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// absent is the value of a duration whose directive is missing.
+// absent is the sentinel duration for a missing directive.
 const absent time.Duration = -1
 
-// control has the cache directives of a response, as a shared cache reads them (RFC 9111, section 5.2.2).
+// control holds the response directives that apply to a shared cache (RFC 9111, section 5.2.2).
 type control struct {
 	noStore, noCache, private, public          bool
 	mustRevalidate, proxyRevalidate            bool
 	mustUnderstand, immutable                  bool
 	maxAge, staleWhileRevalidate, staleIfError time.Duration // absent if the directive is missing
 	sharedMaxAge                               bool          // maxAge comes from s-maxage
-	targeted                                   bool          // the directives come from a targeted field, so Expires is ignored
-	withheld                                   []string      // fields not to store, from no-cache="..." and private="..."
+	targeted                                   bool          // from a targeted field; overrides Expires
+	withheld                                   []string      // fields named by no-cache or private
 }
 
 func newControl() control {
 	return control{maxAge: absent, staleWhileRevalidate: absent, staleIfError: absent}
 }
 
-// control returns the directives that this cache must follow. It reads the first field of [Options].Targets that is valid and
-// not empty (RFC 9213, section 2.2). If there is none, it reads Surrogate-Control. If that field has no directive for this
-// cache, it reads Cache-Control.
+// control returns the directives that govern this cache: those of the first valid, non-empty field in [Options].Targets
+// (RFC 9213, section 2.2), falling back to Surrogate-Control and then to Cache-Control.
 func (p *Policy) control(header http.Header) control {
 	for _, name := range p.opts.Targets {
 		if c, ok := parseTargeted(header[name]); ok {
@@ -50,8 +49,8 @@ func parseControl(lines []string) control {
 	return c
 }
 
-// apply adds one directive. If a directive is repeated, the first one is used. An invalid number is read as 0, which makes the
-// response stale (RFC 9111, section 4.2.1).
+// apply records one directive. The first occurrence wins. An invalid number is treated as 0, which makes the response
+// stale (RFC 9111, section 4.2.1).
 func (c *control) apply(d directive) {
 	switch strings.ToLower(strings.Trim(d.name, `";`)) { // some origins write "private" or private;
 	case "no-store":
@@ -64,7 +63,7 @@ func (c *control) apply(d directive) {
 		c.public = true
 	case "must-revalidate":
 		c.mustRevalidate = true
-	case "proxy-revalidate": // does not allow to share a response to Authorization (RFC 9111, section 5.2.2.8)
+	case "proxy-revalidate": // does not permit sharing authorized responses (RFC 9111, section 5.2.2.8)
 		c.proxyRevalidate = true
 	case "must-understand":
 		c.mustUnderstand = true
@@ -83,16 +82,16 @@ func (c *control) apply(d directive) {
 	}
 }
 
-// setOnce sets a duration unless an earlier directive has set it.
+// setOnce sets *value unless it is already set.
 func setOnce(value *time.Duration, d directive) {
 	if *value == absent {
 		*value = d.seconds()
 	}
 }
 
-// withhold handles the directives no-cache="..." and private="..." with a list of field names. Such a directive is about these
-// fields, not about the whole response (RFC 9111, sections 5.2.2.4 and 5.2.2.7). withhold adds the names to c.withheld and
-// returns true. It returns false for any other value: private=true is about the whole response.
+// withhold handles the qualified forms no-cache="..." and private="...", which apply only to the listed fields (RFC
+// 9111, sections 5.2.2.4 and 5.2.2.7). It adds the names to c.withheld and reports whether d was qualified. Any other
+// value, such as private=true, applies to the whole response.
 func (c *control) withhold(d directive) bool {
 	list := unquote(d.value)
 	if list == d.value {
@@ -109,8 +108,8 @@ func (c *control) withhold(d directive) bool {
 	return len(named) > 0
 }
 
-// mustValidate reports whether the origin forbids to use the stale response without validation (RFC 9111, section 4.2.4). The
-// directive s-maxage also forbids this (section 5.2.2.10).
+// mustValidate reports whether the origin forbids serving the response stale (RFC 9111, section 4.2.4), which s-maxage
+// implies (section 5.2.2.10).
 func (c *control) mustValidate() bool {
 	return c.mustRevalidate || c.proxyRevalidate || c.noCache || c.sharedMaxAge
 }
@@ -118,7 +117,7 @@ func (c *control) mustValidate() bool {
 // directive is one member of a Cache-Control field.
 type directive struct{ name, value string }
 
-// eachDirective calls do with each directive of a field. It does not allocate.
+// eachDirective calls do for each directive in lines. It does not allocate.
 func eachDirective(lines []string, do func(directive)) {
 	for _, line := range lines {
 		for line != "" {
@@ -129,7 +128,7 @@ func eachDirective(lines []string, do func(directive)) {
 	}
 }
 
-// nextDirective splits a line after its first directive.
+// nextDirective splits off the first directive in line.
 func nextDirective(line string) (d directive, rest string) {
 	end := memberEnd(line)
 	member := line[:end]
@@ -140,7 +139,7 @@ func nextDirective(line string) (d directive, rest string) {
 	if equals < 0 {
 		return directive{name: trim(member)}, rest
 	}
-	// The grammar allows no space around the equals sign. Keep the space in the value, so that parseSeconds rejects the number.
+	// The grammar forbids whitespace around "=". Leave it in the value so that parseSeconds rejects it.
 	name := strings.TrimLeft(member[:equals], " \t")
 	if bare := trim(name); bare != name {
 		return directive{name: bare, value: " " + member[equals+1:]}, rest
@@ -148,8 +147,8 @@ func nextDirective(line string) (d directive, rest string) {
 	return directive{name: name, value: strings.TrimRight(member[equals+1:], " \t")}, rest
 }
 
-// memberEnd returns the end of the first member of a list: the first comma outside quotes. If a quote is never closed, the
-// first comma ends the member. Otherwise the quote could hide a no-store that follows it.
+// memberEnd returns the index of the first unquoted comma in list, or len(list). After an unterminated quote it falls
+// back to the first comma, so that the quote cannot hide a later no-store.
 func memberEnd(list string) int {
 	quoted := false
 	for i := 0; i < len(list); i++ {
@@ -172,7 +171,7 @@ func memberEnd(list string) int {
 	return len(list)
 }
 
-// longest is the longest duration in a directive. Any longer duration is reduced to longest (RFC 9111, section 1.2.2).
+// longest is the cap on directive durations (RFC 9111, section 1.2.2).
 const longest = 1 << 31 * time.Second
 
 // seconds returns the directive's value, or 0 if it is not a number.
@@ -181,13 +180,13 @@ func (d directive) seconds() time.Duration {
 	return seconds
 }
 
-// parseSeconds parses delta-seconds (RFC 9111, section 1.2.2), which have only digits.
+// parseSeconds parses delta-seconds (RFC 9111, section 1.2.2).
 func parseSeconds(s string) (time.Duration, bool) {
 	n, ok := parseDigits(s, int64(longest/time.Second))
 	return time.Duration(n) * time.Second, ok
 }
 
-// parseDigits parses a number that has only digits. It returns limit for a larger number. The limit must be below 1<<59.
+// parseDigits parses an unsigned decimal number, saturating at limit, which must be less than 1<<59.
 func parseDigits(s string, limit int64) (n int64, ok bool) {
 	for i := 0; i < len(s); i++ {
 		if s[i] < '0' || s[i] > '9' {
@@ -198,7 +197,7 @@ func parseDigits(s string, limit int64) (n int64, ok bool) {
 	return n, s != ""
 }
 
-// unquote returns the content of a quoted string. It returns other text unchanged.
+// unquote unescapes a quoted string. Any other input is returned unchanged.
 func unquote(s string) string {
 	if len(s) < 2 || s[0] != '"' || s[len(s)-1] != '"' {
 		return s

@@ -6,20 +6,20 @@ import (
 	"strings"
 )
 
-// Credentials say how an origin can recognise the user who sends a request. A higher value is stronger.
+// Credentials classifies how a request identifies its user to the origin. Higher values are stronger.
 //
-// Each stored response has an audience: the strongest credentials that a request may have to get this response. A request with
-// stronger credentials goes to the origin, and the response to it is not stored.
+// Every stored response has an audience: the strongest credentials it may be served to. A request with stronger
+// credentials is forwarded to the origin, and its response is not stored.
 type Credentials uint8
 
 const (
-	// Anonymous requests have nothing that identifies a user.
+	// Anonymous requests carry no user identity.
 	Anonymous Credentials = iota
-	// Known users send a cookie, or a field such as X-Api-Key. They get a stored response only if the origin has marked it as
-	// public or has given it a lifetime.
+	// Known requests carry a cookie or a field such as X-Api-Key. They are served from the cache only if the response
+	// is public or has an explicit lifetime.
 	Known
-	// Authorized users send Authorization, or a client certificate (in the Client-Cert field of RFC 9440). They get a stored
-	// response only if it has public or s-maxage, or if it has must-revalidate and a lifetime (RFC 9111, section 3.5).
+	// Authorized requests carry Authorization or a client certificate (Client-Cert, RFC 9440). They are served from the
+	// cache only if the response has public, s-maxage, or must-revalidate with a lifetime (RFC 9111, section 3.5).
 	Authorized
 )
 
@@ -40,21 +40,23 @@ func authorized(request http.Header) bool {
 	return request["Authorization"] != nil || request["Client-Cert"] != nil
 }
 
-// identifies reports whether a field probably identifies the user. There is no standard list, and origins invent their own
-// fields. So the function looks for words such as token or user in the name.
+// identifies reports whether a header field is likely to identify the user. Origins define their own fields, so this is
+// a heuristic that looks for words such as "token" or "user" in the name.
 func identifies(name string) bool {
 	switch name {
-	case "Accept", "Accept-Encoding", "Accept-Language", "Cache-Control", "Connection", "Priority", "Referer", "Upgrade-Insecure-Requests",
-		"User-Agent", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto": // the fast path for fields that most requests have
+	// Fast path for common fields.
+	case "Accept", "Accept-Encoding", "Accept-Language", "Cache-Control", "Connection", "Priority", "Referer",
+		"Upgrade-Insecure-Requests", "User-Agent", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto":
 		return false
 	}
-	if strings.HasPrefix(name, "Sec-") { // only browsers set these, such as Sec-Fetch-User for each click
+	if strings.HasPrefix(name, "Sec-") { // set only by browsers, e.g. Sec-Fetch-User on every click
 		return false
 	}
 	name = strings.ToLower(name)
 	for _, part := range [...]string{
-		"access", "account", "assertion", "auth", "bearer", "cert", "cookie", "cred", "customer", "dpop", "identity", "jwt", "key", "login",
-		"mail", "member", "openid", "pass", "principal", "secret", "session", "sign", "token", "user",
+		"access", "account", "assertion", "auth", "bearer", "cert", "cookie", "cred", "customer", "dpop", "identity",
+		"jwt", "key", "login", "mail", "member", "openid", "pass", "principal", "secret", "session", "sign",
+		"token", "user",
 	} {
 		if strings.Contains(name, part) {
 			return true
@@ -69,8 +71,8 @@ func identifies(name string) bool {
 	return false
 }
 
-// audience returns the strongest credentials that a request may have to get this response. If the origin has given the response
-// a lifetime, users with credentials may get it. A lifetime that this cache has guessed gives no such permission.
+// audience returns the strongest credentials that r may be served to. Only an explicit lifetime, not a heuristic one,
+// permits serving requests with credentials.
 func (r *Response) audience() Credentials {
 	stated := r.control.maxAge != absent || r.Header["Expires"] != nil && !r.control.targeted
 	switch {
@@ -84,7 +86,7 @@ func (r *Response) audience() Credentials {
 	return Known
 }
 
-// admits reports whether a request belongs to the audience of the response.
+// admits reports whether the request is in r's audience.
 func (r *Response) admits(request http.Header) bool {
 	switch r.shared {
 	case Authorized:
@@ -95,8 +97,8 @@ func (r *Response) admits(request http.Header) bool {
 	return r.policy.Credentials(request) == Anonymous
 }
 
-// VariesByCredentials reports whether Vary names a field with credentials, such as Cookie. The [Head] of the response then
-// contains the credentials of one user: do not write it to a disk or send it to another machine.
+// VariesByCredentials reports whether Vary lists a field that carries credentials, such as Cookie. If so, the [Head]
+// contains a user's credentials and must not be written to disk or sent to another machine.
 func (r *Response) VariesByCredentials() bool {
 	for name := range r.Selecting {
 		if identifies(name) {
@@ -106,7 +108,7 @@ func (r *Response) VariesByCredentials() bool {
 	return false
 }
 
-// identifyingCookies returns the cookies that [Options].IgnoreCookies does not name.
+// identifyingCookies returns the cookies not matched by [Options].IgnoreCookies.
 func (p *Policy) identifyingCookies(lines []string) string {
 	if len(p.opts.IgnoreCookies) == 0 {
 		return strings.Join(lines, "; ")

@@ -6,20 +6,22 @@ import (
 	"time"
 )
 
-// demand has the cache directives of a request (RFC 9111, section 5.2.1).
+// demand holds the request's cache directives (RFC 9111, section 5.2.1).
 type demand struct {
 	noCache, noStore, onlyIfCached           bool
 	maxAge, minFresh, maxStale, staleIfError time.Duration // absent if the directive is missing
 }
 
-// parseDemand reads Cache-Control, or Pragma if there is no Cache-Control (RFC 9111, section 5.4). It does not allocate for the
-// requests of browsers.
+// parseDemand parses Cache-Control, falling back to Pragma (RFC 9111, section 5.4). It does not allocate for typical
+// browser requests.
 func parseDemand(request http.Header) demand {
 	d := demand{maxAge: absent, minFresh: absent, maxStale: absent, staleIfError: absent}
 	if lines := request["Cache-Control"]; len(lines) > 0 {
 		eachDirective(lines, d.apply)
 	} else {
-		eachDirective(request["Pragma"], func(pragma directive) { d.noCache = d.noCache || strings.EqualFold(pragma.name, "no-cache") })
+		eachDirective(request["Pragma"], func(pragma directive) {
+			d.noCache = d.noCache || strings.EqualFold(pragma.name, "no-cache")
+		})
 	}
 	return d
 }

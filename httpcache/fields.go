@@ -8,8 +8,8 @@ import (
 	"github.com/dunglas/httpsfv"
 )
 
-// storable returns a copy of a response's header without the fields that must not be stored. These are the withheld fields, and
-// the fields that are meant for only one connection or proxy (RFC 9111, section 3.1; RFC 9110, section 7.6.1).
+// storable returns a copy of header without the withheld, hop-by-hop and proxy-specific fields (RFC 9111, section 3.1;
+// RFC 9110, section 7.6.1).
 func storable(header http.Header, withheld []string) http.Header {
 	kept := header.Clone()
 	if kept == nil {
@@ -44,8 +44,7 @@ func members(lines []string) func(yield func(string) bool) {
 	}
 }
 
-// tags returns the tags of a response. A purge can remove all responses with a given tag. Surrogate-Key separates the tags by
-// spaces, Cache-Tag by commas.
+// tags returns a response's purge tags, from Surrogate-Key (space-separated) and Cache-Tag (comma-separated).
 func tags(header http.Header) []string {
 	var found []string
 	for _, line := range header["Surrogate-Key"] {

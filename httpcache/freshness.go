@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// initialAge returns the corrected_initial_age of RFC 9111, section 4.2.3. Date has only whole seconds, so initialAge also cuts
-// the time of receipt to whole seconds. Otherwise a new response could seem to be up to a second old.
+// initialAge returns the corrected_initial_age of RFC 9111, section 4.2.3. The receive time is truncated to match
+// Date's one-second resolution; otherwise a new response could appear up to a second old.
 func initialAge(header http.Header, date, requested, received time.Time) time.Duration {
 	apparent := received.Truncate(time.Second).Sub(date)
 	age, ok := parseAge(header["Age"])
@@ -18,9 +18,9 @@ func initialAge(header http.Header, date, requested, received time.Time) time.Du
 	return max(0, apparent, age+received.Sub(requested))
 }
 
-// parseAge parses the Age field. It returns false for an invalid field: the age is then unknown, so the response is treated as
-// stale (RFC 9111, section 4.2.1). Section 5.1 is less strict: it uses the first of several numbers, and ignores other text.
-// But a cache that sends an invalid Age may have stored the response long ago.
+// parseAge parses the Age field. It returns false if the field is invalid, in which case the response is treated as
+// stale (RFC 9111, section 4.2.1). Section 5.1 is more lenient (use the first number, ignore anything else), but a
+// cache that sends an invalid Age may have held the response for a long time.
 func parseAge(lines []string) (time.Duration, bool) {
 	switch len(lines) {
 	case 0:
@@ -39,7 +39,7 @@ func (p *Policy) lifetime(c control, status int, header http.Header, date time.T
 	if expires := header["Expires"]; len(expires) > 0 && !c.targeted {
 		at, err := http.ParseTime(expires[0])
 		if err != nil {
-			return 0 // an invalid date such as "0" means the past (RFC 9111, section 5.3)
+			return 0 // an invalid date such as "0" means already expired (RFC 9111, section 5.3)
 		}
 		return max(0, at.Sub(date))
 	}
@@ -49,7 +49,8 @@ func (p *Policy) lifetime(c control, status int, header http.Header, date time.T
 	return 0
 }
 
-// guess returns a heuristic lifetime: a tenth of the time since Last-Modified, or the configured default (RFC 9111, section 4.2.2).
+// guess returns a heuristic lifetime: 10% of the time since Last-Modified, or the configured default (RFC 9111, section
+// 4.2.2).
 func (p *Policy) guess(header http.Header, date time.Time) time.Duration {
 	modified, err := http.ParseTime(header.Get("Last-Modified"))
 	if err != nil {
@@ -58,14 +59,13 @@ func (p *Policy) guess(header http.Header, date time.Time) time.Duration {
 	return min(max(0, date.Sub(modified)/10), p.opts.MaxHeuristic)
 }
 
-// heuristic reports whether a response with this status may be stored if the origin gives no lifetime (RFC 9110, section 15.1).
+// heuristic reports whether status is heuristically cacheable (RFC 9110, section 15.1).
 func heuristic(status int) bool {
 	return slices.Contains([]int{200, 203, 204, 300, 301, 308, 404, 405, 410, 414, 501}, status)
 }
 
-// understood reports whether this cache knows the caching rules of a status, as must-understand requires (RFC 9111, section
-// 5.2.2.3). The result is true for all final statuses in RFC 9110 except 206 and 304. This cache stores no responses with 206
-// or 304.
+// understood reports whether the cache understands status in the sense of must-understand (RFC 9111, section 5.2.2.3).
+// That covers every final status in RFC 9110 except 206 and 304, which are never stored.
 func understood(status int) bool {
 	return http.StatusText(status) != "" && status >= 200 && status != 206 && status != 304
 }

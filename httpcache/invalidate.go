@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// Invalidation says which stored responses a write has made outdated. Both lists may be empty.
+// Invalidation lists the stored responses invalidated by an unsafe request. Both lists may be empty.
 type Invalidation struct {
-	// Keys are the cache keys of the request's URL, and of Location and Content-Location if these URLs have the same origin.
-	// Remove all variants that are stored under these keys.
+	// Keys holds the cache keys of the request URL and of any same-origin Location and Content-Location. Remove every
+	// variant stored under them.
 	Keys []string
 	// Groups are cache groups of the same origin (RFC 9875, section 3). Remove all responses in these groups.
 	Groups []string
 }
 
-// Invalidate returns what to remove from the cache after a request (RFC 9111, section 4.4). The result is empty if the method
-// is safe, such as GET, or if the response is an error. Pass the method, scheme, host and URL of the request, and the status
-// and header of the response.
+// Invalidate returns what to remove from the cache after a request (RFC 9111, section 4.4). The result is empty for
+// safe methods and error responses. Method, scheme, host and target describe the request; status and header describe
+// the response.
 func Invalidate(method, scheme, host string, target *url.URL, status int, header http.Header) Invalidation {
 	if safe(method) || status < 200 || status >= 400 {
 		return Invalidation{}
@@ -41,7 +41,7 @@ func Invalidate(method, scheme, host string, target *url.URL, status int, header
 	return found
 }
 
-// safe reports whether a method is registered as safe (RFC 9110, section 16.1). An unknown method may change something.
+// safe reports whether a method is registered as safe (RFC 9110, section 16.1). Unknown methods are assumed unsafe.
 func safe(method string) bool {
 	return slices.Contains([]string{"GET", "HEAD", "OPTIONS", "TRACE", "PROPFIND", "REPORT", "SEARCH"}, method)
 }

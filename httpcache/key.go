@@ -7,11 +7,10 @@ import (
 	"klatch/internal/sys/authority"
 )
 
-// Key returns the cache key of a URL: the URL itself in a normal form. Pass the scheme and host of the request, and a target with its
-// path and query.
+// Key returns the cache key for a request, which is its normalized URL. Target supplies the path and query.
 //
-// URLs that differ only in the case of scheme and host, in the default port or in an empty path have the same key (RFC 9110,
-// section 4.2.3). Path and query stay as they are, because only the origin knows which of them are equal.
+// Scheme and host are lowercased, a default port is dropped, and an empty path becomes "/" (RFC 9110, section 4.2.3).
+// Path and query are otherwise unchanged, since only the origin knows which forms are equivalent.
 func Key(scheme, host string, target *url.URL) string {
 	scheme, host = strings.ToLower(scheme), authority.WithoutDefaultPort(scheme, host)
 	path := target.EscapedPath()

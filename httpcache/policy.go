@@ -8,47 +8,45 @@ import (
 	"time"
 )
 
-// Options are the operator's choices. The zero value follows the RFCs, and is careful with cookies.
+// Options configures a [Policy]. The zero value follows the RFCs and treats cookies conservatively.
 type Options struct {
-	// Targets are response fields that override Cache-Control. If several are present, the first valid one in this list is used
-	// (RFC 9213, section 2.2). Origins use these fields for directives to this cache. Default: Klatch-Cache-Control, then
-	// CDN-Cache-Control.
+	// Targets lists the targeted cache-control fields, which override Cache-Control, in priority order. The first valid
+	// one wins (RFC 9213, section 2.2). Default: Klatch-Cache-Control, then CDN-Cache-Control.
 	Targets []string
-	// Surrogate is the name of this cache in the older field Surrogate-Control (W3C Edge Architecture), as in max-age=60;NAME.
-	// If Surrogate is set, Surrogate-Control overrides Cache-Control, but not the fields in Targets. Default: Surrogate-Control
-	// is ignored.
+	// Surrogate is this cache's device token in the legacy Surrogate-Control field (W3C Edge Architecture), as in
+	// max-age=60;NAME. If set, Surrogate-Control overrides Cache-Control but not Targets. Default: Surrogate-Control is
+	// ignored.
 	Surrogate string
-	// ShareCookies stores Set-Cookie like any other field, as RFC 9111, section 7.3, permits. By default, Set-Cookie is not
-	// stored, and only the client whose request went to the origin gets the cookie. The rest of such a response is stored only
-	// if it has public, s-maxage or a targeted field. The reason: many frameworks set session cookies on pages that look
-	// cacheable.
+	// ShareCookies stores Set-Cookie like any other field, as RFC 9111, section 7.3, permits. By default Set-Cookie
+	// goes only to the client that triggered the fetch, and the rest of the response is stored only if it has public,
+	// s-maxage or a targeted field, because many frameworks set session cookies on pages that look cacheable.
 	ShareCookies bool
-	// IgnoreCookies lists cookies that do not identify the user, such as _ga*. Each element is a name, or a pattern as in
-	// [path.Match]. These cookies do not count as [Credentials], and Vary: Cookie ignores them. Default: none.
+	// IgnoreCookies lists names or [path.Match] patterns of cookies that do not identify the user, such as _ga*. They
+	// do not count as [Credentials] and are ignored by Vary: Cookie. Default: none.
 	IgnoreCookies []string
-	// MaxLifetime is the longest time for which a response is used, counted from the start of its fetch. This includes the time
-	// in which the response is stale. Remember purges for longer than MaxLifetime. Otherwise a purged response could be used
-	// again. Default: 29 days.
+	// MaxLifetime bounds how long a response is used, fresh or stale, measured from the start of its fetch. Purges must
+	// be retained for longer than this, or a purged response could be served again. Default: 29 days.
 	MaxLifetime time.Duration
-	// MaxHeuristic is the longest lifetime that the policy guesses from Last-Modified. It guesses if the origin gives no
-	// lifetime. Default: 1 day.
+	// MaxHeuristic caps the heuristic lifetime derived from Last-Modified when the origin sets no explicit lifetime.
+	// Default: 1 day.
 	MaxHeuristic time.Duration
-	// DefaultLifetime is the lifetime of responses with neither a lifetime nor Last-Modified. Set it only if you purge
-	// responses when they change at the origin. Default: 0, so such responses are validated before each use.
+	// DefaultLifetime applies to responses with neither an explicit lifetime nor Last-Modified. Set it only if you
+	// purge responses when they change at the origin. Default: 0, so such responses are revalidated on every use.
 	DefaultLifetime time.Duration
-	// ErrorLifetime is the longest time for which errors such as 400 or 503 are used if the origin gives them a lifetime. One odd
-	// request of a stranger can provoke such an error, and all other clients then get it for this time. Default: 0, so that only
-	// errors about the URL are stored, such as 404; see [AboutRequest].
+	// ErrorLifetime caps the explicit lifetime of error responses such as 400 or 503. A single malformed request from
+	// any client can provoke such an error, which is then served to all other clients. Default: 0, so only errors that
+	// depend on the URL alone, such as 404, are stored; see [AboutRequest].
 	ErrorLifetime time.Duration
-	// StaleIfError is how long a stale response may be used while the origin does not answer at all (RFC 9111, section 4.2.4). If the
-	// response or the request has stale-if-error, StaleIfError is ignored. Default: 5 minutes. Negative: never.
+	// StaleIfError is how long a stale response may be served while the origin is unreachable (RFC 9111, section
+	// 4.2.4). A stale-if-error directive in the response or request overrides it. Default: 5 minutes. A negative value
+	// disables it.
 	StaleIfError time.Duration
 }
 
-// Policy makes the decisions of one cache. It is immutable and safe for concurrent use.
+// Policy makes caching decisions. It is immutable and safe for concurrent use.
 type Policy struct{ opts Options }
 
-// New returns a policy with these options.
+// New returns a Policy with the given options.
 func New(opts Options) *Policy {
 	if opts.Targets == nil {
 		opts.Targets = []string{"Klatch-Cache-Control", "CDN-Cache-Control"}
@@ -68,9 +66,9 @@ func New(opts Options) *Policy {
 	return &Policy{opts}
 }
 
-// PrepareRequest changes the header of a request before it goes to the origin. From GET and HEAD requests, it removes the
-// cookies that [Options].IgnoreCookies names, so that no stored response depends on them. If [Options].Surrogate is set, it
-// adds Surrogate-Capability, so that the origin knows that it can send Surrogate-Control.
+// PrepareRequest modifies a request header before it is forwarded to the origin. For GET and HEAD it strips the cookies
+// in [Options].IgnoreCookies, so that no stored response depends on them. If [Options].Surrogate is set, it advertises
+// Surrogate-Control support by adding Surrogate-Capability.
 func (p *Policy) PrepareRequest(method string, header http.Header) {
 	if p.opts.Surrogate != "" {
 		header.Add("Surrogate-Capability", p.opts.Surrogate+`="Surrogate/1.0"`)
@@ -86,8 +84,8 @@ func (p *Policy) PrepareRequest(method string, header http.Header) {
 	}
 }
 
-// PrepareResponse changes the header of an origin's response before it goes to the client. If [Options].Surrogate is set, it
-// removes Surrogate-Control, which is for this cache only. Call PrepareResponse after [Policy.Store].
+// PrepareResponse modifies a response header before it is sent to the client. If [Options].Surrogate is set, it strips
+// Surrogate-Control, which is addressed to this cache. Call it after [Policy.Store].
 func (p *Policy) PrepareResponse(header http.Header) {
 	if p.opts.Surrogate != "" {
 		delete(header, "Surrogate-Control")

@@ -6,15 +6,13 @@ import (
 )
 
 const (
-	// maxRanges is the largest number of ranges in one request. If a request has more, the whole body is sent (RFC 9110,
-	// section 14.2).
+	// maxRanges limits the ranges per request. Beyond it, the whole body is sent (RFC 9110, section 14.2).
 	maxRanges = 32
-	// maxPosition is the largest position in a range. Larger positions are reduced to maxPosition, because no body is that
-	// long.
+	// maxPosition caps byte offsets. It exceeds the length of any body.
 	maxPosition = 1 << 56
 )
 
-// span is a range of a body. It begins at first and ends before end.
+// span is the half-open byte range [first, end).
 type span struct{ first, end int64 }
 
 // contentRange returns the value of Content-Range (RFC 9110, section 14.4).
@@ -22,9 +20,9 @@ func (s span) contentRange(size int64) string {
 	return "bytes " + strconv.FormatInt(s.first, 10) + "-" + strconv.FormatInt(s.end-1, 10) + "/" + strconv.FormatInt(size, 10)
 }
 
-// parseRange returns the ranges of a Range field, cut to the size of the body. If all ranges are beyond the end of the body, it
-// returns true and no ranges. It returns false if the field must be ignored (RFC 9110, section 14.2): the field is invalid, its
-// unit is unknown, it has too many ranges, or the ranges together are longer than the body.
+// parseRange parses a Range field and clamps the ranges to size. If none is satisfiable, it returns no spans and true.
+// It returns false if the field must be ignored (RFC 9110, section 14.2): it is malformed, has an unknown unit or too
+// many ranges, or requests more bytes in total than the body has.
 func parseRange(field string, size int64) ([]span, bool) {
 	unit, set, ok := strings.Cut(field, "=")
 	if !ok || !strings.EqualFold(trim(unit), "bytes") {
@@ -46,7 +44,7 @@ func parseRange(field string, size int64) ([]span, bool) {
 	return found, asked > 0 && (total <= size || len(found) == 1)
 }
 
-// parseSpan parses one range: first-last, first- or -length. The span is empty if it is beyond the body.
+// parseSpan parses one range: first-last, first- or -length. An unsatisfiable range yields an empty span.
 func parseSpan(spec string, size int64) (span, bool) {
 	from, to, ok := strings.Cut(spec, "-")
 	if !ok || from == "" && to == "" {

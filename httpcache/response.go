@@ -8,51 +8,52 @@ import (
 	"klatch/internal/sys/clock"
 )
 
-// Head is a stored response without its body. It has only plain values, so you can write it in any encoding. [Policy.Restore]
-// turns a Head into a [Response] again.
+// Head is the serializable form of a stored response, excluding the body. [Policy.Restore] converts it back to a
+// [Response].
 type Head struct {
 	Status int
-	// Header has the stored fields. Fields that concern only one connection are left out, and so are fields that the origin
-	// forbids to store.
+	// Header holds the stored fields. It excludes hop-by-hop fields and those the origin marked as not storable.
 	Header http.Header
-	// Selecting has the fields of the request that Vary names. [Response.VariesByCredentials] reports whether they identify a user.
+	// Selecting holds the request fields listed in Vary. [Response.VariesByCredentials] reports whether they identify a
+	// user.
 	Selecting http.Header
-	// Requested is when the request was sent, and Received when the header of the response arrived, by this cache's clock.
+	// Requested and Received are the local times at which the request was sent and the response header arrived.
 	Requested, Received time.Time
 }
 
-// Response is a stored response without its body. [Policy.Store] and [Policy.Restore] make it. It is immutable and safe for
-// concurrent use. Do not change its header.
+// Response is a stored response without its body, created by [Policy.Store] or [Policy.Restore]. It is immutable and
+// safe for concurrent use; callers must not modify its header.
 type Response struct {
 	Head
-	// Groups are the cache groups of the response (RFC 9875). The same name at another origin is another group.
+	// Groups lists the response's cache groups (RFC 9875). Group names are scoped to the origin.
 	Groups []string
-	// Tags are the tags of the response, from Surrogate-Key and Cache-Tag. A purge can remove all responses with a given tag.
+	// Tags lists the response's purge tags, from Surrogate-Key and Cache-Tag.
 	Tags []string
 
-	policy     *Policy // the policy that made this response
+	policy     *Policy
 	control    control
-	shared     Credentials   // the strongest credentials that a request may have to get this response
+	shared     Credentials   // strongest credentials it may be served to
 	initialAge time.Duration // corrected_initial_age of RFC 9111, section 4.2.3
 	lifetime   time.Duration
-	limit      time.Duration // MaxLifetime or ErrorLifetime of the policy, counted from Requested
+	limit      time.Duration // MaxLifetime or ErrorLifetime, measured from Requested
 	date       time.Time     // Date, or Received if there is none
 	modified   time.Time     // Last-Modified, or zero
 	etag       string
 	vary       []selector
-	once       bool                     // the response answers only the request for which it was fetched
-	fields     []field                  // the part of Header that clients get
-	numbers    *atomic.Pointer[numbers] // of the last answer
+	once       bool                     // valid only for the request that fetched it
+	fields     []field                  // the subset of Header sent to clients
+	numbers    *atomic.Pointer[numbers] // cached from the last hit
 }
 
-// field is one header field of an answer. The slice of values has no spare capacity, so appending to it makes a copy.
+// field is a response header field. The values slice has no spare capacity, so append copies it.
 type field struct {
 	name   string
 	values []string
 }
 
-// Restore makes a response from its head, for example after a restart. It computes the lifetime by the options of this policy,
-// even if another policy has stored the response. Do not change the head afterwards, because the response uses the same maps.
+// Restore rebuilds a Response from its Head, for example after a restart. The lifetime is recomputed with p's options,
+// even if a different policy stored the response. The Response retains head's maps, which must not be modified
+// afterwards.
 func (p *Policy) Restore(head Head) *Response {
 	r := &Response{
 		Head:     head,
@@ -84,8 +85,7 @@ func (p *Policy) Restore(head Head) *Response {
 	return r
 }
 
-// Expire returns a copy of the response that is stale from now on. The origin may allow the use of stale responses for some
-// time (RFC 5861). This time also begins now.
+// Expire returns a copy of r that becomes stale at now. Any stale windows (RFC 5861) also start at now.
 func (r *Response) Expire(now time.Time) *Response {
 	expired := *r
 	expired.lifetime = min(r.lifetime, r.Age(now))
@@ -97,11 +97,11 @@ func (r *Response) Age(now time.Time) time.Duration {
 	return r.initialAge + max(0, clock.Elapsed(r.Received, now))
 }
 
-// TTL returns how long the response is still fresh. It is negative if the response is stale.
+// TTL returns the remaining freshness lifetime, which is negative if r is stale.
 func (r *Response) TTL(now time.Time) time.Duration { return r.lifetime - r.Age(now) }
 
-// KeepFor returns how long to keep the response in the cache, counted from Received. This includes the time in which the
-// response is stale, but may still be used (RFC 5861) or validated. The result is 0 for a response that must not be stored.
+// KeepFor returns how long to retain the response, measured from Received. This includes the period in which it can be
+// served stale (RFC 5861) or revalidated. It returns 0 if the response must not be stored.
 func (r *Response) KeepFor() time.Duration {
 	if r.once {
 		return 0
@@ -113,12 +113,12 @@ func (r *Response) KeepFor() time.Duration {
 	return max(0, min(max(0, r.lifetime-r.initialAge)+stale, r.limit-r.Received.Sub(r.Requested)))
 }
 
-// expired reports whether the response is older than MaxLifetime, so that it must not be used at all.
+// expired reports whether r has outlived MaxLifetime and can no longer be used, even stale.
 func (r *Response) expired(now time.Time) bool { return clock.Elapsed(r.Requested, now) > r.limit }
 
-// Size returns roughly how many bytes of memory the response takes, without its body.
+// Size returns the approximate memory footprint of r in bytes, excluding the body.
 func (r *Response) Size() int {
-	const perField, fixed = 96, 512 // map entry, slice headers and strings of a field; the struct and its maps
+	const perField, fixed = 96, 512 // per-field map and slice overhead; the struct and its maps
 	size := fixed
 	for _, header := range []http.Header{r.Header, r.Selecting} {
 		for name, values := range header {
@@ -131,5 +131,5 @@ func (r *Response) Size() int {
 	return size
 }
 
-// hasValidator reports whether the response has an entity tag or Last-Modified, by which the origin can validate it.
+// hasValidator reports whether r has an ETag or Last-Modified.
 func (r *Response) hasValidator() bool { return r.etag != "" || !r.modified.IsZero() }

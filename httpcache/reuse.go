@@ -6,35 +6,34 @@ import (
 	"time"
 )
 
-// Action says how to answer a request.
+// Action specifies how to handle a request.
 type Action uint8
 
 const (
-	// Fetch: send the request to the origin.
+	// Fetch forwards the request to the origin.
 	Fetch Action = iota
-	// Use: answer with the stored response.
+	// Use serves the stored response.
 	Use
-	// UseAndRefresh: answer with the stored response although it is stale, and validate it in the background (RFC 5861).
+	// UseAndRefresh serves the stale response and revalidates it in the background (RFC 5861).
 	UseAndRefresh
-	// Validate: send the request to the origin with the header from [Conditional], to find out whether the stored response is
-	// still valid. Keep the stored response until then: if the origin fails, [Policy.OnError] may allow to use it.
+	// Validate revalidates the stored response with the origin, using the header from [Conditional]. Keep the stored
+	// response meanwhile: [Policy.OnError] may allow serving it if the origin fails.
 	Validate
-	// Refuse: answer 504, and do not ask the origin.
+	// Refuse responds with 504 without contacting the origin.
 	Refuse
 )
 
 // Decision is the result of [Policy.Reuse].
 type Decision struct {
 	Action Action
-	// Forward is the reason why the stored response cannot be used without the origin. It is empty if the stored response can
-	// be used.
+	// Forward is the reason for contacting the origin. It is empty on a hit.
 	Forward Forward
-	// TTL is how long the stored response is still fresh. It is negative if the response is stale.
+	// TTL is the remaining freshness lifetime, negative if the response is stale.
 	TTL time.Duration
 }
 
-// Reuse decides how to answer a request (RFC 9111, section 4). Stored is the response that [Select] has returned for it, or nil.
-// Reuse does not allocate.
+// Reuse decides how to handle a request (RFC 9111, section 4). Stored is the result of [Select] and may be nil. Reuse
+// does not allocate.
 func (p *Policy) Reuse(method string, request http.Header, stored *Response, now time.Time) Decision {
 	if method != http.MethodGet && method != http.MethodHead {
 		return Decision{Forward: Method}
@@ -50,7 +49,7 @@ func (p *Policy) Reuse(method string, request http.Header, stored *Response, now
 	return d
 }
 
-// decide is Reuse for a stored response that matches the request.
+// decide implements Reuse for a matching stored response.
 func (r *Response) decide(asked demand, now time.Time) Decision {
 	age := r.Age(now)
 	d := Decision{Action: Use, TTL: r.lifetime - age}
@@ -63,8 +62,9 @@ func (r *Response) decide(asked demand, now time.Time) Decision {
 	case r.control.noCache:
 		d.Forward = Stale
 	case d.TTL > 0:
-		// When a user reloads a page, browsers send max-age=0. An immutable response needs no validation then (RFC 8246, section 2.1).
-		if tooOld := asked.maxAge != absent && age > asked.maxAge; tooOld && !r.control.immutable || d.TTL < asked.minFresh {
+		// Browsers send max-age=0 on reload. Immutable responses skip that revalidation (RFC 8246, section 2.1).
+		tooOld := asked.maxAge != absent && age > asked.maxAge
+		if tooOld && !r.control.immutable || d.TTL < asked.minFresh {
 			d.Forward = Request
 		}
 	case r.control.mustValidate():
@@ -81,18 +81,17 @@ func (r *Response) decide(asked demand, now time.Time) Decision {
 	return d
 }
 
-// refreshes reports whether the stale response may still be used while the cache validates it in the background (RFC 5861,
-// section 3).
+// refreshes reports whether r is within its stale-while-revalidate window (RFC 5861, section 3).
 func (r *Response) refreshes(now time.Time) bool {
 	return !r.control.mustValidate() && -r.TTL(now) < r.control.staleWhileRevalidate
 }
 
-// OnError decides how to answer a request when the origin has failed. Status is the status of its response, or 0 if there was no
-// usable response. Stored is the stale response, or nil. The result is one of these:
+// OnError decides how to handle a request after an origin failure. Status is the origin's status code, or 0 if there
+// was no usable response. Stored is the stale response, or nil. The result is one of:
 //
-//   - Use: answer with the stored response (RFC 5861, section 4; RFC 9111, section 4.2.4).
-//   - Refuse: answer 504, because the origin forbids to use the stored response without validation.
-//   - Fetch: pass on the origin's error, or answer 502 or 504 if there was no response.
+//   - Use: serve the stored response (RFC 5861, section 4; RFC 9111, section 4.2.4).
+//   - Refuse: respond with 504, because the stored response must be revalidated.
+//   - Fetch: relay the origin's error, or respond with 502 or 504 if there was no response.
 func (p *Policy) OnError(request http.Header, stored *Response, status int, now time.Time) Action {
 	if stored == nil || stored.expired(now) || status != 0 && !failed(status) {
 		return Fetch
@@ -116,7 +115,7 @@ func (p *Policy) OnError(request http.Header, stored *Response, status int, now 
 	return Fetch
 }
 
-// failed reports whether a stale response may be used instead of a response with this status (RFC 5861, section 4).
+// failed reports whether status counts as an error for stale-if-error (RFC 5861, section 4).
 func failed(status int) bool {
 	return slices.Contains([]int{500, 502, 503, 504}, status)
 }

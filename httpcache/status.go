@@ -5,39 +5,39 @@ import (
 	"time"
 )
 
-// Forward is the reason why a request went to the origin (RFC 9211, section 2.2).
+// Forward is the reason a request was forwarded to the origin (RFC 9211, section 2.2).
 type Forward string
 
-// The reasons of RFC 9211.
+// Forward reasons defined by RFC 9211.
 const (
 	Bypass   Forward = "bypass"    // the cache is not used for this request
-	Method   Forward = "method"    // the cache never answers this method
+	Method   Forward = "method"    // the method is not cacheable
 	URIMiss  Forward = "uri-miss"  // nothing is stored for the URL
-	VaryMiss Forward = "vary-miss" // responses are stored, but for other values of the fields in Vary
+	VaryMiss Forward = "vary-miss" // no stored variant matches the request
 	Miss     Forward = "miss"      // no stored response can be used
-	Request  Forward = "request"   // the request demands it, for example by no-cache
+	Request  Forward = "request"   // required by a request directive such as no-cache
 	Stale    Forward = "stale"     // the stored response is stale
-	Partial  Forward = "partial"   // only a part of the response is stored
+	Partial  Forward = "partial"   // only part of the response is stored
 )
 
 // Status describes how this cache handled a request, for the Cache-Status field (RFC 9211).
 type Status struct {
 	// Cache is the name of this cache.
 	Cache string
-	// Forward is why the request went to the origin. Empty means a hit.
+	// Forward is the reason the request was forwarded. It is empty for a hit.
 	Forward Forward
-	// Stored is true if the origin's response was stored. Collapsed is true if this request has waited for the fetch of another
-	// request.
+	// Stored is true if the origin's response was stored. Collapsed is true if the request shared another request's
+	// fetch.
 	Stored, Collapsed bool
-	// TTL is how long the response is still fresh. String writes TTL only if HasTTL is true.
+	// TTL is the remaining freshness lifetime. It is emitted only if HasTTL is true.
 	TTL    time.Duration
 	HasTTL bool
-	// Detail is any further information. Default: left out.
+	// Detail is optional additional information.
 	Detail string
 }
 
-// String returns the status as one member of the Cache-Status field. Append it to the members that are already in the field:
-// they are from caches nearer to the origin.
+// String formats s as a Cache-Status list member. Append it after any existing members, which come from caches closer
+// to the origin.
 func (s Status) String() string {
 	b := make([]byte, 0, 96)
 	b = appendName(b, s.Cache)
@@ -61,8 +61,8 @@ func (s Status) String() string {
 	return string(b)
 }
 
-// appendName appends text as a token if all its characters are allowed in a token. Otherwise it appends text as a quoted string
-// (RFC 9651, sections 3.3.3 and 3.3.4).
+// appendName appends text as a token if possible, and as a quoted string otherwise (RFC 9651, sections 3.3.3 and
+// 3.3.4).
 func appendName(b []byte, text string) []byte {
 	if text == "" {
 		return append(b, `""`...)
@@ -77,7 +77,7 @@ func appendName(b []byte, text string) []byte {
 	return append(b, text...)
 }
 
-// appendString appends text as a quoted string. It replaces each byte that is not printable ASCII by a question mark.
+// appendString appends text as a quoted string, replacing bytes outside printable ASCII with '?'.
 func appendString(b []byte, text string) []byte {
 	b = append(b, '"')
 	for i := 0; i < len(text); i++ {

@@ -6,31 +6,31 @@ import (
 	"time"
 )
 
-// Exchange is a request to the origin, with its final response (not a 1xx).
+// Exchange is an origin request and its final (non-1xx) response.
 type Exchange struct {
 	Method  string
-	Request http.Header // as the client sent it, without the conditions that Conditional adds
+	Request http.Header // as sent by the client, without the preconditions added by Conditional
 	Status  int
 	Header  http.Header
-	// Requested is when the request was sent, and Received when the header of the response arrived, by this cache's clock.
+	// Requested and Received are the local times at which the request was sent and the response header arrived.
 	Requested, Received time.Time
 }
 
-// Storage says whether a response may be stored, and which other requests it may answer. [Policy.Store] returns it.
+// Storage is the result of [Policy.Store]: whether a response may be stored and shared with other requests.
 type Storage struct {
-	// Response is what to store. Store it only when the whole body has arrived. It is nil if nothing may be stored.
+	// Response is the response to store once the body is complete, or nil if it is not storable.
 	Response *Response
-	// Shared is true if the response may also answer other requests that have waited for it. Check each of these requests with
-	// [Response.Matches]. Shared is false if Response is nil.
+	// Shared is true if the response may also be served to collapsed requests, each of which must still pass
+	// [Response.Matches]. It is false if Response is nil.
 	Shared bool
-	// HitForMiss is true if the next responses for this URL can probably not answer other requests. So for some minutes, send
-	// each request for the URL to the origin at once. No request should wait for the response to another one.
+	// HitForMiss is true if later responses for this URL are unlikely to be shareable. The cache should disable request
+	// collapsing for the URL for a few minutes.
 	HitForMiss bool
-	// Reason is a word for [Status].Detail that says why nothing is stored. It is empty if Response is set.
+	// Reason explains why nothing is stored, as a token for [Status].Detail. It is empty if Response is set.
 	Reason string
 }
 
-// Store decides whether a response may be stored (RFC 9111, section 3). It neither changes nor keeps the exchange.
+// Store decides whether a response may be stored (RFC 9111, section 3). It does not modify or retain x.
 func (p *Policy) Store(x Exchange) Storage {
 	if reason := p.unfitExchange(x); reason != "" {
 		return Storage{Reason: reason}
@@ -57,8 +57,8 @@ func (p *Policy) Store(x Exchange) Storage {
 	return Storage{Response: r, Shared: fresh, HitForMiss: !fresh}
 }
 
-// unfitExchange returns the reason if this request or status alone prevents storing the response. The next response for the URL
-// may still be stored. If there is no such reason, the result is empty.
+// unfitExchange returns the reason this particular request or status prevents storage, or "". Later responses for the
+// URL may still be storable.
 func (p *Policy) unfitExchange(x Exchange) string {
 	switch {
 	case x.Method != http.MethodGet:
@@ -73,9 +73,9 @@ func (p *Policy) unfitExchange(x Exchange) string {
 	return ""
 }
 
-// AboutRequest reports whether a status is an error that may be due to one request: its user, its conditions, or a field that the
-// origin cannot parse. Other errors, such as 404, are the same for all requests for the URL. Some origins give all their responses
-// a lifetime, errors included. If such an error were stored, one request could replace the page for all other clients.
+// AboutRequest reports whether status is an error that may be specific to one request, caused by its user, its
+// preconditions or a malformed field. Other errors, such as 404, depend only on the URL. Some origins set a lifetime on
+// every response, including errors, so storing these would let one request poison the cache for all clients.
 func AboutRequest(status int) bool {
 	return status >= 400 && !slices.Contains([]int{
 		http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusGone, http.StatusRequestURITooLong,
@@ -83,8 +83,7 @@ func AboutRequest(status int) bool {
 	}, status)
 }
 
-// forbidden returns the reason why a response must not be stored (RFC 9111, section 3). It returns an empty text if the origin allows
-// to store the response.
+// forbidden returns the reason a response must not be stored (RFC 9111, section 3), or "" if it may be.
 func (p *Policy) forbidden(c control, x Exchange) string {
 	explicit := c.maxAge != absent || c.public || x.Header["Expires"] != nil && !c.targeted
 	switch {
@@ -102,8 +101,8 @@ func (p *Policy) forbidden(c control, x Exchange) string {
 	return ""
 }
 
-// sharesCookies reports whether a response with Set-Cookie may be stored. It may if the origin has directives for shared
-// caches, or if the origin forbids to store only the Set-Cookie field.
+// sharesCookies reports whether a response with Set-Cookie may be stored. That requires a directive aimed at shared
+// caches, or one that excludes just the Set-Cookie field.
 func (p *Policy) sharesCookies(c control) bool {
 	return p.opts.ShareCookies || c.public || c.sharedMaxAge || c.targeted || slices.Contains(c.withheld, "Set-Cookie")
 }

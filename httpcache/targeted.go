@@ -7,8 +7,8 @@ import (
 	"github.com/dunglas/httpsfv"
 )
 
-// parseTargeted parses a targeted field. Unlike Cache-Control, such a field is a structured dictionary. The result is false if
-// the field is missing, empty or invalid (RFC 9213, section 2.1).
+// parseTargeted parses a targeted field, which unlike Cache-Control is a structured dictionary. It returns false if the
+// field is missing, empty or invalid (RFC 9213, section 2.1).
 func parseTargeted(lines []string) (control, bool) {
 	if len(lines) == 0 {
 		return control{}, false
@@ -27,8 +27,8 @@ func parseTargeted(lines []string) (control, bool) {
 	return c, true
 }
 
-// applyTyped adds one directive with a structured value. A time that is not an integer is read as 0, so the response is stale.
-// A directive with the value false is ignored.
+// applyTyped records a directive with a structured value. A non-integer duration is treated as 0, making the response
+// stale. A directive set to false is ignored.
 func (c *control) applyTyped(name string, value any) {
 	d := directive{name: name}
 	switch value := value.(type) {
@@ -46,9 +46,9 @@ func (c *control) applyTyped(name string, value any) {
 	c.apply(d)
 }
 
-// parseSurrogate parses Surrogate-Control (W3C Edge Architecture). The directives are no-store, max-age=60 and max-age=60+30.
-// The 30 means that the stale response may be used for 30 more seconds. A directive that ends with ;name is only for the cache
-// with this name. The result is false if the field has no directive for this cache.
+// parseSurrogate parses Surrogate-Control (W3C Edge Architecture). It supports no-store, max-age=60 and max-age=60+30,
+// where 30 is the stale window in seconds. A ";name" suffix targets a directive at one cache. It returns false if no
+// directive applies to this cache.
 func parseSurrogate(lines []string, name string) (control, bool) {
 	c := newControl()
 	c.targeted = true

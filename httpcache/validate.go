@@ -5,9 +5,9 @@ import (
 	"net/http"
 )
 
-// Conditional returns the header for a request that asks the origin whether the stored response is still valid (RFC 9111,
-// section 4.3.1). It copies the client's header, and replaces the client's conditions by its own. After a 304,
-// [Response.Answer] checks the client's own conditions. The copy shares its values with the client's header.
+// Conditional returns the request header for revalidating stored (RFC 9111, section 4.3.1). It is a shallow copy of the
+// client's header with the preconditions replaced by the cache's own. After a 304, [Response.Answer] evaluates the
+// client's preconditions.
 func Conditional(request http.Header, stored *Response) http.Header {
 	onward := make(http.Header, len(request)+2)
 	maps.Copy(onward, request)
@@ -21,12 +21,11 @@ func Conditional(request http.Header, stored *Response) http.Header {
 	return onward
 }
 
-// Freshen updates the stored response with the fields of a 304 (RFC 9111, sections 3.2 and 4.3.4). Send answer to the client,
-// and store keep in place of the old response. Answer and keep differ if the 304 has a field for this client alone, such as
-// Set-Cookie.
+// Freshen updates a stored response from a 304 (RFC 9111, sections 3.2 and 4.3.4). Serve answer to the client and
+// replace the stored response with keep. The two differ if the 304 has a client-specific field such as Set-Cookie.
 //
-// Keep is nil if the 304 forbids to store the response. Answer and keep are both nil if the 304 is about another response. In
-// that case, remove the stored response and send the request again without conditions.
+// Keep is nil if the 304 forbids storage. Both are nil if the 304 does not match the stored response; in that case,
+// remove the stored response and retry the request unconditionally.
 func (p *Policy) Freshen(stored *Response, x Exchange) (answer, keep *Response) {
 	if !stored.identified(x.Header) {
 		return nil, nil
@@ -39,9 +38,9 @@ func (p *Policy) Freshen(stored *Response, x Exchange) (answer, keep *Response) 
 	return answer, keep
 }
 
-// permitted returns the response to store after an update. This is the updated response, or nil if the origin forbids to store
-// it. If the reason may be only this request, such as its credentials, permitted returns the old response: other requests can
-// still use it.
+// permitted returns the response to store after an update: the updated one, or nil if the origin forbids storage. If
+// the refusal may be specific to this request, for example because of its credentials, it returns the old response,
+// which remains valid for other requests.
 func (p *Policy) permitted(stored, updated *Response, x Exchange) *Response {
 	x.Method, x.Status, x.Header = http.MethodGet, updated.Status, updated.Header
 	if !p.opts.ShareCookies && stored.Header["Set-Cookie"] == nil {
@@ -55,9 +54,9 @@ func (p *Policy) permitted(stored, updated *Response, x Exchange) *Response {
 	return storage.Response
 }
 
-// FreshenFromHead updates the stored response to a GET request with the answer to a HEAD request (RFC 9111, section 4.3.5). It
-// returns nil if the answer shows that the body has changed. In that case, remove the stored response. If the answer does not
-// show whether the body has changed, FreshenFromHead returns the stored response without changes.
+// FreshenFromHead updates a stored GET response from a HEAD response (RFC 9111, section 4.3.5). It returns nil if the
+// body has changed, in which case the caller should remove the stored response. If the HEAD response is inconclusive,
+// it returns stored unchanged.
 func (p *Policy) FreshenFromHead(stored *Response, x Exchange) *Response {
 	if x.Status != http.StatusOK || stored.Status != http.StatusOK {
 		return stored
@@ -74,8 +73,8 @@ func (p *Policy) FreshenFromHead(stored *Response, x Exchange) *Response {
 	return p.permitted(stored, p.merge(stored, x), x)
 }
 
-// identified reports whether a 304 is about the stored response (RFC 9111, section 4.3.4). A 304 without a validator is
-// accepted, because the request has named only this response. If the 304 has a validator, it must match the stored one.
+// identified reports whether a 304 refers to r (RFC 9111, section 4.3.4). Any validator in the 304 must match. A 304
+// without one is accepted because the conditional request named only r.
 func (r *Response) identified(header http.Header) bool {
 	if etag := trim(header.Get("Etag")); etag != "" {
 		return r.etag == "" || withoutWeak(etag) == withoutWeak(r.etag)
@@ -84,13 +83,13 @@ func (r *Response) identified(header http.Header) bool {
 	return modified.IsZero() || r.modified.IsZero() || !modified.After(r.modified)
 }
 
-// merge returns the stored response with the fields of a newer response that has no body. The fields that describe the stored
-// body do not change (RFC 9111, section 3.2).
+// merge returns stored updated with the fields of a newer, bodiless response. Fields that describe the stored body are
+// preserved (RFC 9111, section 3.2).
 func (p *Policy) merge(stored *Response, x Exchange) *Response {
 	newer := storable(x.Header, nil)
 	remove(newer, "Content-Encoding", "Content-Length", "Content-Md5", "Content-Range", "Etag")
 	header := maps.Clone(stored.Header)
-	remove(header, "Age", "Date") // they belong to the older answer
+	remove(header, "Age", "Date") // specific to the old response
 	maps.Copy(header, newer)
 	return p.stored(stored.Status, header, x)
 }

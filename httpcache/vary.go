@@ -11,17 +11,17 @@ import (
 	"strings"
 )
 
-// selector is one field that Vary names. Its value is from the request that fetched the response.
+// selector is a field listed in Vary, with its value in the original request.
 type selector struct {
 	name    string
-	lines   []string // the values as the client sent them; compared first, because that is fast
-	normal  string   // the normal form of lines; see normalise
+	lines   []string // raw values, compared first as a fast path
+	normal  string   // normalized lines; see normalise
 	present bool     // whether the request had the field
 }
 
-// selectors parses Vary. If Vary names "*", X-Forwarded-For or Forwarded, the result any is true: the response can answer no
-// other request (RFC 9111, section 4.1). Proxies add the last two fields after the cache has read the request,
-// so the cache cannot compare them.
+// selectors parses Vary. It sets any if Vary lists "*", X-Forwarded-For or Forwarded, meaning that the response can
+// never be reused (RFC 9111, section 4.1). The latter two cannot be compared because proxies add them after the cache
+// lookup.
 func (p *Policy) selectors(vary []string, selecting http.Header) (found []selector, any bool) {
 	for name := range members(vary) {
 		name = textproto.CanonicalMIMEHeaderKey(name)
@@ -39,7 +39,7 @@ func (p *Policy) selectors(vary []string, selecting http.Header) (found []select
 	return found, any
 }
 
-// selecting returns the fields of a request that Vary names.
+// selecting returns the request fields listed in Vary.
 func (p *Policy) selecting(vary []string, request http.Header) http.Header {
 	var picked http.Header
 	for name := range members(vary) {
@@ -54,10 +54,9 @@ func (p *Policy) selecting(vary []string, request http.Header) http.Header {
 	return picked
 }
 
-// normalise returns the normal form of a field: two fields with the same meaning have the same normal form. It joins the lines
-// and removes space around commas. In the fields of content negotiation, it also ignores case, and sorts by weight (RFC 9110,
-// section 12.5). Members with the same weight keep their order, because many servers prefer the first one. In Cookie, it
-// leaves out the ignored cookies.
+// normalise canonicalizes a field so that equivalent values compare equal. It joins the lines and trims whitespace
+// around commas. Content negotiation fields are also lowercased and sorted by weight (RFC 9110, section 12.5); the sort
+// is stable because many servers prefer the first of equal weights. Ignored cookies are dropped from Cookie.
 func (p *Policy) normalise(name string, lines []string) (normal string, present bool) {
 	if name == "Cookie" {
 		normal = p.identifyingCookies(lines)
@@ -74,7 +73,7 @@ func (p *Policy) normalise(name string, lines []string) (normal string, present 
 	return strings.Join(parts, ","), len(lines) > 0
 }
 
-// weight returns the weight of a member such as en;q=0.5 (RFC 9110, section 12.4.2). Without a valid weight it is 1.
+// weight returns the q-value of a member such as en;q=0.5, or 1 if it is missing or invalid (RFC 9110, section 12.4.2).
 func weight(member string) float64 {
 	_, q, _ := strings.Cut(member, ";q=")
 	if value, err := strconv.ParseFloat(q, 64); err == nil && strings.Trim(q, "0123456789.") == "" {
@@ -83,9 +82,9 @@ func weight(member string) float64 {
 	return 1
 }
 
-// Matches reports whether the stored response can answer a request with this header. The fields that Vary names must be the
-// same (RFC 9111, section 4.1), and the request's [Credentials] must allow it. Matches does not check whether the response is
-// fresh: [Policy.Reuse] does.
+// Matches reports whether r can be served for a request with the given header. The fields listed in Vary must match
+// (RFC 9111, section 4.1) and the request's [Credentials] must permit it. Freshness is checked separately by
+// [Policy.Reuse].
 func (r *Response) Matches(request http.Header) bool {
 	if r.once || !r.admits(request) {
 		return false
@@ -105,8 +104,8 @@ func (r *Response) Matches(request http.Header) bool {
 	return true
 }
 
-// Variant returns the secondary key of the response: a hash of the fields that Vary names, with 43 characters. It is empty if
-// the response has no Vary. A new response replaces the stored response with the same URL and the same variant.
+// Variant returns the secondary cache key: a 43-character hash of the fields listed in Vary, or "" if there is no Vary.
+// A new response replaces the stored one with the same URL and variant.
 func (r *Response) Variant() string {
 	if len(r.vary) == 0 {
 		return ""
@@ -123,8 +122,8 @@ func (r *Response) Variant() string {
 	return base64.RawURLEncoding.EncodeToString(digest.Sum(nil))
 }
 
-// VariantFor returns the variant that a request needs if the responses for its URL have this Vary field; see [Response.Variant].
-// Personal is true if the variant depends on credentials, as [Response.VariesByCredentials] reports.
+// VariantFor returns the variant that a request selects given the URL's Vary field; see [Response.Variant]. Personal is
+// true if the variant depends on credentials; see [Response.VariesByCredentials].
 func (p *Policy) VariantFor(request http.Header, vary []string) (variant string, personal bool) {
 	if len(vary) == 0 {
 		return "", false
@@ -133,8 +132,7 @@ func (p *Policy) VariantFor(request http.Header, vary []string) (variant string,
 	return r.Variant(), r.VariesByCredentials()
 }
 
-// Select returns the variant of a URL that matches the request, or nil. If several match, it returns the newest one (RFC 9111,
-// section 4).
+// Select returns the newest variant that matches the request, or nil (RFC 9111, section 4).
 func Select(variants []*Response, request http.Header) *Response {
 	var newest *Response
 	for _, r := range variants {

@@ -9,10 +9,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// Reason says why the API has refused a caller.
+// Reason is why an API request was rejected.
 type Reason string
 
-// The reasons.
+// Rejection reasons.
 const (
 	NoToken      Reason = "no token"
 	UnknownToken Reason = "unknown token"
@@ -20,21 +20,21 @@ const (
 	OtherScope   Reason = "scope"
 )
 
-// Guard identifies the callers of the API by their tokens or certificates. It is safe for concurrent use.
+// Guard authenticates API callers by token or client certificate. It is safe for concurrent use.
 type Guard struct {
-	tokens atomic.Pointer[Tokens] // nil: no tokens are set, and every caller may do everything
+	tokens atomic.Pointer[Tokens] // nil disables authentication
 	refusals
 }
 
-// NewGuard returns a guard without tokens. Until the first call of SetTokens, every caller may do everything.
+// NewGuard returns a Guard that allows everything until SetTokens is called.
 func NewGuard(logger *zap.Logger) *Guard {
 	g := &Guard{}
 	g.refusals.init(logger)
 	return g
 }
 
-// SetTokens replaces all tokens. The first call must pass at least one token. Otherwise a token file without tokens would lock
-// out every caller. Later calls may pass none, so that an operator can delete the last token.
+// SetTokens replaces all tokens. The first call requires at least one, so that an empty token file cannot lock out
+// every caller. Later calls accept none, so that an operator can revoke the last token.
 func (g *Guard) SetTokens(tokens Tokens) error {
 	if len(tokens) == 0 && g.tokens.Load() == nil {
 		return errors.New("there is no token in it; make one with: klatch token new NAME --scope admin")
@@ -43,11 +43,11 @@ func (g *Guard) SetTokens(tokens Tokens) error {
 	return nil
 }
 
-// everything is the token of all callers while the guard has no tokens.
+// everything is the admin token given to every caller while authentication is disabled.
 var everything = &Token{grants: []grant{{scope: Admin}}}
 
-// Identify returns the token of the caller, or the reason why the caller is unknown. If the request has no token, Identify uses
-// the common name of the client certificate. The listener has already verified the certificate.
+// Identify returns the caller's token, or the reason authentication failed. Without an Authorization header it uses the
+// common name of the client certificate, which the listener has already verified.
 func (g *Guard) Identify(r *http.Request) (*Token, Reason) {
 	known := g.tokens.Load()
 	if known == nil {
@@ -71,8 +71,8 @@ func (g *Guard) Identify(r *http.Request) (*Token, Reason) {
 	return nil, UnknownToken
 }
 
-// Login returns the token with this secret, or nil. It is for clients of Redis, which send a user and a password: the name of the token
-// and its secret. A client that sends only a password has the name "default", which fits all tokens.
+// Login authenticates a Redis client, which sends the token's name and secret as user and password. It returns nil if
+// no token matches. Clients that send only a password use the name "default", which matches any token.
 func (g *Guard) Login(name, password string) *Token {
 	known := g.tokens.Load()
 	if known == nil {
@@ -84,8 +84,8 @@ func (g *Guard) Login(name, password string) *Token {
 	return nil
 }
 
-// Renew returns the token as it is in the token file now. It returns nil if the operator has deleted it or changed its secret, or if the
-// token is nil.
+// Renew returns the current version of t from the token file. It returns nil if t is nil, has been deleted, or has a
+// new secret.
 func (g *Guard) Renew(t *Token) *Token {
 	known := g.tokens.Load()
 	if t == nil || known == nil {

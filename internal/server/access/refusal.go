@@ -13,37 +13,34 @@ import (
 )
 
 const (
-	// unpunished is how many refusals an address gets without a delay. The count of an address decreases by one each second.
+	// unpunished is the number of rejections per address before delays start. The count decays by one per second.
 	unpunished = 5
 	// delayStep is added to the delay for each further refusal.
 	delayStep = 100 * time.Millisecond
-	// maxDelay is the longest delay.
-	maxDelay = 2 * time.Second
-	// maxDelayed is how many refusals can wait at the same time. Above this limit, refusals are answered at once.
+	maxDelay  = 2 * time.Second
+	// maxDelayed limits concurrently delayed rejections. Beyond it, requests are rejected immediately.
 	maxDelayed = 256
 
-	// logEvery is the minimum time between two log lines for one address. maxLogged limits the lines per minute for all addresses
-	// together.
+	// logEvery is the minimum interval between log lines for one address. maxLogged limits the total lines per minute.
 	logEvery  = time.Minute
 	maxLogged = 60
 )
 
-// refusals counts, logs and delays refused requests, by the address of the caller. Many callers may share the address of a load
-// balancer. So a caller with a valid token is never delayed, even if its address was refused often.
+// refusals counts, logs and delays rejected requests per remote address. Callers with a valid token are never delayed,
+// because many clients may share a load balancer's address.
 type refusals struct {
 	seed   maphash.Seed
 	logger *zap.Logger
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the fields below
 	reasons map[Reason]uint64
 	delayed int
-	// sources counts refusals by a hash of the address, so that it needs a fixed amount of memory. Two addresses with the same
-	// hash share one count, so their refusals may be delayed more.
+	// sources is indexed by address hash to bound memory. Colliding addresses share a count and may see longer delays.
 	sources [1024]source
 }
 
 type source struct {
-	refusals     float64 // decreases by one each second
+	refusals     float64 // decays by one per second
 	last, logged time.Time
 }
 
@@ -54,12 +51,13 @@ func (f *refusals) init(logger *zap.Logger) {
 	}))
 }
 
-// Refuse counts and logs a refusal. If the address was refused often, Refuse waits before it returns. name is the name of the
-// caller's token, or empty.
+// Refuse counts and logs a rejection, and sleeps if the address has been rejected repeatedly. The name is that of the
+// caller's token, if any.
 func (f *refusals) Refuse(ctx context.Context, address string, reason Reason, name string) {
 	delay, report := f.count(address, reason)
 	if report {
-		f.logger.Warn("a caller of the API was refused", zap.String("address", address), zap.String("reason", string(reason)), zap.String("token", name))
+		f.logger.Warn("API request rejected",
+			zap.String("address", address), zap.String("reason", string(reason)), zap.String("token", name))
 	}
 	if delay <= 0 {
 		return
@@ -77,7 +75,7 @@ func (f *refusals) Refuse(ctx context.Context, address string, reason Reason, na
 	}
 }
 
-// count counts a refusal. It returns how long to delay the answer, and whether to log the refusal.
+// count records a rejection and returns how long to delay the response and whether to log it.
 func (f *refusals) count(address string, reason Reason) (delay time.Duration, report bool) {
 	now := time.Now()
 	f.mu.Lock()
@@ -97,17 +95,17 @@ func (f *refusals) count(address string, reason Reason) (delay time.Duration, re
 	return delay, report
 }
 
-// Refusals returns how many callers were refused, by reason.
+// Refusals returns the number of rejections by reason.
 func (f *refusals) Refusals() map[Reason]uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.reasons)
 }
 
-// network returns the part of an address that identifies a caller: the whole address for IPv4, and the /64 network for IPv6. With
-// IPv6, one caller can usually use all addresses of such a network.
+// network returns the prefix that identifies a caller: the full address for IPv4, or the /64 for IPv6, where a single
+// host usually controls the whole prefix.
 func network(address string) netip.Prefix {
-	from, _ := netip.ParseAddrPort(address) // all callers without a valid address count as one
+	from, _ := netip.ParseAddrPort(address) // unparsable addresses share one count
 	bits := 32
 	if from.Addr().Unmap().Is6() {
 		bits = 64

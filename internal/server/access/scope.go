@@ -1,5 +1,5 @@
-// Package access decides what a caller of the API may do. A caller has a token, and the token has scopes. If an address is
-// refused often, its refusals are delayed.
+// Package access authenticates and authorizes API callers using scoped tokens. It throttles addresses that are rejected
+// repeatedly.
 package access
 
 import (
@@ -11,19 +11,19 @@ import (
 	"klatch/proto"
 )
 
-// Scope says what a caller may do. Each scope includes all scopes before it.
+// Scope is a permission level. Each scope includes the lower ones.
 type Scope uint8
 
-// The scopes.
+// Scopes, in increasing order of privilege.
 const (
 	Anyone  Scope = 1 + iota // needs no token
 	Metrics                  // read the metrics
-	Read                     // read sessions, documents, events, and the state of the cluster
+	Read                     // read sessions, documents, events and cluster state
 	Write                    // change sessions and documents, purge
 	Admin                    // change the cluster and its tenants
 )
 
-// scopes are the scopes that a token can have, by name.
+// scopes maps names to the grantable scopes.
 var scopes = map[string]Scope{"metrics": Metrics, "read": Read, "write": Write, "admin": Admin}
 
 // String returns the scope's name.
@@ -36,13 +36,13 @@ func (s Scope) String() string {
 	return "none"
 }
 
-// grant is one scope of a token. If tenant is empty, the scope is valid for the node and all tenants.
+// grant is a scope held by a token. An empty tenant means the node and all tenants.
 type grant struct {
 	scope  Scope
 	tenant string
 }
 
-// parseGrant reads SCOPE or SCOPE:TENANT.
+// parseGrant parses SCOPE or SCOPE:TENANT.
 func parseGrant(text string) (grant, error) {
 	name, site, one := strings.Cut(text, ":")
 	scope, ok := scopes[name]
@@ -61,7 +61,7 @@ func parseGrant(text string) (grant, error) {
 	}
 }
 
-// parseGrants reads a list of grants, separated by commas.
+// parseGrants parses a comma-separated list of grants.
 func parseGrants(text string) ([]grant, error) {
 	var grants []grant
 	for _, each := range strings.Split(text, ",") {

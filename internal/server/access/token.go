@@ -12,14 +12,14 @@ import (
 	"strings"
 )
 
-// Token is a caller that the node knows. The node stores only the hash of the token's secret.
+// Token is an API credential. Only the hash of its secret is stored.
 type Token struct {
 	Name   string
 	hash   [sha256.Size]byte
 	grants []grant
 }
 
-// Allows reports whether the token has a scope for a tenant. If tenant is empty, the token needs the scope for all tenants.
+// Allows reports whether t grants scope for tenant. An empty tenant requires a grant for all tenants.
 func (t *Token) Allows(scope Scope, tenant string) bool {
 	for _, g := range t.grants {
 		if g.scope >= scope && (g.tenant == "" || g.tenant == tenant) {
@@ -29,7 +29,7 @@ func (t *Token) Allows(scope Scope, tenant string) bool {
 	return false
 }
 
-// FirstTenant returns the first tenant that the token names with at least this scope. It is empty if there is none.
+// FirstTenant returns the first tenant for which t explicitly grants at least scope, or "".
 func (t *Token) FirstTenant(scope Scope) string {
 	for _, g := range t.grants {
 		if g.scope >= scope && g.tenant != "" {
@@ -39,7 +39,7 @@ func (t *Token) FirstTenant(scope Scope) string {
 	return ""
 }
 
-// Tenant returns the tenant that the token is for. It is empty if the token is for all tenants, or for several.
+// Tenant returns the single tenant that t is restricted to, or "" if it covers several or all tenants.
 func (t *Token) Tenant() string {
 	for _, g := range t.grants {
 		if g.tenant != t.grants[0].tenant {
@@ -49,11 +49,10 @@ func (t *Token) Tenant() string {
 	return t.grants[0].tenant
 }
 
-// Tokens are the callers that a node knows.
+// Tokens is the set of tokens a node accepts.
 type Tokens []Token
 
-// withSecret returns the token with this secret, or nil. It always takes the same time. Otherwise a caller could measure the time
-// to guess a secret.
+// withSecret returns the token with the given secret, or nil. It runs in constant time to prevent timing attacks.
 func (all Tokens) withSecret(secret string) *Token {
 	var found *Token
 	hash := sha256.Sum256([]byte(secret))
@@ -75,15 +74,14 @@ func (all Tokens) named(name string) *Token {
 	return nil
 }
 
-// maxTokens limits the work for each request, because the secret in a request is compared with every token.
+// maxTokens bounds the per-request cost of withSecret, which scans every token.
 const maxTokens = 1000
 
-// tokenName matches the names that are allowed for tokens. Such a name can be a word in the token file, and the common name of a
-// certificate.
+// tokenName matches valid token names, which must work both as a token file field and as a certificate common name.
 var tokenName = regexp.MustCompile(`^[A-Za-z0-9._@-]{1,64}$`)
 
-// ParseTokens reads a token file. Each line is "NAME HASH SCOPE,…", a comment, or blank. HASH is the SHA-256
-// of the secret in hexadecimal digits, or "-" for a caller with a certificate. The file may have no tokens.
+// ParseTokens parses a token file. Each line is "NAME HASH SCOPE,…", a comment, or blank. HASH is the hex-encoded
+// SHA-256 of the secret, or "-" for certificate authentication. A file without tokens is valid.
 func ParseTokens(text []byte) (Tokens, error) {
 	var all Tokens
 	number := 0
@@ -99,10 +97,11 @@ func ParseTokens(text []byte) (Tokens, error) {
 		}
 		token, err := parseToken(fields[0], fields[1], fields[2])
 		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", number, err) // do not repeat the line: it may contain a secret
+			return nil, fmt.Errorf("line %d: %w", number, err) // omit the line, which may contain a secret
 		}
 		if all.named(token.Name) != nil {
-			return nil, fmt.Errorf("line %d: there is another %s in the file: give each token its own name", number, token.Name)
+			return nil, fmt.Errorf("line %d: there is another %s in the file: give each token its own name",
+				number, token.Name)
 		}
 		all = append(all, token)
 	}
@@ -118,7 +117,7 @@ func parseToken(name, hash, scopes string) (Token, error) {
 		return Token{}, errors.New("the name of a token has 1 to 64 of A-Z, a-z, 0-9 and ._@-")
 	}
 	if hash == "-" {
-		_, _ = rand.Read(token.hash[:]) // no secret has this random hash; Read never fails
+		_, _ = rand.Read(token.hash[:]) // a random hash matches no secret; Read never fails
 	} else if sum, err := hex.DecodeString(hash); err != nil || len(sum) != len(token.hash) {
 		return Token{}, fmt.Errorf("the hash of %s is not 64 hexadecimal digits: klatch token new makes a token with its line", name)
 	} else {
@@ -129,7 +128,7 @@ func parseToken(name, hash, scopes string) (Token, error) {
 	return token, err
 }
 
-// NewToken makes a token. It returns the secret for the caller, and the line for the token file. The secret is not stored.
+// NewToken generates a token and returns its secret and its token file line. The secret is not stored.
 func NewToken(name string, scopes ...string) (secret, line string, err error) {
 	random := make([]byte, 32)
 	_, _ = rand.Read(random) // never fails
@@ -138,7 +137,7 @@ func NewToken(name string, scopes ...string) (secret, line string, err error) {
 	return secret, line, err
 }
 
-// TokenLine returns the line of the token file for a token with this secret.
+// TokenLine returns the token file line for the given secret.
 func TokenLine(name, secret string, scopes ...string) (string, error) {
 	hash, granted := fmt.Sprintf("%x", sha256.Sum256([]byte(secret))), strings.Join(scopes, ",")
 	_, err := parseToken(name, hash, granted)

@@ -1,20 +1,20 @@
-// Package app is a small web application that uses sessions. The demo cluster, the load tools and the tests use it. It has its
-// own port.
+// Package app is a small session-based web application for the demo cluster, load generators and tests. It listens on
+// its own port.
 //
-//	GET    /                              counts a visit, and shows the session and the nodes that served it
+//	GET    /                              counts a visit and shows the session and the nodes that served it
 //	POST   /app?attributes=N&size=BYTES   creates a session
-//	GET    /app[?name=]                   reads the session, and shows the named attribute
+//	GET    /app[?name=]                   reads the session and returns the named attribute
 //	PUT    /app[?name=&value=]            sets an attribute; a missing name or value is chosen at random
-//	PUT    /app?name=&add=N               adds to a number in an attribute
-//	DELETE /app                           ends the session
+//	PUT    /app?name=&add=N               increments a numeric attribute
+//	DELETE /app                           destroys the session
 //
-// With the parameter sleep=MS, the application waits between loading and saving the session. The answer is JSON:
+// The sleep=MS parameter adds a delay between loading and saving the session. Responses are JSON:
 //
-//	node, session, version   the node that answered, the id of the session, and the version of its content
-//	attributes, value        the number of attributes, and the value of the named attribute
-//	came, began, ended       when the request arrived, the session was loaded, and the session was saved, in µs since 1970
+//	node, session, version   the serving node, the session ID and the session version
+//	attributes, value        the number of attributes and the value of the named attribute
+//	came, began, ended       times of request arrival, session load and session save, in Unix microseconds
 //
-// If the session does not exist any more, the answer is 404.
+// If the session no longer exists, the status is 404.
 package app
 
 import (
@@ -41,8 +41,8 @@ const (
 
 // Options configure the application.
 type Options struct {
-	Middleware func(http.Handler) http.Handler // gives requests their sessions
-	Node       string                          // name of the node, for the answers
+	Middleware func(http.Handler) http.Handler // session middleware
+	Node       string                          // node name reported in responses
 }
 
 type app struct{ Options }
@@ -120,7 +120,8 @@ func (a app) update(w http.ResponseWriter, r *http.Request) {
 			problem.BadRequest("%v.", err).Write(w)
 			return
 		}
-		value = s.Int(name) + more // not s.Add, because tests of locking need a handler that first reads and then writes
+		// Not s.Add: the locking tests need a read-modify-write.
+		value = s.Int(name) + more
 	case query.Has("value"):
 		value = query.Get("value")
 		if given := []byte(query.Get("value")); json.Valid(given) {
@@ -147,7 +148,7 @@ func (a app) end(w http.ResponseWriter, r *http.Request) {
 	a.write(w, r, http.StatusOK, ended)
 }
 
-// requireSession reports whether the request has a session. If not, it sends the error 404.
+// requireSession reports whether the request has a session, and responds with 404 if not.
 func (a app) requireSession(w http.ResponseWriter, r *http.Request) bool {
 	if session.From(r).ID() != "" {
 		return true
@@ -156,8 +157,8 @@ func (a app) requireSession(w http.ResponseWriter, r *http.Request) bool {
 	return false
 }
 
-// wait sleeps for the time in the parameter sleep. If the parameter is malformed, wait sends an error and returns false. It also
-// returns false if the client has disconnected.
+// wait sleeps for the duration in the sleep parameter. It returns false if the client disconnects, or after writing an
+// error if the parameter is malformed.
 func (a app) wait(w http.ResponseWriter, r *http.Request) bool {
 	ms, err := number(r.URL.Query(), "sleep", 0, int(maxSleep/time.Millisecond))
 	if err != nil {
@@ -167,7 +168,7 @@ func (a app) wait(w http.ResponseWriter, r *http.Request) bool {
 	return clock.Sleep(r.Context(), time.Duration(ms)*time.Millisecond) == nil
 }
 
-// answer saves the session and sends it to the client.
+// answer saves the session and writes the response.
 func (a app) answer(w http.ResponseWriter, r *http.Request, status int) {
 	s := session.From(r)
 	if err := s.Save(r.Context()); err != nil {
@@ -192,7 +193,7 @@ func (a app) write(w http.ResponseWriter, r *http.Request, status int, body map[
 
 func (a app) fail(w http.ResponseWriter, err error) { problem.Of(err).Write(w) }
 
-// number reads a query parameter that is a whole number between 0 and most. If it is missing, number returns fallback.
+// number parses an integer query parameter in [0, most], returning fallback if it is missing.
 func number(query url.Values, name string, fallback, most int) (int, error) {
 	text := query.Get(name)
 	if text == "" {
@@ -213,7 +214,7 @@ func anyName(s *session.Current) string {
 	return names[rand.IntN(len(names))]
 }
 
-// text returns the value of an attribute for the answer. It returns a string unchanged, and any other value as JSON.
+// text formats an attribute for the response: strings verbatim, other values as JSON.
 func text(s *session.Current, name string) string {
 	if text, err := session.Get[string](s, name); err == nil {
 		return text

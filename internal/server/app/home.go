@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	maxRecent = 10  // visits that the session lists
-	maxHost   = 260 // bytes of a host name and a port
+	maxRecent = 10  // visits kept in the session
+	maxHost   = 260 // maximum length of host:port
 )
 
 // visit is one request for the home page.
@@ -26,7 +26,7 @@ type visit struct {
 	Host   string `json:"host"`
 }
 
-// homePage is what the home page shows. Programs get it as JSON.
+// homePage is the home page's data, served as JSON to non-browser clients.
 type homePage struct {
 	Node    string  `json:"node"`
 	Session string  `json:"session"`
@@ -48,7 +48,7 @@ to the same node. Stop that node and reload: the count continues.</p>
 // home counts a visit, and shows the session and the nodes that served it.
 func (a app) home(w http.ResponseWriter, r *http.Request) {
 	s := session.From(r)
-	recent, _ := session.Get[[]visit](s, "recent") // PUT /app may have stored another type; then start a new list
+	recent, _ := session.Get[[]visit](s, "recent") // start over if PUT /app stored another type
 	now := visit{Number: s.Add("visits", 1), Node: a.Node, Host: r.Host[:min(len(r.Host), maxHost)]}
 	recent = slices.Insert(recent[:min(len(recent), maxRecent-1)], 0, now)
 	if err := errors.Join(s.Set("recent", recent), s.Save(r.Context())); err != nil {

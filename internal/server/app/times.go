@@ -6,20 +6,19 @@ import (
 	"time"
 )
 
-// times has two times of a request: came is its arrival, and began is the time when its session was loaded and the handler began.
+// times records when a request arrived (came) and when its handler started, with the session loaded (began).
 type times struct{ came, began time.Time }
 
 type timesKey struct{}
 
-// timed notes when a request arrives. It wraps all other handlers.
+// timed records the arrival time. It must be the outermost handler.
 func timed(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), timesKey{}, &times{came: time.Now()})))
 	})
 }
 
-// begun notes the time when the session has been loaded. The session middleware must wrap this handler, so that the session is
-// loaded before the handler runs.
+// begun records when the session finished loading. It must run inside the session middleware.
 func begun(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		timesOf(r).began = time.Now()

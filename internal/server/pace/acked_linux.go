@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// acked returns how many bytes the other end of a TCP connection has received, or 0 if that is unknown.
+// acked returns the number of bytes acknowledged by the TCP peer, or 0 if unknown.
 func acked(c net.Conn) uint64 {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {

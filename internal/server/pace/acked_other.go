@@ -4,5 +4,5 @@ package pace
 
 import "net"
 
-// acked returns 0, because only Linux reports how many bytes the other end has received.
+// acked returns 0; the acknowledged byte count is available only on Linux.
 func acked(net.Conn) uint64 { return 0 }

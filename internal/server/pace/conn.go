@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Listener returns a listener that closes connections of clients that read too slowly. A client must read at least minRate bytes
-// per second, measured for each 64 KB. If minRate is 0, any rate is allowed.
+// Listener wraps inner to disconnect clients that read slower than minRate bytes per second, measured per 64 KB. A
+// minRate of 0 disables the limit.
 func Listener(inner net.Listener, minRate int) net.Listener {
 	if minRate <= 0 {
 		return inner
@@ -31,29 +31,28 @@ func (l listener) Accept() (net.Conn, error) {
 	return &conn{Conn: accepted, maxWait: l.maxWait}, nil
 }
 
-// conn sets a deadline for its writes. It hides the ReadFrom method of TCP connections, because ReadFrom would bypass Write.
+// conn applies a deadline to each write. It hides the TCP connection's ReadFrom method, which would bypass Write.
 type conn struct {
 	net.Conn
 	maxWait  time.Duration
-	deadline atomic.Int64  // the deadline of writes, in Unix nanoseconds
-	acked    atomic.Uint64 // bytes that the client had received when conn set the deadline
-	foreign  atomic.Bool   // true: net/http or a handler has set a deadline, which Write must not change
+	deadline atomic.Int64  // write deadline in Unix nanoseconds
+	acked    atomic.Uint64 // bytes acknowledged when the deadline was set
+	foreign  atomic.Bool   // net/http or a handler set the deadline; Write must not change it
 
 	expected atomic.Int64 // see Expect
-	held     []byte       // the beginning of an answer, which leaves with the next write
+	held     []byte       // start of a response, coalesced with the next write
 }
 
-// slack saves system calls. A write keeps the deadline of an earlier write if at least maxWait minus slack is left. So not every
-// write has to set a new deadline.
+// slack saves system calls: a write reuses the current deadline if at least maxWait-slack remains.
 const slack = time.Second
 
-// maxHeld is the size of the buffer of net/http.
+// maxHeld is the size of net/http's write buffer.
 const maxHeld = 4 << 10
 
-// Expect says that the next writes have at least n bytes together. If the first one is shorter, it leaves with the second one.
+// Expect announces that the upcoming writes total at least n bytes. A shorter first write is coalesced with the second.
 //
-// net/http fills its buffer with the header and the beginning of a large body, and writes the rest separately. The second write
-// would make a hit of 16 KiB a quarter more expensive.
+// net/http flushes the header and the start of a large body from its buffer and writes the rest separately. The extra
+// write would add 25% to the cost of a 16 KiB hit.
 func (c *conn) Expect(n int) { c.expected.Store(int64(n)) }
 
 // Write implements net.Conn.
@@ -76,7 +75,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	})
 }
 
-// send writes the held bytes and p with one system call, writev. It returns how many bytes of p were written.
+// send writes the held bytes and p in a single writev. It returns the number of bytes written from p.
 func (c *conn) send(p []byte) (int, error) {
 	if len(c.held) == 0 {
 		return c.Conn.Write(p)
@@ -99,15 +98,15 @@ func (c *conn) setDeadline() error {
 	return c.Conn.SetWriteDeadline(deadline)
 }
 
-// isReading reports whether the client has received at least chunkBytes since the deadline was set. A blocked write does not
-// prove that the client has stopped reading. The kernel buffers megabytes of data. It accepts more data only after it has sent a
-// third of the buffer. With a slow client, this can take minutes.
+// isReading reports whether the client has acknowledged at least chunkBytes since the deadline was set. A blocked write
+// does not imply a stalled client: the kernel buffers megabytes and accepts more only once a third has drained, which
+// can take minutes for a slow client.
 func (c *conn) isReading() bool { return acked(c.Conn) >= c.acked.Load()+chunkBytes }
 
 // SetWriteDeadline implements net.Conn.
 func (c *conn) SetWriteDeadline(t time.Time) error {
 	if t.IsZero() && !c.foreign.Load() {
-		return nil // net/http clears the deadline after each request; conn keeps its own for the next one
+		return nil // net/http clears the deadline after each request; keep ours for the next one
 	}
 	c.foreign.Store(!t.IsZero())
 	c.deadline.Store(0)
@@ -119,7 +118,7 @@ func (c *conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.Conn.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// CloseWrite tells the client that no more data will follow. net/http calls it before it closes a connection.
+// CloseWrite half-closes the connection. net/http calls it before closing.
 func (c *conn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

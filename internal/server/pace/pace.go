@@ -1,8 +1,7 @@
-// Package pace closes the connections of clients that send or read too slowly. Otherwise such a client could hold memory, or a
-// connection to an origin, without any time limit.
+// Package pace enforces minimum transfer rates, so that slow clients cannot hold memory or origin connections
+// indefinitely.
 //
-// Only the time in which the server waits for the client counts. So an event stream, a long poll or a WebSocket may be silent for
-// days.
+// Only time spent blocked on the client counts, so an event stream, long poll or WebSocket may stay idle for days.
 package pace
 
 import (
@@ -14,19 +13,19 @@ import (
 	"time"
 )
 
-// ErrSlow is returned by reads of a request body if the client sends the body too slowly. The server closes the connection after
-// the request.
+// ErrSlow is returned when a request body arrives below the minimum rate. The server closes the connection after the
+// request.
 var ErrSlow = errors.New("the client sends the body too slowly")
 
 const (
-	// Grace is how long a client may pause while it sends a body. It does not depend on the minimum rate.
+	// Grace is the longest pause allowed in a request body, regardless of the minimum rate.
 	Grace = 10 * time.Second
-	// chunkBytes is how many bytes of an answer a client must read before each deadline.
+	// chunkBytes is the number of response bytes a client must read per deadline.
 	chunkBytes = 64 << 10
 )
 
-// Handler returns a handler that calls next, and limits how slowly clients may send bodies. A client must send at least minRate
-// bytes per second, and may pause for [Grace] at most. If minRate is 0, any rate is allowed.
+// Handler wraps next to require that request bodies arrive at minRate bytes per second or more, with no pause longer
+// than [Grace]. A minRate of 0 disables the limit.
 func Handler(minRate int, next http.Handler) http.Handler {
 	if minRate <= 0 {
 		return next
@@ -36,42 +35,43 @@ func Handler(minRate int, next http.Handler) http.Handler {
 			r.Body = newBody(w, r, minRate)
 		}
 		if r.ProtoMajor != 2 {
-			next.ServeHTTP(w, r) // for HTTP/1, Listener limits the time for the answer
+			next.ServeHTTP(w, r) // HTTP/1 responses are paced by Listener
 			return
 		}
-		// In HTTP/2, one stream may be blocked while others on the same connection are not. So each stream needs its own time
-		// limit.
+		// HTTP/2 streams block independently of their connection, so each needs its own timeout.
 		s := &stream{ResponseWriter: w, control: http.NewResponseController(w), maxWait: maxWait(minRate)}
 		next.ServeHTTP(s, r)
-		_ = s.control.SetWriteDeadline(time.Now().Add(s.maxWait)) // for data that net/http still has in its buffer
+		_ = s.control.SetWriteDeadline(time.Now().Add(s.maxWait)) // covers data still buffered by net/http
 	})
 }
 
-// maxWait returns how long a client may take to read chunkBytes of an answer.
+// maxWait returns how long a client may take to read chunkBytes.
 func maxWait(minRate int) time.Duration {
 	return max(Grace, chunkBytes*time.Second/time.Duration(minRate))
 }
 
-// Body is the body of a request with a minimum rate.
+// Body is a request body that enforces a minimum rate.
 type Body struct {
 	io.ReadCloser
 	control *http.ResponseController
 	minRate int
-	// clearAfterRead removes the deadline after each read. This is for HTTP/2, where a deadline also counts while the handler
-	// does not read.
+	// clearAfterRead is set for HTTP/2, where the deadline fires even while the handler is not reading.
 	clearAfterRead bool
 	stopped        atomic.Bool
 	slow           atomic.Bool
 
 	// Only Read uses the fields below.
-	left     time.Duration // time that remains for the client to send the next minRate * Grace bytes
-	received int           // how many of these bytes have arrived
+	left     time.Duration // time left to receive the next minRate * Grace bytes
+	received int           // bytes received in that window
 }
 
 func newBody(w http.ResponseWriter, r *http.Request, minRate int) *Body {
-	b := &Body{ReadCloser: r.Body, control: http.NewResponseController(w), minRate: minRate, clearAfterRead: r.ProtoMajor == 2, left: Grace}
+	b := &Body{
+		ReadCloser: r.Body, control: http.NewResponseController(w),
+		minRate: minRate, clearAfterRead: r.ProtoMajor == 2, left: Grace,
+	}
 	if !b.clearAfterRead {
-		b.setDeadline(time.Now().Add(Grace)) // if the handler never reads the body, net/http reads it and needs a deadline too
+		b.setDeadline(time.Now().Add(Grace)) // also bounds net/http's draining of an unread body
 	}
 	return b
 }
@@ -84,7 +84,7 @@ func (b *Body) Read(p []byte) (int, error) {
 	began := time.Now()
 	b.setDeadline(began.Add(b.left))
 	n, err := b.ReadCloser.Read(p)
-	if b.clearAfterRead || err == io.EOF { // after the end of the body, net/http reads on, to notice when the client disconnects
+	if b.clearAfterRead || err == io.EOF { // after EOF, net/http keeps reading to detect disconnects
 		b.setDeadline(time.Time{})
 	}
 	b.left -= time.Since(began)
@@ -98,21 +98,21 @@ func (b *Body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Slow reports whether a read has failed with [ErrSlow]. In this case the context of the request has ended too, as if the client
-// had disconnected.
+// Slow reports whether a read failed with [ErrSlow]. If so, the request context is canceled too, as if the client had
+// disconnected.
 func (b *Body) Slow() bool { return b.slow.Load() }
 
-// StopPacing allows any rate for the rest of the body. Call it when the answer has begun. From then on the client may wait for
-// parts of the answer before it sends more.
+// StopPacing lifts the minimum rate for the rest of the body. Call it once the response has started, since the client
+// may then wait for output before sending more.
 func (b *Body) StopPacing() {
 	b.stopped.Store(true)
 	b.setDeadline(time.Time{})
 }
 
-// setDeadline sets the deadline for reads. It fails only in tests, where some writers have no connection.
+// setDeadline sets the read deadline. It can fail only in tests, whose writers may have no connection.
 func (b *Body) setDeadline(t time.Time) { _ = b.control.SetReadDeadline(t) }
 
-// stream writes an answer to one stream of an HTTP/2 connection.
+// stream paces the response on one HTTP/2 stream.
 type stream struct {
 	http.ResponseWriter
 	control *http.ResponseController
@@ -133,7 +133,7 @@ func (s *stream) FlushError() error {
 	return s.control.Flush()
 }
 
-// startTimeout starts a timer that ends the stream after maxWait. The caller must stop the timer when the write has ended.
+// startTimeout starts a timer that aborts the stream after maxWait. The caller must stop it after the write.
 func (s *stream) startTimeout() *time.Timer {
 	return time.AfterFunc(s.maxWait, func() {
 		_ = s.control.SetWriteDeadline(time.Unix(1, 0)) // never fails for HTTP/2
@@ -143,7 +143,7 @@ func (s *stream) startTimeout() *time.Timer {
 // Unwrap is called by http.ResponseController.
 func (s *stream) Unwrap() http.ResponseWriter { return s.ResponseWriter }
 
-// inChunks writes p in parts of at most chunkBytes.
+// inChunks writes p in chunks of at most chunkBytes.
 func inChunks(p []byte, write func([]byte) (int, error)) (written int, err error) {
 	for {
 		chunk := p[written:min(written+chunkBytes, len(p))]

@@ -11,8 +11,8 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// answer writes a response from memory. It clears found before a long write, so that a slow client does not keep the object
-// in memory.
+// answer serves a response from memory. It clears found before a long write so that a slow client does not keep the
+// object reachable.
 func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, found *lookupResult) {
 	o, header := found.object, w.Header()
 	o.counts.Hits.Add(1)
@@ -22,10 +22,10 @@ func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, found *lookupResu
 	answer := o.Answer(header, r.Method, r.Header, int64(len(o.body)), found.now)
 	header["Via"], header["Cache-Status"] = o.via, p.hitStatus(o, found.decision.TTL, found.now)
 	if header["Content-Type"] == nil {
-		header["Content-Type"] = nil // stops net/http from guessing the type
+		header["Content-Type"] = nil // disable content sniffing
 	}
 	w.WriteHeader(answer.Status)
-	// Ignore errors of Write: they mean only that the client has gone.
+	// Write fails only if the client has disconnected.
 	if answer.Whole && len(o.body) <= maxUncounted {
 		_, _ = w.Write(o.body)
 		return
@@ -34,11 +34,11 @@ func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, found *lookupResu
 	*found, o = lookupResult{}, nil
 	defer body.Close()
 	if _, err := io.Copy(w, body); errors.Is(err, errEvicted) {
-		panic(http.ErrAbortHandler) // breaks the connection, so that the client sees that the body is incomplete
+		panic(http.ErrAbortHandler) // abort the connection to signal a truncated body
 	}
 }
 
-// bodyOf returns the body of an answer from a stored response. The caller must close it.
+// bodyOf returns the parts of o's body selected by answer. The caller must close it.
 func (p *Proxy) bodyOf(o *object, answer httpcache.Answer) io.ReadCloser {
 	if answer.Whole {
 		answer.Pieces = []httpcache.Piece{{Length: int64(len(o.body))}}
@@ -57,14 +57,14 @@ func (p *Proxy) bodyOf(o *object, answer httpcache.Answer) io.ReadCloser {
 			body.unpin = append(body.unpin, unpin)
 		}
 	}
-	if body.Reader = pieces[0]; len(pieces) > 1 { // a copy from a MultiReader allocates 32 KiB
+	if body.Reader = pieces[0]; len(pieces) > 1 { // copying from a MultiReader allocates 32 KiB
 		body.Reader = io.MultiReader(pieces...)
 	}
 	return body
 }
 
-// responseFrom returns a stored response in the form that RoundTrip needs. Cookies are the Set-Cookie values for this client
-// alone, and may be nil.
+// responseFrom converts a stored response to an http.Response for RoundTrip. cookies holds this client's Set-Cookie
+// values, if any.
 func (p *Proxy) responseFrom(m *miss, o *object, cookies []string) *http.Response {
 	header := http.Header{}
 	answer := o.Answer(header, m.client.Method, m.client.Header, int64(len(o.body)), p.opts.Now())
@@ -87,24 +87,24 @@ func (p *Proxy) addStatus(header http.Header, status httpcache.Status) {
 	header["Via"] = p.appendVia(header["Via"])
 }
 
-// appendVia adds this cache to the values of a Via field. Do not change the result: other responses share it.
+// appendVia adds this cache to a Via field. The result is shared and must not be modified.
 func (p *Proxy) appendVia(values []string) []string {
 	if len(values) == 0 {
-		return p.answerVia
+		return p.responseVia
 	}
-	return appendCopy(values, p.answerVia[0])
+	return appendCopy(values, p.responseVia[0])
 }
 
-// appendCopy appends a value to a copy of values. It does not change values, because other responses share them.
+// appendCopy appends value to a copy of values, which may be shared with other responses.
 func appendCopy(values []string, value string) []string {
 	return append(values[:len(values):len(values)], value)
 }
 
-// hitStatus is the Cache-Status field that all hits within one second share.
+// hitStatus caches the Cache-Status field for all hits within one second.
 type hitStatus struct {
 	ttl    time.Duration // in whole seconds
 	values []string
-	at     time.Time // when the first of these hits came
+	at     time.Time // time of the first such hit
 }
 
 func (p *Proxy) hitStatus(o *object, ttl time.Duration, now time.Time) []string {
@@ -118,11 +118,11 @@ func (p *Proxy) hitStatus(o *object, ttl time.Duration, now time.Time) []string 
 	return known.values
 }
 
-// refuseUncached answers 504 to a request with only-if-cached if no stored response can be used (RFC 9111, section 5.2.1.7).
+// refuseUncached responds with 504 to an only-if-cached request that missed (RFC 9111, section 5.2.1.7).
 func (p *Proxy) refuseUncached(w http.ResponseWriter, found lookupResult) {
 	p.addStatus(w.Header(), httpcache.Status{Cache: p.name, Forward: found.decision.Forward, Detail: "refused"})
 	problem.Problem{
 		Name: "not-cached", Status: http.StatusGatewayTimeout, Title: "No stored response can be used",
-		Detail: "The request has only-if-cached, so the origin is not asked. Send it without only-if-cached.",
+		Detail: "The request has only-if-cached, so the origin was not contacted. Send it without only-if-cached.",
 	}.Write(w)
 }

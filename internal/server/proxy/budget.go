@@ -9,12 +9,12 @@ import (
 	"weak"
 )
 
-// budget limits the memory for bodies. The proxy has one budget for arriving bodies, and one for bodies that clients are
-// reading. While a client reads a body, the body stays in memory even if the cache has evicted it. Without a limit, a few
-// thousand slow clients could use up the memory of the machine.
+// budget bounds the memory held by bodies. The proxy has one for bodies being received and one for bodies being sent. A
+// body stays in memory while a client reads it, even after eviction, so without a bound a few thousand slow clients
+// could exhaust memory.
 type budget struct{ free atomic.Int64 }
 
-// reserve takes n bytes from the budget and returns n. If fewer bytes are left, it takes nothing and returns 0.
+// reserve takes n bytes from the budget and returns n, or returns 0 if not enough is left.
 func (b *budget) reserve(n int64) int64 {
 	if b.free.Add(-n) >= 0 {
 		return n
@@ -26,17 +26,17 @@ func (b *budget) reserve(n int64) int64 {
 // release returns n bytes to the budget.
 func (b *budget) release(n int64) { b.free.Add(n) }
 
-// maxUncounted is the size in bytes of the largest body that a budget does not count. Such a body takes no more memory than the
-// buffers of the client's connection.
+// maxUncounted is the largest body, in bytes, exempt from budgets. Such a body costs no more than the client's
+// connection buffers.
 const maxUncounted = 64 << 10
 
-// pins counts the clients that are reading the body of an object.
+// pins counts the active readers of an object's body.
 type pins struct {
 	mu    sync.Mutex // guards count
 	count int
 }
 
-// pin keeps the body of an object in memory while a client reads it. It returns false if the budget is used up.
+// pin keeps o's body in memory while a client reads it. It returns false if the budget is exhausted.
 func (b *budget) pin(o *object) bool {
 	if len(o.body) <= maxUncounted {
 		return true
@@ -50,7 +50,7 @@ func (b *budget) pin(o *object) bool {
 	return true
 }
 
-// unpin undoes one call of pin.
+// unpin releases one pin.
 func (b *budget) unpin(o *object) {
 	if len(o.body) <= maxUncounted {
 		return
@@ -62,8 +62,8 @@ func (b *budget) unpin(o *object) {
 	}
 }
 
-// reader returns a reader for a part of an object's body, and a function to call after the last read. If the budget is used up,
-// unpin is nil, and the cache may evict the object while the client reads. The reader then fails with errEvicted.
+// reader returns a reader for a range of o's body and a function to call when done. If the budget is exhausted, unpin
+// is nil and the reader fails with errEvicted if o is evicted mid-read.
 func (b *budget) reader(o *object, offset, length int64) (reader io.Reader, unpin func()) {
 	if b.pin(o) {
 		return bytes.NewReader(o.body[offset : offset+length]), sync.OnceFunc(func() { b.unpin(o) })
@@ -71,7 +71,7 @@ func (b *budget) reader(o *object, offset, length int64) (reader io.Reader, unpi
 	return &unpinnedReader{weak.Make(o), offset, offset + length}, nil
 }
 
-// unpinnedReader reads the body of an object without keeping the object in memory.
+// unpinnedReader reads an object's body through a weak reference.
 type unpinnedReader struct {
 	object  weak.Pointer[object]
 	at, end int64
@@ -91,7 +91,7 @@ func (r *unpinnedReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// errEvicted is returned when the cache has evicted a body while a slow client was still reading it.
+// errEvicted is returned when a body is evicted while a slow client is still reading it.
 var errEvicted = errors.New("the response was evicted, and there was no memory to keep it for this client")
 
 // pinnedBody is a body whose parts stay in memory until Close.
@@ -100,7 +100,7 @@ type pinnedBody struct {
 	unpin []func()
 }
 
-// WriteTo implements io.WriterTo, so that io.Copy writes each part without another buffer.
+// WriteTo implements io.WriterTo so that io.Copy needs no intermediate buffer.
 func (b *pinnedBody) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, b.Reader) }
 
 // Close implements io.Closer.

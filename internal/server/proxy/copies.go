@@ -12,10 +12,10 @@ import (
 	"klatch/internal/membership/inspect"
 )
 
-// Copies returns the responses that this node keeps for a URL, except purged ones. It fetches nothing.
+// Copies returns this node's unpurged cached responses for a URL. It never fetches.
 //
-// The disk cannot list the variants of a URL. So Copies looks there only for the variants in memory, and for the variant of a request
-// without any fields.
+// The disk tier cannot enumerate variants, so it is checked only for those in memory and for the variant that an empty
+// request header selects.
 func (p *Proxy) Copies(ctx context.Context, tenant string, target *url.URL) ([]inspect.Copy, error) {
 	epoch, err := p.opts.Purges.Current(ctx, tenant)
 	if err != nil {
@@ -37,10 +37,13 @@ func (p *Proxy) Copies(ctx context.Context, tenant string, target *url.URL) ([]i
 		found.Disk = true
 		copies[o.variant] = found
 	}
-	return slices.SortedFunc(maps.Values(copies), func(a, b inspect.Copy) int { return strings.Compare(a.Variant, b.Variant) }), nil
+	return slices.SortedFunc(maps.Values(copies), func(a, b inspect.Copy) int {
+		return strings.Compare(a.Variant, b.Variant)
+	}), nil
 }
 
-// onDisk returns a variant from the disk, or nil if it is missing or purged. fetchFromDisk explains markers and the epoch.
+// onDisk loads a variant from disk, or returns nil if it is missing or purged. See fetchFromDisk for markers and the
+// epoch check.
 func (p *Proxy) onDisk(ctx context.Context, key cacheKey, variant string, epoch uint64) *object {
 	if p.disk == nil {
 		return nil
@@ -60,14 +63,16 @@ func (p *Proxy) onDisk(ctx context.Context, key cacheKey, variant string, epoch 
 }
 
 func (p *Proxy) describe(o *object) inspect.Copy {
-	found := inspect.Copy{Variant: o.describeVariant(), Status: o.Status, Bytes: uint64(len(o.body)), Received: o.Received}
+	found := inspect.Copy{
+		Variant: o.describeVariant(), Status: o.Status, Bytes: uint64(len(o.body)), Received: o.Received,
+	}
 	if !p.softPurged(o) {
 		found.Fresh = max(o.TTL(p.opts.Now()), 0)
 	}
 	return found
 }
 
-// describeVariant shows only the values of well-known fields. Any other field may have credentials.
+// describeVariant formats the selecting fields. All but well-known fields are redacted, as they may hold credentials.
 func (o *object) describeVariant() string {
 	var fields []string
 	for _, name := range slices.Sorted(maps.Keys(o.Selecting)) {

@@ -12,26 +12,25 @@ import (
 	"klatch/proto"
 )
 
-// diskTier stores objects on this node's own disk. The node can read them after a restart, or after they were evicted from
-// memory. It writes in the background. If an object is not written, the only cost is another fetch.
+// diskTier persists objects on the local disk so that they survive restarts and eviction from memory. Writes are
+// asynchronous and best effort; a dropped write only costs another fetch.
 //
-// Only objects with at least one hit are written. Otherwise a client could fill the disk by requesting many URLs once.
+// An object is written after its first hit, so that a client cannot fill the disk by requesting many URLs once.
 //
-// A response with Vary needs two files. The first has the response, and its key includes the variant. The second is a marker:
-// it has only the Vary field, and its key is the URL without a variant. After a restart, the node reads the marker first, to
-// find out which variant a request needs.
+// A response with Vary takes two files: the response, keyed by URL and variant, and a marker holding only the Vary
+// field, keyed by URL alone. After a restart, the marker is read first to determine which variant a request selects.
 type diskTier struct {
 	files *filecache.Cache
-	// storeID returns the id of the store that has the purge epochs. The id is part of each file's key. So if the node gets
-	// another store, it does not use the old objects: the new store does not know their purges.
+	// storeID returns the ID of the store that holds the purge epochs. It is part of every file key, so switching
+	// stores orphans the old objects, whose purges the new store does not know about.
 	storeID func(context.Context) (string, error)
-	id      atomic.Pointer[string] // the result of storeID; nil until storeID has succeeded
+	id      atomic.Pointer[string] // cached result of storeID; nil until it succeeds
 
 	queue    chan queuedObject
 	queued   atomic.Int64 // bytes in the queue
-	maxBytes int64        // the limit for queued
+	maxBytes int64        // limit on queued
 
-	written, dropped atomic.Uint64 // numbers of objects
+	written, dropped atomic.Uint64 // object counts
 }
 
 type queuedObject struct {
@@ -40,30 +39,31 @@ type queuedObject struct {
 }
 
 const (
-	// maxQueued is the largest number of objects in the queue. Together they may take 1/queueShare of the memory for objects.
-	// If the queue is full, new objects are not written.
+	// maxQueued limits the write queue, which may also hold at most 1/queueShare of the cache's memory. Objects are
+	// dropped when it is full.
 	maxQueued  = 1024
 	queueShare = 8
-	// minKeep limits the writes to the disk. An object that the cache can keep for less than minKeep is not written.
+	// minKeep is the minimum retention time for an object to be worth writing.
 	minKeep = 5 * time.Second
-	// trimInterval is how often the tier checks whether the disk is nearly full.
+	// trimInterval is the interval between free-space checks.
 	trimInterval = 10 * time.Second
-	// identifyTime is the timeout of one call of storeID.
+	// identifyTime is the timeout for storeID.
 	identifyTime = 500 * time.Millisecond
 )
 
-// newDiskTier opens the files. The caller must call run, and close the files after run has returned.
+// newDiskTier opens the file cache. The caller must call run, and close the files once it returns.
 func newDiskTier(opts Options) (*diskTier, error) {
 	files, err := filecache.Open(opts.Disk)
 	if err != nil {
 		return nil, err
 	}
 	return &diskTier{
-		files: files, storeID: opts.StoreID, queue: make(chan queuedObject, maxQueued), maxBytes: int64(opts.MaxBytes / queueShare),
+		files: files, storeID: opts.StoreID, queue: make(chan queuedObject, maxQueued),
+		maxBytes: int64(opts.MaxBytes / queueShare),
 	}, nil
 }
 
-// run writes the objects in the queue until ctx ends.
+// run writes queued objects until ctx is done.
 func (d *diskTier) run(ctx context.Context, logger *zap.Logger) {
 	trim := time.NewTicker(trimInterval)
 	defer trim.Stop()
@@ -80,9 +80,9 @@ func (d *diskTier) run(ctx context.Context, logger *zap.Logger) {
 			d.queued.Add(-one.size())
 			if (err != nil) != failing {
 				if failing = err != nil; failing {
-					logger.Warn("cannot write responses to the disk; they stay in memory", zap.Error(err))
+					logger.Warn("disk cache write failed; responses stay in memory only", zap.Error(err))
 				} else {
-					logger.Info("responses are written to the disk again")
+					logger.Info("disk cache writes recovered")
 				}
 			}
 		case <-trim.C:
@@ -95,8 +95,7 @@ func (d *diskTier) run(ctx context.Context, logger *zap.Logger) {
 
 func (q queuedObject) size() int64 { return int64(q.o.size()) }
 
-// offer queues an object for writing after a hit. It skips objects that are not worth writing. If the queue is full, it drops
-// the object.
+// offer queues an object for writing after a hit, unless it is not worth writing or the queue is full.
 func (d *diskTier) offer(key cacheKey, o *object) {
 	if o.offered.Load() || o.offered.Swap(true) || o.VariesByCredentials() || o.KeepFor() < minKeep {
 		return
@@ -123,20 +122,21 @@ func (d *diskTier) write(ctx context.Context, one queuedObject) error {
 			d.files.Remove(diskKey(id, one.key, one.o.variant))
 		}
 	}()
-	if err := d.files.Put(diskKey(id, one.key, one.o.variant), one.o.record(one.key.url).Encode()); err != nil || one.o.variant == "" {
+	err = d.files.Put(diskKey(id, one.key, one.o.variant), one.o.record(one.key.url).Encode())
+	if err != nil || one.o.variant == "" {
 		return err
 	}
 	return d.files.Put(diskKey(id, one.key, ""), varyMarker(one.key.url, one.o.Response).Encode())
 }
 
-// remove removes the file of one variant.
+// remove deletes a variant's file.
 func (d *diskTier) remove(ctx context.Context, key cacheKey, variant string) {
-	if id, err := d.identify(ctx); err == nil { // without the id, the node does not use the file either
+	if id, err := d.identify(ctx); err == nil { // without the ID the file cannot be read either
 		d.files.Remove(diskKey(id, key, variant))
 	}
 }
 
-// fetchFromDisk returns the object on disk that answers a request now, or nil.
+// fetchFromDisk returns an object from disk that can be served for m, or nil.
 func (p *Proxy) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *object {
 	if p.disk == nil || m.stored != nil {
 		return nil
@@ -146,21 +146,20 @@ func (p *Proxy) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *objec
 		variant, _ := p.opts.Policy.VariantFor(m.client.Header, record.Header["Vary"])
 		record, ok = p.disk.read(ctx, m.key, variant)
 	}
-	// If the record has a higher epoch than the store, the store was restored from a backup and has lost purges. Do not use the
-	// record.
+	// A record epoch ahead of the store's means that the store was restored from a backup and has lost purges.
 	if !ok || record.Status == 0 || record.Epoch > epoch {
 		return nil
 	}
 	o := p.restore(m.key, record)
-	if !p.answersNow(o, m.client.Header) {
+	if !p.servable(o, m.client.Header) {
 		return nil
 	}
-	o.offered.Store(true) // it is on the disk already
+	o.offered.Store(true) // already on disk
 	o.counts.FromDisk.Add(1)
 	return o
 }
 
-// read returns the record of one variant, and false if there is none.
+// read returns a variant's record and whether it exists.
 func (d *diskTier) read(ctx context.Context, key cacheKey, variant string) (proto.HTTPObject, bool) {
 	id, err := d.identify(ctx)
 	if err != nil {
@@ -174,8 +173,7 @@ func (d *diskTier) read(ctx context.Context, key cacheKey, variant string) (prot
 	return record, err == nil
 }
 
-// identify returns the id of the store. After an error, the next call asks the store again, because a node may start before its
-// store.
+// identify returns the store's ID. Errors are not cached, because a node may start before its store.
 func (d *diskTier) identify(ctx context.Context) (string, error) {
 	if id := d.id.Load(); id != nil {
 		return *id, nil
@@ -189,7 +187,7 @@ func (d *diskTier) identify(ctx context.Context) (string, error) {
 	return id, err
 }
 
-// diskKey returns the key of a file. It quotes the parts, so that no two objects share a key.
+// diskKey returns an object's file key. The parts are quoted to avoid collisions.
 func diskKey(storeID string, key cacheKey, variant string) string {
 	return fmt.Sprintf("%q %q %q %q", storeID, key.tenant, key.url, variant)
 }

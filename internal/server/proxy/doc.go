@@ -1,25 +1,26 @@
-// Package proxy is a caching reverse proxy. The proxies of all nodes work as one cache: they share fetches and purges.
+// Package proxy implements a caching reverse proxy. The proxies on all nodes act as a single cache, sharing fetches and
+// purges.
 //
-// Package httpcache decides what may be stored and reused. This package stores, fetches and answers:
+// Package httpcache makes the caching decisions; this package stores, fetches and serves:
 //
-//	Serve                  serve.go      refuses malformed requests, answers PURGE
+//	Serve                  serve.go      rejects malformed requests, handles PURGE
 //	│
-//	├─ lookup              lookup.go     finds the response in memory, checks purges, asks the policy
-//	│  └─ answer           answer.go     a hit: answered from memory
+//	├─ lookup              lookup.go     looks in memory, checks purges, consults the policy
+//	│  └─ answer           answer.go     a hit: served from memory
 //	│
-//	└─ forward             forward.go    a miss, or a write: through httputil.ReverseProxy, whose transport is
+//	└─ forward             forward.go    a miss or a write: via httputil.ReverseProxy, whose transport is
 //	   │
-//	   RoundTrip           transport.go  requests for one page share one fetch, a flight (flight.go)
+//	   RoundTrip           transport.go  collapses concurrent requests into one flight (flight.go)
 //	   │
-//	   run, fetch          fetch.go      fetches the response for all requests that wait. It tries, in this order:
-//	   ├─ fetchFromDisk    disktier.go     the disk of this node
-//	   ├─ fetchFromPeer    peer.go         another node that has the response or is fetching it
+//	   run, fetch          fetch.go      fetches the response for all waiters, trying in order:
+//	   ├─ fetchFromDisk    disktier.go     the local disk
+//	   ├─ fetchFromPeer    peer.go         a peer that has the response or is fetching it
 //	   └─ fetchFromOrigin  fetch.go        the origin (origin.go)
 //	   │
-//	   receive             fetch.go      reads the body into a spool (spool.go), from which all clients read at once,
-//	                                     and puts the response into memory (memory.go)
+//	   receive             fetch.go      streams the body to all clients through a spool (spool.go)
+//	                                     and caches the response in memory (memory.go)
 //
-// Each stored response has the purge epoch that this node knew when its fetch began. A purge writes a stamp with a higher epoch
-// for each scope, which is a set of responses (scopes.go, package purge). The stamp makes all older responses in the scope
-// unusable: in memory, on disk, on all nodes, and in fetches that are still running.
+// Every stored response carries the purge epoch at which its fetch began. A purge records a higher epoch for each of
+// its scopes, which are sets of responses (see package purge). This invalidates all older responses in the scope on
+// every node, whether in memory, on disk or in flight.
 package proxy

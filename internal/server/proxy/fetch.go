@@ -13,15 +13,15 @@ import (
 )
 
 var (
-	// errNotShared ends a flight if another node has found that responses for this URL are not shared. Each request then
-	// fetches its own response.
+	// errNotShared ends a flight when a peer reports that responses for the URL are not shareable. Each request then
+	// fetches its own.
 	errNotShared = errors.New("responses for this URL are not shared")
-	errBrokenOff = errors.New("the response of the origin broke off")
+	errTruncated = errors.New("origin response truncated")
 )
 
-// run carries out a flight: it fetches the response, hands it to the requests that wait, and stores it.
+// run executes a flight: it fetches the response, delivers it to the waiters and stores it.
 func (p *Proxy) run(m *miss, f *flight, out *http.Request) {
-	// The fetch continues if the client disconnects: other requests may wait for it, and the response will be stored.
+	// The fetch outlives the client, since other requests may be waiting and the response will be cached.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(out.Context()))
 	f.cancel = cancel
 	defer context.AfterFunc(p.life, cancel)()
@@ -32,12 +32,12 @@ func (p *Proxy) run(m *miss, f *flight, out *http.Request) {
 	result, err := p.fetch(ctx, m, f, out)
 	switch r := result.(type) {
 	case *ownResponse:
-		context.AfterFunc(out.Context(), cancel) // only this client can use the response, so the fetch ends with its request
+		context.AfterFunc(out.Context(), cancel) // not shareable, so cancel along with the request
 		p.closeFlight(f)
 		f.finish(r, nil)
 	case *streamingResponse:
 		defer cancel()
-		r.first, _ = r.body.reader(out.Context()) // succeeds: nothing has been dropped yet
+		r.first, _ = r.body.reader(out.Context()) // cannot fail: nothing has been dropped yet
 		f.finish(r, nil)
 		f.kept = p.receive(m, f, r)
 	default:
@@ -47,15 +47,15 @@ func (p *Proxy) run(m *miss, f *flight, out *http.Request) {
 	}
 }
 
-// recoverFlight ends a flight whose fetch has panicked. Without it, the response of an origin could crash the node.
+// recoverFlight fails a flight whose fetch panicked, so that an origin response cannot crash the node.
 func (p *Proxy) recoverFlight(f *flight) {
 	cause := recover()
 	if cause == nil {
 		return
 	}
 	f.cancel()
-	p.opts.Logger.Error("a fetch has panicked; this is a bug in klatch", zap.Any("cause", cause), zap.Stack("stack"))
-	err := fmt.Errorf("the fetch has panicked: %v", cause)
+	p.opts.Logger.Error("panic during fetch; this is a bug in klatch", zap.Any("cause", cause), zap.Stack("stack"))
+	err := fmt.Errorf("fetch panicked: %v", cause)
 	if r, ok := f.result.(*streamingResponse); ok { // clients are already reading the body
 		r.body.finish(err)
 		return
@@ -63,14 +63,14 @@ func (p *Proxy) recoverFlight(f *flight) {
 	f.finish(nil, err)
 }
 
-// fetch looks for the response in memory, on disk and on the other nodes. If none has it, fetch asks the origin.
+// fetch tries memory, the disk, peers and finally the origin.
 func (p *Proxy) fetch(ctx context.Context, m *miss, f *flight, out *http.Request) (result, error) {
 	if m.fetchAlone || m.reload {
 		return p.fetchFromOrigin(ctx, m, f, out)
 	}
 	request := m.client.Header
-	if e := p.memory.get(m.key); e != nil { // another request may have stored the response since lookup
-		if o := e.find(request); o != m.stored && p.answersNow(o, request) {
+	if e := p.memory.get(m.key); e != nil { // may have been stored since lookup
+		if o := e.find(request); o != m.stored && p.servable(o, request) {
 			return &wholeResponse{object: o, source: "memory"}, nil
 		}
 	}
@@ -90,13 +90,13 @@ func (p *Proxy) fetch(ctx context.Context, m *miss, f *flight, out *http.Request
 	return p.fetchFromOrigin(ctx, m, f, out)
 }
 
-// fetchFromOrigin sends the request to the origin, or asks the origin whether the stored response is still valid.
+// fetchFromOrigin forwards the request to the origin, conditionally if there is a stored response.
 func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *http.Request) (result, error) {
 	request := out.Clone(ctx)
 	switch {
 	case m.stored != nil:
 		request.Header = httpcache.Conditional(out.Header, m.stored.Response)
-	case !m.fetchAlone: // a whole response can answer all requests; the client's own conditions are checked later
+	case !m.fetchAlone: // fetch a full, shareable response; client preconditions are evaluated later
 		request.Header.Del("If-None-Match")
 		request.Header.Del("If-Modified-Since")
 	}
@@ -118,17 +118,18 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 		if validated := p.validated(m, f, exchange); validated != nil {
 			return validated, nil
 		}
-		// The 304 is about another response than the stored one. Ask again, without conditions.
+		// The 304 does not match the stored response. Retry unconditionally.
 		p.replace(m.key, m.stored, nil)
 		m.stored = nil
 		return p.fetchFromOrigin(ctx, m, f, out)
-	case m.stored != nil && (response.StatusCode >= http.StatusInternalServerError || httpcache.AboutRequest(response.StatusCode)):
+	case m.stored != nil &&
+		(response.StatusCode >= http.StatusInternalServerError || httpcache.AboutRequest(response.StatusCode)):
 		return p.useStale(m, response, nil)
 	}
 	return p.received(m, f, response, exchange)
 }
 
-// validated updates the stored response with the fields of a 304. It returns nil if the 304 is about another response.
+// validated updates the stored response from a 304. It returns nil if the 304 does not match.
 func (p *Proxy) validated(m *miss, f *flight, exchange httpcache.Exchange) result {
 	answer, keep := p.opts.Policy.Freshen(m.stored.Response, exchange)
 	if answer == nil {
@@ -139,10 +140,10 @@ func (p *Proxy) validated(m *miss, f *flight, exchange httpcache.Exchange) resul
 	case answer:
 		p.replace(m.key, m.stored, own)
 		return &wholeResponse{object: own}
-	case m.stored.Response: // the update is only for this client
+	case m.stored.Response: // the update applies only to this client
 		f.separate = m.credentials
 		return &ownResponse{object: own}
-	case nil: // the origin forbids to store the response any longer
+	case nil: // no longer storable
 		p.replace(m.key, m.stored, nil)
 		p.dontShare(m, f)
 		return &ownResponse{object: own}
@@ -152,12 +153,11 @@ func (p *Proxy) validated(m *miss, f *flight, exchange httpcache.Exchange) resul
 	return &wholeResponse{object: shared, own: own}
 }
 
-// maxAwaited is the largest body, in bytes, that the node receives whole before it answers the client. The node does this only
-// if it has a stale response: if the new body breaks off, the client gets the stale response. A spool always has memory for
-// this many bytes.
+// maxAwaited is the largest body, in bytes, that is buffered in full before responding. This is done only when a stale
+// response is available to fall back on if the body is truncated. A spool can always hold this much.
 const maxAwaited = minSpool
 
-// received decides whether a new response is stored, and who may use it.
+// received decides whether to store and share a new response.
 func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange httpcache.Exchange) (result, error) {
 	storage := p.opts.Policy.Store(exchange)
 	tooLong := response.ContentLength > int64(p.opts.MaxObject)
@@ -184,11 +184,11 @@ func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange h
 	if o := p.receive(m, f, r); o != nil {
 		return &wholeResponse{object: o, cookies: response.Header["Set-Cookie"]}, nil
 	}
-	return p.useStale(m, nil, errBrokenOff)
+	return p.useStale(m, nil, errTruncated)
 }
 
-// useStale handles an error of the origin. If the policy allows it, useStale returns the stored response. Otherwise it returns the
-// origin's response, or err if there is no response.
+// useStale handles an origin failure. It returns the stored response if the policy allows, and otherwise the origin's
+// response, or err if there is none.
 func (p *Proxy) useStale(m *miss, response *http.Response, err error) (result, error) {
 	action, status := httpcache.Fetch, 0
 	if response != nil {
@@ -211,8 +211,8 @@ func (p *Proxy) useStale(m *miss, response *http.Response, err error) (result, e
 	return &staleResponse{object: m.stored, status: status}, nil
 }
 
-// receive reads a body to its end and stores the response. It does not store a response that was purged during the fetch. It returns
-// nil if the body broke off or was too long.
+// receive reads the body and stores the response, unless it was purged during the fetch. It returns nil if the body was
+// truncated or too large.
 func (p *Proxy) receive(m *miss, f *flight, r *streamingResponse) (kept *object) {
 	defer r.original.Body.Close()
 	r.body.fill(r.original.Body, r.original.ContentLength, func(whole []byte) *object {
@@ -231,8 +231,8 @@ func (p *Proxy) receive(m *miss, f *flight, r *streamingResponse) (kept *object)
 	return kept
 }
 
-// dontShare is called if the response to a request is only for this request. The requests that wait for the flight then fetch
-// their own responses. For notSharedTime, new requests for the URL do the same.
+// dontShare marks a flight's response as not shareable. Its waiters fetch their own responses, as do new requests for
+// the URL for notSharedTime.
 func (p *Proxy) dontShare(m *miss, f *flight) {
 	f.separate = m.credentials
 	p.markNotShared(m)

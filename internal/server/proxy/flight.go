@@ -8,64 +8,64 @@ import (
 	"klatch/internal/sys/singleflight"
 )
 
-// flightKey is the key of a flight. Requests with the same key wait for one flight.
+// flightKey identifies a flight. Requests with the same key are collapsed.
 type flightKey struct {
 	cacheKey
-	variant string // the variant that the requests need; empty if the node does not know yet by which fields the responses vary
-	attempt int    // how many flights the requests have waited for in vain, although these were for the same variant
+	variant string // empty if the URL's Vary field is not yet known
+	attempt int    // earlier flights for this variant that yielded nothing usable
 }
 
-// flight is one fetch, with all requests that wait for it.
+// flight is an in-progress fetch shared by concurrent requests.
 type flight struct {
 	singleflight.Call // finishes when the response headers have arrived; the body may still be streaming
 
 	key    flightKey
-	epoch  uint64 // the purge epoch when the fetch began
-	cancel func() // ends the request to the origin
+	epoch  uint64 // purge epoch at the start of the fetch
+	cancel func() // cancels the origin request
 
 	result result // set before Finish
-	// separate decides what a waiting request does if it cannot use the result. If its credentials are at least as strong as
-	// separate, it fetches its own response. Otherwise it may wait for another flight.
+	// separate applies to waiters that cannot use the result. Those with credentials at least this strong fetch their
+	// own response; the rest may join another flight.
 	separate httpcache.Credentials
 
-	done chan struct{} // closed when the body has arrived or broken off
-	kept *object       // the response with its whole body, or nil if there is none; set before done is closed
+	done chan struct{} // closed when the body is complete or has failed
+	kept *object       // the complete response, or nil; set before done is closed
 }
 
-// result is the response that a fetch has brought: a *wholeResponse, *staleResponse, *streamingResponse or *ownResponse.
+// result is the outcome of a fetch: a *wholeResponse, *staleResponse, *streamingResponse or *ownResponse.
 type result interface{ isResult() }
 
-// wholeResponse is a response whose whole body has arrived. It may answer all requests that it matches.
+// wholeResponse is a fully received response. It can be served to any matching request.
 type wholeResponse struct {
 	object *object
-	source string // memory, disk or node; empty if the origin has just sent or validated the object
+	source string // memory, disk or node; empty if just fetched or revalidated
 
-	// Own and cookies are only for the request that started the flight.
-	own     *object  // if not nil, the response for this request: the 304 had fields for this client alone
-	cookies []string // Set-Cookie of the origin's response
+	// own and cookies apply only to the request that started the flight.
+	own     *object  // overrides object if the 304 had client-specific fields
+	cookies []string // the origin's Set-Cookie values
 }
 
-// staleResponse is a stored response that is used because the origin has failed.
+// staleResponse is a stored response served because the origin failed.
 type staleResponse struct {
 	object *object
 	status int // the origin's status, or 0 if there was no response
 }
 
-// streamingResponse is a response whose body is still arriving. It is stored when the body is whole.
+// streamingResponse is a response whose body is still arriving. It is stored once complete.
 type streamingResponse struct {
 	stored   *httpcache.Response
-	replaced *object // the stored response if it was still fresh when a client reloaded it, or nil
-	shared   bool    // whether the response may answer requests that have waited
+	replaced *object // the still-fresh response being reloaded, or nil
+	shared   bool    // may be served to waiters
 	original *http.Response
-	trailer  http.Header // the names of the trailers
+	trailer  http.Header // declared trailer names
 	body     *spool
-	first    *spoolReader // reads body for the request that started the flight; made before the spool drops any bytes
+	first    *spoolReader // the initiator's reader, created before the spool drops any bytes
 }
 
-// ownResponse is for the request that started the flight, and for no other.
+// ownResponse is private to the request that started the flight.
 type ownResponse struct {
 	response *http.Response
-	object   *object // set instead of response if the origin has validated a stored response
+	object   *object // set instead of response after a revalidation
 	reason   string  // why the response is not stored
 }
 
@@ -81,17 +81,17 @@ func (p *Proxy) newFlight(key flightKey, epoch uint64) *flight {
 	}
 }
 
-// closeFlight stops further requests from joining f. Call it before a client has the whole response: otherwise its
-// next request could join the same flight, and a reload would get the old page.
+// closeFlight stops further requests from joining f. Call it before any client has the full response, or that client's
+// reload could rejoin the flight and get the old page.
 func (p *Proxy) closeFlight(f *flight) { p.flights.Remove(f.key, f) }
 
-// finish hands the result, or the error, to all requests that wait.
+// finish delivers the result or error to all waiters.
 func (f *flight) finish(r result, err error) {
 	f.result = r
 	f.Finish(err)
 }
 
-// wait waits until a channel is closed or ctx ends.
+// wait blocks until done is closed or ctx is done.
 func wait(ctx context.Context, done <-chan struct{}) error {
 	select {
 	case <-done:

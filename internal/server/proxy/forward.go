@@ -14,7 +14,7 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// forward answers a miss. [httputil.ReverseProxy] handles the protocol, and calls [Proxy.RoundTrip] to get the response.
+// forward handles a miss. [httputil.ReverseProxy] implements the protocol and calls [Proxy.RoundTrip] for the response.
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
 	p.countsOf(m.site.Tenant).Miss(m.reason)
 	m.answer = w.Header()
@@ -34,7 +34,7 @@ func (p *Proxy) newReverseProxy() *httputil.ReverseProxy {
 			closeAfterUpload(m.client, m.answer)
 			stopPacing(m.client)
 			if response.Header["Content-Type"] == nil {
-				m.answer["Content-Type"] = nil // stops net/http from guessing the type
+				m.answer["Content-Type"] = nil // disable content sniffing
 			}
 			return nil
 		},
@@ -42,10 +42,10 @@ func (p *Proxy) newReverseProxy() *httputil.ReverseProxy {
 	}
 }
 
-// rewrite sends a request to its origin, but keeps the host that the client asked for. The response may depend on this host,
-// and the cache key includes it.
+// rewrite directs a request to its origin. It preserves the client's Host, which may affect the response and is part of
+// the cache key.
 func (p *Proxy) rewrite(r *httputil.ProxyRequest) {
-	query := r.In.URL.RawQuery // SetURL drops the parts that net/url cannot parse, but the cache key includes them
+	query := r.In.URL.RawQuery // SetURL drops unparsable parts, but they are in the cache key
 	r.SetURL(missOf(r.In).site.Origin)
 	r.Out.URL.RawQuery = query
 	p.setForwarded(r)
@@ -53,7 +53,7 @@ func (p *Proxy) rewrite(r *httputil.ProxyRequest) {
 	r.Out.Header.Add("Via", p.via)
 }
 
-// writeOriginError answers the client if there is no response from the origin.
+// writeOriginError writes the error response for a failed origin request.
 func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err error) {
 	m := missOf(r)
 	closeAfterUpload(m.client, w.Header())
@@ -62,7 +62,7 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 		return
 	}
 	if r.Context().Err() != nil {
-		w.WriteHeader(http.StatusBadGateway) // the client has gone and will not see it
+		w.WriteHeader(http.StatusBadGateway) // the client has already disconnected
 		return
 	}
 	if body, ok := m.client.Body.(*upload); ok && body.broken.Load() {
@@ -74,9 +74,11 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 	if errors.Is(err, errOriginBusy) {
 		failed = originBusy
 	} else if errors.Is(err, errMustValidate) || isTimeout(err) {
-		failed.Name, failed.Status, failed.Title = "origin-timeout", http.StatusGatewayTimeout, "The origin does not answer in time"
+		failed.Name, failed.Status = "origin-timeout", http.StatusGatewayTimeout
+		failed.Title = "The origin timed out"
 	}
-	p.opts.Logger.Warn("the origin failed", zap.String("tenant", m.site.Tenant), zap.String("origin", m.site.Origin.Redacted()), zap.Error(err))
+	p.opts.Logger.Warn("the origin failed",
+		zap.String("tenant", m.site.Tenant), zap.String("origin", m.site.Origin.Redacted()), zap.Error(err))
 	failed.Write(w)
 }
 
@@ -87,21 +89,26 @@ func isTimeout(err error) bool {
 
 var (
 	originUnreachable = problem.Problem{
-		Name: "origin-unreachable", Status: http.StatusBadGateway, Title: "The origin does not answer", RetryAfter: 1,
-		Detail: "The server behind this proxy does not accept connections, breaks them or is too slow. Try again. If it keeps failing, check that the server runs at the origin address that this node is configured with.",
+		Name: "origin-unreachable", Status: http.StatusBadGateway, Title: "The origin is unreachable", RetryAfter: 1,
+		Detail: "The server behind this proxy does not accept connections, breaks them or is too slow. " +
+			"Try again. If it keeps failing, check that the server runs at the origin address " +
+			"that this node is configured with.",
 	}
 	originBusy = problem.Problem{
-		Name: "origin-busy", Status: http.StatusServiceUnavailable, Title: "All connections to the origin are in use", RetryAfter: 1,
-		Detail: "This node has reached its limit of connections to the server behind it. Try again. If it keeps failing, check whether the server is slow, or raise --origin-connections.",
+		Name: "origin-busy", Status: http.StatusServiceUnavailable, Title: "All connections to the origin are in use",
+		RetryAfter: 1,
+		Detail: "This node has reached its limit of connections to the server behind it. Try again. " +
+			"If it keeps failing, check whether the server is slow, or raise --origin-connections.",
 	}
 	clientSlow = problem.Problem{
 		Name: "client-slow", Status: http.StatusRequestTimeout, Title: "The body of the request came too slowly",
-		Detail: "Send it again over a faster connection. The node's setting client.min-rate is the least number of bytes per second.",
+		Detail: "Send it again over a faster connection. " +
+			"The node's setting client.min-rate is the least number of bytes per second.",
 	}
 )
 
-// errMustValidate is returned when the origin does not answer, and the stored response must not be used without validation (RFC
-// 9111, section 5.2.2.2).
+// errMustValidate is returned when the origin is unreachable and the stored response requires revalidation (RFC 9111,
+// section 5.2.2.2).
 var errMustValidate = errors.New("the stored response must not be used without validation")
 
 const bufferBytes = 32 << 10

@@ -9,15 +9,17 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// The origin must answer exactly the request that the cache key describes. Otherwise a client could make the cache store another page
-// under the URL, and other clients would get that page. The checks in this file and in client.go prevent that.
+// The checks in this file and in client.go prevent cache poisoning. The origin must see exactly the request that the
+// cache key describes, or a client could get a different page stored under the URL.
 
-// isAmbiguous reports whether the origin could read the target of a request differently from this node. There are three cases:
-//   - x:name, which is not a path;
-//   - a query with a space, which HTTP/2 allows, but which ends the target in HTTP/1.1;
-//   - a query with a #, where many servers end the URL.
+// isAmbiguous reports whether the origin might parse the request target differently than the proxy. That is the case
+// for:
+//   - an opaque target such as x:name;
+//   - a space in the query, which HTTP/2 allows but which terminates the target in HTTP/1.1;
+//   - a # in the query, where many servers truncate the URL.
 func isAmbiguous(r *http.Request) bool {
-	return r.URL.Opaque != "" || strings.IndexByte(r.URL.RawQuery, ' ') >= 0 || strings.IndexByte(r.URL.RawQuery, '#') >= 0
+	return r.URL.Opaque != "" ||
+		strings.IndexByte(r.URL.RawQuery, ' ') >= 0 || strings.IndexByte(r.URL.RawQuery, '#') >= 0
 }
 
 var ambiguousTarget = problem.Problem{
@@ -25,18 +27,20 @@ var ambiguousTarget = problem.Problem{
 	Detail: "Ask for a path that begins with /. Write a space as %20 and # as %23.",
 }
 
-// wantsH2C reports whether a request asks for HTTP/2 without TLS. After such an upgrade, the client could send requests to the
-// origin that the proxy cannot see.
+// wantsH2C reports whether a request asks to upgrade to cleartext HTTP/2, which would let the client tunnel requests
+// past the proxy.
 func wantsH2C(header http.Header) bool {
-	return slices.ContainsFunc(header["Upgrade"], func(line string) bool { return strings.Contains(strings.ToLower(line), "h2c") })
+	return slices.ContainsFunc(header["Upgrade"], func(line string) bool {
+		return strings.Contains(strings.ToLower(line), "h2c")
+	})
 }
 
-// removesFields reports whether the Connection field removes unusual fields from the request (RFC 9110, section 7.6.1). The origin does
-// not see these fields, but Vary may name them. So the response must not be stored.
+// removesFields reports whether Connection marks unusual request fields as hop-by-hop (RFC 9110, section 7.6.1). The
+// origin never sees those fields but may list them in Vary, so the response must not be stored.
 func removesFields(header http.Header) bool {
 	for _, line := range header["Connection"] {
 		if strings.EqualFold(line, "keep-alive") || strings.EqualFold(line, "close") {
-			continue // the fast path for browsers
+			continue // fast path for browsers
 		}
 		for name := range strings.SplitSeq(line, ",") {
 			switch name = textproto.CanonicalMIMEHeaderKey(textproto.TrimString(name)); name {
@@ -51,11 +55,11 @@ func removesFields(header http.Header) bool {
 	return false
 }
 
-// maxVisits limits loops (RFC 9110, section 7.6.3). If a request has already passed this node maxVisits times, the node refuses
-// the request. The limit is more than one, because a node of another cluster may have the same name.
+// maxVisits is the number of passes through this node after which a request is rejected as a loop (RFC 9110, section
+// 7.6.3). It is greater than one because a node in another cluster may have the same name.
 const maxVisits = 3
 
-// visits returns how often a request has passed this node before. It counts this node in the Via field.
+// visits counts the occurrences of this node in the Via field.
 func (p *Proxy) visits(header http.Header) (visits int) {
 	for _, line := range header["Via"] {
 		visits += strings.Count(line+",", p.via+",")

@@ -7,8 +7,8 @@ import (
 	"klatch/httpcache"
 )
 
-// updateFromHead updates the stored response for a URL from the answer to a HEAD request. If the answer shows that the stored
-// response is outdated, updateFromHead removes it (RFC 9111, section 4.3.5).
+// updateFromHead freshens the stored response from a HEAD response, or removes it if it is outdated (RFC 9111, section
+// 4.3.5).
 func (p *Proxy) updateFromHead(m *miss, response *http.Response, requested time.Time) {
 	if m.client.Method != http.MethodHead || m.stored == nil {
 		return
@@ -22,7 +22,7 @@ func (p *Proxy) updateFromHead(m *miss, response *http.Response, requested time.
 	case nil:
 		p.replace(m.key, m.stored, nil)
 	default:
-		// The body is still the old one, so the object keeps its old epoch. If it was purged since then, it stays purged.
+		// The body is unchanged, so keep its epoch; any purge since then still applies.
 		p.replace(m.key, m.stored, p.newObject(m.key, updated, m.stored.body, m.stored.epoch.Load()))
 	}
 }

@@ -8,25 +8,23 @@ import (
 	"github.com/hashicorp/golang-lru/simplelru"
 )
 
-// maxLeases is the largest number of leases that a node remembers. Each lease takes about 200 bytes, because the node stores
-// only a hash of the URL.
+// maxLeases bounds the lease table. An entry takes about 200 bytes, since only a hash of the URL is stored.
 const maxLeases = 1 << 17
 
-// lease names the node that has an object or is fetching it. Other nodes ask this node before they ask the origin, which saves
-// fetches. Unlike the lease of a session, it is not a lock: if the holder does not answer quickly, the other nodes fetch the
-// object themselves.
+// lease identifies the node that has an object or is fetching it. Peers try that node before the origin. Unlike a
+// session lease, it is not a lock: if the holder is slow to reply, peers fetch the object themselves.
 type lease struct {
 	Number uint64
 	Node   string
 }
 
-// leases are the leases that this node has granted.
+// leases tracks the leases granted by this node.
 type leases struct {
 	seed maphash.Seed
 
 	mu      sync.Mutex     // guards all fields below
-	granted *simplelru.LRU // the lease of each object, by the hash of the object; a hash collision costs one more fetch
-	last    uint64         // the number of the newest lease
+	granted *simplelru.LRU // by object hash; a collision costs one extra fetch
+	last    uint64         // most recent lease number
 }
 
 func newLeases() *leases {
@@ -34,11 +32,9 @@ func newLeases() *leases {
 	return &leases{granted: granted, seed: maphash.MakeSeed()}
 }
 
-// grant returns the lease for an object. If another node already has the lease, grant returns that lease. Otherwise the asking
-// node gets a new lease.
+// grant returns an object's lease: the existing one if another node holds it, or else a new one for the caller.
 //
-// If the holder no longer has the object, the asking node asks again, with the number of the holder's lease in q.Not. The asking
-// node then gets a new lease too.
+// If the holder no longer has the object, the caller retries with that lease's number in q.Not to take it over.
 func (l *leases) grant(_ context.Context, q peerRequest) (lease, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

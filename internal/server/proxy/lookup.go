@@ -7,24 +7,24 @@ import (
 	"klatch/httpcache"
 )
 
-// lookupResult has the stored response for a request, and the decision of the policy.
+// lookupResult is the stored response for a request and the policy's decision.
 type lookupResult struct {
 	key      cacheKey
-	heard    uint64  // the highest purge epoch that this node knows
-	epoch    uint64  // the purge epoch in the store, for the response that will be fetched; not set for hits
-	known    bool    // whether this node knows the purges; if not, it may not use or store any response
-	entry    *entry  // what memory has for the URL, or nil
-	object   *object // the stored response to use or to validate, or nil
+	latest   uint64  // latest purge epoch known to this node
+	epoch    uint64  // the store's purge epoch, for the fetch; not set on hits
+	known    bool    // purge state is available; if not, the cache is bypassed
+	entry    *entry  // the URL's in-memory entry, or nil
+	object   *object // response to serve or revalidate, or nil
 	decision httpcache.Decision
-	purged   bool // a stored response was found, but it has been purged
+	purged   bool // a stored response was found but had been purged
 	now      time.Time
 }
 
-// lookup finds the stored response for a request, and asks the policy what to do with it.
+// lookup finds the stored response for a request and applies the policy.
 func (p *Proxy) lookup(r *http.Request, site *Site) lookupResult {
 	found := lookupResult{key: cacheKey{site.Tenant, httpcache.Key(p.schemeOf(r), r.Host, r.URL)}, now: p.opts.Now()}
 	var err error
-	if found.heard, err = p.opts.Purges.Latest(r.Context(), site.Tenant); err != nil {
+	if found.latest, err = p.opts.Purges.Latest(r.Context(), site.Tenant); err != nil {
 		return found.withoutPurges()
 	}
 	found.known = true
@@ -33,7 +33,8 @@ func (p *Proxy) lookup(r *http.Request, site *Site) lookupResult {
 	if e != nil {
 		found.entry, found.object = e, e.find(r.Header)
 	}
-	if found.object != nil && found.object.softEpoch.Load() < found.heard { // there was a purge since the last check of this object
+	// Recheck only if there has been a purge since the last check.
+	if found.object != nil && found.object.softEpoch.Load() < found.latest {
 		p.checkPurged(&found)
 	}
 	if found.object != nil {
@@ -51,14 +52,15 @@ func (p *Proxy) lookup(r *http.Request, site *Site) lookupResult {
 	return found
 }
 
-// withoutPurges returns the result for the case that this node cannot find out what was purged. The request then bypasses the
-// cache.
+// withoutPurges returns a result that bypasses the cache, for when purge state is unavailable.
 func (found lookupResult) withoutPurges() lookupResult {
-	return lookupResult{key: found.key, now: found.now, decision: httpcache.Decision{Action: httpcache.Fetch, Forward: httpcache.Bypass}}
+	return lookupResult{
+		key: found.key, now: found.now,
+		decision: httpcache.Decision{Action: httpcache.Fetch, Forward: httpcache.Bypass},
+	}
 }
 
-// checkPurged checks whether the found object was purged. A purged object is removed. After a soft purge, the object becomes
-// stale.
+// checkPurged drops the found object if it was purged, or marks it stale if it was soft-purged.
 func (p *Proxy) checkPurged(found *lookupResult) {
 	o := found.object
 	switch {
@@ -67,18 +69,18 @@ func (p *Proxy) checkPurged(found *lookupResult) {
 		found.object, found.purged = nil, true
 	case p.softPurged(o):
 		stale := p.newObject(found.key, o.Expire(found.now), o.body, o.epoch.Load())
-		stale.softEpoch.Store(found.heard)
+		stale.softEpoch.Store(found.latest)
 		p.keep(found.key, stale)
 		found.object = stale
 	}
 }
 
-// softPurged reports whether a soft purge has made an object stale.
+// softPurged reports whether a soft purge applies to o.
 func (p *Proxy) softPurged(o *object) bool {
 	return !p.opts.Purges.Alive(o.counts.tenant, o.softEpoch.Load(), o.softScopes...)
 }
 
-// alive returns false if this node knows of a purge that removes the object.
+// alive reports whether o is unaffected by all hard purges known to this node.
 func (p *Proxy) alive(o *object) bool {
 	return p.opts.Purges.Alive(o.counts.tenant, o.epoch.Load(), o.scopes...)
 }

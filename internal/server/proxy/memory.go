@@ -13,12 +13,12 @@ import (
 	"klatch/httpcache"
 )
 
-// cacheKey is the key for all responses of one URL: a tenant, and the URL as httpcache.Key returns it.
+// cacheKey identifies all variants of a URL within a tenant. The url is a result of httpcache.Key.
 type cacheKey struct{ tenant, url string }
 
 func (k cacheKey) parse() *url.URL {
 	target, err := url.Parse(k.url)
-	if err != nil { // cannot happen: the URL has been parsed before
+	if err != nil { // cannot happen: the URL was parsed before
 		return &url.URL{Path: "/"}
 	}
 	return target
@@ -28,36 +28,37 @@ func (k cacheKey) parse() *url.URL {
 type object struct {
 	*httpcache.Response
 	body       []byte
-	variant    string   // the result of Response.Variant
+	variant    string   // cached Response.Variant
 	scopes     []string // a purge of any of these removes the object
 	softScopes []string // a soft purge of any of these makes the object stale
-	counts     *counts  // the counters of the object's tenant
+	counts     *counts  // the tenant's counters
 
-	// The node has checked the object against all purges up to epoch, and against all soft purges up to softEpoch. Both start
-	// with the purge epoch at the beginning of the fetch.
+	// epoch and softEpoch are the purge epochs up to which the object has been checked against hard and soft purges.
+	// Both start at the epoch at which the fetch began.
 	epoch, softEpoch atomic.Uint64
 
 	pins        pins
-	via         []string                  // the Via field of answers from this object
-	status      atomic.Pointer[hitStatus] // the Cache-Status field of the latest hits; nil before the first hit
-	offered     atomic.Bool               // whether the object was offered to the disk tier
-	outdated    atomic.Bool               // whether the disk tier must not keep the object
-	nextRefresh atomic.Int64              // the earliest time for the next refresh in the background, in Unix nanoseconds
+	via         []string                  // Via field for hits
+	status      atomic.Pointer[hitStatus] // Cache-Status of the latest hit; nil before the first
+	offered     atomic.Bool               // already offered to the disk tier
+	outdated    atomic.Bool               // the disk tier must discard it
+	nextRefresh atomic.Int64              // earliest next background refresh, in Unix nanoseconds
 }
 
-// entry has the stored objects of one URL. It is immutable.
+// entry holds the stored objects for one URL. It is immutable.
 type entry struct {
-	objects   []*object             // the variants, the latest first
-	responses []*httpcache.Response // of the objects, in the same order
+	objects   []*object             // variants, newest first
+	responses []*httpcache.Response // parallel to objects
 
-	// Responses for some URLs cannot be shared (in other caches: hit-for-miss). Until notSharedUntil, each request for such a
-	// URL fetches its own response. Until notSharedKnownUntil, this applies only to requests with credentials.
+	// Hit-for-miss markers. Request collapsing is disabled for all requests until notSharedUntil, and for requests with
+	// credentials until notSharedKnownUntil.
 	notSharedUntil, notSharedKnownUntil time.Time
 }
 
-// notShared reports whether each request with these credentials must fetch its own response.
+// notShared reports whether collapsing is disabled for requests with the given credentials.
 func (e *entry) notShared(credentials httpcache.Credentials, now time.Time) bool {
-	return e != nil && (now.Before(e.notSharedUntil) || credentials != httpcache.Anonymous && now.Before(e.notSharedKnownUntil))
+	return e != nil &&
+		(now.Before(e.notSharedUntil) || credentials != httpcache.Anonymous && now.Before(e.notSharedKnownUntil))
 }
 
 // find returns the object that matches a request's header, or nil.
@@ -70,21 +71,21 @@ func (e *entry) find(request http.Header) *object {
 }
 
 const (
-	// maxVariants is the largest number of stored responses for one URL. Together they may take 1/variantShare of the memory.
-	// The limits are necessary because any client can cause new variants if the origin sends Vary.
+	// maxVariants limits the variants per URL, which together may also use at most 1/variantShare of memory. Any client
+	// can create new variants if the origin sends Vary.
 	maxVariants  = 64
 	variantShare = 16
-	// notSharedTime is how long the proxy remembers that responses for a URL cannot be shared.
+	// notSharedTime is the lifetime of a hit-for-miss marker.
 	notSharedTime = 2 * time.Minute
-	// entryOverhead is roughly the size of an entry without its objects, in bytes.
+	// entryOverhead is the approximate size of an empty entry in bytes.
 	entryOverhead = 512
 )
 
-// memory has the objects of one node. Their total size is limited.
+// memory is a node's size-bounded in-memory object cache.
 type memory struct {
 	entries   *otter.Cache[cacheKey, *entry]
 	evictions *atomic.Uint64
-	maxURL    int // the limit for the total size of all variants of one URL, in bytes
+	maxURL    int // byte limit for all variants of one URL
 }
 
 func newMemory(maxBytes uint64) (memory, error) {
@@ -105,13 +106,13 @@ func newMemory(maxBytes uint64) (memory, error) {
 		},
 	})
 	if err != nil {
-		return memory{}, fmt.Errorf("memory of the proxy: %w", err)
+		return memory{}, fmt.Errorf("create proxy memory cache: %w", err)
 	}
 	return memory{entries, evictions, int(maxBytes / variantShare)}, nil
 }
 
 func (o *object) size() int {
-	const perScope = 16 // a string's header
+	const perScope = 16 // string header
 	size := len(o.body) + o.Response.Size()
 	for _, scopes := range [][]string{o.scopes, o.softScopes} {
 		for _, scope := range scopes {
@@ -127,8 +128,8 @@ func (m memory) get(key cacheKey) *entry {
 	return e
 }
 
-// put stores an object. It replaces the object with the same variant, unless that object is newer. Until the time notShared,
-// each request for the URL fetches its own response.
+// put stores o, replacing any object with the same variant unless that one is newer. Request collapsing for the URL is
+// disabled until notShared.
 func (m memory) put(key cacheKey, o *object, notShared time.Time) {
 	m.entries.Compute(key, func(old *entry, found bool) (*entry, otter.ComputeOp) {
 		next := &entry{objects: []*object{o}, notSharedUntil: notShared}
@@ -150,8 +151,8 @@ func (m memory) put(key cacheKey, o *object, notShared time.Time) {
 	})
 }
 
-// limitVariants drops the objects that exceed the limits for one URL. The first object is new and always stays. Of the others,
-// the most recently used ones stay.
+// limitVariants enforces the per-URL limits by dropping the least recently used objects. The first object is the new
+// one and is always kept.
 func (m memory) limitVariants(objects []*object) []*object {
 	slices.SortStableFunc(objects[1:], func(a, b *object) int { return b.lastUsed().Compare(a.lastUsed()) })
 	size := 0
@@ -163,8 +164,8 @@ func (m memory) limitVariants(objects []*object) []*object {
 	return objects
 }
 
-// lastUsed returns the time of the last hit of an object. If the object had no hit, lastUsed returns the time one minute before
-// its arrival. So variants that a client has invented are removed before the variants in use.
+// lastUsed returns the time of o's last hit. Objects without hits are backdated to a minute before they arrived, so
+// that junk variants are evicted before those in use.
 func (o *object) lastUsed() time.Time {
 	if hit := o.status.Load(); hit != nil {
 		return hit.at
@@ -177,8 +178,8 @@ func (o *object) newerThan(other *object) bool {
 	return own > others || own == others && o.Requested.After(other.Requested)
 }
 
-// RaiseEpochs raises the epoch of each object of a tenant to the given epoch. It skips objects that were purged. After that,
-// the node no longer needs the stamps up to this epoch.
+// RaiseEpochs advances all of a tenant's unpurged objects to epoch, after which the purge generations up to that epoch
+// can be discarded.
 func (p *Proxy) RaiseEpochs(tenant string, epoch uint64) {
 	for key, e := range p.memory.entries.All() {
 		if key.tenant != tenant {
@@ -190,7 +191,7 @@ func (p *Proxy) RaiseEpochs(tenant string, epoch uint64) {
 			}
 			softPurged := p.softPurged(o)
 			raise(&o.epoch, epoch)
-			o.offered.Store(false) // write it again: the copy on disk has the old epoch
+			o.offered.Store(false) // rewrite it: the file has the old epoch
 			if !softPurged {
 				raise(&o.softEpoch, epoch)
 			}
@@ -198,7 +199,7 @@ func (p *Proxy) RaiseEpochs(tenant string, epoch uint64) {
 	}
 }
 
-// raise sets a value to at least epoch.
+// raise atomically increases value to at least epoch.
 func raise(value *atomic.Uint64, epoch uint64) {
 	for old := value.Load(); old < epoch && !value.CompareAndSwap(old, epoch); old = value.Load() {
 	}
@@ -221,8 +222,8 @@ func (m memory) drop(key cacheKey, o *object) {
 	})
 }
 
-// markNotShared remembers that responses for a URL cannot be shared. Until the given time, each request with at least these
-// credentials fetches its own response.
+// markNotShared sets a hit-for-miss marker: until the given time, requests with at least these credentials are not
+// collapsed.
 func (m memory) markNotShared(key cacheKey, credentials httpcache.Credentials, until time.Time) {
 	m.entries.Compute(key, func(old *entry, found bool) (*entry, otter.ComputeOp) {
 		next := entry{}

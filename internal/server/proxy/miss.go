@@ -6,24 +6,24 @@ import (
 	"klatch/httpcache"
 )
 
-// miss is a request that is not answered from memory.
+// miss is a request that cannot be served from memory.
 type miss struct {
 	site   *Site
-	client *http.Request     // as the client sent it
-	reason httpcache.Forward // why memory could not answer it
-	answer http.Header       // the header of the answer to the client; set by forward
+	client *http.Request     // the original request
+	reason httpcache.Forward // why it missed
+	answer http.Header       // the client's response header; set by forward
 
-	// The fields below are set only for requests whose response may be stored.
+	// The remaining fields are set only for cacheable requests.
 	cacheable   bool
 	credentials httpcache.Credentials
 	key         cacheKey
-	variant     string  // the variant that the request needs; empty if the node does not know by which fields the responses vary
-	epoch       uint64  // the purge epoch when the request arrived
-	stored      *object // a stale response that the origin may validate, or nil
-	fetchAlone  bool    // do not wait for the fetch of another request
-	reload      bool    // the client wants a response from the origin, not from another node
-	local       bool    // the other nodes would not hand over their response; see staysHere
-	purged      bool    // the response was in memory, but it has been purged
+	variant     string  // variant needed; empty if the URL's Vary field is unknown
+	epoch       uint64  // purge epoch when the request arrived
+	stored      *object // stale response to revalidate, or nil
+	fetchAlone  bool    // do not join another request's flight
+	reload      bool    // the client requires the origin; skip peers
+	local       bool    // peers would not share their response; see staysHere
+	purged      bool    // the cached response had been purged
 }
 
 func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {
@@ -39,7 +39,7 @@ func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {
 		m.local = m.local || staysHere(latest.Response, int64(len(latest.body)))
 	}
 	if p.visits(r.Header) > 0 {
-		m.fetchAlone = true // the request has passed this node before, so it could wait for its own fetch
+		m.fetchAlone = true // a looping request could deadlock on its own flight
 	}
 	if found.decision.Action == httpcache.Validate {
 		m.stored = found.object
@@ -49,13 +49,13 @@ func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {
 	return m
 }
 
-// isPersonal reports whether the response may be only for this request, because the request asks for a range or has
-// Authorization. If such a response cannot be shared, the responses to other requests for the URL may still be shared.
+// isPersonal reports whether the request has Range or Authorization. An unshareable response to such a request says
+// nothing about other requests for the URL.
 func (m *miss) isPersonal() bool {
 	return m.client.Header["Range"] != nil || m.credentials == httpcache.Authorized
 }
 
-// markNotShared remembers for notSharedTime that requests like this one must each fetch their own response.
+// markNotShared disables collapsing for requests like m for notSharedTime.
 func (p *Proxy) markNotShared(m *miss) {
 	if !m.isPersonal() {
 		p.memory.markNotShared(m.key, m.credentials, p.opts.Now().Add(notSharedTime))
@@ -64,5 +64,5 @@ func (p *Proxy) markNotShared(m *miss) {
 
 type missKey struct{}
 
-// missOf returns the miss that forward has put into the context of a request.
+// missOf returns the miss that forward attached to r's context.
 func missOf(r *http.Request) *miss { return r.Context().Value(missKey{}).(*miss) }

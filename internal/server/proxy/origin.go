@@ -10,18 +10,18 @@ import (
 )
 
 const (
-	// maxIdle is the largest number of idle connections to one origin.
+	// maxIdle limits idle connections per origin.
 	maxIdle  = 512
 	idleTime = 90 * time.Second
 	dialTime = 10 * time.Second
-	// busyTime is how long a request waits for a free connection when the limit for the origin is reached.
+	// busyTime is how long a request waits for a connection once the per-origin limit is reached.
 	busyTime = 5 * time.Second
 )
 
 // errOriginBusy is returned when no connection to the origin became free within busyTime.
 var errOriginBusy = errors.New("all connections to the origin are in use")
 
-// originTransport sends requests to the origins. It limits the number of connections to each origin.
+// originTransport is the transport for origin requests. It limits connections per origin.
 type originTransport struct{ *http.Transport }
 
 func newOriginTransport(timeout time.Duration, maxConnections int) originTransport {
@@ -36,7 +36,7 @@ func newOriginTransport(timeout time.Duration, maxConnections int) originTranspo
 		TLSHandshakeTimeout:   dialTime,
 		ResponseHeaderTimeout: timeout,
 		ExpectContinueTimeout: time.Second,
-		DisableCompression:    true, // the client chooses the encoding, not this node
+		DisableCompression:    true, // leave content encoding to the client
 	}}
 }
 
@@ -44,7 +44,7 @@ func newOriginTransport(timeout time.Duration, maxConnections int) originTranspo
 func (t originTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(request.Context())
 	waiting := time.AfterFunc(busyTime, func() { cancel(errOriginBusy) })
-	dialing := func(string, string) { waiting.Stop() } // the request may open a new connection; from now on, dialTime is the limit
+	dialing := func(string, string) { waiting.Stop() } // once dialing starts, dialTime applies instead
 	return t.Transport.RoundTrip(request.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn:      func(httptrace.GotConnInfo) { waiting.Stop() },
 		DNSStart:     func(httptrace.DNSStartInfo) { waiting.Stop() },

@@ -10,12 +10,12 @@ import (
 	"klatch/httpcache"
 )
 
-// A client can ask the origin although the stored response is still fresh: by a reload, or by HEAD with no-cache. If the answer
-// shows that the stored response is outdated, the node removes it everywhere: from its memory and its disk, and from the other
-// nodes. Otherwise the next request could get the old response from one of them.
+// A client can reach the origin while the stored response is still fresh, with a reload or a HEAD with no-cache. If
+// that reveals the stored response to be outdated, it is removed from memory, disk and all peers, so that the next
+// request cannot get it from any of them.
 
-// replace stores a response in place of an older one. Next is nil if nothing may be stored any more. If the old response was
-// still fresh, and the new one has another body or is not fresh, replace removes the old one from all nodes.
+// replace stores next in place of old; next is nil if the response is no longer storable. If old was still fresh and
+// next has a different body or is not fresh, old is removed from all nodes.
 func (p *Proxy) replace(key cacheKey, old, next *object) {
 	if next != nil {
 		p.keep(key, next)
@@ -28,12 +28,12 @@ func (p *Proxy) replace(key cacheKey, old, next *object) {
 	p.removeFromPeers(peerRequest{Tenant: key.tenant, Key: key.url, Variant: old.variant})
 }
 
-// isFresh reports whether a response may answer a request now, without any question to the origin.
+// isFresh reports whether o can be served without contacting the origin.
 func (p *Proxy) isFresh(o *object) bool {
 	return p.opts.Policy.Reuse(http.MethodGet, nil, o.Response, p.opts.Now()).Action == httpcache.Use
 }
 
-// removeFromPeers removes one variant of a URL from the other nodes. It returns when they have done it, or after ackTimeout.
+// removeFromPeers removes a variant from all peers, waiting up to ackTimeout.
 func (p *Proxy) removeFromPeers(q peerRequest) {
 	if p.opts.Peers == nil {
 		return
@@ -41,14 +41,14 @@ func (p *Proxy) removeFromPeers(q peerRequest) {
 	var asking sync.WaitGroup
 	for _, node := range cluster.Ready(p.opts.Peers) {
 		if node != p.opts.Node {
-			// If a node does not answer, it may use the response until its lifetime ends, as a cache without other nodes would.
+			// Best effort: an unreachable peer may serve the response until it expires, like a standalone cache.
 			asking.Go(func() { _, _ = cluster.Call(p.life, p.opts.Peers, node, removeMethod, q) })
 		}
 	}
 	asking.Wait()
 }
 
-// removeForPeer removes one variant of a URL from this node, because another node has learned that it is outdated.
+// removeForPeer handles removeMethod by dropping a variant that a peer found to be outdated.
 func (p *Proxy) removeForPeer(_ context.Context, q peerRequest) (struct{}, error) {
 	var removed []*object
 	if e := p.memory.get(q.cacheKey()); e != nil {
@@ -63,8 +63,7 @@ func (p *Proxy) removeForPeer(_ context.Context, q peerRequest) (struct{}, error
 	return struct{}{}, nil
 }
 
-// removeFromDisk removes one variant of a URL from the disk. The objects may still be in the queue of the disk tier, which then
-// does not keep them.
+// removeFromDisk removes a variant from disk and marks objects as outdated, in case they are still queued for writing.
 func (p *Proxy) removeFromDisk(key cacheKey, variant string, objects ...*object) {
 	if p.disk == nil {
 		return

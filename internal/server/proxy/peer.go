@@ -26,14 +26,14 @@ var (
 const (
 	// ackTimeout is how long a peer may take to respond before the request goes to the origin instead.
 	ackTimeout = 250 * time.Millisecond
-	// maxWait is the longest wait for an object that another node is fetching.
+	// maxWait bounds the wait for an object that a peer is fetching.
 	maxWait = 3 * time.Second
-	// maxPeerObject is the largest object, in bytes, that nodes send to each other. Each node fetches larger objects from the
+	// maxPeerObject is the largest object, in bytes, transferred between peers. Each node fetches larger ones from the
 	// origin.
 	maxPeerObject = 200 << 10
-	// bodyTime is the longest wait for the rest of a body that has begun to arrive at another node.
+	// bodyTime bounds the wait for the rest of a body that a peer has started to receive.
 	bodyTime = 100 * time.Millisecond
-	// maxHolders is the largest number of nodes that are asked for one object.
+	// maxHolders limits the peers tried for one object.
 	maxHolders = 3
 )
 
@@ -46,27 +46,27 @@ type peerReply struct {
 type replyKind uint8
 
 const (
-	replyNothing   replyKind = iota // the node has no object for this request
+	replyNothing   replyKind = iota // no matching object
 	replyObject                     // Record is the object
-	replyVaries                     // the node has other variants; Record has only the Vary field
-	replyNotShared                  // responses for this URL are not shared: fetch for each request
+	replyVaries                     // only other variants; Record holds just the Vary field
+	replyNotShared                  // hit-for-miss: each request must fetch its own response
 )
 
-// peerRequest names an object in a call to a peer.
+// peerRequest identifies an object in a peer RPC.
 type peerRequest struct {
 	Node        string // the caller
 	Tenant      string
 	Key         string
-	Variant     string                // as httpcache.Response.Variant returns it; empty if unknown
-	Epoch       uint64                // the purge epoch when the caller began its fetch
-	Credentials httpcache.Credentials // of the client's request
-	Not         uint64                // for leaseMethod: the number of a lease whose holder has no object
+	Variant     string                // see httpcache.Response.Variant; empty if unknown
+	Epoch       uint64                // purge epoch at the start of the caller's fetch
+	Credentials httpcache.Credentials // the client's credentials
+	Not         uint64                // leaseMethod only: a lease whose holder lacks the object
 }
 
 func (q peerRequest) cacheKey() cacheKey { return cacheKey{q.Tenant, q.Key} }
 
-// fetchFromPeer returns an object that another node has or is fetching. If it returns nil, this node must ask the origin. It
-// returns errNotShared if another node has found that responses for the URL are not shared.
+// fetchFromPeer returns an object that a peer has or is fetching, or nil if the caller must go to the origin. It
+// returns errNotShared if a peer reports that responses for the URL are not shareable.
 func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*object, error) {
 	if p.opts.Peers == nil || m.local {
 		return nil, nil
@@ -83,7 +83,7 @@ func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*obje
 	owner := cluster.Owner(members, m.key.tenant+m.key.url)
 	for range maxHolders {
 		holder, err := cluster.Call(ctx, p.opts.Peers, owner, leaseMethod, q)
-		if err != nil || holder.Node == p.opts.Node { // on an error, the owner is slow or gone
+		if err != nil || holder.Node == p.opts.Node { // an error means the owner is slow or down
 			return nil, nil
 		}
 		kind, record := p.fetchFromHolder(ctx, holder.Node, q)
@@ -95,8 +95,8 @@ func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*obje
 		}
 		switch kind {
 		case replyObject:
-			record.Epoch = min(record.Epoch, epoch) // otherwise a wrong epoch from a faulty node could protect the object from purges
-			if o := p.restore(m.key, record); p.answersNow(o, request) {
+			record.Epoch = min(record.Epoch, epoch) // clamp, so that a faulty peer cannot exempt the object from purges
+			if o := p.restore(m.key, record); p.servable(o, request) {
 				o.counts.FromPeer.Add(1)
 				return o, nil
 			}
@@ -108,7 +108,7 @@ func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*obje
 	return nil, nil
 }
 
-// fetchFromHolder calls fetchMethod. It returns the kind of the reply, and its record if it has one.
+// fetchFromHolder calls fetchMethod and returns the reply's kind and record, if any.
 func (p *Proxy) fetchFromHolder(ctx context.Context, holder string, q peerRequest) (replyKind, proto.HTTPObject) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
@@ -132,10 +132,14 @@ func (p *Proxy) Register(mux *cluster.Mux) {
 
 // serveToPeer serves fetchMethod. If this node is still fetching the object, it waits for it.
 func (p *Proxy) serveToPeer(ctx context.Context, q peerRequest) (peerReply, error) {
-	// A flight stores its object before it closes. So in this order, one of the two is found.
-	f := cmp.Or(p.flights.Get(flightKey{cacheKey: q.cacheKey(), variant: q.Variant}), p.flights.Get(flightKey{cacheKey: q.cacheKey()}))
+	// A flight stores its object before closing, so checking in this order cannot miss both.
+	f := cmp.Or(
+		p.flights.Get(flightKey{cacheKey: q.cacheKey(), variant: q.Variant}),
+		p.flights.Get(flightKey{cacheKey: q.cacheKey()}),
+	)
 	stored := p.storedForPeer(q)
-	if f == nil || stored.Kind == replyObject || f.epoch < q.Epoch && !p.aliveSince(f.epoch, q.cacheKey(), &httpcache.Response{}) {
+	if f == nil || stored.Kind == replyObject ||
+		f.epoch < q.Epoch && !p.aliveSince(f.epoch, q.cacheKey(), &httpcache.Response{}) {
 		return stored, nil
 	}
 	if err := cluster.Detach(ctx); err != nil {
@@ -149,7 +153,7 @@ func (p *Proxy) serveToPeer(ctx context.Context, q peerRequest) (peerReply, erro
 	return p.fetchedForPeer(f, q), nil
 }
 
-// storedForPeer returns the reply with the object that is in memory now, or replyNothing or replyNotShared.
+// storedForPeer builds a reply from what is currently in memory.
 func (p *Proxy) storedForPeer(q peerRequest) peerReply {
 	e, now := p.memory.get(q.cacheKey()), p.opts.Now()
 	reply := peerReply{Kind: replyNothing}
@@ -169,7 +173,7 @@ func (p *Proxy) storedForPeer(q peerRequest) peerReply {
 	return reply
 }
 
-// fetchedForPeer returns the reply from a flight that has finished. It waits for the rest of the body.
+// fetchedForPeer builds a reply from a finished flight, waiting for the body if necessary.
 func (p *Proxy) fetchedForPeer(f *flight, q peerRequest) peerReply {
 	separate := f.separate
 	switch r := f.result.(type) {
@@ -195,8 +199,8 @@ func (p *Proxy) fetchedForPeer(f *flight, q peerRequest) peerReply {
 	return peerReply{Kind: replyNothing}
 }
 
-// streamedForPeer returns the reply from a flight whose body is still arriving. It does not wait long for the body, because the
-// other node could stream the response from the origin meanwhile.
+// streamedForPeer builds a reply from a flight whose body is still arriving. It waits only briefly, since the peer
+// could be streaming from the origin instead.
 func (p *Proxy) streamedForPeer(f *flight, r *streamingResponse, q peerRequest) peerReply {
 	if refusal, refused := refusalFor(r.stored, r.original.ContentLength, q); refused {
 		return refusal
@@ -209,7 +213,7 @@ func (p *Proxy) streamedForPeer(f *flight, r *streamingResponse, q peerRequest) 
 	return peerReply{Kind: replyNothing}
 }
 
-// replyWith returns the reply with an object.
+// replyWith returns a reply containing o, unless refusalFor withholds it.
 func replyWith(o *object, q peerRequest) peerReply {
 	if refusal, refused := refusalFor(o.Response, int64(len(o.body)), q); refused {
 		return refusal
@@ -217,8 +221,8 @@ func replyWith(o *object, q peerRequest) peerReply {
 	return peerReply{Kind: replyObject, Record: o.record(q.Key).Encode()}
 }
 
-// refusalFor reports whether a response is withheld from a peer, and returns the reply for that case. If the peer needs
-// another variant, the reply has the Vary field.
+// refusalFor reports whether r must be withheld from a peer, and if so returns the reply to send. If the peer needs a
+// different variant, the reply carries the Vary field.
 func refusalFor(r *httpcache.Response, length int64, q peerRequest) (refusal peerReply, refused bool) {
 	switch {
 	case staysHere(r, length):
@@ -229,7 +233,7 @@ func refusalFor(r *httpcache.Response, length int64, q peerRequest) (refusal pee
 	return peerReply{}, false
 }
 
-// staysHere reports whether a node does not hand over a response: it is too large, or it is for one user.
+// staysHere reports whether a response is too large or too user-specific to send to peers.
 func staysHere(r *httpcache.Response, length int64) bool {
 	return length+int64(r.Size()) > maxPeerObject || r.VariesByCredentials()
 }

@@ -20,7 +20,7 @@ import (
 	"klatch/internal/web/traffic"
 )
 
-// Purges record the purges of all tenants. [purge.Register] implements this interface and describes its methods.
+// Purges tracks the purges of all tenants. See [purge.Register], which implements it, for the methods.
 type Purges interface {
 	Latest(ctx context.Context, tenant string) (epoch uint64, err error)
 	Current(ctx context.Context, tenant string) (epoch uint64, err error)
@@ -35,39 +35,37 @@ type Options struct {
 	Purges Purges
 	Node   string // the name of this node
 
-	// Peers are the nodes that share their fetches with this one. Default: none.
+	// Peers are the nodes to share fetches with. Default: none.
 	Peers cluster.Peers
-	// Disk keeps responses on this node's disk, so that it has them after a restart. Default: only memory is used.
+	// Disk configures a local disk tier that survives restarts. Default: memory only.
 	Disk filecache.Options
-	// StoreID returns the id of the store behind Purges. It is required with Disk.
+	// StoreID returns the ID of the store behind Purges. It is required with Disk.
 	StoreID func(context.Context) (string, error)
-	// Trusted are the networks of the proxies in front of this one. These proxies may send the address and scheme of the
-	// client. Default: none.
+	// Trusted lists the networks of front proxies, which may supply the client's address and scheme. Default: none.
 	Trusted []netip.Prefix
-	// Purgers are the networks that may send PURGE requests, directly and not through a proxy. Default: none.
+	// Purgers lists the networks allowed to send PURGE requests, which must not be proxied. Default: none.
 	Purgers []netip.Prefix
-	// Details adds the name of this node, and the reasons for its decisions, to Via and Cache-Status. Default: clients see neither.
+	// Details exposes the node name and the reasons for cache decisions in Via and Cache-Status. Default: false.
 	Details bool
-	// Counts returns the counters of a tenant, which it may share with others. Default: each tenant has its own.
+	// Counts returns a tenant's counters, which may be shared with other tenants. Default: one set per tenant.
 	Counts func(tenant string) *traffic.Cache
-	// Changed is called after a write through this proxy has purged some paths. It gets these paths.
+	// Changed is called with the paths purged by a write through this proxy.
 	Changed func(tenant string, paths []string)
 	// Policy decides what is stored and reused. Default: httpcache.New(httpcache.Options{}).
 	Policy *httpcache.Policy
-	// MaxBytes is the memory for stored responses, in bytes. The proxy may use up to the same amount again for arriving bodies,
-	// and once more for large bodies that clients are reading. Default: 256 MiB.
+	// MaxBytes limits the memory for stored responses. Bodies being received and large bodies being sent may each use
+	// the same amount again. Default: 256 MiB.
 	MaxBytes uint64
-	// MaxObject is the size in bytes of the largest body that is stored. Larger bodies go to the client without being stored.
-	// Default: 8 MiB.
+	// MaxObject is the largest cacheable body, in bytes. Larger bodies are passed through. Default: 8 MiB.
 	MaxObject int
-	// Timeout is the longest time until the origin begins to answer. Default: 60 s.
+	// Timeout bounds the wait for the origin's response header. Default: 60 s.
 	Timeout time.Duration
-	// MaxConnections is the largest number of connections to one origin. If all are in use, a request waits for some seconds,
-	// and then fails. Default: 4096.
+	// MaxConnections limits connections per origin. At the limit, a request waits a few seconds and then fails.
+	// Default: 4096.
 	MaxConnections int
 	// Now is the clock. Default: time.Now.
 	Now func() time.Time
-	// Logger gets the log. Default: no log.
+	// Logger receives log output. Default: no logging.
 	Logger *zap.Logger
 }
 
@@ -102,41 +100,40 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// Site is the tenant that a request is for.
+// Site identifies a request's tenant and origin.
 type Site struct {
-	Tenant string   // the objects, purges and counts of tenants are separate
-	Origin *url.URL // the server behind the proxy; nil if the tenant has none. Its path is put before the path of each request
+	Tenant string   // objects, purges and counters are kept per tenant
+	Origin *url.URL // nil if the tenant has none; its path is prepended to request paths
 }
 
 // Proxy is the caching reverse proxy of one node. It is safe for concurrent use.
 type Proxy struct {
-	opts      Options
-	name      string   // the name of this cache in Cache-Status
-	via       string   // in the Via field of requests; the node finds loops by this name
-	answerVia []string // the Via field of answers
+	opts        Options
+	name        string   // cache name in Cache-Status
+	via         string   // Via entry for requests, used for loop detection
+	responseVia []string // Via field for responses
 
 	memory    memory
 	disk      *diskTier // nil if there is none
 	flights   singleflight.Group[flightKey, *flight]
-	receiving budget // for bodies that arrive
-	sending   budget // for bodies that clients read
+	receiving budget // bodies being received
+	sending   budget // bodies being sent
 	reverse   *httputil.ReverseProxy
 	origin    originTransport
 	leases    *leases
-	counts    sync.Map // *counts by tenant
+	counts    sync.Map // tenant -> *counts
 
-	life       context.Context // ends with Close
+	life       context.Context // canceled by Close
 	end        context.CancelFunc
 	tasks      task.Group
-	refreshing chan struct{} // holds one element for each refresh in the background
-	purging    chan struct{} // holds one element for each purge that is being retried
+	refreshing chan struct{} // semaphore for background refreshes
+	purging    chan struct{} // semaphore for purge retries
 }
 
-// maxBackground is the largest number of refreshes in the background. It is also the largest number of purges that are being
-// retried.
+// maxBackground limits concurrent background refreshes and, separately, purge retries.
 const maxBackground = 256
 
-// New returns a proxy with an empty memory. Call Close when no more requests come.
+// New returns a proxy with an empty in-memory cache. Call Close after the last request.
 func New(opts Options) (*Proxy, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
@@ -151,7 +148,7 @@ func New(opts Options) (*Proxy, error) {
 		name = node
 	}
 	p := &Proxy{
-		opts: opts, name: name, via: "1.1 " + node, answerVia: []string{"1.1 " + name},
+		opts: opts, name: name, via: "1.1 " + node, responseVia: []string{"1.1 " + name},
 		memory: memory, origin: newOriginTransport(opts.Timeout, opts.MaxConnections),
 		leases:     newLeases(),
 		refreshing: make(chan struct{}, maxBackground), purging: make(chan struct{}, maxBackground),
@@ -171,12 +168,12 @@ func New(opts Options) (*Proxy, error) {
 	return p, nil
 }
 
-// Close ends all fetches and waits for them. Do not call Serve after Close.
+// Close cancels all fetches and waits for them to exit. Serve must not be called afterwards.
 func (p *Proxy) Close() {
 	p.end()
 	p.tasks.Close()
 	if p.disk != nil {
-		_ = p.disk.files.Close() // nothing is written any more, so an error loses nothing
+		_ = p.disk.files.Close() // no writes are pending
 	}
 	p.origin.CloseIdleConnections()
 	p.memory.entries.StopAllGoroutines()

@@ -9,7 +9,7 @@ import (
 	"klatch/proto"
 )
 
-// record returns the form in which an object is written to the disk and sent to other nodes.
+// record returns o's serialized form, used on disk and between peers.
 func (o *object) record(url string) proto.HTTPObject {
 	return proto.HTTPObject{
 		URL: url, Epoch: o.epoch.Load(), Status: o.Status, Header: o.Header, Selecting: o.Selecting,
@@ -17,13 +17,13 @@ func (o *object) record(url string) proto.HTTPObject {
 	}
 }
 
-// varyMarker returns a record with only the URL and the Vary field of its responses. A node that reads the marker finds out which
-// variant a request needs.
+// varyMarker returns a record holding only a URL and its Vary field, from which a reader can compute the variant for a
+// request.
 func varyMarker(url string, r *httpcache.Response) proto.HTTPObject {
 	return proto.HTTPObject{URL: url, Header: map[string][]string{"Vary": r.Header["Vary"]}}
 }
 
-// restore returns the object of a record, or nil if the record is for another URL.
+// restore converts a record to an object. It returns nil if the record is for a different URL.
 func (p *Proxy) restore(key cacheKey, r proto.HTTPObject) *object {
 	if r.URL != key.url {
 		return nil
@@ -45,14 +45,14 @@ func (p *Proxy) newObject(key cacheKey, response *httpcache.Response, body []byt
 	return o
 }
 
-// answersNow reports whether an object may answer a request without the origin.
-func (p *Proxy) answersNow(o *object, request http.Header) bool {
+// servable reports whether o can be served for the request without contacting the origin.
+func (p *Proxy) servable(o *object, request http.Header) bool {
 	return o != nil && o.Matches(request) && p.alive(o) && !p.softPurged(o) &&
 		p.opts.Policy.Reuse(http.MethodGet, request, o.Response, p.opts.Now()).Action == httpcache.Use
 }
 
-// keep puts an object into memory, unless the object was purged during its fetch. If the origin must
-// validate the object for each request, the next requests for the URL do not wait for each other.
+// keep caches o in memory unless it was purged during the fetch. If o needs revalidation on every use, request
+// collapsing is disabled for the URL.
 func (p *Proxy) keep(key cacheKey, o *object) {
 	if !p.alive(o) {
 		return
@@ -64,7 +64,7 @@ func (p *Proxy) keep(key cacheKey, o *object) {
 	p.memory.put(key, o, notShared)
 }
 
-// reusable reports whether an object may answer a request without cache directives, and without asking the origin first.
+// reusable reports whether o can be served, without prior revalidation, for a request with no cache directives.
 func (p *Proxy) reusable(o *object, now time.Time) bool {
 	action := p.opts.Policy.Reuse(http.MethodGet, nil, o.Response, now).Action
 	return action == httpcache.Use || action == httpcache.UseAndRefresh

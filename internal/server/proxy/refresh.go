@@ -8,11 +8,11 @@ import (
 	"klatch/httpcache"
 )
 
-// refreshPause is the shortest time between two refreshes of an object. Without it, each hit would ask a failing origin again.
+// refreshPause is the minimum interval between refreshes of an object. It keeps every hit from retrying a failing
+// origin.
 const refreshPause = time.Second
 
-// refresh validates a stale object in the background. If several requests find the same stale object, only one of them starts
-// the refresh.
+// refresh revalidates a stale object in the background. Concurrent requests for the same object start only one refresh.
 func (p *Proxy) refresh(r *http.Request, site *Site, found lookupResult) {
 	now := found.now.UnixNano()
 	next := found.object.nextRefresh.Load()
@@ -20,7 +20,7 @@ func (p *Proxy) refresh(r *http.Request, site *Site, found lookupResult) {
 		return
 	}
 	found.object.counts.Refreshes.Add(1)
-	request := r.Clone(context.Background()) // the refresh continues after the client has its answer
+	request := r.Clone(context.Background()) // the refresh outlives the client's request
 	request.Body = http.NoBody
 	for _, name := range conditionalFields {
 		delete(request.Header, name)
@@ -32,7 +32,7 @@ func (p *Proxy) refresh(r *http.Request, site *Site, found lookupResult) {
 	})
 }
 
-// discardResponse is an http.ResponseWriter for a response that no client waits for.
+// discardResponse is an http.ResponseWriter that discards its output.
 type discardResponse struct{ header http.Header }
 
 // Header implements http.ResponseWriter.

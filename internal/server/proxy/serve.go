@@ -8,7 +8,7 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// Serve answers a request for a site. It answers from memory if the policy allows that, and otherwise asks the origin.
+// Serve handles a request for site, from the cache if the policy allows and from the origin otherwise.
 func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	if site.Origin == nil {
 		problem.Problem{
@@ -26,7 +26,8 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 		return
 	}
 	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 && !p.isTrusted(r.RemoteAddr) {
-		r.Header[clientCert] = []string{""} // tells the policy that the client has credentials; the origin does not get this field
+		// Marks the request as authorized for the policy; not forwarded to the origin.
+		r.Header[clientCert] = []string{""}
 	}
 	if r.Method == methodPurge {
 		p.purge(w, r, site)

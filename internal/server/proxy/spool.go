@@ -13,38 +13,38 @@ import (
 	"weak"
 )
 
-// spool holds the body of a response while it arrives. One goroutine writes it. Any number of readers read it from the
-// beginning, each at its own pace.
+// spool buffers a response body as it arrives. It has one writer and any number of readers, each reading from the start
+// at its own pace.
 //
-// A spool holds at most limit bytes. A longer body is not stored. The spool then drops the bytes that all readers have read,
-// and the writer waits for the slowest reader. If a reader stops for too long, the spool removes this reader, so that the
-// others can continue.
+// A spool holds at most limit bytes. A longer body is not cached; the spool then discards bytes that every reader has
+// consumed, and the slowest reader applies backpressure to the writer. A reader that stalls for too long is
+// disconnected so that the others can continue.
 type spool struct {
 	limit     int
-	abandon   func()  // ends the fetch
-	receiving *budget // shared by all spools of the proxy
-	reserved  int64   // bytes taken from receiving; only the writer uses this field
-	sending   *budget // shared by all stored bodies that clients read
+	abandon   func()  // cancels the fetch
+	receiving *budget // shared by all spools
+	reserved  int64   // bytes reserved from receiving; owned by the writer
+	sending   *budget // shared by all stored bodies being sent
 
 	mu      sync.Mutex           // guards all fields below
 	base    int                  // bytes dropped from the front
-	buf     []byte               // the body from base on; nil after the whole body was stored
-	kept    weak.Pointer[object] // the stored response, once the body is whole
+	buf     []byte               // the body from base on; nil once stored
+	kept    weak.Pointer[object] // the stored response, once complete
 	readers map[*spoolReader]bool
-	over    bool          // the body is longer than the limit
-	err     error         // set at the end: io.EOF if the body is whole, or the reason why it broke off
-	moved   chan struct{} // closed and replaced when anything above changes
-	orphan  *time.Timer   // runs while there is no reader, and ends the fetch after orphanTime
+	over    bool          // the body exceeds limit
+	err     error         // io.EOF once complete, or the read error
+	moved   chan struct{} // closed and replaced on every state change
+	orphan  *time.Timer   // cancels the fetch after orphanTime without readers
 }
 
-// orphanTime is how long a fetch continues without a reader. If the whole body arrives in that time, the next request finds it in memory.
+// orphanTime is how long a fetch continues without readers. A body that completes in that time is still cached.
 const orphanTime = 30 * time.Second
 
-// stallTime is how long the other readers wait for a reader that has stopped reading.
+// stallTime is how long a stalled reader may block the others.
 const stallTime = 30 * time.Second
 
-// readTime is how long a whole body stays in memory for its readers if the sending budget is used up. Without this time, the
-// cache could evict the body before even a fast client has read it.
+// readTime is how long a complete body is kept alive for its readers when the sending budget is exhausted. Otherwise it
+// could be evicted before even a fast client has read it.
 const readTime = 5 * time.Second
 
 var (
@@ -54,25 +54,26 @@ var (
 
 func newSpool(limit int, abandon func(), receiving, sending *budget) *spool {
 	return &spool{
-		limit: limit, abandon: abandon, receiving: receiving, sending: sending, readers: map[*spoolReader]bool{}, moved: make(chan struct{}),
+		limit: limit, abandon: abandon, receiving: receiving, sending: sending,
+		readers: map[*spoolReader]bool{}, moved: make(chan struct{}),
 	}
 }
 
-// wake wakes the writer and all readers after a change. The caller holds the lock.
+// wake notifies the writer and all readers of a change. The caller must hold s.mu.
 func (s *spool) wake() {
 	close(s.moved)
 	s.moved = make(chan struct{})
 }
 
 const (
-	// firstBuffer is the largest buffer that is allocated before the body begins to arrive.
+	// firstBuffer caps the initial buffer allocation.
 	firstBuffer = 64 << 10
-	// minSpool is the number of bytes that a spool may always hold, even if the receiving budget is used up.
+	// minSpool is the capacity guaranteed to a spool even when the receiving budget is exhausted.
 	minSpool = 128 << 10
 )
 
-// fill reads the body to its end. If the whole body fits, fill first calls keep to store it, and then gives the last part to
-// the readers. So when a client has the whole body, its next request finds the response in memory.
+// fill reads body to EOF. If it fits, fill calls keep before releasing the last chunk to the readers, so that a client
+// that has the full body gets a hit on its next request.
 func (s *spool) fill(body io.Reader, length int64, keep func(whole []byte) *object) {
 	wanted := length
 	if wanted < 0 {
@@ -89,7 +90,7 @@ func (s *spool) fill(body io.Reader, length int64, keep func(whole []byte) *obje
 		n, err := body.Read(part)
 		received += int64(n)
 		if received == length && err == nil {
-			_, err = body.Read(end) // returns io.EOF at once
+			_, err = body.Read(end) // returns io.EOF immediately
 		}
 		if err == io.EOF && s.writeLast(part[:n], keep) {
 			return
@@ -106,7 +107,7 @@ func (s *spool) fill(body io.Reader, length int64, keep func(whole []byte) *obje
 	}
 }
 
-// writeLast adds the last part and stores the whole body. It returns false, and does nothing, if the body is too long.
+// writeLast appends the final chunk and stores the body. If the body is too large, it does nothing and returns false.
 func (s *spool) writeLast(part []byte, keep func(whole []byte) *object) bool {
 	s.mu.Lock()
 	fits := !s.over && len(s.buf)+len(part) <= s.limit
@@ -115,7 +116,7 @@ func (s *spool) writeLast(part []byte, keep func(whole []byte) *object) bool {
 	if !fits {
 		return false
 	}
-	whole = append(whole, part...) // readers do not see this part, because s.buf keeps its length
+	whole = append(whole, part...) // invisible to readers: len(s.buf) is unchanged
 	if cap(whole)-len(whole) > len(whole)/8 {
 		whole = slices.Clone(whole)
 	}
@@ -129,7 +130,7 @@ func (s *spool) writeLast(part []byte, keep func(whole []byte) *object) bool {
 	}
 	if !pinned {
 		reserved := s.reserved
-		s.reserved = 0 // the timer releases these bytes
+		s.reserved = 0 // released by the timer
 		time.AfterFunc(readTime, func() {
 			runtime.KeepAlive(o)
 			s.receiving.release(reserved)
@@ -140,7 +141,7 @@ func (s *spool) writeLast(part []byte, keep func(whole []byte) *object) bool {
 	return true
 }
 
-// write adds a part. If there is no room, it waits until the readers have read enough.
+// write appends a chunk, blocking until the readers have made room.
 func (s *spool) write(part []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,8 +163,8 @@ func (s *spool) write(part []byte) error {
 	return nil
 }
 
-// awaitReaders waits until a reader reads or leaves. After stallTime, it removes the readers that hold up the others. The caller
-// holds the lock.
+// awaitReaders blocks until a reader advances or closes. After stallTime it removes the readers that are blocking the
+// others. The caller must hold s.mu.
 func (s *spool) awaitReaders() {
 	moved, stalled := s.moved, time.NewTimer(stallTime)
 	defer stalled.Stop()
@@ -182,15 +183,15 @@ func (s *spool) awaitReaders() {
 		}
 	}
 	if len(slow) == len(s.readers) {
-		return // all readers are slow, so none of them holds up another
+		return // all readers are slow, so none is blocking another
 	}
 	for _, r := range slow {
 		delete(s.readers, r)
 	}
 }
 
-// dropRead drops the bytes that all readers have read. It drops at least half the limit or the whole buffer, so that it copies
-// seldom. If the readers have not read so much yet, dropRead does nothing and returns false. The caller holds the lock.
+// dropRead discards the bytes consumed by all readers and reports whether it did. To amortize copying, it does so only
+// if that is at least half the limit or the entire buffer. The caller must hold s.mu.
 func (s *spool) dropRead() bool {
 	read := len(s.buf)
 	for r := range s.readers {
@@ -204,14 +205,14 @@ func (s *spool) dropRead() bool {
 	return true
 }
 
-// finish ends the body. Pass io.EOF if the body is whole, and otherwise the reason why it broke off.
+// finish ends the body with err, which is io.EOF on success.
 func (s *spool) finish(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.finishLocked(err)
 }
 
-// finishLocked is finish for a caller that holds the lock.
+// finishLocked is like finish but requires s.mu to be held.
 func (s *spool) finishLocked(err error) {
 	s.err = err
 	if s.orphan != nil {
@@ -220,8 +221,8 @@ func (s *spool) finishLocked(err error) {
 	s.wake()
 }
 
-// reader returns a reader that starts at the beginning of the body. It returns false if the beginning has been dropped. The
-// reader is closed when ctx ends.
+// reader returns a reader positioned at the start of the body, or false if the start has been discarded. The reader is
+// closed when ctx is done.
 func (s *spool) reader(ctx context.Context) (*spoolReader, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,18 +245,18 @@ func (s *spool) reader(ctx context.Context) (*spoolReader, bool) {
 	return r, true
 }
 
-// spoolReader reads a spool from its beginning. It is an [io.ReadCloser].
+// spoolReader is an [io.ReadCloser] over a spool.
 type spoolReader struct {
 	spool *spool
 	ctx   context.Context
 
-	// The lock of the spool guards all fields below.
+	// Guarded by spool.mu.
 	at    int       // bytes read
-	rest  io.Reader // reads the rest from the stored response, once the whole body has arrived
+	rest  io.Reader // remainder of the stored body, once complete
 	unpin func()
 }
 
-// continueFrom lets the reader read the rest of the body from the stored response. The caller holds the lock of the spool.
+// continueFrom switches r to reading from the stored response. The caller must hold spool.mu.
 func (r *spoolReader) continueFrom(o *object) {
 	r.rest, r.unpin = r.spool.sending.reader(o, int64(r.at), int64(len(o.body)-r.at))
 }
@@ -313,7 +314,7 @@ func (r *spoolReader) Close() error {
 	return nil
 }
 
-// trailerBody is the body of a response. When it is closed, the response gets the trailers that came after the original body.
+// trailerBody is a response body that copies the original response's trailers on Close.
 type trailerBody struct {
 	*spoolReader
 	response, original *http.Response
@@ -327,7 +328,7 @@ func (t trailerBody) Close() error {
 	return t.spoolReader.Close()
 }
 
-// arrives waits until the body has ended. It returns false as soon as the body is longer than limit or than the spool can hold.
+// arrives waits for the end of the body. It returns false as soon as the body exceeds limit or the spool's capacity.
 func (s *spool) arrives(ctx context.Context, limit int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -343,14 +344,14 @@ func (s *spool) arrives(ctx context.Context, limit int) bool {
 	return !s.over && len(s.buf) <= limit
 }
 
-// exceeds reports whether the body was longer than limit. It returns false if the body was dropped only for lack of memory.
+// exceeds reports whether the body was larger than limit, as opposed to being dropped for lack of memory.
 func (s *spool) exceeds(limit int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.over && s.limit == limit
 }
 
-// isWhole reports whether the whole body has arrived.
+// isWhole reports whether the body is complete.
 func (s *spool) isWhole() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,7 +2,7 @@ package proxy
 
 import "klatch/internal/web/traffic"
 
-// counts are the counters that the proxy uses for one tenant.
+// counts holds a tenant's proxy counters.
 type counts struct {
 	tenant string
 	*traffic.Cache
@@ -17,31 +17,36 @@ func (p *Proxy) countsOf(tenant string) *counts {
 	return known.(*counts)
 }
 
-// Forget drops the counters of a tenant that was removed.
+// Forget drops a deleted tenant's counters.
 func (p *Proxy) Forget(tenant string) { p.counts.Delete(tenant) }
 
-// Stats describe the cache of a proxy.
+// Stats holds cache statistics.
 type Stats struct {
-	Bytes     uint64 // memory of everything in the cache
+	Bytes     uint64 // total memory used by the cache
 	URLs      int    // URLs with an entry in memory
-	Evictions uint64 // URLs that were removed because memory was full
+	Evictions uint64 // URLs evicted to free memory
 
 	Disk DiskStats
 }
 
-// DiskStats describe the responses on the node's own disk. They are zero without a disk tier.
+// DiskStats holds disk tier statistics. It is zero if there is no disk tier.
 type DiskStats struct {
-	Bytes   int64  // the total size of the files
-	Waiting int64  // bytes of responses that are queued for writing
-	Written uint64 // responses that were written
-	Dropped uint64 // responses that were not written, because the queue or the disk was full
+	Bytes   int64  // total file size
+	Waiting int64  // bytes queued for writing
+	Written uint64 // responses written
+	Dropped uint64 // responses dropped because the queue or the disk was full
 }
 
-// Stats returns the size of the cache, and what was written to the disk so far.
+// Stats returns a snapshot of the cache statistics.
 func (p *Proxy) Stats() Stats {
-	s := Stats{Bytes: p.memory.entries.WeightedSize(), URLs: p.memory.entries.EstimatedSize(), Evictions: p.memory.evictions.Load()}
+	s := Stats{
+		Bytes: p.memory.entries.WeightedSize(), URLs: p.memory.entries.EstimatedSize(),
+		Evictions: p.memory.evictions.Load(),
+	}
 	if d := p.disk; d != nil {
-		s.Disk = DiskStats{Bytes: d.files.Bytes(), Waiting: d.queued.Load(), Written: d.written.Load(), Dropped: d.dropped.Load()}
+		s.Disk = DiskStats{
+			Bytes: d.files.Bytes(), Waiting: d.queued.Load(), Written: d.written.Load(), Dropped: d.dropped.Load(),
+		}
 	}
 	return s
 }

@@ -9,11 +9,11 @@ import (
 	"klatch/internal/web/inbound"
 )
 
-// upload is the body of a request.
+// upload wraps a request body to track how reading ended.
 type upload struct {
 	io.ReadCloser
-	ended  atomic.Bool // the body has been read to its end
-	broken atomic.Bool // the body could not be read to its end
+	ended  atomic.Bool // reached EOF
+	broken atomic.Bool // a read failed
 }
 
 // Read implements io.Reader.
@@ -27,24 +27,25 @@ func (u *upload) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// withUpload allows the origin to answer before it has received the whole body. It returns the request with an upload as its
-// body.
+// withUpload enables full duplex, so that the origin can respond before it has the whole body, and returns r with its
+// body wrapped in an upload.
 func withUpload(w http.ResponseWriter, r *http.Request) *http.Request {
-	_ = http.NewResponseController(w).EnableFullDuplex() // fails for writers that cannot; the answer then waits for the body
+	// If full duplex is unsupported, the response waits for the body.
+	_ = http.NewResponseController(w).EnableFullDuplex()
 	r = r.WithContext(r.Context())
 	r.Body = &upload{ReadCloser: r.Body}
 	return r
 }
 
-// stopPacing ends the check of the minimum rate for the rest of the client's body. Call it when the origin has begun to answer.
-// From then on, the client may wait for a part of the answer before it sends more.
+// stopPacing lifts the minimum rate for the rest of the request body. Call it once the origin starts responding, since
+// the client may then wait for output before sending more.
 func stopPacing(client *http.Request) {
 	if body := pacedBody(client); body != nil {
 		body.StopPacing()
 	}
 }
 
-// pacedBody returns the body of a request if the node checks the minimum rate of this body, and otherwise nil.
+// pacedBody returns the request body if it is subject to a minimum rate, or nil.
 func pacedBody(client *http.Request) *pace.Body {
 	if body, ok := client.Body.(*upload); ok {
 		paced, _ := body.ReadCloser.(*pace.Body)
@@ -53,10 +54,10 @@ func pacedBody(client *http.Request) *pace.Body {
 	return nil
 }
 
-// closeAfterUpload closes the client's connection after the answer in two cases:
-//   - The origin has answered before the end of the request's body. Otherwise net/http panics: in full duplex mode, it cannot
-//     find the next request after the unread rest of the body.
-//   - [inbound.ClosesConnection] asks for it. Interim responses have removed the field that inbound.Check has set.
+// closeAfterUpload sets Connection: close on the response in two cases:
+//   - The origin responded before the end of the request body. In full duplex mode, net/http cannot find the next
+//     request behind the unread remainder and would panic.
+//   - [inbound.ClosesConnection] requires it. Interim responses clear the field set by inbound.Check.
 func closeAfterUpload(client *http.Request, answer http.Header) {
 	body, ok := client.Body.(*upload)
 	if ok && client.ProtoMajor == 1 && !body.ended.Load() || inbound.ClosesConnection(client) {

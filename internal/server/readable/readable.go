@@ -1,4 +1,4 @@
-// Package readable shows people the JSON of an API as a page. Programs get the JSON.
+// Package readable renders JSON API responses as HTML for browsers. Other clients get the JSON unchanged.
 package readable
 
 import (
@@ -19,16 +19,17 @@ var source string
 
 var (
 	page = sync.OnceValue(func() *template.Template { return template.Must(template.New("").Parse(source)) })
-	// policy lets a browser use only the style sheet inside of the page.
+	// policy is a Content-Security-Policy that allows only the page's inline style sheet.
 	policy = sync.OnceValue(func() string {
 		_, style, _ := strings.Cut(source, "<style>")
 		style, _, _ = strings.Cut(style, "</style>")
 		sum := sha256.Sum256([]byte(style))
-		return "default-src 'none'; style-src 'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+		return "default-src 'none'; style-src 'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) +
+			"'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 	})
 )
 
-// Handler passes all requests to next. If a browser asks for a page and next answers with JSON, it gets a page with the same content.
+// Handler wraps next to render its JSON responses to browser GET requests as HTML.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet || !ForPeople(r) {
@@ -41,14 +42,13 @@ func Handler(next http.Handler) http.Handler {
 	})
 }
 
-// ForPeople reports whether a browser wants to show the answer to a person. Scripts and other programs do not accept HTML, or accept
-// everything.
+// ForPeople reports whether r explicitly accepts HTML, as browsers do. Other clients accept only other types, or */*.
 func ForPeople(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
 
-// answer keeps JSON, and passes on everything else.
+// answer buffers JSON responses and passes others through.
 type answer struct {
 	http.ResponseWriter
-	status int // 0: the answer has not begun
+	status int // 0 until the header is written
 	isJSON bool
 	body   bytes.Buffer
 }
@@ -105,15 +105,15 @@ func (p Page) Write(w http.ResponseWriter, status int) {
 	_ = page().Execute(w, p) // fails only if the client is gone
 }
 
-// address matches a URL or a path in a text of escaped JSON.
+// address matches a URL or path in HTML-escaped JSON.
 var address = regexp.MustCompile(`&#34;(https?://[^&{}\s]+|/[^&{}\s]*)&#34;`)
 
-// link indents JSON, and makes links of the addresses in it.
+// link indents JSON and turns its URLs and paths into hyperlinks.
 func link(text []byte) template.HTML {
 	var indented bytes.Buffer
 	if json.Indent(&indented, text, "", "  ") != nil {
 		indented.Write(text)
 	}
 	escaped := template.HTMLEscapeString(indented.String())
-	return template.HTML(address.ReplaceAllString(escaped, `&#34;<a href="$1">$1</a>&#34;`)) // all of it is escaped
+	return template.HTML(address.ReplaceAllString(escaped, `&#34;<a href="$1">$1</a>&#34;`)) // escaped above
 }

@@ -8,7 +8,7 @@ import (
 	"klatch/store"
 )
 
-// OfDocument describes an error of the document package.
+// OfDocument maps an error from package document to a Problem.
 func OfDocument(err error) Problem {
 	var conflict *document.ConflictError
 	switch {
@@ -16,10 +16,12 @@ func OfDocument(err error) Problem {
 		p := Problem{
 			Name: "precondition-failed", Status: http.StatusPreconditionFailed, Title: "The document has changed",
 			Document: conflict.ID, Current: conflict.Current,
-			Detail: "The document has another version than If-Match, or exists although If-None-Match was sent. Nothing was changed. Read the document and try again with its ETag.",
+			Detail: "The document has another version than If-Match, or exists although If-None-Match was sent. " +
+				"Nothing was changed. Read the document and try again with its ETag.",
 		}
 		if conflict.Current == 0 {
-			p.Detail = "If-Match was sent, but the document does not exist. Nothing was changed. Create it with If-None-Match: *."
+			p.Detail = "If-Match was sent, but the document does not exist. " +
+				"Nothing was changed. Create it with If-None-Match: *."
 		}
 		return p
 	case errors.Is(err, document.ErrNotFound):
@@ -36,8 +38,9 @@ func OfDocument(err error) Problem {
 		return BadRequest("%v. Nothing was changed.", err)
 	case errors.Is(err, document.ErrCorrupt):
 		return Problem{
-			Name: "document-corrupt", Status: http.StatusInternalServerError, Title: "The stored document is damaged",
-			Detail: "The record of this document cannot be decoded. Other documents are not affected. Delete it, or replace it without a condition.",
+			Name: "document-corrupt", Status: http.StatusInternalServerError, Title: "The stored document is corrupt",
+			Detail: "The record of this document cannot be decoded. Other documents are not affected. " +
+				"Delete it, or replace it without a condition.",
 		}
 	}
 	return Of(err)

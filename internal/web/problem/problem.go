@@ -1,5 +1,5 @@
-// Package problem answers failed HTTP requests with problem documents (RFC 9457). Each document has a type,
-// urn:klatch:error:NAME, which never changes. Its detail says what to do next.
+// Package problem writes HTTP error responses as problem documents (RFC 9457). Each has a stable type,
+// urn:klatch:error:NAME, and a detail that suggests what to do next.
 package problem
 
 import (
@@ -15,22 +15,22 @@ import (
 	"klatch/store"
 )
 
-// Problem is one problem document.
+// Problem is an RFC 9457 problem document.
 type Problem struct {
 	Name     string // the last part of the type: urn:klatch:error:NAME
 	Status   int
-	Title    string        // what is wrong, in general; the same for each problem with this name
-	Detail   string        // what is wrong in this case, and what to do next
-	Current  proto.Version // the version in the store, if a condition such as If-Match was not met
-	Document string        // the id of the document whose condition was not met
-	// RetryAfter is the value of the header Retry-After, in seconds. If it is zero, the header is not sent.
+	Title    string        // generic summary of the problem type
+	Detail   string        // specific explanation and suggested remedy
+	Current  proto.Version // stored version, if a precondition failed
+	Document string        // ID of the document whose precondition failed
+	// RetryAfter is the Retry-After header value in seconds. Zero omits the header.
 	RetryAfter int
 }
 
 // ContentType is the media type of problem documents.
 const ContentType = "application/problem+json"
 
-// Write sends the problem document as the answer.
+// Write sends p as the response.
 func (p Problem) Write(w http.ResponseWriter) {
 	body := map[string]any{
 		"type":   "urn:klatch:error:" + p.Name,
@@ -57,20 +57,27 @@ func (p Problem) Write(w http.ResponseWriter) {
 
 // BadRequest describes a malformed request.
 func BadRequest(format string, args ...any) Problem {
-	return Problem{Name: "bad-request", Status: http.StatusBadRequest, Title: "The request is malformed", Detail: fmt.Sprintf(format, args...)}
+	return Problem{
+		Name: "bad-request", Status: http.StatusBadRequest, Title: "The request is malformed",
+		Detail: fmt.Sprintf(format, args...),
+	}
 }
 
-// BodyTooLarge describes a body over the limit.
+// BodyTooLarge describes a request body that exceeds limit.
 func BodyTooLarge(limit int) Problem {
 	return Problem{
 		Name: "too-large", Status: http.StatusRequestEntityTooLarge, Title: "Too large",
-		Detail: fmt.Sprintf("The body is over %d bytes. Nothing was changed. Send less, or raise session.max-bytes.", limit),
+		Detail: fmt.Sprintf("The body is over %d bytes. Nothing was changed. "+
+			"Send less, or raise session.max-bytes.", limit),
 	}
 }
 
 // BodyTooSlow describes a body that did not arrive in time.
 func BodyTooSlow(limit time.Duration) Problem {
-	return Problem{Name: "request-timeout", Status: http.StatusRequestTimeout, Title: "The request took too long", Detail: fmt.Sprintf("The body did not arrive within %s. Nothing was changed. Send it again.", limit)}
+	return Problem{
+		Name: "request-timeout", Status: http.StatusRequestTimeout, Title: "The request took too long",
+		Detail: fmt.Sprintf("The body did not arrive within %s. Nothing was changed. Send it again.", limit),
+	}
 }
 
 // MalformedQuery describes a malformed query string.
@@ -80,33 +87,46 @@ func MalformedQuery(err error) Problem {
 
 // NotFound describes an unknown path.
 func NotFound(path string) Problem {
-	return Problem{Name: "not-found", Status: http.StatusNotFound, Title: "No such resource", Detail: fmt.Sprintf("There is no resource at %.100q. docs/openapi.yaml lists all resources.", path)}
+	return Problem{
+		Name: "not-found", Status: http.StatusNotFound, Title: "No such resource",
+		Detail: fmt.Sprintf("There is no resource at %.100q. docs/openapi.yaml lists all resources.", path),
+	}
 }
 
 // MethodNotAllowed describes a method that the resource does not support. allowed lists the supported methods.
 func MethodNotAllowed(method, allowed string) Problem {
-	return Problem{Name: "method-not-allowed", Status: http.StatusMethodNotAllowed, Title: "Method not allowed", Detail: fmt.Sprintf("This resource does not have the method %.20q. Use %s.", method, allowed)}
-}
-
-// NoEvents says that the node cannot start a stream of events.
-func NoEvents(err error) Problem {
 	return Problem{
-		Name: "no-events", Status: http.StatusServiceUnavailable, Title: "This node cannot stream events now", RetryAfter: 1,
-		Detail: fmt.Sprintf("The reason: %v. Connect again through the load balancer, and send your last id as Last-Event-ID.", err),
+		Name: "method-not-allowed", Status: http.StatusMethodNotAllowed, Title: "Method not allowed",
+		Detail: fmt.Sprintf("This resource does not have the method %.20q. Use %s.", method, allowed),
 	}
 }
 
-// CrossOrigin describes a request that a browser sent from another site.
+// NoEvents describes a failure to start an event stream.
+func NoEvents(err error) Problem {
+	return Problem{
+		Name: "no-events", Status: http.StatusServiceUnavailable, Title: "This node cannot stream events now",
+		RetryAfter: 1,
+		Detail: fmt.Sprintf("The reason: %v. Connect again through the load balancer, "+
+			"and send your last id as Last-Event-ID.", err),
+	}
+}
+
+// CrossOrigin describes a rejected cross-origin browser request.
 func CrossOrigin() Problem {
-	return Problem{Name: "cross-origin", Status: http.StatusForbidden, Title: "Cross-origin request refused", Detail: "A web page of another site has sent this request. Call the API from a server."}
+	return Problem{
+		Name: "cross-origin", Status: http.StatusForbidden, Title: "Cross-origin request refused",
+		Detail: "A web page of another site has sent this request. Call the API from a server.",
+	}
 }
 
-// Unauthorized describes a request from an unknown caller.
+// Unauthorized describes an unauthenticated request.
 func Unauthorized(detail string) Problem {
-	return Problem{Name: "unauthorized", Status: http.StatusUnauthorized, Title: "The caller is unknown", Detail: detail}
+	return Problem{
+		Name: "unauthorized", Status: http.StatusUnauthorized, Title: "The caller is unknown", Detail: detail,
+	}
 }
 
-// Forbidden describes a token without the scope that the request needs. If tenant is empty, the request needs the scope for all
+// Forbidden describes a token that lacks the required scope. An empty tenant means that the scope is required for all
 // tenants.
 func Forbidden(token, scope, tenant string) Problem {
 	needed := scope + " for all tenants"
@@ -115,32 +135,39 @@ func Forbidden(token, scope, tenant string) Problem {
 	}
 	return Problem{
 		Name: "forbidden", Status: http.StatusForbidden, Title: "The token does not allow this",
-		Detail: fmt.Sprintf("Token %s lacks the scope %s. Use another token, or add the scope to its line in the node's token file (api-tokens).", token, needed),
+		Detail: fmt.Sprintf("Token %s lacks the scope %s. "+
+			"Use another token, or add the scope to its line in the node's token file (api-tokens).", token, needed),
 	}
 }
 
-// KeyReused says that an Idempotency-Key belongs to a request with other content.
+// KeyReused describes an Idempotency-Key reused for a different request.
 func KeyReused() Problem {
 	return Problem{
-		Name: "idempotency-key-reused", Status: http.StatusUnprocessableEntity, Title: "The Idempotency-Key is already used",
-		Detail: "Another request with this Idempotency-Key was applied, and its query, Content-Type or body was different. This request has changed nothing. Send it with a new key.",
+		Name: "idempotency-key-reused", Status: http.StatusUnprocessableEntity,
+		Title: "The Idempotency-Key is already used",
+		Detail: "Another request with this Idempotency-Key was applied, " +
+			"and its query, Content-Type or body was different. This request has changed nothing. " +
+			"Send it with a new key.",
 	}
 }
 
-// StillRunning says that the node has not answered the first request with an Idempotency-Key yet.
+// StillRunning describes a retry whose original request, with the same Idempotency-Key, is still in flight.
 func StillRunning() Problem {
 	return Problem{
-		Name: "request-running", Status: http.StatusConflict, Title: "The first request with this Idempotency-Key is still running", RetryAfter: 1,
-		Detail: "This request has changed nothing. Send it again to get the answer of the first one.",
+		Name: "request-running", Status: http.StatusConflict, RetryAfter: 1,
+		Title:  "The first request with this Idempotency-Key is still running",
+		Detail: "This request has changed nothing. Send it again to get the original response.",
 	}
 }
 
-// NotRepeatable says that a request does not take an Idempotency-Key.
+// NotRepeatable describes an Idempotency-Key on a request that does not support one.
 func NotRepeatable() Problem {
-	return BadRequest("This request does not take the header Idempotency-Key: its answer has a secret or a lock, which klatch does not keep, or it is about tenants or the cluster. Nothing was changed. Send it without the header.")
+	return BadRequest("This request does not take the header Idempotency-Key: its response has a secret or a lock, " +
+		"which klatch does not keep, or it is about tenants or the cluster. " +
+		"Nothing was changed. Send it without the header.")
 }
 
-// Of describes an error of the session or store packages.
+// Of maps an error from package session or store to a Problem.
 func Of(err error) Problem {
 	p := Problem{Status: session.Status(err)}
 	var conflict *session.ConflictError
@@ -151,17 +178,22 @@ func Of(err error) Problem {
 		p.Title = "The session has changed"
 		if conflict.Precondition {
 			p.Name = "precondition-failed"
-			p.Detail = "The session has another version than If-Match. Nothing was changed. Read the session and try again with its ETag."
+			p.Detail = "The session has another version than If-Match. Nothing was changed. " +
+				"Read the session and try again with its ETag."
 		} else {
 			p.Name = "conflict"
-			p.Detail = fmt.Sprintf("Another request has changed attribute %.64q. This request has changed nothing. Read the session and try again.", conflict.Attribute)
+			p.Detail = fmt.Sprintf("Another request has changed attribute %.64q. "+
+				"This request has changed nothing. Read the session and try again.", conflict.Attribute)
 		}
 	case errors.Is(err, session.ErrCorrupt):
-		p.Name, p.Title = "session-corrupt", "The stored session is damaged"
-		p.Detail = "The record of this session cannot be decoded. Other sessions are not affected. Delete the session and create a new one."
+		p.Name, p.Title = "session-corrupt", "The stored session is corrupt"
+		p.Detail = "The record of this session cannot be decoded. Other sessions are not affected. " +
+			"Delete the session and create a new one."
 	case errors.Is(err, session.ErrReplaced):
 		p.Name, p.Title = "session-replaced", "The session has a new cookie"
-		p.Detail = "Another request, such as a login, has just replaced the cookie. Nothing was changed. Send the request again with the browser's new cookie. Do not create a session: its cookie would log the user out."
+		p.Detail = "Another request, such as a login, has just replaced the cookie. Nothing was changed. " +
+			"Send the request again with the browser's new cookie. " +
+			"Do not create a session: its cookie would log the user out."
 	case errors.Is(err, session.ErrNotFound), errors.Is(err, session.ErrGone):
 		p.Name, p.Title = "session-gone", "No such session"
 		p.Detail = "The session was deleted, has expired, or never existed. Create a new one."
@@ -170,13 +202,15 @@ func Of(err error) Problem {
 		p.Detail = "The lock was not released in time. Nothing was changed. Try again."
 	case errors.Is(err, session.ErrLeaseLost):
 		p.Name, p.Title = "lease-lost", "The lock on the session is lost"
-		p.Detail = "The lock was released, or not renewed in time. Another client may have changed the session since. Nothing was changed. Lock the session again, and read it."
+		p.Detail = "The lock was released, or not renewed in time. " +
+			"Another client may have changed the session since. Nothing was changed. Lock the session again, and read it."
 	case errors.Is(err, session.ErrTooMany):
 		p.Name, p.Title = "too-many-sessions", "The user has too many sessions"
 		p.Detail = err.Error() + ". Nothing was changed. End one of them, or raise session.per-user."
 	case errors.Is(err, session.ErrReadOnly):
 		p.Name, p.Title = "read-only", "A read-only request has changed its session"
-		p.Detail = "The setting session.read-only, or the request itself, says that this request changes no session. Nothing was changed."
+		p.Detail = "The setting session.read-only, or the request itself, says that this request changes no session. " +
+			"Nothing was changed."
 	case errors.Is(err, session.ErrTooLarge):
 		p.Name, p.Title = "too-large", "Too large"
 		p.Detail = err.Error() + ". Nothing was changed. Store less in a session, or raise session.max-bytes."
@@ -185,7 +219,8 @@ func Of(err error) Problem {
 		p.Detail = err.Error()
 	case errors.Is(err, session.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		p.Name, p.Title, p.RetryAfter = "outcome-unknown", "It is unknown whether the change was made", 1
-		p.Detail = "The store has not confirmed the change. Send the request again with the same Idempotency-Key, or read the resource to see whether the change was made."
+		p.Detail = "The store has not confirmed the change. Send the request again with the same Idempotency-Key, " +
+			"or read the resource to see whether the change was made."
 	case errors.Is(err, proto.ErrSchema):
 		p.Name, p.Title = "newer-schema", "Written by a newer release"
 		p.Detail = "A newer release of klatch wrote this record. Upgrade this node."
@@ -194,7 +229,8 @@ func Of(err error) Problem {
 		p.Detail = "Nothing was changed: " + refused.Reason + ". Try again then."
 	default:
 		p.Name, p.Title, p.RetryAfter = "store-unavailable", "The store is unavailable", 1
-		p.Detail = "The store did not answer in time, or the node is stopping. Nothing was changed. Try again. If the error stays, see the node's log."
+		p.Detail = "The store timed out, or the node is stopping. Nothing was changed. " +
+			"Try again. If the error persists, see the node's log."
 	}
 	return p
 }

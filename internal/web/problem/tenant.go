@@ -8,27 +8,32 @@ import (
 	"klatch/internal/tenant"
 )
 
-// OfTenant describes an error of the tenant package.
+// OfTenant maps an error from package tenant to a Problem.
 func OfTenant(err error) Problem {
 	var condition *tenant.ConditionError
 	var taken *tenant.HostTakenError
 	switch {
 	case errors.As(err, &condition):
 		p := Problem{
-			Name: "precondition-failed", Status: http.StatusPreconditionFailed, Title: "The tenant has changed", Current: condition.Current,
-			Detail: "The tenant has another version than If-Match. Nothing was changed. Read the tenant and try again with its ETag.",
+			Name: "precondition-failed", Status: http.StatusPreconditionFailed, Title: "The tenant has changed",
+			Current: condition.Current,
+			Detail: "The tenant has another version than If-Match. Nothing was changed. " +
+				"Read the tenant and try again with its ETag.",
 		}
 		switch {
 		case condition.Taken:
-			p.Detail = "A tenant with this name exists already. Nothing was changed. Change it with klatch tenant set, or with PUT without If-None-Match."
+			p.Detail = "A tenant with this name exists already. Nothing was changed. " +
+				"Change it with klatch tenant set, or with PUT without If-None-Match."
 		case condition.Current == 0:
-			p.Detail = "If-Match was sent, but no tenant has this name. Nothing was changed. Create it with If-None-Match: *."
+			p.Detail = "If-Match was sent, but no tenant has this name. " +
+				"Nothing was changed. Create it with If-None-Match: *."
 		}
 		return p
 	case errors.As(err, &taken):
 		return Problem{
 			Name: "host-taken", Status: http.StatusConflict, Title: "Another tenant has the host",
-			Detail: fmt.Sprintf("%s belongs to %s", taken.Host, taken.Owner) + ". Nothing was changed. Remove the host from that tenant first, or change both tenants with one PUT /v1/tenants.",
+			Detail: fmt.Sprintf("%s belongs to %s", taken.Host, taken.Owner) + ". Nothing was changed. " +
+				"Remove the host from that tenant first, or change both tenants with one PUT /v1/tenants.",
 		}
 	case errors.Is(err, tenant.ErrInvalid):
 		return BadRequest("%v. Nothing was changed.", err)
@@ -40,22 +45,27 @@ func OfTenant(err error) Problem {
 	case errors.Is(err, tenant.ErrUnknownHost):
 		return Problem{
 			Name: "unknown-host", Status: http.StatusMisdirectedRequest, Title: "No tenant has this host",
-			Detail: "The host of the request belongs to no tenant. Add it to a tenant with klatch tenant set, or to --host of the nodes.",
+			Detail: "The host of the request belongs to no tenant. " +
+				"Add it to a tenant with klatch tenant set, or to --host of the nodes.",
 		}
 	}
 	return Of(err)
 }
 
-// limited has the bodies of the answers to requests over a limit. They are encoded in advance, so that a refusal costs almost
-// nothing. Then a tenant with too many requests does not slow down the others.
+// limited holds pre-encoded 429 bodies. Rejections must be cheap so that a tenant over its limit does not slow down the
+// others.
 var limited = map[error][]byte{
-	tenant.RateExceeded: []byte(`{"type":"urn:klatch:error:too-many-requests","title":"Too many requests","status":429,` +
-		`"detail":"This tenant has used up its requests for now. Nothing was done. Try again later, or raise limits.rate."}` + "\n"),
-	tenant.ConcurrentExceeded: []byte(`{"type":"urn:klatch:error:too-many-requests","title":"Too many requests","status":429,` +
-		`"detail":"Too many requests of this tenant are under way. Nothing was done. Try again later, or raise limits.concurrent."}` + "\n"),
+	tenant.RateExceeded: []byte(`{"type":"urn:klatch:error:too-many-requests",` +
+		`"title":"Too many requests","status":429,` +
+		`"detail":"This tenant has used up its requests for now. Nothing was done. ` +
+		`Try again later, or raise limits.rate."}` + "\n"),
+	tenant.ConcurrentExceeded: []byte(`{"type":"urn:klatch:error:too-many-requests",` +
+		`"title":"Too many requests","status":429,` +
+		`"detail":"This tenant has too many requests in flight. Nothing was done. ` +
+		`Try again later, or raise limits.concurrent."}` + "\n"),
 }
 
-// Limited answers a request that a tenant.Limiter has refused. err is the error of the Limiter.
+// Limited writes the response for a request that a tenant.Limiter rejected with err.
 func Limited(w http.ResponseWriter, err error) {
 	header := w.Header()
 	header.Set("Retry-After", "1")

@@ -14,16 +14,16 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// AccessLog writes a line for each request, except health checks and readings of the metrics.
+// AccessLog logs one line per request, except for health checks and metrics scrapes.
 type AccessLog struct {
-	Out     io.Writer      // gets each line in one write
-	JSON    bool           // false: the combined log format of Apache and nginx
-	Trusted []netip.Prefix // the proxies in front, which say in X-Forwarded-For who the client is
+	Out     io.Writer      // receives one Write per line
+	JSON    bool           // if false, use the Apache/nginx combined log format
+	Trusted []netip.Prefix // proxies whose X-Forwarded-For is trusted
 
 	json *zap.Logger
 }
 
-// LogTo makes the meter write an access log. Call it before the first request.
+// LogTo enables the access log. Call it before the first request.
 func (m *Meter) LogTo(log AccessLog) {
 	if log.JSON {
 		form := zapcore.EncoderConfig{TimeKey: "time", EncodeTime: zapcore.RFC3339NanoTimeEncoder}
@@ -42,14 +42,16 @@ func (l *AccessLog) write(a *answer, r *http.Request, listener string) {
 		line = strconv.AppendInt(append(line, ' '), a.sent, 10)
 		line = strconv.AppendQuote(append(line, ' '), orDash(r.Referer()))
 		line = strconv.AppendQuote(append(line, ' '), orDash(r.UserAgent()))
-		_, _ = l.Out.Write(append(line, '\n')) // a log that is full must not end the request
+		_, _ = l.Out.Write(append(line, '\n')) // a logging failure must not fail the request
 		return
 	}
 	fields := []zap.Field{
-		zap.String("client", client), zap.String("method", r.Method), zap.String("host", r.Host), zap.String("uri", r.RequestURI),
+		zap.String("client", client), zap.String("method", r.Method),
+		zap.String("host", r.Host), zap.String("uri", r.RequestURI),
 		zap.Int("status", a.status), zap.Int64("bytes", a.sent), zap.Float64("seconds", took.Seconds()),
 		zap.String("listener", listener), zap.String("tenant", a.tenant.Name),
-		zap.String("referer", r.Referer()), zap.String("user_agent", r.UserAgent()), zap.String("request_id", r.Header.Get("X-Request-Id")),
+		zap.String("referer", r.Referer()), zap.String("user_agent", r.UserAgent()),
+		zap.String("request_id", r.Header.Get("X-Request-Id")),
 	}
 	if a.span != nil {
 		fields = append(fields, zap.Stringer("trace_id", a.span.SpanContext().TraceID()))
@@ -66,7 +68,7 @@ func orDash(text string) string {
 	return text
 }
 
-// traceOf returns the id of the trace that the client has sent (W3C Trace Context), or an empty text.
+// traceOf returns the trace ID from the request's W3C Trace Context, or "".
 func traceOf(r *http.Request) string {
 	parts := strings.Split(r.Header.Get("Traceparent"), "-")
 	if len(parts) < 4 {
@@ -78,7 +80,7 @@ func traceOf(r *http.Request) string {
 	return parts[1]
 }
 
-// client returns the address of the client: the last one that is not a trusted proxy.
+// client returns the client address: the last hop that is not a trusted proxy.
 func (l *AccessLog) client(r *http.Request) string {
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {

@@ -14,35 +14,35 @@ import (
 	"klatch/internal/telemetry/tracing"
 )
 
-// answer measures the answer to one request. Each connection has one, which its requests use one after the other, so that a request
-// allocates nothing.
+// answer is a ResponseWriter that records response metrics. Each connection reuses one across its requests to avoid
+// allocations.
 type answer struct {
 	http.ResponseWriter
-	conn   expecter // nil for other connections, such as those with TLS
-	head   bool     // net/http does not send the body
+	conn   expecter // nil if unsupported, e.g. with TLS
+	head   bool     // HEAD request: net/http discards the body
 	tenant *Tenant
-	space  string // of the tenant, which may share its counts with others
+	space  string // tenant key prefix; tenant itself may be shared
 	waits  *tracing.Waits
 	began  time.Time
-	took   time.Duration // until the answer began
-	status int           // 0: it has not begun
+	took   time.Duration // time to first byte
+	status int           // 0 until the response starts
 	sent   int64
-	span   trace.Span // nil: the request is not traced
+	span   trace.Span // nil if not traced
 }
 
-// expecter is a connection of package pace. It sends an answer with fewer system calls if it knows how many bytes follow.
+// expecter is implemented by package pace's connections, which save system calls when given the response size.
 type expecter interface{ Expect(bytes int) }
 
 type connectionKey struct{}
 
-// Connection is for http.Server.ConnContext.
+// Connection is an http.Server.ConnContext hook that sets up per-connection state.
 func Connection(ctx context.Context, c net.Conn) context.Context {
 	conn, _ := c.(expecter)
 	waits := &tracing.Waits{Context: ctx}
 	return context.WithValue(waits, connectionKey{}, &answer{conn: conn, waits: waits})
 }
 
-// separate gives a request an answer and waits of its own, in one allocation.
+// separate gives r its own answer and waits, in a single allocation.
 func separate(r *http.Request) (*answer, *http.Request) {
 	own := &struct {
 		answer  answer
@@ -54,25 +54,28 @@ func separate(r *http.Request) (*answer, *http.Request) {
 	return &own.answer, &own.request
 }
 
-// Handler measures the requests of a listener, which must have [Connection].
+// Handler instruments the requests on a listener, whose server must use [Connection].
 func (m *Meter) Handler(listener string, next http.Handler) http.Handler {
 	index := slices.Index(Listeners[:], listener)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a, ok := r.Context().Value(connectionKey{}).(*answer)
-		if !ok || r.ProtoMajor == 2 { // a connection of HTTP/2 has several requests at a time
+		if !ok || r.ProtoMajor == 2 { // HTTP/2 multiplexes requests on a connection
 			a, r = separate(r)
 		}
 		a.waits.Reset()
 		r, span := m.trace(r, listener)
-		*a = answer{ResponseWriter: w, conn: a.conn, head: r.Method == http.MethodHead, tenant: m.nobody, waits: a.waits, began: time.Now(), span: span}
+		*a = answer{
+			ResponseWriter: w, conn: a.conn, head: r.Method == http.MethodHead,
+			tenant: m.none, waits: a.waits, began: time.Now(), span: span,
+		}
 		defer m.end(a, index, r)
 		next.ServeHTTP(a, r)
 		a.begin(http.StatusOK)
 	})
 }
 
-// Of says which tenant gets the request that w answers. space is the tenant's prefix of keys. Of does nothing if the request came to no
-// listener of this node.
+// Of attributes w's request to tenant t, whose key prefix is space. It is a no-op if the request did not arrive on one
+// of this node's listeners.
 func Of(w http.ResponseWriter, t *Tenant, space string) {
 	for t != nil {
 		switch known := w.(type) {
@@ -87,9 +90,9 @@ func Of(w http.ResponseWriter, t *Tenant, space string) {
 	}
 }
 
-// end counts a request, and writes its span and its line in the log.
+// end records a request's metrics, span and access log line.
 func (m *Meter) end(a *answer, listener int, r *http.Request) {
-	a.begin(http.StatusInternalServerError) // the handler has panicked
+	a.begin(http.StatusInternalServerError) // takes effect only if the handler panicked
 	c := &a.tenant.listeners[listener]
 	c.classes[min(a.status/100, len(c.classes)-1)].Add(1)
 	c.latency.Observe(a.took)
@@ -103,7 +106,7 @@ func (m *Meter) end(a *answer, listener int, r *http.Request) {
 		m.log.write(a, r, Listeners[listener])
 	}
 	if a.took >= SlowAfter || failed(a.status) {
-		// Health checks fail on purpose, and profiles and backups are always slow.
+		// Skip health checks, which fail by design, and profiles and backups, which are always slow.
 		if a.space != "" || !untraced[r.URL.Path] && Listeners[listener] != "admin" {
 			m.slow.add(a, r)
 		}
@@ -111,7 +114,7 @@ func (m *Meter) end(a *answer, listener int, r *http.Request) {
 	a.endSpan()
 }
 
-// begin notes that the answer begins, unless it has begun before.
+// begin records the status and time to first byte. Only the first call has an effect.
 func (a *answer) begin(status int) {
 	if a.status == 0 {
 		a.status, a.took = status, time.Since(a.began)
@@ -147,7 +150,7 @@ func (a *answer) ReadFrom(source io.Reader) (int64, error) {
 }
 
 // Flush implements http.Flusher.
-func (a *answer) Flush() { _ = a.FlushError() } // the interface returns no error
+func (a *answer) Flush() { _ = a.FlushError() } // http.Flusher cannot return an error
 
 // FlushError is called by http.ResponseController.
 func (a *answer) FlushError() error {

@@ -8,12 +8,13 @@ import (
 	"klatch/internal/telemetry/metrics"
 )
 
-// reasons lists the reasons for a miss. The proxy counts the misses for each reason.
+// reasons lists the miss reasons that are counted.
 var reasons = [...]httpcache.Forward{
-	httpcache.Bypass, httpcache.Method, httpcache.URIMiss, httpcache.VaryMiss, httpcache.Miss, httpcache.Request, httpcache.Stale, httpcache.Partial,
+	httpcache.Bypass, httpcache.Method, httpcache.URIMiss, httpcache.VaryMiss,
+	httpcache.Miss, httpcache.Request, httpcache.Stale, httpcache.Partial,
 }
 
-// Cache holds the caching proxy's counters for one tenant, or of several together. The zero value is ready to use.
+// Cache holds the caching proxy's counters for one or more tenants. The zero value is ready to use.
 type Cache struct {
 	Hits, Fetches, Collapsed, Refreshes atomic.Uint64
 	FromDisk, FromPeer                  atomic.Uint64
@@ -30,17 +31,17 @@ func (c *Cache) Miss(reason httpcache.Forward) {
 
 // CacheCounts is a snapshot of a [Cache].
 type CacheCounts struct {
-	Hits      uint64               // requests answered from memory
-	Misses    map[string]uint64    // all other requests, by the reason in Cache-Status
-	Collapsed uint64               // misses answered by a fetch that another request on this node had started
-	FromDisk  uint64               // misses answered from the disk
-	FromPeer  uint64               // misses answered by another node
+	Hits      uint64               // requests served from memory
+	Misses    map[string]uint64    // all other requests, by Cache-Status reason
+	Collapsed uint64               // misses that shared another local request's fetch
+	FromDisk  uint64               // misses served from disk
+	FromPeer  uint64               // misses served by a peer
 	Fetches   uint64               // requests to the origin
-	Refreshes uint64               // refreshes in the background
-	Origin    metrics.Distribution // how long the origin took to begin its answers, or to fail
+	Refreshes uint64               // background refreshes
+	Origin    metrics.Distribution // time to the origin's response header or error
 }
 
-// Read returns the counts so far.
+// Read returns a snapshot of the counters.
 func (c *Cache) Read() CacheCounts {
 	read := CacheCounts{
 		Hits: c.Hits.Load(), Misses: map[string]uint64{}, Collapsed: c.Collapsed.Load(), FromDisk: c.FromDisk.Load(),

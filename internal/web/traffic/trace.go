@@ -11,19 +11,19 @@ import (
 	"klatch/internal/telemetry/tracing"
 )
 
-// TraceWith makes a span for each request, except health checks and readings of the metrics. Call it before the first request.
+// TraceWith enables a span per request, except for health checks and metrics scrapes. Call it before the first request.
 func (m *Meter) TraceWith(provider trace.TracerProvider) {
 	if provider != nil {
 		m.tracer = provider.Tracer(tracing.Scope)
 	}
 }
 
-// untraced are the paths that monitoring systems ask for all the time. They are not in the access log either.
+// untraced lists the paths polled by monitoring systems. They are also omitted from the access log.
 var untraced = map[string]bool{"/healthz": true, "/readyz": true, "/metrics": true}
 
 var asServer = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}
 
-// trace begins the span of a request, which goes on the trace of the client. The caller must end the span, if there is one.
+// trace starts a server span that continues the client's trace. The caller must end the span if it is non-nil.
 func (m *Meter) trace(r *http.Request, listener string) (*http.Request, trace.Span) {
 	if m.tracer == nil || untraced[r.URL.Path] {
 		return r, nil
@@ -33,7 +33,7 @@ func (m *Meter) trace(r *http.Request, listener string) (*http.Request, trace.Sp
 		ctx = propagation.TraceContext{}.Extract(ctx, propagation.HeaderCarrier(r.Header))
 	}
 	ctx, span := m.tracer.Start(ctx, r.Method, asServer...)
-	if !span.IsRecording() { // most requests are not sampled, so they must cost little
+	if !span.IsRecording() { // keep unsampled requests cheap
 		return r, span
 	}
 	span.SetAttributes(
@@ -47,7 +47,8 @@ func (a *answer) endSpan() {
 	if a.span == nil || !a.span.IsRecording() {
 		return
 	}
-	a.span.SetAttributes(attribute.Int("http.response.status_code", a.status), attribute.String("klatch.tenant", a.tenant.Name))
+	a.span.SetAttributes(attribute.Int("http.response.status_code", a.status),
+		attribute.String("klatch.tenant", a.tenant.Name))
 	if a.status >= http.StatusInternalServerError {
 		a.span.SetStatus(codes.Error, "")
 	}

@@ -1,4 +1,4 @@
-// Package traffic measures the requests of a node, for each listener and tenant.
+// Package traffic collects request metrics per listener and tenant.
 package traffic
 
 import (
@@ -12,30 +12,30 @@ import (
 	"klatch/internal/telemetry/metrics"
 )
 
-// Listeners are the listeners whose requests are measured.
+// Listeners names the instrumented listeners.
 var Listeners = [...]string{"http", "admin", "app", "proxy"}
 
 const (
-	// maxNamed is how many tenants have counts of their own: the first ones that get requests. All others share one, because each name
-	// costs a monitoring system hundreds of series.
+	// maxNamed bounds label cardinality, since each tenant adds hundreds of time series. The first maxNamed tenants to
+	// receive requests get their own counters; the rest share one set.
 	maxNamed = 20
-	// Others is the name of the counts that these others share.
+	// Others is the label for the shared counters.
 	Others = "other"
-	// Nobody is the name in the metrics for requests without a tenant, such as health checks.
+	// Nobody is the label for requests without a tenant, such as health checks.
 	Nobody = "none"
 )
 
-// Tenant has the counts of one tenant, or of several that share them.
+// Tenant holds the counters for one tenant, or for several that share them.
 type Tenant struct {
 	Name    string
 	Cache   Cache
 	Redis   Commands
-	Limited atomic.Uint64 // requests over a limit of the tenant
+	Limited atomic.Uint64 // requests rejected by a tenant limit
 
 	listeners [len(Listeners)]counts
 }
 
-// Total returns the number of HTTP requests on all listeners, and how many of them had a status of 5xx.
+// Total returns the number of HTTP requests and of 5xx responses across all listeners.
 func (t *Tenant) Total() (requests, errors uint64) {
 	for i := range t.listeners {
 		classes := &t.listeners[i].classes
@@ -47,38 +47,38 @@ func (t *Tenant) Total() (requests, errors uint64) {
 	return requests, errors
 }
 
-// counts are the counts of one tenant on one listener.
+// counts holds one tenant's counters on one listener.
 type counts struct {
-	classes        [6]atomic.Uint64 // by the first digit of the status
+	classes        [6]atomic.Uint64 // by status class
 	received, sent atomic.Uint64
 	latency        metrics.Histogram
 }
 
-// Counts are the requests of one tenant on one listener since the start of the node.
+// Counts is a snapshot of one tenant's cumulative counters on one listener.
 type Counts struct {
 	Listener, Tenant string
-	Classes          [6]uint64 // how many answers had a status of 1xx, 2xx and so on
-	Received, Sent   uint64    // bytes of bodies
+	Classes          [6]uint64 // responses by status class: 1xx, 2xx, ...
+	Received, Sent   uint64    // body bytes
 	Latency          metrics.Distribution
 }
 
-// Meter has the counts of all tenants of a node.
+// Meter holds a node's per-tenant request metrics.
 type Meter struct {
-	nobody, others *Tenant
-	tracer         trace.Tracer // nil: no traces; see TraceWith
-	log            *AccessLog   // nil: none; see LogTo
-	slow           slowRequests
+	none, others *Tenant
+	tracer       trace.Tracer // nil if disabled; see TraceWith
+	log          *AccessLog   // nil if disabled; see LogTo
+	slow         slowRequests
 
 	mu    sync.Mutex         // guards named
-	named map[string]*Tenant // by the tenant's prefix of keys, which no later tenant gets again
+	named map[string]*Tenant // by tenant key prefix, which is never reused
 }
 
 // New returns a meter.
 func New() *Meter {
-	return &Meter{nobody: &Tenant{Name: Nobody}, others: &Tenant{Name: Others}, named: map[string]*Tenant{}}
+	return &Meter{none: &Tenant{Name: Nobody}, others: &Tenant{Name: Others}, named: map[string]*Tenant{}}
 }
 
-// Tenant returns the counts for a tenant. space is the tenant's prefix of keys.
+// Tenant returns the counters for the tenant whose key prefix is space.
 func (m *Meter) Tenant(space, name string) *Tenant {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -93,29 +93,32 @@ func (m *Meter) Tenant(space, name string) *Tenant {
 	return known
 }
 
-// Shared reports whether several tenants share these counts.
+// Shared reports whether t is shared by several tenants.
 func (m *Meter) Shared(t *Tenant) bool { return t == m.others }
 
-// Forget drops the counts of a tenant that was removed. Another tenant can then get counts of its own.
+// Forget drops a deleted tenant's counters, freeing its slot for another tenant.
 func (m *Meter) Forget(space string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.named, space)
 }
 
-// Tenants returns the tenants with counts of their own, and then those for the others and for requests without a tenant.
+// Tenants returns the individually tracked tenants, followed by [Others] and [Nobody].
 func (m *Meter) Tenants() []*Tenant {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return append(slices.Collect(maps.Values(m.named)), m.others, m.nobody)
+	return append(slices.Collect(maps.Values(m.named)), m.others, m.none)
 }
 
-// Counts returns the counts of each tenant on each listener that has had requests.
+// Counts returns a snapshot for every tenant and listener pair that has seen requests.
 func (m *Meter) Counts() (all []Counts) {
 	for _, t := range m.Tenants() {
 		for i, listener := range Listeners {
 			c := &t.listeners[i]
-			read := Counts{Listener: listener, Tenant: t.Name, Received: c.received.Load(), Sent: c.sent.Load(), Latency: c.latency.Read()}
+			read := Counts{
+				Listener: listener, Tenant: t.Name,
+				Received: c.received.Load(), Sent: c.sent.Load(), Latency: c.latency.Read(),
+			}
 			for class := range c.classes {
 				read.Classes[class] = c.classes[class].Load()
 			}

@@ -6,21 +6,22 @@ import (
 	"klatch/proto"
 )
 
-// Event returns an event for a change that a client has reported through the API. Purge the URLs before you publish the event.
-// Each event has its own key, so that no later event replaces it.
+// Event returns the event for a change reported through the API. Purge the URLs before publishing it. Each event has a
+// unique key, so later events never supersede it.
 func Event(tenant string, versions *proto.Clock, urls []string, user string) proto.Event {
 	version := versions.Next(0)
 	return proto.Event{
-		Key:   proto.Key{Tenant: tenant, Kind: proto.KindOrigin, ID: "#" + version.String()}, // no document has such an id
+		// The ID cannot collide with a document ID.
+		Key:   proto.Key{Tenant: tenant, Kind: proto.KindOrigin, ID: "#" + version.String()},
 		Cause: proto.Changed, Version: version, User: user, URLs: named(urls),
 	}
 }
 
-// maxURLBytes is the size limit for all URLs in one event, because an event must fit into one datagram.
+// maxURLBytes limits the total size of an event's URLs, since an event must fit in one datagram.
 const maxURLBytes = 800
 
-// named returns the URLs as an event lists them. If they are too long for one event, named returns only their common prefix, with
-// a final *. Followers may then read pages that have not changed, but they never miss a change.
+// named returns the URL list for an event. If urls is too long, it is collapsed to the common prefix plus "*".
+// Subscribers may then refetch unchanged pages but never miss a change.
 func named(urls []string) []string {
 	size, common := 0, ""
 	for i, u := range urls {

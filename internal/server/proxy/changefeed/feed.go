@@ -18,18 +18,18 @@ import (
 )
 
 const (
-	// heartbeat is how often the database must send an empty line while nothing changes. If the database sends nothing for the
-	// time silence, this node closes the connection.
+	// heartbeat is the interval at which an idle feed must send an empty line. The connection is closed after silence
+	// without any data.
 	heartbeat = 3 * time.Second
 	silence   = 10 * time.Second
-	// reopenAfter is the pause before a closed feed is opened again. If the database is unreachable for maxOutage, this node
-	// stops reading, and another node tries.
+	// reopenAfter is the delay before reconnecting. If the database stays unreachable for maxOutage, this node gives up
+	// and lets another try.
 	reopenAfter = 50 * time.Millisecond
 	maxOutage   = 3 * time.Second
-	// maxLine is the size limit for one line of the feed. A line is long only if the document has many revisions in conflict.
+	// maxLine limits the length of a feed line. Only documents with many conflicting revisions produce long lines.
 	maxLine = 1 << 20
-	// maxAnswer is the size limit for the answer that describes the database.
-	maxAnswer = 64 << 10
+	// maxInfoBytes limits the size of the database info response.
+	maxInfoBytes = 64 << 10
 )
 
 // row is one line of the feed.
@@ -37,10 +37,10 @@ type row struct {
 	Sequence sequence `json:"seq"`
 	ID       string   `json:"id"`
 	Deleted  bool     `json:"deleted"`
-	Last     sequence `json:"last_seq"` // only in the last line of a feed that the database closes; this line has no other fields
+	Last     sequence `json:"last_seq"` // sole field of the final line of a closed feed
 }
 
-// sequence is a position in the feed. It is a number, or a text that only the database understands.
+// sequence is a position in the feed: a number or an opaque string.
 type sequence string
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -55,9 +55,9 @@ func (s *sequence) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// behind reports whether s is lower than known, an earlier position in the same database. This happens only if the database was
-// deleted and created again. CouchDB begins a position with the number of changes, as in 23-g1AAAACTeJz. For a position without a
-// number, behind returns false.
+// behind reports whether s precedes known, a previously seen position, which means that the database was recreated.
+// CouchDB prefixes positions with the change count, as in 23-g1AAAACTeJz. For positions without such a prefix, behind
+// returns false.
 func (s sequence) behind(known string) bool {
 	number := func(position string) (uint64, error) {
 		digits, _, _ := strings.Cut(position, "-")
@@ -68,15 +68,15 @@ func (s sequence) behind(known string) bool {
 	return opaque == nil && wasOpaque == nil && is < was
 }
 
-// about is how a database describes itself.
+// about is the database info response.
 type about struct {
-	Sequence sequence `json:"update_seq"` // the position of the newest change
-	// Created is when the database was created. CouchDB 2.0 to 3.2 always answers 0, which tells nothing. CouchDB 1 and PouchDB
-	// answer when they opened the database or started, so that a restart looks like a new database.
+	Sequence sequence `json:"update_seq"` // position of the latest change
+	// Created is the database's creation time. CouchDB 2.0 to 3.2 always report 0. CouchDB 1 and PouchDB report when
+	// they opened the database or started, so a restart looks like a new database.
 	Created sequence `json:"instance_start_time"`
 }
 
-// replaces reports whether the database was deleted and created again since it described itself as known.
+// replaces reports whether the database has been recreated since known was fetched.
 func (a about) replaces(known about) bool {
 	tells := func(created sequence) bool { return created != "" && created != "0" }
 	return tells(a.Created) && tells(known.Created) && a.Created != known.Created || a.Sequence.behind(string(known.Sequence))
@@ -89,7 +89,7 @@ type feed struct {
 	now      func() time.Time
 }
 
-// describe returns how the database describes itself.
+// describe fetches the database info.
 func (f *feed) describe(ctx context.Context) (about, error) {
 	ctx, cancel := context.WithTimeout(ctx, silence)
 	defer cancel()
@@ -99,8 +99,9 @@ func (f *feed) describe(ctx context.Context) (about, error) {
 	}
 	defer response.Body.Close()
 	var now about
-	if err := json.NewDecoder(io.LimitReader(response.Body, maxAnswer)).Decode(&now); err != nil || now.Sequence == "" {
-		return about{}, fmt.Errorf("%s does not answer like a CouchDB database: %w", f.database.Redacted(), errors.Join(err, errNoSequence))
+	if err := json.NewDecoder(io.LimitReader(response.Body, maxInfoBytes)).Decode(&now); err != nil || now.Sequence == "" {
+		return about{}, fmt.Errorf("%s is not a CouchDB database: %w",
+			f.database.Redacted(), errors.Join(err, errNoSequence))
 	}
 	return now, nil
 }
@@ -112,33 +113,34 @@ func (f *feed) get(ctx context.Context, target *url.URL) (*http.Response, error)
 	if err != nil {
 		return nil, err
 	}
-	request.Header.Set("Accept-Encoding", "identity") // a server that compresses the feed would delay the changes
+	request.Header.Set("Accept-Encoding", "identity") // compression would buffer the changes
 	response, err := f.client.Do(request)
 	if err != nil {
 		return nil, redacted(err)
 	}
 	if response.StatusCode != http.StatusOK {
 		response.Body.Close()
-		return nil, fmt.Errorf("%s answered %s: use the URL of a database that klatch may read", f.database.Redacted(), response.Status)
+		return nil, fmt.Errorf("%s returned %s: use the URL of a database that klatch may read",
+			f.database.Redacted(), response.Status)
 	}
 	return response, nil
 }
 
-// redacted removes the URL from an error, because the URL may contain a password.
+// redacted strips the URL, which may contain a password, from err.
 func redacted(err error) error {
 	if wrapped := (*url.Error)(nil); errors.As(err, &wrapped) {
-		return fmt.Errorf("read the changes of the database: %w", wrapped.Err)
+		return fmt.Errorf("read change feed: %w", wrapped.Err)
 	}
 	return err
 }
 
-// read sends all changes after the position in known to the channel rows. If the connection breaks, read opens the feed again. It
-// returns when ctx ends, when the database was unreachable for maxOutage, or with an anewError.
+// read sends every change after known.Sequence to rows, reconnecting as needed. It returns when ctx is done, after
+// maxOutage without a connection, or with a recreatedError.
 func (f *feed) read(ctx context.Context, known about, rows chan<- row) error {
 	for reached := f.now(); ; {
 		now, err := f.describe(ctx)
 		if err == nil && now.replaces(known) {
-			return anewError{now.Created}
+			return recreatedError{now.Created}
 		}
 		if err == nil {
 			opened := f.now()
@@ -150,17 +152,17 @@ func (f *feed) read(ctx context.Context, known about, rows chan<- row) error {
 		if ctx.Err() != nil || f.now().Sub(reached) > maxOutage {
 			return err
 		}
-		_ = clock.Sleep(ctx, reopenAfter) // if ctx has ended, the next attempt fails, and read returns
+		_ = clock.Sleep(ctx, reopenAfter) // the next attempt fails if ctx is done
 	}
 }
 
-// anewError says that the database was deleted and created again.
-type anewError struct{ created sequence }
+// recreatedError reports that the database was recreated.
+type recreatedError struct{ created sequence }
 
-func (anewError) Error() string { return "the database was deleted and created again" }
+func (recreatedError) Error() string { return "database was recreated" }
 
-// follow opens the feed once. It sends all changes after the position since to the channel rows, until the feed ends. It returns
-// the position of the last change that it has sent.
+// follow opens the feed once and sends the changes after since to rows until the feed ends. It returns the position of
+// the last change sent.
 func (f *feed) follow(ctx context.Context, since sequence, rows chan<- row) (reached sequence, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -169,7 +171,8 @@ func (f *feed) follow(ctx context.Context, since sequence, rows chan<- row) (rea
 
 	target := f.database.JoinPath("_changes")
 	target.RawQuery = url.Values{
-		"feed": {"continuous"}, "since": {string(since)}, "heartbeat": {strconv.FormatInt(heartbeat.Milliseconds(), 10)},
+		"feed": {"continuous"}, "since": {string(since)},
+		"heartbeat": {strconv.FormatInt(heartbeat.Milliseconds(), 10)},
 	}.Encode()
 	response, err := f.get(ctx, target)
 	if err != nil {
@@ -198,15 +201,15 @@ func (f *feed) follow(ctx context.Context, since sequence, rows chan<- row) (rea
 	return since, errors.Join(lines.Err(), context.Cause(ctx))
 }
 
-var errSilent = errors.New("the database has sent nothing for too long, not even a heartbeat")
+var errSilent = errors.New("change feed heartbeat timed out")
 
 func parseRow(line []byte) (row, error) {
 	var r row
 	if err := json.Unmarshal(line, &r); err != nil {
-		return row{}, fmt.Errorf("a line of the feed of changes cannot be read: %w", err)
+		return row{}, fmt.Errorf("parse change feed line: %w", err)
 	}
 	if r.Last == "" && (r.ID == "" || r.Sequence == "") {
-		return row{}, fmt.Errorf("a line of the feed of changes names no document: %.200s", line)
+		return row{}, fmt.Errorf("change feed line has no document ID or sequence: %.200s", line)
 	}
 	return r, nil
 }

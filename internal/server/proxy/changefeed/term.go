@@ -12,16 +12,16 @@ import (
 	"klatch/store"
 )
 
-// errTaken says that another node holds the record, and so reads the change feed.
+// errTaken reports that another node holds the feed record.
 var errTaken = errors.New("another node reads the change feed")
 
-// maxBatch is the maximum number of changes in one batch. It ensures that all their URLs fit into one purge.
+// maxBatch limits the changes per batch so that all their URLs fit in one purge.
 const maxBatch = 32
 
-// beginning is the position before the first change of a database.
+// beginning is the position before a database's first change.
 const beginning = "0"
 
-// term is the time during which this node holds the record of the change feed. Only one goroutine uses a term.
+// term is a period during which this node holds the feed record. It is not safe for concurrent use.
 type term struct {
 	*Watcher
 	key    proto.Key
@@ -40,7 +40,8 @@ func (t *term) load() error {
 			t.record, err = proto.DecodeChangeRecord(found.Value)
 		}
 		t.cas = found.CAS
-		if errors.Is(err, store.ErrCorrupt) || errors.Is(err, proto.ErrCorrupt) { // begin as if there were no record: purge everything
+		// Treat a corrupt record as missing, which purges everything.
+		if errors.Is(err, store.ErrCorrupt) || errors.Is(err, proto.ErrCorrupt) {
 			corruption.Report(t.opts.Store, t.key, found.Value, err)
 			t.record, err = proto.ChangeRecord{}, nil
 		}
@@ -48,11 +49,12 @@ func (t *term) load() error {
 	})
 }
 
-// write replaces the record. It fails with errTaken if another node has changed the record since this node last read or wrote it.
+// write replaces the record with a CAS. It returns errTaken if another node has modified it.
 func (t *term) write(next proto.ChangeRecord) error {
 	return t.inStore("write", func(ctx context.Context) error {
-		// The write is durable. Otherwise a fail-over of the store could bring back an old position.
-		cas, err := t.opts.Store.Put(ctx, t.key, next.Encode(), store.PutOptions{CAS: t.cas, TTL: store.Forever, Durable: true})
+		// The write must be durable, or a store failover could roll back the position.
+		cas, err := t.opts.Store.Put(ctx, t.key, next.Encode(),
+			store.PutOptions{CAS: t.cas, TTL: store.Forever, Durable: true})
 		if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrNotFound) {
 			return errTaken
 		}
@@ -63,8 +65,8 @@ func (t *term) write(next proto.ChangeRecord) error {
 	})
 }
 
-// begin finds the position from which this node reads the feed. Usually this is the position in the record. If the record has
-// no position, or if the database was created again, begin also purges everything, because earlier changes are unknown.
+// begin determines the starting position, normally the one in the record. If the record has none or the database was
+// recreated, earlier changes are unknown, so begin also purges everything.
 func (t *term) begin() error {
 	now, err := t.feed.describe(t.ctx)
 	if err != nil {
@@ -76,7 +78,7 @@ func (t *term) begin() error {
 	case known.Sequence == "":
 		t.record.Sequence = string(now.Sequence)
 	case now.replaces(known):
-		t.warnAnew()
+		t.warnRecreated()
 		t.record.Sequence = beginning
 	default:
 		return nil
@@ -84,13 +86,13 @@ func (t *term) begin() error {
 	return t.opts.Purge(t.ctx, nil)
 }
 
-// known returns how the database described itself when the record was written.
+// known returns the database info saved in the record.
 func (t *term) known() about { return about{sequence(t.record.Sequence), sequence(t.record.Created)} }
 
-// startOver purges everything and continues with the first change of a database that was created again. This must happen at once.
-// If the database does not say when it was created, a node cannot detect later that it is new: it may have more changes by then.
+// startOver purges everything and rewinds to the start of a recreated database. It must run immediately: if the
+// database reports no creation time, the recreation becomes undetectable once its change count catches up.
 func (t *term) startOver(created sequence) error {
-	t.warnAnew()
+	t.warnRecreated()
 	next := t.record
 	next.Sequence, next.Created = beginning, string(created)
 	if err := t.opts.Purge(t.ctx, nil); err != nil {
@@ -99,12 +101,11 @@ func (t *term) startOver(created sequence) error {
 	return t.write(next)
 }
 
-func (t *term) warnAnew() {
-	t.opts.Logger.Warn("the database behind the proxy was deleted and created again: all cached pages are purged")
+func (t *term) warnRecreated() {
+	t.opts.Logger.Warn("origin database was recreated; purging all cached pages")
 }
 
-// release removes this node from the record, so that another node can take over at once. If another node already holds the
-// record, release does nothing.
+// release clears the record's holder so that another node can take over immediately. It is a no-op if one already has.
 func (t *term) release() error {
 	next := t.record
 	next.Holder = proto.Sender{}
@@ -114,12 +115,12 @@ func (t *term) release() error {
 	return nil
 }
 
-// tellAll reports changes until [term.watch] ends. If the database was created again, tellAll continues with the new database.
-func (t *term) tellAll() error {
+// publishAll publishes changes until [term.watch] fails, starting over if the database is recreated.
+func (t *term) publishAll() error {
 	for {
 		err := t.watch()
-		if anew, ok := errors.AsType[anewError](err); ok {
-			err = t.startOver(anew.created)
+		if recreated, ok := errors.AsType[recreatedError](err); ok {
+			err = t.startOver(recreated.created)
 		}
 		if err != nil || t.ctx.Err() != nil {
 			return err
@@ -127,9 +128,9 @@ func (t *term) tellAll() error {
 	}
 }
 
-// watch reports changes until this node loses the record, the database cannot be reached, or the watcher is closed.
+// watch publishes changes until this node loses the record, the database becomes unreachable, or the watcher is closed.
 func (t *term) watch() error {
-	if err := t.publish(); err != nil { // the previous holder may have saved changes without publishing them
+	if err := t.publish(); err != nil { // the previous holder may have left an unpublished batch
 		return err
 	}
 	ctx, cancel := context.WithCancel(t.ctx)
@@ -146,7 +147,7 @@ func (t *term) watch() error {
 		var err error
 		select {
 		case first := <-rows:
-			err = t.takeOn(first, rows)
+			err = t.checkpoint(first, rows)
 		case <-renew.C:
 			err = t.write(t.record)
 		case err = <-ended:
@@ -160,9 +161,9 @@ func (t *term) watch() error {
 	}
 }
 
-// takeOn saves a batch of changes in the record, with the versions of their events. Then it publishes the events. The batch has
-// the change in first, and further changes if they already wait in the channel more.
-func (t *term) takeOn(first row, more <-chan row) error {
+// checkpoint checkpoints a batch of changes and their event versions in the record, then publishes the events. The batch
+// consists of first and any changes already buffered in more.
+func (t *term) checkpoint(first row, more <-chan row) error {
 	next := t.record
 	next.Pending = nil
 	for r, ok := first, true; ok; {
@@ -184,10 +185,10 @@ func (t *term) takeOn(first row, more <-chan row) error {
 	return t.publish()
 }
 
-// publish purges the URLs of the saved changes and then publishes their events.
+// publish purges the URLs of the pending changes and then publishes their events.
 func (t *term) publish() error {
 	var purged []string
-	var news []proto.Notification
+	var events []proto.Notification
 	for _, c := range t.record.Pending {
 		urls, user, ok := t.opts.Mapping.Of(c.ID)
 		if !ok {
@@ -198,18 +199,20 @@ func (t *term) publish() error {
 		if c.Deleted {
 			cause = proto.Destroyed
 		}
-		news = append(news, proto.Event{
-			Key: proto.NewKey(t.opts.Tenant, proto.KindOrigin, c.ID), Cause: cause, Version: c.Version, User: user, URLs: named(urls),
+		events = append(events, proto.Event{
+			Key:   proto.NewKey(t.opts.Tenant, proto.KindOrigin, c.ID),
+			Cause: cause, Version: c.Version, User: user, URLs: named(urls),
 		})
 	}
-	if len(news) > 0 {
+	if len(events) > 0 {
 		slices.Sort(purged)
 		if err := t.opts.Purge(t.ctx, slices.Compact(purged)); err != nil {
 			return err
 		}
-		t.opts.Publisher.Confirm(t.ctx, news...) // a node that misses these events raises its fence and resets its followers
-		t.opts.Stats.Told.Add(uint64(len(news)))
+		// A node that misses these raises its staleness barrier and resets its subscribers.
+		t.opts.Publisher.Confirm(t.ctx, events...)
+		t.opts.Stats.Told.Add(uint64(len(events)))
 	}
-	t.record.Pending = nil // the next write of the record removes these changes from the store too
+	t.record.Pending = nil // persisted by the next write of the record
 	return nil
 }

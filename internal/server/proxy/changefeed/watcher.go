@@ -20,65 +20,65 @@ import (
 )
 
 const (
-	// checkEvery is how often a node checks whether another node reads the feed.
+	// checkEvery is the interval at which a standby node polls the record.
 	checkEvery = time.Second
-	// renewEvery is how often the node that reads the feed renews the record. If the record is not renewed for lapseAfter,
-	// another node takes over.
+	// renewEvery is the interval at which the holder renews the record. Another node takes over after lapseAfter
+	// without a renewal.
 	renewEvery = time.Second
 	lapseAfter = 5 * time.Second
-	// storeTimeout is the time limit for one operation on the store.
+	// storeTimeout bounds each store operation.
 	storeTimeout = 2 * time.Second
 )
 
-// Publisher sends events to the followers on all nodes.
+// Publisher publishes events to subscribers on all nodes.
 type Publisher interface {
-	// Confirm sends the items to all live nodes. It waits, for a limited time, until these nodes have confirmed. It returns the
-	// names of the nodes that have not confirmed in time.
+	// Confirm sends items to all live nodes and waits a bounded time for their acknowledgments. It returns the nodes
+	// that did not acknowledge.
 	Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string)
 }
 
 // Options configure a [Watcher]. All but Client, Logger and Now are required.
 type Options struct {
-	Database *url.URL // the database whose changes are reported
+	Database *url.URL // database to watch
 	Mapping  *purge.Mapping
 	Store    store.Store
 	Tenant   string
 	Self     proto.Sender // this node
-	// Gone reports whether a node has certainly stopped. If so, this node takes over the record at once. Otherwise it waits until
-	// the record was not renewed for lapseAfter.
+	// Gone reports whether a node is known to have stopped, allowing takeover without waiting for lapseAfter.
 	Gone func(proto.Sender) bool
-	// Purge removes the URLs from the caches of all nodes. If urls is empty, it removes everything. It returns when the nodes
-	// know of the purge.
+	// Purge removes urls, or everything if urls is empty, from all nodes' caches. It returns once the purge has
+	// propagated.
 	Purge     func(ctx context.Context, urls []string) error
 	Publisher Publisher
-	Clock     *proto.Clock // makes the versions of the events
+	Clock     *proto.Clock // generates event versions
 	Stats     *Stats
 
 	Client *http.Client     // default: a new client
-	Logger *zap.Logger      // default: nothing is logged
+	Logger *zap.Logger      // default: no logging
 	Now    func() time.Time // default time.Now
 }
 
-// Watcher reports the changes of the database while this node holds the record of the change feed. While another node holds the
-// record, the watcher waits to take over.
+// Watcher publishes the database's changes while this node holds the feed record, and stands by otherwise.
 type Watcher struct {
 	opts Options
 	feed feed
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	tasks  task.Group
 
-	// Only the goroutine of run uses these.
-	seen    clock.Observed[store.CAS] // measures for how long the record was not renewed
-	failing bool                      // whether the last attempt failed, so that a problem is logged only once
+	// Owned by the run goroutine.
+	seen    clock.Observed[store.CAS] // time since the record was last renewed
+	failing bool                      // the last attempt failed; suppresses repeated logs
 }
 
-// Start starts a watcher in the background. It does not wait for the store or the database. Stop the watcher with Close.
+// Start starts a watcher in the background without waiting for the store or the database. Call Close to stop it.
 func Start(opts Options) (*Watcher, error) {
-	if opts.Database == nil || opts.Mapping == nil || opts.Store == nil || opts.Tenant == "" || opts.Self.Incarnation == 0 ||
+	if opts.Database == nil || opts.Mapping == nil || opts.Store == nil || opts.Tenant == "" ||
+		opts.Self.Incarnation == 0 ||
 		opts.Gone == nil || opts.Purge == nil || opts.Publisher == nil || opts.Clock == nil || opts.Stats == nil {
-		return nil, errors.New("changefeed: Database, Mapping, Store, Tenant, Self, Gone, Purge, Publisher, Clock and Stats are required")
+		return nil, errors.New(
+			"changefeed: Database, Mapping, Store, Tenant, Self, Gone, Purge, Publisher, Clock and Stats are required")
 	}
 	opts.Client = cmp.Or(opts.Client, &http.Client{Transport: &http.Transport{}})
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
@@ -91,13 +91,13 @@ func Start(opts Options) (*Watcher, error) {
 	return w, nil
 }
 
-// Stats count the work of all watchers of a node.
+// Stats holds counters shared by all watchers on a node.
 type Stats struct {
-	Watching atomic.Int64  // feeds that this node reads
-	Told     atomic.Uint64 // changes that this node has reported since its start
+	Watching atomic.Int64  // feeds currently read by this node
+	Told     atomic.Uint64 // changes published since startup
 }
 
-// Close stops the watcher and releases the record, so that another node can take over at once.
+// Close stops the watcher and releases the record so that another node can take over immediately.
 func (w *Watcher) Close() {
 	w.cancel()
 	w.tasks.Close()
@@ -108,11 +108,11 @@ func (w *Watcher) run() {
 	for w.ctx.Err() == nil {
 		err := w.watchIfFree()
 		w.report(err)
-		_ = clock.Sleep(w.ctx, checkEvery) // the loop checks whether w.ctx has ended
+		_ = clock.Sleep(w.ctx, checkEvery) // the loop condition handles cancellation
 	}
 }
 
-// watchIfFree takes the record if no other node holds it, and reports changes while it holds the record.
+// watchIfFree acquires the record if it is free and publishes changes for as long as it holds it.
 func (w *Watcher) watchIfFree() error {
 	t, err := w.take()
 	if err != nil || t == nil {
@@ -120,10 +120,11 @@ func (w *Watcher) watchIfFree() error {
 	}
 	w.opts.Stats.Watching.Add(1)
 	defer w.opts.Stats.Watching.Add(-1)
-	w.opts.Logger.Info("this node reads the change feed of the origin", zap.Uint64("term", t.record.Term), zap.String("since", t.record.Sequence))
-	err = t.tellAll()
+	w.opts.Logger.Info("reading the origin change feed",
+		zap.Uint64("term", t.record.Term), zap.String("since", t.record.Sequence))
+	err = t.publishAll()
 	if errors.Is(err, errTaken) {
-		w.opts.Logger.Info("another node reads the change feed of the origin")
+		w.opts.Logger.Info("another node took over the origin change feed")
 		return nil
 	}
 	if released := t.release(); err == nil || w.ctx.Err() != nil {
@@ -132,26 +133,28 @@ func (w *Watcher) watchIfFree() error {
 	return err
 }
 
-// report logs a problem once, not at each attempt. It also logs when the problem is solved.
+// report logs transitions between failing and healthy, rather than every failed attempt.
 func (w *Watcher) report(err error) {
 	failing := err != nil && w.ctx.Err() == nil
 	switch {
 	case failing && !w.failing:
-		w.opts.Logger.Warn("cannot read the change feed of the origin; another node tries, then this one again", zap.Error(err))
+		w.opts.Logger.Warn("cannot read the origin change feed; releasing it and retrying",
+			zap.Error(err))
 	case !failing && w.failing:
-		w.opts.Logger.Info("the change feed of the origin can be read again")
+		w.opts.Logger.Info("origin change feed recovered")
 	}
 	w.failing = failing
 }
 
-// take makes this node the holder of the record. If another node holds the record, take returns nil.
+// take acquires the record. It returns nil if another node holds it.
 func (w *Watcher) take() (*term, error) {
 	t := &term{Watcher: w, key: proto.ChangeKey(w.opts.Tenant, w.name())}
 	if err := t.load(); err != nil {
 		return nil, err
 	}
 	holder := t.record.Holder
-	if holder.Incarnation != 0 && holder != w.opts.Self && !w.opts.Gone(holder) && w.seen.Age(t.cas, w.opts.Now()) <= lapseAfter {
+	if holder.Incarnation != 0 && holder != w.opts.Self && !w.opts.Gone(holder) &&
+		w.seen.Age(t.cas, w.opts.Now()) <= lapseAfter {
 		return nil, nil
 	}
 	if err := t.begin(); err != nil {
@@ -167,8 +170,8 @@ func (w *Watcher) take() (*term, error) {
 	return t, err
 }
 
-// name returns the URL of the database without credentials. The key of the record contains this name. So nodes use the same
-// record even if they log in as different users.
+// name returns the database URL without credentials. It is part of the record key, so nodes share one record even if
+// they log in as different users.
 func (w *Watcher) name() string {
 	plain := *w.opts.Database
 	plain.User = nil
@@ -176,11 +179,11 @@ func (w *Watcher) name() string {
 }
 
 func (w *Watcher) inStore(what string, do func(ctx context.Context) error) error {
-	// Do not use w.ctx here. The last write, which releases the record, happens after w.ctx has ended.
+	// Not w.ctx: the final write, which releases the record, runs after it is canceled.
 	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
 	defer cancel()
 	if err := do(ctx); err != nil {
-		return fmt.Errorf("%s the record of the change feed: %w", what, err)
+		return fmt.Errorf("%s change feed record: %w", what, err)
 	}
 	return nil
 }

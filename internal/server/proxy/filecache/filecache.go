@@ -1,8 +1,7 @@
-// Package filecache is a cache in the files of one directory. The total size of the files is limited. If there is no room, or if
-// the disk is nearly full, the cache removes the oldest files first.
+// Package filecache implements a size-bounded cache in a directory. It evicts the oldest files when it reaches its
+// limit or the disk is nearly full.
 //
-// Each value is one file. The name of the file is the hash of the key. So after a restart or a crash, the new process finds the
-// old values.
+// Each value is a file named by the hash of its key, so values survive restarts and crashes.
 package filecache
 
 import (
@@ -27,16 +26,16 @@ import (
 )
 
 var (
-	// ErrInUse is returned by Open if another process uses the directory.
+	// ErrInUse is returned by Open if another process has locked the directory.
 	ErrInUse = errors.New("another process uses the directory")
 	// ErrNoRoom is returned by Put if the value is larger than the cache, or if the disk is full.
-	ErrNoRoom = errors.New("no room on the disk")
+	ErrNoRoom = errors.New("insufficient disk space")
 )
 
 const (
-	// suffix ends the names of the files with values. The cache never removes other files from the directory.
+	// suffix is the extension of value files. Other files in the directory are never removed.
 	suffix = ".cached"
-	// blockBytes is the disk space of the smallest file.
+	// blockBytes is the disk allocation unit.
 	blockBytes = 4 << 10
 
 	dirMode  = 0o700
@@ -48,20 +47,21 @@ var checksums = crc32.MakeTable(crc32.Castagnoli)
 // Options configure a [Cache]. All fields are required.
 type Options struct {
 	Dir      string // created if it does not exist
-	MaxBytes int64  // the largest disk space of all files together
-	// MinFree returns how many bytes of a disk must stay free.
+	MaxBytes int64  // limit on total disk usage
+	// MinFree returns the number of bytes to leave free on the disk.
 	MinFree func(disk.Space) int64
 }
 
-// Cache is a bounded set of files. Get and Remove are safe for concurrent use. Only one goroutine at a time may call Put or Trim.
+// Cache is a bounded set of files. Get and Remove are safe for concurrent use; calls to Put and Trim must be
+// serialized.
 type Cache struct {
 	opts  Options
-	lock  *os.File       // locked while the cache is open, so that no other process opens the directory
-	sizes *simplelru.LRU // the disk space of each file by its name, in the order of writing
-	bytes atomic.Int64   // the disk space of all files
+	lock  *os.File       // held while open to exclude other processes
+	sizes *simplelru.LRU // disk usage by file name, in write order
+	bytes atomic.Int64   // total disk usage
 }
 
-// Open opens the cache in a directory. The values that are already in the directory stay usable. The caller must call Close.
+// Open opens the cache, keeping any values already in the directory. The caller must call Close.
 func Open(opts Options) (_ *Cache, err error) {
 	defer func() {
 		if err != nil {
@@ -88,7 +88,7 @@ func Open(opts Options) (_ *Cache, err error) {
 	return c, nil
 }
 
-// adopt adds the existing files to the cache, in the order in which they were written.
+// adopt indexes the existing files, oldest first.
 func (c *Cache) adopt() error {
 	var err error
 	if c.sizes, err = simplelru.NewLRU(int(max(c.opts.MaxBytes/blockBytes, 1)), c.remove); err != nil {
@@ -119,13 +119,13 @@ func (c *Cache) adopt() error {
 	return nil
 }
 
-// Close allows another process to open the directory. The files stay.
+// Close unlocks the directory, leaving the files in place.
 func (c *Cache) Close() error { return c.lock.Close() }
 
-// Bytes returns the disk space of all values.
+// Bytes returns the total disk usage.
 func (c *Cache) Bytes() int64 { return c.bytes.Load() }
 
-// Get returns the value of a key. It returns false if there is no value, or if the checksum shows that the file is damaged.
+// Get returns the value for key. It returns false if the value is missing or fails its checksum.
 func (c *Cache) Get(key string) ([]byte, bool) {
 	file, err := os.ReadFile(c.path(fileName(key)))
 	if err != nil || len(file) < crc32.Size {
@@ -135,41 +135,41 @@ func (c *Cache) Get(key string) ([]byte, bool) {
 	return value, binary.BigEndian.Uint32(sum) == crc32.Checksum(value, checksums)
 }
 
-// Put writes the value of a key. It removes older values if there is no room. Do not use value afterwards, because Put may
-// write into the same memory.
+// Put stores value under key, evicting older values if necessary. It takes ownership of value and may append to it.
 func (c *Cache) Put(key string, value []byte) error {
 	value = binary.BigEndian.AppendUint32(value, crc32.Checksum(value, checksums))
 	size := onDisk(int64(len(value)))
 	if !c.makeRoom(size) {
 		return ErrNoRoom
 	}
-	// Write to another name first, so that an incomplete file is never read. After a power failure, the checksum finds incomplete files.
+	// Write and rename, so that readers never see a partial file. The checksum catches torn writes after a power
+	// failure.
 	unfinished, name := c.path("unfinished"), fileName(key)
 	err := os.WriteFile(unfinished, value, fileMode)
 	if err == nil {
 		err = os.Rename(unfinished, c.path(name))
 	}
 	if err != nil {
-		_ = os.Remove(unfinished) // if that fails, the next Put overwrites the file
+		_ = os.Remove(unfinished) // on failure, the next Put overwrites it
 		return err
 	}
 	c.add(name, size)
 	return nil
 }
 
-// Remove removes the value of a key. The cache counts the size of the file until it needs the room.
-func (c *Cache) Remove(key string) { _ = os.Remove(c.path(fileName(key))) } // fails if there is no value
+// Remove deletes the value for key. Its size stays accounted for until eviction.
+func (c *Cache) Remove(key string) { _ = os.Remove(c.path(fileName(key))) } // ignore a missing file
 
-// Trim removes values if less than MinFree is left on the disk.
+// Trim evicts values until MinFree bytes are free on the disk.
 func (c *Cache) Trim() { c.makeRoom(0) }
 
-// makeRoom removes the oldest files until there is room for size more bytes. It returns false if that is impossible.
+// makeRoom evicts the oldest files to make room for size bytes and reports whether it succeeded.
 func (c *Cache) makeRoom(size int64) bool {
 	space, err := disk.SpaceAt(c.opts.Dir)
 	if err != nil {
 		return false
 	}
-	// Read the free space only once: the system may report the space of removed files as free only later.
+	// Sample free space only once: the file system may be slow to reflect deletions.
 	missing := max(c.bytes.Load()+size-c.opts.MaxBytes, c.opts.MinFree(space)+size-space.Free)
 	if size > c.opts.MaxBytes {
 		return false
@@ -182,7 +182,7 @@ func (c *Cache) makeRoom(size int64) bool {
 	return true
 }
 
-// add counts the size of a written file. If the file has replaced another one with the same name, add subtracts the old size.
+// add accounts for a newly written file, replacing any entry with the same name.
 func (c *Cache) add(name string, size int64) {
 	if old, ok := c.sizes.Peek(name); ok {
 		c.bytes.Add(-old.(int64))
@@ -191,10 +191,10 @@ func (c *Cache) add(name string, size int64) {
 	c.sizes.Add(name, size)
 }
 
-// remove removes a file that the LRU list has dropped.
+// remove is the LRU eviction callback.
 func (c *Cache) remove(name, size any) {
 	c.bytes.Add(-size.(int64))
-	_ = os.Remove(c.path(name.(string))) // if that fails, the next process counts the file again
+	_ = os.Remove(c.path(name.(string))) // on failure, the next Open adopts the file
 }
 
 func (c *Cache) path(name string) string { return filepath.Join(c.opts.Dir, name) }
@@ -204,5 +204,5 @@ func fileName(key string) string {
 	return hex.EncodeToString(sum[:]) + suffix
 }
 
-// onDisk returns the disk space of a file with this length.
+// onDisk rounds size up to whole blocks.
 func onDisk(size int64) int64 { return (size + blockBytes - 1) / blockBytes * blockBytes }
