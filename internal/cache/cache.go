@@ -42,38 +42,39 @@ var ErrNotFound = document.ErrNotFound
 
 // Cache is one node's part of a named cache. It is safe for concurrent use.
 type Cache[K comparable, V any] struct {
-	name, space string // space is the name of the purge generations in the store
+	name, space string // space namespaces the purge generations in the store
 	load        func(context.Context, K) (V, error)
 	opts        Options[K, V]
 	hub         *Hub
 	purges      *purge.Register
-	shares      bool   // nodes can send keys and values to each other
-	format      string // stands for K, V and the kind of codec; only caches with the same format share values
+	shares      bool   // keys and values can be sent to peers
+	format      string // fingerprint of K, V and the codec; peers share values only if it matches
 	values      *otter.Cache[K, *entry[V]]
 
-	mu    sync.Mutex // makes the end of a load atomic with the write of its result to values
+	mu    sync.Mutex // makes finishing a load atomic with storing its result
 	loads singleflight.Group[K, *flight[V]]
 }
 
-// entry is a value in memory, or an error in its place.
+// entry is a cached value or error.
 type entry[V any] struct {
 	value  V
 	err    error
 	scopes []string
 	size   int
-	// checked has the last view of the purge generations in which the value was valid. Copies of this struct share it.
+	// checked is the latest purge view in which the entry was valid. It is shared by copies of the entry.
 	checked *atomic.Pointer[purge.View]
 
-	epoch   uint64        // the purge epoch before the load began
+	epoch   uint64        // purge epoch before the load began
 	asOf    time.Time     // when the load began
-	refresh time.Duration // the age from which on a read loads the value again in the background
-	expires time.Duration // the age at which the value ends
+	refresh time.Duration // age at which a read triggers a background refresh
+	expires time.Duration // age at which the entry expires
 }
 
-// spacePrefix begins the names under which the store has the purge generations of caches. No tenant has such a name.
+// spacePrefix prefixes the names under which caches store their purge generations. It cannot collide with a tenant
+// name.
 const spacePrefix = "cache:"
 
-// defaultMaxBytes is the default of Options.MaxBytes. entryOverhead is about how much memory a value needs in addition to its size.
+// defaultMaxBytes is the default for Options.MaxBytes. entryOverhead is the approximate per-entry overhead in bytes.
 const (
 	defaultMaxBytes = 64 << 20
 	entryOverhead   = 250
@@ -105,7 +106,7 @@ func New[K comparable, V any](
 	return c
 }
 
-// Get returns the value for the key, from memory if possible. Otherwise it loads the value, and returns the error of load.
+// Get returns the value for key, loading it on a miss. It returns any error from the load function.
 func (c *Cache[K, V]) Get(ctx context.Context, key K) (V, error) {
 	now := time.Now()
 	found := c.inMemory(ctx, key, now)
@@ -120,7 +121,7 @@ func (c *Cache[K, V]) Get(ctx context.Context, key K) (V, error) {
 	return found.value, found.err
 }
 
-// GetMany returns the values for the keys that have one. If some cannot be loaded, it returns the others and an error.
+// GetMany returns the values for the keys that exist. If some loads fail, it returns the other values and an error.
 func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 	now, values := time.Now(), make(map[K]V, len(keys))
 	var missing []K
@@ -152,7 +153,8 @@ func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 	return values, failed
 }
 
-// inMemory returns a value that may be used, or nil. Near the end of its time, it starts to load the next one.
+// inMemory returns the valid cached entry for key, or nil. It starts a background refresh if the entry is close to
+// expiry.
 func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *entry[V] {
 	found, ok := c.values.GetIfPresent(key)
 	if !ok {
@@ -168,7 +170,8 @@ func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *entry
 	return found
 }
 
-// valid reports whether a value was not invalidated since its load began. If this node cannot know that, it returns false.
+// valid reports whether found has not been invalidated since its load began. It returns false if that cannot be
+// determined.
 func (c *Cache[K, V]) valid(ctx context.Context, found *entry[V]) bool {
 	view, err := c.purges.View(ctx, c.space)
 	if err != nil || !c.purges.Alive(c.space, found.epoch, found.scopes...) {
@@ -214,10 +217,10 @@ func (c *Cache[K, V]) invalidate(ctx context.Context, scopes []string) (unconfir
 	return slices.Compact(unconfirmed), nil
 }
 
-// errorScope is the purge scope of all errors.
+// errorScope is the purge scope of all cached errors.
 const errorScope = "e"
 
-// scope returns the purge scope of a key or a tag. It is short, and the store does not see the text.
+// scope returns the purge scope of a key or tag. Hashing keeps it short and hides the text from the store.
 func scope(kind byte, text []byte) string {
 	sum := sha256.Sum256(text)
 	return string(append([]byte{kind}, sum[:16]...))

@@ -14,11 +14,11 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// fingerprint returns a hash of the structure of types. Two releases of a program may have caches with the same name and different
-// types. They must not share values: the new release would keep values without its new fields.
+// fingerprint hashes the structure of types. Two releases of a program may use the same cache name with different
+// types. They must not share values, or the new release would cache values that lack its new fields.
 func fingerprint(types ...reflect.Type) string {
 	hash, seen := sha256.New(), map[reflect.Type]bool{}
-	for i := 0; i < len(types); i++ { // the loop appends the parts of each type
+	for i := 0; i < len(types); i++ { // types grows during the loop
 		t := types[i]
 		fmt.Fprintln(hash, t, t.Kind())
 		if seen[t] {
@@ -38,7 +38,7 @@ func fingerprint(types ...reflect.Type) string {
 	return string(hash.Sum(nil)[:8])
 }
 
-// partsOf returns the types of the fields, keys and elements of t.
+// partsOf returns t's field, key and element types.
 func partsOf(t reflect.Type) (parts []reflect.Type) {
 	switch t.Kind() {
 	case reflect.Map:
@@ -53,27 +53,32 @@ func partsOf(t reflect.Type) (parts []reflect.Type) {
 	return parts
 }
 
-// portable reports whether marshalValue keeps all of a value of type t. outer are the types that contain t.
+// portable reports whether marshalValue round-trips values of type t. outer lists the enclosing types.
 func portable(t reflect.Type, outer ...reflect.Type) bool {
 	switch t.Kind() {
-	case reflect.Chan, reflect.Func, reflect.Interface, reflect.UnsafePointer, reflect.Complex64, reflect.Complex128, reflect.Uintptr:
+	case reflect.Chan, reflect.Func, reflect.Interface, reflect.UnsafePointer,
+		reflect.Complex64, reflect.Complex128, reflect.Uintptr:
 		return false
 	}
 	if isOpaque(t) {
 		p := reflect.PointerTo(t)
 		encodesItself := p.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) || p.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-		// The method of an embedded field leaves the other fields out.
+		// A method promoted from an embedded field would omit the other fields.
 		return encodesItself && !hasField(t, func(f reflect.StructField) bool { return f.Anonymous })
 	}
 	if slices.Contains(outer, t) {
-		return false // the value may have a cycle
+		return false // the value may be cyclic
 	}
-	return !slices.ContainsFunc(partsOf(t), func(part reflect.Type) bool { return !portable(part, append(outer, t)...) })
+	return !slices.ContainsFunc(partsOf(t), func(part reflect.Type) bool {
+		return !portable(part, append(outer, t)...)
+	})
 }
 
 // isOpaque reports whether t is a struct that only its own methods can encode.
 func isOpaque(t reflect.Type) bool {
-	return t.Kind() == reflect.Struct && hasField(t, func(f reflect.StructField) bool { return !f.IsExported() || f.Tag.Get("msgpack") == "-" })
+	return t.Kind() == reflect.Struct && hasField(t, func(f reflect.StructField) bool {
+		return !f.IsExported() || f.Tag.Get("msgpack") == "-"
+	})
 }
 
 func hasField(t reflect.Type, match func(reflect.StructField) bool) bool {
@@ -85,8 +90,9 @@ func hasField(t reflect.Type, match func(reflect.StructField) bool) bool {
 	return false
 }
 
-// marshalValue is the default codec. It writes the parts of a value one after the other in msgpack, so the reader needs the same type.
-// msgpack.Marshal would change values: it drops time zones, mixes up the fields of embedded structs, and fills in nil pointers.
+// marshalValue is the default codec. It writes a value's components positionally as msgpack, so the decoder needs the
+// same type. msgpack.Marshal is lossy: it drops time zones, confuses the fields of embedded structs and fills in nil
+// pointers.
 func marshalValue(value any) ([]byte, error) {
 	var packed bytes.Buffer
 	err := guard(func() error { return encodeValue(msgpack.NewEncoder(&packed), reflect.ValueOf(value)) })
@@ -186,18 +192,22 @@ func isBytes(t reflect.Type) bool {
 	return t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8
 }
 
-// basicTypes are the types in which strings and numbers travel. A named type may have a method MarshalText that hides or rounds its value.
+// basicTypes maps kinds to the types that strings and numbers are encoded as. This bypasses any MarshalText method on a
+// named type, which might redact or round the value.
 var basicTypes = func() map[reflect.Kind]reflect.Type {
 	types := map[reflect.Kind]reflect.Type{}
-	for _, v := range []any{"", false, 0, int8(0), int16(0), int32(0), int64(0), uint(0), uint8(0), uint16(0), uint32(0), uint64(0), float32(0), 0.0} {
+	for _, v := range []any{
+		"", false, 0, int8(0), int16(0), int32(0), int64(0),
+		uint(0), uint8(0), uint16(0), uint32(0), uint64(0), float32(0), 0.0,
+	} {
 		types[reflect.TypeOf(v).Kind()] = reflect.TypeOf(v)
 	}
 	return types
 }()
 
-// encodeOpaque lets a struct encode itself. It fails if the struct would arrive changed, as a big.Float does.
+// encodeOpaque encodes a struct with its own marshaler. It fails if the value does not round-trip, as with big.Float.
 func encodeOpaque(e *msgpack.Encoder, v reflect.Value) error {
-	own, arrives := reflect.New(v.Type()), reflect.New(v.Type()).Interface() // the methods may need a pointer
+	own, arrives := reflect.New(v.Type()), reflect.New(v.Type()).Interface() // the methods may have pointer receivers
 	own.Elem().Set(v)
 	packed, err := msgpack.Marshal(own.Interface())
 	if err != nil || msgpack.Unmarshal(packed, arrives) != nil || !reflect.DeepEqual(own.Interface(), arrives) {
@@ -210,14 +220,14 @@ func encodeTime(e *msgpack.Encoder, at time.Time) error {
 	short, offset := at.Zone()
 	start, end := at.ZoneBounds()
 	name := at.Location().String()
-	if at.Location() == time.Local { // its own name depends on $TZ
+	if at.Location() == time.Local { // its name depends on $TZ
 		name = "Local"
 	}
 	fixed := name == short && start.IsZero() && end.IsZero() && at.Location() != time.UTC
 	return e.EncodeMulti(at, name, offset, fixed)
 }
 
-// decodeTime reads a time with its zone. It fails if this machine does not know the zone, or has other rules for it.
+// decodeTime decodes a time and its zone. It fails if the zone is unknown on this machine or has different rules.
 func decodeTime(d *msgpack.Decoder) (at time.Time, err error) {
 	var name string
 	var offset int
@@ -239,5 +249,5 @@ func decodeTime(d *msgpack.Decoder) (at time.Time, err error) {
 	return at, nil
 }
 
-// zones has each *time.Location by its name, because time.LoadLocation reads a file.
+// zones caches locations by name, since time.LoadLocation reads a file.
 var zones sync.Map

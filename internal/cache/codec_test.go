@@ -13,7 +13,7 @@ import (
 	_ "time/tzdata"
 )
 
-// expectShared checks that one node loads the value, and that it arrives unchanged on the other.
+// expectShared checks that value is loaded once and reaches the other node unchanged.
 func expectShared[V any](t *testing.T, all []*Hub, name string, value V) {
 	t.Helper()
 	expectLoads(t, all, name, value, 1)
@@ -30,7 +30,7 @@ func expectLoads[V any](t *testing.T, all []*Hub, name string, value V, want int
 		}
 	}
 	if loads.Load() != want {
-		t.Errorf("%s: %d loads", name, loads.Load())
+		t.Errorf("%s: loads = %d, want %d", name, loads.Load(), want)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestCacheRejectsValuesOfAnotherType(t *testing.T) {
 
 		for key := range 30 {
 			if got, err := cache.Get(t.Context(), key); err != nil || got.Tax != 19 {
-				t.Fatalf("%d: %v, %v", key, got, err)
+				t.Fatalf("Get(%d) = %v, %v, want Tax 19", key, got, err)
 			}
 		}
 	})

@@ -12,25 +12,25 @@ import (
 	"klatch/internal/cache/purge"
 )
 
-// loadMethod gets values from the owner of their keys. It is a long call if the owner has to load some of them. The
-// timeout is generous, because a second load costs the database more than the wait.
+// loadMethod fetches values from the owner of their keys. It is a long call if the owner has to load any. The timeout
+// is generous because a duplicate load costs more than waiting.
 var loadMethod = cluster.Method[loadRequest, loadReply]{
 	Name: "cache.load", Idempotent: true, AckTimeout: 3 * time.Second,
 }
 
-// maxReplyBytes limits the values in one reply. The caller loads the others itself.
+// maxReplyBytes limits the total size of the values in a reply. The caller loads the rest itself.
 const maxReplyBytes = 200 << 10
 
 type loadRequest struct {
-	Name   string // of the cache
+	Name   string // cache name
 	Format string // see Cache.format
 	Keys   [][]byte
 	MaxAge time.Duration // see want
 }
 
 type loadReply struct {
-	Values []peerValue   // in the order of the keys; empty if the node can supply none
-	Took   time.Duration // from the arrival of the request until the ages of the values were measured
+	Values []peerValue   // in key order; empty if none can be supplied
+	Took   time.Duration // from request arrival until the ages were measured
 }
 
 // peerValue is the reply for one key.
@@ -45,7 +45,7 @@ type valueKind uint8
 
 const (
 	kindUnknown valueKind = iota // the caller must load the value itself
-	kindAbsent                   // there is no value for the key
+	kindAbsent                   // the key does not exist
 	kindPresent
 )
 
@@ -54,7 +54,7 @@ type Hub struct {
 	self   string
 	peers  cluster.Peers
 	purges *purge.Register
-	life   context.Context // ends with Close
+	life   context.Context // canceled by Close
 	end    context.CancelFunc
 
 	mu     sync.RWMutex // guards caches
@@ -67,7 +67,7 @@ type anyCache interface {
 	renew(epoch uint64)
 }
 
-// NewHub returns the hub of the node with the name self.
+// NewHub returns a hub for the node named self.
 func NewHub(self string, peers cluster.Peers, purges *purge.Register) *Hub {
 	life, end := context.WithCancel(context.Background())
 	return &Hub{self: self, peers: peers, purges: purges, life: life, end: end, caches: map[string]anyCache{}}
@@ -111,7 +111,7 @@ func (h *Hub) named(name string) anyCache {
 	return h.caches[name]
 }
 
-// nodes returns the nodes that can load values. This node is always one of them.
+// nodes returns the nodes that can load values, always including this one.
 func (h *Hub) nodes() []string {
 	nodes := cluster.Ready(h.peers)
 	if !slices.Contains(nodes, h.self) {

@@ -19,7 +19,7 @@ type testCluster struct {
 	muxes []cluster.Mux
 }
 
-// newHubs returns the hubs of a cluster with one store.
+// newHubs returns count hubs that share a store.
 func newHubs(t *testing.T, count int) []*Hub {
 	t.Helper()
 	c, shared := &testCluster{muxes: make([]cluster.Mux, count)}, memory.New(memory.Options{})

@@ -17,13 +17,13 @@ import (
 	"klatch/internal/cache/purge"
 )
 
-// job loads some values, here or on other nodes.
+// job loads a set of values, locally or from peers.
 type job[K comparable, V any] struct {
 	cache    *Cache[K, V]
 	loads    map[K]*flight[V]
-	epoch    uint64 // the purge epoch before the job began
-	informed bool   // this node knew of all calls of Forget when the job began
-	unsure   bool   // the epoch is not known, so nothing can be kept
+	epoch    uint64 // purge epoch before the job began
+	informed bool   // this node had seen all invalidations when the job began
+	unsure   bool   // the epoch is unknown, so results are not cached
 	maxAge   time.Duration
 }
 
@@ -55,7 +55,7 @@ func (j *job[K, V]) dispatch(ctx context.Context, nodes []string, keys []K) {
 func (j *job[K, V]) loadRemote(ctx context.Context, node string, keys []K) (missing []K, err error) {
 	req := loadRequest{Name: j.cache.name, Format: j.cache.format, MaxAge: j.maxAge}
 	for _, key := range keys {
-		packed, _ := marshalValue(key) // owner has checked it
+		packed, _ := marshalValue(key) // already validated by owner
 		req.Keys = append(req.Keys, packed)
 	}
 	sent := time.Now()
@@ -93,7 +93,7 @@ func (j *job[K, V]) take(key K, remote peerValue, measured time.Time) bool {
 	return true
 }
 
-// loadLocal calls the load functions of the program.
+// loadLocal calls the application's load functions.
 func (j *job[K, V]) loadLocal(ctx context.Context, keys []K) {
 	if len(keys) > 1 && j.cache.opts.LoadMany != nil {
 		j.loadMany(ctx, keys)
@@ -112,7 +112,7 @@ func (j *job[K, V]) loadLocal(ctx context.Context, keys []K) {
 			return nil
 		})
 	}
-	_ = loading.Wait() // each value has its own error
+	_ = loading.Wait() // errors are recorded per entry
 }
 
 func (j *job[K, V]) loadMany(ctx context.Context, keys []K) {
@@ -134,21 +134,21 @@ func (j *job[K, V]) loadMany(ctx context.Context, keys []K) {
 	}
 }
 
-// started returns a value whose load begins now.
+// started returns an entry for a load that begins now.
 func (j *job[K, V]) started() *entry[V] { return &entry[V]{epoch: j.epoch, asOf: time.Now()} }
 
-// loaded finishes a load with what the program has returned.
+// loaded finishes a load with the application's result.
 func (j *job[K, V]) loaded(key K, found *entry[V]) {
 	if j.complete(key, found); j.unsure {
 		found.expires = 0
-	} else if found.err != nil && found.expires > 0 { // ErrorTTL counts from now, because a timeout can take longer
+	} else if found.err != nil && found.expires > 0 { // measure ErrorTTL from now; a timeout may have outlasted it
 		found.expires += min(time.Since(found.asOf), maxLoadTime)
 		found.refresh = found.expires
 	}
 	j.finish(key, found)
 }
 
-// complete sets what follows from the options of the cache.
+// complete fills in the entry's scopes, size and lifetimes.
 func (j *job[K, V]) complete(key K, found *entry[V]) {
 	found.scopes, found.checked = []string{"", keyScope(key)}, new(atomic.Pointer[purge.View])
 	if found.err == nil && j.cache.opts.Tags != nil {
@@ -161,7 +161,8 @@ func (j *job[K, V]) complete(key K, found *entry[V]) {
 	}
 	if found.err != nil {
 		found.scopes = append(found.scopes, errorScope)
-		found.expires = min(j.cache.opts.ErrorTTL, purge.DefaultLifetime-maxLoadTime) // there are no older purge generations
+		// Older purge generations are not retained.
+		found.expires = min(j.cache.opts.ErrorTTL, purge.DefaultLifetime-maxLoadTime)
 		found.refresh = found.expires
 		return
 	}
@@ -170,18 +171,19 @@ func (j *job[K, V]) complete(key K, found *entry[V]) {
 	found.refresh = found.expires - found.expires/5
 }
 
-// finish keeps the result of a load and gives it to those who wait.
+// finish caches the result of a load and wakes its waiters.
 func (j *job[K, V]) finish(key K, result *entry[V]) {
 	c, load := j.cache, j.loads[key]
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old, _ := c.values.GetIfPresent(key)
 	overtaken := old != nil && old.asOf.After(result.asOf)
-	if result.err != nil && !errors.Is(result.err, ErrNotFound) && j.informed { // else old may be invalidated
+	// Otherwise old may have been invalidated.
+	if result.err != nil && !errors.Is(result.err, ErrNotFound) && j.informed {
 		result = cmp.Or(c.extend(old), result)
 	}
 	switch {
-	case overtaken: // the result of a later load stays
+	case overtaken: // keep the result of the later load
 	case result.expires == 0:
 		c.values.Invalidate(key)
 	default:
@@ -192,11 +194,12 @@ func (j *job[K, V]) finish(key K, result *entry[V]) {
 	load.Finish(nil) // a load error is part of the result
 }
 
-// guard turns a panic of the program into an error. The function runs for many readers, so no single one can handle the panic.
+// guard converts a panic in application code into an error. The call runs on behalf of many readers, so no single one
+// could recover it.
 func guard(call func() error) (err error) {
 	defer func() {
 		if reason := recover(); reason != nil {
-			err = fmt.Errorf("a function of the cache has panicked: %v\n%s", reason, debug.Stack())
+			err = fmt.Errorf("cache callback panicked: %v\n%s", reason, debug.Stack())
 		}
 	}()
 	return call()

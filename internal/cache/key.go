@@ -7,15 +7,15 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// keyScope returns the purge scope of a key. Equal keys must have the same scope on every node, or Forget would miss a value. Different
-// keys may share a scope: then Forget only drops too much.
+// keyScope returns the purge scope of a key. Equal keys must map to the same scope on every node, or Invalidate would
+// miss entries. Collisions only cause extra invalidations.
 func keyScope(key any) string {
-	packed, _ := msgpack.Marshal(identity(reflect.ValueOf(key))) // an identity has only basic types
+	packed, _ := msgpack.Marshal(identity(reflect.ValueOf(key))) // cannot fail for basic types
 	return scope('k', packed)
 }
 
-// identity returns the parts of a key that == compares and that mean the same in every process. msgpack alone would not do: it leaves
-// out unexported fields, and follows pointers to things that can change.
+// identity returns the parts of a key that == compares and that are stable across processes. Plain msgpack would omit
+// unexported fields and follow pointers to mutable data.
 func identity(v reflect.Value) any {
 	switch kind := v.Kind(); {
 	case kind == reflect.String:
@@ -39,7 +39,7 @@ func identity(v reflect.Value) any {
 	case v.CanInterface():
 		return v.Convert(timeType).Interface()
 	default:
-		return nil // an unexported time: its fields depend on the monotonic clock of the process
+		return nil // unexported time: its fields depend on the process's monotonic clock
 	}
 }
 

@@ -35,7 +35,7 @@ func TestInvalidateDropsOnlyEqualKeys(t *testing.T) {
 			expect := func(key any, want int64) {
 				t.Helper()
 				if got, err := reader.Get(t.Context(), key); err != nil || got != want {
-					t.Errorf("%v has version %d (%v), want %d", key, got, err, want)
+					t.Errorf("Get(%v) = %d, %v, want %d", key, got, err, want)
 				}
 			}
 			expect(keys.read, 0)

@@ -13,32 +13,32 @@ import (
 )
 
 const (
-	// maxLoadTime limits the time of one load, with all attempts.
+	// maxLoadTime bounds a load, including retries.
 	maxLoadTime = time.Minute
-	// staleRetry is how long the cache uses an old value before it tries again to load a new one.
+	// staleRetry is how long a stale value is served before the load is retried.
 	staleRetry = time.Second
-	// slowLoad is how long a load may take before readers get the old value, as in an outage.
+	// slowLoad is how long readers wait for a load before falling back to the stale value, as in an outage.
 	slowLoad = 3 * time.Second
-	// parallelLoads is how many values GetMany loads at once, if there is no Options.LoadMany.
+	// parallelLoads limits GetMany's concurrent loads when Options.LoadMany is not set.
 	parallelLoads = 16
 )
 
-// flight is the load of one value. Several readers may wait for it.
+// flight is an in-progress load of one value, shared by its readers.
 type flight[V any] struct {
 	singleflight.Call
 	node   string // the owner of the key
 	result *entry[V]
 }
 
-// want says which loads are good enough for a reader.
+// want specifies which loads a reader accepts.
 type want struct {
-	since  time.Time     // the load began no earlier than this
-	maxAge time.Duration // the value is younger; zero: its age does not matter
-	local  bool          // this node must load the value itself: if two nodes asked each other, both would wait for ever
+	since  time.Time     // earliest acceptable start of the load
+	maxAge time.Duration // maximum age of the value; zero means any
+	local  bool          // load on this node; two nodes calling each other would deadlock
 }
 
-// await loads values and returns them in the order of their keys. arrived is when the caller called the cache: a value that was loaded
-// earlier must not have been invalidated meanwhile.
+// await loads values and returns them in key order. arrived is the time of the caller's request; the result of a load
+// that began earlier is used only if it has not been invalidated since.
 func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want, arrived time.Time) ([]*entry[V], error) {
 	if slices.ContainsFunc(keys, isNaN) {
 		return nil, errors.New("a key of a cache must not contain NaN")
@@ -65,10 +65,10 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want, arrived ti
 	return results, err
 }
 
-// wait returns the result of a load, or the old value if the load is slow. It returns nil if ctx ends first.
+// wait returns the result of a load, or the stale value if the load is slow. It returns nil if ctx is done first.
 func (c *Cache[K, V]) wait(ctx context.Context, key K, load *flight[V], need want) *entry[V] {
 	var slow <-chan time.Time
-	if !need.local { // another node has no use for an old value
+	if !need.local { // peers have no use for stale values
 		slow = time.After(time.Until(load.Began().Add(slowLoad)))
 	}
 	for {
@@ -85,10 +85,10 @@ func (c *Cache[K, V]) wait(ctx context.Context, key K, load *flight[V], need wan
 	}
 }
 
-// isNaN reports whether a key is not equal to itself. A map cannot find such a key.
+// isNaN reports whether key is not equal to itself, which makes it unusable as a map key.
 func isNaN[K comparable](key K) bool { return !slices.Contains([]K{key}, key) }
 
-// begin returns the running loads of these keys, and starts those that are missing or not good enough.
+// begin returns a flight for each key, joining a running one if it satisfies need and starting a new one otherwise.
 func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[V] {
 	self := c.hub.self
 	nodes := []string{self}
@@ -98,7 +98,7 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	cutoff := singleflight.Cutoff{MaxAge: maxLoadTime, Now: now} // an older load ignores its context, and may hang
+	cutoff := singleflight.Cutoff{MaxAge: maxLoadTime, Now: now} // an older load is ignoring its context and may hang
 	if !need.since.IsZero() {
 		cutoff.After = need.since.Add(-time.Nanosecond)
 	}
@@ -116,7 +116,8 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[
 		})
 	}
 	if len(started) > 0 {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxLoadTime) // others may wait when this reader has left
+		// The load outlives this reader, since others may be waiting.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxLoadTime)
 		stop := context.AfterFunc(c.hub.life, cancel)
 		go func() {
 			defer cancel()
@@ -127,7 +128,7 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[
 	return loads
 }
 
-// justLoaded returns a load that has ended since the reader looked into the memory. It returns nil if there is none.
+// justLoaded returns a finished flight if a load has completed since the reader's cache miss, or nil.
 func (c *Cache[K, V]) justLoaded(key K, need want) *flight[V] {
 	found, ok := c.values.GetIfPresent(key)
 	if !ok || found.asOf.Before(need.since) || !c.purges.Alive(c.space, found.epoch, found.scopes...) {
@@ -148,20 +149,20 @@ func (c *Cache[K, V]) owner(nodes []string, key K) string {
 	}
 	var arrives K
 	packed, err := marshalValue(key)
-	if err != nil || unmarshalValue(packed, &arrives) != nil || arrives != key { // for example, the key has a pointer
+	if err != nil || unmarshalValue(packed, &arrives) != nil || arrives != key { // e.g. the key contains a pointer
 		return c.hub.self
 	}
 	return cluster.Owner(nodes, c.space+string(packed))
 }
 
-// run loads values and finishes their loads.
+// run executes the loads and finishes their flights.
 func (c *Cache[K, V]) run(ctx context.Context, nodes []string, loads map[K]*flight[V], maxAge time.Duration) {
 	j := job[K, V]{cache: c, loads: loads, maxAge: maxAge}
 	_, err := c.purges.View(ctx, c.space)
 	if j.informed = err == nil; j.informed {
 		j.epoch, err = c.purges.Current(ctx, c.space)
 	}
-	if j.unsure = err != nil; j.unsure { // what other nodes have in memory may be invalidated already
+	if j.unsure = err != nil; j.unsure { // peers' entries may already be invalid
 		nodes = []string{c.hub.self}
 	}
 	keys := make([]K, 0, len(loads))
@@ -171,7 +172,7 @@ func (c *Cache[K, V]) run(ctx context.Context, nodes []string, loads map[K]*flig
 	j.dispatch(ctx, nodes, keys)
 }
 
-// extend returns the old value for further use, because no new one can be loaded. If the old one may not be used, it returns nil.
+// extend returns a copy of old to serve stale after a failed load, or nil if old is no longer usable.
 func (c *Cache[K, V]) extend(old *entry[V]) *entry[V] {
 	if old == nil || old.err != nil {
 		return nil
@@ -185,16 +186,16 @@ func (c *Cache[K, V]) extend(old *entry[V]) *entry[V] {
 	return &extended
 }
 
-// lifetime returns how long the cache uses a value.
+// lifetime returns the effective TTL.
 func (c *Cache[K, V]) lifetime() time.Duration {
-	longest := purge.DefaultLifetime - c.opts.StaleIfError // there are no older purge generations
+	longest := purge.DefaultLifetime - c.opts.StaleIfError // older purge generations are not retained
 	if c.opts.TTL <= 0 {
 		return longest
 	}
 	return min(c.opts.TTL, longest)
 }
 
-// renew gives all valid values a new epoch, because purge generations up to this epoch will be removed.
+// renew advances all valid entries to epoch, before the purge generations up to it are compacted.
 func (c *Cache[K, V]) renew(epoch uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -207,10 +208,10 @@ func (c *Cache[K, V]) renew(epoch uint64) {
 	}
 }
 
-// serve serves loadMethod.
+// serve handles loadMethod.
 func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, error) {
 	if req.Format != c.format {
-		return loadReply{}, nil // the caller runs another release of the program
+		return loadReply{}, nil // the caller runs a different release
 	}
 	arrived := time.Now()
 	found := make([]*entry[V], len(req.Keys))
@@ -246,7 +247,7 @@ func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, er
 	return c.reply(found, arrived), nil
 }
 
-// reply encodes entries for a peer whose request came at the time arrived.
+// reply encodes entries for a peer request received at arrived.
 func (c *Cache[K, V]) reply(entries []*entry[V], arrived time.Time) loadReply {
 	now := time.Now()
 	values, size := make([]peerValue, len(entries)), 0

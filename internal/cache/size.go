@@ -5,19 +5,20 @@ import (
 	"unsafe"
 )
 
-// sizeOf returns about how many bytes of memory a value needs, with what it points to.
+// sizeOf returns the approximate deep size of value in bytes.
 func sizeOf[T any](value T) int {
 	return int(unsafe.Sizeof(value)) + sizer{}.behind(reflect.ValueOf(&value).Elem())
 }
 
-// sizer has the addresses that were counted, because values may have cycles.
+// sizer tracks visited addresses to handle cycles.
 type sizer map[unsafe.Pointer]bool
 
-// behind returns the bytes that v points to.
+// behind returns the number of bytes referenced by v.
 func (s sizer) behind(v reflect.Value) (bytes int) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Map, reflect.Slice:
-		// Private pointers and maps often lead to things that other goroutines change, such as the database in the row of an ORM.
+		// Skip unexported pointers and maps. They often reference data that other goroutines mutate, such as the
+		// database handle in an ORM row.
 		if v.IsNil() || s[v.UnsafePointer()] || v.Kind() != reflect.Slice && !v.CanInterface() {
 			return 0
 		}
@@ -52,7 +53,7 @@ func (s sizer) whole(v reflect.Value) int {
 }
 
 func (s sizer) behindElements(v reflect.Value) (bytes int) {
-	if v.Type().Elem().Kind() <= reflect.Complex128 { // numbers point to nothing
+	if v.Type().Elem().Kind() <= reflect.Complex128 { // numbers hold no references
 		return 0
 	}
 	for i := range v.Len() {

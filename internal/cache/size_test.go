@@ -22,20 +22,20 @@ func TestSizeOfFollowsPointers(t *testing.T) {
 		"a map":           map[string]any{"a": string(data), "b": time.Now(), "c": nil},
 	} {
 		if size := sizeOf(value); size < len(data) || size > len(data)+500 {
-			t.Errorf("%s: %d bytes", name, size)
+			t.Errorf("%s: sizeOf = %d, want about %d", name, size, len(data))
 		}
 	}
 }
 
 func TestPortableRejectsLossyTypes(t *testing.T) {
 	type dated struct {
-		time.Time // its MarshalBinary leaves cents out
+		time.Time // its promoted MarshalBinary omits cents
 		cents     int
 	}
 	type pair struct{ A, B struct{ At time.Time } }
 	for value, want := range map[any]bool{dated{cents: 1}: false, &dated{}: false, &tree{}: false, pair{}: true} {
 		if portable(reflect.TypeOf(value)) != want {
-			t.Errorf("%T: want %v", value, want)
+			t.Errorf("portable(%T) = %v, want %v", value, !want, want)
 		}
 	}
 }

@@ -9,15 +9,15 @@ import (
 	"klatch/proto"
 )
 
-// announce sends a register false news, with an epoch that was never raised.
+// announce sends r forged notifications with an epoch that was never issued.
 func announce(r *Register, epoch uint64, scopes ...string) {
 	for _, scope := range scopes {
 		r.Apply(proto.Purge{Tenant: shop, Scope: scope, Epoch: epoch})
 	}
 }
 
-// A node must not write an epoch from news to the store, and must not keep it with new objects. Otherwise later purges would not
-// invalidate these objects.
+// An epoch from a notification must never be written to the store or assigned to new objects, or later purges would
+// miss those objects.
 func TestNewsRaisesNoEpoch(t *testing.T) {
 	for _, scopes := range [][]string{{"tag:red"}, {whole}, {"", "tag:red", "tag:green"}} {
 		for _, ahead := range []uint64{1, 1000, math.MaxUint64 - 1} {
@@ -40,7 +40,7 @@ func TestNewsRaisesNoEpoch(t *testing.T) {
 	}
 }
 
-// Many false stamps only cause a read of the store. They neither fill the memory nor invalidate the cache.
+// A flood of forged purges only triggers a store read. It must not exhaust memory or invalidate the cache.
 func TestAFloodOfNewsDropsNothing(t *testing.T) {
 	p := newPeers(t, 1, func(o *Options) { o.MaxGenerations = 10 })
 	r := p.registers[0]
@@ -51,21 +51,21 @@ func TestAFloodOfNewsDropsNothing(t *testing.T) {
 		announce(r, known+1+n, fmt.Sprint("flood:", n))
 	}
 	if n := len(r.tenants[shop].announced); n > 10 {
-		t.Errorf("%d scopes are remembered", n)
+		t.Errorf("announced scopes = %d, want at most 10", n)
 	}
 	if _, err := r.Latest(t.Context(), shop); err != nil || !r.Alive(shop, known, "flood:0", "flood:99999", "tag:red") {
-		t.Errorf("an object is invalid although it was not purged; error %v", err)
+		t.Errorf("unpurged object is not alive (Latest error: %v)", err)
 	}
-	if n := p.store.Calls(fake.Get) - reads; n > 2 { // one read because there are many stamps, and one before the use
-		t.Errorf("%d reads of the store", n)
+	if n := p.store.Calls(fake.Get) - reads; n > 2 { // one triggered by the flood, one by Latest
+		t.Errorf("store reads = %d, want at most 2", n)
 	}
 	r.Apply(proto.Purge{Tenant: "unknown", Scope: "x", Epoch: 7})
 	if len(r.tenants) != 1 {
-		t.Error("a register remembers news of a tenant that had no request")
+		t.Error("Apply added a tenant that has had no requests")
 	}
 }
 
-// News of a purge invalidates objects at once. A node does not have to read the store before it uses cached objects.
+// A purge notification invalidates objects immediately, without a store read.
 func TestNewsKillsAtOnce(t *testing.T) {
 	p := newPeers(t, 2)
 	before := p.current(1)
@@ -73,9 +73,9 @@ func TestNewsKillsAtOnce(t *testing.T) {
 	announce(p.registers[1], p.request(0, "tag:red").Epoch, "tag:red")
 	purged := p.store.Calls(fake.Get) - reads
 	if latest, err := p.registers[1].Latest(t.Context(), shop); err != nil || latest <= before || p.registers[1].Alive(shop, before, "tag:red") {
-		t.Errorf("a purged object is used; the highest known epoch is %d, error %v", latest, err)
+		t.Errorf("Latest = %d, %v, want a newer epoch that invalidates the object", latest, err)
 	}
 	if n := p.store.Calls(fake.Get) - reads - purged; n != 0 {
-		t.Errorf("%d reads of the store for the use of a cached object", n)
+		t.Errorf("store reads on a cache hit = %d, want 0", n)
 	}
 }

@@ -1,17 +1,18 @@
 // Package purge invalidates cached objects on every node without searching for them.
 //
-// Each tenant has an epoch, a counter in the store. A cache keeps with each object the epoch at which the fetch of the object
-// began. To purge a scope, such as a tag, a node raises the epoch by compare-and-swap. In the same write it stores the new epoch
-// as the stamp of the scope. An object is invalid if one of its scopes has a stamp that is higher than the epoch of the object.
-// A purge needs no clocks. It also invalidates objects that are being fetched during the purge. Its cost does not depend on the
-// number of objects.
+// Each tenant has an epoch, a counter in the store. A cache tags each object with the epoch at which its fetch began.
+// To purge a scope, such as a tag, a node increments the epoch with a compare-and-swap, and in the same write records
+// the new epoch as that scope's purge generation. An object is invalid if any of its scopes has a generation above the
+// object's epoch. Purges therefore need no clocks, cover fetches in flight, and cost the same regardless of the number
+// of objects.
 //
 //	_, err := register.Latest(ctx, tenant) // before each use of an object
-//	if register.Alive(tenant, object.Epoch, object.Scopes...) { answer from memory }
+//	if register.Alive(tenant, object.Epoch, object.Scopes...) { serve from memory }
 //	...
 //	epoch, err := register.Current(ctx, tenant) // before each fetch
 //
-// A node sends its new stamps to the other nodes as news. News invalidates objects at once. If a node may have missed news, or if
-// its last read is too old, it reads the stamps from the store. New objects get only an epoch from the store, never one from
-// news. Epochs and stamps never go down. So if answers of the store are late or repeated, a node keeps the higher value.
+// A node publishes new generations to its peers, which invalidate the affected objects immediately. It rereads the
+// generations from the store if it may have missed a notification or its last read is too old. New objects take their
+// epoch only from the store, never from a notification. Epochs and generations are monotonic, so delayed or duplicated
+// store replies are resolved by keeping the higher value.
 package purge

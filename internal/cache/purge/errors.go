@@ -6,8 +6,7 @@ var (
 	// ErrInvalid is returned by Purge if there are no scopes, too many scopes, or a scope that is too long.
 	ErrInvalid = errors.New("invalid scopes")
 
-	// ErrBusy is returned by Purge if too many other calls for this tenant wait for the store. Nothing was purged; try again
-	// later.
+	// ErrBusy is returned by Purge if the tenant has too many pending purges. Nothing was purged; retry later.
 	ErrBusy = errors.New("too many purges wait for the store")
 
 	// ErrClosed is returned after Close.

@@ -18,16 +18,16 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const shop = "shop"
 
-// peers are registers that share one store and send each other news of their stamps.
+// peers is a set of registers that share a store and publish purges to each other.
 type peers struct {
 	t         *testing.T
 	store     *fake.Store
 	registers []*Register
-	deaf      atomic.Bool // all news is lost
+	deaf      atomic.Bool // drop all notifications
 	outOfSync atomic.Bool // Options.InSync returns false
 }
 
-// line sends the news of one register to the others.
+// line delivers one register's notifications to the others.
 type line struct {
 	peers *peers
 	from  int
@@ -90,7 +90,7 @@ func (p *peers) request(i int, scopes ...string) Receipt {
 	return receipt
 }
 
-// alive reports whether node i would use an object. It first makes sure that this node knows the current stamps.
+// alive reports whether node i would serve an object, after bringing the node up to date.
 func (p *peers) alive(i int, epoch uint64, scopes ...string) bool {
 	p.t.Helper()
 	p.current(i)
@@ -101,7 +101,7 @@ func (p *peers) wants(alive bool, epoch uint64, scopes ...string) {
 	p.t.Helper()
 	for i := range p.registers {
 		if got := p.alive(i, epoch, scopes...); got != alive {
-			p.t.Errorf("on n%d an object of epoch %d under %q is alive: %v, want %v", i, epoch, scopes, got, alive)
+			p.t.Errorf("n%d: Alive(%d, %q) = %v, want %v", i, epoch, scopes, got, alive)
 		}
 	}
 }

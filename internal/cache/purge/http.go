@@ -11,29 +11,28 @@ import (
 	"klatch/httpcache"
 )
 
-// A scope names a set of objects that can be purged together. Each object has one scope for its URL, one for each path prefix,
-// tag and group. A scope begins with its kind.
+// A scope names a set of objects that can be purged together, and is prefixed with its kind. An object has one scope
+// for its URL and one for each path prefix, tag and group.
 //
-// Scopes have no host: a purge removes the same path on all hosts of a tenant. So you can purge a page by any host name of the
-// tenant. The purge may also remove pages of other hosts, which costs a few more fetches.
+// Scopes omit the host, so a page can be purged under any of the tenant's host names. The purge also removes the same
+// path on the tenant's other hosts, at the cost of a few extra fetches.
 const (
 	urlScope    = "url:"
 	prefixScope = "prefix:"
 	tagScope    = "tag:"
 	groupScope  = "group:"
 
-	// allScope is the scope of all objects of a tenant.
+	// allScope covers all of a tenant's objects.
 	allScope = ""
 
-	// SoftPrefix comes before the kind in the scopes of soft purges, which make objects stale instead of removing them.
+	// SoftPrefix precedes the kind in the scopes of soft purges, which mark objects stale instead of removing them.
 	SoftPrefix = "soft:"
 
-	// maxSegments is the largest number of path segments in a prefix scope. A purge of a longer prefix removes everything below
-	// its first maxSegments segments.
+	// maxSegments limits the path segments in a prefix scope. Longer prefixes are truncated, which widens the purge.
 	maxSegments = 16
 )
 
-// scope returns the scope with this kind and name. A name that is too long for a stamp is replaced by its hash.
+// scope returns the scope for kind and name, hashing names that would exceed MaxScopeBytes.
 func scope(kind, name string) string {
 	if len(kind)+len(name) <= MaxScopeBytes && !strings.HasPrefix(name, "#") {
 		return kind + name
@@ -55,12 +54,12 @@ func ScopesOf(soft string, target *url.URL, response *httpcache.Response) []stri
 		scopes = append(scopes, scope(soft+groupScope, group))
 	}
 	if soft != "" {
-		scopes = append(scopes, soft+allScope) // package purge itself checks for hard purges of everything
+		scopes = append(scopes, soft+allScope) // hard purges of everything are checked by Alive itself
 	}
 	return scopes
 }
 
-// ScopeOfURL returns the scope of a URL's path and query. All ways to escape the path give the same scope.
+// ScopeOfURL returns the scope of a URL's path and query, regardless of how the path is escaped.
 func ScopeOfURL(soft string, target *url.URL) string {
 	plain := url.URL{Path: target.Path, RawQuery: target.RawQuery}
 	return scope(soft+urlScope, plain.RequestURI())
@@ -75,7 +74,7 @@ func scopeOfPrefix(soft, path string) string {
 	return scope(soft+prefixScope, all[len(all)-1])
 }
 
-// prefixes returns a path and all paths above it, the shortest first: "", "/a", "/a/b".
+// prefixes returns path and its ancestors, shortest first: "", "/a", "/a/b".
 func prefixes(path string) []string {
 	path = strings.TrimRight(path, "/")
 	found := []string{""}
@@ -92,17 +91,17 @@ func prefixes(path string) []string {
 
 // Selector selects the cached HTTP responses to purge: those that match at least one of its fields.
 type Selector struct {
-	URLs   []string `json:"urls"`   // whole URLs, or only path and query
+	URLs   []string `json:"urls"`   // absolute URLs, or path and query only
 	Tags   []string `json:"tags"`   // from Surrogate-Key and Cache-Tag
 	Groups []string `json:"groups"` // from Cache-Groups (RFC 9875)
-	Prefix string   `json:"prefix"` // a path: removes the path and everything below it
+	Prefix string   `json:"prefix"` // a path; matches it and everything below it
 	All    bool     `json:"all"`
-	// Soft makes the responses stale instead of removing them. If the origin allows it, a stale response still answers requests
-	// while a new response is fetched, or while the origin fails (RFC 5861).
+	// Soft marks the responses stale instead of removing them. If the origin allows, they can still be served during
+	// revalidation or while the origin is failing (RFC 5861).
 	Soft bool `json:"soft"`
 }
 
-// ErrSelector is returned for a purge that names no responses, or that has an invalid URL or path.
+// ErrSelector is returned for a selector that is empty or has an invalid URL or path.
 var ErrSelector = errors.New("invalid purge")
 
 // Scopes returns the scopes to pass to [Register.Purge].
@@ -141,8 +140,7 @@ func (s Selector) Scopes() ([]string, error) {
 	return scopes, nil
 }
 
-// Paths returns the purged paths for the event that announces the purge. A * at the end of a path stands for any text. Tags and
-// groups are left out.
+// Paths returns the purged paths for the purge event. A trailing * is a wildcard. Tags and groups are omitted.
 func (s Selector) Paths() (paths []string) {
 	for _, text := range s.URLs {
 		if target, err := parseTarget(text); err == nil {
@@ -161,15 +159,16 @@ func (s Selector) Paths() (paths []string) {
 	return paths
 }
 
-// parseTarget parses a URL, or only its path and query.
+// parseTarget parses an absolute URL, or a path and query.
 func parseTarget(text string) (*url.URL, error) {
 	parse := url.Parse
 	if strings.HasPrefix(text, "//") {
-		parse = url.ParseRequestURI // reads a path that begins with //, not a host
+		parse = url.ParseRequestURI // treats a leading // as a path, not a host
 	}
 	target, err := parse(text)
 	if err != nil || !strings.HasPrefix(target.Path, "/") && (target.Host == "" || target.Path != "") {
-		return nil, fmt.Errorf("%w: %.100q is neither a URL, such as http://shop.example/a?b=1, nor a path that begins with /", ErrSelector, text)
+		return nil, fmt.Errorf("%w: %.100q is neither a URL, such as http://shop.example/a?b=1, nor a path that begins with /",
+			ErrSelector, text)
 	}
 	if target.Path == "" {
 		target.Path = "/"

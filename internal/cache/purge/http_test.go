@@ -11,7 +11,7 @@ import (
 )
 
 func TestSelectorMatchesNamedResponses(t *testing.T) {
-	long := "/" + strings.Repeat("long/", 60) // more segments and more bytes than a scope may have
+	long := "/" + strings.Repeat("long/", 60) // exceeds both maxSegments and MaxScopeBytes
 	for _, c := range []struct {
 		purge Selector
 		hits  []string // URLs that the purge removes
@@ -68,7 +68,7 @@ func TestSelectorMatchesNamedResponses(t *testing.T) {
 func TestSelectorRejectsEmptyOrInvalidPurge(t *testing.T) {
 	for _, purge := range []Selector{{}, {Soft: true}, {URLs: []string{""}}, {URLs: []string{"a"}}, {Prefix: "a"}, {URLs: []string{"http://[::1"}}} {
 		if scopes, err := purge.Scopes(); !errors.Is(err, ErrSelector) {
-			t.Errorf("%+v: %v, %v", purge, scopes, err)
+			t.Errorf("%+v.Scopes() = %v, %v, want ErrSelector", purge, scopes, err)
 		}
 	}
 }

@@ -11,22 +11,21 @@ import (
 // ErrMapping is returned by NewMapping if the expression or a template is not valid.
 var ErrMapping = errors.New("invalid mapping of documents to URLs")
 
-// maxURLs is the maximum number of URLs of one document. It ensures that all URLs of a batch fit into one purge.
+// maxURLs limits the URLs per document so that a whole batch fits in one purge.
 const maxURLs = 16
 
-// Mapping finds the URLs and the user of a document by the document's id. The URLs are paths behind the proxy. In templates, $0
-// is the whole id, and $1 or $user are groups of the expression; see [regexp.Regexp.Expand].
+// Mapping derives a document's URLs and user from its ID. The URLs are paths behind the proxy. In templates, $0 is the
+// whole ID and $1 or $user are capture groups; see [regexp.Regexp.Expand].
 type Mapping struct {
 	match *regexp.Regexp
 	urls  []string
 	user  string
 }
 
-// NewMapping returns a mapping for all documents whose id matches the expression. Changes of other documents are ignored. urls
-// has templates for the paths of a document. A path that ends with /* stands for all paths below it. user is the template
-// for the name of the user.
+// NewMapping returns a mapping for documents whose ID matches the regular expression; others are ignored. urls holds
+// the path templates, where a trailing /* covers everything below the path. user is the template for the user name.
 func NewMapping(match string, urls []string, user string) (*Mapping, error) {
-	expression, err := regexp.Compile("^(?s:" + match + ")$") // ids may have line breaks
+	expression, err := regexp.Compile("^(?s:" + match + ")$") // IDs may contain newlines
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMapping, err)
 	}
@@ -41,7 +40,7 @@ func NewMapping(match string, urls []string, user string) (*Mapping, error) {
 	return &Mapping{expression, urls, user}, nil
 }
 
-// Of returns the URLs and the user of a document. ok is false if changes of this document are ignored.
+// Of returns a document's URLs and user. ok is false if the ID does not match.
 func (m *Mapping) Of(id string) (urls []string, user string, ok bool) {
 	found := m.match.FindStringSubmatchIndex(id)
 	if found == nil {
@@ -54,12 +53,12 @@ func (m *Mapping) Of(id string) (urls []string, user string, ok bool) {
 	return urls, string(m.match.ExpandString(nil, m.user, id, found)), true
 }
 
-// escapeGroups escapes the matched groups of an id for use in a path. found has the start and the end of each group in id.
-// escaped has all escaped groups, one after the other. at has the start and the end of each group in escaped.
+// escapeGroups path-escapes the capture groups of id, whose index pairs are in found. It returns the escaped groups
+// concatenated, and their index pairs in that string.
 func escapeGroups(id string, found []int) (escaped string, at []int) {
 	at = make([]int, len(found))
 	for i := 0; i < len(found); i += 2 {
-		if found[i] < 0 { // this group has not matched
+		if found[i] < 0 { // unmatched group
 			at[i], at[i+1] = -1, -1
 			continue
 		}

@@ -19,7 +19,7 @@ func TestMappingExpandsURLsAndUser(t *testing.T) {
 		"groups":               {"(?P<user>.+):(?P<what>.+)", []string{"/$what/$user", "/users/${user}/*"}, "$user", "ann smith:cart", []string{"/cart/ann%20smith", "/users/ann%20smith/*"}, "ann smith"},
 		"a group without part": {"(a)?b", []string{"/x$1"}, "$1", "b", []string{"/x"}, ""},
 		"a line break":         {".*", []string{"/shop/$0"}, "", "a\nb", []string{"/shop/a%0Ab"}, ""},
-		"nobody's concern":     {"user:.*", []string{"/$0"}, "", "_design/views", nil, ""},
+		"no match":             {"user:.*", []string{"/$0"}, "", "_design/views", nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, err := NewMapping(c.match, c.urls, c.user)
@@ -28,7 +28,7 @@ func TestMappingExpandsURLsAndUser(t *testing.T) {
 			}
 			urls, whose, ok := m.Of(c.id)
 			if !slices.Equal(urls, c.want) || whose != c.whose || ok != (c.want != nil) {
-				t.Errorf("got %v, %q, %v", urls, whose, ok)
+				t.Errorf("Of(%q) = %v, %q, %v, want %v, %q", c.id, urls, whose, ok, c.want, c.whose)
 			}
 		})
 	}
@@ -45,7 +45,7 @@ func TestNewMappingRejectsInvalidInput(t *testing.T) {
 		"too many":      {".*", slices.Repeat([]string{"/$0"}, maxURLs+1)},
 	} {
 		if _, err := NewMapping(c.match, c.urls, ""); !errors.Is(err, ErrMapping) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: NewMapping error = %v, want ErrMapping", name, err)
 		}
 	}
 }

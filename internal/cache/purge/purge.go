@@ -13,36 +13,36 @@ import (
 )
 
 const (
-	// MaxScopes is the maximum number of scopes in one call of Purge. MaxScopeBytes is the maximum length of one scope.
+	// MaxScopes limits the scopes per Purge call, and MaxScopeBytes the length of each.
 	MaxScopes     = 1024
 	MaxScopeBytes = 128
 
-	// maxWaiting is how many calls of Purge may wait for the store, for each tenant.
+	// maxWaiting limits the pending Purge calls per tenant.
 	maxWaiting = 1024
 )
 
 // Receipt is the result of Purge.
 type Receipt struct {
-	// Epoch is the new epoch of the tenant. Objects with one of the scopes are invalid if their epoch is lower.
+	// Epoch is the tenant's new epoch. Objects in the purged scopes with a lower epoch are invalid.
 	Epoch uint64
-	// Unconfirmed names the nodes that have not confirmed the stamps in time. Such a node may still use purged objects. If the
-	// node hears nothing from this node for three seconds, it reads the stamps from the store.
+	// Unconfirmed lists the nodes that did not acknowledge the purge in time and may still serve purged objects. Such a
+	// node rereads the generations from the store after three seconds without a message from this node.
 	Unconfirmed []string
 }
 
-// request is a call of Purge that waits until its scopes are stamped and the other nodes have confirmed.
+// request is a Purge call waiting to be committed and acknowledged by peers.
 type request struct {
 	batch.Request
 	scopes  []string
 	receipt Receipt // set before Finish
 }
 
-// Purge purges scopes: it invalidates all objects with these scopes whose fetch began before now. The empty scope stands for all
-// objects of the tenant. Purge returns when the stamps are in the store and all live nodes have confirmed them. It waits for the
-// nodes only as long as Publisher.Confirm does. Calls at the same time share one write.
+// Purge invalidates all objects in the given scopes whose fetch has already begun. The empty scope covers all of the
+// tenant's objects. Purge returns once the purge is stored and all live nodes have acknowledged it, or
+// Publisher.Confirm has timed out. Concurrent calls share one write (group commit).
 //
-// Purge fails with ErrInvalid, ErrBusy, ErrClosed or an error of the store. After store.ErrAmbiguous, the stamps may be in the
-// store already, or arrive there later. It is safe to call Purge again.
+// It fails with ErrInvalid, ErrBusy, ErrClosed or a store error. After store.ErrAmbiguous, the purge may have been
+// applied or may still be. Retrying is safe.
 func (r *Register) Purge(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
 	if len(scopes) == 0 || len(scopes) > MaxScopes {
 		return Receipt{}, fmt.Errorf("%w: %d scopes: use 1 to %d", ErrInvalid, len(scopes), MaxScopes)
@@ -71,7 +71,7 @@ func (r *Register) Purge(ctx context.Context, tenant string, scopes ...string) (
 	}
 }
 
-// nextBatch takes as many purges from the queue as fit into one write. If there are none, the worker must exit.
+// nextBatch dequeues as many purges as fit in one write. If there are none, the worker must exit.
 func (t *tenant) nextBatch() []*request {
 	scopes := 0
 	return t.queue.Take(nil, func(one *request) bool {
@@ -80,8 +80,7 @@ func (t *tenant) nextBatch() []*request {
 	})
 }
 
-// commit writes the queued raises, one group after the other. While the nodes confirm one group, commit already writes the next
-// group.
+// commit writes the queued purges in batches. It writes the next batch while peers acknowledge the previous one.
 func (r *Register) commit(t *tenant) {
 	for group := t.nextBatch(); group != nil; group = t.nextBatch() {
 		var scopes []string
@@ -101,23 +100,26 @@ func (r *Register) commit(t *tenant) {
 			}
 		}
 		if !r.tasks.Go(confirm) {
-			confirm() // returns at once, because r.life has ended
+			confirm() // returns immediately, since r.life is canceled
 		}
 	}
 }
 
-// write stamps the scopes in the store and on this node. It returns the news for the other nodes. If the answer of the store is
-// lost, write stamps the scopes again with a higher epoch. This does no harm. News has only an epoch that is certainly in the
-// store. Any other epoch may be used again later, for other scopes.
+// write records the purge in the store and locally, and returns the notifications for peers. If the store's reply is
+// lost, it retries with a higher epoch, which is harmless. Only an epoch known to be stored is published, since any
+// other may later be reused for different scopes.
 func (r *Register) write(t *tenant, scopes []string) (items []proto.Notification, epoch uint64, err error) {
 	ctx, cancel := context.WithTimeout(r.life, storeTimeout)
 	defer cancel()
 	var before proto.PurgeRecord
-	next, err := record.Update(ctx, remembered{r.records, t}, proto.PurgesKey(t.name), func(old proto.PurgeRecord) (*record.Write[proto.PurgeRecord], error) {
+	update := func(old proto.PurgeRecord) (*record.Write[proto.PurgeRecord], error) {
 		before = old
 		next := r.nextRecord(old, t, scopes)
-		return &record.Write[proto.PurgeRecord]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}, nil
-	})
+		return &record.Write[proto.PurgeRecord]{
+			Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true,
+		}, nil
+	}
+	next, err := record.Update(ctx, remembered{r.records, t}, proto.PurgesKey(t.name), update)
 	if err != nil {
 		return nil, 0, fmt.Errorf("purge: %w", err)
 	}
@@ -130,8 +132,8 @@ func (r *Register) write(t *tenant, scopes []string) (items []proto.Notification
 	return r.announce(t.name, before.Floor, next, scopes), next.Epoch, nil
 }
 
-// remembered reads and writes the record of a tenant in the store. It keeps the record that this node wrote last, so that the
-// next write needs no read. But it reads the store if news has a higher epoch, or if the caller wants the latest record.
+// remembered accesses a tenant's record, caching this node's last write so that the next one needs no read. It bypasses
+// the cache if a notification carried a higher epoch or the caller wants the latest record.
 type remembered struct {
 	record.Uncached[proto.PurgeRecord]
 	tenant *tenant
@@ -154,12 +156,12 @@ func (r remembered) Put(
 	return r.tenant.last, err
 }
 
-// nextRecord returns the next record: the scopes get new stamps, and stamps that no object needs any more are removed.
+// nextRecord returns record with new generations for scopes, and without those that no object can still need.
 func (r *Register) nextRecord(record proto.PurgeRecord, t *tenant, scopes []string) proto.PurgeRecord {
 	known, floor := t.known(), r.floor.Load()
 	next := proto.PurgeRecord{Epoch: max(record.Epoch, known, floor) + 1, Floor: record.Floor}
 	_, all := slices.BinarySearch(scopes, whole)
-	if all || record.Epoch < known || record.Floor < floor { // the last two mean that the store has lost purges
+	if all || record.Epoch < known || record.Floor < floor { // the last two mean the store has lost purges
 		next.Floor = next.Epoch
 		return next
 	}
@@ -175,13 +177,17 @@ func (r *Register) nextRecord(record proto.PurgeRecord, t *tenant, scopes []stri
 	}
 	if len(next.Generations) > r.opts.MaxGenerations {
 		next.Floor = next.Generations[len(next.Generations)/2].Epoch
-		next.Generations = slices.DeleteFunc(next.Generations, func(s proto.Generation) bool { return s.Epoch <= next.Floor })
+		next.Generations = slices.DeleteFunc(next.Generations, func(s proto.Generation) bool {
+			return s.Epoch <= next.Floor
+		})
 		r.stats.compactions.Add(1)
 	}
 	return next
 }
 
-func (r *Register) announce(tenant string, floor uint64, next proto.PurgeRecord, scopes []string) (items []proto.Notification) {
+func (r *Register) announce(
+	tenant string, floor uint64, next proto.PurgeRecord, scopes []string,
+) (items []proto.Notification) {
 	if next.Floor > floor {
 		items = append(items, proto.Purge{Tenant: tenant, Scope: whole, Epoch: next.Floor})
 	}

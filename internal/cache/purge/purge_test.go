@@ -24,14 +24,14 @@ func TestRaiseKillsWhatWasFetchedBefore(t *testing.T) {
 
 	receipt := p.request(1, "tag:red", "tag:green")
 	if len(receipt.Unconfirmed) > 0 || receipt.Epoch <= before {
-		t.Errorf("receipt %+v after epoch %d", receipt, before)
+		t.Errorf("Purge = %+v, want no unconfirmed nodes and an epoch above %d", receipt, before)
 	}
 	p.wants(false, before, "url:/a", "tag:red")
 	p.wants(false, before, "tag:green")
 	p.wants(true, before, "url:/a", "tag:blue")
 	p.wants(true, receipt.Epoch, "url:/a", "tag:red")
 	if other := p.registers[0].Alive("another tenant", 0, "tag:red"); !other {
-		t.Error("the stamp crossed into another tenant")
+		t.Error("purge affected another tenant")
 	}
 
 	p.request(2, whole)
@@ -43,8 +43,8 @@ func TestRaiseKillsWhatWasFetchedBefore(t *testing.T) {
 func TestRaiseKillsAFetchUnderWayOnEveryNode(t *testing.T) {
 	p := newPeers(t, 2)
 	began := p.current(1)            // the fetch begins
-	p.request(0, "tag:red")          // the page changes at the origin, which has already answered the fetch
-	p.wants(false, began, "tag:red") // the cache now keeps the answer with the old epoch, so it is invalid
+	p.request(0, "tag:red")          // the page changes after the origin has responded
+	p.wants(false, began, "tag:red") // the response is cached with the old epoch and so is invalid
 }
 
 func TestANodeThatIsNotHeardKnowsAfterAFence(t *testing.T) {
@@ -53,27 +53,27 @@ func TestANodeThatIsNotHeardKnowsAfterAFence(t *testing.T) {
 		before := p.current(1)
 		p.deaf.Store(true)
 		if receipt := p.request(0, "tag:red"); !slices.Equal(receipt.Unconfirmed, []string{"n1"}) {
-			t.Errorf("receipt %+v, want one without n1", receipt)
+			t.Errorf("Purge = %+v, want n1 unconfirmed", receipt)
 		}
 		if !p.alive(1, before, "tag:red") {
-			t.Fatal("n1 knows already, so nothing was lost")
+			t.Fatal("n1 saw the purge, want the notification dropped")
 		}
 		time.Sleep(time.Nanosecond)
 		p.registers[1].Fence()
-		time.Sleep(time.Nanosecond) // a read that begins at the same moment as the fence is too old
+		time.Sleep(time.Nanosecond) // a read that starts exactly at the barrier is too old
 		if p.alive(1, before, "tag:red") {
-			t.Error("after the fence a purged object is used")
+			t.Error("purged object is alive after Fence")
 		}
 		gets := p.store.Calls(fake.Get)
 		p.current(1)
 		if p.store.Calls(fake.Get) != gets {
-			t.Error("the fence costs more than one read")
+			t.Error("Fence caused more than one store read")
 		}
 
 		p.request(0, "tag:green")
 		p.outOfSync.Store(true)
 		if p.alive(1, before, "tag:green") {
-			t.Error("a purged object is used although the node may have missed news")
+			t.Error("purged object is alive while the node is out of sync")
 		}
 	})
 }
@@ -86,17 +86,17 @@ func TestWhatIsKnownAges(t *testing.T) {
 		p.request(0, "tag:red")
 		time.Sleep(time.Minute)
 		if !p.alive(1, before, "tag:red") {
-			t.Fatal("n1 knows already, so nothing was lost")
+			t.Fatal("n1 saw the purge, want the notification dropped")
 		}
 		time.Sleep(time.Nanosecond)
 		if p.alive(1, before, "tag:red") {
-			t.Error("after the maximum age a purged object is used")
+			t.Error("purged object is alive after MaxAge")
 		}
 	})
 }
 
-// While the store is down, a node may use the stamps that it knows for some minutes. It must not use them if it may have missed
-// news.
+// While the store is down, cached generations stay usable for a few minutes, unless a notification may have been
+// missed.
 func TestWhatIsKnownIsEnoughForAWhileWithoutTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var down atomic.Bool
@@ -112,20 +112,19 @@ func TestWhatIsKnownIsEnoughForAWhileWithoutTheStore(t *testing.T) {
 		}
 		refused := func(when string) {
 			if _, err := p.registers[0].Current(t.Context(), shop); !errors.Is(err, store.ErrUnavailable) {
-				t.Errorf("%s: %v", when, err)
+				t.Errorf("%s: Current error = %v, want ErrUnavailable", when, err)
 			}
 		}
 		p.outOfSync.Store(true)
-		refused("where news may be missing")
+		refused("out of sync")
 		p.outOfSync.Store(false)
 		time.Sleep(time.Second)
-		refused("after the outage has lasted too long")
+		refused("after StaleIfError")
 		p.registers[0].Close()
 	})
 }
 
-// A read of the store takes long, and a purge comes in between. A node that may have missed news must not wait for this read. It
-// must start a new one.
+// A purge commits during a slow store read. An out-of-sync node must start a new read rather than join that one.
 func TestAnOldReadIsNotJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2)
@@ -144,7 +143,7 @@ func TestAnOldReadIsNotJoined(t *testing.T) {
 		p.request(0, "tag:red")
 		time.Sleep(joinWithin + 1)
 		if p.alive(1, before, "tag:red") {
-			t.Error("a purged object is used")
+			t.Error("purged object is alive")
 		}
 		close(release)
 		slow.Wait()
@@ -165,12 +164,12 @@ func TestManyReadersShareOneRead(t *testing.T) {
 		close(release)
 		readers.Wait()
 		if n := p.store.Calls(fake.Get); n != 1 {
-			t.Errorf("%d reads of the record", n)
+			t.Errorf("store reads = %d, want 1", n)
 		}
 	})
 }
 
-// Raises, news and reads of the record arrive in any order. All registers must still reach the same state.
+// Registers converge regardless of the order of purges, notifications and store reads.
 func TestNewsInAnyOrderAddsUp(t *testing.T) {
 	p := newPeers(t, 1)
 	random := rand.New(rand.NewPCG(1, 0))
@@ -196,7 +195,7 @@ func TestNewsInAnyOrderAddsUp(t *testing.T) {
 			for tag := range 20 {
 				scope := fmt.Sprint("tag:", tag)
 				if a, b := p.alive(0, epoch, scope), p.alive(1, epoch, scope); a != b {
-					t.Fatalf("epoch %d of %s is alive: %v here, %v there", epoch, scope, a, b)
+					t.Fatalf("Alive(%d, %s) = %v on n0 and %v on n1, want equal", epoch, scope, a, b)
 				}
 			}
 		}
@@ -217,7 +216,7 @@ func TestConcurrentRaisesOnManyNodesAllCount(t *testing.T) {
 				before := p.current(i)
 				receipt := p.request(i, scope)
 				if receipt.Epoch <= before {
-					t.Errorf("epoch %d after %d", receipt.Epoch, before)
+					t.Errorf("Purge epoch = %d, want above %d", receipt.Epoch, before)
 				}
 				p.wants(false, before, scope)
 				p.wants(true, receipt.Epoch, scope)
@@ -230,15 +229,15 @@ func TestConcurrentRaisesOnManyNodesAllCount(t *testing.T) {
 	purgers.Wait()
 	for epoch, by := range epochs {
 		if slices.Sort(by); len(slices.Compact(by)) != 1 {
-			t.Errorf("epoch %d was given out by several nodes: %v", epoch, by)
+			t.Errorf("epoch %d was issued by several nodes: %v", epoch, by)
 		}
 	}
 	if len(epochs) >= 4*each {
-		t.Errorf("%d writes for %d raises: raises at the same time did not share a write", len(epochs), 4*each)
+		t.Errorf("%d writes for %d concurrent purges, want fewer", len(epochs), 4*each)
 	}
 }
 
-// If the answer of the store is lost, the purge must still take effect. Two calls of Purge must not get the same epoch.
+// A purge takes effect even if the store's reply is lost, and its epoch is not issued twice.
 func TestAnAmbiguousWriteIsMadeAgain(t *testing.T) {
 	p := newPeers(t, 2)
 	before := p.current(1)
@@ -254,7 +253,7 @@ func TestAnAmbiguousWriteIsMadeAgain(t *testing.T) {
 	first := p.request(0, "tag:red")
 	p.wants(false, before, "tag:red")
 	if second := p.request(1, "tag:green"); second.Epoch <= first.Epoch || times.Load() != 3 {
-		t.Errorf("epochs %d and %d after %d writes", first.Epoch, second.Epoch, times.Load())
+		t.Errorf("got epochs %d and %d after %d writes, want increasing epochs and 3 writes", first.Epoch, second.Epoch, times.Load())
 	}
 }
 
@@ -264,22 +263,21 @@ func TestRaiseWithoutAStore(t *testing.T) {
 	down := fake.Fail(store.ErrUnavailable)
 	p.store.Inject(fake.Get, down)
 	if _, err := p.registers[0].Purge(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("error %v", err)
+		t.Errorf("Purge error = %v, want ErrUnavailable", err)
 	}
 	if !p.alive(1, before, "tag:red") {
-		t.Error("news was sent of a stamp that is not in the store")
+		t.Error("a purge was published without being stored")
 	}
 	p.outOfSync.Store(true)
 	if _, err := p.registers[1].Current(t.Context(), shop); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("error %v", err)
+		t.Errorf("Current error = %v, want ErrUnavailable", err)
 	}
 	p.store.Inject(fake.Get, nil)
 	p.request(0, "tag:red")
 	p.wants(false, before, "tag:red")
 }
 
-// The answer to the first attempt is lost, so the stamp may be in the store. Purge must say so, even if the next attempt
-// certainly fails.
+// If the first attempt is ambiguous, Purge must report that even when the retry fails definitively.
 func TestARaiseThatMayHaveSucceededSaysSo(t *testing.T) {
 	p := newPeers(t, 1)
 	down := fake.Fail(store.ErrUnavailable)
@@ -290,7 +288,7 @@ func TestARaiseThatMayHaveSucceededSaysSo(t *testing.T) {
 	}
 	p.store.Inject(fake.Put, lose)
 	if _, err := p.registers[0].Purge(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("error %v", err)
+		t.Errorf("Purge error = %v, want only ErrAmbiguous", err)
 	}
 }
 
@@ -300,12 +298,12 @@ func TestARaiseThatAlwaysLosesIsRefused(t *testing.T) {
 		lose := fake.FailAfter(store.ErrConflict)
 		p.store.Inject(fake.Put, lose)
 		if _, err := p.registers[0].Purge(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrUnavailable) {
-			t.Errorf("error %v", err)
+			t.Errorf("Purge error = %v, want ErrUnavailable", err)
 		}
 	})
 }
 
-// The store was restored from an old backup. No epoch may be used again, and purged objects must stay invalid.
+// After the store is restored from an old backup, epochs must not be reused and purged objects must stay invalid.
 func TestAStoreThatWentBackKillsEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2)
@@ -320,9 +318,9 @@ func TestAStoreThatWentBackKillsEverything(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		time.Sleep(2 * time.Minute) // longer than Options.MaxAge, so the next use reads the store
+		time.Sleep(2 * time.Minute) // exceeds Options.MaxAge, forcing a store read
 		p.current(0)
-		time.Sleep(time.Second) // the node purges everything; its first write fails, because the store has another revision now
+		time.Sleep(time.Second) // the node purges everything, after one CAS conflict
 		p.wants(false, before, "tag:green")
 		p.wants(false, before, "tag:blue")
 		fresh := p.add(2)
@@ -346,7 +344,7 @@ func TestStampsAreDroppedWhenNothingOlderCanLive(t *testing.T) {
 		}
 		record, err := proto.DecodePurgeRecord(stored.Value)
 		if err != nil || len(record.Generations) != 1 || record.Generations[0].Scope != "tag:new" || record.Floor != 0 {
-			t.Errorf("record %+v, error %v", record, err)
+			t.Errorf("stored record = %+v, %v, want only tag:new and floor 0", record, err)
 		}
 		p.registers[1].Fence()
 		p.wants(true, 0, "tag:old")
@@ -361,14 +359,14 @@ func TestTooManyStampsBecomeOneOfTheTenant(t *testing.T) {
 	for n := range 11 {
 		epochs = append(epochs, p.request(0, fmt.Sprint("tag:", n)).Epoch)
 	}
-	p.wants(false, epochs[4], "never stamped") // purged by the stamp for the whole tenant
-	p.wants(true, epochs[5], "never stamped")
-	p.wants(true, epochs[10], "never stamped")
+	p.wants(false, epochs[4], "never purged") // below the compaction floor
+	p.wants(true, epochs[5], "never purged")
+	p.wants(true, epochs[10], "never purged")
 	for n := range 11 {
 		p.wants(false, epochs[n]-1, fmt.Sprint("tag:", n))
 	}
 	if compactions := p.registers[0].Stats().Compactions; compactions != 1 {
-		t.Errorf("%d compactions", compactions)
+		t.Errorf("Compactions = %d, want 1", compactions)
 	}
 }
 
@@ -377,22 +375,23 @@ func TestRecentStampsTellANewNode(t *testing.T) {
 	late := p.registers[2]
 	before := p.current(2)
 	p.current(1)
-	p.registers = p.registers[:2] // the third register gets no news
+	p.registers = p.registers[:2] // the third register misses the notification
 	p.request(0, "tag:red")
 	items := p.registers[0].Recent()
 	if len(items) != 1 {
-		t.Fatalf("%d recent items", len(items))
+		t.Fatalf("len(Recent()) = %d, want 1", len(items))
 	}
 	late.Apply(items[0])
 	if late.Alive(shop, before, "tag:red") {
-		t.Error("the recent stamps do not invalidate the object")
+		t.Error("object is alive after applying the recent purges")
 	}
 	for n := range maxRecent * 2 {
 		p.request(0, fmt.Sprint("tag:", n))
 	}
 	recent := p.registers[0].Recent()
-	if len(recent) != maxRecent || !slices.Contains(recent, proto.Notification(proto.Purge{Tenant: shop, Scope: fmt.Sprint("tag:", maxRecent*2-1), Epoch: p.current(0)})) {
-		t.Errorf("%d recent stamps, or not the last", len(recent))
+	last := proto.Purge{Tenant: shop, Scope: fmt.Sprint("tag:", maxRecent*2-1), Epoch: p.current(0)}
+	if len(recent) != maxRecent || !slices.Contains(recent, proto.Notification(last)) {
+		t.Errorf("len(Recent()) = %d, want %d including the last purge", len(recent), maxRecent)
 	}
 }
 
@@ -406,15 +405,15 @@ func TestRaiseRefuses(t *testing.T) {
 		"one of it": {"tag:red", string(make([]byte, MaxScopeBytes+1))},
 	} {
 		if _, err := r.Purge(t.Context(), shop, scopes...); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: error %v", name, err)
+			t.Errorf("%s: Purge error = %v, want ErrInvalid", name, err)
 		}
 	}
 	r.Close()
 	if _, err := r.Purge(t.Context(), shop, "tag:red"); !errors.Is(err, ErrClosed) {
-		t.Errorf("after Close: error %v", err)
+		t.Errorf("Purge after Close: error = %v, want ErrClosed", err)
 	}
 	if _, err := r.Current(t.Context(), "unknown"); !errors.Is(err, ErrClosed) {
-		t.Errorf("after Close: error %v", err)
+		t.Errorf("Current after Close: error = %v, want ErrClosed", err)
 	}
 }
 
@@ -435,7 +434,7 @@ func TestRaisesThatWaitAreBounded(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			synctest.Wait() // the first raise leaves the queue before the others are added
+			synctest.Wait() // let the first purge leave the queue before adding the others
 		}
 		close(release)
 		purgers.Wait()
@@ -453,10 +452,10 @@ func TestUseDoesNotAllocate(t *testing.T) {
 	if allocs := testing.AllocsPerRun(100, func() {
 		epoch, err := p.registers[0].Current(t.Context(), shop)
 		if err != nil || !p.registers[0].Alive(shop, epoch, scopes...) {
-			t.Error("dead")
+			t.Error("object is not alive at the current epoch")
 		}
 	}); allocs > 0 {
-		t.Errorf("%v allocations", allocs)
+		t.Errorf("allocations = %v, want 0", allocs)
 	}
 }
 
@@ -470,7 +469,7 @@ func BenchmarkUse(b *testing.B) {
 	for b.Loop() {
 		epoch, err := r.Current(b.Context(), shop)
 		if err != nil || !r.Alive(shop, epoch, scopes...) {
-			b.Fatal("dead")
+			b.Fatal("object is not alive at the current epoch")
 		}
 	}
 }
@@ -480,6 +479,6 @@ func TestTheMemoryOfARemovedTenantIsFreed(t *testing.T) {
 	p.request(0, "tag:red")
 	p.registers[0].Forget(shop)
 	if n := len(p.registers[0].tenants); n != 0 {
-		t.Errorf("%d tenants are remembered", n)
+		t.Errorf("tenants after Forget = %d, want 0", n)
 	}
 }

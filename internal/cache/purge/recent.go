@@ -6,15 +6,14 @@ import (
 	"klatch/proto"
 )
 
-// maxRecent is the maximum number of stamps that a node sends when it exchanges its state with another node. They take about 20
-// KB.
+// maxRecent limits the purge generations sent in a state exchange, to about 20 KB.
 const maxRecent = 256
 
-// recent has the stamps that this node itself raised last.
+// recent is a ring buffer of the generations most recently issued by this node.
 type recent struct {
-	mu          sync.Mutex // guards all below
+	mu          sync.Mutex // guards the fields below
 	generations [maxRecent]proto.Notification
-	n           int // how many stamps were added so far
+	n           int // total added
 }
 
 func (r *recent) add(generation proto.Purge) {

@@ -16,10 +16,10 @@ import (
 	"klatch/store"
 )
 
-// Publisher sends stamps to the other nodes.
+// Publisher sends purge notifications to peers.
 type Publisher interface {
-	// Confirm sends the items to all live nodes. It waits, for a limited time, until these nodes have applied the items. It
-	// returns the names of the nodes that have not confirmed in time.
+	// Confirm sends items to all live nodes and waits a bounded time for them to be applied. It returns the nodes that
+	// did not acknowledge.
 	Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string)
 }
 
@@ -27,26 +27,26 @@ type Publisher interface {
 type Options struct {
 	Store     store.Store
 	Publisher Publisher
-	// InSync reports whether this node has received all news that the other nodes have sent so far. While it returns false,
-	// every call of Current asks the store. Default: always true.
+	// InSync reports whether this node has received every notification sent so far. While it returns false, each call
+	// to Current reads the store. Default: always true.
 	InSync func(now time.Time) bool
 
-	// Lifetime is the longest time that a cache may use an object after its fetch. Older stamps are removed, because no object
-	// needs them any more. Default DefaultLifetime.
+	// Lifetime is the longest a cache may use an object after its fetch. Older generations are discarded. Default
+	// DefaultLifetime.
 	Lifetime time.Duration
-	// MaxGenerations is the maximum number of stamps of a tenant. If there are more, one stamp for the whole tenant replaces the older
-	// half. This is called a compaction. Default 4096.
+	// MaxGenerations limits the generations per tenant. Beyond it, a compaction replaces the older half with a single
+	// tenant-wide generation. Default 4096.
 	MaxGenerations int
-	// Renew is called before a compaction takes effect on this node. The compaction invalidates all objects with a low epoch,
-	// even if their scopes were not purged. To keep the valid objects of the tenant, Renew should store the new epoch with each
-	// of them. Default: these objects are fetched again.
+	// Renew is called before a compaction takes effect on this node. A compaction invalidates all objects with a low
+	// epoch, even unpurged ones, so Renew should advance the tenant's valid objects to epoch. Default: those objects
+	// are refetched.
 	Renew func(tenant string, epoch uint64)
-	// MaxAge is how long a node uses the stamps that it has read. After this time it reads the store again. Default 60 s.
+	// MaxAge is how long generations are cached before the store is read again. Default 60 s.
 	MaxAge time.Duration
-	// StaleIfError is how much longer than MaxAge a node uses these stamps while the store is down. Default 5 m.
+	// StaleIfError extends MaxAge while the store is down. Default 5 m.
 	StaleIfError time.Duration
-	// Down reports whether the store is known to be unreachable. While Down returns true, requests use the older stamps that
-	// StaleIfError allows, and do not wait for the store. Default: always false.
+	// Down reports whether the store is known to be unreachable. If so, requests use the stale generations that
+	// StaleIfError allows instead of waiting for the store. Default: always false.
 	Down func() bool
 	// ServeStale reports whether older purge generations may be used even if invalidations may be missing. Default:
 	// always false.
@@ -55,19 +55,18 @@ type Options struct {
 	Now func() time.Time
 }
 
-// DefaultLifetime is the default of Options.Lifetime.
+// DefaultLifetime is the default for Options.Lifetime.
 const DefaultLifetime = 30 * 24 * time.Hour
 
 const (
-	// storeTimeout is the time limit for one read of a tenant's record. It is also the limit for one write, with all attempts.
+	// storeTimeout bounds one read of a tenant's record, or one write including retries.
 	storeTimeout = 5 * time.Second
-	// If a read of the store began at most joinWithin ago, further requests may wait for its result. They may get stamps that are
-	// as old as the start of the read. So the time must be short: a node that may have missed news learns of new stamps only from
-	// the store.
+	// joinWithin is how long after its start a store read can still be joined. It must be short: the result may be as
+	// old as the start of the read, and the store is an out-of-sync node's only source of new purges.
 	joinWithin = 100 * time.Millisecond
 )
 
-// Register has the stamps of all tenants on one node. It is safe for concurrent use.
+// Register tracks the purge generations of all tenants on one node. It is safe for concurrent use.
 type Register struct {
 	opts    Options
 	records record.Uncached[proto.PurgeRecord]
@@ -75,7 +74,7 @@ type Register struct {
 	floor   atomic.Uint64 // see PurgeBefore
 	stats   counters
 
-	life   context.Context // ends with Close
+	life   context.Context // canceled by Close
 	cancel context.CancelFunc
 	tasks  task.Group
 
@@ -84,7 +83,7 @@ type Register struct {
 	recent  recent
 }
 
-// New returns an empty register. Call Close when you no longer need it.
+// New returns an empty register. The caller must call Close.
 func New(opts Options) (*Register, error) {
 	if opts.Store == nil || opts.Publisher == nil {
 		return nil, errors.New("purge: Store and Publisher are required")
@@ -107,24 +106,28 @@ func New(opts Options) (*Register, error) {
 	}
 	life, cancel := context.WithCancel(context.Background())
 	return &Register{
-		opts: opts, records: record.Uncached[proto.PurgeRecord]{Store: opts.Store, Decode: proto.DecodePurgeRecord, Corrupt: opts.all},
+		opts: opts,
+		records: record.Uncached[proto.PurgeRecord]{
+			Store: opts.Store, Decode: proto.DecodePurgeRecord, Corrupt: opts.all,
+		},
 		life: life, cancel: cancel, tenants: map[string]*tenant{},
 	}, nil
 }
 
-// Close stops all reads and raises, and waits until they have ended.
+// Close cancels all reads and purges and waits for them to finish.
 func (r *Register) Close() {
 	r.cancel()
 	r.tasks.Close()
-	r.Fence() // no more news arrives, so no object may be used any more
+	r.Fence() // notifications have stopped, so no object can be trusted
 }
 
-// Latest makes sure that this node knows the current stamps. It returns the highest epoch that the node knows, from the store or
-// from news. Call Latest before each use of an object. If Latest fails, do not use any cached object. An object that has
-// this epoch is alive. For others, call Alive: stamps may arrive in any order, so the epoch can stay the same although one has arrived.
+// Latest brings this node's generations up to date and returns the highest epoch seen in the store or in a
+// notification. Call it before each use of an object, and use no cached object if it fails. An object with this epoch
+// is alive. For any other, call Alive: notifications can arrive out of order, so a new purge need not change the epoch.
 //
-// Latest reads the store only if the last read is too old or if news may have been missed. While the store is down, Latest accepts
-// an older read if no invalidation can be missing, because otherwise all requests would go to the origins.
+// Latest reads the store only if the last read is too old or a notification may have been missed. While the store is
+// down, it accepts an older read if no invalidation can be missing, since otherwise every request would go to the
+// origin.
 func (r *Register) Latest(ctx context.Context, tenant string) (epoch uint64, err error) {
 	view, err := r.View(ctx, tenant)
 	if err != nil {
@@ -133,9 +136,9 @@ func (r *Register) Latest(ctx context.Context, tenant string) (epoch uint64, err
 	return view.latest, nil
 }
 
-// View stands for the stamps of one tenant that this node knew at one moment.
+// View identifies the state of one tenant's generations on this node at a point in time.
 type View struct {
-	latest uint64 // this and looked are as in tenant
+	latest uint64 // latest and looked are copied from tenant
 	looked time.Time
 	ended  atomic.Bool
 }
@@ -150,14 +153,14 @@ func (r *Register) View(ctx context.Context, tenant string) (*View, error) {
 	return t.view.Load(), nil
 }
 
-// Holds reports whether the stamps are certainly still as in the view, which may be nil. It takes no lock and writes nothing, so
-// readers on many processors do not slow each other down.
+// Holds reports whether the generations are known to be unchanged since view, which may be nil. It is lock-free and
+// read-only, so concurrent readers do not contend.
 func (r *Register) Holds(view *View, now time.Time) bool {
 	return view != nil && !view.ended.Load() && r.usable(view.looked, now, r.opts.MaxAge)
 }
 
-// Current is like Latest, but returns the epoch of the store and ignores epochs from news. Call Current before each fetch, and
-// keep the epoch with the object. If stamps have arrived as news since the last read, Current reads the store again.
+// Current is like Latest but returns the store's epoch, ignoring epochs from notifications. Call it before each fetch
+// and save the epoch with the object. It rereads the store if notifications have arrived since the last read.
 func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, err error) {
 	t := r.tenant(tenant)
 	if err := r.inform(ctx, t); err != nil {
@@ -173,7 +176,7 @@ func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, er
 	return t.known(), nil
 }
 
-// inform makes sure that this node knows the current stamps. It reads the store only if the last read is no longer usable.
+// inform brings t up to date, reading the store only if the last read is no longer usable.
 func (r *Register) inform(ctx context.Context, t *tenant) error {
 	now := r.opts.Now()
 	looked := t.view.Load().looked
@@ -186,8 +189,8 @@ func (r *Register) inform(ctx context.Context, t *tenant) error {
 	return r.refresh(ctx, t, now)
 }
 
-// usable reports whether the last read of the stamps is good enough. looked is when this read began. A read is not usable if it
-// is older than maxAge, if a fence was raised after it began, or if news may have been missed.
+// usable reports whether a store read that began at looked can still be trusted: it is at most maxAge old, it began
+// after the staleness barrier, and no notification can have been missed.
 func (r *Register) usable(looked, now time.Time, maxAge time.Duration) bool {
 	if looked.IsZero() || clock.Elapsed(looked, now) > maxAge {
 		return false
@@ -198,16 +201,15 @@ func (r *Register) usable(looked, now time.Time, maxAge time.Duration) bool {
 	return r.opts.InSync(now)
 }
 
-// Alive reports whether an object is still valid. epoch is the epoch that was kept with the object, and scopes are all its
-// scopes. Alive uses only the stamps that this node already knows, so call Latest or Current first. It neither allocates nor waits
-// for the store.
+// Alive reports whether an object with the given epoch and scopes is still valid. It consults only local state, so call
+// Latest or Current first. It does not allocate or access the store.
 func (r *Register) Alive(tenant string, epoch uint64, scopes ...string) bool {
 	return r.tenant(tenant).alive(epoch, scopes)
 }
 
-// Apply processes news from another node. A stamp in the news invalidates objects at once, but its epoch is never kept with new
-// objects. Apply ignores news that is not about stamps. It also ignores stamps of a tenant that this node has not served yet,
-// because the first request for this tenant reads the store.
+// Apply processes a notification from a peer. A purge invalidates objects immediately, but its epoch is never assigned
+// to new objects. Other notifications are ignored, as are purges for tenants this node has not yet served, whose first
+// request reads the store anyway.
 func (r *Register) Apply(item proto.Notification) {
 	generation, ok := item.(proto.Purge)
 	if !ok {
@@ -220,12 +222,12 @@ func (r *Register) Apply(item proto.Notification) {
 		return
 	}
 	r.stats.applied.Add(1)
-	if t.behind(r.opts.MaxGenerations / 8) { // read the new stamps before a compaction replaces them in the store
-		r.tasks.Go(func() { _ = r.refresh(r.life, t, r.opts.Now()) }) // if this fails, the next use reads them
+	if t.behind(r.opts.MaxGenerations / 8) { // catch up before the store's record is compacted
+		r.tasks.Go(func() { _ = r.refresh(r.life, t, r.opts.Now()) }) // on failure, the next use reads it
 	}
 }
 
-// Fence makes this node read the stamps of each tenant from the store before their next use.
+// Fence raises the staleness barrier, forcing a store read before each tenant's next use.
 func (r *Register) Fence() {
 	now := r.opts.Now()
 	for old := r.fence.Load(); old == nil || now.After(*old); old = r.fence.Load() {
@@ -235,11 +237,11 @@ func (r *Register) Fence() {
 	}
 }
 
-// PurgeBefore invalidates all objects of all tenants, also those on disk. Call it on every node with the time at which the store was
-// found to have lost writes, because it is unknown which purges are missing and which epochs will be used again.
+// PurgeBefore invalidates all objects of all tenants, including those on disk. When the store is found to have lost
+// writes, call it on every node with the time of detection, since any purge may be missing and any epoch may be reused.
 //
-// The first node that reads the record of a tenant purges the tenant, with the time as its epoch; see Options.all. Until that has
-// succeeded, no object of the tenant is used.
+// The first node to read a tenant's record purges the tenant, using the time as the epoch; see Options.all. None of the
+// tenant's objects are used until that succeeds.
 func (r *Register) PurgeBefore(lost time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -249,11 +251,10 @@ func (r *Register) PurgeBefore(lost time.Time) {
 	}
 }
 
-// Recent returns the last stamps that this node itself has raised. Nodes send these stamps to each other when they exchange their
-// state.
+// Recent returns the purges most recently issued by this node, for state exchange with peers.
 func (r *Register) Recent() []proto.Notification { return r.recent.items() }
 
-// Forget frees the memory of a tenant that was removed.
+// Forget releases the state of a deleted tenant.
 func (r *Register) Forget(tenant string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -263,8 +264,7 @@ func (r *Register) Forget(tenant string) {
 	delete(r.tenants, tenant)
 }
 
-// tenant returns the stamps of a tenant that this node knows. If the tenant is new here, tenant adds it. So the caller must make
-// sure that the tenant exists.
+// tenant returns a tenant's local state, creating it if necessary. The caller must ensure that the tenant exists.
 func (r *Register) tenant(name string) *tenant {
 	r.mu.RLock()
 	t := r.tenants[name]
@@ -316,29 +316,28 @@ func (r *Register) read(t *tenant, l *read) error {
 	r.renew(t, record)
 	t.read(record, l)
 	if record.Epoch < known {
-		// The store has lost writes that it had acknowledged. For example, the store was restored from a backup, or a fail-over
-		// has lost the last writes. It is unknown which stamps are missing, so purge the whole tenant. This also raises the epoch
-		// above all lost epochs, so that none of them is used again.
-		r.tasks.Go(func() { _, _ = r.Purge(r.life, t.name, whole) }) // if this fails, the next read tries again
+		// The store has lost acknowledged writes, for example in a restore or failover. Any purge may be missing, so
+		// purge the whole tenant. This also advances the epoch past the lost ones, so that none is reused.
+		r.tasks.Go(func() { _, _ = r.Purge(r.life, t.name, whole) }) // on failure, the next read retries
 	}
 	return nil
 }
 
-// renew calls Options.Renew if next, the new record, has a new compaction. Without the stamps that the compaction replaces, the
-// node cannot know which objects are valid. So renew does nothing if this node does not know all these stamps.
+// renew calls Options.Renew if next contains a new compaction. It does nothing unless this node has seen all the
+// compacted generations, without which it cannot determine which objects are valid.
 func (r *Register) renew(t *tenant, next proto.PurgeRecord) {
 	if epoch := t.known(); r.opts.Renew != nil && t.below(next.Floor) && next.Floor <= epoch {
 		r.opts.Renew(t.name, epoch)
 	}
 }
 
-// load returns a tenant's record from the store, or an empty record if there is none. It replaces a damaged record.
+// load returns a tenant's record from the store, or an empty record if there is none. It replaces a corrupt record.
 func (r *Register) load(ctx context.Context, tenant string) (proto.PurgeRecord, error) {
-	key, damaged := proto.PurgesKey(tenant), false
+	key, corrupt := proto.PurgesKey(tenant), false
 	records := r.records
-	records.Corrupt = func() proto.PurgeRecord { damaged = true; return r.opts.all() }
+	records.Corrupt = func() proto.PurgeRecord { corrupt = true; return r.opts.all() }
 	copy, err := records.Get(ctx, key, record.Want{})
-	if damaged {
+	if corrupt {
 		copy, err = records.Put(ctx, record.Write[proto.PurgeRecord]{
 			Key: key, Base: copy, Value: copy.Value, Encoded: copy.Value.Encode(), TTL: store.Forever, Durable: true,
 		})
@@ -352,8 +351,8 @@ func (r *Register) load(ctx context.Context, tenant string) (proto.PurgeRecord, 
 	return copy.Value, nil
 }
 
-// all returns the record that purges everything. It stands for a damaged record, because it is unknown what that one has purged.
-// Its epoch is above every earlier one: epochs count purges, and there is less than one purge in a millisecond.
+// all returns a record that purges everything, as the replacement for a corrupt one. Its epoch, the time in
+// milliseconds, exceeds all earlier ones because purges average less than one per millisecond.
 func (o *Options) all() proto.PurgeRecord {
 	epoch := uint64(o.Now().UnixMilli())
 	return proto.PurgeRecord{Epoch: epoch, Floor: epoch}

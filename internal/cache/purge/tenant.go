@@ -11,63 +11,63 @@ import (
 	"klatch/proto"
 )
 
-// whole is the scope that stands for all objects of a tenant.
+// whole is the scope that covers all of a tenant's objects.
 const whole = ""
 
-// tenant has the stamps of one tenant that this node knows.
+// tenant is this node's view of one tenant's purge generations.
 //
-// Generations from the store and stamps from news are kept apart, because news may be false. A false stamp from news invalidates
-// objects, which costs only a fetch. But new objects and new stamps never use an epoch from news. If this epoch were false and
-// too high, later purges would not invalidate these objects.
+// Generations from notifications are kept separate from those read from the store, because they may be bogus. A bogus
+// one may invalidate objects, which only costs a fetch, but its epoch is never used for new objects or purges: an
+// inflated epoch would make objects immune to later purges.
 type tenant struct {
 	name string
-	view atomic.Pointer[View] // replaced under mu after each change of the stamps
+	view atomic.Pointer[View] // replaced under mu on every change
 	// reads holds the read of the record that is in flight, unless a purge has overtaken it.
 	reads singleflight.Group[struct{}, *read]
 
-	mu     sync.RWMutex      // guards all below
-	epoch  uint64            // the highest epoch that the store had
+	mu     sync.RWMutex      // guards the fields below
+	epoch  uint64            // highest epoch seen in the store
 	floor  uint64            // objects with a lower epoch are invalid
-	scopes map[string]uint64 // stamps from the store: the epoch of each scope, if it is above the floor
-	looked time.Time         // when the last successful read began
+	scopes map[string]uint64 // stored generations above floor, by scope
+	looked time.Time         // start of the last successful read
 
-	announced map[string]announced // stamps from news that were not found in the store yet; the key is the scope
-	latest    uint64               // the highest epoch, from the store or from news
-	received  uint64               // how many stamps have come from news so far
-	blind     uint64               // the value of news when stamps from news were last dropped; only a later read finds them
-	urged     uint64               // epoch+1 at the time when behind last returned true; it prevents a second true for the same epoch
+	announced map[string]announced // notified generations not yet seen in the store, by scope
+	latest    uint64               // highest epoch, stored or notified
+	received  uint64               // number of notifications applied
+	blind     uint64               // received when one was last dropped; only a later read covers it
+	urged     uint64               // epoch+1 when behind last returned true
 
-	queue *batch.Queue[*request] // purges that wait to be written
+	queue *batch.Queue[*request] // pending purges
 
-	last *record.Entry[proto.PurgeRecord] // the record that this node wrote last; used only by the goroutine that works on the queue
+	last *record.Entry[proto.PurgeRecord] // this node's last write; owned by the queue worker
 }
 
-// announced is a stamp from news.
+// announced is a generation received in a notification.
 type announced struct {
 	epoch    uint64
-	received uint64 // the value of tenant.news after this stamp
+	received uint64 // tenant.received after this notification
 }
 
 // read is a read of the tenant's record.
 type read struct {
 	singleflight.Call
-	received uint64 // the value of tenant.news when the read began
+	received uint64 // tenant.received when the read began
 }
 
-// changed ends the current view, and begins the next one. The caller holds the lock.
+// changed replaces the current view. The caller must hold t.mu.
 func (t *tenant) changed() {
 	t.view.Swap(&View{latest: t.latest, looked: t.looked}).ended.Store(true)
 }
 
-// known returns the highest epoch that the store had.
+// known returns the highest epoch seen in the store.
 func (t *tenant) known() uint64 {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.epoch
 }
 
-// state returns the highest epoch from the store. unsure is true if stamps have come as news that this node has not found in the store
-// yet. The store may then have a higher epoch, so the caller must read the store before it uses epoch.
+// state returns the highest epoch seen in the store. unsure is true if some notified generations have not been seen
+// there yet; the store may then be ahead, and the caller must read it before using epoch.
 func (t *tenant) state() (epoch uint64, unsure bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -88,9 +88,9 @@ func (t *tenant) alive(epoch uint64, scopes []string) bool {
 	return true
 }
 
-// apply adds a stamp from news, and reports whether the stamp is new. It does not add a stamp for the whole tenant. Instead, the
-// next use reads the store, so that one false message cannot invalidate the whole cache. The next use also reads the store if
-// there are too many stamps to remember.
+// apply records a notified generation and reports whether it is new. For a tenant-wide purge it forces a store read
+// instead, so that one bogus message cannot flush the whole cache. It does the same when there are too many generations
+// to track.
 func (t *tenant) apply(maxGenerations int, generation proto.Purge) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -101,7 +101,7 @@ func (t *tenant) apply(maxGenerations int, generation proto.Purge) bool {
 	t.received++
 	t.reads.Forget(struct{}{})
 	if generation.Scope == whole || len(t.announced) >= maxGenerations {
-		t.blind, t.looked = t.received, time.Time{} // the next read finds the stamps in the store
+		t.blind, t.looked = t.received, time.Time{} // force a store read
 		return true
 	}
 	if t.announced == nil {
@@ -112,7 +112,7 @@ func (t *tenant) apply(maxGenerations int, generation proto.Purge) bool {
 	return true
 }
 
-// forgetRead makes the next use read the store. Reads in flight do not count.
+// forgetRead forces the next use to start a new store read, ignoring any in flight.
 func (t *tenant) forgetRead() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,8 +122,8 @@ func (t *tenant) forgetRead() {
 	t.changed()
 }
 
-// behind reports whether this node should read the store now. This is so if news has brought at least many stamps that were not
-// found in the store yet. behind returns true only once for each epoch of the store, so false stamps cannot cause many reads.
+// behind reports whether a store read is due because at least many notified generations are unverified. It returns true
+// only once per store epoch, so that bogus notifications cannot cause a read storm.
 func (t *tenant) behind(many int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -149,9 +149,9 @@ func (t *tenant) raiseFloor(floor uint64) {
 	}
 }
 
-// merge applies a record from the store. news is the value of tenant.news when the read began. Stamps from earlier news are
-// forgotten: they are in the record now, or they were false. A known stamp that is not in the record is forgotten too: no object
-// is old enough to need it.
+// merge applies a record from the store. received is t.received at the start of the read. Earlier notifications are
+// dropped, since they are either in the record or bogus. So are known generations missing from the record, which no
+// object is old enough to need.
 func (t *tenant) merge(record proto.PurgeRecord, received uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -180,7 +180,7 @@ func (t *tenant) mergeLocked(record proto.PurgeRecord, received uint64) {
 	t.raiseFloor(record.Floor)
 }
 
-// read applies a record from the store. l is the read that has found this record.
+// read applies the record returned by the store read l.
 func (t *tenant) read(record proto.PurgeRecord, l *read) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
