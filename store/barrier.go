@@ -5,16 +5,16 @@ import (
 	"fmt"
 )
 
-// Confirmer is implemented by stores in which a write can be visible before it is durable, and by all wrappers of a store. Call it
-// through [NewBarrier].
+// Confirmer is implemented by stores in which a write can be visible before it is durable, and by all store wrappers.
+// Use it through [NewBarrier].
 type Confirmer interface {
 	// Barrier returns a barrier for the reads that begin after the call. It does no I/O.
 	Barrier() Barrier
 }
 
-// Barrier confirms that what was read between its creation and the call of Wait is durable. Code that acknowledges a write because of
-// a read needs it: after it has read back an ambiguous write, found an idempotency record, or found nothing to change. The results
-// of Put, Delete and Transact need none.
+// Barrier confirms that the data read between its creation and Wait is durable. It is required whenever a write is
+// acknowledged on the strength of a read: after reading back an ambiguous write, finding an idempotency record, or
+// finding nothing to change. The results of Put, Delete and Transact need no barrier.
 //
 // It is nil for a store whose reads return only durable writes.
 type Barrier func(ctx context.Context) error
@@ -27,8 +27,8 @@ func NewBarrier(s Store) Barrier {
 	return nil
 }
 
-// Wait returns nil if what was read is durable. Otherwise it returns ErrAmbiguous, never ErrUnavailable: a failover may still undo
-// the writes that the reads have seen.
+// Wait returns nil if the data read is durable. Otherwise it returns ErrAmbiguous, never ErrUnavailable: a failover may
+// still roll back the writes that the reads observed.
 func (b Barrier) Wait(ctx context.Context) error {
 	if b == nil {
 		return nil

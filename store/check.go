@@ -7,7 +7,7 @@ import (
 	"klatch/proto"
 )
 
-// CheckPut returns an error for an invalid key, a missing TTL or a value over the limit. Every driver calls it first in Put.
+// CheckPut rejects an invalid key, a missing TTL or an oversized value. Drivers call it at the start of Put.
 func CheckPut(key proto.Key, value []byte, opts PutOptions) error {
 	switch {
 	case opts.TTL == 0 || opts.TTL < Forever:
@@ -18,7 +18,7 @@ func CheckPut(key proto.Key, value []byte, opts PutOptions) error {
 	return CheckKey(key)
 }
 
-// CheckDelete returns an error for an invalid key, and for the condition Absent. Every driver calls it first in Delete.
+// CheckDelete rejects an invalid key or the condition Absent. Drivers call it at the start of Delete.
 func CheckDelete(key proto.Key, cas CAS) error {
 	if cas == Absent {
 		return fmt.Errorf("%w: delete %s: Absent is no condition of a delete", ErrInvalid, key)
@@ -26,13 +26,14 @@ func CheckDelete(key proto.Key, cas CAS) error {
 	return CheckKey(key)
 }
 
-// CheckKey returns an error for a key that is too long or lacks a part. Every driver calls it first in Get.
+// CheckKey rejects a key that is too long or incomplete. Drivers call it at the start of Get.
 func CheckKey(key proto.Key) error {
 	if key.Tenant == "" || key.Kind == 0 || key.ID == "" {
 		return fmt.Errorf("%w: key %s lacks a tenant, a kind or an id", ErrInvalid, key)
 	}
 	if strings.Contains(key.Tenant, "/") || len(key.Tenant) > proto.MaxTenantBytes {
-		return fmt.Errorf("%w: tenant %.80q: at most %d bytes without a slash", ErrInvalid, key.Tenant, proto.MaxTenantBytes)
+		return fmt.Errorf("%w: tenant %.80q: at most %d bytes without a slash",
+			ErrInvalid, key.Tenant, proto.MaxTenantBytes)
 	}
 	if n := len(key.Tenant) + len("/k/") + len(key.ID); n > proto.MaxKeyBytes {
 		return fmt.Errorf("%w: key of %d bytes, at most %d are allowed", ErrInvalid, n, proto.MaxKeyBytes)
@@ -40,7 +41,7 @@ func CheckKey(key proto.Key) error {
 	return nil
 }
 
-// CheckKeys returns an error for an invalid or repeated key. Every driver calls it first in GetMany.
+// CheckKeys rejects invalid and duplicate keys. Drivers call it at the start of GetMany.
 func CheckKeys(keys []proto.Key) error {
 	seen := make(map[proto.Key]bool, len(keys))
 	for _, key := range keys {

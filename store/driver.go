@@ -14,10 +14,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// Connector opens the store of one URL.
+// Connector opens the store identified by a URL.
 type Connector interface {
-	// Open opens the store. It returns ErrInvalid if an operator has to correct the configuration. If the server of the store
-	// does not answer, Open still succeeds. Operations then return ErrUnavailable until the server answers.
+	// Open opens the store. It returns ErrInvalid on misconfiguration. If the database server is unreachable, Open
+	// still succeeds, and operations return ErrUnavailable until it responds.
 	Open(ctx context.Context, opts OpenOptions) (Conn, error)
 
 	// String returns the URL for logs, without passwords.
@@ -28,8 +28,8 @@ type Connector interface {
 type LocalConnector interface {
 	Connector
 
-	// Dir returns the directory of the data, or "" if the data is only in memory. The node keeps the secret of the cluster in this
-	// directory, and warns when its disk is nearly full.
+	// Dir returns the data directory, or "" for an in-memory store. The node keeps the cluster secret there, and warns
+	// when its disk is nearly full.
 	Dir() string
 }
 
@@ -37,40 +37,40 @@ type LocalConnector interface {
 type Conn interface {
 	Store
 
-	// Close waits for the running calls. Later calls fail with ErrUnavailable.
+	// Close waits for in-flight calls. Subsequent calls fail with ErrUnavailable.
 	Close() error
 }
 
-// FileConn is a Conn whose data is in a file, which only programs on this machine can share.
+// FileConn is a Conn backed by a file, which only processes on this machine can share.
 type FileConn interface {
 	Conn
 
-	// Locate returns the URL of the store with its full path. The text itself identifies the open file: it is
-	// different for a copy, and the same in all containers that share the file. Locate fails if the file is no longer
-	// at this path, or if another program has overwritten it.
-	Locate() (url, itself string, err error)
+	// Locate returns the store's URL with an absolute path, and the identity of the open file. The identity differs for
+	// a copy of the file, but is the same in all containers that share it. Locate fails if the file has been moved or
+	// overwritten.
+	Locate() (url, identity string, err error)
 }
 
-// OpenOptions are the options that a node passes to a driver in addition to the URL. A driver ignores options that it does not
-// need.
+// OpenOptions are the options that a node passes to a driver along with the URL. Drivers ignore those they do not need.
 type OpenOptions struct {
-	// User and Password log in to the server of the store. Do not write them into URLs, logs or errors.
+	// User and Password are the database credentials. They must not appear in URLs, logs or errors.
 	User, Password string
 
-	// Now is the clock for the expiry of records. If the server of the store decides when records expire, the driver ignores Now.
+	// Now is the clock used for record expiry. It is ignored if the database server expires records itself.
 	Now func() time.Time
 
 	// Logger receives errors that the driver cannot return to a caller.
 	Logger *zap.Logger
 
-	// MustExist makes Open fail for a store that does not exist yet. Else Open creates it, if the driver can.
+	// MustExist makes Open fail if the store does not exist. By default, Open creates it if the driver can.
 	MustExist bool
 
-	// SecretFile is the file with the secret of the cluster, for a command that opens a store in the nodes. If it is empty, the file is
-	// in the directory of the store.
+	// SecretFile is the path of the cluster secret, for commands that open an embedded store. It defaults to a file in
+	// the store's directory.
 	SecretFile string
 
-	// Peering is for drivers that keep the data in the nodes themselves. It is nil if a command opens the store, and not a node.
+	// Peering is for drivers that store data on the nodes themselves. It is nil when a command, rather than a node,
+	// opens the store.
 	Peering *Peering
 }
 
@@ -79,9 +79,9 @@ var (
 	drivers     = map[string]func(url string) (Connector, error){}
 )
 
-// Register registers a driver for all URLs with a scheme. The package of a driver calls it in its init function. So a program
-// gets the driver by importing the package. If parse cannot read a URL, it must return ErrInvalid, and the text of the error must
-// not contain a password. Register panics if the scheme already has a driver.
+// Register makes a driver available for a URL scheme. Driver packages call it from init, so importing the package is
+// enough. For a malformed URL, parse must return ErrInvalid with a message that contains no password. Register panics
+// if the scheme is already registered.
 func Register(scheme string, parse func(url string) (Connector, error)) {
 	driversLock.Lock()
 	defer driversLock.Unlock()
@@ -91,12 +91,15 @@ func Register(scheme string, parse func(url string) (Connector, error)) {
 	drivers[scheme] = parse
 }
 
-// imports has the drivers that a program must import itself. It maps the scheme to the name of the package.
+// imports maps a scheme to its driver package, for the drivers that a program must import explicitly.
 var imports = map[string]string{
-	"cluster": "cluster", "couchbase": "couchbase", "couchbases": "couchbase", "etcd": "etcd", "etcds": "etcd", "postgres": "postgres", "postgresql": "postgres",
+	"cluster":   "cluster",
+	"couchbase": "couchbase", "couchbases": "couchbase",
+	"etcd": "etcd", "etcds": "etcd",
+	"postgres": "postgres", "postgresql": "postgres",
 }
 
-// Parse reads the URL of a store. It returns ErrInvalid if the program has no driver for the scheme, or if the driver refuses the
+// Parse parses a store URL. It returns ErrInvalid if no driver is registered for the scheme or the driver rejects the
 // URL.
 func Parse(url string) (Connector, error) {
 	driversLock.RLock()
@@ -107,16 +110,18 @@ func Parse(url string) (Connector, error) {
 	}
 	here := reflect.TypeFor[Record]().PkgPath()
 	if name := imports[scheme]; found && name != "" {
-		return nil, fmt.Errorf("%w: the driver of %s: is not in this program: add import _ %q", ErrInvalid, scheme, path.Join(here, name))
+		return nil, fmt.Errorf("%w: the driver of %s: is not in this program: add import _ %q",
+			ErrInvalid, scheme, path.Join(here, name))
 	}
 	if !found {
 		scheme = "" // the text may be a password
 	}
 	schemes := slices.Sorted(maps.Keys(drivers))
-	return nil, fmt.Errorf("%w: this program has no driver for %q: use sqlite:PATH, or a URL of another driver (%s)", ErrInvalid, scheme, strings.Join(schemes, ", "))
+	return nil, fmt.Errorf("%w: this program has no driver for %q: use sqlite:PATH, or a URL of another driver (%s)",
+		ErrInvalid, scheme, strings.Join(schemes, ", "))
 }
 
-// Redact returns the URL of a store for logs, without passwords.
+// Redact returns a store URL without passwords, for logging.
 func Redact(url string) string {
 	if connector, err := Parse(url); err == nil {
 		return connector.String()

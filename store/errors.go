@@ -5,13 +5,13 @@ import (
 	"fmt"
 )
 
-// Drivers return errors that wrap one of these errors, and also the cause. Compare with errors.Is.
+// Drivers return errors that wrap both one of these and the underlying cause. Test for them with errors.Is.
 var (
 	// ErrNotFound is returned when there is no live record under the key.
 	ErrNotFound = errors.New("not found")
 
-	// ErrConflict is returned by a write whose condition is not met: the record has another CAS, or Absent was required and a
-	// record exists. Nothing was written. Read the record again before the next attempt.
+	// ErrConflict is returned when a write's precondition fails: the CAS does not match, or Absent was required and a
+	// record exists. Nothing was written. Reread the record before retrying.
 	ErrConflict = errors.New("the record has changed")
 
 	// ErrTooLarge is returned for a value above MaxValueBytes. Nothing was written.
@@ -20,41 +20,40 @@ var (
 	// ErrInvalid is returned for invalid arguments, such as a write without a TTL. Nothing was written.
 	ErrInvalid = errors.New("invalid call")
 
-	// ErrUnavailable is returned when the store cannot be reached, or was closed. A write with this error was certainly not applied.
+	// ErrUnavailable is returned when the store is unreachable or closed. A write that fails with it was not applied.
 	ErrUnavailable = errors.New("store unavailable")
 
-	// ErrAmbiguous is returned by a write if it is unknown whether the write was applied. For example, the answer was lost, or
-	// the context ended during the write. Read the record to find out, and confirm the read with a [Barrier].
-	// Drivers return this error for every failed write, unless they know that the write was not applied.
+	// ErrAmbiguous is returned when a write may or may not have been applied, for example because the response was lost
+	// or the context was canceled mid-write. To find out, read the record and confirm the read with a [Barrier].
+	// Drivers return it for every failed write unless they know that the write was not applied.
 	ErrAmbiguous = errors.New("write outcome unknown")
 
-	// ErrCorrupt is returned when the stored bytes are not the ones that were written. Get returns it with the record's CAS and the
-	// damaged value, so that the caller can replace the record. If not even the CAS can be read, it is one that no record has.
+	// ErrCorrupt is returned when a stored record is corrupt. Get also returns the record's CAS and the corrupt value,
+	// so that the caller can replace it. If the CAS is unreadable too, Get returns one that matches no record.
 	ErrCorrupt = errors.New("the stored record is damaged")
 
 	// ErrMissing is returned when the server responds, but the database or table of the store no longer exists. The
 	// error also wraps ErrUnavailable.
 	ErrMissing = errors.New("the store does not exist")
 
-	// ErrSetAside is reported by a [Checker] for data that the driver has moved aside. The store itself is intact.
+	// ErrSetAside is reported by a [Checker] for data that the driver has quarantined. The store itself is intact.
 	ErrSetAside = errors.New("data was set aside")
 
-	// ErrFull is returned by a write that would add a record, if the store has no room for more. Existing records can still be changed
-	// and deleted. The error also wraps ErrUnavailable.
+	// ErrFull is returned by a write that would add a record to a store at capacity. Existing records can still be
+	// updated and deleted. The error also wraps ErrUnavailable.
 	ErrFull = errors.New("the store takes no new records")
 
-	// ErrNoStandby is the cause of a [RefusedError] if a write needs the confirmation of a standby, and none responds.
+	// ErrNoStandby is the cause of a [RefusedError] when a write must be acknowledged by a standby and none responds.
 	ErrNoStandby = errors.New("no synchronous standby")
 
-	// ErrSchema is returned when a newer release has written the store, in a format that this release cannot read. Upgrade this
-	// node.
+	// ErrSchema is returned when the store was written by a newer release in an incompatible format. Upgrade this node.
 	ErrSchema = errors.New("store was written by a newer release")
 )
 
-// RefusedError is the error of a write that the store refuses although it may still answer reads, for example because its disk is
+// RefusedError is returned when the store rejects a write but may still serve reads, for example because its disk is
 // full. Nothing was written. It wraps [ErrUnavailable] and the cause.
 type RefusedError struct {
-	// Reason says what is wrong and what to do about it. It names no path, because clients may see it.
+	// Reason describes the problem and its remedy. It contains no paths, because clients may see it.
 	Reason string
 	Cause  error
 }

@@ -1,16 +1,16 @@
 package store
 
-// Lineage counts the breaks in the history of a replicated store that a Conn has noticed since it was opened.
+// Lineage counts the discontinuities in a replicated store's history that a Conn has observed since it was opened.
 type Lineage struct {
-	// Failovers counts the changes and restarts of the primary. Each may have undone writes that were visible.
+	// Failovers counts changes and restarts of the primary. Each may have rolled back visible writes.
 	Failovers uint64
-	// Losses counts the failovers that have certainly undone a write which this Conn had acknowledged.
+	// Losses counts the failovers known to have rolled back a write that this Conn had acknowledged.
 	Losses uint64
 }
 
-// LineageReporter is a Conn that notices failovers. Call it through [LineageOf].
+// LineageReporter is a Conn that detects failovers. Use it through [LineageOf].
 type LineageReporter interface {
-	// Lineage returns what past operations have shown. It does no I/O.
+	// Lineage returns the counts observed so far. It does no I/O.
 	Lineage() Lineage
 }
 

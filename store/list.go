@@ -10,24 +10,23 @@ import (
 
 // Lister is implemented by stores that can list their records. Call it through [List].
 type Lister interface {
-	// List calls visit for every live record under prefix. The record must have the same tenant and kind, and its id must begin
-	// with prefix.ID. The order is undefined. The value of a damaged record is empty. If visit returns an error, List
-	// stops and returns this error.
+	// List calls visit, in no particular order, for every live record that has prefix's tenant and kind and whose ID
+	// starts with prefix.ID. Corrupt records have an empty value. If visit returns an error, List stops and returns it.
 	List(ctx context.Context, prefix proto.Key, visit func(proto.Key, Record) error) error
 }
 
 // Counter is implemented by stores that can count records without reading their values.
 type Counter interface {
-	// Count returns how many records are under prefix: see [Lister]. Records that have expired may still count, until the store has
-	// deleted them.
+	// Count returns the number of records under prefix, as defined by [Lister]. It may include expired records that
+	// have not been deleted yet.
 	Count(ctx context.Context, prefix proto.Key) (int, error)
 }
 
-// Checker is a Connector that can look for damage in its store.
+// Checker is a Connector that can scan its store for corruption.
 type Checker interface {
-	// Check reads the whole store. It calls visit for each record and says what is wrong with it, or nil. For damage that belongs to
-	// no record, the key is empty.
-	Check(ctx context.Context, visit func(key proto.Key, value []byte, damage error)) error
+	// Check reads the whole store and calls visit for each record, with a non-nil error if the record is corrupt.
+	// Corruption that cannot be attributed to a record is reported with the zero key.
+	Check(ctx context.Context, visit func(key proto.Key, value []byte, corruption error)) error
 }
 
 // List lists the records of a store that is a [Lister]. For any other store it returns errors.ErrUnsupported.

@@ -9,65 +9,66 @@ import (
 	"klatch/internal/telemetry/health"
 )
 
-// Peering is what a driver gets from its node if the nodes of the cluster hold the data themselves. Only drivers of this module can
-// use it.
+// Peering is what a node provides to a driver that stores data on the cluster's own nodes. Only drivers in this module
+// can use it.
 type Peering struct {
-	// Node is the name of this node. No other live node of the cluster has it.
+	// Node is the name of this node, unique among the live nodes of the cluster.
 	Node string
-	// Listener gets the TLS connections that other nodes open to Address, before their handshake. The driver serves them until
-	// the store is closed. If a connection has the method Proven, the driver calls it when the other side has shown its certificate.
+	// Listener accepts the TLS connections that peers open to Address, before the handshake. The driver serves them
+	// until the store is closed. If a connection has a Proven method, the driver calls it once the peer has presented
+	// its certificate.
 	Listener net.Listener
 	// Address is the IP:port at which other nodes reach Listener. It may change when the node restarts.
 	Address string
-	// Seeds are the addresses of other nodes as host:port, from the setting join. The address of this node may be among them. If the
-	// list is empty, the node is alone.
+	// Seeds are the host:port addresses from the join setting, possibly including this node's own. If there are none,
+	// the node runs standalone.
 	Seeds []string
-	// Gossiped returns the addresses of the other nodes that gossip knows to be alive. It may be nil.
+	// Gossiped returns the addresses of the peers that are alive according to gossip. It may be nil.
 	Gossiped func() []string
-	// Secrets returns the secrets of the cluster, the one to use first. They can change while the store is open.
+	// Secrets returns the cluster secrets, primary first. They may change while the store is open.
 	Secrets func() []secret.Secret
-	// Voters is the maximum number of nodes that decide about writes: 1, 3 or 5. With 0, this node is only a client
-	// of the others, and never becomes a member.
+	// Voters is the maximum number of voting members: 1, 3 or 5. If it is 0, this node is a client only and never
+	// becomes a member.
 	Voters int
-	// ReplaceAfter is how long such a node may be away before another one takes its place.
+	// ReplaceAfter is how long a voter may be unreachable before another node replaces it.
 	ReplaceAfter time.Duration
-	// Problems gets what operators must know. It may be nil.
+	// Problems receives the conditions that need an operator's attention. It may be nil.
 	Problems *health.Problems
 }
 
-// Describer is a Conn that can tell operators how it is.
+// Describer is a Conn that can describe its status to operators.
 type Describer interface {
-	// Describe says in one or two sentences where the data is, and which failures the store survives now.
+	// Describe summarizes in one or two sentences where the data is and which failures the store currently tolerates.
 	Describe(ctx context.Context) string
 }
 
-// Peered is a Conn that keeps its data in the nodes themselves.
+// Peered is a Conn that stores its data on the cluster's own nodes.
 type Peered interface {
-	// RemoveMember removes a failed node from the members of the store. It reports false if no unreachable
-	// member has this name.
+	// RemoveMember removes a failed node from the store's membership. It reports false if no unreachable member has
+	// that name.
 	RemoveMember(ctx context.Context, node string) (bool, error)
-	// Voters returns the names of the nodes that vote on writes, as this node saw them last. It does not block.
+	// Voters returns the names of the voting members, as last seen by this node. It does not block.
 	Voters() []string
 	// Restarting reports whether this node's part of the store has yet to restart with the node's current secrets.
 	Restarting() bool
-	// Measure returns false if this node only uses the data of other nodes.
+	// Measure returns this node's storage statistics, or false if the node is only a client.
 	Measure() (Measures, bool)
 }
 
-// Leaver is a Conn that may hold a part of the store, and hands it over to other nodes before a graceful stop. Close
-// without Leave is like a crash.
+// Leaver is a Conn that may hold part of the store and hands it over to other nodes during a graceful shutdown. Close
+// without Leave is equivalent to a crash.
 type Leaver interface {
-	// BeginLeave announces the stop and returns at once. The node keeps its duties, but gets no new ones.
+	// BeginLeave announces the shutdown without blocking. The node keeps its current roles but is assigned no new ones.
 	BeginLeave()
-	// Leave returns when the store no longer depends on this node, or when no other node that may hold data stays up.
-	// If it cannot achieve that before ctx ends, its error says what is at risk and what to run. Only Close may follow.
+	// Leave blocks until the store no longer depends on this node, or no other node that can hold data remains up. If
+	// ctx is done first, the error explains what is at risk and which command to run. Only Close may follow.
 	Leave(ctx context.Context) error
 }
 
-// Measures say how the data on one node is.
+// Measures are the storage statistics of one node.
 type Measures struct {
 	FileBytes int64 // size of the file
-	UsedBytes int64 // the part of it that has data
-	Leads     bool  // this node decides about the order of writes
-	Voters    int   // nodes that decide about writes; most of them must live
+	UsedBytes int64 // part of the file that is in use
+	Leads     bool  // whether this node is the leader
+	Voters    int   // number of voting members; a majority must be up
 }

@@ -14,11 +14,11 @@ var ErrReplaced error = &RefusedError{
 	Cause:  errors.New("its ID has changed"),
 }
 
-// Pin is a condition of writes: the record [proto.StoreIDKey] of Tenant must have the value ID, and never expire.
-// The store checks it atomically with the write. So once a restore has changed the ID, no write of a process that has
-// not noticed is applied, however long the process was paused or the write was in flight.
+// Pin is a write precondition: Tenant's [proto.StoreIDKey] record must have the value ID and no expiry. The store
+// checks it atomically with the write. Once a restore has changed the ID, writes from processes that have not noticed
+// are fenced off, however long the process was paused or the write was in flight.
 //
-// The zero Pin is no condition. Every [Snapshotter] must enforce pins; other stores may ignore them.
+// The zero Pin imposes no condition. Every [Snapshotter] must enforce pins; other stores may ignore them.
 type Pin struct{ Tenant, ID string }
 
 // Key returns the key of the record that holds the ID.

@@ -9,12 +9,12 @@ import (
 	"klatch/proto"
 )
 
-// Snapshotter is implemented by stores that can show all records as they are at one moment. Call it through [Snapshot].
-// Such a store must also enforce the [Pin] of a write.
+// Snapshotter is implemented by stores that can read a point-in-time snapshot of all records. Use it through
+// [Snapshot]. Such a store must also enforce every write's [Pin].
 type Snapshotter interface {
-	// Snapshot calls visit for every live record of all tenants. Writes that happen during the call do not show. A zero time means
-	// that the record never expires. visit may keep the value. If visit returns an error, Snapshot stops and returns this error. If
-	// records are damaged, Snapshot visits all others, and then returns ErrCorrupt.
+	// Snapshot calls visit for every live record of every tenant. It does not see concurrent writes. A zero expires
+	// means no expiry, and visit may retain the value. If visit returns an error, Snapshot stops and returns it.
+	// Corrupt records are skipped, and reported as ErrCorrupt at the end.
 	Snapshot(ctx context.Context, visit func(key proto.Key, value []byte, expires time.Time) error) error
 }
 
@@ -22,13 +22,14 @@ type Snapshotter interface {
 func Snapshot(ctx context.Context, s Store, visit func(key proto.Key, value []byte, expires time.Time) error) error {
 	snapshotter, ok := s.(Snapshotter)
 	if !ok {
-		return fmt.Errorf("%w: klatch cannot list the records of this store, so it can neither copy nor measure it: use the tools of its database", errors.ErrUnsupported)
+		return fmt.Errorf("%w: klatch cannot list the records of this store, so it can neither copy nor measure it: "+
+			"use the tools of its database", errors.ErrUnsupported)
 	}
 	return snapshotter.Snapshot(ctx, visit)
 }
 
-// Bounded is implemented by stores that know how much they can hold.
+// Bounded is implemented by stores that know their capacity.
 type Bounded interface {
-	// Capacity returns about how many bytes of keys and values the store can hold in place of its present records.
+	// Capacity estimates how many bytes of keys and values the store could hold if they replaced its current records.
 	Capacity(ctx context.Context) (int64, error)
 }

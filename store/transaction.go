@@ -6,13 +6,13 @@ import (
 	"klatch/proto"
 )
 
-// Change is what a transaction does with one record.
+// Change is a transaction's operation on one record.
 type Change struct {
 	Verb  Verb
 	Key   proto.Key
-	Value []byte // of a Put
-	// PutOptions has the condition in CAS. Only a Put needs a TTL. If one change is Durable, the whole transaction is. A Delete with
-	// the condition Any succeeds if there is no record.
+	Value []byte // for a Put
+	// PutOptions holds the precondition in CAS. Only a Put needs a TTL. If any change is Durable, the whole transaction
+	// is. An unconditional Delete succeeds even if there is no record.
 	PutOptions
 }
 
@@ -20,7 +20,7 @@ type Change struct {
 type Verb uint8
 
 const (
-	// Check changes nothing. It makes the transaction fail if the record does not meet its condition, which cannot be Any.
+	// Check only asserts a precondition, which cannot be Any, and fails the transaction if it does not hold.
 	Check Verb = iota + 1
 	// Put writes the record.
 	Put
@@ -28,18 +28,19 @@ const (
 	Delete
 )
 
-// MaxChanges is the maximum number of changes in a transaction. All values together may have MaxValueBytes. A driver may have a lower limit.
-// Then it returns ErrTooLarge.
+// MaxChanges is the maximum number of changes in a transaction. Their values may total MaxValueBytes. A driver with
+// lower limits returns ErrTooLarge.
 const MaxChanges = 10_000
 
-// PortableChanges is the number of changes that every store accepts in a transaction. By default etcd allows 128 operations, and its
-// driver needs two for a change.
+// PortableChanges is the transaction size that every store accepts. etcd allows 128 operations by default, and its
+// driver needs two per change.
 const PortableChanges = 61
 
-// CheckTransaction returns an error for changes that no store accepts. Every driver calls it first in Transact.
+// CheckTransaction rejects changes that no store accepts. Drivers call it at the start of Transact.
 func CheckTransaction(changes []Change) error {
 	if len(changes) > MaxChanges {
-		return fmt.Errorf("%w: a transaction of %d records, at most %d are allowed", ErrTooLarge, len(changes), MaxChanges)
+		return fmt.Errorf("%w: a transaction of %d records, at most %d are allowed",
+			ErrTooLarge, len(changes), MaxChanges)
 	}
 	bytes, keys := 0, make(map[proto.Key]bool, len(changes))
 	for _, c := range changes {

@@ -10,8 +10,8 @@ import (
 	"github.com/couchbase/gocb/v2"
 )
 
-// collectionMissing reports whether a read failed because the collection does not exist. This error may look like a time-out,
-// because gocb repeats such a read until the time-out.
+// collectionMissing reports whether a read failed because the collection does not exist. This can surface as a timeout,
+// because gocb keeps retrying such reads.
 func collectionMissing(err error) bool {
 	if errors.Is(err, gocb.ErrScopeNotFound) || errors.Is(err, gocb.ErrCollectionNotFound) {
 		return true
@@ -44,7 +44,7 @@ func (s *Store) createCollection(ctx context.Context) error {
 		ErrCollection, s.opts.Scope, s.opts.Collection, s.opts.Bucket, s.opts.User, s.creation(), described(err))
 }
 
-// creation returns the commands with which an operator can create the scope and the collection.
+// creation returns the couchbase-cli commands that create the scope and the collection.
 func (s *Store) creation() string {
 	manage := fmt.Sprintf("couchbase-cli collection-manage -c %s -u ADMIN --bucket %s ", s.opts.Hosts[0], s.opts.Bucket)
 	var commands []string

@@ -7,13 +7,12 @@ import (
 	"klatch/proto"
 )
 
-// maxDocumentID is the maximum length of a document id in bytes. The server allows 250 bytes, but the number of the collection
-// takes up to 4 of them.
+// maxDocumentID is the maximum length of a document ID in bytes. The server allows 250, of which the collection ID
+// takes up to 4.
 const maxDocumentID = 246
 
-// documentID returns the id of the Couchbase document for a key. This is normally the wire form of the key. If the wire form is
-// too long, documentID replaces the id in the key by "##" and a hash. No other key has such an id, because proto.NewKey never
-// returns one.
+// documentID returns the Couchbase document ID for key, normally its wire form. If that is too long, the key's ID is
+// replaced with "##" and a hash. This cannot collide with another key, because proto.NewKey never produces such an ID.
 func documentID(key proto.Key) string {
 	wire := key.Wire()
 	if len(wire) <= maxDocumentID {

@@ -19,7 +19,7 @@ func parse(url string) (store.Connector, error) {
 	return connector{options}, nil
 }
 
-// connector opens a store with the options from a URL.
+// connector opens a store with the options parsed from a URL.
 type connector struct{ Options }
 
 var _ store.Connector = connector{}
@@ -30,7 +30,7 @@ func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn
 	options.User, options.Password, options.Logger = opts.User, opts.Password, opts.Logger
 	opened, err := Open(ctx, options)
 	if err != nil {
-		return nil, err // do not return opened: a nil *Store would become a Conn that is not nil
+		return nil, err // avoid returning a typed nil *Store as a non-nil Conn
 	}
 	return opened, nil
 }

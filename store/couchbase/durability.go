@@ -2,20 +2,20 @@ package couchbase
 
 import "github.com/couchbase/gocb/v2"
 
-// Durability says which writes wait for replicas. If a write has not waited, a fail-over of the cluster can undo it.
+// Durability selects which writes wait for replication. A failover can roll back writes that did not wait.
 type Durability string
 
 const (
-	// Auto makes deletes wait until a majority of the nodes has them in memory. Writes with store.PutOptions.Durable wait too. If
-	// the release of the cluster does not support this, no write waits.
+	// Auto applies Majority to deletes and to writes with store.PutOptions.Durable. On server versions without durable
+	// writes it behaves like None.
 	Auto Durability = "auto"
-	// None makes no write wait. Use it for a single node, or if the last writes may be lost.
+	// None never waits for replication. Use it for a single node, or if losing the most recent writes is acceptable.
 	None Durability = "none"
 	// Majority makes every write wait until a majority of the nodes has it in memory.
 	Majority Durability = "majority"
-	// MajorityAndPersistToActive makes every write wait as with Majority, and also until the active node has it on disk.
+	// MajorityAndPersistToActive is like Majority, but also waits until the active node has persisted the write.
 	MajorityAndPersistToActive Durability = "majorityAndPersistToActive"
-	// PersistToMajority makes every write wait until a majority of the nodes has it on disk.
+	// PersistToMajority makes every write wait until a majority of the nodes has persisted it.
 	PersistToMajority Durability = "persistToMajority"
 )
 
@@ -24,7 +24,7 @@ const durabilities = "auto, none, majority, majorityAndPersistToActive or persis
 // noLevel is the level of an unknown Durability.
 const noLevel = -1
 
-// level returns the durability level of gocb for writes without PutOptions.Durable, or noLevel.
+// level returns the gocb durability level for writes without PutOptions.Durable, or noLevel.
 func (d Durability) level() int {
 	switch d {
 	case Auto, None:
@@ -40,7 +40,7 @@ func (d Durability) level() int {
 	}
 }
 
-// forWrite returns the durability level of gocb for one write.
+// forWrite returns the gocb durability level for a write.
 func (d Durability) forWrite(durable bool) gocb.DurabilityLevel {
 	if d == Auto && durable {
 		return gocb.DurabilityLevelMajority

@@ -10,10 +10,10 @@ import (
 	"klatch/store"
 )
 
-// Only an operator can correct the cause of these errors. Open returns them. If the problem begins after Open, Ready returns
-// them, and operations fail with store.ErrUnavailable.
+// These errors require operator intervention. Open returns them; if the problem arises later, Ready returns them and
+// operations fail with store.ErrUnavailable.
 var (
-	// ErrAuthentication is returned when the cluster refuses the user or the password.
+	// ErrAuthentication is returned when the cluster rejects the credentials.
 	ErrAuthentication = errors.New("the cluster refuses the user or the password")
 
 	// ErrBucket is returned when there is no such bucket, or the user has no access to it.
@@ -29,12 +29,12 @@ var (
 	errNoConnection = errors.New("no connection")
 )
 
-// permanent reports whether err needs an operator.
+// permanent reports whether err requires operator intervention.
 func permanent(err error) bool {
 	return errors.Is(err, ErrAuthentication) || errors.Is(err, ErrBucket) || errors.Is(err, ErrCollection)
 }
 
-// failure wraps a gocb error and replaces its text. The text of gocb contains the key, which may be a session id.
+// failure wraps a gocb error with a different message. gocb's own message contains the key, which may be a session ID.
 type failure struct {
 	text  string
 	cause error
@@ -43,7 +43,7 @@ type failure struct {
 func (f *failure) Error() string { return f.text }
 func (f *failure) Unwrap() error { return f.cause }
 
-// described returns err with a text that does not contain the key.
+// described returns err with a message that omits the key.
 func described(err error) error {
 	var timeout *gocb.TimeoutError
 	if errors.As(err, &timeout) {
@@ -55,12 +55,13 @@ func described(err error) error {
 	}
 	var kv *gocb.KeyValueError
 	if errors.As(err, &kv) {
-		return &failure{fmt.Sprintf("%v (status %#x from %s)", kv.InnerError, uint16(kv.StatusCode), kv.LastDispatchedTo), err}
+		text := fmt.Sprintf("%v (status %#x from %s)", kv.InnerError, uint16(kv.StatusCode), kv.LastDispatchedTo)
+		return &failure{text, err}
 	}
 	return err
 }
 
-// readFailed turns the gocb error of a read into an error of package store.
+// readFailed maps a gocb read error to a store error.
 func readFailed(err error) error {
 	if errors.Is(err, gocb.ErrDocumentNotFound) {
 		return fmt.Errorf("%w: %w", store.ErrNotFound, described(err))
@@ -68,11 +69,11 @@ func readFailed(err error) error {
 	return fmt.Errorf("%w: %w", store.ErrUnavailable, described(err))
 }
 
-// writeFailed turns the gocb error of a write into an error of package store. It returns store.ErrAmbiguous, unless err shows for
-// certain that the write was not applied.
+// writeFailed maps a gocb write error to a store error. It returns store.ErrAmbiguous unless err proves that the write
+// was not applied.
 //
-// After a time-out, the write may still be applied. This is true even if the error names no server. gocb creates the error before
-// it removes the request from its queue, so gocb may still send the request. The tests in storetest have found such writes.
+// A write that timed out may still be applied, even if the error names no server: gocb builds the error before it
+// dequeues the request, so the request may still be sent. The storetest suite has caught such writes.
 func writeFailed(err error) error {
 	kind := store.ErrAmbiguous
 	switch {
@@ -88,17 +89,17 @@ func writeFailed(err error) error {
 	return fmt.Errorf("%w: %w", kind, described(err))
 }
 
-// refusals are the errors after which the write was certainly not applied.
+// refusals are the errors that guarantee that the write was not applied.
 var refusals = []error{
 	gocb.ErrTemporaryFailure,
 	gocb.ErrOverload,
 	gocb.ErrCircuitBreakerOpen,
 	gocb.ErrServiceNotAvailable,
-	gocb.ErrDurabilityImpossible,           // there are fewer replicas than the durability level needs
-	gocb.ErrDurabilityLevelNotAvailable,    // the bucket does not support the level: for example, it has no disk
-	gocb.ErrFeatureNotAvailable,            // the cluster does not support the level
-	gocb.ErrDurableWriteInProgress,         // another write of the record waits for its replicas
-	gocb.ErrDurableWriteReCommitInProgress, // the same, after a fail-over
+	gocb.ErrDurabilityImpossible,           // too few replicas for the durability level
+	gocb.ErrDurabilityLevelNotAvailable,    // unsupported by the bucket, e.g. an ephemeral one
+	gocb.ErrFeatureNotAvailable,            // unsupported by the cluster
+	gocb.ErrDurableWriteInProgress,         // another write to the record is being replicated
+	gocb.ErrDurableWriteReCommitInProgress, // likewise, after a failover
 	gocb.ErrAuthenticationFailure,
 	gocb.ErrBucketNotFound,
 	gocb.ErrScopeNotFound,
@@ -114,7 +115,7 @@ func refused(err error) bool {
 	return false
 }
 
-// broken reports whether err means that the store has not answered. A refusal is an answer.
+// broken reports whether err is a timeout or a broken connection, as opposed to an error response.
 func broken(err error) bool {
 	return errors.Is(err, gocb.ErrTimeout) || errors.Is(err, io.EOF)
 }

@@ -17,11 +17,11 @@ var (
 	errAbandoned = errors.New("the context ended before the operation")
 )
 
-// execute runs one operation of gocb and returns its result. If ctx ends first, execute returns errAbandoned.
+// execute runs one gocb operation and returns its result, or errAbandoned if ctx is done first.
 //
-// execute does not pass ctx to gocb. A request may be cancelled while gocb takes the request from its queue. Then gocb (gocbcore
-// 10.8.1) closes the connection, and all other requests on this connection fail with io.EOF. So the operation continues until it
-// ends or times out, even after execute has returned. Close waits for such operations.
+// It deliberately does not pass ctx to gocb. If a request is canceled while it is being dequeued, gocb (gocbcore
+// 10.8.1) closes the connection, which fails all other requests on it with io.EOF. An abandoned operation therefore
+// runs until it completes or times out, and Close waits for it.
 func execute[T any](ctx context.Context, s *Store, do func() (T, error)) (T, error) {
 	var none T
 	if err := s.enter(ctx); err != nil {
@@ -46,15 +46,15 @@ func execute[T any](ctx context.Context, s *Store, do func() (T, error)) (T, err
 	case <-ctx.Done():
 	}
 	select {
-	case o := <-ended: // ctx and the operation have ended at the same time
+	case o := <-ended: // prefer the result if both are ready
 		return o.result, o.err
 	default:
 		return none, fmt.Errorf("%w: %w", errAbandoned, ctx.Err())
 	}
 }
 
-// enter returns an error if no operation may begin now. If it returns nil, the caller must call running.Done when the operation
-// ends.
+// enter admits an operation, or returns the reason why none can start. After a nil return, the caller must call
+// running.Done when the operation completes.
 func (s *Store) enter(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%w: %w", errNotBegun, err)

@@ -7,13 +7,13 @@ import (
 	"klatch/store"
 )
 
-// expiry returns the value for gocb's option Expiry, so that a record lives for at least ttl.
+// expiry returns the gocb Expiry option that keeps a record alive for at least ttl.
 //
-// The server counts in whole seconds. It deletes a record with an expiry of n seconds after n-1 to n seconds. So expiry rounds
-// ttl up and adds one second.
+// The server has one-second resolution: a record with an expiry of n seconds is deleted after n-1 to n seconds. To
+// compensate, ttl is rounded up and extended by one second.
 //
-// The protocol has 32 bits for the date of expiry, which ends in 2106. A later date would wrap into the past and delete the
-// record at once. In this case expiry returns 0, which means that the record lives for ever.
+// The protocol's 32-bit expiry timestamp overflows in 2106. A later time would wrap into the past and delete the record
+// immediately, so expiry returns 0 (no expiry) instead.
 func expiry(ttl time.Duration, now time.Time) time.Duration {
 	const none = 0
 	if ttl == store.Forever || ttl > time.Unix(math.MaxUint32, 0).Sub(now)-2*time.Second {

@@ -15,10 +15,10 @@ func (s *Store) Lineage() store.Lineage {
 	return s.lineage.counts
 }
 
-// lineage notices failovers by the mutation tokens of writes. A vBucket gets a new UUID when a replica is promoted or its server
-// restarts after a crash, and continues with the last sequence number that it has. It is safe for concurrent use.
+// lineage detects failovers from the mutation tokens of writes. A vBucket gets a new UUID when a replica is promoted or
+// its server restarts after a crash, and resumes from the last sequence number it has. It is safe for concurrent use.
 type lineage struct {
-	mu       sync.Mutex // guards all below
+	mu       sync.Mutex // guards the fields below
 	vbuckets map[uint64]vbucket
 	counts   store.Lineage
 }
@@ -30,8 +30,8 @@ type vbucket struct {
 	counts         store.Lineage // at the time of the write
 }
 
-// observe records the mutation token of an acknowledged write. One failover changes many vBuckets. So a change counts only if none
-// has been counted since the last write of its vBucket.
+// observe records the mutation token of an acknowledged write. One failover affects many vBuckets, so a UUID change is
+// counted only if none has been counted since the last write to that vBucket.
 func (l *lineage) observe(id, uuid, sequence uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -22,17 +22,17 @@ const (
 	probeTimeout = time.Second
 	// manageTimeout limits the creation of a scope or a collection, which is rare and slow.
 	manageTimeout = 10 * time.Second
-	// reconnectPause is the time between two connection attempts of gocb. Its default is 5 s.
+	// reconnectPause is the delay between gocb's connection attempts. gocb defaults to 5 s.
 	reconnectPause = 250 * time.Millisecond
-	// queueLength limits the operations that wait for a connection. Above this limit, operations fail with gocb.ErrOverload.
+	// queueLength bounds the operations waiting for a connection. Excess operations fail with gocb.ErrOverload.
 	queueLength = 4096
 )
 
-// link is the connection to the cluster. Only the goroutine of maintain uses it, and Close after that.
+// link is the connection to the cluster. It is owned by the maintain goroutine, and by Close once that has exited.
 type link struct {
 	connStr string
 	options gocb.ClusterOptions
-	cluster *gocb.Cluster // nil until gocb.Connect has succeeded; after that, gocb reconnects by itself
+	cluster *gocb.Cluster // nil until gocb.Connect succeeds; gocb then reconnects automatically
 	bucket  *gocb.Bucket
 }
 
@@ -51,7 +51,8 @@ func newLink(opts Options) (link, error) {
 		Meter:                &gocb.NoopMeter{},
 		OrphanReporterConfig: gocb.OrphanReporterConfig{Disabled: true},
 		AppTelemetryConfig:   gocb.AppTelemetryConfig{Disabled: true},
-		CompressionConfig:    gocb.CompressionConfig{Disabled: true}, // values are compact already, and some are encrypted
+		// Values are already compact, and some are encrypted.
+		CompressionConfig:    gocb.CompressionConfig{Disabled: true},
 		CircuitBreakerConfig: gocb.CircuitBreakerConfig{Disabled: true},
 	}}
 	if opts.CAFile != "" {
@@ -76,7 +77,7 @@ func newLink(opts Options) (link, error) {
 	return l, nil
 }
 
-// connect starts gocb, which then connects in the background. It does nothing if gocb was started already.
+// connect starts gocb, which connects in the background. It is a no-op if gocb is already running.
 func (l *link) connect(bucket string) error {
 	if l.cluster != nil {
 		return nil
@@ -134,7 +135,7 @@ func (s *Store) probe(ctx context.Context) error {
 		return s.explained(err)
 	}
 	err := s.link.bucket.WaitUntilReady(probeTimeout, &gocb.WaitUntilReadyOptions{
-		DesiredState:  gocb.ClusterStateDegraded, // one node that answers is enough
+		DesiredState:  gocb.ClusterStateDegraded, // one responsive node is enough
 		ServiceTypes:  []gocb.ServiceType{gocb.ServiceTypeKeyValue},
 		RetryStrategy: failFast{},
 		Context:       ctx,
@@ -160,8 +161,8 @@ func (s *Store) probe(ctx context.Context) error {
 	return nil
 }
 
-// probeRead reads a random key, which does not exist. In Couchbase, each key belongs to one server. A random key makes each probe
-// ask another server, so one broken server cannot make all probes fail.
+// probeRead reads a random, nonexistent key. Keys are sharded across the servers, so successive probes hit different
+// servers and a single failed server cannot fail them all.
 func (s *Store) probeRead(ctx context.Context, collection *gocb.Collection) error {
 	key := "klatch-probe/" + strconv.FormatUint(rand.Uint64(), 36)
 	_, err := collection.Get(key, &gocb.GetOptions{Timeout: s.opts.KVTimeout, Context: ctx})
@@ -171,14 +172,17 @@ func (s *Store) probeRead(ctx context.Context, collection *gocb.Collection) erro
 	return err
 }
 
-// explained adds advice for an operator to the error of a probe.
+// explained adds operator advice to a probe error.
 func (s *Store) explained(err error) error {
 	switch {
 	case permanent(err):
 		return err
 	case errors.Is(err, gocb.ErrBucketNotFound), accessDenied(err):
-		return fmt.Errorf("%w: bucket %q, user %q: create it with: couchbase-cli bucket-create -c %s -u ADMIN --bucket %s --bucket-type couchbase --bucket-ramsize 256 --bucket-replica 1; or give the user the roles data_reader[%s],data_writer[%s]: %w",
-			ErrBucket, s.opts.Bucket, s.opts.User, s.opts.Hosts[0], s.opts.Bucket, s.opts.Bucket, s.opts.Bucket, described(err))
+		return fmt.Errorf("%w: bucket %q, user %q: create it with: couchbase-cli bucket-create -c %s -u ADMIN "+
+			"--bucket %s --bucket-type couchbase --bucket-ramsize 256 --bucket-replica 1; "+
+			"or give the user the roles data_reader[%s],data_writer[%s]: %w",
+			ErrBucket, s.opts.Bucket, s.opts.User, s.opts.Hosts[0], s.opts.Bucket, s.opts.Bucket, s.opts.Bucket,
+			described(err))
 	case errors.Is(err, gocb.ErrAuthenticationFailure):
 		return fmt.Errorf("%w: user %q at %s: wrong user or password: "+whereCredentials+": %w",
 			ErrAuthentication, s.opts.User, strings.Join(s.opts.Hosts, ","), described(err))
@@ -186,8 +190,8 @@ func (s *Store) explained(err error) error {
 	return described(err)
 }
 
-// accessDenied reports whether the server accepts the user and password, but refuses access to the bucket. Either the bucket does
-// not exist, or the user has no role for it.
+// accessDenied reports whether the server accepted the credentials but denied access to the bucket, either because the
+// bucket does not exist or because the user has no role on it.
 func accessDenied(err error) bool {
 	const statusAccess = 0x24
 	var kv *gocb.KeyValueError

@@ -14,7 +14,7 @@ import (
 	"klatch/store/intent"
 )
 
-// documents are the records in the collection. Couchbase changes them one at a time; [intent.Store] makes transactions of this.
+// documents provides single-document operations on the collection. [intent.Store] builds transactions on top of them.
 type documents struct{ *Store }
 
 var _ intent.Base = documents{}
@@ -30,7 +30,9 @@ func (d documents) GetExpiry(ctx context.Context, key proto.Key) (store.Record, 
 	return d.read(ctx, key, true)
 }
 
-func (d documents) read(ctx context.Context, key proto.Key, withExpiry bool) (record store.Record, expires time.Time, err error) {
+func (d documents) read(
+	ctx context.Context, key proto.Key, withExpiry bool,
+) (record store.Record, expires time.Time, err error) {
 	id := documentID(key)
 	result, err := execute(ctx, d.Store, func() (*gocb.GetResult, error) {
 		return d.collection.Load().Get(id, &gocb.GetOptions{Timeout: d.opts.KVTimeout, WithExpiry: withExpiry})
@@ -42,7 +44,8 @@ func (d documents) read(ctx context.Context, key proto.Key, withExpiry bool) (re
 		return record, expires, fmt.Errorf("get %s: %w", key, err)
 	}
 	if err := result.Content(&record.Value); err != nil {
-		return store.Record{}, expires, fmt.Errorf("get %s: %w: the document is not one of klatch's: %w", key, store.ErrUnavailable, err)
+		return store.Record{}, expires, fmt.Errorf("get %s: %w: the document is not one of klatch's: %w",
+			key, store.ErrUnavailable, err)
 	}
 	record.CAS = store.CAS(result.Cas())
 	if withExpiry {
@@ -54,15 +57,19 @@ func (d documents) read(ctx context.Context, key proto.Key, withExpiry bool) (re
 // Put implements intent.Base.
 func (d documents) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	id := documentID(key)
-	value = slices.Clone(value)          // the operation may still run when the caller changes its slice
+	value = slices.Clone(value)          // the operation may outlive the call
 	life := expiry(opts.TTL, time.Now()) // use the real clock, as gocb does
 	cas, err := d.write(ctx, opts.Durable, func(level gocb.DurabilityLevel, timeout time.Duration) (*gocb.MutationResult, error) {
 		collection := d.collection.Load()
 		switch opts.CAS {
 		case store.Any:
-			return collection.Upsert(id, value, &gocb.UpsertOptions{Expiry: life, DurabilityLevel: level, Timeout: timeout})
+			return collection.Upsert(id, value, &gocb.UpsertOptions{
+				Expiry: life, DurabilityLevel: level, Timeout: timeout,
+			})
 		case store.Absent:
-			return collection.Insert(id, value, &gocb.InsertOptions{Expiry: life, DurabilityLevel: level, Timeout: timeout})
+			return collection.Insert(id, value, &gocb.InsertOptions{
+				Expiry: life, DurabilityLevel: level, Timeout: timeout,
+			})
 		default:
 			return collection.Replace(id, value, &gocb.ReplaceOptions{
 				Expiry: life, Cas: gocb.Cas(opts.CAS), DurabilityLevel: level, Timeout: timeout,
@@ -75,12 +82,14 @@ func (d documents) Put(ctx context.Context, key proto.Key, value []byte, opts st
 	return cas, nil
 }
 
-// Delete implements intent.Base. It waits for replicas, if the option Durability allows this. Otherwise a fail-over could bring
-// back a deleted record.
+// Delete implements intent.Base. It waits for replication if Options.Durability allows, because a failover could
+// otherwise resurrect the record.
 func (d documents) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
 	id := documentID(key)
 	_, err := d.write(ctx, true, func(level gocb.DurabilityLevel, timeout time.Duration) (*gocb.MutationResult, error) {
-		return d.collection.Load().Remove(id, &gocb.RemoveOptions{Cas: gocb.Cas(cas), DurabilityLevel: level, Timeout: timeout})
+		return d.collection.Load().Remove(id, &gocb.RemoveOptions{
+			Cas: gocb.Cas(cas), DurabilityLevel: level, Timeout: timeout,
+		})
 	})
 	if err != nil {
 		return fmt.Errorf("delete %s: %w", key, err)
@@ -88,10 +97,10 @@ func (d documents) Delete(ctx context.Context, key proto.Key, cas store.CAS) err
 	return nil
 }
 
-// mutation sends one write with the given durability level and time-out.
+// mutation sends one write with the given durability level and timeout.
 type mutation func(gocb.DurabilityLevel, time.Duration) (*gocb.MutationResult, error)
 
-// write runs do with the right durability level, and returns the new CAS.
+// write runs do at the appropriate durability level and returns the new CAS.
 func (s *Store) write(ctx context.Context, durable bool, do mutation) (store.CAS, error) {
 	result, err := execute(ctx, s, func() (*gocb.MutationResult, error) {
 		level := s.opts.Durability.forWrite(durable)
@@ -100,7 +109,7 @@ func (s *Store) write(ctx context.Context, durable bool, do mutation) (store.CAS
 		}
 		result, err := do(level, s.opts.DurableTimeout)
 		if s.opts.Durability == Auto && errors.Is(err, gocb.ErrFeatureNotAvailable) {
-			// The cluster does not support this level. gocb has sent nothing, so it is safe to write again.
+			// The cluster does not support this level. gocb has sent nothing, so a retry is safe.
 			return do(gocb.DurabilityLevelNone, s.opts.KVTimeout)
 		}
 		return result, err

@@ -14,36 +14,36 @@ import (
 	"klatch/store"
 )
 
-// DefaultName is the name of the scope and of the collection that every bucket has.
+// DefaultName is the name of the default scope and collection, which exist in every bucket.
 const DefaultName = "_default"
 
-// maxTimeout is the maximum for every time-out. A node that stops has to wait for its running operations.
+// maxTimeout caps all timeouts, because shutdown waits for in-flight operations.
 const maxTimeout = time.Minute
 
-// durableFloor is the minimum time-out of a durable write. gocb ignores shorter ones.
+// durableFloor is the minimum timeout for durable writes. gocb ignores shorter ones.
 const durableFloor = 1500 * time.Millisecond
 
-// Options configure a Store. Hosts, Bucket, User and Password are required. [ParseURL] reads all options from a URL, except User,
+// Options configure a Store. Hosts, Bucket, User and Password are required. [ParseURL] sets all options except User,
 // Password and Logger.
 type Options struct {
-	// Hosts are some servers of the cluster, each as "host" or "host:port". The client learns the other servers from them. The
-	// default port is 11210, or 11207 with TLS.
+	// Hosts are the seed nodes, each as "host" or "host:port". The client discovers the rest of the cluster from them.
+	// The default port is 11210, or 11207 with TLS.
 	Hosts []string
 
-	// Bucket, Scope and Collection say where the records are. The default for Scope and Collection is "_default". If the scope or
-	// the collection does not exist, Open creates it, if the user has the right to do so.
+	// Bucket, Scope and Collection locate the records. Scope and Collection default to "_default". Open creates a
+	// missing scope or collection if the user is permitted to.
 	Bucket, Scope, Collection string
 
-	// User and Password log in to the cluster. No URL, log or error contains them.
+	// User and Password are the cluster credentials. They never appear in URLs, logs or errors.
 	User, Password string
 
-	// TLS encrypts the connections. CAFile is a PEM file with the certificate authorities that the client trusts. Default: the
-	// authorities that the operating system trusts.
+	// TLS enables encrypted connections. CAFile is a PEM file of trusted CA certificates; the default is the system
+	// pool.
 	TLS    bool
 	CAFile string
 
-	// Network selects which addresses of the servers the client uses: "default" or "external". If Network is empty, gocb finds
-	// out which addresses it can reach.
+	// Network selects which server addresses the client uses: "default" or "external". If empty, gocb detects it
+	// automatically.
 	Network string
 
 	// Durability is Auto by default.
@@ -55,10 +55,10 @@ type Options struct {
 	// DurableTimeout limits a write that waits for replicas. The default is 2 s, the minimum 1.5 s.
 	DurableTimeout time.Duration
 
-	// ConnectTimeout limits one attempt to connect and log in. The default is 5 s.
+	// ConnectTimeout limits one attempt to connect and authenticate. The default is 5 s.
 	ConnectTimeout time.Duration
 
-	// StartWait is how long Open waits for the cluster to answer. The default is 2 s.
+	// StartWait is how long Open waits for the cluster to respond. The default is 2 s.
 	StartWait time.Duration
 
 	// Connections is the number of connections to each node. The default is 4.
@@ -67,8 +67,8 @@ type Options struct {
 	// ProbeInterval is the time between two connection checks while the cluster is unreachable. The default is 250 ms.
 	ProbeInterval time.Duration
 
-	// Logger receives errors that are not returned to a caller. The default logs nothing. The log of the client library is
-	// global, so the store leaves it to the program: see gocb.SetLogger.
+	// Logger receives background errors. By default they are discarded. gocb's logger is global, so configuring it is
+	// left to the program; see gocb.SetLogger.
 	Logger *zap.Logger
 }
 
@@ -90,7 +90,7 @@ func (o Options) String() string {
 	return b.String()
 }
 
-// GoString returns the options for the format %#v, without the password.
+// GoString formats the options for %#v, omitting the password.
 func (o Options) GoString() string { return "couchbase.Options(" + o.String() + ")" }
 
 func (o Options) scheme() string {
@@ -100,8 +100,9 @@ func (o Options) scheme() string {
 	return "couchbase"
 }
 
-// whereCredentials tells an operator where to set the user and password of the store.
-const whereCredentials = "set KLATCH_STORE_USER, and KLATCH_STORE_PASSWORD or KLATCH_STORE_PASSWORD_FILE; in a Go program set klatch.Config.Store to couchbase://USER:PASSWORD@HOST/BUCKET"
+// whereCredentials explains how to configure the store credentials.
+const whereCredentials = "set KLATCH_STORE_USER, and KLATCH_STORE_PASSWORD or KLATCH_STORE_PASSWORD_FILE; " +
+	"in a Go program set klatch.Config.Store to couchbase://USER:PASSWORD@HOST/BUCKET"
 
 func (o Options) withDefaults() (Options, error) {
 	o.Scope = cmp.Or(o.Scope, DefaultName)
@@ -142,12 +143,14 @@ func (o Options) validate() error {
 		return refuse("network %q: use default or external", o.Network)
 	case o.CAFile != "" && !o.TLS:
 		return refuse("a CA file is of use with couchbases:// only")
-	case o.KVTimeout < time.Millisecond, o.ConnectTimeout < time.Millisecond, o.StartWait < 0, o.ProbeInterval < time.Millisecond:
+	case o.KVTimeout < time.Millisecond, o.ConnectTimeout < time.Millisecond, o.StartWait < 0,
+		o.ProbeInterval < time.Millisecond:
 		return refuse("time-outs and intervals must be at least 1ms")
 	case o.KVTimeout > maxTimeout, o.ConnectTimeout > maxTimeout, o.DurableTimeout > maxTimeout:
 		return refuse("a time-out above %s would hold a node that stops", maxTimeout)
 	case o.DurableTimeout < durableFloor:
-		return refuse("durable-timeout %s: use at least %s, which the client takes anyway", o.DurableTimeout, durableFloor)
+		return refuse("durable-timeout %s: use at least %s, which the client takes anyway",
+			o.DurableTimeout, durableFloor)
 	case o.Connections < 1 || o.Connections > 64:
 		return refuse("connections %d: use 1 to 64", o.Connections)
 	}

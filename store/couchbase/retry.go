@@ -9,14 +9,14 @@ import (
 const (
 	retryPause = 5 * time.Millisecond
 	maxRetries = 2
-	// maxSyncWriteRetries is the limit while another durable write of the record is running. It is higher than maxRetries,
+	// maxSyncWriteRetries applies while another durable write to the record is in progress. It exceeds maxRetries
 	// because such a write takes several network round trips and disk writes.
 	maxSyncWriteRetries = 20
 )
 
-// retries tells gocb which failed operations to repeat. gocb repeats an operation only a few times, and only if the store cannot
-// apply it twice. If the record has changed or is locked, the operation is not repeated, and the caller decides. For some
-// reasons, gocb repeats without asking, for example when a record has moved to another server.
+// retries is the gocb retry strategy. It allows a few retries, and only if the operation cannot be applied twice.
+// Conflicts and locked records are left to the caller. gocb bypasses the strategy in some cases, such as when a record
+// has moved to another server.
 type retries struct{}
 
 func (retries) RetryAfter(req gocb.RetryRequest, reason gocb.RetryReason) gocb.RetryAction {
@@ -33,7 +33,7 @@ func (retries) RetryAfter(req gocb.RetryRequest, reason gocb.RetryReason) gocb.R
 	return &gocb.WithDurationRetryAction{WithDuration: retryPause}
 }
 
-// failFast prevents all retries of gocb, so that a probe returns the first error.
+// failFast disables retries, so that a probe returns the first error.
 type failFast struct{}
 
 func (failFast) RetryAfter(gocb.RetryRequest, gocb.RetryReason) gocb.RetryAction {

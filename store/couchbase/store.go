@@ -1,11 +1,11 @@
-// Package couchbase is the store driver for couchbase: and couchbases: URLs. It keeps the records in a bucket of a Couchbase
-// cluster.
+// Package couchbase is the store driver for couchbase: and couchbases: URLs. It stores records in a Couchbase bucket.
 //
-// Records are raw binary documents. Their CAS is the CAS of Couchbase. Every write sends the time to live, because a write
-// without it would remove the expiry of the document.
+// Records are raw binary documents and use Couchbase's native CAS. Every write includes the TTL, because omitting it
+// would clear the document's expiry.
 //
-// The cluster may be down when a Store is opened, or later. Operations then fail, and the Store reconnects.
-// A failed write returns store.ErrAmbiguous, unless it is certain that Couchbase has not applied it. See errors.go for all errors.
+// While the cluster is down, whether at Open or later, operations fail and the Store reconnects in the background. A
+// failed write returns store.ErrAmbiguous unless it is known not to have been applied. See errors.go for the error
+// mapping.
 package couchbase
 
 import (
@@ -26,32 +26,33 @@ var _ store.Store = (*Store)(nil)
 
 // Store is the connection to a cluster. It is safe for concurrent use.
 type Store struct {
-	*intent.Store // has Get, GetMany, Put, Delete and Transact
+	*intent.Store // provides Get, GetMany, Put, Delete and Transact
 
 	opts    Options
 	logger  *zap.Logger
 	link    link
 	lineage lineage
 
-	// collection is nil until a probe has succeeded. Operations fail at once until then.
+	// collection is nil until the first successful probe. Until then, operations fail fast.
 	collection atomic.Pointer[gocb.Collection]
 	status     atomic.Pointer[error] // result of the last probe
 	suspect    chan struct{}         // see recheck
 
-	first   chan error // passes the first clear result of a probe to Open: success or a permanent error
-	settled bool       // first has had a result; only the goroutine of maintain uses it
+	first   chan error // delivers the first conclusive probe result to Open: success or a permanent error
+	settled bool       // whether first has been signaled; owned by the maintain goroutine
 
-	mu       sync.RWMutex // guards closed; also held during running.Add, so that no operation begins after Close
+	mu       sync.RWMutex // guards closed; held across running.Add so that no operation starts after Close
 	closed   bool
-	running  sync.WaitGroup // operations inside gocb
+	running  sync.WaitGroup // in-flight gocb operations
 	stop     context.CancelFunc
 	prober   sync.WaitGroup
 	shutDown func() error
 }
 
-// Open connects to a cluster. It waits up to Options.StartWait for an answer. If an operator has to correct something, Open fails
-// with ErrAuthentication, ErrBucket or ErrCollection. If the cluster cannot be reached, Open succeeds. The Store then tries to
-// connect in the background, and operations return store.ErrUnavailable until it has succeeded. The caller must Close the store.
+// Open connects to a cluster, waiting up to Options.StartWait for a response. It fails with ErrAuthentication,
+// ErrBucket or ErrCollection on misconfiguration. If the cluster is merely unreachable, Open succeeds: the Store keeps
+// connecting in the background, and operations return store.ErrUnavailable in the meantime. The caller must Close the
+// store.
 func Open(ctx context.Context, opts Options) (*Store, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
@@ -75,20 +76,20 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	case err = <-s.first:
 	case <-wait.C:
 		select {
-		case s.first <- nil: // Open returns without a result; from now on setStatus logs all errors
+		case s.first <- nil: // stop waiting; setStatus logs all errors from now on
 		case err = <-s.first:
 		}
 	case <-ctx.Done():
 		err = fmt.Errorf("%w: %w", store.ErrUnavailable, ctx.Err())
 	}
 	if err != nil {
-		_ = s.Close() // no operation has used the store
+		_ = s.Close() // the store was never used
 		return nil, fmt.Errorf("open store %s: %w", opts, err)
 	}
 	return s, nil
 }
 
-// Ready returns nil if the last probe of the cluster has succeeded, and otherwise its error.
+// Ready returns the error of the last probe, or nil if it succeeded.
 func (s *Store) Ready() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -101,7 +102,7 @@ func (s *Store) Ready() error {
 	return nil
 }
 
-// Close waits until the running operations have ended or timed out, and disconnects. Later operations fail with
+// Close waits for in-flight operations to complete or time out, then disconnects. Subsequent operations fail with
 // store.ErrUnavailable.
 func (s *Store) Close() error { return s.shutDown() }
 
@@ -140,6 +141,7 @@ func (s *Store) setStatus(err error) {
 	case permanent(err):
 		s.logger.Error("the store cannot be used", zap.Stringer("store", s.opts), zap.Error(err))
 	default:
-		s.logger.Warn("the store does not answer; trying again until it does", zap.Stringer("store", s.opts), zap.Error(err))
+		s.logger.Warn("the store does not answer; trying again until it does",
+			zap.Stringer("store", s.opts), zap.Error(err))
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"klatch/store"
 )
 
-// parameters has a function for each query parameter of a URL. The function sets the option.
+// parameters maps each URL query parameter to the setter of its option.
 var parameters = map[string]func(o *Options, value string) error{
 	"scope":           func(o *Options, v string) error { o.Scope = v; return nil },
 	"collection":      func(o *Options, v string) error { o.Collection = v; return nil },
@@ -27,18 +27,19 @@ var parameters = map[string]func(o *Options, value string) error{
 	"connections":     func(o *Options, v string) error { return parseInt(&o.Connections, v) },
 }
 
-// ParseURL reads couchbase://HOST[:PORT],…/BUCKET?scope=…&collection=…&durability=…&kv-timeout=…, or couchbases:// for TLS. It
-// refuses a URL with a user or a password. It reads the hosts without net/url, because net/url allows only one host.
+// ParseURL parses couchbase://HOST[:PORT],…/BUCKET?scope=…&collection=…&durability=…&kv-timeout=…, or couchbases:// for
+// TLS. It rejects URLs that contain credentials. The host list is parsed by hand, because net/url allows only one host.
 func ParseURL(text string) (Options, error) {
 	refuse := func(format string, args ...any) (Options, error) {
 		return Options{}, fmt.Errorf("%w: "+format, append([]any{store.ErrInvalid}, args...)...)
 	}
 	scheme, rest, _ := strings.Cut(text, "://")
 	if scheme != "couchbase" && scheme != "couchbases" || rest == "" {
-		return refuse("use couchbase://HOST/BUCKET or couchbases://HOST/BUCKET") // text may have a password
+		return refuse("use couchbase://HOST/BUCKET or couchbases://HOST/BUCKET") // text may contain a password
 	}
 	if strings.Contains(rest, "@") {
-		return refuse("the URL must not hold a user or a password, which logs and process lists would show: " + whereCredentials)
+		return refuse("the URL must not hold a user or a password, which logs and process lists would show: " +
+			whereCredentials)
 	}
 	address, query, _ := strings.Cut(rest, "?")
 	hosts, bucket, _ := strings.Cut(address, "/")
@@ -60,7 +61,8 @@ func ParseURL(text string) (Options, error) {
 		case name == "user" || name == "username" || name == "password":
 			return refuse("the URL must not hold %q: "+whereCredentials, name)
 		case !known:
-			return refuse("unknown parameter %q: use %s", name, strings.Join(slices.Sorted(maps.Keys(parameters)), ", "))
+			return refuse("unknown parameter %q: use %s",
+				name, strings.Join(slices.Sorted(maps.Keys(parameters)), ", "))
 		case len(given) > 1 || given[0] == "":
 			return refuse("parameter %q needs one value", name)
 		}

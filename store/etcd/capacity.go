@@ -8,12 +8,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Capacity implements store.Bounded. It is the unused part of etcd's quota, because replaced records take up space until
-// the next compaction. There is no bound if etcd does not report its quota: before release 3.6, or to this user.
+// Capacity implements store.Bounded. It returns the unused part of etcd's quota, because overwritten records take up
+// space until the next compaction. Capacity is unbounded if etcd does not report its quota, either because it predates
+// 3.6 or because the user lacks permission.
 func (r *remote) Capacity(ctx context.Context) (int64, error) {
 	var status *etcdserverpb.StatusResponse
 	err := r.attempt(ctx, operationTimeout, func(ctx context.Context, client *clientv3.Client) (err error) {
-		status, err = etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).Status(ctx, &etcdserverpb.StatusRequest{})
+		status, err = etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).
+			Status(ctx, &etcdserverpb.StatusRequest{})
 		return err
 	})
 	if err != nil || status.DbSizeQuota <= 0 {

@@ -7,9 +7,9 @@ import (
 	"klatch/store"
 )
 
-// deadlines has the deadlines of the records that this store has read or written last. A write that replaces one of these revisions
-// needs no condition that the record is live, and no entry in the index if the record has one for the same time. This saves a fifth of
-// the processor time.
+// deadlines caches the deadlines of recently read or written records. A write that replaces a cached revision can skip
+// the liveness condition, and also the expiry index entry if one exists for the same bucket. This saves a fifth of the
+// CPU time.
 type deadlines [1 << 14]atomic.Pointer[expiry]
 
 // expiry is the deadline of one revision of a record.

@@ -1,18 +1,17 @@
-// Package etcd keeps the records in etcd, version 3.6 or newer. The URL of a cluster that exists already is
-// etcd://HOST:PORT,HOST:PORT/PREFIX, or etcds:// with TLS.
+// Package etcd is the store driver for etcd 3.6 and later. The URL of an external cluster is
+// etcd://HOST:PORT,HOST:PORT/PREFIX, or etcds:// with TLS. Package embedded uses the same driver for the etcd that runs
+// inside the nodes.
 //
-// The package embedded uses the same driver for the etcd that runs inside the nodes.
+// The keys under the prefix are:
 //
-// All keys begin with the prefix. After it come:
-//
-//	r/TENANT/KIND/ID         a record: its deadline, a checksum and the value
-//	e/TIME TENANT/KIND/ID    no value; the record may expire in this quarter of an hour, a number of 4 bytes
+//	r/TENANT/KIND/ID         a record: deadline, checksum and value
+//	e/TIME TENANT/KIND/ID    expiry index entry, without value; TIME is a 4-byte number of a 15-minute bucket
 //	w/WRITER                 the receipt for the last batch of one open store
-//	sweep                    when a node has last removed expired records
+//	sweep                    the claim of the active sweeper
 //
-// One goroutine does all writes of a store. While one proposal is on its way, new writes wait in a queue. The next proposal has all
-// of them.
+// Writes use group commit. A single goroutine sends them; those that arrive while a proposal is in flight are queued
+// and form the next proposal.
 //
-// If no answer to a proposal arrives, the store sends it again. Each proposal replaces the receipt of its writer, and is only applied
-// if the receipt is still the one before. So a proposal is applied once, however often and late its copies arrive.
+// A proposal that gets no response is resent. Each proposal replaces its writer's receipt and is conditional on the
+// previous one, so it is applied at most once, however late or often duplicates arrive.
 package etcd

@@ -30,15 +30,15 @@ func parse(url string) (store.Connector, error) {
 }
 
 const (
-	// startWait is how long Open waits for an answer of etcd.
+	// startWait is how long Open waits for etcd to respond.
 	startWait = 2 * time.Second
-	// connectPause is the time between two attempts to log in.
+	// connectPause is the delay between connection attempts.
 	connectPause = 250 * time.Millisecond
-	// refusedPause is the same, after etcd has refused the user.
+	// refusedPause replaces connectPause after etcd has rejected the credentials.
 	refusedPause = 10 * time.Second
 )
 
-// remote is a store in an etcd that klatch does not run. It owns its client.
+// remote is a store in an external etcd cluster. It owns its client.
 type remote struct {
 	*Store
 	address    *address
@@ -48,7 +48,7 @@ type remote struct {
 
 var _ store.Describer = (*remote)(nil)
 
-// Open implements store.Connector. If etcd does not answer, Open succeeds, and the store connects as soon as etcd is there.
+// Open implements store.Connector. It succeeds even if etcd is unreachable; the store then connects in the background.
 func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
 	secured, err := a.tls()
 	if err != nil {
@@ -80,8 +80,8 @@ func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn,
 	return r, nil
 }
 
-// connect logs in and gives the store its client. It tries until ctx ends, and then closes the client. first gets the first clear
-// result: nil, or the error if an operator has to correct something.
+// connect authenticates and hands the client to the store, retrying as needed. It closes the client when ctx is done.
+// The first conclusive result, nil or a configuration error, is sent on first.
 func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan<- error) {
 	config.Context = ctx
 	report := sync.OnceFunc(func() {
@@ -98,7 +98,7 @@ func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan
 			if misconfigured(err) == nil {
 				first <- nil
 				<-ctx.Done()
-				_ = client.Close() // returns the end of ctx
+				_ = client.Close() // only returns ctx.Err()
 				return
 			}
 			r.Use(nil, nil)
@@ -121,7 +121,8 @@ func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan
 	}
 }
 
-// misconfigured returns the error for an operator if err shows that the user, the password or the rights are wrong.
+// misconfigured returns an error with operator advice if err indicates bad credentials or missing permissions, and nil
+// otherwise.
 func misconfigured(err error) error {
 	advice := ""
 	switch {
@@ -130,7 +131,8 @@ func misconfigured(err error) error {
 	case errors.Is(err, rpctypes.ErrUserEmpty):
 		advice = "etcd needs a user and a password: " + whereCredentials
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		advice = "the user may not read and write all keys with the prefix: grant it with etcdctl role grant-permission ROLE --prefix=true readwrite PREFIX/"
+		advice = "the user may not read and write all keys with the prefix: " +
+			"grant it with etcdctl role grant-permission ROLE --prefix=true readwrite PREFIX/"
 	default:
 		return nil
 	}

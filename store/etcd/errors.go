@@ -20,37 +20,40 @@ var (
 	errUnreachable = errors.New("etcd does not answer")
 	errSlow        = errors.New("no answer in time")
 
-	// errExpired is returned if a write has to be sent again, because an expired record was in its way.
+	// errExpired means that a write was blocked by an expired record and must be resent.
 	errExpired = errors.New("an expired record is in the way")
 )
 
-// refused returns the error of package store for a request that etcd has certainly not done, and will not do if it is repeated. It
-// returns nil for all other errors.
+// refused returns a store error if etcd definitely rejected the request and a retry would not help. It returns nil for
+// all other errors.
 func refused(err error) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrRequestTooLarge),
 		status.Code(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "larger than max"): // from gRPC
 		return fmt.Errorf("%w: etcd allows less, see its option --max-request-bytes: %w", store.ErrTooLarge, err)
 	case errors.Is(err, rpctypes.ErrTooManyOps):
-		return fmt.Errorf("%w: etcd allows fewer changes in a transaction, see its option --max-txn-ops: %w", store.ErrTooLarge, err)
-	case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrAuthFailed), errors.Is(err, rpctypes.ErrUserEmpty),
-		errors.Is(err, rpctypes.ErrUserNotFound), errors.Is(err, rpctypes.ErrCompacted), errors.Is(err, rpctypes.ErrNoSpace),
+		return fmt.Errorf("%w: etcd allows fewer changes in a transaction, see its option --max-txn-ops: %w",
+			store.ErrTooLarge, err)
+	case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrAuthFailed),
+		errors.Is(err, rpctypes.ErrUserEmpty), errors.Is(err, rpctypes.ErrUserNotFound),
+		errors.Is(err, rpctypes.ErrCompacted), errors.Is(err, rpctypes.ErrNoSpace),
 		errors.Is(err, rpctypes.ErrDuplicateKey), errors.Is(err, rpctypes.ErrEmptyKey):
 		return unavailable(err)
 	}
 	return nil
 }
 
-// notSent reports whether a proposal with this error has certainly not reached the log of etcd.
+// notSent reports whether err guarantees that the proposal never reached the Raft log.
 func notSent(err error) bool {
-	return errors.Is(err, errNoClient) || errors.Is(err, rpctypes.ErrTooManyRequests) || errors.Is(err, rpctypes.ErrNoLeader) ||
+	return errors.Is(err, errNoClient) || errors.Is(err, rpctypes.ErrTooManyRequests) ||
+		errors.Is(err, rpctypes.ErrNoLeader) ||
 		slices.ContainsFunc(notSentTexts, func(text string) bool { return strings.Contains(err.Error(), text) })
 }
 
-// notSentTexts are parts of errors that have no type.
+// notSentTexts are substrings that identify untyped errors.
 var notSentTexts = []string{"raft proposal dropped", "not supported for learner", "Error while dialing"}
 
 func unreachable(cause error) error { return unavailable(fmt.Errorf("%w: %w", errUnreachable, cause)) }
 
-// unavailable wraps the error of a read, or of a write that was certainly not applied.
+// unavailable wraps the error of a read, or of a write known not to have been applied.
 func unavailable(err error) error { return fmt.Errorf("%w: %w", store.ErrUnavailable, err) }

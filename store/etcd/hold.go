@@ -14,14 +14,15 @@ import (
 )
 
 const (
-	// holds is the part of a key after the prefix. Each running Snapshot has such a key, and reads the revision that wrote the key.
+	// holds is the key prefix for snapshot holds. Each running Snapshot writes one such key and reads at that key's
+	// revision.
 	holds = "snapshot/"
-	// holdLife is how long the key stays if the process of the Snapshot dies.
+	// holdLife is the lease TTL that releases a hold if its process dies.
 	holdLife = 30 * time.Second
 )
 
-// hold makes all stores keep the current revision until release is called. The revision is 0 if etcd takes no writes from this store:
-// then a short Snapshot is still possible.
+// hold protects the current revision from compaction by any store until release is called. It returns revision 0 if
+// etcd rejects this store's writes, so that a short Snapshot is still possible.
 func (s *Store) hold(ctx context.Context) (revision int64, release func(), err error) {
 	var lease clientv3.LeaseID
 	err = s.retry(ctx, func(ctx context.Context, client *clientv3.Client) error {
@@ -55,14 +56,16 @@ func (s *Store) hold(ctx context.Context) (revision int64, release func(), err e
 	return revision, func() {
 		stop()
 		renewal.Wait()
-		_ = s.attempt(context.WithoutCancel(ctx), attemptTimeout, func(ctx context.Context, client *clientv3.Client) error {
+		ctx := context.WithoutCancel(ctx)
+		_ = s.attempt(ctx, attemptTimeout, func(ctx context.Context, client *clientv3.Client) error {
 			_, err := client.Revoke(ctx, lease)
 			return err
 		})
 	}, nil
 }
 
-// Removable returns the newest revision, up to the given one, before which no running Snapshot of a store with this prefix reads.
+// Removable returns the highest revision, up to the given one, to which etcd can be compacted without breaking a
+// running Snapshot under prefix.
 func Removable(ctx context.Context, client *clientv3.Client, prefix string, revision int64) (int64, error) {
 	found, err := client.Get(ctx, prefix+holds, clientv3.WithPrefix())
 	if err != nil {

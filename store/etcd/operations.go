@@ -16,7 +16,7 @@ import (
 	"klatch/store"
 )
 
-// The parts of all keys after the prefix.
+// Key namespaces under the prefix.
 const (
 	records  = "r/"
 	index    = "e/"
@@ -79,7 +79,8 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	return found, nil
 }
 
-// Put implements store.Store. PutOptions.Durable changes nothing, because etcd answers after most members have the write on disk.
+// Put implements store.Store. PutOptions.Durable has no effect, because etcd acknowledges a write only once a quorum
+// has persisted it.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	if err := store.CheckPut(key, value, opts); err != nil {
 		return 0, err
@@ -136,8 +137,8 @@ func (s *Store) submit(ctx context.Context, w *write) (store.CAS, error) {
 	return store.CAS(w.revision), nil
 }
 
-// List implements store.Lister. It visits the records in the order of their keys. It reads one page after another, so it may miss
-// records that are written during the call.
+// List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent
+// writes.
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
 	if prefix.Tenant == "" || prefix.Kind == 0 {
 		return fmt.Errorf("%w: list %s: the prefix lacks a tenant or a kind", store.ErrInvalid, prefix)
@@ -158,7 +159,8 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 	return err
 }
 
-// Snapshot implements store.Snapshotter. It reads one revision, which all stores keep until it has ended.
+// Snapshot implements store.Snapshotter. It reads at a single revision, which is protected from compaction until it
+// returns.
 func (s *Store) Snapshot(ctx context.Context, visit func(key proto.Key, value []byte, expires time.Time) error) error {
 	revision, release, err := s.hold(ctx)
 	if err != nil {
@@ -175,20 +177,24 @@ func (s *Store) Snapshot(ctx context.Context, visit func(key proto.Key, value []
 		return visit(key, rec.Value, expires(kv))
 	})
 	if errors.Is(err, rpctypes.ErrCompacted) {
-		err = fmt.Errorf("reading all records took so long that etcd has removed what they were at the beginning: try again when fewer of them change: %w", err)
+		err = fmt.Errorf("reading all records took so long that etcd has removed what they were at the beginning: "+
+			"try again when fewer of them change: %w", err)
 	}
 	return errors.Join(err, corrupt)
 }
 
 const (
-	// pageBytes is about the size of a page, if all records are as large as those before.
+	// pageBytes is the target page size, estimated from the size of the preceding records.
 	pageBytes = 1 << 20
-	// maxPage is the largest number of records in a page. For each page, etcd counts all records that follow.
+	// maxPage is the maximum number of records per page. etcd counts all remaining records for every page.
 	maxPage = 1000
 )
 
-// pages visits the live records whose keys begin with prefix, as they were at a revision. If this is 0, each page is as new as it can be.
-func (s *Store) pages(ctx context.Context, prefix string, revision int64, visit func(proto.Key, *mvccpb.KeyValue) error) error {
+// pages visits the live records under prefix as of revision. If revision is 0, each page is read at the latest
+// revision.
+func (s *Store) pages(
+	ctx context.Context, prefix string, revision int64, visit func(proto.Key, *mvccpb.KeyValue) error,
+) error {
 	start := s.opts.Prefix + records
 	from := start + prefix
 	end := clientv3.GetPrefixRangeEnd(from)

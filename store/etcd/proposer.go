@@ -18,34 +18,35 @@ import (
 )
 
 const (
-	// leaderWait is how long a proposal may still be answered after the leader has changed. The new leader does not know most of them.
+	// leaderWait is how long to wait for a response after a leader change, which drops most in-flight proposals.
 	leaderWait = 100 * time.Millisecond
 
-	// bytesPerSecond is the speed that etcd has at least. Large values get more time.
+	// bytesPerSecond is the minimum throughput assumed of etcd. It extends the timeouts for large values.
 	bytesPerSecond = 2 << 20
 )
 
-// proposer sends batches to etcd, and each one again until it is answered. The receipt makes sure that a batch is applied once.
+// proposer sends batches to etcd, resending each until it gets a response. The receipt ensures that a batch is applied
+// at most once.
 type proposer struct {
 	store   *Store
 	receipt string // key of the receipt
-	last    int64  // revision of the receipt; 0: there is none
-	number  uint64 // of the current batch; the receipt has the number of the batch that was applied last
+	last    int64  // revision of the receipt, or 0 if there is none
+	number  uint64 // current batch number; the receipt holds that of the last applied batch
 	unsure  bool   // an earlier batch may still be applied
 }
 
-// result is what etcd has done with a batch.
+// result is the outcome of an applied batch.
 type result struct {
 	revision int64
-	replies  []*etcdserverpb.ResponseOp // nil if the answer was lost, and only the receipt shows that the batch was applied
+	replies  []*etcdserverpb.ResponseOp // nil if the response was lost and only the receipt proves the commit
 }
 
 func newProposer(s *Store) proposer {
 	return proposer{store: s, receipt: s.opts.Prefix + receipts + fmt.Sprintf("%016x", rand.Uint64())}
 }
 
-// propose applies the writes of a batch and answers them. It returns the writes that have to be sent again, and an error if the whole
-// batch has failed.
+// propose applies a batch and finishes its writes. It returns the writes that must be resent, and an error if the whole
+// batch failed.
 func (p *proposer) propose(batch []*write, bytes int) (again []*write, err error) {
 	p.number++
 	done, err := p.send(batch, time.Duration(bytes)*time.Second/bytesPerSecond)
@@ -75,9 +76,9 @@ func (p *proposer) propose(batch []*write, bytes int) (again []*write, err error
 	return again, err
 }
 
-// send sends a batch until it is answered.
+// send sends a batch, retrying until it gets a response or times out.
 func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
-	if p.unsure { // without this look, the outcome of this batch could stay unknown too
+	if p.unsure { // resolve the earlier batch first, or this one could become ambiguous too
 		if _, err := p.look(); err != nil {
 			return result{}, err
 		}
@@ -100,12 +101,12 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 			p.last, p.unsure = a.Header.Revision, false
 			return result{p.last, a.Responses}, nil
 		case err == nil:
-			p.unsure = false // all attempts until now were applied already, or never will be
+			p.unsure = false // every earlier attempt has been applied or never will be
 			if p.note(a.Responses[0].GetResponseRange().Kvs) == p.number {
 				return result{revision: p.last}, nil
 			}
-			continue // the batch before was applied late, or the receipt was swept
-		case errors.Is(err, rpctypes.ErrNoSpace): // the batch may have been applied all the same
+			continue // the previous batch was applied late, or the receipt was swept
+		case errors.Is(err, rpctypes.ErrNoSpace): // the batch may have been applied anyway
 			number, missing := p.look()
 			if missing == nil && number == p.number {
 				return result{revision: p.last}, nil
@@ -117,13 +118,13 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 		}
 		p.unsure = p.unsure || !notSent(err)
 		if err != errSlow {
-			_ = clock.Sleep(ctx, attemptPause) // the loop sees the end of ctx
+			_ = clock.Sleep(ctx, attemptPause) // the loop condition checks ctx
 		}
 	}
 	return result{}, p.failed(unreachable(err))
 }
 
-// failed returns the error of a batch that was not answered, or refused.
+// failed returns the error for a batch that timed out or was rejected.
 func (p *proposer) failed(err error) error {
 	if p.unsure {
 		return fmt.Errorf("%w: %v", store.ErrAmbiguous, err) // not %w: err may wrap store.ErrUnavailable
@@ -137,9 +138,11 @@ type reply struct {
 	err error
 }
 
-// attempt sends a proposal once more, and returns the next answer to any of the attempts. It returns errSlow if none arrives in time,
-// soon after a change of the leader, or when the store gets another client.
-func (p *proposer) attempt(ctx context.Context, ops []clientv3.Op, replies chan reply, wait time.Duration) (reply, error) {
+// attempt sends the proposal once more and returns the next reply to any attempt. It returns errSlow on timeout,
+// shortly after a leader change, or when the store's client is replaced.
+func (p *proposer) attempt(
+	ctx context.Context, ops []clientv3.Op, replies chan reply, wait time.Duration,
+) (reply, error) {
 	link := p.store.link.Load()
 	if link == nil {
 		return reply{}, errNoClient
@@ -174,13 +177,14 @@ func (p *proposer) attempt(ctx context.Context, ops []clientv3.Op, replies chan 
 	}
 }
 
-// value returns the receipt for the current batch. It begins like a record, so that the sweeper can see how old it is.
+// value returns the receipt for the current batch. Like a record, it starts with a timestamp, from which the sweeper
+// determines its age.
 func (p *proposer) value() string {
 	value := append(appendTime(make([]byte, 0, 16), p.store.opts.Now().UnixMilli()), format)
 	return string(binary.BigEndian.AppendUint64(value, p.number))
 }
 
-// look reads the receipt. It returns the number of the last batch that was applied.
+// look reads the receipt and returns the number of the last applied batch.
 func (p *proposer) look() (number uint64, err error) {
 	found, err := p.store.get(p.store.closing, p.receipt)
 	if err != nil {
@@ -198,7 +202,7 @@ func (p *proposer) note(found []*mvccpb.KeyValue) (number uint64) {
 	return binary.BigEndian.Uint64(found[0].Value[deadlineBytes+1:])
 }
 
-// outcome returns the error of one write of a batch that was applied.
+// outcome returns the result of one write in an applied batch.
 func (p *proposer) outcome(w *write, i int, done result) error {
 	if done.replies == nil {
 		return p.reconstruct(w, done.revision)
@@ -212,7 +216,8 @@ func (p *proposer) outcome(w *write, i int, done result) error {
 	})
 }
 
-// reconstruct is for a batch whose answer was lost. It compares the conditions of w with the records as they were before the batch.
+// reconstruct recovers the result of w after the response was lost, by evaluating its conditions against the revision
+// just before the batch.
 func (p *proposer) reconstruct(w *write, revision int64) error {
 	var lost error
 	err := w.check(func(_ int, key string) *mvccpb.KeyValue {
@@ -236,9 +241,13 @@ func first(found []*mvccpb.KeyValue) *mvccpb.KeyValue {
 	return found[0]
 }
 
-// deleteOnly does the deletes of a batch that etcd has refused because it is full. They have no receipt, because etcd would refuse that too.
+// deleteOnly applies the deletes of a batch that etcd rejected for lack of space. It writes no receipt, because etcd
+// would reject that too.
 func (p *proposer) deleteOnly(batch []*write, full error) {
-	refusal := &store.RefusedError{Reason: "etcd is full: delete old keys, compact and defragment it, then disarm its alarm", Cause: full}
+	refusal := &store.RefusedError{
+		Reason: "etcd is full: delete old keys, compact and defragment it, then disarm its alarm",
+		Cause:  full,
+	}
 	for _, w := range batch {
 		if w.puts() {
 			w.Finish(refusal)

@@ -12,8 +12,8 @@ import (
 	"klatch/store"
 )
 
-// A stored record begins with its deadline in milliseconds since 1970, in 7 bytes, so that etcd can compare it with the time. Then
-// follow the format and a checksum.
+// A stored record starts with its deadline as a 7-byte Unix time in milliseconds, so that etcd can compare it bytewise
+// with the current time. A format byte and a checksum follow.
 const (
 	deadlineBytes = 7
 	headerBytes   = deadlineBytes + 1 + 4
@@ -24,7 +24,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// deadline returns the time when a record expires. It rounds up.
+// deadline returns a record's expiry time in Unix milliseconds, rounded up.
 func deadline(now time.Time, ttl time.Duration) int64 {
 	if ttl == store.Forever {
 		return never
@@ -49,7 +49,7 @@ func checksum(header, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(header, castagnoli), castagnoli, value)
 }
 
-// decode returns the record. If the record is damaged, its value has all stored bytes.
+// decode parses a stored record. If it is corrupt, the returned value holds the raw bytes.
 func decode(kv *mvccpb.KeyValue) (store.Record, error) {
 	rec := store.Record{Value: kv.Value, CAS: store.CAS(kv.ModRevision)}
 	if len(kv.Value) < headerBytes {
@@ -74,21 +74,20 @@ func expires(kv *mvccpb.KeyValue) time.Time {
 	return time.Time{}
 }
 
-// timeOf returns the time at the beginning of a stored record or receipt.
+// timeOf returns the timestamp that prefixes a stored record or receipt.
 func timeOf(value []byte) int64 {
 	var b [8]byte
 	copy(b[1:], value[:min(len(value), deadlineBytes)])
 	return int64(binary.BigEndian.Uint64(b[:]))
 }
 
-// threshold returns what to compare stored records with: it is less than all that are live at the time now, and greater than all
-// that have expired.
+// threshold returns a value that sorts before all records that are live at now, and after all expired ones.
 func threshold(now int64) (t [deadlineBytes + 1]byte) {
 	appendTime(t[:0], now+1) // the format is never 0
 	return t
 }
 
-// live reports whether there is a record that has not expired. Conditions of writes make the same comparison in etcd.
+// live reports whether kv is an unexpired record. Write conditions make the same comparison inside etcd.
 func live(kv *mvccpb.KeyValue, now int64) bool {
 	t := threshold(now)
 	return kv != nil && bytes.Compare(kv.Value, t[:]) > 0

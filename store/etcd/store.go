@@ -15,25 +15,26 @@ import (
 )
 
 const (
-	// operationTimeout is how long an operation waits for an answer, with all attempts. The election of a new leader takes up to 1.5 s.
+	// operationTimeout limits an operation, including retries. A leader election takes up to 1.5 s.
 	operationTimeout = 4 * time.Second
-	// attemptTimeout is when an operation is sent again. etcd never answers what was on its way to a leader that has died.
+	// attemptTimeout is the time after which a request is resent. etcd never responds to requests that were in flight
+	// to a failed leader.
 	attemptTimeout = time.Second
-	// attemptPause is the time between an error and the next attempt.
+	// attemptPause is the delay before retrying after an error.
 	attemptPause = 20 * time.Millisecond
 )
 
 // Options configure a [Store]. All are optional.
 type Options struct {
-	// Prefix is the beginning of all keys.
+	// Prefix is prepended to all keys.
 	Prefix string
-	// Now is the clock for the expiry of records. Default time.Now.
+	// Now is the clock used for record expiry. The default is time.Now.
 	Now func() time.Time
-	// Logger receives errors that are not returned to a caller.
+	// Logger receives background errors.
 	Logger *zap.Logger
-	// SweepInterval is the time between two sweeps, which delete expired records. Default one minute.
+	// SweepInterval is how often expired records are deleted. The default is one minute.
 	SweepInterval time.Duration
-	// Compact makes the sweeper remove old revisions of all keys in etcd. Otherwise something else must do this.
+	// Compact makes the sweeper compact etcd's entire keyspace. If false, compaction must be arranged elsewhere.
 	Compact bool
 }
 
@@ -41,22 +42,24 @@ type Options struct {
 type Store struct {
 	opts Options
 	link atomic.Pointer[link] // nil until Use is called
-	last atomic.Pointer[link] // the last link that was not nil
+	last atomic.Pointer[link] // the most recent non-nil link
 
 	deadlines deadlines
 
 	queue      *batch.Queue[*write]
-	closing    context.Context // ends when Close begins
+	closing    context.Context // canceled when Close is called
 	close      context.CancelFunc
 	background sync.WaitGroup
 }
 
-// link is the way to etcd.
+// link is a connection to etcd.
 type link struct {
 	client *clientv3.Client
-	// leaderChanged returns a channel that is closed when etcd has a new leader. It is nil if only the client's time-outs show this.
+	// leaderChanged returns a channel that is closed on a leader change. If it is nil, changes show only as client
+	// timeouts.
 	leaderChanged func() <-chan struct{}
-	// replaced ends when the store has another client. An attempt on this link may never return, so it is repeated.
+	// replaced is canceled when the store switches clients. Attempts on the old link may never return, so they are
+	// retried.
 	replaced context.Context
 	replace  context.CancelFunc
 }
@@ -87,9 +90,9 @@ func New(opts Options) *Store {
 	return s
 }
 
-// Use makes the store continue with another client of the same data. The caller may then close the old client: running operations
-// are repeated with the new one. If the client works in the process, pass LeaderChangedNotify of its server, else nil. Without a
-// client, operations wait for a moment and then fail. Close of the store does not close the client.
+// Use switches the store to another client of the same etcd cluster. The caller may then close the old client;
+// in-flight operations are retried on the new one. For an in-process client, pass its server's LeaderChangedNotify,
+// otherwise nil. Without a client, operations wait briefly and then fail. Closing the store does not close the client.
 func (s *Store) Use(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
 	if client == nil {
 		s.link.Store(nil)
@@ -106,14 +109,14 @@ func (s *Store) Use(client *clientv3.Client, leaderChanged func() <-chan struct{
 // Connected reports whether the store has a client.
 func (s *Store) Connected() bool { return s.link.Load() != nil }
 
-// Close implements store.Conn. It waits for the batch that is on its way. Queued writes fail with store.ErrUnavailable.
+// Close implements store.Conn. It waits for the in-flight batch. Queued writes fail with store.ErrUnavailable.
 func (s *Store) Close() error {
 	s.close()
 	s.background.Wait()
 	return nil
 }
 
-// usable returns an error if the store is closed or ctx has ended.
+// usable returns an error if the store is closed or ctx is done.
 func (s *Store) usable(ctx context.Context) error {
 	if s.closing.Err() != nil {
 		return errClosed
@@ -124,13 +127,14 @@ func (s *Store) usable(ctx context.Context) error {
 	return nil
 }
 
-// retry calls do until it succeeds, or until ctx or operationTimeout ends.
+// retry calls do until it succeeds, ctx is done or operationTimeout elapses.
 func (s *Store) retry(ctx context.Context, do func(context.Context, *clientv3.Client) error) error {
 	if err := s.usable(ctx); err != nil {
 		return err
 	}
 	began := time.Now()
-	for wait := attemptTimeout; ; wait = operationTimeout - attemptTimeout { // the first attempt may have met a member that is frozen
+	// The first attempt is short, in case it hits a hung member.
+	for wait := attemptTimeout; ; wait = operationTimeout - attemptTimeout {
 		err := s.attempt(ctx, wait, do)
 		switch {
 		case err == nil:
@@ -144,11 +148,13 @@ func (s *Store) retry(ctx context.Context, do func(context.Context, *clientv3.Cl
 		case time.Since(began)+attemptPause > operationTimeout:
 			return unreachable(err)
 		}
-		_ = clock.Sleep(ctx, attemptPause) // the next attempt sees the end of ctx
+		_ = clock.Sleep(ctx, attemptPause) // the next attempt checks ctx
 	}
 }
 
-func (s *Store) attempt(ctx context.Context, wait time.Duration, do func(context.Context, *clientv3.Client) error) error {
+func (s *Store) attempt(
+	ctx context.Context, wait time.Duration, do func(context.Context, *clientv3.Client) error,
+) error {
 	link := s.link.Load()
 	if link == nil {
 		return errNoClient
@@ -159,7 +165,7 @@ func (s *Store) attempt(ctx context.Context, wait time.Duration, do func(context
 	return do(link.context(ctx), link.client)
 }
 
-// context makes members refuse requests over the network at once while they are cut off from the others.
+// context makes network requests fail fast on a member that is partitioned from the leader.
 func (l *link) context(ctx context.Context) context.Context {
 	if l.leaderChanged != nil {
 		return ctx
@@ -167,8 +173,10 @@ func (l *link) context(ctx context.Context) context.Context {
 	return clientv3.WithRequireLeader(ctx)
 }
 
-// get reads keys as they are now, unless opts name a revision.
-func (s *Store) get(ctx context.Context, key string, opts ...clientv3.OpOption) (found *clientv3.GetResponse, err error) {
+// get performs a range read, at the latest revision unless opts specify one.
+func (s *Store) get(
+	ctx context.Context, key string, opts ...clientv3.OpOption,
+) (found *clientv3.GetResponse, err error) {
 	err = s.retry(ctx, func(ctx context.Context, client *clientv3.Client) error {
 		found, err = client.Get(ctx, key, opts...)
 		return err
@@ -176,8 +184,10 @@ func (s *Store) get(ctx context.Context, key string, opts ...clientv3.OpOption) 
 	return found, err
 }
 
-// txn makes changes that do no harm if they are made twice.
-func (s *Store) txn(ctx context.Context, conditions []clientv3.Cmp, changes ...clientv3.Op) (done *clientv3.TxnResponse, err error) {
+// txn runs a transaction with retries. The changes must be idempotent.
+func (s *Store) txn(
+	ctx context.Context, conditions []clientv3.Cmp, changes ...clientv3.Op,
+) (done *clientv3.TxnResponse, err error) {
 	err = s.retry(ctx, func(ctx context.Context, client *clientv3.Client) error {
 		done, err = client.Txn(ctx).If(conditions...).Then(changes...).Commit()
 		return err

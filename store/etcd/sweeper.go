@@ -13,26 +13,26 @@ import (
 )
 
 const (
-	// sweepPage is how many entries of the index the sweeper reads at a time.
+	// sweepPage is the number of index entries read at a time.
 	sweepPage = 5000
-	// sweepBatch is how many records it deletes in one proposal, because other writes have to wait for the proposal.
+	// sweepBatch limits the records deleted per proposal, because other writes wait behind it.
 	sweepBatch = 120
-	// receiptLife is when the receipt of a store that writes no more is deleted.
+	// receiptLife is how long the receipt of an idle store is kept.
 	receiptLife = 24 * time.Hour
-	// history is how many intervals the sweeper keeps old revisions.
+	// history is the number of sweep intervals for which old revisions are retained.
 	history = 10
 )
 
-// sweeper deletes expired records. Each store has one, but only one of them works. It renews a claim at each interval. Another sweeper
-// takes over when the revision of the claim has not changed for an interval.
+// sweeper deletes expired records. Every store runs one, but only the holder of the claim is active. The holder renews
+// the claim every interval; another sweeper takes over once the claim's revision has not changed for an interval.
 type sweeper struct {
 	store     *Store
-	claim     string  // its key
-	claimed   int64   // revision of the claim when this sweeper has looked last
-	revisions []int64 // of etcd at the last intervals, the newest last
+	claim     string  // key of the claim
+	claimed   int64   // last observed revision of the claim
+	revisions []int64 // etcd's revision at recent intervals, oldest first
 }
 
-// sweep deletes expired records at intervals until the store is closing.
+// sweep periodically deletes expired records until the store is closed.
 func (s *Store) sweep() {
 	w := sweeper{store: s, claim: s.opts.Prefix + claim}
 	for clock.Sleep(s.closing, s.opts.SweepInterval) == nil {
@@ -63,9 +63,10 @@ func (w *sweeper) work(ctx context.Context) error {
 	if changed || len(w.revisions) < 2 {
 		return nil
 	}
-	renewed, err := w.store.txn(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(w.claim), "=", revision)}, clientv3.OpPut(w.claim, ""))
+	unchanged := clientv3.Compare(clientv3.ModRevision(w.claim), "=", revision)
+	renewed, err := w.store.txn(ctx, []clientv3.Cmp{unchanged}, clientv3.OpPut(w.claim, ""))
 	switch {
-	case errors.Is(err, rpctypes.ErrNoSpace): // sweep without a claim: it does no harm if several stores do
+	case errors.Is(err, rpctypes.ErrNoSpace): // sweep without the claim; concurrent sweeps are harmless
 	case err != nil || !renewed.Succeeded:
 		return err
 	default:
@@ -81,8 +82,8 @@ func (w *sweeper) work(ctx context.Context) error {
 	return w.compact(ctx)
 }
 
-// time returns the time by which records have expired: the earliest time in the receipts that have changed since the last interval. So
-// a node whose clock is ahead does not delete the sessions of all others. It also deletes the receipts of stores that write no more.
+// time returns the expiry cutoff: the earliest timestamp among the receipts updated since the last interval. This keeps
+// a node with a fast clock from deleting the other nodes' sessions. It also deletes the receipts of idle stores.
 func (w *sweeper) time(ctx context.Context) (int64, error) {
 	found, err := w.store.get(ctx, w.store.opts.Prefix+receipts, clientv3.WithPrefix())
 	if err != nil {
@@ -99,7 +100,8 @@ func (w *sweeper) time(ctx context.Context) (int64, error) {
 			continue
 		}
 		key := string(receipt.Key)
-		_, err := w.store.txn(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", receipt.ModRevision)}, clientv3.OpDelete(key))
+		unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", receipt.ModRevision)
+		_, err := w.store.txn(ctx, []clientv3.Cmp{unchanged}, clientv3.OpDelete(key))
 		if err != nil {
 			return 0, err
 		}
@@ -107,11 +109,12 @@ func (w *sweeper) time(ctx context.Context) (int64, error) {
 	return now, nil
 }
 
-// deleteExpired deletes the records that the index names for all times before now, and these entries of the index.
+// deleteExpired deletes the index entries of all buckets before now, along with their expired records.
 func (w *sweeper) deleteExpired(ctx context.Context, now int64) error {
 	from, end := w.store.opts.Prefix+index, w.store.indexPrefix(now)
 	for {
-		page, err := w.store.get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(sweepPage), clientv3.WithKeysOnly())
+		page, err := w.store.get(ctx, from,
+			clientv3.WithRange(end), clientv3.WithLimit(sweepPage), clientv3.WithKeysOnly())
 		if err != nil {
 			return err
 		}
@@ -132,7 +135,7 @@ func (w *sweeper) deleteExpired(ctx context.Context, now int64) error {
 	}
 }
 
-// deleteIfExpired deletes an entry of the index, and its record if it has expired. If the record was renewed, it has another entry.
+// deleteIfExpired deletes an index entry, and its record if that has expired. A renewed record has a later entry.
 func (s *Store) deleteIfExpired(entry string, now int64) clientv3.Op {
 	record := s.opts.Prefix + records + entry[len(s.indexPrefix(0)):]
 	t := threshold(now)
@@ -140,7 +143,7 @@ func (s *Store) deleteIfExpired(entry string, now int64) clientv3.Op {
 		[]clientv3.Op{clientv3.OpDelete(record), clientv3.OpDelete(entry)}, []clientv3.Op{clientv3.OpDelete(entry)})
 }
 
-// compact removes the revisions that were old ten intervals ago, except those that a Snapshot reads.
+// compact discards revisions older than ten intervals, except those held by a Snapshot.
 func (w *sweeper) compact(ctx context.Context) error {
 	if !w.store.opts.Compact || len(w.revisions) < history {
 		return nil
@@ -154,7 +157,7 @@ func (w *sweeper) compact(ctx context.Context) error {
 		return err
 	})
 	if errors.Is(err, rpctypes.ErrCompacted) {
-		return nil // another node has removed them
+		return nil // already compacted by another node
 	}
 	return err
 }

@@ -16,20 +16,21 @@ import (
 	"klatch/store"
 )
 
-// DefaultPrefix is the beginning of all keys if the URL has none.
+// DefaultPrefix is the key prefix used if the URL specifies none.
 const DefaultPrefix = "klatch"
 
-// address is what a URL says: etcd://HOST[:PORT],…[/PREFIX], or etcds:// with TLS.
+// address is a parsed URL: etcd://HOST[:PORT],…[/PREFIX], or etcds:// with TLS.
 type address struct {
 	scheme string
 	hosts  []string // as host:port
 	prefix string
-	// cacert, cert and key are PEM files, as etcdctl takes them: the authorities to trust, and the certificate of the client.
+	// cacert, cert and key are PEM files, as in etcdctl: the trusted CAs, and the client's certificate and key.
 	cacert, cert, key string
 }
 
-// whereCredentials tells an operator where to set the user and password of the store.
-const whereCredentials = "set KLATCH_STORE_USER, and KLATCH_STORE_PASSWORD or KLATCH_STORE_PASSWORD_FILE; in a Go program set klatch.Config.Store to etcd://USER:PASSWORD@HOST"
+// whereCredentials explains how to configure the store credentials.
+const whereCredentials = "set KLATCH_STORE_USER, and KLATCH_STORE_PASSWORD or KLATCH_STORE_PASSWORD_FILE; " +
+	"in a Go program set klatch.Config.Store to etcd://USER:PASSWORD@HOST"
 
 func parseURL(text string) (*address, error) {
 	refuse := func(format string, args ...any) (*address, error) {
@@ -37,10 +38,11 @@ func parseURL(text string) (*address, error) {
 	}
 	scheme, rest, _ := strings.Cut(text, "://")
 	if rest == "" {
-		return refuse("use etcd://HOST:PORT,HOST:PORT or etcds://HOST:PORT,HOST:PORT") // text may have a password
+		return refuse("use etcd://HOST:PORT,HOST:PORT or etcds://HOST:PORT,HOST:PORT") // text may contain a password
 	}
 	if strings.Contains(rest, "@") {
-		return refuse("the URL must not hold a user or a password, which logs and process lists would show: " + whereCredentials)
+		return refuse("the URL must not hold a user or a password, which logs and process lists would show: " +
+			whereCredentials)
 	}
 	rest, query, _ := strings.Cut(rest, "?")
 	hosts, prefix, _ := strings.Cut(rest, "/")
@@ -84,7 +86,7 @@ func (a *address) String() string {
 	return a.scheme + "://" + strings.Join(a.hosts, ",") + "/" + a.prefix
 }
 
-// tls returns the configuration of TLS, or nil without TLS.
+// tls returns the TLS configuration, or nil if TLS is off.
 func (a *address) tls() (*tls.Config, error) {
 	if a.scheme != "etcds" {
 		return nil, nil
@@ -116,7 +118,7 @@ func (a *address) tls() (*tls.Config, error) {
 // dialWait limits how long dial waits for a member.
 const dialWait = time.Second
 
-// dial connects to the members, and returns for people why etcd does not answer. The client of etcd only says that the time has ended.
+// dial diagnoses an unresponsive cluster by connecting to each member. The etcd client itself reports only a timeout.
 func (a *address) dial(ctx context.Context) error {
 	secured, err := a.tls()
 	if err != nil {
@@ -135,7 +137,8 @@ func (a *address) dial(ctx context.Context) error {
 			conn, err := dial(ctx, "tcp", host)
 			if err == nil {
 				_ = conn.Close()
-				err = errors.New("it accepts connections, but not requests: see whether most members run, and whether they need etcds:// and a client certificate")
+				err = errors.New("it accepts connections, but not requests: " +
+					"see whether most members run, and whether they need etcds:// and a client certificate")
 			}
 			reasons[i] = fmt.Sprintf("%s: %v", host, err)
 		})

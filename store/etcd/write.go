@@ -14,38 +14,38 @@ import (
 	"klatch/store"
 )
 
-// write changes one record, or several in one step. It is a transaction inside the proposal of its batch.
+// write changes one or more records atomically. It becomes a nested transaction in its batch's proposal.
 type write struct {
 	batch.Request
 
 	changes []change
-	now     int64  // the time by which records are live or expired
-	bytes   int    // of all values
+	now     int64  // reference time for expiry checks
+	bytes   int    // total size of the values
 	pinKey  string // key of the store's ID; empty if the write has no pin
-	pinned  []byte // stored form of the ID that the write requires
+	pinned  []byte // encoded store ID that the write requires
 	op      clientv3.Op
-	ops     int // how many operations etcd counts in op
+	ops     int // number of operations in op, as etcd counts them
 
-	revision int64 // the CAS of all records that were written; set before Finish, and 0 after an error
+	revision int64 // CAS of the written records; set before Finish, 0 on error
 }
 
-// change is what a write does with one record.
+// change is the part of a write that concerns one record.
 type change struct {
 	verb     store.Verb
 	key      string
-	value    []byte // stored form, of a Put
-	deadline int64  // of value
-	index    string // new entry for the sweeper, if a Put needs one
+	value    []byte // encoded value, for a Put
+	deadline int64  // expiry of value
+	index    string // new expiry index entry, if a Put needs one
 	cas      store.CAS
 	// live is set if the revision cas is known to be live.
 	live bool
-	// must is set if a Delete without a CAS fails when there is no record.
+	// must makes an unconditional Delete fail if the record does not exist.
 	must bool
 	// expired is the revision of an expired record that a Put with the condition store.Absent replaces.
 	expired int64
 }
 
-// newWrite returns a write of these changes. must says that a Delete without a CAS fails when there is no record.
+// newWrite builds a write from changes. If must is set, an unconditional Delete fails if the record does not exist.
 func (s *Store) newWrite(ctx context.Context, must bool, changes ...store.Change) *write {
 	now := s.opts.Now()
 	w := &write{changes: make([]change, len(changes)), now: now.UnixMilli()}
@@ -72,11 +72,11 @@ func (s *Store) newWrite(ctx context.Context, must bool, changes ...store.Change
 	return w
 }
 
-// prepare makes the operation that is sent to etcd.
+// prepare builds the etcd operation for w.
 func (w *write) prepare() {
 	conditions := make([]clientv3.Cmp, 0, 2*len(w.changes)+1)
 	changes := make([]clientv3.Op, 0, 2*len(w.changes))
-	var reads []clientv3.Op // what is there instead, if a condition is not met
+	var reads []clientv3.Op // fetch the current records if a condition fails
 	if w.pinKey != "" {
 		conditions = append(conditions, clientv3.Compare(clientv3.Value(w.pinKey), "=", string(w.pinned)))
 		reads = append(reads, clientv3.OpGet(w.pinKey))
@@ -123,8 +123,8 @@ func isLive(key string, now int64) clientv3.Cmp {
 	return clientv3.Compare(clientv3.Value(key), ">", string(t[:]))
 }
 
-// check compares the condition of c with the record found, which is nil if there is none. It returns nil if the condition is met. If
-// only an expired record was in the way, check returns errExpired, and the write must be prepared and sent again.
+// check evaluates c's condition against found, which is nil for a missing record, and returns nil if it holds. If only
+// an expired record blocks it, check returns errExpired, and the write must be prepared and sent again.
 func (c *change) check(found *mvccpb.KeyValue, now int64) error {
 	live := live(found, now)
 	switch {
@@ -147,8 +147,8 @@ func (c *change) check(found *mvccpb.KeyValue, now int64) error {
 	return nil
 }
 
-// check compares all conditions with the records found. It returns the error of the first one that is not met. errExpired comes last.
-// found gets the key of the record, and its number among those with a condition.
+// check evaluates all conditions and returns the first failure, preferring any other error to errExpired. found is
+// called with each conditional record's index and key.
 func (w *write) check(found func(n int, key string) *mvccpb.KeyValue) error {
 	var result error
 	n := 0
@@ -171,7 +171,7 @@ func (w *write) check(found func(n int, key string) *mvccpb.KeyValue) error {
 	return result
 }
 
-// cacheDeadlines remembers the deadlines of the records that w has written.
+// cacheDeadlines caches the deadlines of the records written by w.
 func (s *Store) cacheDeadlines(w *write) {
 	for i := range w.changes {
 		if c := &w.changes[i]; c.verb == store.Put {
@@ -184,7 +184,8 @@ func (w *write) puts() bool {
 	return slices.ContainsFunc(w.changes, func(c change) bool { return c.verb == store.Put })
 }
 
-// overtakenBy returns the error of c after another write of its record was applied, or nil if c has to be sent to find out.
+// overtakenBy returns the error that c is bound to fail with now that by has changed its record, or nil if only etcd
+// can decide.
 func (c *change) overtakenBy(by *write) error {
 	i := slices.IndexFunc(by.changes, func(other change) bool { return other.key == c.key })
 	switch verb := by.changes[i].verb; {
@@ -196,12 +197,12 @@ func (c *change) overtakenBy(by *write) error {
 	return nil
 }
 
-// indexSpan is the time whose expiring records have one prefix in the index.
+// indexSpan is the width of a bucket in the expiry index.
 const indexSpan = 15 * time.Minute
 
 func span(deadline int64) int64 { return deadline / indexSpan.Milliseconds() }
 
-// indexPrefix returns the beginning of the index entries of all records with about this deadline.
+// indexPrefix returns the key prefix of the index bucket that contains deadline.
 func (s *Store) indexPrefix(deadline int64) string {
 	return s.opts.Prefix + index + string(binary.BigEndian.AppendUint32(nil, uint32(span(deadline))))
 }

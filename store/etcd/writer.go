@@ -8,25 +8,25 @@ import (
 )
 
 const (
-	// maxOps is etcd's default limit for the operations of a transaction. The operations of the largest transaction inside it count too.
-	// A larger write is sent alone.
+	// maxOps is etcd's default limit on operations per transaction, which includes those of the largest nested
+	// transaction. A larger write is sent alone.
 	maxOps = 128
-	// maxBytes is when a batch is large enough: larger ones are not faster.
+	// maxBytes caps the batch size. Larger batches are no faster.
 	maxBytes = 100 << 10
 
 	queueLength = 1024
 )
 
-// writer does all writes of a store. While one proposal is on its way, new writes wait in the queue.
+// writer performs all writes of a store. Writes queue up while a proposal is in flight.
 type writer struct {
 	store    *Store
 	proposer proposer
 
 	batch []*write
-	keys  map[string]*write // by the records that they change
+	keys  map[string]*write // the batch's writes, by record key
 	bytes int
-	most  int // operations of the largest write in the batch
-	// held has the writes that did not fit into the last batch. etcd refuses a proposal that writes a record twice.
+	most  int // operation count of the largest write in the batch
+	// held contains the writes deferred from the last batch. etcd rejects a proposal that writes a key twice.
 	held []*write
 }
 
@@ -34,7 +34,7 @@ func newWriter(s *Store) *writer {
 	return &writer{store: s, proposer: newProposer(s), keys: map[string]*write{}}
 }
 
-// run does writes until the store is closing. The callers of writes that are still queued then get an error.
+// run processes writes until the store is closed, then fails those still queued.
 func (w *writer) run() {
 	for w.gather() {
 		again, err := w.proposer.propose(w.batch, w.bytes)
@@ -49,7 +49,7 @@ func (w *writer) run() {
 	w.store.queue.Close(errClosed)
 }
 
-// gather makes a batch of all waiting writes. It waits for the first one. It returns false if the store is closing.
+// gather blocks until a write is pending, then builds the next batch. It returns false if the store is closing.
 func (w *writer) gather() bool {
 	clear(w.keys)
 	clear(w.batch)
@@ -102,8 +102,8 @@ func (w *writer) add(next *write) bool {
 	return true
 }
 
-// dropOvertaken finishes the held writes that must fail, because the last batch has changed their record. So of many writes that replace
-// the same revision, only one is sent.
+// dropOvertaken fails the held writes whose preconditions the last batch has invalidated. As a result, only one of many
+// writes to the same revision is sent.
 func (w *writer) dropOvertaken() {
 	w.held = slices.DeleteFunc(w.held, func(held *write) bool {
 		for i := range held.changes {
@@ -121,7 +121,7 @@ func (w *writer) dropOvertaken() {
 	})
 }
 
-// refuse fails all waiting writes with the error of the last batch, so none waits much longer than one batch does.
+// refuse fails all pending writes with the last batch's error, so that none waits much longer than one batch.
 func (w *writer) refuse(err error) {
 	batch.Finish(w.held, err)
 	w.held = nil

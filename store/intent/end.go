@@ -9,11 +9,11 @@ import (
 	"klatch/store"
 )
 
-// end ends a transaction, also one of another node: it rolls back an undecided one, and completes one that is decided. If end fails,
-// the intents stay, and the next writer tries again.
+// end resolves a transaction, possibly another node's: it rolls back an undecided one and rolls a committed one
+// forward. On failure the intents remain, and the next writer tries again.
 func (s *Store) end(ctx context.Context, c *commit) {
 	if !c.Done && s.base.Delete(ctx, c.key, c.cas) != nil {
-		return // it may have been decided in the meantime
+		return // it may have committed in the meantime
 	}
 	for _, change := range c.Changes {
 		v, err := s.inspect(ctx, change.Key)
@@ -29,8 +29,9 @@ func (s *Store) end(ctx context.Context, c *commit) {
 	}
 }
 
-// deleteCommit deletes the commit of a transaction that has replaced all its intents. No writer will find it any more, so it tries
-// until it succeeds or the Store is closed. After that, only the commit's own time to live is left.
+// deleteCommit deletes the commit record of a transaction whose intents are all resolved. No writer will come across it
+// again, so deleteCommit retries until it succeeds or the Store is closed. After that, cleanup falls to the record's
+// TTL.
 func (s *Store) deleteCommit(c *commit) {
 	for {
 		err := s.base.Delete(context.WithoutCancel(s.open), c.key, c.cas)
@@ -40,7 +41,7 @@ func (s *Store) deleteCommit(c *commit) {
 	}
 }
 
-// settle replaces an intent by the record that callers see. It returns no error if another writer has done this.
+// settle replaces an intent with the record visible to callers. It is not an error if another writer did so first.
 func (s *Store) settle(ctx context.Context, key proto.Key, v view) (store.CAS, error) {
 	if v = v.current(); !v.exists() {
 		if err := s.base.Delete(ctx, key, v.stored); !changed(err) {
@@ -49,7 +50,7 @@ func (s *Store) settle(ctx context.Context, key proto.Key, v view) (store.CAS, e
 		return 0, nil
 	}
 	value, ttl := wrapped(v.Value), store.Forever
-	if v.CAS != v.stored { // the record has not changed, so it keeps its CAS
+	if v.CAS != v.stored { // an unchanged record keeps its CAS
 		value = proto.Intent{Exists: true, CAS: uint64(v.CAS), Expires: v.expires, Value: v.Value}.Encode()
 	}
 	if !v.expires.IsZero() {
@@ -62,7 +63,7 @@ func (s *Store) settle(ctx context.Context, key proto.Key, v view) (store.CAS, e
 	return cas, err
 }
 
-// wrapped returns the form in which the base store has a value. It is the value itself, unless it looks like an intent.
+// wrapped returns value as stored in the base store: unchanged, unless it could be mistaken for an intent.
 func wrapped(value []byte) []byte {
 	if proto.IsIntent(value) {
 		return proto.Intent{Exists: true, Value: value}.Encode()

@@ -10,7 +10,7 @@ import (
 	"klatch/store"
 )
 
-// optimisticReads is how often GetMany reads all records before it locks them.
+// optimisticReads is the number of lock-free passes that GetMany makes before it locks the records.
 const optimisticReads = 4
 
 // GetMany implements store.Store. If two successive reads of all records find the same revisions, these were current
@@ -50,7 +50,7 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	return records, nil
 }
 
-// readLocked runs a transaction of unconditional checks, and returns the records as they were while it held them all.
+// readLocked runs a transaction of unconditional checks and returns the records as read while all were locked.
 func (t *transaction) readLocked(ctx context.Context) ([]store.Record, error) {
 	if len(t.changes) > maxChanges {
 		return nil, fmt.Errorf("at most %d can be locked", maxChanges)

@@ -1,21 +1,21 @@
-// Package intent adds transactions to a store that can change only one record at a time, such as Couchbase. A transaction runs in
-// four steps:
+// Package intent adds multi-key transactions to a store that offers only single-record atomicity, such as Couchbase. A
+// transaction runs in four steps:
 //
-//  1. It writes a record of its own, the commit, which is undecided.
-//  2. It puts an intent in the place of each of its records. An intent has the old record and the key of the commit.
-//  3. It marks the commit as done, and adds the new records to it. This one write decides the transaction.
-//  4. It replaces the intents by the new records, and deletes the commit.
+//  1. It writes a commit record in the undecided state.
+//  2. It replaces each of its records with an intent, which holds the old record and the key of the commit record.
+//  3. It marks the commit record as done and adds the new records to it. This single write is the commit point.
+//  4. It replaces the intents with the new records and deletes the commit record.
 //
-// A reader that finds an intent reads the commit too. It returns the old record until the commit is done, and the new one from then
-// on. A writer waits until the transaction has ended. If this takes longer than [lockTimeout], the node that runs the transaction has
-// probably died. Then the writer completes the transaction, or rolls it back if it is undecided. So a transaction needs no node to
-// survive, and no clocks that agree.
+// A reader that finds an intent also reads the commit record, and returns the old record before the commit point and
+// the new one after it. A writer waits for the transaction to finish. After [lockTimeout] it assumes that the
+// coordinating node has died, and rolls the transaction forward, or back if it is undecided. The protocol therefore
+// relies neither on any node surviving nor on synchronized clocks.
 //
-// A record that is only checked gets an intent too. So it cannot change before the transaction is decided. It keeps its CAS: see
-// [proto.Intent].
+// Records that are only checked get an intent too, so they cannot change before the transaction is decided. They keep
+// their CAS; see [proto.Intent].
 //
-// What a dead node leaves is put in order by the next write of one of its records. If there is none, it expires with these records. So
-// beside records that are kept forever, it may stay forever.
+// The leftovers of a dead node's transaction are cleaned up by the next write to one of its records. Failing that, they
+// expire with those records, or never if the records have no TTL.
 package intent
 
 import (
@@ -29,8 +29,8 @@ import (
 	"klatch/store"
 )
 
-// Base is a store that can change one record at a time. Its methods and errors are as for [store.Store]. It need not check keys and
-// options. Values may have 20 MiB, which is more than store.MaxValueBytes.
+// Base is a store with single-record atomicity. Its methods and errors match [store.Store], but it need not validate
+// keys or options. Values can reach 20 MiB, which exceeds store.MaxValueBytes.
 type Base interface {
 	Get(ctx context.Context, key proto.Key) (store.Record, error)
 	// GetExpiry also returns when the record expires. The zero time means never.
@@ -39,28 +39,28 @@ type Base interface {
 	Delete(ctx context.Context, key proto.Key, cas store.CAS) error
 }
 
-// Store has the records of a [Base]. All programs that use these records must use them through a Store. Reads, and writes with a
-// condition, cost the same as on the Base, unless they find an intent or a conflict. Writes without a condition read the record first.
+// Store adds transactions to a [Base]. All access to the records must go through a Store. Reads and conditional writes
+// cost the same as on the Base, unless they hit an intent or a conflict. Unconditional writes read the record first.
 type Store struct {
 	base    Base
-	open    context.Context // ends with Close
+	open    context.Context // canceled by Close
 	close   context.CancelFunc
-	running sync.WaitGroup // deletes of commits
+	running sync.WaitGroup // background deleteCommit calls
 
 	mu        sync.Mutex              // guards firstWait
-	firstWait map[proto.Key]time.Time // when a writer has first waited for a transaction, by the key of its commit
+	firstWait map[proto.Key]time.Time // when a writer first blocked on a transaction, by commit key
 }
 
 var _ store.Store = (*Store)(nil)
 
-// New returns a store with transactions. Call Close at the end, and close the Base after it.
+// New returns a transactional store on top of base. Close the Store before closing base.
 func New(base Base) *Store {
 	s := &Store{base: base, firstWait: map[proto.Key]time.Time{}}
 	s.open, s.close = context.WithCancel(context.Background())
 	return s
 }
 
-// Close stops the work in the background. It does not close the Base.
+// Close stops background work. It does not close the Base.
 func (s *Store) Close() {
 	s.close()
 	s.running.Wait()
@@ -83,7 +83,9 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 }
 
 // Put implements store.Store.
-func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (cas store.CAS, err error) {
+func (s *Store) Put(
+	ctx context.Context, key proto.Key, value []byte, opts store.PutOptions,
+) (cas store.CAS, err error) {
 	if err := store.CheckPut(key, value, opts); err != nil {
 		return 0, err
 	}
@@ -124,8 +126,8 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	return err
 }
 
-// replace calls write as soon as no transaction holds the record, if the record meets the condition. It tries again if another
-// writer comes in between.
+// replace waits until the record is unlocked, checks the precondition and calls write. It retries if it loses a race
+// with another writer.
 func (s *Store) replace(ctx context.Context, key proto.Key, condition store.CAS, write func(old view) error) error {
 	for {
 		old, err := s.wait(ctx, key)
@@ -141,7 +143,7 @@ func (s *Store) replace(ctx context.Context, key proto.Key, condition store.CAS,
 	}
 }
 
-// changed reports whether a write failed because the record is not the one that was read.
+// changed reports whether a write failed because the record changed after it was read.
 func changed(err error) bool {
 	return errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrNotFound)
 }

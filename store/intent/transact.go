@@ -15,24 +15,26 @@ import (
 )
 
 const (
-	// undecidedTTL is how long a transaction may be undecided. Then its commit expires, so it can only be rolled back.
+	// undecidedTTL is how long a transaction may stay undecided. After that its commit record expires, and it can only
+	// be rolled back.
 	undecidedTTL = 10 * time.Minute
-	// cleanupTime limits how long a transaction takes to put its records in order after it was decided.
+	// cleanupTime limits the time spent resolving intents once a transaction is decided.
 	cleanupTime = 5 * time.Second
-	// maxChanges limits a transaction, because it should end before other writers time out.
+	// maxChanges limits the transaction size, so that it finishes before other writers time out.
 	maxChanges = 1024
 )
 
-// errInterrupted is returned by a transaction that has met another one, and was rolled back.
+// errInterrupted means that the attempt collided with another transaction and was rolled back.
 var errInterrupted = errors.New("another transaction came in between")
 
-// Transact implements store.Store. All its writes are durable, because a fail-over could otherwise undo a part of them.
+// Transact implements store.Store. All its writes are durable, because a failover could otherwise undo some of them.
 func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
 	if err := store.CheckTransaction(changes); err != nil {
 		return nil, err
 	}
 	if len(changes) > maxChanges {
-		return nil, fmt.Errorf("%w: a transaction of %d records, this store allows %d", store.ErrTooLarge, len(changes), maxChanges)
+		return nil, fmt.Errorf("%w: a transaction of %d records, this store allows %d",
+			store.ErrTooLarge, len(changes), maxChanges)
 	}
 	if len(changes) == 0 {
 		return nil, nil
@@ -44,13 +46,13 @@ func (s *Store) newTransaction(changes []store.Change) *transaction {
 	t := &transaction{Store: s, changes: slices.Clone(changes), order: make([]int, len(changes))}
 	for i := range changes {
 		t.order[i] = i
-		t.changes[i].Value = slices.Clone(changes[i].Value) // a write may still run when the caller changes its slice
+		t.changes[i].Value = slices.Clone(changes[i].Value) // a write may outlive the call
 	}
 	slices.SortFunc(t.order, func(a, b int) int { return cmp.Compare(changes[a].Key.Wire(), changes[b].Key.Wire()) })
 	return t
 }
 
-// run repeats the transaction until no other one interrupts it, or ctx ends.
+// run retries the transaction until it completes without interruption or ctx is done.
 func (t *transaction) run(ctx context.Context) ([]store.CAS, error) {
 	for {
 		written, err := t.try(ctx)
@@ -68,11 +70,11 @@ func (t *transaction) run(ctx context.Context) ([]store.CAS, error) {
 type transaction struct {
 	*Store
 	changes []store.Change
-	order   []int // the indexes of changes, sorted by key
+	order   []int // indexes into changes, sorted by key
 	views   []view
 	commit  *commit
-	// blocking is false for the first attempt, which puts all intents at the same time, and gives up if it meets another transaction.
-	// Later attempts put them in the order of the keys, and wait. So no two transactions wait for each other.
+	// blocking is false for the first attempt, which writes all intents concurrently and aborts on contention. Later
+	// attempts write them in key order and wait, which rules out deadlock.
 	blocking bool
 }
 
@@ -82,7 +84,7 @@ func (t *transaction) try(ctx context.Context) ([]store.CAS, error) {
 		return nil, err
 	}
 	if t.onlyChecks() {
-		// If all records are the same at a second look, the conditions were met at the time between the two.
+		// If a second read finds the same revisions, all conditions held between the two reads.
 		return make([]store.CAS, len(t.changes)), t.check(ctx)
 	}
 	err := t.begin(ctx)
@@ -92,7 +94,7 @@ func (t *transaction) try(ctx context.Context) ([]store.CAS, error) {
 	if err = t.each(!t.blocking, func(i int) error { return t.hold(ctx, i) }); err == nil {
 		err = t.decide(ctx)
 	}
-	// The rest must also happen if the caller has left.
+	// Clean up even if the caller's context is canceled.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
 	defer cancel()
 	switch {
@@ -104,7 +106,7 @@ func (t *transaction) try(ctx context.Context) ([]store.CAS, error) {
 	return nil, err
 }
 
-// each calls do for the index of each change: for all at once, or in the order of the keys until the first error.
+// each calls do with the index of every change, either concurrently or in key order up to the first error.
 func (t *transaction) each(atOnce bool, do func(i int) error) error {
 	if !atOnce {
 		for _, i := range t.order {
@@ -127,8 +129,8 @@ func (t *transaction) each(atOnce bool, do func(i int) error) error {
 	return first
 }
 
-// onlyChecks reports whether the transaction changes nothing, and names a revision of every record. A record that is absent at both
-// looks may have existed between them.
+// onlyChecks reports whether the transaction consists solely of checks for an exact CAS. Checks for absence do not
+// qualify: a record that is absent in both reads may have existed in between.
 func (t *transaction) onlyChecks() bool {
 	return !slices.ContainsFunc(t.changes, func(c store.Change) bool {
 		return c.Verb != store.Check || c.CAS == store.Absent || c.CAS == store.Any
@@ -144,7 +146,7 @@ func (t *transaction) check(ctx context.Context) error {
 	})
 }
 
-// checked returns err, or an error if the record does not meet the condition of its change.
+// checked returns err, or a conflict if record i fails its precondition.
 func (t *transaction) checked(i int, err error) error {
 	if err == nil && t.views[i].check(t.changes[i].CAS) != nil {
 		err = store.ErrConflict
@@ -155,20 +157,22 @@ func (t *transaction) checked(i int, err error) error {
 	return nil
 }
 
-// begin writes the commit, which is undecided.
+// begin writes the undecided commit record.
 func (t *transaction) begin(ctx context.Context) (err error) {
 	t.commit = &commit{key: proto.NewKey(t.changes[0].Key.Tenant, proto.KindCommit, rand.Text())}
 	for _, c := range t.changes {
 		t.commit.Changes = append(t.commit.Changes, proto.CommitChange{Key: c.Key})
 	}
-	t.commit.cas, err = t.base.Put(ctx, t.commit.key, t.commit.Encode(), store.PutOptions{CAS: store.Absent, TTL: undecidedTTL})
+	opts := store.PutOptions{CAS: store.Absent, TTL: undecidedTTL}
+	t.commit.cas, err = t.base.Put(ctx, t.commit.key, t.commit.Encode(), opts)
 	if errors.Is(err, store.ErrAmbiguous) {
-		return errInterrupted // no intent names this commit
+		return errInterrupted // no intent refers to this commit record yet
 	}
 	return err
 }
 
-// hold puts an intent in the place of a record. Each intent is sent once. If it arrives late, its commit is gone, so it changes nothing.
+// hold locks a record by replacing it with an intent. Each intent is sent only once. One that arrives late has no
+// effect, because its commit record is gone by then.
 func (t *transaction) hold(ctx context.Context, i int) error {
 	v, key := &t.views[i], t.changes[i].Key
 	for {
@@ -182,8 +186,11 @@ func (t *transaction) hold(ctx context.Context, i int) error {
 		if v.commit != nil {
 			return errInterrupted
 		}
-		intent := proto.Intent{Commit: t.commit.key, Exists: v.exists(), CAS: uint64(v.CAS), Expires: v.expires, Value: v.Value}
-		stored, err := t.base.Put(ctx, key, intent.Encode(), store.PutOptions{CAS: v.stored, TTL: t.intentTTL(i), Durable: true})
+		intent := proto.Intent{
+			Commit: t.commit.key, Exists: v.exists(), CAS: uint64(v.CAS), Expires: v.expires, Value: v.Value,
+		}
+		opts := store.PutOptions{CAS: v.stored, TTL: t.intentTTL(i), Durable: true}
+		stored, err := t.base.Put(ctx, key, intent.Encode(), opts)
 		switch {
 		case err == nil:
 			v.stored = stored
@@ -203,7 +210,7 @@ func (t *transaction) hold(ctx context.Context, i int) error {
 	}
 }
 
-// intentTTL returns how long an intent must live: longer than the transaction can be undecided, and than the old and the new record.
+// intentTTL returns a TTL that outlasts the undecided transaction as well as the old and the new record.
 func (t *transaction) intentTTL(i int) time.Duration {
 	old, c := t.views[i], t.changes[i]
 	forever := old.exists() && old.expires.IsZero() || c.Verb == store.Put && c.TTL == store.Forever
@@ -213,7 +220,7 @@ func (t *transaction) intentTTL(i int) time.Duration {
 	return max(time.Until(old.expires), c.TTL, 0) + 2*undecidedTTL
 }
 
-// decide marks the commit as done. After ErrAmbiguous, the transaction may be committed, now or later.
+// decide marks the commit record as done. After ErrAmbiguous, the transaction may have committed or may still commit.
 func (t *transaction) decide(ctx context.Context) error {
 	done := t.done()
 	encoded, opts := done.Encode(), store.PutOptions{CAS: t.commit.cas, TTL: t.commitTTL(), Durable: true}
@@ -243,7 +250,7 @@ func (t *transaction) decide(ctx context.Context) error {
 	}
 }
 
-// done returns the commit with all changes.
+// done returns the final commit record, including all changes.
 func (t *transaction) done() proto.Commit {
 	done := proto.Commit{Done: true}
 	for _, c := range t.changes {
@@ -256,7 +263,7 @@ func (t *transaction) done() proto.Commit {
 	return done
 }
 
-// commitTTL returns a time that is longer than all intents live.
+// commitTTL returns a TTL that outlasts all intents.
 func (t *transaction) commitTTL() time.Duration {
 	longest := time.Duration(0)
 	for i := range t.changes {
@@ -269,8 +276,8 @@ func (t *transaction) commitTTL() time.Duration {
 	return longest + undecidedTTL
 }
 
-// complete replaces the intents by the new records, and returns their CAS. If this fails, other writers will do it. The CAS of such a
-// record may be one that it has no more.
+// complete replaces the intents with the new records and returns their CAS values. If it fails for a record, another
+// writer finishes the job, and the CAS returned for that record may be stale.
 func (t *transaction) complete(ctx context.Context) []store.CAS {
 	written := make([]store.CAS, len(t.changes))
 	err := t.each(true, func(i int) error {

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	// lockTimeout is how long a writer waits for the transaction of another writer, which usually takes some milliseconds.
+	// lockTimeout is how long a writer waits for another transaction, which normally takes a few milliseconds.
 	lockTimeout = time.Second
-	// pause is the first time between two looks at a record that a transaction holds. It doubles up to 16 times its value.
+	// pause is the initial interval for polling a locked record. It backs off exponentially to 16 times this value.
 	pause = 2 * time.Millisecond
-	// maxTracked limits how many transactions a Store remembers for lockTimeout.
+	// maxTracked limits the number of transactions that a Store tracks for lockTimeout.
 	maxTracked = 1000
 )
 
-// view is a record as callers see it. Its CAS is store.Absent if there is none.
+// view is a record as callers see it. Its CAS is store.Absent if the record does not exist.
 type view struct {
 	store.Record
 	expires time.Time // zero means never
-	stored  store.CAS // of what the base store has under the key, or store.Absent
-	held    proto.Key // the commit that the intent under the key names, if there is one
-	commit  *commit   // nil if there is no commit, so that the record is free
+	stored  store.CAS // CAS in the base store, or store.Absent
+	held    proto.Key // commit key of the record's intent, if any
+	commit  *commit   // nil if the record is unlocked
 }
 
-// commit is the record of a transaction, as it was read or written.
+// commit is a transaction's commit record, as last read or written.
 type commit struct {
 	proto.Commit
 	key proto.Key
@@ -50,7 +50,7 @@ func (v view) check(condition store.CAS) error {
 	}
 }
 
-// after returns the view after a change of a transaction.
+// after returns the view with change c applied.
 func (v view) after(c proto.CommitChange) view {
 	switch store.Verb(c.Verb) {
 	case store.Put:
@@ -61,9 +61,9 @@ func (v view) after(c proto.CommitChange) view {
 	return v
 }
 
-// inspect reads a record. If it finds an intent, it also reads the commit.
+// inspect reads a record and, if it finds an intent, the corresponding commit record.
 func (s *Store) inspect(ctx context.Context, key proto.Key) (view, error) {
-	var last store.CAS // of an intent without a commit
+	var last store.CAS // CAS of an intent whose commit record was missing
 	for {
 		record, expires, err := s.base.GetExpiry(ctx, key)
 		if errors.Is(err, store.ErrNotFound) {
@@ -88,7 +88,7 @@ func (s *Store) inspect(ctx context.Context, key proto.Key) (view, error) {
 		case !errors.Is(err, store.ErrNotFound):
 			return v, err
 		}
-		// The transaction was rolled back, or has just ended. In the second case, the intent is gone too.
+		// The transaction was rolled back or has just finished, in which case the intent is gone too.
 		last = v.stored
 	}
 }
@@ -105,7 +105,7 @@ func (v view) before(i proto.Intent) view {
 	return v
 }
 
-// decided returns the view after the transaction, if its commit is done.
+// decided applies the transaction's change to the view if the transaction has committed.
 func (v view) decided(key proto.Key) view {
 	if v.commit.Done {
 		for _, c := range v.commit.Changes {
@@ -117,7 +117,7 @@ func (v view) decided(key proto.Key) view {
 	return v
 }
 
-// current returns the view without a record that has expired. An intent may live longer than the record in it.
+// current treats an expired record as absent. An intent may outlive the record it wraps.
 func (v view) current() view {
 	if v.exists() && !v.expires.IsZero() && !v.expires.After(time.Now()) {
 		v.Record = store.Record{CAS: store.Absent}
@@ -125,7 +125,7 @@ func (v view) current() view {
 	return v
 }
 
-// find reads the commit of a transaction.
+// find reads a commit record.
 func (s *Store) find(ctx context.Context, key proto.Key) (*commit, error) {
 	record, err := s.base.Get(ctx, key)
 	if err != nil {
@@ -138,7 +138,8 @@ func (s *Store) find(ctx context.Context, key proto.Key) (*commit, error) {
 	return c, nil
 }
 
-// wait returns the record as soon as no transaction holds it. It ends a transaction that takes longer than lockTimeout.
+// wait blocks until the record is unlocked and returns it. It resolves a transaction that holds the record for longer
+// than lockTimeout.
 func (s *Store) wait(ctx context.Context, key proto.Key) (view, error) {
 	for polls := 0; ; polls++ {
 		v, err := s.inspect(ctx, key)
@@ -154,7 +155,8 @@ func (s *Store) wait(ctx context.Context, key proto.Key) (view, error) {
 	}
 }
 
-// waitedFor returns how long ago a writer of this Store has first waited for a transaction. The writer may have given up since.
+// waitedFor returns the time since any writer of this Store first blocked on the transaction, even if that writer has
+// since given up.
 func (s *Store) waitedFor(commit proto.Key) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()

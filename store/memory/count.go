@@ -20,7 +20,8 @@ func (s *Store) Count(ctx context.Context, prefix proto.Key) (count int, err err
 	}
 	now := s.now()
 	for key, e := range s.records {
-		if key.Tenant == prefix.Tenant && key.Kind == prefix.Kind && strings.HasPrefix(key.ID, prefix.ID) && e.live(now) {
+		if key.Tenant == prefix.Tenant && key.Kind == prefix.Kind &&
+			strings.HasPrefix(key.ID, prefix.ID) && e.live(now) {
 			count++
 		}
 	}

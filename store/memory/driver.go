@@ -16,7 +16,7 @@ func parse(url string) (store.Connector, error) {
 	return connector{}, nil
 }
 
-// connector opens a new, empty store at each call of Open.
+// connector creates a new, empty store on every Open.
 type connector struct{}
 
 var _ store.LocalConnector = connector{}

@@ -8,8 +8,8 @@ import (
 // notQueued is the index of an entry that is not in the heap.
 const notQueued = -1
 
-// expiries is a heap of all entries with a time of expiry. The entry that expires next is the first. Each entry knows its index
-// in the heap, so a new write of the record moves the entry and does not add a second one.
+// expiries is a min-heap of the entries that have a TTL, ordered by expiry time. Each entry tracks its index, so that
+// overwriting a record moves its entry instead of adding a duplicate.
 type expiries []*entry
 
 func (q expiries) Len() int           { return len(q) }
@@ -37,7 +37,7 @@ func (q *expiries) Pop() any {
 	return e
 }
 
-// set moves e to the right place in the heap after its time of expiry has changed.
+// set restores the heap order after e's expiry time has changed.
 func (q *expiries) set(e *entry) {
 	switch {
 	case e.expires.IsZero():
@@ -55,11 +55,12 @@ func (q *expiries) drop(e *entry) {
 	}
 }
 
-// collectAtOnce is the maximum number of expired records that one write removes. A write adds at most one record. So the number
-// of expired records cannot grow without limit.
+// collectAtOnce is the maximum number of expired records removed per write. A write adds at most one record, so expired
+// records cannot accumulate without bound.
 const collectAtOnce = 4
 
-// collect removes a few expired records. Each write calls it, so the store needs no goroutine for this. The caller holds mu.
+// collect removes a few expired records. Every write calls it, so no background goroutine is needed. The caller holds
+// mu.
 func (s *Store) collect(now time.Time) {
 	for range collectAtOnce {
 		if len(s.expiries) == 0 || s.expiries[0].live(now) {
@@ -69,7 +70,7 @@ func (s *Store) collect(now time.Time) {
 	}
 }
 
-// remove removes e. The caller holds mu.
+// remove deletes e from the map and the heap. The caller holds mu.
 func (s *Store) remove(e *entry) {
 	s.expiries.drop(e)
 	delete(s.records, e.key)

@@ -1,5 +1,5 @@
-// Package memory is the store driver for memory: URLs. It keeps the records in the memory of this process, for tests and single
-// nodes. The records are lost when the store is closed.
+// Package memory is the store driver for memory: URLs. It is an in-process store for tests and single nodes. Its
+// records are lost when it is closed.
 package memory
 
 import (
@@ -21,7 +21,7 @@ var (
 
 // Options configure a Store. The zero value is usable.
 type Options struct {
-	// Now is the clock that decides which records have expired. The default is time.Now.
+	// Now is the clock used for record expiry. The default is time.Now.
 	Now func() time.Time
 }
 
@@ -32,16 +32,16 @@ type Store struct {
 	mu       sync.RWMutex // guards the rest
 	records  map[proto.Key]*entry
 	expiries expiries
-	last     store.CAS // the last CAS of any key, so that no key gets a CAS twice
+	last     store.CAS // last CAS issued; shared by all keys so that none is reused
 	closed   bool
 }
 
-// entry is one record. A write replaces the slice value and never changes its bytes, so readers can use the slice without a lock.
+// entry is one record. Writes replace the value slice and never mutate it, so readers can use it without the lock.
 type entry struct {
 	key     proto.Key
 	value   []byte
 	cas     store.CAS
-	expires time.Time // zero for a record that is kept forever
+	expires time.Time // zero means no expiry
 	index   int       // position in the heap expiries, or notQueued
 }
 
@@ -132,8 +132,9 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 func (s *Store) write(key proto.Key, value []byte, ttl time.Duration, now time.Time) store.CAS {
 	e := s.records[key] // it may have expired
 	if e == nil {
-		// Clone the strings of the key: they may be small parts of a large buffer, which would then stay in memory.
-		e = &entry{key: proto.Key{Tenant: strings.Clone(key.Tenant), Kind: key.Kind, ID: strings.Clone(key.ID)}, index: notQueued}
+		// Clone the key's strings, which might otherwise pin a much larger buffer.
+		key := proto.Key{Tenant: strings.Clone(key.Tenant), Kind: key.Kind, ID: strings.Clone(key.ID)}
+		e = &entry{key: key, index: notQueued}
 		s.records[e.key] = e
 	}
 	s.last++
@@ -167,7 +168,7 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	return nil
 }
 
-// List implements store.Lister. It visits the records as they were at the time of the call.
+// List implements store.Lister. It visits a snapshot taken at the time of the call.
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
 	if prefix.Tenant == "" || prefix.Kind == 0 {
 		return fmt.Errorf("%w: list %s: the prefix lacks a tenant or a kind", store.ErrInvalid, prefix)
@@ -206,7 +207,7 @@ func (s *Store) copyEntries(ctx context.Context, matches func(proto.Key) bool) (
 	return found, nil
 }
 
-// usable returns an error if the store is closed or ctx has ended. The caller holds mu.
+// usable returns an error if the store is closed or ctx is done. The caller holds mu.
 func (s *Store) usable(ctx context.Context) error {
 	if s.closed {
 		return fmt.Errorf("%w: closed", store.ErrUnavailable)
@@ -239,6 +240,6 @@ func (s *Store) find(key proto.Key) *entry {
 }
 
 func (e *entry) record() store.Record {
-	// An empty value is an empty slice, not nil. All drivers do this.
+	// As in all drivers, an empty value is a non-nil slice.
 	return store.Record{Value: append(make([]byte, 0, len(e.value)), e.value...), CAS: e.cas}
 }

@@ -15,8 +15,8 @@ import (
 // dialer prepares the connections of a store.
 type dialer struct {
 	config *pgx.ConnConfig
-	// pooler is true if a connection pooler such as PgBouncer is between klatch and PostgreSQL. In its transaction mode, prepared
-	// statements may be on another server connection.
+	// pooler is true if connections go through a pooler such as PgBouncer. In transaction mode, a prepared statement
+	// may live on a different server connection.
 	pooler  atomic.Bool
 	lineage lineage
 }
@@ -27,7 +27,7 @@ func (d *dialer) configure(config *pgxpool.Config) {
 	config.BeforeConnect = d.newSession
 	config.AfterConnect = d.prepare
 	config.BeforeClose = func(conn *pgx.Conn) {
-		// If the server does not answer, pgx would wait for up to 15 s, and the pool could not use the place of the connection.
+		// If the server is unresponsive, pgx would otherwise wait up to 15 s and tie up the pool slot.
 		if conn.IsClosed() {
 			sessionOf(conn.PgConn()).hangUp()
 		}
@@ -35,22 +35,22 @@ func (d *dialer) configure(config *pgxpool.Config) {
 	config.PingTimeout = config.ConnConfig.ConnectTimeout / 2
 }
 
-// session is what klatch knows about a connection and its server.
+// session is the driver's per-connection state.
 type session struct {
-	// hangUp closes the network connections of the session, also those over which pgx cancels statements.
+	// hangUp closes the session's network connections, including those that pgx opens for cancel requests.
 	hangUp context.CancelFunc
-	// ahead is how far the clock of the server is ahead of the clock of this machine.
+	// ahead is the offset of the server's clock from the local clock.
 	ahead time.Duration
 	// end is the last statement of every transaction. It returns a position and confirm.
 	end string
-	// writing is true from the start of a transaction until it has ended without a broken connection. pgx cannot send a cancel
-	// request meanwhile, which would make a commit visible that no standby has. lock_timeout ends all other waits.
+	// writing is true from the start of a transaction until it ends with the connection intact. It blocks pgx's cancel
+	// requests, which could expose a commit that no standby has. All other waits are bounded by lock_timeout.
 	writing atomic.Bool
-	// unconfirmed is set when the server says that a commit has not waited for a standby as it should.
+	// unconfirmed is set when the server warns that a commit skipped its wait for a standby.
 	unconfirmed bool
 }
 
-// newSession gives a new connection its session.
+// newSession attaches a session to a new connection.
 func (d *dialer) newSession(_ context.Context, config *pgx.ConnConfig) error {
 	if d.pooler.Load() {
 		config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
@@ -82,14 +82,15 @@ func sessionOf(conn *pgconn.PgConn) *session {
 	return s
 }
 
-// errPooler is the error of the first connection through a pooler. Further connections get along with it.
+// errPooler fails the first connection made through a pooler. Later connections are configured to cope with it.
 var errPooler = errors.New("a connection pooler was found")
 
 const inspect = `SELECT pg_backend_pid(), clock_timestamp(),
-	has_table_privilege(t, 'SELECT') AND has_table_privilege(t, 'INSERT') AND has_table_privilege(t, 'UPDATE') AND has_table_privilege(t, 'DELETE')
+	has_table_privilege(t, 'SELECT') AND has_table_privilege(t, 'INSERT')
+	AND has_table_privilege(t, 'UPDATE') AND has_table_privilege(t, 'DELETE')
 	FROM to_regclass('klatch.records') t`
 
-// prepare looks at the server of a new connection, and creates the table if it does not exist.
+// prepare inspects the server behind a new connection and creates the table if it does not exist.
 func (d *dialer) prepare(ctx context.Context, conn *pgx.Conn) error {
 	var (
 		pid     uint32
@@ -113,20 +114,21 @@ func (d *dialer) prepare(ctx context.Context, conn *pgx.Conn) error {
 	case allowed == nil:
 		return createTable(ctx, conn)
 	case !*allowed:
-		return &operatorError{"run this as an administrator: GRANT SELECT, INSERT, UPDATE, DELETE ON klatch.records TO " + pgx.Identifier{d.config.User}.Sanitize(),
+		return &operatorError{"run this as an administrator: " +
+			"GRANT SELECT, INSERT, UPDATE, DELETE ON klatch.records TO " + pgx.Identifier{d.config.User}.Sanitize(),
 			errors.New("the user may not use the table")}
 	}
 	return nil
 }
 
-// noticed looks for the warning that a commit is not on a standby, because an administrator has cancelled the wait for it.
+// noticed watches for the warning that a commit was not replicated because an administrator canceled the wait.
 func noticed(conn *pgconn.PgConn, notice *pgconn.Notice) {
 	if s := sessionOf(conn); s != nil && notice.Routine == "SyncRepWaitForLSN" {
 		s.unconfirmed = true
 	}
 }
 
-// acquire returns a free connection of the pool, or an error that says that nothing was sent.
+// acquire takes a connection from the pool. An error means that nothing was sent.
 func (d *dialer) acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn, error) {
 	conn, err := pool.Acquire(ctx)
 	if errors.Is(err, errPooler) {
@@ -138,10 +140,10 @@ func (d *dialer) acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn
 	return conn, nil
 }
 
-// connect opens a connection outside of the pools.
+// connect opens an unpooled connection.
 func (d *dialer) connect(ctx context.Context) (*pgx.Conn, error) {
 	config := d.config.Copy()
-	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe // it works with a pooler too
+	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe // also works through a pooler
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, notConnected(config, err)

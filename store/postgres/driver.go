@@ -18,10 +18,11 @@ func init() {
 	store.Register("postgresql", parse)
 }
 
-// whereCredentials tells an operator where to set the user and the password of the store.
-const whereCredentials = "set KLATCH_STORE_USER, and KLATCH_STORE_PASSWORD or KLATCH_STORE_PASSWORD_FILE; in a Go program set klatch.Config.Store to postgres://USER:PASSWORD@HOST/DATABASE"
+// whereCredentials explains how to configure the store credentials.
+const whereCredentials = "set KLATCH_STORE_USER, and KLATCH_STORE_PASSWORD or KLATCH_STORE_PASSWORD_FILE; " +
+	"in a Go program set klatch.Config.Store to postgres://USER:PASSWORD@HOST/DATABASE"
 
-// connector opens the store of one URL.
+// connector opens the store identified by a URL.
 type connector struct {
 	url     string // without a password
 	config  *pgxpool.Config
@@ -30,13 +31,14 @@ type connector struct {
 
 var _ store.Connector = (*connector)(nil)
 
-// parse reads postgres://USER@HOST:PORT,…/DATABASE?…, with the parameters of libpq and pgxpool. The parameter timeout is
-// klatch's own.
+// parse parses postgres://USER@HOST:PORT,…/DATABASE?…. It accepts the libpq and pgxpool parameters, plus klatch's own
+// timeout.
 func parse(url string) (store.Connector, error) {
 	_, rest, _ := strings.Cut(url, "://")
 	login, _, hasLogin := strings.Cut(rest, "@")
 	if hasLogin && strings.Contains(login, ":") || strings.Contains(strings.ToLower(rest), "password=") {
-		return nil, fmt.Errorf("%w: the URL must not hold a password, which logs and process lists would show: %s", store.ErrInvalid, whereCredentials)
+		return nil, fmt.Errorf("%w: the URL must not hold a password, which logs and process lists would show: %s",
+			store.ErrInvalid, whereCredentials)
 	}
 	if rest == "" {
 		return nil, fmt.Errorf("%w: use postgres://HOST/DATABASE", store.ErrInvalid) // the text may be a password
@@ -50,10 +52,11 @@ func parse(url string) (store.Connector, error) {
 	if text, given := parameters["timeout"]; given {
 		delete(parameters, "timeout")
 		if c.timeout, err = time.ParseDuration(text); err != nil || c.timeout < minTimeout || c.timeout > maxTimeout {
-			return nil, fmt.Errorf("%w: timeout=%s: use a duration from %s to %s", store.ErrInvalid, text, minTimeout, maxTimeout)
+			return nil, fmt.Errorf("%w: timeout=%s: use a duration from %s to %s",
+				store.ErrInvalid, text, minTimeout, maxTimeout)
 		}
 	}
-	// A standby may lack the last changes. So klatch also reads from the server that takes writes, even if the URL says otherwise.
+	// A standby may lag, so reads also go to the primary, whatever the URL says.
 	config.ConnConfig.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	if config.ConnConfig.ConnectTimeout == 0 {
 		config.ConnConfig.ConnectTimeout = defaultTimeout

@@ -11,24 +11,27 @@ import (
 	"klatch/store"
 )
 
-// PostgreSQL commits locally and then waits for its synchronous standbys. The transaction is invisible during the wait. If the wait
-// is cancelled, the backend is terminated or the server restarts, it becomes visible although no standby has it. So:
+// PostgreSQL commits locally and then waits for its synchronous standbys. The transaction is invisible during the wait,
+// but if the wait is canceled, the backend is terminated or the server restarts, it becomes visible without having been
+// replicated. The driver deals with this in three ways:
 //
-//   - The driver never cancels a write (see session.writing), so its own timeouts expose no such data.
-//   - Every transaction waits for the standbys, even if it changes nothing (see confirm). WAL is replicated in order, so this
-//     confirms all that was visible before.
-//   - While an abandoned commit still waits, writes are refused (see checkStandby). Otherwise they would use up the connections.
+//   - It never cancels a write (see session.writing), so its own timeouts expose no such data.
+//   - Every transaction waits for the standbys, even if it changes nothing (see confirm). WAL is replicated in order,
+//     so this confirms everything that was visible before.
+//   - While an abandoned commit is still waiting, writes are rejected (see checkStandby). Otherwise they would exhaust
+//     the connections.
 
 var _ store.Confirmer = (*Store)(nil)
 
 // confirm ends every transaction. A commit waits for standbys only if the transaction has written WAL, which the
 // message does without touching a table.
-const confirm = `CASE WHEN current_setting('synchronous_standby_names') <> '' THEN pg_logical_emit_message(true, 'klatch', '') END IS NULL`
+const confirm = `CASE WHEN current_setting('synchronous_standby_names') <> '' ` +
+	`THEN pg_logical_emit_message(true, 'klatch', '') END IS NULL`
 
 // isRelaxed is true if commits do not wait for standbys by default. The server, the database or the role may set this at any time.
 const isRelaxed = `current_setting('synchronous_commit') IN ('off', 'local')`
 
-// Barrier implements store.Confirmer. The barrier is a durable write without a statement. Concurrent barriers share one commit.
+// Barrier implements store.Confirmer. The barrier is an empty durable write. Concurrent barriers share one commit.
 func (s *Store) Barrier() store.Barrier {
 	before := s.dialer.lineage.get()
 	return func(ctx context.Context) error {
@@ -47,8 +50,8 @@ func (s *Store) Barrier() store.Barrier {
 const isStalled = `EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND usename = session_user
 	AND coalesce(query_start < clock_timestamp() - $1::bigint * interval '1 microsecond', true))`
 
-// checkStandby returns an error if a transaction must not be sent, because it would wait for a standby that does not respond. It
-// queries the server only after an ambiguous write.
+// checkStandby returns an error if a transaction would block on an unresponsive standby. It queries the server only
+// after an ambiguous write.
 func (s *Store) checkStandby(ctx context.Context, conn *pgxpool.Conn, durable bool) error {
 	if !s.maybeStalled.Load() {
 		return nil
@@ -90,7 +93,8 @@ func (s *Store) Describe(ctx context.Context) string {
 	case stalled, connected == 0:
 		return where + "No synchronous standby confirms changes now, so writes that need one fail."
 	case relaxed:
-		return where + "A standby confirms only logins, logouts, deletes and locks (synchronous_commit is off or local), " +
+		return where + "A standby confirms only logins, logouts, deletes and locks " +
+			"(synchronous_commit is off or local), " +
 			"so the loss of the server can lose other changes."
 	}
 	return where + "Changes are confirmed by a standby, so one server may fail."

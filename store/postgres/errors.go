@@ -12,9 +12,9 @@ import (
 	"klatch/store"
 )
 
-// Codes of errors that the server returns.
+// SQLSTATE codes and classes.
 const (
-	codeDivisionByZero     = "22012" // a condition that a statement checks by a division
+	codeDivisionByZero     = "22012" // raised deliberately when a precondition fails
 	codeWrongPassword      = "28P01"
 	codeReadOnly           = "25006"
 	codeNoDatabase         = "3D000"
@@ -30,9 +30,9 @@ const (
 
 var (
 	errClosed = fmt.Errorf("%w: closed", store.ErrUnavailable)
-	// errLate is the error of a transaction that has reached the server after its deadline, by the clock of the server.
+	// errLate means that a transaction reached the server after its deadline, according to the server's clock.
 	errLate = errors.New("the server has received the write too late, or its clock has changed")
-	// errUnconfirmed is the error of a commit that is on the primary alone, although it should also be on a standby.
+	// errUnconfirmed means that a commit is on the primary but was not acknowledged by a standby.
 	errUnconfirmed = fmt.Errorf("%w: the wait for a standby was cancelled", store.ErrAmbiguous)
 	errNoStandby   = &store.RefusedError{
 		Reason: "no synchronous standby of PostgreSQL confirms commits: start or reconnect the standby, " +
@@ -49,16 +49,17 @@ func unavailable(err error) error {
 	return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
 }
 
-// code returns the code of an error that the server has returned, or "". After an error of severity FATAL the server closes the
-// connection, and does not promise that the transaction was rolled back.
+// code returns the SQLSTATE of a server error, or "". FATAL errors also yield "", because the server then closes the
+// connection without guaranteeing a rollback.
 func code(err error) string {
-	if refusal := new(pgconn.PgError); errors.As(err, &refusal) && refusal.Severity != "FATAL" && refusal.SeverityUnlocalized != "FATAL" {
+	refusal := new(pgconn.PgError)
+	if errors.As(err, &refusal) && refusal.Severity != "FATAL" && refusal.SeverityUnlocalized != "FATAL" {
 		return refusal.Code
 	}
 	return ""
 }
 
-// writeFailed turns the error of a batch that was sent into an error of package store.
+// writeFailed maps the error of a batch that was sent to a store error.
 func writeFailed(err error) error {
 	switch {
 	case errors.Is(err, errUnconfirmed), errors.Is(err, store.ErrReplaced):
@@ -71,7 +72,7 @@ func writeFailed(err error) error {
 	return fmt.Errorf("%w: %w", store.ErrAmbiguous, err)
 }
 
-// repeatable reports whether the server has rolled a batch back because of other transactions. The batch may then be sent again.
+// repeatable reports whether the server rolled a batch back because of contention, in which case it is safe to retry.
 func repeatable(err error) bool {
 	switch code(err) {
 	case codeSerialization, codeDeadlock, codeLockTimeout:
@@ -80,7 +81,7 @@ func repeatable(err error) bool {
 	return false
 }
 
-// operatorError says what an operator has to correct before the store can be used.
+// operatorError describes a misconfiguration that an operator must fix before the store can be used.
 type operatorError struct {
 	advice string
 	cause  error
@@ -89,14 +90,16 @@ type operatorError struct {
 func (e *operatorError) Error() string { return fmt.Sprintf("%s (%v)", e.advice, e.cause) }
 func (e *operatorError) Unwrap() error { return e.cause }
 
-// notConnected returns the error of an operation that has no connection. It wraps an operatorError if only an operator can help.
+// notConnected wraps a connection error, adding an operatorError if the cause is a misconfiguration.
 func notConnected(conn *pgx.ConnConfig, err error) error {
 	refusal := new(pgconn.PgError)
 	switch {
 	case errors.As(err, new(*operatorError)):
 		return unavailable(err)
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return unavailable(&operatorError{"this machine does not trust the certificate of the server: name the server in the URL as its certificate does, and the file of its authority with sslrootcert=FILE", err})
+		return unavailable(&operatorError{"this machine does not trust the certificate of the server: " +
+			"name the server in the URL as its certificate does, " +
+			"and the file of its authority with sslrootcert=FILE", err})
 	case !errors.As(err, &refusal):
 		return unavailable(err)
 	}
@@ -109,9 +112,11 @@ func notConnected(conn *pgx.ConnConfig, err error) error {
 	case strings.HasPrefix(refusal.Code, classAuthorization):
 		advice = "the server does not let this user in: see its file pg_hba.conf, and " + whereCredentials
 	case refusal.Code == codeNoDatabase:
-		advice = fmt.Sprintf("the database does not exist: run this as an administrator: CREATE DATABASE %s OWNER %s", database, user)
+		advice = fmt.Sprintf("the database does not exist: run this as an administrator: CREATE DATABASE %s OWNER %s",
+			database, user)
 	case refusal.Code == codePermission:
-		advice = fmt.Sprintf("the user may not create the table: run this in the database %s as an administrator: CREATE SCHEMA IF NOT EXISTS klatch; GRANT USAGE, CREATE ON SCHEMA klatch TO %s",
+		advice = fmt.Sprintf("the user may not create the table: run this in the database %s as an administrator: "+
+			"CREATE SCHEMA IF NOT EXISTS klatch; GRANT USAGE, CREATE ON SCHEMA klatch TO %s",
 			database, user)
 	case strings.HasPrefix(refusal.Code, classSyntaxOrUndefined):
 		advice = "klatch needs PostgreSQL 14 or newer, and only parameters in the URL that this server knows"

@@ -15,7 +15,7 @@ var _ store.LineageReporter = (*Store)(nil)
 // Lineage implements store.LineageReporter.
 func (s *Store) Lineage() store.Lineage { return s.dialer.lineage.get() }
 
-// These are the columns of a position. Some managed services, such as Aurora, refuse the functions for the WAL.
+// The columns that make up a position. Some managed services, such as Aurora, do not support the WAL functions.
 const (
 	positionColumns = `pg_postmaster_start_time(), coalesce(pg_last_wal_replay_lsn() - '0/0', 0)::bigint,
 		(pg_current_wal_insert_lsn() - '0/0')::bigint`
@@ -34,7 +34,7 @@ type incarnation struct {
 	recovered int64 // LSN at which promotion or crash recovery ended; 0 after a clean start
 }
 
-// scan reads the columns of a position, and ignores the given number of further ones.
+// scan reads the position columns and skips the given number of further ones.
 func (p *position) scan(row pgx.Row, further int) error {
 	var started time.Time
 	err := row.Scan(append([]any{&started, &p.recovered, &p.lsn}, make([]any, further)...)...)
@@ -56,16 +56,16 @@ func (l *lineage) locate(ctx context.Context, conn *pgx.Conn) (columns string, e
 	return columns, err
 }
 
-// lineage notices when the primary restarts or fails over. Connections do not show this, because a pooler keeps them open. So every
-// transaction reports its position. It is safe for concurrent use.
+// lineage detects restarts and failovers of the primary. A pooler hides these by keeping connections open, so every
+// transaction reports its position instead. It is safe for concurrent use.
 type lineage struct {
-	mu                sync.Mutex // guards all below
+	mu                sync.Mutex // guards the fields below
 	current, previous incarnation
-	acknowledged      int64 // the WAL of current must reach this LSN to have all acknowledged writes
+	acknowledged      int64 // LSN that covers all writes acknowledged by current
 	counts            store.Lineage
 }
 
-// observe records a response of the server. committed is true if the position is the end of an acknowledged write.
+// observe records a position reported by the server. committed is true if it marks the end of an acknowledged write.
 func (l *lineage) observe(at position, committed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

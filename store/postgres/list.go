@@ -19,20 +19,21 @@ var (
 )
 
 const (
-	// pageBytes limits a page of List. A page has at least one record.
+	// pageBytes limits the size of a List page. A page always holds at least one record.
 	pageBytes = 4 << 20
 
-	// selectPage reads the next records. PostgreSQL knows the sizes of the values without reading them.
+	// selectPage reads the next page. octet_length does not need to fetch the values.
 	selectPage = `SELECT key, cas, value FROM (
 		SELECT key, cas, value, sum(octet_length(value)) OVER (ORDER BY key) - octet_length(value) AS before FROM (
-			SELECT key, cas, value FROM klatch.records WHERE key >= $1 AND key < $2 AND ` + live + ` ORDER BY key LIMIT 256) page
+			SELECT key, cas, value FROM klatch.records WHERE key >= $1 AND key < $2 AND ` + live + `
+			ORDER BY key LIMIT 256) page
 		) sized WHERE before < $3 ORDER BY key`
 
 	selectAll = `SELECT key, expires, value FROM klatch.records WHERE ` + live
 )
 
-// List implements store.Lister. It visits the records in the order of their keys. It reads one page after another, so it may miss
-// records that are written during the call.
+// List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent
+// writes.
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
 	if prefix.Tenant == "" || prefix.Kind == 0 {
 		return fmt.Errorf("%w: list %s: the prefix lacks a tenant or a kind", store.ErrInvalid, prefix)
@@ -59,8 +60,9 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 			return nil
 		}
 		for _, l := range page {
-			// visit may use the store, because no connection is in use here.
-			if err := visit(proto.Key{Tenant: prefix.Tenant, Kind: prefix.Kind, ID: string(l.wire[idAt:])}, l.record); err != nil {
+			// No connection is held here, so visit may use the store.
+			key := proto.Key{Tenant: prefix.Tenant, Kind: prefix.Kind, ID: string(l.wire[idAt:])}
+			if err := visit(key, l.record); err != nil {
 				return err
 			}
 		}
@@ -68,8 +70,8 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 	}
 }
 
-// successor returns the first key that comes after all keys with this prefix. The prefix of a key has a slash, so it has a byte that can
-// be increased.
+// successor returns the smallest key greater than all keys with this prefix. A key prefix contains a slash, so there is
+// always a byte to increment.
 func successor(prefix []byte) []byte {
 	next := bytes.TrimRight(prefix, "\xff")
 	next = bytes.Clone(next)
@@ -77,8 +79,8 @@ func successor(prefix []byte) []byte {
 	return next
 }
 
-// Snapshot implements store.Snapshotter. One statement reads everything, on a connection of its own, so that other readers do not wait.
-// Until it returns, PostgreSQL cannot remove older versions of records.
+// Snapshot implements store.Snapshotter. It runs a single statement on a dedicated connection, so it does not block
+// other readers. PostgreSQL cannot vacuum old row versions until it returns.
 func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) (err error) {
 	if err := s.usable(ctx); err != nil {
 		return err
@@ -92,7 +94,7 @@ func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time
 	if err != nil {
 		return unavailable(err)
 	}
-	// Do not close rows before the end: this would read the rest of the table. It is enough to close the connection.
+	// Closing rows early would read the rest of the table. Closing the connection is enough.
 	for rows.Next() {
 		var wire, value []byte
 		var expires *time.Time

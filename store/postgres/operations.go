@@ -54,7 +54,7 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	return records, nil
 }
 
-// scan reads the columns cas and value, after the given others.
+// scan reads the cas and value columns, which follow the others.
 func scan(rows pgx.Rows, rec *store.Record, others ...any) error {
 	var cas int64
 	err := rows.Scan(append(others, &cas, &rec.Value)...)
@@ -85,7 +85,7 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	return nil
 }
 
-// query calls visit for each row of a result. size is the number of bytes that the result may have.
+// query calls visit for each result row. size is the maximum result size in bytes, which extends the timeout.
 func (s *Store) query(ctx context.Context, size int, visit func(pgx.Rows) error, sql string, args ...any) error {
 	if err := s.usable(ctx); err != nil {
 		return err
@@ -113,8 +113,8 @@ func (s *Store) query(ctx context.Context, size int, visit func(pgx.Rows) error,
 	return nil
 }
 
-// usable returns an error if the store is closed or ctx has ended. Call it before a select: if several cases are ready, select may
-// choose any of them.
+// usable returns an error if the store is closed or ctx is done. Call it before a select, which chooses at random among
+// ready cases.
 func (s *Store) usable(ctx context.Context) error {
 	select {
 	case <-s.closing:

@@ -8,16 +8,16 @@ import (
 	"klatch/store"
 )
 
-// A pinned transaction holds a shared advisory lock from its check until its commit, and a write of a store's ID takes
-// the lock exclusively. Unlike FOR SHARE, this writes nothing to a row that all transactions use. The check is a
-// statement of its own, because a statement does not see what was committed while it waited for a lock.
+// A pinned transaction holds a shared advisory lock from its check until it commits; a write to the store ID takes the
+// lock exclusively. Unlike FOR SHARE, this avoids writing to a row that all transactions use. The check is a separate
+// statement, because a statement does not see what was committed while it waited for a lock.
 const (
 	lockIDShared    = `SELECT pg_advisory_xact_lock_shared(` + lockNumber + `, 1)`
 	lockIDExclusive = `SELECT pg_advisory_xact_lock(` + lockNumber + `, 1)`
 	checkPin        = `SELECT 1 / count(*) FROM klatch.records WHERE key = $1 AND value = $2`
 )
 
-// pinError is the error of a transaction that was rolled back because of one pin.
+// pinError identifies the pin that caused a transaction to roll back.
 type pinError struct{ pin store.Pin }
 
 func (pinError) Error() string { return store.ErrReplaced.Error() }
@@ -44,7 +44,7 @@ func queuePins(batch *pgx.Batch, writes []*write) (checks []store.Pin) {
 	return checks
 }
 
-// readPins reads the results of the statements of queuePins.
+// readPins reads the results of the statements queued by queuePins.
 func readPins(results pgx.BatchResults, checks []store.Pin) error {
 	for _, pin := range checks {
 		if _, err := results.Exec(); code(err) == codeDivisionByZero {
@@ -56,7 +56,7 @@ func readPins(results pgx.BatchResults, checks []store.Pin) error {
 	return nil
 }
 
-// refusePinned fails the writes that have a pin, and returns the others.
+// refusePinned fails the writes that carry pin and returns the rest.
 func refusePinned(writes []*write, pin store.Pin) []*write {
 	return slices.DeleteFunc(writes, func(w *write) bool {
 		if w.pin != pin {

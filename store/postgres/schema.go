@@ -8,12 +8,12 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// table creates the table.
+// table is the DDL for the records table.
 //
-//   - An index on expires would be written with every save of a session, and PostgreSQL could not update the row in place. The column
-//     hour rarely changes, so its index costs nothing.
-//   - The free space of 30 % in each page lets PostgreSQL update rows in place.
-//   - A release that needs another table gives it another name, because older releases may still use this one.
+//   - An index on expires would change on every session save and prevent HOT updates. The hour column rarely changes,
+//     so its index is practically free.
+//   - The fill factor leaves 30% of each page free for HOT updates.
+//   - A release that needs a different schema must use a new table name, because older releases may still use this one.
 const table = `CREATE TABLE klatch.records (
 	key     bytea PRIMARY KEY,
 	cas     bigint NOT NULL,
@@ -23,25 +23,26 @@ const table = `CREATE TABLE klatch.records (
 ) WITH (fillfactor = 70, autovacuum_vacuum_scale_factor = 0.02, toast.autovacuum_vacuum_scale_factor = 0.02);
 CREATE INDEX records_hour ON klatch.records (hour);`
 
-// compress needs a server that was built with lz4. It takes half the processor time of the default.
+// compress requires a server built with lz4, which uses half the CPU time of the default method.
 const compress = `ALTER TABLE klatch.records ALTER value SET COMPRESSION lz4`
 
-// lockNumber is the number of klatch's advisory lock. It is "klat" in ASCII.
+// lockNumber is klatch's advisory lock key, "klat" in ASCII.
 const lockNumber = "1802264948"
 
-// createTable creates the table if it does not exist. Several nodes may call it at the same time.
+// createTable creates the table if it does not exist. Several nodes may call it concurrently.
 func createTable(ctx context.Context, conn *pgx.Conn) error {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback(ctx) }() // it does nothing after Commit
+	defer func() { _ = tx.Rollback(ctx) }() // no-op after Commit
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(`+lockNumber+`)`, pgx.QueryExecModeExec); err != nil {
 		return err
 	}
-	// CREATE IF NOT EXISTS is refused to a user without the right to create, even if the object exists.
+	// CREATE IF NOT EXISTS requires the CREATE privilege even if the object exists.
 	var schema, exists bool
-	row := tx.QueryRow(ctx, `SELECT to_regnamespace('klatch') IS NOT NULL, to_regclass('klatch.records') IS NOT NULL`, pgx.QueryExecModeExec)
+	row := tx.QueryRow(ctx, `SELECT to_regnamespace('klatch') IS NOT NULL, to_regclass('klatch.records') IS NOT NULL`,
+		pgx.QueryExecModeExec)
 	if err := row.Scan(&schema, &exists); err != nil || exists {
 		return err
 	}
@@ -58,7 +59,7 @@ func createTable(ctx context.Context, conn *pgx.Conn) error {
 	}
 	_, err = conn.Exec(ctx, compress, pgx.QueryExecModeExec)
 	if refusal := new(pgconn.PgError); errors.As(err, &refusal) {
-		return nil // the table also works without it
+		return nil // compression is optional
 	}
 	return err
 }

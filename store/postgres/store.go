@@ -1,11 +1,11 @@
-// Package postgres is the store driver for postgres: URLs. It keeps the records in the table klatch.records of a PostgreSQL database,
-// version 14 or newer, and creates this table if it may.
+// Package postgres is the store driver for postgres: URLs. It requires PostgreSQL 14 or later and stores records in the
+// table klatch.records, which it creates if permitted.
 //
-// One goroutine does the writes of the process, on a connection of its own. While PostgreSQL commits one batch, new writes wait in a
-// queue. The next batch includes all of them.
+// Writes use group commit. A single goroutine sends them on a dedicated connection; those that arrive during a commit
+// are queued and form the next batch.
 //
-// The server may be down when a Store is opened, or later. Operations then fail, and each of them tries to connect again. A failed
-// write returns store.ErrAmbiguous, unless it is certain that PostgreSQL has not applied it. See errors.go for all errors.
+// While the server is down, whether at Open or later, operations fail, and each one tries to reconnect. A failed write
+// returns store.ErrAmbiguous unless it is known not to have been applied. See errors.go for the error mapping.
 package postgres
 
 import (
@@ -25,11 +25,11 @@ import (
 )
 
 const (
-	// defaultTimeout limits an operation, and an attempt to connect.
+	// defaultTimeout limits each operation and each connection attempt.
 	defaultTimeout = 2 * time.Second
 	minTimeout     = 100 * time.Millisecond
 	maxTimeout     = time.Minute
-	// bytesPerSecond is the least speed of the network. Operations with large values may take longer than the time-out.
+	// bytesPerSecond is the minimum network throughput assumed. It extends the timeout for large values.
 	bytesPerSecond = 8 << 20
 
 	queueLength = 1024
@@ -43,7 +43,7 @@ type Store struct {
 	reads   *pgxpool.Pool // for everything except the writer
 	writes  *pgxpool.Pool // one connection, so that the writer never waits for reads
 
-	maybeStalled atomic.Bool // a write was ambiguous, so its commit may still wait for a standby
+	maybeStalled atomic.Bool // a write was ambiguous, so its commit may still be waiting for a standby
 
 	queue      *batch.Queue[*write]
 	closing    chan struct{} // closed when Close begins
@@ -57,7 +57,7 @@ var (
 	_ store.Describer = (*Store)(nil)
 )
 
-// open opens a store. It fails if an operator has to correct something. If the server does not answer, open succeeds.
+// open opens a store. It fails on misconfiguration, but succeeds if the server is merely unreachable.
 func open(ctx context.Context, c *connector, config *pgxpool.Config, logger *zap.Logger) (*Store, error) {
 	s := &Store{
 		timeout: c.timeout,
@@ -91,7 +91,7 @@ func open(ctx context.Context, c *connector, config *pgxpool.Config, logger *zap
 	return s, nil
 }
 
-// tryConnection returns an error only if an operator has to correct something, or if ctx has ended.
+// tryConnection returns an error only on misconfiguration or if ctx is done.
 func (s *Store) tryConnection(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
@@ -110,7 +110,8 @@ func (s *Store) tryConnection(ctx context.Context) error {
 	return nil
 }
 
-// Close waits for the running calls, and closes the connections. Queued writes and later operations fail with store.ErrUnavailable.
+// Close waits for in-flight calls and closes the connections. Queued writes and subsequent operations fail with
+// store.ErrUnavailable.
 func (s *Store) Close() error {
 	s.close()
 	return nil
@@ -124,7 +125,7 @@ func (s *Store) shutDown() {
 	s.reads.Close()
 }
 
-// limit returns the context of an operation that transfers the given number of bytes.
+// limit derives a context with the timeout for an operation that transfers the given number of bytes.
 func (s *Store) limit(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, s.timeout+time.Duration(bytes)*time.Second/bytesPerSecond)
 }

@@ -9,20 +9,22 @@ import (
 
 const (
 	sweepEvery = time.Minute
-	// sweepRows limits the deletions in one transaction, because writers of these records wait for it.
+	// sweepRows limits the deletions per transaction, because it blocks writers of those records.
 	sweepRows = 1000
 	// sweepTimeout limits one transaction.
 	sweepTimeout = 30 * time.Second
 )
 
-// sweepExpired deletes expired records, unless another node does it now. It finds them by the hour in which they expire, which is
-// cheap, but may be an hour late. Records that are being renewed are skipped.
-const sweepExpired = `WITH me AS MATERIALIZED (SELECT pg_try_advisory_xact_lock(` + lockNumber + `) AS ok), old AS MATERIALIZED (
-	SELECT key FROM klatch.records WHERE (SELECT ok FROM me) AND hour <= now() - interval '1 hour' AND expires <= clock_timestamp()
+// sweepExpired deletes expired records, unless another node is already sweeping. It finds them through the hour index,
+// which is cheap but may be up to an hour late. It skips records that are being renewed.
+const sweepExpired = `WITH me AS MATERIALIZED (SELECT pg_try_advisory_xact_lock(` + lockNumber + `) AS ok),
+	old AS MATERIALIZED (
+	SELECT key FROM klatch.records WHERE (SELECT ok FROM me)
+	AND hour <= now() - interval '1 hour' AND expires <= clock_timestamp()
 	ORDER BY hour LIMIT $1 FOR UPDATE SKIP LOCKED)
 	DELETE FROM klatch.records r USING old WHERE r.key = old.key`
 
-// sweep deletes expired records at intervals, until ctx ends.
+// sweep periodically deletes expired records until ctx is done.
 func (s *Store) sweep(ctx context.Context) {
 	ticker := time.NewTicker(sweepEvery)
 	defer ticker.Stop()

@@ -9,8 +9,8 @@ import (
 	"klatch/store"
 )
 
-// Transact implements store.Store. All changes are one batch. If a condition is not met, a statement divides by zero, and
-// PostgreSQL rolls the batch back.
+// Transact implements store.Store. The changes are sent as one batch. A failed precondition triggers a division by
+// zero, which rolls the batch back.
 func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
 	if err := store.CheckTransaction(changes); err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func newSteps(c store.Change) []*write {
 	case c.Verb == store.Delete:
 		return []*write{newDelete(c.Key, c.CAS).required(c.CAS)}
 	case c.CAS == store.Absent:
-		// PostgreSQL cannot lock a record that does not exist. So the transaction creates it, and deletes it again.
+		// PostgreSQL cannot lock a row that does not exist, so insert it and delete it again.
 		put := newPut(c.Key, nil, store.PutOptions{CAS: store.Absent, TTL: time.Minute})
 		return []*write{put.required(c.CAS), newDelete(c.Key, put.token)}
 	}
@@ -62,8 +62,9 @@ func newSteps(c store.Change) []*write {
 	return []*write{{key: key, sql: checkExact, args: []any{key, int64(c.CAS)}}}
 }
 
-// checkExact locks the record until the end of the transaction. FOR KEY SHARE would not do, because it allows updates.
-const checkExact = `WITH r AS (SELECT 1 FROM klatch.records WHERE key = $1 AND cas = $2 AND ` + live + ` FOR SHARE) SELECT 1 / count(*) FROM r`
+// checkExact locks the record until the transaction ends. FOR KEY SHARE is too weak, because it allows updates.
+const checkExact = `WITH r AS (SELECT 1 FROM klatch.records WHERE key = $1 AND cas = $2 AND ` + live + ` FOR SHARE) ` +
+	`SELECT 1 / count(*) FROM r`
 
 // required makes the transaction fail if w changes no record. It does nothing if w has no condition.
 func (w *write) required(condition store.CAS) *write {

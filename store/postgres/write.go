@@ -9,21 +9,21 @@ import (
 	"klatch/store"
 )
 
-// write is a write in the queue of the writer. It has copies of the caller's arguments, because the caller may return before the
-// writer has finished.
+// write is an entry in the writer's queue. It copies its arguments, because the caller may return before the writer is
+// done.
 type write struct {
 	batch.Request
 
 	key     []byte
 	sql     string // empty for a barrier
 	args    []any
-	size    int       // the size of the value
+	size    int       // length of the value
 	token   store.CAS // the new CAS of a put
-	lost    error     // the result if no record was changed; nil if only another read can tell
+	lost    error     // result if no row changed; nil if that takes another read to determine
 	durable bool
 
 	pin       store.Pin
-	changesID bool // the record is the ID of a store
+	changesID bool // the record is a store ID
 }
 
 func newPut(key proto.Key, value []byte, opts store.PutOptions) *write {
@@ -42,7 +42,7 @@ func newPut(key proto.Key, value []byte, opts store.PutOptions) *write {
 	return w
 }
 
-// newDelete returns a durable write, because a fail-over must not bring back a deleted record.
+// newDelete returns a durable write, because a failover must not resurrect a deleted record.
 func newDelete(key proto.Key, cas store.CAS) *write {
 	w := &write{key: []byte(key.Wire()), durable: true}
 	if cas == store.Any {
@@ -53,7 +53,7 @@ func newDelete(key proto.Key, cas store.CAS) *write {
 	return w
 }
 
-// newCAS draws a random CAS. So it does not repeat after a fail-over or a restored backup, which a sequence would.
+// newCAS returns a random CAS. Unlike a sequence, it does not repeat after a failover or a restore.
 func newCAS() store.CAS {
 	for {
 		if cas := store.CAS(rand.Uint64()); cas != store.Any && cas != store.Absent {
@@ -62,20 +62,21 @@ func newCAS() store.CAS {
 	}
 }
 
-// In all statements, the clock of the server alone decides whether a record has expired.
+// All statements evaluate expiry against the server's clock only.
 const (
 	live  = `(expires IS NULL OR expires > clock_timestamp())`
-	until = `clock_timestamp() + $4::bigint * interval '1 microsecond'` // NULL, which means for ever, if $4 is NULL
+	until = `clock_timestamp() + $4::bigint * interval '1 microsecond'` // NULL (no expiry) if $4 is NULL
 
 	putAny = `INSERT INTO klatch.records AS r (key, cas, value, expires) VALUES ($1, $2, $3, ` + until + `)
 		ON CONFLICT (key) DO UPDATE SET cas = excluded.cas, value = excluded.value, expires = excluded.expires`
-	putAbsent   = putAny + ` WHERE r.expires <= clock_timestamp()`
-	putExact    = `UPDATE klatch.records SET cas = $2, value = $3, expires = ` + until + ` WHERE key = $1 AND cas = $5 AND ` + live
+	putAbsent = putAny + ` WHERE r.expires <= clock_timestamp()`
+	putExact  = `UPDATE klatch.records SET cas = $2, value = $3, expires = ` + until +
+		` WHERE key = $1 AND cas = $5 AND ` + live
 	deleteAny   = `DELETE FROM klatch.records WHERE key = $1 AND ` + live
 	deleteExact = `DELETE FROM klatch.records WHERE key = $1 AND cas = $2 AND ` + live
 )
 
-// microseconds rounds a TTL up. It returns nil for store.Forever.
+// microseconds converts a TTL to microseconds, rounding up. It returns nil for store.Forever.
 func microseconds(ttl time.Duration) *int64 {
 	if ttl == store.Forever {
 		return nil

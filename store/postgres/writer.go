@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// maxWrites and maxBytes limit one batch, so that no caller waits long for the writes of others.
+	// maxWrites and maxBytes cap the batch size, which bounds the latency that other callers' writes add.
 	maxWrites = 256
 	maxBytes  = 8 << 20
 )
 
-// write does all writes of the process, until the store is closing.
+// write is the writer loop. It runs until the store is closed.
 func (s *Store) write() {
 	defer s.queue.Close(errClosed)
 	for {
@@ -70,12 +70,12 @@ func (s *Store) writeBatch() {
 	s.finishEach(writes, changed)
 }
 
-// commit does the writes in one transaction, and reports which have changed a record.
+// commit applies the writes in one transaction and reports which of them changed a record.
 func (s *Store) commit(ctx context.Context, conn *pgxpool.Conn, writes []*write) (changed []bool, err error) {
 	if len(writes) == 0 {
 		return nil, nil
 	}
-	// Transactions that lock records in the same order never wait for each other in a circle.
+	// Lock rows in key order to avoid deadlocks.
 	slices.SortStableFunc(writes, func(a, b *write) int { return bytes.Compare(a.key, b.key) })
 	durable := slices.ContainsFunc(writes, func(w *write) bool { return w.durable })
 	if err := s.checkStandby(ctx, conn, durable); err != nil {
@@ -88,7 +88,7 @@ func (s *Store) commit(ctx context.Context, conn *pgxpool.Conn, writes []*write)
 		return changed, nil
 	}
 	if code(err) == codeReadOnly || errors.Is(err, errLate) || errors.Is(err, context.DeadlineExceeded) {
-		// Look for the new primary after a fail-over, and read the server's clock again.
+		// Reconnect to find the new primary after a failover and to reread the server's clock.
 		s.writes.Reset()
 		s.reads.Reset()
 	}
@@ -99,7 +99,9 @@ func (s *Store) commit(ctx context.Context, conn *pgxpool.Conn, writes []*write)
 }
 
 // send sends the writes of one transaction.
-func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write, durable bool) (changed []bool, err error) {
+func (s *Store) send(
+	ctx context.Context, conn *pgxpool.Conn, writes []*write, durable bool,
+) (changed []bool, err error) {
 	server := sessionOf(conn.Conn().PgConn())
 	pipeline := &pgx.Batch{}
 	begin(ctx, pipeline, server, durable)
@@ -132,7 +134,7 @@ func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write, d
 	if err == nil {
 		err = at.scan(results.QueryRow(), 1)
 	}
-	if closed := results.Close(); err == nil { // the transaction is committed only now
+	if closed := results.Close(); err == nil { // the commit completes here
 		err = closed
 	}
 	if err == nil && server.unconfirmed {
@@ -145,9 +147,9 @@ func (s *Store) send(ctx context.Context, conn *pgxpool.Conn, writes []*write, d
 }
 
 const (
-	// checkTime refuses a transaction that comes too late. A server that was frozen would otherwise apply writes that klatch has
-	// given up. A statement that waits for a lock fails before the transaction is given up, so it is certain that it did nothing.
-	// A warning is the only sign of a cancelled wait for a standby, so the settings of the role must not suppress it.
+	// checkTime aborts a transaction that arrives after its deadline; otherwise a server resuming from a pause would
+	// apply abandoned writes. lock_timeout fails a blocked statement before the client gives up, so that the outcome is
+	// unambiguous. A warning is the only sign of a canceled standby wait, so the role's settings must not suppress it.
 	checkTime = `SELECT 1 / (clock_timestamp() < $1)::int, set_config('lock_timeout', $2, true),
 		set_config('client_min_messages', 'warning', true)`
 	checkDurably = checkTime + `, CASE WHEN ` + isRelaxed + ` THEN set_config('synchronous_commit', 'on', true) END`
@@ -164,9 +166,9 @@ func begin(ctx context.Context, pipeline *pgx.Batch, server *session, durable bo
 	pipeline.Queue(sql, deadline.Add(server.ahead), strconv.FormatInt(lockTimeout, 10))
 }
 
-// finishEach reports to each caller whether its write has changed a record. If only a read can explain why one has not,
-// it reads in the background. The read must follow the commit: a statement does not see what was committed while it
-// waited for a lock.
+// finishEach reports each write's outcome to its caller. If a write changed nothing and the reason is unknown, it reads
+// the record in the background. The read must follow the commit, because a statement does not see what was committed
+// while it waited for a lock.
 func (s *Store) finishEach(writes []*write, changed []bool) {
 	var losers []*write
 	for i, w := range writes {
@@ -184,7 +186,7 @@ func (s *Store) finishEach(writes []*write, changed []bool) {
 	}
 }
 
-// explainLosses fails writes whose record does not exist, or has another CAS.
+// explainLosses fails each write with ErrNotFound or ErrConflict, depending on whether its record exists.
 func (s *Store) explainLosses(losers []*write) {
 	keys := make([][]byte, len(losers))
 	for i, w := range losers {

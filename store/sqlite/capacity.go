@@ -7,7 +7,7 @@ import (
 	"klatch/internal/sys/disk"
 )
 
-// Capacity implements store.Bounded. It is the size of the file and the free space of its disk.
+// Capacity implements store.Bounded. It returns the file size plus the free disk space.
 func (s *Store) Capacity(context.Context) (int64, error) {
 	file, err := os.Stat(s.path)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 
 var _ store.Checker = connector("")
 
-// Check implements store.Checker. Nodes can use the file at the same time.
+// Check implements store.Checker. It can run while nodes are using the file.
 func (c connector) Check(ctx context.Context, visit func(proto.Key, []byte, error)) error {
 	s, err := Open(ctx, Options{Path: string(c), MustExist: true})
 	if err != nil {
@@ -33,9 +33,9 @@ func (c connector) Check(ctx context.Context, visit func(proto.Key, []byte, erro
 	return errors.Join(err, s.Close())
 }
 
-// checkStructure reports the pages and the entries of the index that are damaged.
+// checkStructure reports corrupt pages and index entries.
 func (s *Store) checkStructure(ctx context.Context, visit func(proto.Key, []byte, error)) error {
-	const sql = "PRAGMA integrity_check" // returns "ok", or up to 100 faults
+	const sql = "PRAGMA integrity_check" // returns "ok", or up to 100 errors
 	return s.read(ctx, func(r *reader) error {
 		faults, err := texts(r.conn, sql)
 		for _, fault := range faults {
@@ -47,8 +47,8 @@ func (s *Store) checkStructure(ctx context.Context, visit func(proto.Key, []byte
 	})
 }
 
-// checkRecords reads all records in the order of their keys. It takes the keys from the index, so that a damaged page of the table
-// does not hide the records on other pages.
+// checkRecords reads all records in key order. It takes the keys from the index, so that a corrupt table page does not
+// hide the records on other pages.
 func (s *Store) checkRecords(ctx context.Context, visit func(proto.Key, []byte, error)) error {
 	const atATime = 1000
 	for after := ""; ; {
@@ -81,7 +81,7 @@ func (s *Store) checkRecord(ctx context.Context, wire string, visit func(proto.K
 	}
 	record, err := s.Get(ctx, key)
 	switch {
-	case errors.Is(err, store.ErrNotFound): // deleted or expired since
+	case errors.Is(err, store.ErrNotFound): // deleted or expired in the meantime
 		return nil
 	case err != nil && !errors.Is(err, store.ErrCorrupt):
 		return err

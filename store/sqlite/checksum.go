@@ -6,18 +6,17 @@ import (
 	"github.com/ncruces/go-sqlite3"
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli) // processors have an instruction for it
+var castagnoli = crc32.MakeTable(crc32.Castagnoli) // hardware-accelerated
 
-// checksum returns the content of the column sum for a record. SQLite itself does not notice when a disk changes the bytes of a
-// record.
+// checksum returns the value of a record's sum column. SQLite does not detect bit rot itself.
 func checksum(key, value []byte) int64 {
 	return int64(crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value))
 }
 
-// addSum adds the column sum to the file of a release without checksums.
+// addSum adds the sum column to a file created by a release without checksums.
 //
-// Processes of that release may go on writing to the file. They do not know the column, so the trigger removes the old checksum when
-// they write a new value. This release turns triggers off for its own connections.
+// Processes running that release may keep writing to the file. They are unaware of the column, so the trigger clears
+// the stale checksum when they update a value. This release disables triggers on its own connections.
 const addSum = `
 ALTER TABLE records ADD COLUMN sum INTEGER;
 ` + sumTrigger
@@ -27,7 +26,7 @@ CREATE TRIGGER forget_sum AFTER UPDATE OF value ON records WHEN new.sum IS old.s
 BEGIN UPDATE records SET sum = NULL WHERE rowid = new.rowid; END;
 `
 
-// upgrade brings the file of an older release up to date. It does nothing if another process has done it already.
+// upgrade migrates a file from an older release. It is a no-op if another process has already done so.
 func upgrade(c *sqlite3.Conn) (err error) {
 	if has, err := hasColumn(c, "records", "sum"); has || err != nil {
 		return err

@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// logBytes is the maximum size of the write-ahead log after a burst of writes. SQLite cuts a longer log to this size.
+	// logBytes is the size to which SQLite truncates the write-ahead log after a burst of writes.
 	logBytes = 64 << 20
-	// checkpointPages is the length of the log at which the writer copies it into the file, in pages of 4 KiB. A page that has changed
-	// several times is copied once. With SQLite's default of 1000, nearly every large commit is followed by a checkpoint.
+	// checkpointPages is the log length, in 4 KiB pages, that triggers a checkpoint. A page that changed several times
+	// is copied only once. With SQLite's default of 1000, nearly every large commit causes a checkpoint.
 	checkpointPages = 4000
 
 	writerCacheKiB = 16 << 10
@@ -25,16 +25,16 @@ const (
 // dialer opens connections to the database file.
 type dialer struct {
 	path     string
-	firstCAS int64 // start value of the CAS counter in a new file
+	firstCAS int64 // initial CAS counter for a new file
 	busyWait busyWait
 }
 
-// busyWait makes an operation wait while another process has locked the file. It replaces SQLite's own busy handler. The pauses
-// of that handler are too long: even the first is longer than a whole transaction.
+// busyWait waits for another process to unlock the file. It replaces SQLite's default busy handler, whose shortest
+// backoff is longer than a whole transaction.
 type busyWait struct {
-	bound   time.Duration   // the maximum time that one operation waits
-	closing <-chan struct{} // closed when the store closes; this ends all waits
-	waits   *atomic.Uint64  // counts the pauses
+	bound   time.Duration   // maximum wait per operation
+	closing <-chan struct{} // aborts all waits when the store closes
+	waits   *atomic.Uint64  // counts the backoffs
 }
 
 const (
@@ -42,8 +42,8 @@ const (
 	maxBackoff = 3 * time.Millisecond
 )
 
-// handler returns a busy handler. SQLite calls the handler when the file is locked. If the handler returns true, SQLite tries
-// again. Each connection needs its own handler, because the handler remembers when the wait has begun.
+// handler returns a busy handler, which SQLite calls while the file is locked and which returns true to retry. Each
+// connection needs its own, because the handler records when the wait began.
 func (p busyWait) handler() func(ctx context.Context, count int) bool {
 	var began time.Time
 	return func(ctx context.Context, count int) bool {
@@ -71,8 +71,8 @@ func (p busyWait) nap(ctx context.Context, count int) error {
 	}
 }
 
-// retry repeats attempt while the file is locked. Use it where SQLite does not call the busy handler, such as for the change to
-// write-ahead logging.
+// retry repeats attempt while the file is locked. Use it where SQLite does not call the busy handler, such as when
+// switching to WAL mode.
 func (p busyWait) retry(ctx context.Context, attempt func() error) error {
 	began := time.Now()
 	for count := 0; ; count++ {
@@ -103,7 +103,7 @@ func (d *dialer) dial(pragmas string) (*sqlite3.Conn, error) {
 }
 
 func (d *dialer) dialWriter() (*sqlite3.Conn, error) {
-	// With synchronous = full, each commit waits for the disk. So a write that has returned survives a loss of power.
+	// With synchronous = full every commit is fsynced, so acknowledged writes survive a power loss.
 	return d.dial(fmt.Sprintf("PRAGMA synchronous = full; PRAGMA cache_size = -%d; PRAGMA journal_size_limit = %d",
 		writerCacheKiB, logBytes))
 }
@@ -112,8 +112,7 @@ func (d *dialer) dialReader() (*sqlite3.Conn, error) {
 	return d.dial(fmt.Sprintf("PRAGMA query_only = ON; PRAGMA cache_size = -%d", readerCacheKiB))
 }
 
-// statements prepares SQL statements for a connection. In the map, the key is the variable that receives the statement, and the
-// value is the SQL text.
+// statements prepares SQL statements on c. sql maps each destination variable to its SQL text.
 func statements(c *sqlite3.Conn, sql map[**sqlite3.Stmt]string) error {
 	for stmt, text := range sql {
 		var err error
@@ -127,8 +126,7 @@ func statements(c *sqlite3.Conn, sql map[**sqlite3.Stmt]string) error {
 // closeConn closes a connection and its statements.
 func closeConn(c *sqlite3.Conn) error {
 	for _, stmt := range slices.Collect(c.Stmts()) {
-		// Ignore this error. Close only repeats the error of the statement's last step, and the caller of that step has handled
-		// it.
+		// Close only repeats the error of the statement's last step, which has already been handled.
 		_ = stmt.Close()
 	}
 	return c.Close()

@@ -11,14 +11,15 @@ import (
 
 func init() { store.Register("sqlite", parse) }
 
-// parse reads sqlite:PATH or sqlite:///PATH.
+// parse parses sqlite:PATH or sqlite:///PATH.
 func parse(url string) (store.Connector, error) {
 	path := strings.TrimPrefix(strings.TrimPrefix(url, "sqlite:"), "//")
 	if rest, ok := strings.CutPrefix(path, "/"); ok && filepath.VolumeName(rest) != "" {
 		path = rest // sqlite:///C:/data/klatch.db on Windows
 	}
 	if path == "" || strings.ContainsAny(path, "?#") {
-		return nil, fmt.Errorf("%w: use sqlite:PATH without parameters, such as sqlite:klatch-data/klatch.db", store.ErrInvalid)
+		return nil, fmt.Errorf("%w: use sqlite:PATH without parameters, such as sqlite:klatch-data/klatch.db",
+			store.ErrInvalid)
 	}
 	return connector(path), nil
 }
@@ -32,7 +33,7 @@ var _ store.LocalConnector = connector("")
 func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
 	opened, err := Open(ctx, Options{Path: string(c), MustExist: opts.MustExist, Now: opts.Now, Logger: opts.Logger})
 	if err != nil {
-		return nil, err // do not return opened: a nil *Store would become a Conn that is not nil
+		return nil, err // avoid returning a typed nil *Store as a non-nil Conn
 	}
 	return opened, nil
 }
@@ -40,11 +41,11 @@ func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn
 // String implements store.Connector.
 func (c connector) String() string { return "sqlite:" + string(c) }
 
-// Dir implements store.LocalConnector. If the file is a symbolic link, Dir returns the directory of the real file. So all
-// programs that use the file get the same directory.
+// Dir implements store.LocalConnector. It resolves symbolic links, so that all processes using the file agree on the
+// directory.
 func (c connector) Dir() string {
 	path := string(c)
-	if real, err := filepath.EvalSymlinks(path); err == nil { // it fails if the file does not exist yet
+	if real, err := filepath.EvalSymlinks(path); err == nil { // fails if the file does not exist yet
 		path = real
 	}
 	return filepath.Dir(path)

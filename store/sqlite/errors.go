@@ -11,8 +11,8 @@ import (
 )
 
 var (
-	// ErrForeignFile is returned by Open if the file is not an SQLite database, or is the database of another program. Open does
-	// not change such a file. Choose another path.
+	// ErrForeignFile is returned by Open if the file is not an SQLite database or belongs to another application. Open
+	// leaves such a file untouched.
 	ErrForeignFile = errors.New("not a klatch store")
 
 	// ErrNoAccess is returned by Open when the file or its directory cannot be created or written.
@@ -28,21 +28,21 @@ var (
 	errNotDatabase  = fmt.Errorf("%w: the file is no SQLite database: choose another path", ErrForeignFile)
 	errOtherProgram = fmt.Errorf("%w: the file is a database of another program: choose another path", ErrForeignFile)
 
-	// errMoved is the error of writes while the open database is not at its path.
+	// errMoved fails writes while the open database is missing from its path.
 	errMoved = fmt.Errorf("%w: the file was removed or replaced while it was open", ErrNoAccess)
 
-	// errChanged is the error of all operations after another program has changed the open files.
+	// errChanged fails all operations once another program has modified the open files.
 	errChanged = fmt.Errorf("%w: another program has changed the open files", ErrNoAccess)
 
 	errClosed = fmt.Errorf("%w: closed", store.ErrUnavailable)
 
-	// unreadable is the CAS of a record whose own CAS cannot be read. No record has it.
+	// unreadable stands in for a CAS that cannot be read. It matches no record.
 	unreadable store.CAS = 1 << 63
 
 	errChecksum = fmt.Errorf("%w: its checksum does not match", store.ErrCorrupt)
 )
 
-// openFailed turns err into the error that Open returns. The text says what an operator can do.
+// openFailed maps err to the error that Open returns, with advice for the operator.
 func openFailed(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
@@ -58,10 +58,10 @@ func openFailed(ctx context.Context, err error) error {
 	return notWritten(err)
 }
 
-// malformed wraps the error for a part of the file that SQLite cannot read.
+// malformed wraps an SQLite corruption error.
 func malformed(err error) error { return fmt.Errorf("%w: %w", store.ErrCorrupt, err) }
 
-// unavailable wraps the error of a read, or of a write that was certainly not applied, in store.ErrUnavailable.
+// unavailable wraps the error of a read, or of a write known not to have been applied, in store.ErrUnavailable.
 func unavailable(err error) error {
 	switch {
 	case errors.Is(err, sqlite3.BUSY):
@@ -72,8 +72,8 @@ func unavailable(err error) error {
 	return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
 }
 
-// notWritten turns the error of a write that was certainly not applied into the error for its caller. If the file refuses writes,
-// this is a store.RefusedError.
+// notWritten maps the error of a write known not to have been applied to a store error. It returns a store.RefusedError
+// if the file is not writable.
 func notWritten(err error) error {
 	reason := ""
 	switch {
@@ -82,7 +82,8 @@ func notWritten(err error) error {
 	case errors.Is(err, sqlite3.IOERR_WRITE):
 		reason = "the system cannot write to the file of the store: look at the quota of its user and at the disk"
 	case errors.Is(err, sqlite3.READONLY), errors.Is(err, sqlite3.PERM), errors.Is(err, sqlite3.CANTOPEN):
-		reason = "the file of the store is read-only for this node: correct its permissions, and mount its disk for writing"
+		reason = "the file of the store is read-only for this node: " +
+			"correct its permissions, and mount its disk for writing"
 	case errors.Is(err, errChanged):
 		reason = "another program has overwritten, emptied or removed a file of the store, which must be opened again"
 	case errors.Is(err, ErrNoAccess):
@@ -93,16 +94,15 @@ func notWritten(err error) error {
 	return &store.RefusedError{Reason: reason, Cause: err}
 }
 
-// commitFailed turns the error of a COMMIT into the error for all writes of the transaction.
+// commitFailed maps a COMMIT error to the error returned for every write in the transaction.
 //
-// A transaction is committed when its last frame is completely in the write-ahead log. In these cases the log has no complete
-// transaction, and the writes were not applied:
-//   - The file was locked, or COMMIT was interrupted: SQLite has written nothing.
-//   - A write to the log has failed, for example because the disk was full: the last frame is missing or incomplete.
+// A transaction commits when its last frame is completely in the write-ahead log. It is known not to have committed if:
+//   - the file was locked or COMMIT was interrupted, so nothing was written; or
+//   - a log write failed, for example on a full disk, so the last frame is missing or incomplete.
 //
-// After any other failure, such as a failed fsync, the log may contain the whole transaction, although SQLite has rolled it back.
-// If the process then crashes before SQLite overwrites the log, the next start finds the transaction and commits it. So the
-// outcome is ambiguous.
+// After any other failure, such as a failed fsync, the log may contain the whole transaction even though SQLite rolled
+// it back. If the process crashes before the log is overwritten, recovery will commit the transaction, so the outcome
+// is ambiguous.
 func commitFailed(err error) error {
 	for _, harmless := range []error{sqlite3.BUSY, sqlite3.INTERRUPT, sqlite3.FULL, sqlite3.IOERR_WRITE} {
 		if errors.Is(err, harmless) {

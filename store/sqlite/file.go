@@ -88,7 +88,8 @@ func claimFiles(path string, create bool, logger *zap.Logger) error {
 	if err != nil {
 		return noAccess(err)
 	}
-	// A log without marks is from another program, such as the sqlite3 shell. It is trusted while that may be running.
+	// An unmarked log was written by another program, such as the sqlite3 shell. Trust it while that program may still
+	// be running.
 	own := log.belongs ||
 		log.unmarked() && db.logged && (log.frames == 0 || db.mark == mark{} || mayBeOpen(path+indexSuffix))
 	logHeld, indexHeld := isHeld(path+logSuffix), isHeld(path+indexSuffix)
@@ -139,8 +140,8 @@ func readExisting(path string) (database, error) {
 	return db, nil
 }
 
-// checkComplete returns an error if pages are in neither the database nor its log. An operator may be copying the
-// file. SQLite would open a part of it, and corrupt it with the first write.
+// checkComplete returns an error if some pages are in neither the database nor its log, as when an operator is still
+// copying the file. SQLite would open the partial file and corrupt it on the first write.
 func checkComplete(db database, log logScan) error {
 	if db.missingPages() <= log.fills {
 		return nil
@@ -173,9 +174,8 @@ func makeDir(dir string) error {
 	return os.WriteFile(filepath.Join(dir, ".gitignore"), []byte("*\n"), fileMode)
 }
 
-// protect gives the write-ahead log and its index file the same permissions as the database file. SQLite creates both
-// with permissions that depend on the umask of the process. Both exist from the first transaction until the last connection
-// closes.
+// protect gives the write-ahead log and its index the same permissions as the database file; SQLite creates them
+// subject to the umask. Both exist from the first transaction until the last connection closes.
 func protect(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -183,7 +183,7 @@ func protect(path string) error {
 	}
 	for _, suffix := range []string{logSuffix, indexSuffix} {
 		err := os.Chmod(path+suffix, info.Mode().Perm())
-		ofOtherUser := errors.Is(err, fs.ErrPermission) // the file belongs to another user, whose process has set the permissions
+		ofOtherUser := errors.Is(err, fs.ErrPermission) // the owner's process has set the permissions
 		if err != nil && !ofOtherUser {
 			return noAccess(err)
 		}

@@ -12,17 +12,17 @@ import (
 	"go.uber.org/zap"
 )
 
-// checkAttempts is how often a mismatch must be seen before it counts. The files are read without SQLite's locks, so
-// one reading can overlap with a checkpoint of another process.
+// checkAttempts is the number of consecutive mismatches needed to abandon the files. They are read without SQLite's
+// locks, so a single read can race with another process's checkpoint.
 const checkAttempts = 5
 
-// openFile is a file that SQLite has open too.
+// openFile is a second descriptor for a file that SQLite has open.
 type openFile struct {
 	*os.File
 	info fs.FileInfo
 }
 
-// atPath reports whether the file still has its name.
+// atPath reports whether the file's path still refers to it.
 func (f openFile) atPath() (bool, error) {
 	info, err := os.Stat(f.Name())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -38,7 +38,7 @@ type files struct {
 	logger               *zap.Logger
 
 	seen      atomic.Pointer[database] // the last verified state of the database file
-	abandoned atomic.Pointer[error]    // why the Store no longer uses the files; final
+	abandoned atomic.Pointer[error]    // why the files were abandoned; never cleared
 	abandon   sync.Once
 }
 
@@ -80,8 +80,8 @@ func (f *files) usable() error {
 	return nil
 }
 
-// check returns an error if the Store must not write now. While the database is not at its path, the error is
-// errMoved, and ends when the file is put back. After any other change, check abandons the files.
+// check returns an error if it is unsafe to write. While the database is missing from its path, the error is errMoved,
+// which clears when the file is put back. After any other change, check abandons the files.
 func (f *files) check() error {
 	for attempt := 1; ; attempt++ {
 		if err := f.usable(); err != nil {
@@ -157,7 +157,7 @@ func (f *files) checkMark(last, current mark) error {
 	return nil
 }
 
-// giveUp makes the Store stop using the files for good, and lets another Store open them.
+// giveUp abandons the files permanently and releases them for another Store to open.
 func (f *files) giveUp(cause error) error {
 	f.abandon.Do(func() {
 		f.abandoned.Store(&cause)

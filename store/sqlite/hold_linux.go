@@ -9,7 +9,7 @@ import (
 // holdOffset is the byte that a Store locks in each of its files. SQLite's own locks are below 2 GiB.
 const holdOffset = 1 << 40
 
-// hold announces to other Stores that this one may write to the file. Closing the file or release ends the hold.
+// hold signals to other Stores that this one may write to the file, until release is called or the file is closed.
 func hold(file *os.File) { setHold(file, unix.F_RDLCK) }
 
 func release(file *os.File) { setHold(file, unix.F_UNLCK) }

@@ -4,7 +4,7 @@ package sqlite
 
 import "os"
 
-// Without Linux's open file description locks, Open judges files by their content alone. See hold_linux.go.
+// Without Linux's open file description locks, Open relies on file contents alone. See hold_linux.go.
 
 func hold(*os.File)         {}
 func release(*os.File)      {}

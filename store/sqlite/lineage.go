@@ -9,12 +9,12 @@ import (
 	"os"
 )
 
-// SQLite pairs a database with its write-ahead log (WAL) by file name alone, and applies any log to any database. See
-// https://sqlite.org/howtocorrupt.html#mispairing_database_files_and_hot_journals. To detect a wrong pair, every commit
-// writes a mark into the table sequence. The functions in this file read the marks from the raw files, because SQLite
-// would apply the log first. The formats are in https://sqlite.org/fileformat2.html.
+// SQLite pairs a database with its write-ahead log (WAL) by file name alone, and will apply any log to any database.
+// See https://sqlite.org/howtocorrupt.html#mispairing_database_files_and_hot_journals. To detect a mismatch, every
+// commit writes a mark to the sequence table. The functions in this file read the marks from the raw files, because
+// SQLite would apply the log first. The formats are described in https://sqlite.org/fileformat2.html.
 const (
-	markPage  = 4 // the root page of the table sequence
+	markPage  = 4 // root page of the sequence table
 	markMagic = "klatch commit"
 
 	databaseMagic = "SQLite format 3\x00"
@@ -29,7 +29,7 @@ type commit struct {
 	Count uint64
 }
 
-// mark is the value of the column sequence.mark. The zero mark means that there is none.
+// mark is the value of the sequence.mark column. The zero value means unmarked.
 type mark struct {
 	Database          uint64 // random, and the same in all copies
 	Previous, Current commit
@@ -59,8 +59,8 @@ func markInPage(page []byte) mark {
 
 // database describes a database file without its log.
 type database struct {
-	size, pageSize, pages int64 // pages is the number in the header
-	valid                 bool  // the file begins with the header of SQLite
+	size, pageSize, pages int64 // pages is the page count in the header
+	valid                 bool  // the file has an SQLite header
 	logged                bool  // the journal mode is WAL
 	application, cookie   uint32
 	mark                  mark
@@ -104,7 +104,7 @@ func (db database) missingPages() int64 {
 type logScan struct {
 	frames  int
 	last    mark  // of the last complete transaction
-	belongs bool  // the log begins at the state of the database, or leads through it
+	belongs bool  // the log starts at or passes through the database's state
 	fills   int64 // how many of the database's missing pages the log contains
 }
 
@@ -186,7 +186,7 @@ func indexMatches(index, log *os.File, pageSize int64) (bool, error) {
 		return false, ignoreEOF(err)
 	}
 	frames, salt := int64(binary.NativeEndian.Uint32(header[16:])), header[32:40]
-	// The index is mapped into memory, so an access beyond a truncated file would end the process.
+	// The index is memory-mapped, so an access past the end of a truncated file would crash the process.
 	const regionSize, regionFrames, headerFrames = 32 << 10, 4096, 34
 	if _, err := index.ReadAt(header[:1], ((frames+headerFrames-1)/regionFrames+1)*regionSize-1); err != nil {
 		return false, ignoreEOF(err)

@@ -6,8 +6,8 @@ import (
 	"os"
 )
 
-// Locate implements store.FileConn. After a restart of the machine, the same file has another identity.
-func (s *Store) Locate() (url, itself string, err error) {
+// Locate implements store.FileConn. A file's identity changes when the machine reboots.
+func (s *Store) Locate() (url, identity string, err error) {
 	url = "sqlite:" + s.path
 	if err := s.writer.file.check(); err != nil {
 		return url, "", unavailable(err)
@@ -16,12 +16,11 @@ func (s *Store) Locate() (url, itself string, err error) {
 	return url, hex.EncodeToString(sum[:8]), nil
 }
 
-// machine identifies the kernel that runs this program. All containers of a machine have different host names, but the same
-// kernel.
+// machine identifies the running kernel, which containers share even though their host names differ.
 func machine() string {
 	if id, err := os.ReadFile("/proc/sys/kernel/random/boot_id"); err == nil {
 		return string(id)
 	}
-	name, _ := os.Hostname() // an empty name only makes it harder to tell two copies apart
+	name, _ := os.Hostname() // an empty name only makes copies harder to distinguish
 	return name
 }

@@ -53,7 +53,7 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	return records, nil
 }
 
-// Put implements store.Store. PutOptions.Durable changes nothing, because every write waits for the disk, except for Volatile ones.
+// Put implements store.Store. PutOptions.Durable has no effect, because every write is fsynced unless it is Volatile.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	if err := store.CheckPut(key, value, opts); err != nil {
 		return 0, err
@@ -78,8 +78,8 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	return nil
 }
 
-// List implements store.Lister. It visits the records in the order of their keys. It reads one page after another, so it may miss
-// records that are written during the call.
+// List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent
+// writes.
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
 	if prefix.Tenant == "" || prefix.Kind == 0 {
 		return fmt.Errorf("%w: list %s: the prefix lacks a tenant or a kind", store.ErrInvalid, prefix)
@@ -100,7 +100,7 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 			return fmt.Errorf("list %s: %w", prefix, err)
 		}
 		for _, l := range page {
-			// visit may use the store, because no connection is in use here.
+			// No connection is held here, so visit may use the store.
 			key := proto.Key{Tenant: prefix.Tenant, Kind: prefix.Kind, ID: l.wire[idAt:]}
 			if err := visit(key, l.record); err != nil {
 				return err
@@ -111,13 +111,14 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 	return nil
 }
 
-// pageByKeys is like recordsFrom, but reads each record by itself. So a damaged part of the file does not hide the records in other
-// parts.
+// pageByKeys is like recordsFrom, but reads each record individually, so that corruption in one part of the file does
+// not hide the rest.
 func (s *Store) pageByKeys(ctx context.Context, from, to string) (page []listed, more bool, err error) {
 	for more = true; more && len(page) == 0; {
 		var keys []string
 		err = s.read(ctx, func(r *reader) (err error) {
-			keys, err = texts(r.conn, "SELECT key FROM records WHERE key >= ?1 AND key < ?2 ORDER BY key LIMIT ?3", from, to, pageRecords)
+			const sql = "SELECT key FROM records WHERE key >= ?1 AND key < ?2 ORDER BY key LIMIT ?3"
+			keys, err = texts(r.conn, sql, from, to, pageRecords)
 			return err
 		})
 		if err != nil {
@@ -138,7 +139,7 @@ func (s *Store) pageByKeys(ctx context.Context, from, to string) (page []listed,
 func (s *Store) appendListed(ctx context.Context, page []listed, wire string) ([]listed, error) {
 	key, err := proto.ParseKey(wire)
 	if err != nil {
-		return page, nil // the key itself is damaged
+		return page, nil // the key itself is corrupt
 	}
 	record, err := s.Get(ctx, key)
 	switch {
@@ -150,8 +151,8 @@ func (s *Store) appendListed(ctx context.Context, page []listed, wire string) ([
 	return append(page, listed{wire, record}), err
 }
 
-// successor returns the first string that comes after all strings with this prefix. prefix must have a byte other than 0xff.
-// Every prefix of a key has such a byte: the slash.
+// successor returns the smallest string greater than all strings with this prefix. prefix must contain a byte other
+// than 0xff, which the slash in a key prefix guarantees.
 func successor(prefix string) string {
 	last := len(prefix) - 1
 	for prefix[last] == 0xff {
@@ -160,7 +161,7 @@ func successor(prefix string) string {
 	return prefix[:last] + string([]byte{prefix[last] + 1})
 }
 
-// read calls do with an idle reader. If do fails with an error of SQLite, read returns store.ErrUnavailable, or store.ErrCorrupt.
+// read calls do with an idle reader. It maps SQLite errors to store.ErrUnavailable or store.ErrCorrupt.
 func (s *Store) read(ctx context.Context, do func(*reader) error) error {
 	if err := s.usable(ctx); err != nil {
 		return err
@@ -180,7 +181,7 @@ func (s *Store) read(ctx context.Context, do func(*reader) error) error {
 	r.conn.SetInterrupt(ctx)
 	err := do(r)
 	r.conn.SetInterrupt(context.Background())
-	if err != nil { // in a file that was overwritten, records seem to be missing or corrupt
+	if err != nil { // an overwritten file shows up as missing or corrupt records
 		if changed := files.check(); errors.Is(changed, errChanged) {
 			s.readers <- r
 			return notWritten(changed)
@@ -199,8 +200,8 @@ func (s *Store) read(ctx context.Context, do func(*reader) error) error {
 	return unavailable(err)
 }
 
-// usable returns an error if the store is closed or ctx has ended. Call it before a select: if several cases are ready, select
-// may choose any of them.
+// usable returns an error if the store is closed or ctx is done. Call it before a select, which chooses at random among
+// ready cases.
 func (s *Store) usable(ctx context.Context) error {
 	select {
 	case <-s.closing:

@@ -12,24 +12,24 @@ import (
 
 // Options configure a Store. Only Path is required.
 type Options struct {
-	// Path is the database file. Open creates the file and its directory if they do not exist. Only their owner gets access.
+	// Path is the database file. Open creates the file and its directory if necessary, accessible only to their owner.
 	Path string
 
 	// MustExist makes Open fail if the file is missing or empty. The error wraps store.ErrInvalid and fs.ErrNotExist.
 	MustExist bool
 
-	// Now is the clock for the expiry of records. The default is time.Now.
+	// Now is the clock used for record expiry. The default is time.Now.
 	Now func() time.Time
 
-	// Logger receives errors that are not returned to a caller, such as a failed sweep. The default logs nothing.
+	// Logger receives background errors, such as a failed sweep. By default they are discarded.
 	Logger *zap.Logger
 
-	// BusyTimeout is how long an operation waits while another process has locked the file. After that it fails with
-	// store.ErrUnavailable. The default is 5 s.
+	// BusyTimeout is how long an operation waits for another process's lock before it fails with store.ErrUnavailable.
+	// The default is 5 s.
 	BusyTimeout time.Duration
 
-	// SweepInterval is the time between two deletions of expired records. Reads never return an expired record, so the deletion
-	// only frees space. The default is 1 min.
+	// SweepInterval is how often expired records are deleted. Reads never return expired records, so sweeping only
+	// frees space. The default is 1 min.
 	SweepInterval time.Duration
 }
 

@@ -46,7 +46,8 @@ func setAside(path string, log logScan, logger *zap.Logger) error {
 	return atomicfile.SyncDir(filepath.Dir(path))
 }
 
-// saveLog copies an open log that has lost its name, unless db contains all of it. It returns the path of the copy.
+// saveLog copies an open log that has been unlinked or renamed, unless db already contains all of it. It returns the
+// path of the copy.
 func saveLog(file *os.File, db database) (string, error) {
 	log, err := scanLog(file, db)
 	if err != nil || log.unmarked() || log.last == db.mark {
@@ -90,8 +91,8 @@ func strayLogs(path string) (logs []string) {
 // isOrphanOf reports whether log was set aside from the database path.
 func isOrphanOf(path, log string) bool { return strings.HasPrefix(log, path+logSuffix+orphanInfix) }
 
-// reclaimLog replaces current, the log of the database at path, by the stray log that continues db furthest. It returns
-// the log that the database has afterwards. No Store may hold the database.
+// reclaimLog replaces current, the log of the database at path, with the stray log that advances db the furthest. It
+// returns the resulting log. No Store may be holding the database.
 func reclaimLog(path string, db database, current logScan, logger *zap.Logger) (logScan, error) {
 	if db.mark == (mark{}) {
 		return current, nil
@@ -111,21 +112,22 @@ func reclaimLog(path string, db database, current logScan, logger *zap.Logger) (
 	if err != nil {
 		return current, err
 	}
-	// A copy, because a process that has not noticed the change yet may still append to the original.
+	// Copy rather than rename: a process that has not noticed the change may still append to the original.
 	if err = detachLog(path, current, logger); err == nil {
 		err = copyFile(stray, path+logSuffix)
 	}
 	if err := errors.Join(err, stray.Close()); err != nil {
 		return current, err
 	}
-	logger.Info("applied the log that belongs to the database", zap.String("database", path), zap.String("log", bestPath))
+	logger.Info("applied the log that belongs to the database",
+		zap.String("database", path), zap.String("log", bestPath))
 	if isOrphanOf(path, bestPath) { // otherwise path may be only a copy of the log's database
 		return best, os.Remove(bestPath)
 	}
 	return best, nil
 }
 
-// detachLog leaves the database at path without a log and an index.
+// detachLog removes the index of the database at path and sets its log aside.
 func detachLog(path string, log logScan, logger *zap.Logger) error {
 	if err := ignoreNotExist(os.Remove(path + indexSuffix)); err != nil {
 		return err

@@ -10,8 +10,8 @@ import (
 	"klatch/store"
 )
 
-// reader is a connection for reads. Only one goroutine may use it at a time. A read sees every write that has returned before the
-// read began, even a write of another process.
+// reader is a read-only connection. It is not safe for concurrent use. A read sees every write acknowledged before it
+// began, including those of other processes.
 type reader struct {
 	conn *sqlite3.Conn
 
@@ -47,7 +47,7 @@ func newReader(d *dialer) (*reader, error) {
 	return r, nil
 }
 
-// record reads the live record whose key is in r.key. If the record is damaged, it returns the record and store.ErrCorrupt.
+// record reads the live record whose key is in r.key. It returns a corrupt record together with store.ErrCorrupt.
 func (r *reader) record(now int64) (rec store.Record, found bool, err error) {
 	if err := errors.Join(r.get.BindRawText(1, r.key), r.get.BindInt64(2, now)); err != nil {
 		return rec, false, err
@@ -88,8 +88,8 @@ func (r *reader) records(keys []proto.Key, now int64) (records []store.Record, e
 	return records, nil
 }
 
-// recordAt returns a copy of a record. column is the number of the column cas; the columns sum and value must follow it. If the
-// record is damaged, recordAt also returns store.ErrCorrupt.
+// recordAt copies a record out of row. column is the index of cas, which must be followed by sum and value. A corrupt
+// record is returned together with store.ErrCorrupt.
 func recordAt(row *sqlite3.Stmt, column int, key []byte) (store.Record, error) {
 	raw := row.ColumnRawBlob(column + 2)
 	value := make([]byte, len(raw)) // never nil, even if the value is empty
@@ -103,7 +103,7 @@ func recordAt(row *sqlite3.Stmt, column int, key []byte) (store.Record, error) {
 
 // listed is one record of a page.
 type listed struct {
-	wire   string // the key, as the table has it
+	wire   string // the key in wire form
 	record store.Record
 }
 
@@ -112,8 +112,8 @@ const (
 	pageSize    = 1 << 20
 )
 
-// recordsFrom reads one page of live records in the order of their keys. The page begins with the key from, or the
-// next one that exists, and ends before the key to. more is true if there may be another page.
+// recordsFrom reads one page of live records in the key range [from, to), in key order. more is true if there may be
+// another page.
 func (r *reader) recordsFrom(from, to string, now int64) (page []listed, more bool, err error) {
 	err = errors.Join(r.page.BindText(1, from), r.page.BindInt64(2, now), r.page.BindText(3, to))
 	if err != nil {
@@ -135,9 +135,8 @@ func (r *reader) recordsFrom(from, to string, now int64) (page []listed, more bo
 	return page, more, errors.Join(err, r.page.Reset())
 }
 
-// expiredRows searches the next windowRows rows of the table for expired records. It returns the ids of at most limit rows. The
-// search begins with the first row id above after. To continue the search, pass next as after. done is true at the end of the
-// table.
+// expiredRows scans up to windowRows rows following the row ID after, and returns the IDs of at most limit expired
+// ones. To continue the scan, pass next as after. done is true at the end of the table.
 func (r *reader) expiredRows(after, windowRows, now int64, limit int) (rows []int64, next int64, done bool, err error) {
 	const lastRow = 1<<63 - 1
 	if err := errors.Join(r.window.BindInt64(1, after), r.window.BindInt64(2, windowRows-1)); err != nil {

@@ -15,17 +15,17 @@ const (
 	// applicationID marks a database file as a klatch store. It is "klat" in ASCII.
 	applicationID = 0x6b6c6174
 
-	// schemaVersion is the version of the tables. Increase it with each change that older releases cannot read.
+	// schemaVersion must be incremented for every schema change that older releases cannot read.
 	schemaVersion = 1
 )
 
 // schema creates the tables.
 //
-// The design keeps writes and reads small:
-//   - The key has its own unique index, so an update of a record does not change the index.
-//   - The value is the last column. A read of the other columns never reads the extra pages of a large value.
-//   - There is no index on expires, because every save of a session would change it. The sweeper scans the table instead.
-//   - The column sum is the checksum of key and value. It is NULL if a release without checksums has written the record.
+// The layout minimizes I/O:
+//   - The key has a separate unique index, which updates do not touch.
+//   - The value is the last column, so reading the others never loads a large value's overflow pages.
+//   - There is no index on expires, because every session save would change it. The sweeper scans the table instead.
+//   - sum is the checksum of key and value. It is NULL for records written by a release without checksums.
 const schema = `
 CREATE TABLE records (
 	key     TEXT    NOT NULL UNIQUE,
@@ -37,8 +37,8 @@ CREATE TABLE records (
 CREATE TABLE sequence (last INTEGER NOT NULL);
 ` + sumTrigger
 
-// prepareFile creates the tables in an empty file. It returns an error if the file is not a klatch store, or has a newer schema.
-// Several processes may call it at the same time. firstCAS is the start value of the CAS counter in a new file.
+// prepareFile creates the tables in an empty file. It returns an error if the file is not a klatch store or has a newer
+// schema. Several processes may call it concurrently. firstCAS is the initial CAS counter for a new file.
 func prepareFile(c *sqlite3.Conn, firstCAS int64) error {
 	fresh, err := inspect(c)
 	if err != nil {
@@ -50,7 +50,8 @@ func prepareFile(c *sqlite3.Conn, firstCAS int64) error {
 		return err
 	}
 	if mode != "wal" {
-		return fmt.Errorf("%w: the file system cannot share memory, which write-ahead logging needs (journal mode is %q): put the file on a local disk", ErrNoAccess, mode)
+		return fmt.Errorf("%w: the file system cannot share memory, which write-ahead logging needs "+
+			"(journal mode is %q): put the file on a local disk", ErrNoAccess, mode)
 	}
 	if fresh {
 		err = create(c, firstCAS)
@@ -103,12 +104,13 @@ func create(c *sqlite3.Conn, firstCAS int64) (err error) {
 	if fresh, err := inspect(c); err != nil || !fresh {
 		return err
 	}
-	return c.Exec(fmt.Sprintf("PRAGMA application_id = %d; PRAGMA user_version = %d; %s INSERT INTO sequence VALUES (%d);",
+	return c.Exec(fmt.Sprintf("PRAGMA application_id = %d; PRAGMA user_version = %d; "+
+		"%s INSERT INTO sequence VALUES (%d);",
 		applicationID, schemaVersion, schema, firstCAS))
 }
 
-// inspect reports whether the file is empty. It returns an error if the file belongs to another program, or has a newer schema.
-// It reads everything with one statement, because another process could create the tables between two statements.
+// inspect reports whether the file is empty. It returns an error if the file belongs to another program or has a newer
+// schema. It uses a single statement, because another process could create the tables between two.
 func inspect(c *sqlite3.Conn) (fresh bool, err error) {
 	var application, version, objects int64
 	err = queryRow(c, `SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
@@ -123,7 +125,8 @@ func inspect(c *sqlite3.Conn) (fresh bool, err error) {
 	case application != applicationID:
 		return false, errOtherProgram
 	case version > schemaVersion:
-		return false, fmt.Errorf("%w: its schema is %d, this release knows up to %d: upgrade this node", store.ErrSchema, version, schemaVersion)
+		return false, fmt.Errorf("%w: its schema is %d, this release knows up to %d: upgrade this node",
+			store.ErrSchema, version, schemaVersion)
 	}
 	return false, nil
 }
@@ -139,8 +142,8 @@ func queryRow(c *sqlite3.Conn, sql string, read func(*sqlite3.Stmt)) error {
 	return errors.Join(stmt.Err(), stmt.Close())
 }
 
-// firstCAS returns the start value of the CAS counter for a new file. An earlier file may have had the same path, and other nodes
-// may still have copies of its records. So the start value depends on the clock, and is far above every CAS of an earlier file.
+// firstCAS returns the initial CAS counter for a new file. Other nodes may still cache records from an earlier file at
+// the same path, so the counter is derived from the clock and far exceeds any CAS that file issued.
 func firstCAS(now time.Time) int64 {
 	const perMillisecond, latest = 1 << 21, 1 << 41
 	return min(max(now.UnixMilli(), 1), latest) * perMillisecond

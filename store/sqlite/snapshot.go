@@ -16,15 +16,16 @@ import (
 var _ store.Snapshotter = (*Store)(nil)
 
 const (
-	// sqlSnapshot reads the table in the order in which it is on the disk.
-	sqlSnapshot = `SELECT rowid, key, expires, sum, value FROM records WHERE rowid > ?1 AND (expires IS NULL OR expires > ?2) ORDER BY rowid`
+	// sqlSnapshot scans the table in storage order.
+	sqlSnapshot = `SELECT rowid, key, expires, sum, value FROM records ` +
+		`WHERE rowid > ?1 AND (expires IS NULL OR expires > ?2) ORDER BY rowid`
 
-	// skipsPerStep is how often Snapshot tries to go on after a damaged part before it doubles its step.
+	// skipsPerStep is the number of attempts to skip past a corrupt region before Snapshot doubles its stride.
 	skipsPerStep = 256
 )
 
-// Snapshot implements store.Snapshotter. It reads everything in one transaction, on a connection of its own, so that other readers
-// do not wait. Until it returns, SQLite keeps all newer writes in the log.
+// Snapshot implements store.Snapshotter. It reads in a single transaction on a dedicated connection, so it does not
+// block other readers. Newer writes cannot be checkpointed until it returns.
 func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) (err error) {
 	if err := s.usable(ctx); err != nil {
 		return err
@@ -60,8 +61,8 @@ type snapshot struct {
 	corrupt int
 }
 
-// readAll visits all records that can be read. A damaged page hides an unknown number of rows. So readAll skips single rows first,
-// and then more and more at once.
+// readAll visits all readable records. A corrupt page hides an unknown number of rows, so readAll skips ahead one row
+// at a time at first, then in exponentially growing strides.
 func (c *snapshot) readAll() error {
 	skips, unreadable := 0, false
 	for {
@@ -83,13 +84,13 @@ func (c *snapshot) readAll() error {
 	}
 }
 
-// readOn visits the records after the last one, up to the next damaged part.
+// readOn resumes the scan and continues up to the next corrupt region.
 func (c *snapshot) readOn() (err error) {
 	rows, _, err := c.conn.Prepare(sqlSnapshot)
 	if err != nil {
 		return fmt.Errorf("copy the store: %w", unavailable(err))
 	}
-	defer rows.Close() // returns the error of the last step again
+	defer rows.Close() // only repeats the last step's error
 	if err := errors.Join(rows.BindInt64(1, c.after), rows.BindInt64(2, c.now)); err != nil {
 		return fmt.Errorf("copy the store: %w", unavailable(err))
 	}
@@ -105,7 +106,7 @@ func (c *snapshot) readOn() (err error) {
 	return nil
 }
 
-// visitRow counts a damaged record and does not visit it. A restore would give its altered value a valid checksum.
+// visitRow visits one row. Corrupt records are counted and skipped, because a restore would give them a valid checksum.
 func (c *snapshot) visitRow(row *sqlite3.Stmt) error {
 	wire, value := row.ColumnRawText(1), row.ColumnBlob(4, nil)
 	key, err := proto.ParseKey(string(wire))

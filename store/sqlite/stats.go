@@ -2,24 +2,24 @@ package sqlite
 
 import "sync/atomic"
 
-// Stats count what a Store has done since it was opened.
+// Stats are a Store's counters since it was opened.
 type Stats struct {
-	Puts         uint64 // puts that were committed
-	Refused      uint64 // writes whose CAS condition was not met
-	Withdrawn    uint64 // writes whose context ended while they were queued
-	Transactions uint64 // commits with changes; each waits for the disk once
+	Puts         uint64 // committed puts
+	Refused      uint64 // writes whose CAS precondition failed
+	Withdrawn    uint64 // writes canceled while queued
+	Transactions uint64 // commits with changes, one fsync each
 	Failed       uint64 // transactions that could not begin or commit
-	Swept        uint64 // expired records that were deleted
-	Sweeps       uint64 // complete scans of the table by the sweeper
-	BusyWaits    uint64 // pauses while another process had locked the file
-	Queued       int    // writes waiting now
+	Swept        uint64 // expired records deleted
+	Sweeps       uint64 // full table scans by the sweeper
+	BusyWaits    uint64 // backoffs while another process held the lock
+	Queued       int    // writes currently queued
 }
 
 type counters struct {
 	puts, refused, withdrawn, transactions, failed, swept, sweeps, busyWaits atomic.Uint64
 }
 
-// Stats returns the counts so far.
+// Stats returns the current counters.
 func (s *Store) Stats() Stats {
 	c := &s.counters
 	return Stats{

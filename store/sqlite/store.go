@@ -1,15 +1,15 @@
-// Package sqlite is the store driver for sqlite: URLs. It keeps the records in one file on this machine. Several processes can
-// use the file at the same time. A build with this package needs no C compiler.
+// Package sqlite is the store driver for sqlite: URLs. It stores records in a local file, which several processes can
+// share. It does not require cgo.
 //
-// One goroutine does all writes of the process. While one commit waits for the disk, new writes wait in a queue. The next commit
-// includes all of them. Reads have their own connections and do not wait for writes.
+// Writes use group commit. A single goroutine applies them; those that arrive during an fsync are queued and form the
+// next transaction. Reads use separate connections and never wait for writes.
 //
-// The file is an SQLite database with a write-ahead log, so it must be on a local disk. Do not copy the file while it is open,
-// because the newest writes are in the log. Use the backup function of SQLite instead.
+// The database uses a write-ahead log, so it must be on a local disk. Do not copy the file while it is open, because
+// the latest writes are in the log. Use SQLite's backup API instead.
 //
 // Other programs may move, replace or overwrite the files at any time. Open never applies a log to a database that it
 // was not written for: it renames the log, and applies it when its database is back. An open Store checks its files
-// before and after each commit and before each checkpoint, and refuses writes if they have changed.
+// before and after each commit and before each checkpoint, and rejects writes if they have changed.
 package sqlite
 
 import (
@@ -33,13 +33,13 @@ var (
 	_ store.FileConn = (*Store)(nil)
 )
 
-// Store is an open file. It is safe for concurrent use.
+// Store is an open database. It is safe for concurrent use.
 type Store struct {
 	opts     Options
 	path     string // with symbolic links resolved
-	fileID   string // of the database when it was opened
+	fileID   string // identity of the database file at Open
 	counters counters
-	writes   sync.Pool // *write values that can be used again
+	writes   sync.Pool // reusable *write values
 
 	queue   *batch.Queue[*write]
 	readers chan *reader  // the idle readers
@@ -51,7 +51,7 @@ type Store struct {
 	close      func() error
 }
 
-// Open opens the file. It creates the file if it does not exist. The caller must Close the store.
+// Open opens the database, creating it if necessary. The caller must Close the store.
 func Open(ctx context.Context, opts Options) (*Store, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
@@ -78,7 +78,7 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	return s, nil
 }
 
-// open prepares the file and opens all connections. If open fails, it closes the connections again.
+// open prepares the file and opens all connections. On error, it closes those already opened.
 func (s *Store) open(ctx context.Context) (err error) {
 	if s.path, err = realPath(s.opts.Path, !s.opts.MustExist); err != nil {
 		return err
@@ -121,7 +121,7 @@ func (s *Store) open(ctx context.Context) (err error) {
 		return err
 	}
 	if s.writer.file.seen.Load().mark == (mark{}) {
-		s.writer.resetLog() // moves the first mark into the database file
+		s.writer.resetLog() // checkpoints the first mark into the database file
 	}
 	if s.fileID, err = platform.FileID(s.path); err != nil {
 		return noAccess(err)
@@ -129,8 +129,8 @@ func (s *Store) open(ctx context.Context) (err error) {
 	return protect(s.path)
 }
 
-// Close waits for the running operations and closes the file. Queued writes and later operations fail with store.ErrUnavailable.
-// When the last process closes the file, SQLite removes the log.
+// Close waits for in-flight operations and closes the file. Queued writes and subsequent operations fail with
+// store.ErrUnavailable. SQLite removes the log when the last process closes the file.
 func (s *Store) Close() error { return s.close() }
 
 func (s *Store) shutDown() error {
@@ -143,8 +143,8 @@ func (s *Store) shutDown() error {
 	return nil
 }
 
-// closeConns closes the given number of readers, and then the writer. It waits for readers that are in use. The last connection to
-// a file must copy the log into the file. Readers cannot write, so the writer must be last.
+// closeConns closes the given number of readers, waiting for those in use, and then the writer. The writer goes last
+// because the final connection checkpoints the log, which a read-only one cannot do.
 func (s *Store) closeConns(readers int) error {
 	var errs []error
 	for range readers {

@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	// sweepWindow is how many rows the sweeper reads at a time. This takes a few milliseconds.
+	// sweepWindow is the number of rows scanned per step, which takes a few milliseconds.
 	sweepWindow = 4096
 
-	// sweepRows limits the deletions in one transaction, because other writes have to wait for the transaction.
+	// sweepRows limits the deletions per transaction, because other writes wait behind it.
 	sweepRows = 128
 
-	// maxSkipped is how many windows a sweep skips because the file is damaged there.
+	// maxSkipped limits the number of corrupt windows that one sweep skips.
 	maxSkipped = 1000
 )
 
-// sweep deletes expired records once per SweepInterval, until ctx ends.
+// sweep deletes expired records every SweepInterval until ctx is done.
 func (s *Store) sweep(ctx context.Context) {
 	ticker := time.NewTicker(s.opts.SweepInterval)
 	defer ticker.Stop()
@@ -38,7 +38,8 @@ func (s *Store) sweep(ctx context.Context) {
 	}
 }
 
-// sweepOnce scans the whole table in small steps, so that no reader or writer waits long. It skips damaged parts of the table.
+// sweepOnce scans the whole table in small steps, so that it never blocks readers or writers for long. It skips corrupt
+// regions.
 func (s *Store) sweepOnce(ctx context.Context) error {
 	for after, done, skipped := int64(0), false, 0; !done; {
 		var rows []int64

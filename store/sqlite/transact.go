@@ -9,7 +9,7 @@ import (
 
 var verbs = map[store.Verb]verb{store.Check: verbCheck, store.Put: verbPut, store.Delete: verbDelete}
 
-// Transact implements store.Store. Other writes share its commit.
+// Transact implements store.Store. It shares a group commit with other writes.
 func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
 	if err := store.CheckTransaction(changes); err != nil {
 		return nil, err
@@ -32,8 +32,8 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 	return written, nil
 }
 
-// transact checks all conditions before it makes the first change. So a conflict needs no rollback, which would undo the other
-// writes of the batch too.
+// transact checks all preconditions before making any change. A conflict thus needs no rollback, which would also undo
+// the rest of the batch.
 func (tx *transaction) transact(w *write) error {
 	for _, part := range w.parts {
 		if part.cas == store.Any {

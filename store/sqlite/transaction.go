@@ -12,33 +12,35 @@ import (
 	"klatch/store"
 )
 
-// transaction is the connection of the writer, with the state of its open transaction.
+// transaction is the writer's connection and the state of its open transaction.
 type transaction struct {
 	conn *sqlite3.Conn
 
 	begin, commit, rollback  *sqlite3.Stmt
 	readLast, writeLast      *sqlite3.Stmt
 	readCookie               *sqlite3.Stmt
-	replace, upsert, insert  *sqlite3.Stmt // one for each condition of a put: an exact CAS, Any, Absent
+	replace, upsert, insert  *sqlite3.Stmt // puts with an exact CAS, Any and Absent
 	remove, removeAny, sweep *sqlite3.Stmt
 	current, matches         *sqlite3.Stmt
 
 	now      time.Time
 	last     int64 // the CAS of the last write
-	mark     mark  // of the last commit
+	mark     mark  // mark of the last commit
 	logPages int   // the length of the log after the last commit
 	changed  bool
-	pin      store.Pin // the last write of this transaction had this pin, and it matched
-	volatile bool      // commits do not wait for the disk
+	pin      store.Pin // pin verified by the previous write in this transaction
+	volatile bool      // commits skip the fsync
 }
 
 // Parameters: ?1 key, ?2 now, ?3 required CAS, ?4 new CAS, ?5 expires, ?6 value, ?7 sum.
 const (
 	live = `(expires IS NULL OR expires > ?2)`
 
-	sqlReplace = `UPDATE records SET cas = ?4, expires = ?5, sum = ?7, value = ?6 WHERE key = ?1 AND cas = ?3 AND ` + live
-	sqlInsert  = `INSERT INTO records (key, cas, expires, sum, value) VALUES (?1, ?4, ?5, ?7, ?6)
-		ON CONFLICT (key) DO UPDATE SET cas = excluded.cas, expires = excluded.expires, sum = excluded.sum, value = excluded.value`
+	sqlReplace = `UPDATE records SET cas = ?4, expires = ?5, sum = ?7, value = ?6 ` +
+		`WHERE key = ?1 AND cas = ?3 AND ` + live
+	sqlInsert = `INSERT INTO records (key, cas, expires, sum, value) VALUES (?1, ?4, ?5, ?7, ?6)
+		ON CONFLICT (key) DO UPDATE
+		SET cas = excluded.cas, expires = excluded.expires, sum = excluded.sum, value = excluded.value`
 	sqlInsertAbsent = sqlInsert + ` WHERE records.expires <= ?2`
 	sqlRemove       = `DELETE FROM records WHERE key = ?1 AND cas = ?3 AND ` + live
 	sqlRemoveAny    = `DELETE FROM records WHERE key = ?1 AND ` + live
@@ -49,7 +51,7 @@ const (
 	sqlWriteLast    = `UPDATE sequence SET last = ?1, mark = ?2`
 )
 
-// newTransaction opens the connection of the writer. The end of ctx interrupts only the opening, not later transactions.
+// newTransaction opens the writer's connection. ctx applies only to opening it, not to later transactions.
 func newTransaction(ctx context.Context, d *dialer) (*transaction, error) {
 	conn, err := d.dialWriter()
 	if err != nil {
@@ -78,8 +80,8 @@ func newTransaction(ctx context.Context, d *dialer) (*transaction, error) {
 	return tx, nil
 }
 
-// start begins a transaction. It waits while another process writes. If the transaction is volatile, its commit does not wait for the disk;
-// the next commit that does brings this one to the disk too.
+// start begins a transaction, waiting for any writer in another process. A volatile transaction commits without an
+// fsync and is persisted by the next one that syncs.
 func (tx *transaction) start(volatile bool) error {
 	if volatile != tx.volatile {
 		pragma := "PRAGMA synchronous = full"
@@ -104,9 +106,9 @@ func (tx *transaction) start(volatile bool) error {
 	return nil
 }
 
-// finish ends the transaction. It commits the changes, if there are any. committing is true if COMMIT was executed. If finish
-// then also returns an error, the outcome may be unknown: see commitFailed. The commit belongs to epoch, or to the
-// current one if epoch is 0.
+// finish ends the transaction, committing it if it changed anything. committing reports whether COMMIT was executed, in
+// which case an error may be ambiguous; see commitFailed. The commit belongs to epoch, or to the current one if epoch
+// is 0.
 func (tx *transaction) finish(epoch uint64) (committing bool, err error) {
 	if !tx.changed {
 		return false, tx.rollback.Exec()
@@ -134,8 +136,8 @@ func (tx *transaction) abandon() error {
 	return tx.rollback.Exec()
 }
 
-// apply does one write. If the condition of the write is not met, apply sets w.err, and the transaction continues. If apply
-// returns an error, the whole transaction has failed.
+// apply executes one write. A failed precondition is recorded in w.err and does not affect the transaction. A returned
+// error fails the whole transaction.
 func (tx *transaction) apply(w *write) error {
 	if err := tx.checkPin(w); err != nil || w.err != nil {
 		return err
@@ -240,7 +242,8 @@ func (tx *transaction) delete(w *write) error {
 
 func (tx *transaction) sweepRows(w *write) error {
 	for _, row := range w.rows {
-		changed, err := tx.run(tx.sweep, errors.Join(tx.sweep.BindInt64(1, row), tx.sweep.BindInt64(2, tx.now.UnixMilli())))
+		bound := errors.Join(tx.sweep.BindInt64(1, row), tx.sweep.BindInt64(2, tx.now.UnixMilli()))
+		changed, err := tx.run(tx.sweep, bound)
 		if err != nil {
 			return err
 		}
@@ -251,7 +254,7 @@ func (tx *transaction) sweepRows(w *write) error {
 	return nil
 }
 
-// explain finds out why a write has changed no record, and sets w.err: the record does not exist, or it has another CAS.
+// explain sets w.err for a write that changed no row: ErrNotFound if the record is missing, otherwise ErrConflict.
 func (tx *transaction) explain(w *write) error {
 	cas, err := tx.find(w.key)
 	if w.err = store.ErrConflict; cas == store.Absent {
@@ -272,7 +275,7 @@ func (tx *transaction) find(key []byte) (store.CAS, error) {
 	return cas, tx.current.Reset()
 }
 
-// run executes a bound statement and reports whether it has changed a row.
+// run executes a bound statement and reports whether it changed a row.
 func (tx *transaction) run(stmt *sqlite3.Stmt, bound error) (bool, error) {
 	if bound != nil {
 		return false, bound
@@ -285,7 +288,7 @@ func (tx *transaction) run(stmt *sqlite3.Stmt, bound error) (bool, error) {
 	return changed, nil
 }
 
-// expiry returns the time when a record expires, in milliseconds since 1970. It rounds up.
+// expiry returns a record's expiry time in Unix milliseconds, rounded up.
 func expiry(now time.Time, ttl time.Duration) int64 {
 	return now.Add(ttl + time.Millisecond - 1).UnixMilli()
 }

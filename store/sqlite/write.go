@@ -17,30 +17,30 @@ const (
 	verbSweep
 )
 
-// write is a write in the queue of the writer. It has copies of the caller's arguments, because the caller may return before the
-// writer has finished.
+// write is an entry in the writer's queue. It copies its arguments, because the caller may return before the writer is
+// done.
 type write struct {
 	batch.Request
 
 	verb  verb
 	key   []byte
 	value []byte // never nil, because SQLite would store nil as NULL
-	sum   int64  // the checksum
+	sum   int64  // checksum of key and value
 	cas   store.CAS
 	pin   store.Pin
 	ttl   time.Duration
-	// volatile writes need not wait for the disk.
+	// volatile writes may skip the fsync.
 	volatile bool
 	rows     []int64  // for a sweep: rows to delete if they are still expired
 	parts    []*write // for a transaction: its changes, each with its own result
 
 	// The result, set before Finish.
 	newCAS  store.CAS
-	deleted int // number of rows that a sweep has deleted
+	deleted int // rows deleted by a sweep
 	err     error
 }
 
-// keptBytes is the maximum size of a buffer that is kept for the next write.
+// keptBytes is the size of the largest buffer retained for reuse.
 const keptBytes = 64 << 10
 
 func newWrite() *write {
@@ -54,5 +54,5 @@ func (w *write) prepare(verb verb, cas store.CAS) {
 	w.reset()
 }
 
-// reset removes the result of an earlier attempt.
+// reset clears the result of an earlier attempt.
 func (w *write) reset() { w.newCAS, w.deleted, w.err = 0, 0, nil }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// maxWrites and maxBytes limit one transaction. So no caller waits long for the writes of others, and the log stays short.
+	// maxWrites and maxBytes cap the transaction size, which bounds write latency and keeps the log short.
 	maxWrites = 1000
 	maxBytes  = 8 << 20
 
@@ -27,8 +27,7 @@ const (
 	resetTimeout = 50 * time.Millisecond
 )
 
-// writer does all writes of the process. While one commit waits for the disk, new writes wait in the queue. The next commit
-// includes all of them.
+// writer performs all writes of the process by group commit: writes queue up during one fsync and share the next.
 type writer struct {
 	dialer   *dialer
 	file     *files
@@ -40,10 +39,10 @@ type writer struct {
 	tx    *transaction // nil after a failure; the next transaction opens a new connection
 	batch []*write
 	last  mark // the newest commit that the writer has seen
-	wrote bool // the writer has committed, and so begun its epoch
+	wrote bool // the writer has committed at least once, which starts its epoch
 }
 
-// run does writes until the store is closing. The callers of writes that are still queued then get an error.
+// run processes writes until the store is closed, then fails those still queued.
 func (w *writer) run() {
 	defer w.queue.Close(errClosed)
 	ticker := time.NewTicker(checkInterval)
@@ -64,7 +63,7 @@ func (w *writer) transact() {
 	w.queue.Gather(maxWrites)
 	volatile := w.queue.Len() == 1 && w.queue.Peek().volatile
 	err := w.begin(volatile)
-	w.claim(volatile) // not earlier: while begin waits for another process, callers can still withdraw their writes
+	w.claim(volatile) // only now, so that callers can withdraw writes while begin waits for the lock
 	if err == nil {
 		err = w.apply()
 	}
@@ -95,7 +94,7 @@ func (w *writer) claim(volatile bool) {
 	})
 }
 
-// begin begins a transaction. If it is volatile, its commit does not wait for the disk.
+// begin starts a transaction. A volatile one commits without an fsync.
 func (w *writer) begin(volatile bool) error {
 	if err := w.file.check(); err != nil {
 		w.counters.failed.Add(1)
@@ -121,12 +120,11 @@ func (w *writer) begin(volatile bool) error {
 	return nil
 }
 
-// apply does all writes of the batch and commits them. If it returns an error, each write of the batch fails with this
-// error.
+// apply executes and commits the batch. A returned error applies to every write in it.
 func (w *writer) apply() error {
-	// Read the clock after the writes were requested. With an earlier time, records would live for less than their TTL.
+	// Read the clock after the writes were submitted, or records would expire before their TTL.
 	w.tx.now = w.now()
-	// The counter follows the clock, so that no CAS repeats if the file is rolled back while nodes have cached newer records.
+	// The counter tracks the clock, so that no CAS repeats if the file is rolled back while nodes cache newer records.
 	w.tx.last = max(w.tx.last, firstCAS(w.tx.now))
 	for i, write := range w.batch {
 		if err := w.tx.apply(write); err != nil {
@@ -157,7 +155,7 @@ func (w *writer) apply() error {
 	}
 }
 
-// committed verifies that a commit went to the files of the store, and runs a checkpoint if one is due.
+// committed verifies that a commit went to the store's current files, and runs a checkpoint if one is due.
 func (w *writer) committed() error {
 	first := !w.wrote
 	w.last, w.wrote = w.tx.mark, true
@@ -166,19 +164,19 @@ func (w *writer) committed() error {
 	}
 	switch {
 	case first:
-		// A copy that was made while the store was closed is now older than the log. If an operator puts it in place to
-		// go back in time, it does not match the log.
+		// Checkpoint now, so that a copy made while the store was closed predates the log. If an operator restores that
+		// copy to go back in time, the log will not match it.
 		w.resetLog()
 	case w.tx.logPages >= checkpointPages:
-		_, _, _ = w.tx.conn.WALCheckpoint("main", sqlite3.CHECKPOINT_PASSIVE) // the next commit tries again
+		_, _, _ = w.tx.conn.WALCheckpoint("main", sqlite3.CHECKPOINT_PASSIVE) // retried after the next commit
 	default:
 		return nil
 	}
-	_ = w.file.check() // notes the new state of the database file
+	_ = w.file.check() // records the new state of the database file
 	return nil
 }
 
-// resetLog copies the log into the database and empties it, as far as other connections allow.
+// resetLog checkpoints and truncates the log, as far as other connections allow.
 func (w *writer) resetLog() {
 	brief := w.dialer.busyWait
 	brief.bound = min(brief.bound, resetTimeout)
@@ -187,8 +185,8 @@ func (w *writer) resetLog() {
 	_ = w.tx.conn.BusyHandler(w.dialer.busyWait.handler())
 }
 
-// applyWithout answers one write with err, and does the rest of the batch in a new transaction. So one record on a damaged page
-// does not fail the writes of all others.
+// applyWithout fails write i with err and retries the rest of the batch in a new transaction, so that one record on a
+// corrupt page does not fail unrelated writes.
 func (w *writer) applyWithout(i int, err error) error {
 	w.batch[i].Finish(unavailable(err))
 	w.batch = slices.Delete(w.batch, i, i+1)
@@ -201,18 +199,18 @@ func (w *writer) applyWithout(i int, err error) error {
 	return w.apply()
 }
 
-// fail rolls the transaction back. If the file was only locked, fail keeps the connection. After any other error it closes the
-// connection, because the state of the connection is unknown.
+// fail rolls the transaction back. Unless the file was merely locked, it also closes the connection, whose state is
+// then unknown.
 func (w *writer) fail(cause error) {
 	w.counters.failed.Add(1)
 	if err := w.tx.abandon(); err == nil && errors.Is(cause, sqlite3.BUSY) {
 		return
 	}
-	_ = closeConn(w.tx.conn) // ignore this error, because the callers get the first one
+	_ = closeConn(w.tx.conn) // callers get the original error
 	w.tx = nil
 }
 
-// close closes the connection. Call it after run has ended.
+// close closes the connection. Call it after run has returned.
 func (w *writer) close() error {
 	if w.tx == nil {
 		return nil

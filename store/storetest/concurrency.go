@@ -20,8 +20,8 @@ func rounds() int {
 	return 25
 }
 
-// compete runs act in many goroutines at the same time, and returns how many calls succeeded. Every other call must fail with the
-// error loses.
+// compete runs act in many goroutines concurrently and returns the number of successes. All other calls must fail with
+// loses.
 func (s *suite) compete(loses error, act func(contender int) error) int {
 	s.Helper()
 	var start, running sync.WaitGroup
@@ -94,7 +94,7 @@ func (s *suite) oneDeleter() {
 	}
 }
 
-// increments checks that no increment is lost when many goroutines read a number, add one, and write it.
+// increments checks that concurrent read-modify-write cycles lose no updates.
 func (s *suite) increments() {
 	key := s.key("k")
 	s.put(key, "0", hourly(store.Absent))
@@ -116,7 +116,7 @@ func (s *suite) increments() {
 		s.Fatal(err)
 	}
 	if want := strconv.Itoa(writers * each); string(rec.Value) != want {
-		s.Errorf("the sum is %s, want %s", rec.Value, want)
+		s.Errorf("counter = %s, want %s", rec.Value, want)
 	}
 }
 

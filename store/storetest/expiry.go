@@ -15,9 +15,9 @@ func (s *suite) expiry() {
 		began := time.Now()
 		s.put(key, "short", store.PutOptions{CAS: store.Absent, TTL: ttl})
 		s.gone(key, ttl)
-		// Allow 2 ms: the driver rounds to milliseconds, and it reads its clock a moment later than the test.
+		// Allow 2 ms of slack: the driver rounds to milliseconds and reads its clock slightly later than the test.
 		if lived := time.Since(began); s.h.Advance == nil && lived < ttl-2*time.Millisecond {
-			s.Errorf("a record to live for %s was gone after %s", ttl, lived)
+			s.Errorf("record with TTL %s expired after only %s", ttl, lived)
 		}
 	}
 	s.wants(forever, "kept", kept)
@@ -50,7 +50,7 @@ func (s *suite) expiredIsAbsent() {
 
 	fresh := s.put(key, "new", hourly(store.Absent))
 	if fresh == cas {
-		s.Errorf("the CAS %d came twice", cas)
+		s.Errorf("CAS %d was reused", cas)
 	}
 	s.wants(key, "new", fresh)
 	s.remove(key, fresh)
@@ -74,7 +74,7 @@ func (s *suite) writingRenewsTTL() {
 	s.wants(kept, "w", keptCAS)
 }
 
-// longTTLs checks long times to live. They are a known trap: Couchbase treats an expiry of more than 30 days as a date.
+// longTTLs checks TTLs of a month and more, a known pitfall: Couchbase treats an expiry above 30 days as a timestamp.
 func (s *suite) longTTLs() {
 	for name, ttl := range map[string]time.Duration{
 		"29 days": 29 * day, "30 days": 30 * day, "30 days and 1 s": 30*day + time.Second, "31 days": 31 * day,

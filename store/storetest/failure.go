@@ -33,13 +33,14 @@ func (s *suite) cancelledContext() {
 		check("put", err)
 		check("delete", s.store.Delete(ctx, key, store.Any))
 		if lister, ok := s.store.(store.Lister); ok {
-			check("list", lister.List(ctx, proto.Key{Tenant: s.tenant, Kind: key.Kind}, func(proto.Key, store.Record) error { return nil }))
+			prefix := proto.Key{Tenant: s.tenant, Kind: key.Kind}
+			check("list", lister.List(ctx, prefix, func(proto.Key, store.Record) error { return nil }))
 		}
 	}
 	s.wants(key, "v", cas)
 }
 
-// attempt is a write whose context has ended at a random moment.
+// attempt is a write whose context expired at a random moment.
 type attempt struct {
 	key   proto.Key
 	base  store.CAS // the CAS of the record before the write
@@ -47,8 +48,8 @@ type attempt struct {
 	err   error
 }
 
-// outcomesAreTrue ends the contexts of writes at random moments. Then it checks that the error of each write agrees with the
-// record in the store.
+// outcomesAreTrue cancels writes at random moments, then checks that each write's error is consistent with the stored
+// record.
 func (s *suite) outcomesAreTrue() {
 	const workers, each = 16, 40
 	attempts := make([][]attempt, workers)
@@ -92,7 +93,7 @@ func (s *suite) outcomesAreTrue() {
 	s.Logf("outcomes: %v", count)
 }
 
-// settles checks the record after an ambiguous write. The write must be applied completely or not at all.
+// settles checks that an ambiguous write was applied either completely or not at all.
 func (s *suite) settles(a attempt) {
 	s.Helper()
 	rec, err := s.store.Get(s.ctx, a.key)
@@ -102,7 +103,7 @@ func (s *suite) settles(a attempt) {
 	before := string(rec.Value) == "before" && rec.CAS == a.base
 	after := string(rec.Value) == "after" && rec.CAS != a.base
 	if !before && !after {
-		s.Errorf("after an ambiguous write the store holds %+v, which is neither revision", rec)
+		s.Errorf("Get after an ambiguous write = %+v, want the old or the new revision", rec)
 	}
 }
 
@@ -119,10 +120,11 @@ func (s *suite) closed() {
 	s.wantsError(err, store.ErrUnavailable)
 	s.wantsError(s.store.Delete(s.ctx, key, store.Any), store.ErrUnavailable)
 	if lister, ok := s.store.(store.Lister); ok {
-		err := lister.List(s.ctx, proto.Key{Tenant: s.tenant, Kind: key.Kind}, func(proto.Key, store.Record) error { return nil })
+		prefix := proto.Key{Tenant: s.tenant, Kind: key.Kind}
+		err := lister.List(s.ctx, prefix, func(proto.Key, store.Record) error { return nil })
 		s.wantsError(err, store.ErrUnavailable)
 	}
 	if err := closer.Close(); err != nil {
-		s.Errorf("a second close: %v", err)
+		s.Errorf("second Close: %v", err)
 	}
 }

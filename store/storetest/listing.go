@@ -14,11 +14,12 @@ import (
 	"klatch/store"
 )
 
-// ids lists the records whose ids begin with prefix, and returns these ids in alphabetical order.
+// ids returns the sorted IDs of the records under prefix.
 func (s *suite) ids(lister store.Lister, kind proto.Kind, prefix string) []string {
 	s.Helper()
 	found := map[string]store.Record{}
-	err := lister.List(s.ctx, proto.Key{Tenant: s.tenant, Kind: kind, ID: prefix}, func(key proto.Key, rec store.Record) error {
+	under := proto.Key{Tenant: s.tenant, Kind: kind, ID: prefix}
+	err := lister.List(s.ctx, under, func(key proto.Key, rec store.Record) error {
 		if key.Tenant != s.tenant || key.Kind != kind {
 			s.Errorf("listed the key %s, which is not under the prefix", key)
 		}
@@ -61,27 +62,28 @@ func (s *suite) list() {
 		"none":       nil,
 	} {
 		if got := s.ids(lister, proto.KindDocument, prefix); !slices.Equal(got, want) {
-			s.Errorf("under %q: %q, want %q", prefix, got, want)
+			s.Errorf("List(%q) = %q, want %q", prefix, got, want)
 		}
 		if counter, ok := lister.(store.Counter); ok {
 			got, err := counter.Count(s.ctx, proto.Key{Tenant: s.tenant, Kind: proto.KindDocument, ID: prefix})
 			if err != nil || got != len(want) && got != len(want)+1 { // the expired record may count
-				s.Errorf("%d records are under %q, want %d: %v", got, prefix, len(want), err)
+				s.Errorf("Count(%q) = %d, %v, want %d", prefix, got, err, len(want))
 			}
 		}
 	}
 	if got := s.ids(lister, proto.KindSession, ""); !slices.Equal(got, []string{"a"}) {
-		s.Errorf("sessions: %q", got)
+		s.Errorf(`List of sessions = %q, want ["a"]`, got)
 	}
 
 	stop := errors.New("enough")
 	visits := 0
-	err := lister.List(s.ctx, proto.Key{Tenant: s.tenant, Kind: proto.KindDocument}, func(proto.Key, store.Record) error {
+	documents := proto.Key{Tenant: s.tenant, Kind: proto.KindDocument}
+	err := lister.List(s.ctx, documents, func(proto.Key, store.Record) error {
 		visits++
 		return stop
 	})
 	if !errors.Is(err, stop) || visits != 1 {
-		s.Errorf("after %d visits: error %v, want that of the first visit", visits, err)
+		s.Errorf("List = %v after %d visits, want %v after 1", err, visits, stop)
 	}
 	for _, prefix := range []proto.Key{{Kind: proto.KindDocument}, {Tenant: s.tenant}} {
 		err := lister.List(s.ctx, prefix, func(proto.Key, store.Record) error { return nil })
@@ -89,8 +91,8 @@ func (s *suite) list() {
 	}
 }
 
-// listWhileWriting runs several calls of List at the same time. Their visit functions read and write records. Each call must
-// still find every record that exists during the whole call.
+// listWhileWriting runs concurrent List calls whose visit functions read and write records. Each call must still find
+// every record that exists throughout.
 func (s *suite) listWhileWriting() {
 	lister := s.store.(store.Lister)
 	n := 1000
@@ -101,7 +103,8 @@ func (s *suite) listWhileWriting() {
 	for w := range 8 {
 		running.Go(func() {
 			for i := w; i < n; i += 8 {
-				if _, err := s.store.Put(s.ctx, s.key(fmt.Sprintf("steady %04d", i)), []byte("v"), hourly(store.Any)); err != nil {
+				key := s.key(fmt.Sprintf("steady %04d", i))
+				if _, err := s.store.Put(s.ctx, key, []byte("v"), hourly(store.Any)); err != nil {
 					s.Error(err)
 				}
 			}
@@ -130,7 +133,8 @@ func (s *suite) listWhileWriting() {
 }
 
 func (s *suite) snapshot() {
-	kept, expiring, other := s.key("kept"), s.key("expiring"), proto.Key{Tenant: s.tenant + "0", Kind: proto.KindSession, ID: "a"}
+	kept, expiring := s.key("kept"), s.key("expiring")
+	other := proto.Key{Tenant: s.tenant + "0", Kind: proto.KindSession, ID: "a"}
 	s.put(kept, "1", store.PutOptions{TTL: store.Forever})
 	s.put(expiring, "2", hourly(store.Any))
 	s.put(other, "", hourly(store.Any))
@@ -146,10 +150,11 @@ func (s *suite) snapshot() {
 	})
 	want := map[proto.Key]string{kept: "1, expires: false", expiring: "2, expires: true", other: ", expires: true"}
 	if err != nil || !maps.Equal(found, want) {
-		s.Errorf("%v, %v; want %v", found, err, want)
+		s.Errorf("Snapshot = %v, %v, want %v", found, err, want)
 	}
 	stop := errors.New("stop")
-	if err := store.Snapshot(s.ctx, s.store, func(proto.Key, []byte, time.Time) error { return stop }); !errors.Is(err, stop) {
-		s.Errorf("the error of visit became %v", err)
+	err = store.Snapshot(s.ctx, s.store, func(proto.Key, []byte, time.Time) error { return stop })
+	if !errors.Is(err, stop) {
+		s.Errorf("Snapshot with a failing visit = %v, want %v", err, stop)
 	}
 }

@@ -100,7 +100,7 @@ func (s *suite) casNeverRepeats() {
 	seen := map[store.CAS]bool{}
 	note := func(cas store.CAS) store.CAS {
 		if seen[cas] {
-			s.Fatalf("the CAS %d came twice", cas)
+			s.Fatalf("CAS %d was reused", cas)
 		}
 		seen[cas] = true
 		return cas
@@ -141,7 +141,7 @@ func (s *suite) valuesAreNotShared() {
 
 	s.put(key, "replaced", hourly(store.Any))
 	if !bytes.Equal(rec.Value, []byte("CHANGED!")) {
-		s.Errorf("a value that was read became %q", rec.Value)
+		s.Errorf("Put modified a previously returned value to %q", rec.Value)
 	}
 }
 
@@ -157,7 +157,7 @@ func (s *suite) sizes() {
 	s.wants(key, "small", cas)
 
 	if cas, err = s.store.Put(s.ctx, key, nil, hourly(cas)); err != nil {
-		s.Fatalf("a nil value: %v", err)
+		s.Fatalf("Put(nil): %v", err)
 	}
 	s.wants(key, "", cas)
 	zeroes := string(make([]byte, 300)) + "\xff\xfe\x00"
@@ -168,8 +168,10 @@ func (s *suite) oddKeys() {
 	room := proto.MaxKeyBytes - len(s.tenant) - len("/d/")
 	written := map[string]store.CAS{}
 	for _, id := range []string{
-		"a", "A", " ", " a", "a ", "a/b", "a//b", "/", "//", "%", "a%", "a%20b", "_", "a_b", "'", `"`, "`", "''", `a"b'c`, `\`, "a\\b",
-		"ünïcode", "日本語", "🙂", "e\u0301", "\u00e9", "a\x00b", "a\x00", "a\nb", "\t", "*", "?", "[a]", ";", "--", "$", "\u202e",
+		"a", "A", " ", " a", "a ", "a/b", "a//b", "/", "//", "%", "a%", "a%20b", "_", "a_b",
+		"'", `"`, "`", "''", `a"b'c`, `\`, "a\\b",
+		"ünïcode", "日本語", "🙂", "e\u0301", "\u00e9", "a\x00b", "a\x00", "a\nb",
+		"\t", "*", "?", "[a]", ";", "--", "$", "\u202e",
 		strings.Repeat("x", room), strings.Repeat("é", room/2), strings.Repeat("x", room-1) + "y",
 	} {
 		key := proto.Key{Tenant: s.tenant, Kind: proto.KindDocument, ID: id}

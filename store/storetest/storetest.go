@@ -1,6 +1,7 @@
-// Package storetest tests that a driver keeps the rules of store.Store. Every driver must pass these tests.
+// Package storetest is the conformance suite for store.Store. Every driver must pass it.
 //
-// To test a driver, call Run with a Harness. Each test uses its own keys, so Open may return the same remote store for all tests.
+// To test a driver, call Run with a Harness. Each test uses its own keys, so Open may return the same remote store for
+// all tests.
 package storetest
 
 import (
@@ -18,24 +19,24 @@ import (
 	"klatch/store"
 )
 
-// Harness says how to open and control the store of a driver.
+// Harness opens and controls the store under test.
 type Harness struct {
-	// Open returns an open store, and closes it with t.Cleanup. If the store has a method Close() error, a test may call Close
-	// before the cleanup does.
+	// Open returns an open store and closes it with t.Cleanup. If the store is an io.Closer, a test may close it before
+	// the cleanup does.
 	Open func(t *testing.T) store.Store
 
-	// Advance moves the clock of the driver forward. It is nil if the test cannot control this clock. The suite then waits until
-	// short times to live have passed, and does not test when long ones end.
+	// Advance moves the driver's clock forward, or is nil if the clock cannot be controlled. In that case the suite
+	// waits out short TTLs in real time and does not test when long ones expire.
 	Advance func(d time.Duration)
 
-	// Rounding is the unit of time to which the driver rounds up a TTL. Zero means a millisecond.
+	// Rounding is the granularity to which the driver rounds up a TTL. Zero means a millisecond.
 	Rounding time.Duration
 
 	// Timeout limits every wait. The default is 30 s.
 	Timeout time.Duration
 
-	// RepeatsCAS skips the test that a store never uses a CAS twice for a key. Set it only for simulated servers, not for a
-	// driver in production.
+	// RepeatsCAS skips the test that a CAS is never reused for a key. Set it only for mock servers, never for a
+	// production driver.
 	RepeatsCAS bool
 }
 
@@ -86,7 +87,7 @@ func Run(t *testing.T, h Harness) {
 	}
 	for _, part := range parts {
 		t.Run(part.name, func(t *testing.T) {
-			if h.Advance == nil { // tests that run in parallel must not move each other's clock
+			if h.Advance == nil { // parallel tests would move each other's clock
 				t.Parallel()
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), 2*h.Timeout)
@@ -120,7 +121,7 @@ func (s *suite) key(id string) proto.Key { return proto.NewKey(s.tenant, proto.K
 
 func hourly(cas store.CAS) store.PutOptions { return store.PutOptions{CAS: cas, TTL: time.Hour} }
 
-// put writes a value and returns its CAS. If the write fails, the test fails.
+// put writes a value and returns its CAS. It fails the test on error.
 func (s *suite) put(key proto.Key, value string, opts store.PutOptions) store.CAS {
 	s.Helper()
 	cas, err := s.store.Put(s.ctx, key, []byte(value), opts)
@@ -128,7 +129,7 @@ func (s *suite) put(key proto.Key, value string, opts store.PutOptions) store.CA
 		s.Fatalf("put %q: %v", value, err)
 	}
 	if cas == store.Any || cas == store.Absent {
-		s.Fatalf("put %q returned the CAS %d, which means something else", value, cas)
+		s.Fatalf("put %q returned the reserved CAS %d", value, cas)
 	}
 	return cas
 }
@@ -141,9 +142,9 @@ func (s *suite) wants(key proto.Key, value string, cas store.CAS) {
 	case err != nil:
 		s.Fatalf("get: %v", err)
 	case string(rec.Value) != value:
-		s.Fatalf("the value is %.40q, want %.40q", rec.Value, value)
+		s.Fatalf("value = %.40q, want %.40q", rec.Value, value)
 	case rec.CAS != cas:
-		s.Fatalf("the CAS is %d, want %d", rec.CAS, cas)
+		s.Fatalf("CAS = %d, want %d", rec.CAS, cas)
 	}
 }
 
@@ -153,24 +154,27 @@ func (s *suite) wantsNothing(key proto.Key) {
 	rec, err := s.store.Get(s.ctx, key)
 	s.wantsError(err, store.ErrNotFound)
 	if rec.Value != nil || rec.CAS != 0 {
-		s.Errorf("a record came with the error: %+v", rec)
+		s.Errorf("Get of a missing key = %+v, want the zero Record", rec)
 	}
 }
 
-// wantsError checks that err wraps want and no other error of package store.
+// wantsError checks that err wraps want and no other store error.
 func (s *suite) wantsError(err, want error) {
 	s.Helper()
 	if !errors.Is(err, want) {
 		s.Fatalf("error %v, want %q", err, want)
 	}
-	for _, other := range []error{store.ErrNotFound, store.ErrConflict, store.ErrTooLarge, store.ErrInvalid, store.ErrUnavailable, store.ErrAmbiguous} {
+	for _, other := range []error{
+		store.ErrNotFound, store.ErrConflict, store.ErrTooLarge,
+		store.ErrInvalid, store.ErrUnavailable, store.ErrAmbiguous,
+	} {
 		if other != want && errors.Is(err, other) {
 			s.Fatalf("error %q is both %q and %q", err, want, other)
 		}
 	}
 }
 
-// gone waits until the record of key has expired. ttl is the time to live of the record.
+// gone waits for the record at key, written with the given TTL, to expire.
 func (s *suite) gone(key proto.Key, ttl time.Duration) {
 	s.Helper()
 	if s.h.Advance != nil {
@@ -184,7 +188,7 @@ func (s *suite) gone(key proto.Key, ttl time.Duration) {
 	})
 }
 
-// closer returns the store as an io.Closer. If the store has no Close, closer skips the test.
+// closer returns the store as an io.Closer, or skips the test if it is not one.
 func (s *suite) closer() io.Closer {
 	closer, ok := s.store.(io.Closer)
 	if !ok {

@@ -44,7 +44,7 @@ func (s *suite) commit(changes ...store.Change) []store.CAS {
 		s.Fatalf("transact: %v", err)
 	}
 	if len(written) != len(changes) {
-		s.Fatalf("%d changes returned %d values of CAS", len(changes), len(written))
+		s.Fatalf("Transact of %d changes returned %d CAS values", len(changes), len(written))
 	}
 	return written
 }
@@ -58,7 +58,9 @@ func (s *suite) refuses(want error, changes ...store.Change) {
 
 func (s *suite) transact() {
 	s.commit()
-	checked, replaced, deleted := s.put(s.key("checked"), "1", hourly(store.Any)), s.put(s.key("replaced"), "2", hourly(store.Any)), s.put(s.key("deleted"), "3", hourly(store.Any))
+	checked := s.put(s.key("checked"), "1", hourly(store.Any))
+	replaced := s.put(s.key("replaced"), "2", hourly(store.Any))
+	deleted := s.put(s.key("deleted"), "3", hourly(store.Any))
 	written := s.commit(
 		s.change(store.Check, "checked", "", checked),
 		s.change(store.Check, "none", "", store.Absent),
@@ -75,14 +77,14 @@ func (s *suite) transact() {
 	s.wants(s.key("any"), "", written[4])
 	s.wantsNothing(s.key("deleted"))
 	if written[2] == replaced {
-		s.Errorf("the CAS %d came twice", replaced)
+		s.Errorf("CAS %d was reused", replaced)
 	}
 	for i, verb := range []string{0: "Check", 1: "Check", 5: "Delete", 6: "Delete"} {
 		if verb != "" && written[i] != 0 {
-			s.Errorf("a %s returned the CAS %d", verb, written[i])
+			s.Errorf("CAS of a %s = %d, want 0", verb, written[i])
 		}
 	}
-	s.put(s.key("created"), "5", hourly(written[3])) // the CAS of a transaction is a condition for other writes
+	s.put(s.key("created"), "5", hourly(written[3])) // a CAS from Transact is valid for other writes
 }
 
 func (s *suite) transactAllOrNothing() {
@@ -100,7 +102,8 @@ func (s *suite) transactAllOrNothing() {
 		"delete of a missing record":    s.change(store.Delete, "none", "", old),
 	} {
 		s.Log(name)
-		first, second, third := s.change(store.Put, "a", "x", a), s.change(store.Delete, "b", "", store.Any), s.change(store.Put, "new", "x", store.Any)
+		first, second := s.change(store.Put, "a", "x", a), s.change(store.Delete, "b", "", store.Any)
+		third := s.change(store.Put, "new", "x", store.Any)
 		s.refuses(store.ErrConflict, unmet, first, second, third)
 		s.refuses(store.ErrConflict, first, second, third, unmet)
 		s.wants(s.key("a"), "1", a)
@@ -138,7 +141,9 @@ func (s *suite) transactInvalid() {
 		"no verb":                   {fine, {Key: s.key("x")}},
 		"check without a condition": {fine, s.change(store.Check, "x", "", store.Any)},
 		"delete of no record":       {fine, s.change(store.Delete, "x", "", store.Absent)},
-		"no id":                     {fine, {Verb: store.Delete, Key: proto.Key{Tenant: s.tenant, Kind: proto.KindDocument}}},
+		"no id": {
+			fine, {Verb: store.Delete, Key: proto.Key{Tenant: s.tenant, Kind: proto.KindDocument}},
+		},
 	} {
 		s.Log(name)
 		s.refuses(store.ErrInvalid, changes...)
@@ -164,14 +169,16 @@ func (s *suite) transactSizes() {
 	}
 
 	const half = store.MaxValueBytes / 2
-	s.refuses(store.ErrTooLarge, s.change(store.Put, "a", ofLength(half), store.Any), s.change(store.Put, "b", ofLength(half+1), store.Any))
+	s.refuses(store.ErrTooLarge,
+		s.change(store.Put, "a", ofLength(half), store.Any), s.change(store.Put, "b", ofLength(half+1), store.Any))
 	s.wantsNothing(s.key("a"))
-	written = s.commit(s.change(store.Put, "a", ofLength(half), store.Any), s.change(store.Put, "b", ofLength(half), store.Any))
+	written = s.commit(
+		s.change(store.Put, "a", ofLength(half), store.Any), s.change(store.Put, "b", ofLength(half), store.Any))
 	s.wants(s.key("b"), ofLength(half), written[1])
 }
 
-// appliedOnce makes many attempts of one operation at the same time. Each writes the memory of the operation in the same step as its
-// change, as the package once does.
+// appliedOnce races many attempts of one operation. Each commits an idempotency record atomically with its write, so
+// exactly one must succeed.
 func (s *suite) appliedOnce() {
 	errs := make([]error, 16)
 	var attempts sync.WaitGroup
@@ -193,7 +200,7 @@ func (s *suite) appliedOnce() {
 		s.wantsNothing(s.key(strconv.Itoa(i)))
 	}
 	if applied != 1 {
-		s.Errorf("the operation was applied %d times", applied)
+		s.Errorf("the operation was applied %d times, want 1", applied)
 	}
 }
 
@@ -225,8 +232,7 @@ func (s *suite) balance(id string) (int, store.CAS, error) {
 	return n, record.CAS, err
 }
 
-// transfers moves amounts between a few accounts, in many goroutines at the same time. Other writes of the same accounts come in
-// between. The sum must stay the same.
+// transfers concurrently moves amounts between a few accounts and checks that the total is conserved.
 func (s *suite) transfers() {
 	const accounts, writers, each = 5, 8, 20
 	for i := range accounts {
@@ -281,21 +287,26 @@ func (s *suite) transfers() {
 	}
 }
 
-// writeSkew lets two transactions run at the same time. Each checks the record that the other one writes. Only one may succeed.
+// writeSkew races two transactions that each check the record the other writes. Only one may commit.
 func (s *suite) writeSkew() {
 	for round, began := 0, time.Now(); round < 4*rounds() && time.Since(began) < s.h.Timeout/3; round++ {
 		a, b := fmt.Sprint("a", round), fmt.Sprint("b", round)
-		cas := map[string]store.CAS{a: s.put(s.key(a), "on call", hourly(store.Absent)), b: s.put(s.key(b), "on call", hourly(store.Absent))}
+		cas := map[string]store.CAS{
+			a: s.put(s.key(a), "on call", hourly(store.Absent)),
+			b: s.put(s.key(b), "on call", hourly(store.Absent)),
+		}
 		winners := s.compete(store.ErrConflict, func(i int) error {
 			leaves, stays := a, b
 			if i%2 == 0 {
 				leaves, stays = b, a
 			}
-			_, err := s.store.Transact(s.ctx, []store.Change{s.change(store.Put, leaves, "off", cas[leaves]), s.change(store.Check, stays, "", cas[stays])})
+			_, err := s.store.Transact(s.ctx, []store.Change{
+				s.change(store.Put, leaves, "off", cas[leaves]), s.change(store.Check, stays, "", cas[stays]),
+			})
 			return err
 		})
 		if winners != 1 {
-			s.Fatalf("round %d: %d transactions succeeded, although each changes what the others have checked", round, winners)
+			s.Fatalf("round %d: %d transactions committed, want 1", round, winners)
 		}
 	}
 }
@@ -309,11 +320,13 @@ func (s *suite) writeSkewOfAbsent() {
 			if i%2 == 0 {
 				mine, other = b, a
 			}
-			_, err := s.store.Transact(s.ctx, []store.Change{s.change(store.Put, mine, "", store.Absent), s.change(store.Check, other, "", store.Absent)})
+			_, err := s.store.Transact(s.ctx, []store.Change{
+				s.change(store.Put, mine, "", store.Absent), s.change(store.Check, other, "", store.Absent),
+			})
 			return err
 		})
 		if winners != 1 {
-			s.Fatalf("round %d: %d transactions succeeded, although each creates what the others have found absent", round, winners)
+			s.Fatalf("round %d: %d transactions committed, want 1", round, winners)
 		}
 	}
 }
