@@ -14,7 +14,7 @@ import (
 
 const content = "0123456789"
 
-// text returns the body that the client gets if the stored body is content.
+// text returns the body that a describes, given content as the stored body.
 func (a Answer) text() string {
 	if a.Whole {
 		return content
@@ -27,7 +27,7 @@ func (a Answer) text() string {
 	return b.String()
 }
 
-func TestAnswerToConditions(t *testing.T) {
+func TestAnswerPreconditions(t *testing.T) {
 	for _, test := range []struct {
 		section string
 		stored  []string
@@ -37,15 +37,27 @@ func TestAnswerToConditions(t *testing.T) {
 		{"9110 13.1.2: same tag", []string{`ETag: "a"`}, []string{`If-None-Match: "a"`}, 304},
 		{"9110 13.1.2: another tag", []string{`ETag: "a"`}, []string{`If-None-Match: "b"`}, 200},
 		{"9110 13.1.2: one of several, weakly", []string{`ETag: W/"a"`}, []string{`If-None-Match: "x,y", "a"`}, 304},
-		{"9110 13.1.2: on several lines", []string{`ETag: "a"`}, []string{`If-None-Match: "x"`, `If-None-Match: W/"a"`}, 304},
+		{
+			"9110 13.1.2: on several lines", []string{`ETag: "a"`},
+			[]string{`If-None-Match: "x"`, `If-None-Match: W/"a"`}, 304,
+		},
 		{"9110 13.1.2: anything", nil, []string{"If-None-Match: *"}, 304},
 		{"9110 13.1.3: changed earlier", []string{"Last-Modified: {-60}"}, []string{"If-Modified-Since: {-60}"}, 304},
 		{"9110 13.1.3: changed later", []string{"Last-Modified: {-60}"}, []string{"If-Modified-Since: {-61}"}, 200},
 		{"9110 13.1.3: no date", []string{"Last-Modified: {-60}"}, []string{"If-Modified-Since: now"}, 200},
-		{"9111 4.3.2: Date in place of Last-Modified", []string{"Date: {-60}"}, []string{"If-Modified-Since: {-60}"}, 304},
-		{"9110 13.2.2: If-None-Match is stronger", []string{`ETag: "a"`, "Last-Modified: {-60}"}, []string{`If-None-Match: "b"`, "If-Modified-Since: {+0}"}, 200},
+		{
+			"9111 4.3.2: Date in place of Last-Modified", []string{"Date: {-60}"}, []string{"If-Modified-Since: {-60}"},
+			304,
+		},
+		{
+			"9110 13.2.2: If-None-Match is stronger", []string{`ETag: "a"`, "Last-Modified: {-60}"},
+			[]string{`If-None-Match: "b"`, "If-Modified-Since: {+0}"}, 200,
+		},
 		{"9110 13.1.1: If-Match is for origins", []string{`ETag: "a"`}, []string{`If-Match: "b"`}, 200},
-		{"9110 13.2.2: conditions before ranges", []string{`ETag: "a"`}, []string{`If-None-Match: "a"`, "Range: bytes=0-1"}, 304},
+		{
+			"9110 13.2.2: conditions before ranges", []string{`ETag: "a"`},
+			[]string{`If-None-Match: "a"`, "Range: bytes=0-1"}, 304,
+		},
 	} {
 		t.Run(test.section, func(t *testing.T) {
 			r := mustStore(t, New(Options{}), append(test.stored, "Cache-Control: max-age=600")...)
@@ -57,24 +69,26 @@ func TestAnswerToConditions(t *testing.T) {
 }
 
 // See RFC 9110, section 15.4.5.
-func TestFieldsOf304(t *testing.T) {
-	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", `ETag: "a"`, "Last-Modified: {-60}", "Vary: Accept", "Date: {+0}",
-		"Expires: {+60}", "Content-Location: /x", "Content-Type: text/plain", "Content-Encoding: gzip", "Content-Length: 10")
+func TestAnswerNotModifiedFields(t *testing.T) {
+	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", `ETag: "a"`, "Last-Modified: {-60}", "Vary: Accept",
+		"Date: {+0}", "Expires: {+60}", "Content-Location: /x", "Content-Type: text/plain",
+		"Content-Encoding: gzip", "Content-Length: 10")
 	header := http.Header{}
 	r.Answer(header, "GET", fields(`If-None-Match: "a"`), 10, after(7))
-	want := fields("Age: 7", "Cache-Control: max-age=60", `ETag: "a"`, "Vary: Accept", "Date: {+0}", "Expires: {+60}", "Content-Location: /x")
+	want := fields("Age: 7", "Cache-Control: max-age=60", `ETag: "a"`, "Vary: Accept", "Date: {+0}", "Expires: {+60}",
+		"Content-Location: /x")
 	if !reflect.DeepEqual(header, want) {
 		t.Errorf("fields %v, want %v", header, want)
 	}
 }
 
 // See RFC 9110, section 14.
-func TestAnswerToRanges(t *testing.T) {
+func TestAnswerRanges(t *testing.T) {
 	const whole, tag = `200 "" 10 0123456789`, `ETag: "a"`
 	for _, test := range []struct {
 		about   string
 		request []string
-		want    string // the status, Content-Range, Content-Length and body of the answer
+		want    string // status, Content-Range, Content-Length and body
 	}{
 		{"first bytes", []string{"Range: bytes=0-1"}, `206 "bytes 0-1/10" 2 01`},
 		{"middle", []string{"Range: Bytes = 3-3"}, `206 "bytes 3-3/10" 1 3`},
@@ -103,32 +117,34 @@ func TestAnswerToRanges(t *testing.T) {
 			r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", tag, "Last-Modified: {-60}", "Date: {+0}")
 			header := http.Header{}
 			a := r.Answer(header, "GET", fields(test.request...), int64(len(content)), noon)
-			got := strings.Join([]string{strconv.Itoa(a.Status), strconv.Quote(header.Get("Content-Range")), header.Get("Content-Length"), a.text()}, " ")
+			got := strings.Join([]string{strconv.Itoa(a.Status), strconv.Quote(header.Get("Content-Range")),
+				header.Get("Content-Length"), a.text()}, " ")
 			if got != test.want {
-				t.Errorf("%s, want %s", got, test.want)
+				t.Errorf("Answer = %s, want %s", got, test.want)
 			}
 		})
 	}
 }
 
-func TestIfRangeByADateThatMayHideAChange(t *testing.T) {
+func TestAnswerIgnoresWeakIfRangeDate(t *testing.T) {
 	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", "Last-Modified: {+0}", "Date: {+0}")
 	if a := r.Answer(http.Header{}, "GET", fields("Range: bytes=0-1", "If-Range: {+0}"), 10, noon); a.Status != 200 {
-		t.Errorf("status %d", a.Status) // RFC 9110, section 8.8.2.2
+		t.Errorf("status = %d, want 200", a.Status) // RFC 9110, section 8.8.2.2
 	}
 }
 
 // See RFC 9110, section 14.6.
-func TestSeveralRanges(t *testing.T) {
+func TestAnswerMultipleRanges(t *testing.T) {
 	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", "Content-Type: text/plain")
 	header := http.Header{}
 	a := r.Answer(header, "GET", fields("Range: bytes=0-1,-1"), int64(len(content)), noon)
-	if length := strconv.Itoa(len(a.text())); a.Status != 206 || header.Get("Content-Length") != length || header.Get("Content-Range") != "" {
-		t.Errorf("status %d, %v, length %s", a.Status, header, length)
+	length := strconv.Itoa(len(a.text()))
+	if a.Status != 206 || header.Get("Content-Length") != length || header.Get("Content-Range") != "" {
+		t.Errorf("got status %d, header %v; want 206, Content-Length %s and no Content-Range", a.Status, header, length)
 	}
 	kind, parameters, err := mime.ParseMediaType(header.Get("Content-Type"))
 	if err != nil || kind != "multipart/byteranges" {
-		t.Fatalf("%s: %v", kind, err)
+		t.Fatalf("media type = %s, %v, want multipart/byteranges", kind, err)
 	}
 	reader := multipart.NewReader(strings.NewReader(a.text()), parameters["boundary"])
 	for _, want := range []struct{ where, text string }{{"bytes 0-1/10", "01"}, {"bytes 9-9/10", "9"}} {
@@ -137,33 +153,35 @@ func TestSeveralRanges(t *testing.T) {
 			t.Fatal(err)
 		}
 		text, err := io.ReadAll(part)
-		if err != nil || string(text) != want.text || part.Header.Get("Content-Range") != want.where || part.Header.Get("Content-Type") != "text/plain" {
-			t.Errorf("%v %q, %v; want %+v", part.Header, text, err, want)
+		if err != nil || string(text) != want.text || part.Header.Get("Content-Range") != want.where ||
+			part.Header.Get("Content-Type") != "text/plain" {
+			t.Errorf("part = %v %q, %v; want %+v", part.Header, text, err, want)
 		}
 	}
 	if _, err := reader.NextPart(); err != io.EOF {
-		t.Errorf("after the last part: %v", err)
+		t.Errorf("NextPart after the last part = %v, want EOF", err)
 	}
 }
 
-func TestAnswerToHead(t *testing.T) {
+func TestAnswerHead(t *testing.T) {
 	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60")
 	header := http.Header{}
 	a := r.Answer(header, "HEAD", fields("Range: bytes=0-1"), 10, noon) // RFC 9110, section 14.2: Range is for GET
 	if a.Status != 200 || a.Whole || a.Pieces != nil || header.Get("Content-Length") != "10" {
-		t.Errorf("%+v, %v", a, header)
+		t.Errorf("Answer = %+v with header %v, want 200, no body and Content-Length 10", a, header)
 	}
 }
 
-func TestOtherStatusesHaveNoConditionsAndRanges(t *testing.T) {
+func TestAnswerIgnoresPreconditionsUnless200(t *testing.T) {
 	x := got(404, "Cache-Control: max-age=60", `ETag: "a"`)
 	r := New(Options{}).Store(x).Response // RFC 9110, section 13.2.1
-	if a := r.Answer(http.Header{}, "GET", fields(`If-None-Match: "a"`, "Range: bytes=0-1"), 10, noon); a.Status != 404 || !a.Whole {
-		t.Errorf("%+v", a)
+	a := r.Answer(http.Header{}, "GET", fields(`If-None-Match: "a"`, "Range: bytes=0-1"), 10, noon)
+	if a.Status != 404 || !a.Whole {
+		t.Errorf("Answer = %+v, want 404 with the whole body", a)
 	}
 }
 
-func TestAppendingToOneAnswerDoesNotChangeOthers(t *testing.T) {
+func TestAnswerHeadersAreIndependent(t *testing.T) {
 	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", "Via: a", "Via: b", "Via: c")
 	before := maps.Clone(r.Header)
 	one, two := http.Header{}, http.Header{}
@@ -172,18 +190,19 @@ func TestAppendingToOneAnswerDoesNotChangeOthers(t *testing.T) {
 	one.Add("Via", "one")
 	two.Add("Via", "two")
 	if one["Via"][3] != "one" || !reflect.DeepEqual(r.Header, before) {
-		t.Errorf("%v, stored %v", one, r.Header)
+		t.Errorf("header = %v, stored = %v; want the append to affect only its own header", one, r.Header)
 	}
 }
 
 func BenchmarkAnswer(b *testing.B) {
-	r := mustStore(b, New(Options{}), "Cache-Control: max-age=60", `ETag: "a"`, "Content-Type: text/plain", "Vary: Accept", "Date: {+0}")
+	r := mustStore(b, New(Options{}), "Cache-Control: max-age=60", `ETag: "a"`, "Content-Type: text/plain",
+		"Vary: Accept", "Date: {+0}")
 	request, header := fields("Accept: text/html"), http.Header{}
 	b.ReportAllocs()
 	for b.Loop() {
 		clear(header)
 		if r.Answer(header, "GET", request, 10, noon).Status != 200 {
-			b.Fatal("no answer")
+			b.Fatal("status is not 200")
 		}
 	}
 }

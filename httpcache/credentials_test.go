@@ -6,12 +6,18 @@ import (
 	"time"
 )
 
-// Each row has the strongest credentials that a request may have to get the stored response. If a request has stronger
-// credentials, the response to it is not stored.
+// Each case gives the strongest credentials that the response may be served to. Responses to requests with stronger
+// credentials must not be stored.
 func TestAudience(t *testing.T) {
 	credentials := map[Credentials][]string{
-		Anonymous: {"Accept: text/html", "User-Agent: x", "Sec-Fetch-User: ?1", "X-Request-Id: 1", "Cookie: _ga=1; _ga_X=2; consent=yes"},
-		Known:     {"Cookie: _ga=1; user=ann", "Cookie: user=ann", "X-Api-Key: ann", "X-Auth-Token: ann", "Remote-User: ann", "Klatch-Session: ann", "X-Username: ann", "X-Authtoken: ann", "X-Ms-Client-User: ann", "X-Sid: ann"},
+		Anonymous: {
+			"Accept: text/html", "User-Agent: x", "Sec-Fetch-User: ?1", "X-Request-Id: 1",
+			"Cookie: _ga=1; _ga_X=2; consent=yes",
+		},
+		Known: {
+			"Cookie: _ga=1; user=ann", "Cookie: user=ann", "X-Api-Key: ann", "X-Auth-Token: ann", "Remote-User: ann",
+			"Klatch-Session: ann", "X-Username: ann", "X-Authtoken: ann", "X-Ms-Client-User: ann", "X-Sid: ann",
+		},
 		Authorized: {
 			"Authorization: Basic YW5uOnNlY3JldA==", "Client-Cert: :YW5u:",
 		},
@@ -22,7 +28,7 @@ func TestAudience(t *testing.T) {
 		audience Credentials
 	}{
 		{[]string{changed}, Anonymous},
-		{[]string{`ETag: "a"`}, Anonymous}, // fresh by DefaultLifetime
+		{[]string{`ETag: "a"`}, Anonymous}, // fresh because of DefaultLifetime
 		{[]string{"Cache-Control: must-revalidate", changed}, Anonymous},
 		{[]string{"Cache-Control: no-cache", changed}, Anonymous},
 		{[]string{"Cache-Control: max-age=0", changed}, Anonymous},
@@ -54,18 +60,19 @@ func TestAudience(t *testing.T) {
 				x.Request = request
 				shared := grade <= test.audience
 				if storage := p.Store(x); (storage.Response != nil) != shared {
-					t.Errorf("%s, answered with %q: stored %t (%s)", line, test.response, !shared, storage.Reason)
+					t.Errorf("request %s, response %q: unexpected stored = %t (%s)",
+						line, test.response, !shared, storage.Reason)
 				}
 				if left.Matches(request) != shared {
-					t.Errorf("%s gets what others got with %q: %t", line, test.response, !shared)
+					t.Errorf("request %s, response %q: unexpected Matches = %t", line, test.response, !shared)
 				}
 			}
 		}
 	}
 }
 
-// Some errors are caused by one request. They are not stored for other clients, even if the origin gives them a lifetime.
-func TestAnErrorForOneRequestIsNotStored(t *testing.T) {
+// Request-specific errors are not stored, even with an explicit lifetime.
+func TestStoreRejectsRequestSpecificErrors(t *testing.T) {
 	for status := 400; status < 600; status++ {
 		storage := New(Options{}).Store(got(status, "Cache-Control: public, max-age=60"))
 		if stored := storage.Response != nil; stored != !AboutRequest(status) || storage.HitForMiss {
@@ -74,27 +81,26 @@ func TestAnErrorForOneRequestIsNotStored(t *testing.T) {
 	}
 	for _, status := range []int{400, 401, 403, 406, 415, 429, 500, 503} {
 		if !AboutRequest(status) {
-			t.Errorf("%d is stored", status)
+			t.Errorf("AboutRequest(%d) = false, want true", status)
 		}
 	}
 }
 
-func TestACookieIsForTheClientThatFetched(t *testing.T) {
+func TestStoreStripsSetCookie(t *testing.T) {
 	const public, cookie = "Cache-Control: public, max-age=60", "Set-Cookie: user=ann"
 	p := New(Options{})
 	stored := mustStore(t, p, public, `ETag: "a"`, cookie)
 	if stored.Header["Set-Cookie"] != nil {
-		t.Error("a public response keeps its cookie")
+		t.Error("public response was stored with Set-Cookie")
 	}
 	answer, keep := p.Freshen(stored, notModified(after(100), `ETag: "a"`, cookie))
 	if answer.Header.Get("Set-Cookie") != "user=ann" || keep == nil || keep.Header["Set-Cookie"] != nil {
-		t.Errorf("a 304 with a cookie answers with %v and stores %v", answer.Header, keep)
+		t.Errorf("Freshen = %v, %v, want the cookie served but not stored", answer.Header, keep)
 	}
 }
 
-// The origin may answer one user with a response that must not be stored. The old stored response then stays for the other
-// users.
-func TestAnAnswerToOneUserDoesNotRemoveTheStoredResponse(t *testing.T) {
+// An unstorable response to one user must not evict the stored response for everyone else.
+func TestFreshenKeepsResponseAfterPrivateUpdate(t *testing.T) {
 	p := New(Options{})
 	stored := mustStore(t, p, "Cache-Control: max-age=60", `ETag: "a"`)
 	for _, request := range []string{"Cookie: user=ann", "Cache-Control: no-store"} {
@@ -104,16 +110,16 @@ func TestAnAnswerToOneUserDoesNotRemoveTheStoredResponse(t *testing.T) {
 		}
 		x.Request = fields(request)
 		if answer, keep := p.Freshen(stored, x); answer == nil || keep != stored {
-			t.Errorf("after a 304 to %q, %+v is stored", request, keep)
+			t.Errorf("request %q: Freshen keeps %+v, want the old response", request, keep)
 		}
 		x.Status = http.StatusOK
 		if keep := p.FreshenFromHead(stored, x); keep != stored {
-			t.Errorf("after HEAD with %q, %+v is stored", request, keep)
+			t.Errorf("request %q: FreshenFromHead = %+v, want the old response", request, keep)
 		}
 	}
 }
 
-func TestVaryIgnoresTheCookiesInIgnoreCookies(t *testing.T) {
+func TestVaryHonorsIgnoreCookies(t *testing.T) {
 	p := New(Options{IgnoreCookies: []string{"_ga*"}})
 	store := func(cookies string) *Response {
 		x := got(http.StatusOK, "Cache-Control: max-age=60", "Vary: Cookie")
@@ -139,10 +145,10 @@ func TestVaryIgnoresTheCookiesInIgnoreCookies(t *testing.T) {
 		}
 	}
 	if store("Cookie: _ga=1").VariesByCredentials() || !store("Cookie: user=ann").VariesByCredentials() {
-		t.Error("only the user's cookie is a credential")
+		t.Error("VariesByCredentials: want true only for the user cookie")
 	}
 	onward := fields("Cookie: _ga=1; user=ann; _gid=3")
 	if p.PrepareRequest(http.MethodGet, onward); onward.Get("Cookie") != "user=ann; _gid=3" {
-		t.Errorf("the origin gets %q", onward.Get("Cookie"))
+		t.Errorf("forwarded Cookie = %q, want it without _ga", onward.Get("Cookie"))
 	}
 }

@@ -15,14 +15,15 @@ var (
 	noon   = time.Date(2026, time.May, 4, 12, 0, 0, 0, time.UTC)
 )
 
-// response returns the stored response to a GET request at noon, with these header fields.
+// response returns a response with the given header, stored at noon.
 func response(header http.Header) *httpcache.Response {
 	return policy.Store(httpcache.Exchange{
-		Method: http.MethodGet, Request: http.Header{}, Status: http.StatusOK, Header: header, Requested: noon, Received: noon,
+		Method: http.MethodGet, Request: http.Header{}, Status: http.StatusOK, Header: header,
+		Requested: noon, Received: noon,
 	}).Response
 }
 
-// This example is a complete cache. It keeps one response for each URL, and never removes any.
+// This example is a minimal cache that keeps one response per URL and never evicts.
 func Example() {
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=60")
@@ -80,7 +81,9 @@ func ExampleSelect() {
 	store := func(language string) *httpcache.Response {
 		return policy.Store(httpcache.Exchange{
 			Method: http.MethodGet, Request: http.Header{"Accept-Language": {language}}, Status: http.StatusOK,
-			Header:    http.Header{"Cache-Control": {"max-age=60"}, "Vary": {"Accept-Language"}, "Content-Language": {language}},
+			Header: http.Header{
+				"Cache-Control": {"max-age=60"}, "Vary": {"Accept-Language"}, "Content-Language": {language},
+			},
 			Requested: noon, Received: noon,
 		}).Response
 	}
@@ -95,7 +98,8 @@ func ExampleSelect() {
 func ExamplePolicy_Store() {
 	for _, control := range []string{"max-age=60", "private"} {
 		storage := policy.Store(httpcache.Exchange{
-			Method: http.MethodGet, Request: http.Header{}, Status: http.StatusOK, Header: http.Header{"Cache-Control": {control}},
+			Method: http.MethodGet, Request: http.Header{}, Status: http.StatusOK,
+			Header:    http.Header{"Cache-Control": {control}},
 			Requested: noon, Received: noon,
 		})
 		fmt.Printf("%s: %t %q\n", control, storage.Response != nil, storage.Reason)
@@ -133,7 +137,8 @@ func ExamplePolicy_Freshen() {
 	stored := response(http.Header{"Cache-Control": {"max-age=60"}, "Etag": {`"v1"`}})
 	later := noon.Add(time.Hour)
 	answer, keep := policy.Freshen(stored, httpcache.Exchange{
-		Method: http.MethodGet, Request: http.Header{}, Status: http.StatusNotModified, Header: http.Header{"Etag": {`"v1"`}},
+		Method: http.MethodGet, Request: http.Header{}, Status: http.StatusNotModified,
+		Header:    http.Header{"Etag": {`"v1"`}},
 		Requested: later, Received: later,
 	})
 	fmt.Println(answer.Status, keep.TTL(later))
@@ -152,13 +157,15 @@ func ExamplePolicy_FreshenFromHead() {
 
 func ExamplePolicy_Restore() {
 	stored := response(http.Header{"Cache-Control": {"max-age=60"}})
-	head := stored.Head // write it to a file, and read it after a restart
+	head := stored.Head // can be persisted across restarts
 	fmt.Println(policy.Restore(head).TTL(noon))
 	// Output: 1m0s
 }
 
 func ExamplePolicy_Credentials() {
-	for _, header := range []http.Header{{"Accept": {"*/*"}}, {"Cookie": {"session=1"}}, {"Authorization": {"Bearer x"}}} {
+	for _, header := range []http.Header{
+		{"Accept": {"*/*"}}, {"Cookie": {"session=1"}}, {"Authorization": {"Bearer x"}},
+	} {
 		fmt.Println(policy.Credentials(header))
 	}
 	// Output:
@@ -187,7 +194,8 @@ func ExampleResponse_Answer() {
 	const body = "0123456789"
 	stored := response(http.Header{"Cache-Control": {"max-age=60"}, "Content-Type": {"text/plain"}})
 	header := http.Header{}
-	answer := stored.Answer(header, http.MethodGet, http.Header{"Range": {"bytes=2-4"}}, int64(len(body)), noon.Add(10*time.Second))
+	request := http.Header{"Range": {"bytes=2-4"}}
+	answer := stored.Answer(header, http.MethodGet, request, int64(len(body)), noon.Add(10*time.Second))
 	fmt.Println(answer.Status, header.Get("Content-Range"), "Age:", header.Get("Age"))
 	for _, piece := range answer.Pieces {
 		fmt.Println(body[piece.Offset : piece.Offset+piece.Length])
@@ -205,7 +213,8 @@ func ExampleResponse_Expire() {
 }
 
 func ExampleInvalidate() {
-	outdated := httpcache.Invalidate("POST", "https", "blog.example", &url.URL{Path: "/posts"}, http.StatusCreated, http.Header{
+	target := &url.URL{Path: "/posts"}
+	outdated := httpcache.Invalidate("POST", "https", "blog.example", target, http.StatusCreated, http.Header{
 		"Location": {"/posts/7"}, "Cache-Group-Invalidation": {`"front"`},
 	})
 	fmt.Println(outdated.Keys, outdated.Groups)

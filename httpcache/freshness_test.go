@@ -10,11 +10,14 @@ func TestFreshness(t *testing.T) {
 	for _, test := range []struct {
 		section string
 		header  []string
-		ttl     int // the expected TTL when the response arrives, in seconds
+		ttl     int // expected TTL on arrival, in seconds
 	}{
 		{"9111 4.2.1: s-maxage first", []string{"Cache-Control: max-age=10, s-maxage=60", "Expires: {+5}"}, 60},
 		{"9111 4.2.1: s-maxage first, in any order", []string{"Cache-Control: s-maxage=60, max-age=10"}, 60},
-		{"9111 4.2.1: s-maxage first, on any line", []string{"Cache-Control: max-age=10", "Cache-Control: s-maxage=60"}, 60},
+		{
+			"9111 4.2.1: s-maxage first, on any line",
+			[]string{"Cache-Control: max-age=10", "Cache-Control: s-maxage=60"}, 60,
+		},
 		{"9111 4.2.1: then max-age", []string{"Cache-Control: max-age=10", "Expires: {+60}"}, 10},
 		{"9111 4.2.1: then Expires minus Date", []string{"Date: {+100}", "Expires: {+160}"}, 60},
 		{"9111 4.2.1: Expires without Date", []string{"Expires: {+60}"}, 60},
@@ -25,9 +28,15 @@ func TestFreshness(t *testing.T) {
 		{"9111 1.2.2: a sign", []string{"Cache-Control: max-age=-60"}, 0},
 		{"9111 1.2.2: single quotes", []string{"Cache-Control: max-age='60'"}, 0},
 		{"9111 1.2.2: leading zeros", []string{"Cache-Control: max-age=0060"}, 60},
-		{"9111 1.2.2: a large number counts as MaxLifetime", []string{"Cache-Control: max-age=99999999999999999999999"}, 29 * day},
+		{
+			"9111 1.2.2: a large number counts as MaxLifetime",
+			[]string{"Cache-Control: max-age=99999999999999999999999"}, 29 * day,
+		},
 		{"9111 5.2: quoted", []string{`Cache-Control: max-age="60"`}, 60},
-		{"9111 5.2: in another directive's quotes", []string{`Cache-Control: x="max-age=60, \", max-age=70", max-age=10`}, 10},
+		{
+			"9111 5.2: in another directive's quotes",
+			[]string{`Cache-Control: x="max-age=60, \", max-age=70", max-age=10`}, 10,
+		},
 		{"9111 5.2: any case", []string{"Cache-Control: MAX-Age=60"}, 60},
 		{"9111 5.2: no space around the sign", []string{"Cache-Control: max-age =60"}, 0},
 		{"9111 5.2: no space around the sign", []string{"Cache-Control: max-age= 60"}, 0},
@@ -42,10 +51,14 @@ func TestFreshness(t *testing.T) {
 		{"9111 4.2.3: Date", []string{"Cache-Control: max-age=60", "Date: {-20}"}, 40},
 		{"9111 4.2.3: the greater of both", []string{"Cache-Control: max-age=60", "Date: {-20}", "Age: 30"}, 30},
 		{"9111 4.2.3: a fast clock", []string{"Cache-Control: max-age=60", "Date: {+20}"}, 60},
-		{"9213 2.2: the targeted field alone", []string{"CDN-Cache-Control: max-age=60", "Cache-Control: max-age=10, no-store"}, 60},
+		{
+			"9213 2.2: the targeted field alone",
+			[]string{"CDN-Cache-Control: max-age=60", "Cache-Control: max-age=10, no-store"}, 60,
+		},
 	} {
 		t.Run(test.section, func(t *testing.T) {
-			r := New(Options{}).Restore(Head{Status: 200, Header: fields(test.header...), Requested: noon, Received: noon})
+			r := New(Options{}).Restore(Head{Status: 200, Header: fields(test.header...), Requested: noon,
+				Received: noon})
 			if got, want := r.TTL(noon), time.Duration(test.ttl)*time.Second; got != want {
 				t.Errorf("%q is fresh for %s, want %s", test.header, got, want)
 			}
@@ -53,7 +66,7 @@ func TestFreshness(t *testing.T) {
 	}
 }
 
-func TestTheAgeIncludesTheResponseDelay(t *testing.T) {
+func TestAgeIncludesResponseDelay(t *testing.T) {
 	x := got(200, "Cache-Control: max-age=60", "Age: 5")
 	x.Received = after(3)
 	r := New(Options{}).Store(x).Response
@@ -62,12 +75,14 @@ func TestTheAgeIncludesTheResponseDelay(t *testing.T) {
 	}
 }
 
-func TestAnInvalidAgeMakesTheResponseStale(t *testing.T) {
-	for _, age := range [][]string{{"Age: abc"}, {"Age: -1"}, {"Age: 1.0"}, {"Age: 0, 0"}, {"Age: 0", "Age: 0"}, {"Age: 0;x=1"}, {"Age:"}} {
+func TestInvalidAgeIsStale(t *testing.T) {
+	for _, age := range [][]string{
+		{"Age: abc"}, {"Age: -1"}, {"Age: 1.0"}, {"Age: 0, 0"}, {"Age: 0", "Age: 0"}, {"Age: 0;x=1"}, {"Age:"},
+	} {
 		header := append([]string{"Cache-Control: max-age=3600"}, age...)
 		r := New(Options{}).Restore(Head{Status: 200, Header: fields(header...), Requested: noon, Received: noon})
 		if r.TTL(noon) > 0 {
-			t.Errorf("%q is fresh for %s", age, r.TTL(noon))
+			t.Errorf("%q is fresh for %s, want stale", age, r.TTL(noon))
 		}
 	}
 }

@@ -10,24 +10,30 @@ import (
 )
 
 func FuzzCacheControl(f *testing.F) {
-	for _, seed := range []string{"max-age=60, no-store", `no-cache="a, b", x="\",", max-age = 1`, `"`, `a="b\`, ",=,"} {
+	for _, seed := range []string{
+		"max-age=60, no-store", `no-cache="a, b", x="\",", max-age = 1`, `"`, `a="b\`, ",=,",
+	} {
 		f.Add(seed, seed)
 	}
 	f.Fuzz(func(t *testing.T, response, request string) {
-		header := http.Header{"Cache-Control": {response}, "Cdn-Cache-Control": {request}, "Surrogate-Control": {response}, "Etag": {`"a"`}}
+		header := http.Header{
+			"Cache-Control": {response}, "Cdn-Cache-Control": {request}, "Surrogate-Control": {response},
+			"Etag": {`"a"`},
+		}
 		p := New(Options{Surrogate: "klatch"})
-		storage := p.Store(Exchange{Method: "GET", Request: http.Header{}, Status: 200, Header: header, Requested: noon, Received: noon})
+		storage := p.Store(Exchange{Method: "GET", Request: http.Header{}, Status: 200, Header: header, Requested: noon,
+			Received: noon})
 		if storage.Response == nil {
 			return
 		}
 		if ttl := storage.Response.TTL(noon); ttl < 0 || ttl > p.opts.MaxLifetime {
-			t.Errorf("fresh for %s", ttl)
+			t.Errorf("TTL = %s, want within [0, MaxLifetime]", ttl)
 		}
 		p.Reuse("GET", http.Header{"Cache-Control": {request}, "Pragma": {request}}, storage.Response, noon)
 	})
 }
 
-// The parser must find a no-store at the end of the field after any other text.
+// A trailing no-store must be found, whatever precedes it.
 func FuzzRestrictionIsFound(f *testing.F) {
 	f.Add("max-age=60")
 	f.Add(`x="a,b"`)
@@ -50,7 +56,7 @@ func FuzzRange(f *testing.F) {
 		spans, _ := parseRange(field, size)
 		for _, s := range spans {
 			if s.first < 0 || s.first >= s.end || s.end > size {
-				t.Errorf("%q of %d: %+v", field, size, s)
+				t.Errorf("parseRange(%q, %d) returned invalid span %+v", field, size, s)
 			}
 		}
 	})
@@ -65,7 +71,7 @@ func FuzzConditions(f *testing.F) {
 	})
 }
 
-// If two requests match the same stored response, both have the same variant.
+// Two requests match the same stored response exactly when they have the same variant.
 func FuzzVary(f *testing.F) {
 	f.Add("Foo, Accept", "a, b", "b,a")
 	f.Fuzz(func(t *testing.T, vary, one, two string) {
@@ -76,7 +82,8 @@ func FuzzVary(f *testing.F) {
 			return p.Restore(Head{Status: 200, Header: header, Selecting: p.selecting(header["Vary"], request)})
 		}
 		a, b := stored(one), stored(two)
-		if matches := a.Matches(http.Header{"Foo": {two}, "Accept": {two}}); matches != (a.Variant() == b.Variant()) && !a.once {
+		matches := a.Matches(http.Header{"Foo": {two}, "Accept": {two}})
+		if matches != (a.Variant() == b.Variant()) && !a.once {
 			t.Errorf("Vary %q, %q then %q: matches %t", vary, one, two, matches)
 		}
 	})
@@ -102,7 +109,7 @@ func FuzzStatus(f *testing.F) {
 	f.Fuzz(func(t *testing.T, cache, detail string) {
 		text := Status{Cache: cache, Forward: Miss, Detail: detail}.String()
 		if _, err := httpsfv.UnmarshalList([]string{text}); err != nil {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("parse Cache-Status %s: %v", text, err)
 		}
 	})
 }

@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
-// noon is when all responses in these tests arrive.
+// noon is the arrival time of all test responses.
 var noon = time.Date(2026, time.May, 4, 12, 0, 0, 0, time.UTC)
 
 func httpDate(at time.Time) string { return at.Format(http.TimeFormat) }
 
-// fields returns a header, given lines like "Name: value". It replaces {+60} by the date 60 seconds after noon.
+// fields builds a header from "Name: value" lines. A placeholder such as {+60} expands to the date 60 seconds after
+// noon.
 func fields(lines ...string) http.Header {
 	header := http.Header{}
 	for _, line := range lines {
@@ -30,7 +31,7 @@ func fields(lines ...string) http.Header {
 	return header
 }
 
-// got returns a GET request without header fields, and the response to it at noon.
+// got returns the exchange for a plain GET and its response, received at noon.
 func got(status int, response ...string) Exchange {
 	return Exchange{
 		Method: http.MethodGet, Request: http.Header{}, Status: status, Header: fields(response...),
@@ -38,7 +39,7 @@ func got(status int, response ...string) Exchange {
 	}
 }
 
-// mustStore returns the stored response for a 200 with these fields.
+// mustStore stores a 200 response with the given fields, or fails the test.
 func mustStore(t testing.TB, p *Policy, response ...string) *Response {
 	t.Helper()
 	storage := p.Store(got(http.StatusOK, response...))

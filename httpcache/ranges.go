@@ -17,7 +17,8 @@ type span struct{ first, end int64 }
 
 // contentRange returns the value of Content-Range (RFC 9110, section 14.4).
 func (s span) contentRange(size int64) string {
-	return "bytes " + strconv.FormatInt(s.first, 10) + "-" + strconv.FormatInt(s.end-1, 10) + "/" + strconv.FormatInt(size, 10)
+	return "bytes " + strconv.FormatInt(s.first, 10) + "-" + strconv.FormatInt(s.end-1, 10) + "/" +
+		strconv.FormatInt(size, 10)
 }
 
 // parseRange parses a Range field and clamps the ranges to size. If none is satisfiable, it returns no spans and true.

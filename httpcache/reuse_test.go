@@ -11,7 +11,7 @@ func TestReuse(t *testing.T) {
 	for _, test := range []struct {
 		section string
 		stored  []string
-		after   int // seconds from the arrival of the response to the request
+		after   int // age of the response at request time, in seconds
 		request []string
 		action  Action
 		forward Forward
@@ -20,29 +20,77 @@ func TestReuse(t *testing.T) {
 		{"9111 4.2: stale at its lifetime", []string{minute}, 60, nil, Validate, Stale},
 		{"9111 4.3: stale with a validator", []string{minute, etag}, 60, nil, Validate, Stale},
 		{"9111 5.2.2.4: no-cache", []string{"Cache-Control: max-age=60, no-cache", etag}, 0, nil, Validate, Stale},
-		{"9111 5.2.2.4: no-cache for one field only", []string{`Cache-Control: max-age=60, no-cache="x"`}, 0, nil, Use, ""},
+		{
+			"9111 5.2.2.4: no-cache for one field only", []string{`Cache-Control: max-age=60, no-cache="x"`}, 0, nil,
+			Use, "",
+		},
 		{"9111 5.2.1.1: max-age", []string{minute, etag}, 10, []string{"Cache-Control: max-age=9"}, Validate, Request},
 		{"9111 5.2.1.1: max-age reached", []string{minute, etag}, 10, []string{"Cache-Control: max-age=10"}, Use, ""},
-		{"8246 2: a reload of an immutable response", []string{"Cache-Control: max-age=60, immutable", etag}, 10, []string{"Cache-Control: max-age=0"}, Use, ""},
-		{"8246 2: a forced reload of an immutable response", []string{"Cache-Control: max-age=60, immutable", etag}, 10, []string{"Cache-Control: no-cache"}, Validate, Request},
-		{"8246 2: immutable, but stale", []string{"Cache-Control: max-age=60, immutable", etag}, 60, nil, Validate, Stale},
-		{"9111 5.2.1.3: min-fresh", []string{minute, etag}, 10, []string{"Cache-Control: min-fresh=51"}, Validate, Request},
+		{
+			"8246 2: a reload of an immutable response", []string{"Cache-Control: max-age=60, immutable", etag}, 10,
+			[]string{"Cache-Control: max-age=0"}, Use, "",
+		},
+		{
+			"8246 2: a forced reload of an immutable response", []string{"Cache-Control: max-age=60, immutable", etag},
+			10, []string{"Cache-Control: no-cache"}, Validate, Request,
+		},
+		{
+			"8246 2: immutable, but stale", []string{"Cache-Control: max-age=60, immutable", etag}, 60, nil, Validate,
+			Stale,
+		},
+		{
+			"9111 5.2.1.3: min-fresh", []string{minute, etag}, 10, []string{"Cache-Control: min-fresh=51"}, Validate,
+			Request,
+		},
 		{"9111 5.2.1.3: min-fresh met", []string{minute, etag}, 10, []string{"Cache-Control: min-fresh=50"}, Use, ""},
 		{"9111 5.2.1.2: max-stale", []string{minute, etag}, 70, []string{"Cache-Control: max-stale=10"}, Use, ""},
-		{"9111 5.2.1.2: max-stale passed", []string{minute, etag}, 71, []string{"Cache-Control: max-stale=10"}, Validate, Stale},
-		{"9111 5.2.1.2: max-stale of any length", []string{minute, etag}, 7000, []string{"Cache-Control: max-stale"}, Use, ""},
-		{"9111 5.2.1.2: max-stale that the origin forbids", []string{"Cache-Control: max-age=60, must-revalidate", etag}, 61, []string{"Cache-Control: max-stale"}, Validate, Stale},
+		{
+			"9111 5.2.1.2: max-stale passed", []string{minute, etag}, 71, []string{"Cache-Control: max-stale=10"},
+			Validate, Stale,
+		},
+		{
+			"9111 5.2.1.2: max-stale of any length", []string{minute, etag}, 7000, []string{"Cache-Control: max-stale"},
+			Use, "",
+		},
+		{
+			"9111 5.2.1.2: max-stale that the origin forbids",
+			[]string{"Cache-Control: max-age=60, must-revalidate", etag}, 61, []string{"Cache-Control: max-stale"},
+			Validate, Stale,
+		},
 		{"9111 5.2.1.4: no-cache", []string{minute, etag}, 0, []string{"Cache-Control: no-cache"}, Validate, Request},
 		{"9111 5.2.1.5: no-store is about storing", []string{minute}, 0, []string{"Cache-Control: no-store"}, Use, ""},
 		{"9111 5.2.1.7: only-if-cached", []string{minute}, 0, []string{"Cache-Control: only-if-cached"}, Use, ""},
-		{"9111 5.2.1.7: only-if-cached, stale", []string{minute, etag}, 60, []string{"Cache-Control: only-if-cached"}, Refuse, Stale},
+		{
+			"9111 5.2.1.7: only-if-cached, stale", []string{minute, etag}, 60,
+			[]string{"Cache-Control: only-if-cached"}, Refuse, Stale,
+		},
 		{"9111 5.4: Pragma", []string{minute, etag}, 0, []string{"Pragma: x, No-Cache"}, Validate, Request},
-		{"9111 5.4: Pragma beside Cache-Control", []string{minute, etag}, 0, []string{"Pragma: no-cache", "Cache-Control: x"}, Use, ""},
-		{"5861 3: within stale-while-revalidate", []string{"Cache-Control: max-age=60, stale-while-revalidate=5", etag}, 64, nil, UseAndRefresh, ""},
-		{"5861 3: after stale-while-revalidate", []string{"Cache-Control: max-age=60, stale-while-revalidate=5", etag}, 65, nil, Validate, Stale},
-		{"5861 3: the client refuses stale responses", []string{"Cache-Control: max-age=60, stale-while-revalidate=5", etag}, 61, []string{"Cache-Control: max-age=100"}, Validate, Stale},
-		{"9111 4.2.4: must-revalidate is stronger", []string{"Cache-Control: max-age=60, stale-while-revalidate=5, must-revalidate", etag}, 61, nil, Validate, Stale},
-		{"9111 5.2.2.10: s-maxage implies proxy-revalidate", []string{"Cache-Control: s-maxage=60, stale-while-revalidate=5", etag}, 61, nil, Validate, Stale},
+		{
+			"9111 5.4: Pragma beside Cache-Control", []string{minute, etag}, 0,
+			[]string{"Pragma: no-cache", "Cache-Control: x"}, Use, "",
+		},
+		{
+			"5861 3: within stale-while-revalidate",
+			[]string{"Cache-Control: max-age=60, stale-while-revalidate=5", etag}, 64, nil, UseAndRefresh, "",
+		},
+		{
+			"5861 3: after stale-while-revalidate",
+			[]string{"Cache-Control: max-age=60, stale-while-revalidate=5", etag}, 65, nil, Validate, Stale,
+		},
+		{
+			"5861 3: the client refuses stale responses",
+			[]string{"Cache-Control: max-age=60, stale-while-revalidate=5", etag}, 61,
+			[]string{"Cache-Control: max-age=100"}, Validate, Stale,
+		},
+		{
+			"9111 4.2.4: must-revalidate is stronger",
+			[]string{"Cache-Control: max-age=60, stale-while-revalidate=5, must-revalidate", etag}, 61, nil, Validate,
+			Stale,
+		},
+		{
+			"9111 5.2.2.10: s-maxage implies proxy-revalidate",
+			[]string{"Cache-Control: s-maxage=60, stale-while-revalidate=5", etag}, 61, nil, Validate, Stale,
+		},
 	} {
 		t.Run(test.section, func(t *testing.T) {
 			p := New(Options{})
@@ -54,7 +102,7 @@ func TestReuse(t *testing.T) {
 	}
 }
 
-func TestReuseWithoutAStoredResponse(t *testing.T) {
+func TestReuseWithoutStoredResponse(t *testing.T) {
 	p := New(Options{})
 	for _, test := range []struct {
 		method, control string
@@ -70,7 +118,7 @@ func TestReuseWithoutAStoredResponse(t *testing.T) {
 		}
 	}
 	if d := p.Reuse("POST", nil, mustStore(t, p, "Cache-Control: max-age=60"), noon); d.Action != Fetch {
-		t.Errorf("a POST is answered from a stored response: %+v", d)
+		t.Errorf("Reuse(POST) = %+v, want Fetch", d)
 	}
 }
 
@@ -79,27 +127,30 @@ func TestOnError(t *testing.T) {
 	for _, test := range []struct {
 		section string
 		control string
-		after   int // seconds from the arrival of the response to the request
+		after   int // age of the response at request time, in seconds
 		request []string
-		status  int // the status of the origin's error, or 0 if the origin did not answer
+		status  int // the origin's status, or 0 for no response
 		want    Action
 	}{
 		{"5861 4: an error within the window", "max-age=60, stale-if-error=30", 90, nil, 503, Use},
-		{"5861 4: no answer within the window", "max-age=60, stale-if-error=30", 90, nil, 0, Use},
+		{"5861 4: no response within the window", "max-age=60, stale-if-error=30", 90, nil, 0, Use},
 		{"5861 4: an error past the window", "max-age=60, stale-if-error=30", 91, nil, 503, Fetch},
-		{"5861 4: no answer past the window", "max-age=60, stale-if-error=30", 91, nil, 0, Fetch},
+		{"5861 4: no response past the window", "max-age=60, stale-if-error=30", 91, nil, 0, Fetch},
 		{"5861 4: a window of 0 seconds", "max-age=60, stale-if-error=0", 61, nil, 0, Fetch},
 		{"5861 4: a 404 is no failure of the origin", "max-age=60, stale-if-error=30", 61, nil, 404, Fetch},
 		{"5861 4: the client's window", "max-age=60", 90, []string{"Cache-Control: stale-if-error=30"}, 500, Use},
-		{"9111 4.2.4: no answer, no directive", "max-age=60", 61, nil, 0, Use},
-		{"9111 4.2.4: no answer for longer than Outage", "max-age=60", 361, nil, 0, Fetch},
+		{"9111 4.2.4: no response, no directive", "max-age=60", 61, nil, 0, Use},
+		{"9111 4.2.4: no response for longer than StaleIfError", "max-age=60", 361, nil, 0, Fetch},
 		{"9111 4.2.4: an error, no directive", "max-age=60", 61, nil, 503, Fetch},
 		{"9111 5.2.2.2: must-revalidate", "max-age=60, stale-if-error=30, must-revalidate", 61, nil, 0, Refuse},
 		{"9111 5.2.2.8: proxy-revalidate", "max-age=60, stale-if-error=30, proxy-revalidate", 61, nil, 0, Refuse},
 		{"9111 5.2.2.10: s-maxage", "s-maxage=60, stale-if-error=30", 61, nil, 0, Refuse},
 		{"9111 5.2.2.4: no-cache", "max-age=60, no-cache", 1, nil, 0, Refuse},
 		{"9111 4.3.3: the origin's own error is passed on", "max-age=60, must-revalidate", 61, nil, 503, Fetch},
-		{"9111 5.2.2.2: a forced reload of a fresh response", "max-age=60, must-revalidate", 10, []string{"Cache-Control: no-cache"}, 0, Use},
+		{
+			"9111 5.2.2.2: a forced reload of a fresh response", "max-age=60, must-revalidate", 10,
+			[]string{"Cache-Control: no-cache"}, 0, Use,
+		},
 	} {
 		t.Run(test.section, func(t *testing.T) {
 			p := New(Options{})
@@ -110,28 +161,30 @@ func TestOnError(t *testing.T) {
 		})
 	}
 	if got := New(Options{}).OnError(nil, nil, 0, noon); got != Fetch {
-		t.Errorf("with nothing stored: action %d", got)
+		t.Errorf("OnError without a stored response = %d, want Fetch", got)
 	}
 }
 
-// The cache forgets each purge some time after MaxLifetime. So no response may be used after MaxLifetime.
-func TestNoResponseIsUsedAfterMaxLifetime(t *testing.T) {
+// Purges are retained only slightly longer than MaxLifetime, so no response may outlive it.
+func TestReuseHonorsMaxLifetime(t *testing.T) {
 	const hour = 3600
 	p := New(Options{MaxLifetime: time.Hour})
-	for _, control := range []string{"max-age=99999", "max-age=60, stale-while-revalidate=99999, stale-if-error=99999", "no-cache"} {
+	for _, control := range []string{
+		"max-age=99999", "max-age=60, stale-while-revalidate=99999, stale-if-error=99999", "no-cache",
+	} {
 		x := got(200, "Cache-Control: "+control, `ETag: "a"`)
 		x.Requested = after(-10)
 		stored := p.Store(x).Response
 		if keep := stored.KeepFor(); keep > (hour-10)*time.Second {
-			t.Errorf("%s: kept for %s", control, keep)
+			t.Errorf("%s: KeepFor = %s, want at most MaxLifetime from the request", control, keep)
 		}
 		for _, request := range []string{"", "Cache-Control: max-stale"} {
 			if d := p.Reuse("GET", fields(request), stored, after(hour-9)); d.Action != Fetch {
-				t.Errorf("%s, %q: action %d", control, request, d.Action)
+				t.Errorf("%s, %q: action = %d, want Fetch", control, request, d.Action)
 			}
 		}
 		if action := p.OnError(nil, stored, 0, after(hour-9)); action != Fetch {
-			t.Errorf("%s: action %d on an error", control, action)
+			t.Errorf("%s: OnError = %d, want Fetch", control, action)
 		}
 	}
 }
@@ -165,6 +218,6 @@ func TestHitsDoNotAllocate(t *testing.T) {
 			t.Fatal("no hit")
 		}
 	}); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("allocations = %v, want 0", n)
 	}
 }

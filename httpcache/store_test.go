@@ -15,45 +15,88 @@ func TestStore(t *testing.T) {
 		request  []string
 		status   int
 		response []string
-		reason   string // why the response is not stored; empty if it is stored
+		reason   string // expected Storage.Reason; empty if stored
 		shared   bool
 	}{
 		{"9111 3: explicit lifetime", nil, 200, []string{max}, "", true},
 		{"9111 3: an unknown final status with an explicit lifetime", nil, 299, []string{max}, "", true},
 		{"9111 3: an error that all requests for the URL get", nil, 410, []string{"Expires: {+60}"}, "", true},
 		{"9111 3: a status that allows a heuristic lifetime", nil, 404, []string{"Last-Modified: {-600}"}, "", true},
-		{"9111 3: a status that needs an explicit lifetime", nil, 302, []string{"Last-Modified: {-600}"}, "status", false},
-		{"9111 3: the same status with public", nil, 302, []string{"Last-Modified: {-600}", "Cache-Control: public"}, "", true},
+		{
+			"9111 3: a status that needs an explicit lifetime", nil, 302, []string{"Last-Modified: {-600}"}, "status",
+			false,
+		},
+		{
+			"9111 3: the same status with public", nil, 302, []string{"Last-Modified: {-600}", "Cache-Control: public"},
+			"", true,
+		},
 		{"9111 3: neither a lifetime nor a validator", nil, 200, nil, "stale", false},
 		{"9111 3: a validator without a lifetime", nil, 200, []string{`ETag: "a"`}, "", false},
 		{"9111 3.3: a part of the body", nil, 206, []string{max, "Content-Range: bytes 0-1/5"}, "partial", false},
 		{"9111 4.3.4: a 304 on its own", nil, 304, []string{max}, "request-status", false},
-		{"9110 15.5.13: an error about a condition", []string{`If-Match: "x"`}, 412, []string{max}, "request-status", false},
-		{"9110 15.5.17: an error about a range", []string{"Range: bytes=9-"}, 416, []string{max}, "request-status", false},
+		{
+			"9110 15.5.13: an error about a condition", []string{`If-Match: "x"`}, 412, []string{max}, "request-status",
+			false,
+		},
+		{
+			"9110 15.5.17: an error about a range", []string{"Range: bytes=9-"}, 416, []string{max}, "request-status",
+			false,
+		},
 		{"6585 4: an error about one client", nil, 429, []string{max}, "request-status", false},
 		{"6585 5: an error about the header of one request", nil, 431, []string{max}, "request-status", false},
-		{"9111 5.2.1.5: no-store of the request", []string{"Cache-Control: no-store"}, 200, []string{max}, "request-no-store", false},
+		{
+			"9111 5.2.1.5: no-store of the request", []string{"Cache-Control: no-store"}, 200, []string{max},
+			"request-no-store", false,
+		},
 		{"9111 5.2.2.5: no-store", nil, 200, []string{"Cache-Control: max-age=60, No-Store"}, "no-store", false},
-		{"9111 5.2.2.5: no-store with an argument", nil, 200, []string{"Cache-Control: no-store=x, max-age=60"}, "no-store", false},
-		{"9111 5.2.2.4: no-cache without a validator", nil, 200, []string{"Cache-Control: max-age=60, no-cache"}, "stale", false},
-		{"9111 5.2.2.4: no-cache with a validator", nil, 200, []string{"Cache-Control: max-age=60, no-cache", `ETag: "a"`}, "", false},
+		{
+			"9111 5.2.2.5: no-store with an argument", nil, 200, []string{"Cache-Control: no-store=x, max-age=60"},
+			"no-store", false,
+		},
+		{
+			"9111 5.2.2.4: no-cache without a validator", nil, 200, []string{"Cache-Control: max-age=60, no-cache"},
+			"stale", false,
+		},
+		{
+			"9111 5.2.2.4: no-cache with a validator", nil, 200,
+			[]string{"Cache-Control: max-age=60, no-cache", `ETag: "a"`}, "", false,
+		},
 		{"9111 5.2.2.7: private", nil, 200, []string{"Cache-Control: private, max-age=60"}, "private", false},
 		{"9111 5.2.2.7: private fields", nil, 200, []string{`Cache-Control: private="x-user", max-age=60`}, "", true},
-		{"9111 5.2.2.7: private, and private fields", nil, 200, []string{`Cache-Control: private, private="x-user", max-age=60`}, "private", false},
-		{"9111 5.2.2.3: must-understand undoes no-store", nil, 200, []string{"Cache-Control: max-age=60, must-understand, no-store"}, "", true},
-		{"9111 5.2.2.3: must-understand, not understood", nil, 299, []string{"Cache-Control: max-age=60, must-understand"}, "status", false},
+		{
+			"9111 5.2.2.7: private, and private fields", nil, 200,
+			[]string{`Cache-Control: private, private="x-user", max-age=60`}, "private", false,
+		},
+		{
+			"9111 5.2.2.3: must-understand undoes no-store", nil, 200,
+			[]string{"Cache-Control: max-age=60, must-understand, no-store"}, "", true,
+		},
+		{
+			"9111 5.2.2.3: must-understand, not understood", nil, 299,
+			[]string{"Cache-Control: max-age=60, must-understand"}, "status", false,
+		},
 		{"9111 4.1: Vary: *", nil, 200, []string{max, "Vary: Accept, *"}, "vary-any", false},
 		{"9111 7.3: a cookie is for one client", nil, 200, []string{max, "Set-Cookie: a=b"}, "set-cookie", false},
-		{"9111 7.3: the origin forbids to store the cookie alone", nil, 200, []string{`Cache-Control: max-age=60, no-cache="set-cookie"`, "Set-Cookie: a=b"}, "", true},
-		{"9111 7.3: the origin addresses shared caches", nil, 200, []string{"Cache-Control: s-maxage=60", "Set-Cookie: a=b"}, "", true},
-		{"9111 7.3: the origin addresses shared caches", nil, 200, []string{"CDN-Cache-Control: max-age=60", "Set-Cookie: a=b"}, "", true},
+		{
+			"9111 7.3: the origin forbids to store the cookie alone", nil, 200,
+			[]string{`Cache-Control: max-age=60, no-cache="set-cookie"`, "Set-Cookie: a=b"}, "", true,
+		},
+		{
+			"9111 7.3: the origin addresses shared caches", nil, 200,
+			[]string{"Cache-Control: s-maxage=60", "Set-Cookie: a=b"}, "", true,
+		},
+		{
+			"9111 7.3: the origin addresses shared caches", nil, 200,
+			[]string{"CDN-Cache-Control: max-age=60", "Set-Cookie: a=b"}, "", true,
+		},
 	} {
 		t.Run(test.section, func(t *testing.T) {
 			x := got(test.status, test.response...)
 			x.Request = fields(test.request...)
 			storage := New(Options{}).Store(x)
 			if storage.Reason != test.reason || (storage.Response == nil) != (test.reason != "") {
-				t.Errorf("%d %q: reason %q, stored %t; want %q", test.status, test.response, storage.Reason, storage.Response != nil, test.reason)
+				t.Errorf("%d %q: reason %q, stored %t; want %q",
+					test.status, test.response, storage.Reason, storage.Response != nil, test.reason)
 			}
 			if storage.Shared != test.shared {
 				t.Errorf("%d %q: shared %t, want %t", test.status, test.response, storage.Shared, test.shared)
@@ -62,12 +105,12 @@ func TestStore(t *testing.T) {
 	}
 }
 
-func TestOnlyGetIsStored(t *testing.T) {
+func TestStoreOnlyGet(t *testing.T) {
 	for _, method := range []string{"HEAD", "POST", "PUT", "OPTIONS", "QUERY"} {
 		x := got(200, "Cache-Control: max-age=60, public")
 		x.Method = method
 		if storage := New(Options{}).Store(x); storage.Response != nil || storage.HitForMiss {
-			t.Errorf("%s: %+v", method, storage)
+			t.Errorf("Store(%s) = %+v, want nothing stored and no hit-for-miss", method, storage)
 		}
 	}
 }
@@ -87,8 +130,8 @@ func TestHitForMiss(t *testing.T) {
 	}
 }
 
-// ErrorLifetime limits how long an error is used, whatever the origin says.
-func TestErrorsAreKeptForErrorLifetime(t *testing.T) {
+// ErrorLifetime caps the lifetime that the origin sets on an error.
+func TestStoreHonorsErrorLifetime(t *testing.T) {
 	p := New(Options{ErrorLifetime: 10 * time.Second})
 	for _, test := range []struct {
 		status int
@@ -105,7 +148,7 @@ func TestErrorsAreKeptForErrorLifetime(t *testing.T) {
 		if r := p.Store(got(test.status, test.fields...)).Response; r != nil {
 			ttl = r.TTL(noon)
 			if AboutRequest(test.status) && p.OnError(nil, r, 0, noon.Add(11*time.Second)) == Use {
-				t.Errorf("%d %q is still used while the origin does not answer", test.status, test.fields)
+				t.Errorf("%d %q is served stale after ErrorLifetime", test.status, test.fields)
 			}
 		}
 		if ttl != test.want {
@@ -114,7 +157,7 @@ func TestErrorsAreKeptForErrorLifetime(t *testing.T) {
 	}
 }
 
-func TestShareCookiesStoresThem(t *testing.T) {
+func TestStoreWithShareCookies(t *testing.T) {
 	r := mustStore(t, New(Options{ShareCookies: true}), "Cache-Control: max-age=60", "Set-Cookie: a=b")
 	if r.Header.Get("Set-Cookie") != "a=b" {
 		t.Error("the cookie was not stored") // RFC 9111, section 3.1
@@ -122,10 +165,12 @@ func TestShareCookiesStoresThem(t *testing.T) {
 }
 
 // See RFC 9111, section 3.1.
-func TestFieldsThatAreNotStored(t *testing.T) {
+func TestStoreStripsFields(t *testing.T) {
 	x := got(200,
-		`Cache-Control: max-age=60, no-cache="X-Fresh, x-new", private="x-user"`, "Connection: X-Hop, close", "Keep-Alive: 1",
-		"Proxy-Authenticate: Basic", "Proxy-Authentication-Info: x", "Transfer-Encoding: chunked", "Upgrade: h2c", "TE: gzip",
+		`Cache-Control: max-age=60, no-cache="X-Fresh, x-new", private="x-user"`, "Connection: X-Hop, close",
+		"Keep-Alive: 1",
+		"Proxy-Authenticate: Basic", "Proxy-Authentication-Info: x", "Transfer-Encoding: chunked", "Upgrade: h2c",
+		"TE: gzip",
 		"X-Fresh: 1", "X-New: 1", "X-User: 1", "X-Hop: 1", "X-Kept: 1", "Date: {+0}")
 	before := x.Header.Clone()
 	r := New(Options{}).Store(x).Response
@@ -138,19 +183,21 @@ func TestFieldsThatAreNotStored(t *testing.T) {
 		t.Errorf("stored %q, want %q", names, want)
 	}
 	if !reflect.DeepEqual(x.Header, before) {
-		t.Error("the response that is passed on was changed")
+		t.Error("Store modified the response header")
 	}
 }
 
-func TestRestoredIsAsStored(t *testing.T) {
+func TestRestoreRoundTrip(t *testing.T) {
 	p := New(Options{})
-	x := got(200, "Cache-Control: max-age=60, stale-while-revalidate=5", "Vary: Accept", `ETag: "a"`, "Last-Modified: {-60}",
+	x := got(200, "Cache-Control: max-age=60, stale-while-revalidate=5", "Vary: Accept", `ETag: "a"`,
+		"Last-Modified: {-60}",
 		`Cache-Groups: "g", "h"`, "Surrogate-Key: one two", "Cache-Tag: three,four", "Age: 7")
 	x.Request = fields("Accept: text/html", "Cookie: secret=1")
 	r := p.Store(x).Response
-	restored := p.Restore(Head{Status: r.Status, Header: r.Header, Selecting: r.Selecting, Requested: r.Requested, Received: r.Received})
+	restored := p.Restore(Head{Status: r.Status, Header: r.Header, Selecting: r.Selecting, Requested: r.Requested,
+		Received: r.Received})
 	slices.SortFunc(r.fields, func(a, b field) int { return len(a.name) - len(b.name) })
-	restored.fields = r.fields // the comparison must not depend on the order of the fields, which is random
+	restored.fields = r.fields // field order is random
 	if !reflect.DeepEqual(r, restored) {
 		t.Errorf("restored\n%+v, stored\n%+v", restored, r)
 	}
@@ -165,12 +212,13 @@ func TestRestoredIsAsStored(t *testing.T) {
 	}
 }
 
-// A restriction applies to single fields only if its value is a valid list of field names. Otherwise it applies to the whole
+// A directive is qualified only if its value is a valid list of field names. Otherwise it applies to the whole
 // response.
-func TestOnlyFieldNamesLimitARestriction(t *testing.T) {
+func TestStoreQualifiedDirectives(t *testing.T) {
 	for control, stored := range map[string]bool{
 		`private="X-User"`: true, `no-cache="Set-Cookie, X-User"`: true,
-		"private": false, "private=true": false, "private=1": false, `private="`: false, `private=""`: false, `private="*"`: false,
+		"private": false, "private=true": false, "private=1": false, `private="`: false, `private=""`: false,
+		`private="*"`:   false,
 		`private="a b"`: false, "private=X-User": false, "private;": false, `"private"`: false, `no-store;`: false,
 	} {
 		storage := New(Options{}).Store(got(http.StatusOK, "Cache-Control: max-age=60, "+control))

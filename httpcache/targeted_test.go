@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Each response also has Cache-Control: max-age=3600. A targeted field overrides it, if it is valid and not empty (RFC 9213, section
-// 2.2).
+// Every response also has Cache-Control: max-age=3600, which a valid, non-empty targeted field overrides (RFC 9213,
+// section 2.2).
 func TestTargetedFields(t *testing.T) {
 	for _, test := range []struct {
 		about string
@@ -24,11 +24,14 @@ func TestTargetedFields(t *testing.T) {
 		{"an error anywhere", []string{"CDN-Cache-Control: no-store, &&&"}, 3600},
 		{"names have no capitals in a dictionary", []string{"CDN-Cache-Control: No-Store"}, 3600},
 		{"empty", []string{"CDN-Cache-Control:"}, 3600},
-		{"nothing but what nobody knows", []string{"CDN-Cache-Control: none"}, -1},
+		{"only unknown directives", []string{"CDN-Cache-Control: none"}, -1},
 		{"parameters are ignored", []string{"CDN-Cache-Control: max-age=60;x=1"}, 60},
 		{"fields withheld", []string{`CDN-Cache-Control: max-age=60, no-cache="a, b"`}, 60},
-		{"false is not said", []string{"CDN-Cache-Control: max-age=60, no-store=?0"}, 60},
-		{"of two, the last counts in a dictionary", []string{"CDN-Cache-Control: max-age=60", "CDN-Cache-Control: max-age=70"}, 70},
+		{"false is ignored", []string{"CDN-Cache-Control: max-age=60, no-store=?0"}, 60},
+		{
+			"of two, the last counts in a dictionary",
+			[]string{"CDN-Cache-Control: max-age=60", "CDN-Cache-Control: max-age=70"}, 70,
+		},
 		{"the first on the list", []string{"Klatch-Cache-Control: max-age=5", "CDN-Cache-Control: max-age=60"}, 5},
 		{"the first valid one on the list", []string{"Klatch-Cache-Control: =", "CDN-Cache-Control: max-age=60"}, 60},
 		{"not on the list", []string{"Other-Cache-Control: no-store"}, 3600},
@@ -69,14 +72,16 @@ func TestSurrogateControl(t *testing.T) {
 		{"no-store;other", 3600},
 		{`content="ESI/1.0"`, 3600},
 	} {
-		storage := New(Options{Surrogate: "klatch"}).Store(got(200, "Surrogate-Control: "+test.value, "Cache-Control: max-age=3600"))
+		storage := New(Options{Surrogate: "klatch"}).Store(got(200, "Surrogate-Control: "+test.value,
+			"Cache-Control: max-age=3600"))
 		if stored := storage.Response != nil; stored != (test.ttl >= 0) {
 			t.Errorf("%s: stored %t", test.value, stored)
 		} else if stored && storage.Response.TTL(noon) != time.Duration(test.ttl)*time.Second {
 			t.Errorf("%s: fresh for %s, want %d s", test.value, storage.Response.TTL(noon), test.ttl)
 		}
 	}
-	if ttl := mustStore(t, New(Options{}), "Surrogate-Control: no-store", "Cache-Control: max-age=60").TTL(noon); ttl != time.Minute {
-		t.Errorf("without the option, the field counts: %s", ttl)
+	ttl := mustStore(t, New(Options{}), "Surrogate-Control: no-store", "Cache-Control: max-age=60").TTL(noon)
+	if ttl != time.Minute {
+		t.Errorf("TTL without Options.Surrogate = %s, want 1m", ttl)
 	}
 }

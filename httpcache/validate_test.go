@@ -9,12 +9,12 @@ import (
 // See RFC 9111, section 4.3.1.
 func TestConditional(t *testing.T) {
 	stored := mustStore(t, New(Options{}), "Cache-Control: max-age=60", `ETag: W/"a"`, "Last-Modified: {-60}")
-	request := fields("Accept: text/html", `If-None-Match: "mine"`, "If-Modified-Since: {-5}", "Range: bytes=0-1", `If-Range: "mine"`,
-		`If-Match: "mine"`, "If-Unmodified-Since: {-5}")
+	request := fields("Accept: text/html", `If-None-Match: "mine"`, "If-Modified-Since: {-5}", "Range: bytes=0-1",
+		`If-Range: "mine"`, `If-Match: "mine"`, "If-Unmodified-Since: {-5}")
 	before := request.Clone()
 	want := fields("Accept: text/html", `If-None-Match: W/"a"`, "If-Modified-Since: {-60}")
 	if got := Conditional(request, stored); !reflect.DeepEqual(got, want) {
-		t.Errorf("sends %v, want %v", got, want)
+		t.Errorf("Conditional = %v, want %v", got, want)
 	}
 	if !reflect.DeepEqual(request, before) {
 		t.Error("the client's header was changed")
@@ -30,14 +30,15 @@ func notModified(at time.Time, lines ...string) Exchange {
 // See RFC 9111, sections 3.2 and 4.3.4.
 func TestFreshen(t *testing.T) {
 	p := New(Options{})
-	stored := mustStore(t, p, "Cache-Control: max-age=60", `ETag: "a"`, "Date: {+0}", "Age: 30", "Content-Type: text/plain",
-		"Content-Encoding: gzip", "X-Old: 1", "X-Both: 1", "Vary: Accept")
-	updated, keep := p.Freshen(stored, notModified(after(100), `ETag: "a"`, "Date: {+100}", "Cache-Control: max-age=70", "Content-Encoding: br",
+	stored := mustStore(t, p, "Cache-Control: max-age=60", `ETag: "a"`, "Date: {+0}", "Age: 30",
+		"Content-Type: text/plain", "Content-Encoding: gzip", "X-Old: 1", "X-Both: 1", "Vary: Accept")
+	updated, keep := p.Freshen(stored, notModified(after(100), `ETag: "a"`, "Date: {+100}",
+		"Cache-Control: max-age=70", "Content-Encoding: br",
 		"Content-Length: 0", "X-Both: 2", "X-New: 2", "Connection: X-Hop", "X-Hop: 2"))
-	want := fields("Cache-Control: max-age=70", `ETag: "a"`, "Date: {+100}", "Content-Type: text/plain", "Content-Encoding: gzip",
-		"X-Old: 1", "X-Both: 2", "X-New: 2", "Vary: Accept")
+	want := fields("Cache-Control: max-age=70", `ETag: "a"`, "Date: {+100}", "Content-Type: text/plain",
+		"Content-Encoding: gzip", "X-Old: 1", "X-Both: 2", "X-New: 2", "Vary: Accept")
 	if updated != keep {
-		t.Errorf("keeps %v", keep.Header)
+		t.Errorf("Freshen keeps %v, want the served response", keep.Header)
 	}
 	if !reflect.DeepEqual(updated.Header, want) {
 		t.Errorf("updated to %v, want %v", updated.Header, want)
@@ -50,7 +51,7 @@ func TestFreshen(t *testing.T) {
 	}
 }
 
-func TestFreshenIgnoresA304ForAnotherResponse(t *testing.T) {
+func TestFreshenIgnoresMismatched304(t *testing.T) {
 	const minute = "Cache-Control: max-age=60"
 	for _, test := range []struct {
 		stored, answer []string
@@ -64,18 +65,19 @@ func TestFreshenIgnoresA304ForAnotherResponse(t *testing.T) {
 		{[]string{minute, "Last-Modified: {-60}"}, []string{"Last-Modified: {-50}"}, false},
 	} {
 		p := New(Options{})
-		if updated, _ := p.Freshen(mustStore(t, p, test.stored...), notModified(noon, test.answer...)); (updated != nil) != test.meant {
+		updated, _ := p.Freshen(mustStore(t, p, test.stored...), notModified(noon, test.answer...))
+		if (updated != nil) != test.meant {
 			t.Errorf("%q, then %q: updated %t", test.stored, test.answer, updated != nil)
 		}
 	}
 }
 
-func TestA304MayForbidToStore(t *testing.T) {
+func TestFreshenWithUnstorable304(t *testing.T) {
 	p := New(Options{})
 	stored := mustStore(t, p, "Cache-Control: max-age=60", `ETag: "a"`)
 	updated, keep := p.Freshen(stored, notModified(noon, "Cache-Control: private"))
 	if updated == nil || keep != nil {
-		t.Errorf("answers with %+v, stores %+v", updated, keep)
+		t.Errorf("Freshen = %+v, %+v, want a response and nil", updated, keep)
 	}
 }
 
@@ -85,10 +87,10 @@ func TestFreshenFromHead(t *testing.T) {
 		about  string
 		status int
 		answer []string
-		want   string // X-A of the stored response afterwards; empty if it was removed
+		want   string // X-A of the updated response; empty if removed
 	}{
 		{"the same", 200, []string{`ETag: "a"`, "Content-Length: 5", "X-A: 2"}, "2"},
-		{"nothing to tell", 200, []string{"X-A: 2"}, "1"},
+		{"no validator", 200, []string{"X-A: 2"}, "1"},
 		{"another entity tag", 200, []string{`ETag: "b"`, "X-A: 2"}, ""},
 		{"another length", 200, []string{`ETag: "a"`, "Content-Length: 6"}, ""},
 		{"no longer to be stored", 200, []string{`ETag: "a"`, "Cache-Control: no-store"}, ""},

@@ -28,19 +28,50 @@ func TestVary(t *testing.T) {
 		{"missing in the second request", []string{"Vary: Foo"}, []string{"Foo: 1"}, nil, false},
 		{"missing in both requests", []string{"Vary: Foo"}, nil, nil, true},
 		{"an empty field is not a missing field", []string{"Vary: Foo"}, []string{"Foo:"}, nil, false},
-		{"two lines of Vary", []string{"Vary: Foo", "Vary: bar"}, []string{"Foo: 1", "Bar: 1"}, []string{"Foo: 1", "Bar: 2"}, false},
+		{
+			"two lines of Vary", []string{"Vary: Foo", "Vary: bar"}, []string{"Foo: 1", "Bar: 1"},
+			[]string{"Foo: 1", "Bar: 2"}, false,
+		},
 		{"lines combined", []string{"Vary: Foo"}, []string{"Foo: 1, 2"}, []string{"Foo: 1", "Foo: 2"}, true},
 		{"space", []string{"Vary: Foo"}, []string{"Foo: 1,2"}, []string{"Foo: 1 ,  2"}, true},
-		{"the order matters in most fields", []string{"Vary: Foo"}, []string{"Foo: 1, 2"}, []string{"Foo: 2, 1"}, false},
+		{
+			"the order matters in most fields", []string{"Vary: Foo"}, []string{"Foo: 1, 2"}, []string{"Foo: 2, 1"},
+			false,
+		},
 		{"case matters in most fields", []string{"Vary: Foo"}, []string{"Foo: a"}, []string{"Foo: A"}, false},
-		{"case and space do not matter in codings", []string{"Vary: accept-encoding"}, []string{"Accept-Encoding: gzip, br"}, []string{"Accept-Encoding: GZIP,br"}, true},
-		{"9110 12.5.4: the first of two languages is preferred", []string{"Vary: Accept-Language"}, []string{"Accept-Language: en, de"}, []string{"Accept-Language: de, en"}, false},
-		{"the first of two types is preferred", []string{"Vary: Accept"}, []string{"Accept: text/html, application/json"}, []string{"Accept: application/json, text/html"}, false},
-		{"the first of two codings is preferred", []string{"Vary: Accept-Encoding"}, []string{"Accept-Encoding: gzip, br"}, []string{"Accept-Encoding: br, gzip"}, false},
-		{"the first of two equal weights is preferred", []string{"Vary: Accept-Language"}, []string{"Accept-Language: fr, en;q=0.5, de;q=0.5"}, []string{"Accept-Language: fr, de;q=0.5, en;q=0.5"}, false},
-		{"an invalid weight does not order", []string{"Vary: Accept-Language"}, []string{"Accept-Language: en;q=1e-3, de"}, []string{"Accept-Language: de, en;q=1e-3"}, false},
-		{"9110 12.5.4: weights order the languages", []string{"Vary: Accept-Language"}, []string{"Accept-Language: de, en;q=0.5"}, []string{"Accept-Language: EN; q=0.5, de"}, true},
-		{"9110 12.5.4: weights matter", []string{"Vary: Accept-Language"}, []string{"Accept-Language: de, en;q=0.5"}, []string{"Accept-Language: de;q=0.5, en"}, false},
+		{
+			"case and space do not matter in codings", []string{"Vary: accept-encoding"},
+			[]string{"Accept-Encoding: gzip, br"}, []string{"Accept-Encoding: GZIP,br"}, true,
+		},
+		{
+			"9110 12.5.4: the first of two languages is preferred", []string{"Vary: Accept-Language"},
+			[]string{"Accept-Language: en, de"}, []string{"Accept-Language: de, en"}, false,
+		},
+		{
+			"the first of two types is preferred", []string{"Vary: Accept"},
+			[]string{"Accept: text/html, application/json"}, []string{"Accept: application/json, text/html"}, false,
+		},
+		{
+			"the first of two codings is preferred", []string{"Vary: Accept-Encoding"},
+			[]string{"Accept-Encoding: gzip, br"}, []string{"Accept-Encoding: br, gzip"}, false,
+		},
+		{
+			"the first of two equal weights is preferred", []string{"Vary: Accept-Language"},
+			[]string{"Accept-Language: fr, en;q=0.5, de;q=0.5"}, []string{"Accept-Language: fr, de;q=0.5, en;q=0.5"},
+			false,
+		},
+		{
+			"an invalid weight does not order", []string{"Vary: Accept-Language"},
+			[]string{"Accept-Language: en;q=1e-3, de"}, []string{"Accept-Language: de, en;q=1e-3"}, false,
+		},
+		{
+			"9110 12.5.4: weights order the languages", []string{"Vary: Accept-Language"},
+			[]string{"Accept-Language: de, en;q=0.5"}, []string{"Accept-Language: EN; q=0.5, de"}, true,
+		},
+		{
+			"9110 12.5.4: weights matter", []string{"Vary: Accept-Language"}, []string{"Accept-Language: de, en;q=0.5"},
+			[]string{"Accept-Language: de;q=0.5, en"}, false,
+		},
 	} {
 		t.Run(test.about, func(t *testing.T) {
 			stored := varying(t, test.vary, test.original...)
@@ -55,7 +86,10 @@ func TestVary(t *testing.T) {
 }
 
 func TestVaryStarNeverMatches(t *testing.T) {
-	for _, vary := range [][]string{{"Vary: *"}, {"Vary: *, *"}, {"Vary: , *"}, {"Vary: Foo, *"}, {"Vary: *, Foo"}, {"Vary: Foo", "Vary: *"}, {"Vary:", "Vary: *"}, {"Vary: x-forwarded-for"}, {"Vary: Foo, Forwarded"}} {
+	for _, vary := range [][]string{
+		{"Vary: *"}, {"Vary: *, *"}, {"Vary: , *"}, {"Vary: Foo, *"}, {"Vary: *, Foo"}, {"Vary: Foo", "Vary: *"},
+		{"Vary:", "Vary: *"}, {"Vary: x-forwarded-for"}, {"Vary: Foo, Forwarded"},
+	} {
 		header := fields(vary...)
 		header.Set("Cache-Control", "max-age=60")
 		r := New(Options{}).Restore(Head{Status: 200, Header: header, Requested: noon, Received: noon})
@@ -63,29 +97,30 @@ func TestVaryStarNeverMatches(t *testing.T) {
 			t.Errorf("%q matches", vary)
 		}
 		if r.KeepFor() != 0 {
-			t.Errorf("%q is worth keeping", vary)
+			t.Errorf("%q: KeepFor is not 0", vary)
 		}
 	}
 }
 
-func TestVariantsDoNotDependOnTheOrderOfVary(t *testing.T) {
+func TestVariantIgnoresVaryOrder(t *testing.T) {
 	request := []string{"Foo: 1", "Bar: 2"}
-	if varying(t, []string{"Vary: Foo, Bar"}, request...).Variant() != varying(t, []string{"Vary: bar", "Vary: FOO,bar"}, request...).Variant() {
-		t.Error("two variants")
+	if varying(t, []string{"Vary: Foo, Bar"}, request...).Variant() !=
+		varying(t, []string{"Vary: bar", "Vary: FOO,bar"}, request...).Variant() {
+		t.Error("Variant depends on the order or case of Vary")
 	}
 	if v := varying(t, nil, request...).Variant(); v != "" {
 		t.Errorf("a response that does not vary has variant %q", v)
 	}
 }
 
-func TestSelectTakesTheNewest(t *testing.T) {
+func TestSelectPrefersNewest(t *testing.T) {
 	old := varying(t, []string{"Vary: Foo", "Date: {-20}"}, "Foo: 1")
 	recent := varying(t, []string{"Date: {-10}"})
 	other := varying(t, []string{"Vary: Foo", "Date: {+0}"}, "Foo: 2")
 	if got := Select([]*Response{old, recent, other}, fields("Foo: 1")); got != recent {
-		t.Errorf("selected %+v", got)
+		t.Errorf("Select = %+v, want the newest match", got)
 	}
 	if got := Select([]*Response{old, other}, fields("Foo: 3")); got != nil {
-		t.Errorf("selected %+v", got)
+		t.Errorf("Select = %+v, want nil", got)
 	}
 }

@@ -62,7 +62,8 @@ func portable(t reflect.Type, outer ...reflect.Type) bool {
 	}
 	if isOpaque(t) {
 		p := reflect.PointerTo(t)
-		encodesItself := p.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) || p.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+		encodesItself := p.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) ||
+			p.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 		// A method promoted from an embedded field would omit the other fields.
 		return encodesItself && !hasField(t, func(f reflect.StructField) bool { return f.Anonymous })
 	}

@@ -53,7 +53,8 @@ func TestCodecPreservesValues(t *testing.T) {
 		}
 		all, day := newHubs(t, 2), time.Date(2026, 3, 1, 0, 0, 0, 5, time.UTC)
 
-		expectShared(t, all, "zones", []time.Time{{}, day, day.Local(), day.In(tokyo), day.In(time.FixedZone("", 7200)), day.In(time.FixedZone("CET", 3600))})
+		expectShared(t, all, "zones", []time.Time{{}, day, day.Local(), day.In(tokyo), day.In(time.FixedZone("", 7200)),
+			day.In(time.FixedZone("CET", 3600))})
 		expectShared(t, all, "time in a map", map[string]*sql.NullTime{"a": {Time: day, Valid: true}, "b": nil})
 		expectShared(t, all, "embedded", []row{{&Base{-1}, day, 2, nil}, {nil, day, 3, []string{}}})
 		expectShared(t, all, "nil and empty", [3]*[]byte{new([]byte), {}, {1}})
@@ -70,8 +71,10 @@ func TestCacheRejectsValuesOfAnotherType(t *testing.T) {
 		type before struct{ Cents int }
 		type after struct{ Cents, Tax int }
 		all := newHubs(t, 2)
-		New(all[0], "prices", func(context.Context, int) (before, error) { return before{100}, nil }, Options[int, before]{})
-		cache := New(all[1], "prices", func(context.Context, int) (after, error) { return after{100, 19}, nil }, Options[int, after]{})
+		New(all[0], "prices", func(context.Context, int) (before, error) { return before{100}, nil },
+			Options[int, before]{})
+		cache := New(all[1], "prices", func(context.Context, int) (after, error) { return after{100, 19}, nil },
+			Options[int, after]{})
 
 		for key := range 30 {
 			if got, err := cache.Get(t.Context(), key); err != nil || got.Tax != 19 {

@@ -86,7 +86,8 @@ func (j *job[K, V]) take(key K, remote peerValue, measured time.Time) bool {
 		return false
 	}
 	j.complete(key, found)
-	if !j.cache.purges.Alive(j.cache.space, found.epoch, found.scopes...) || found.err == nil && remote.Age >= found.expires {
+	if !j.cache.purges.Alive(j.cache.space, found.epoch, found.scopes...) ||
+		found.err == nil && remote.Age >= found.expires {
 		return false
 	}
 	j.finish(key, found)

@@ -18,7 +18,7 @@ func announce(r *Register, epoch uint64, scopes ...string) {
 
 // An epoch from a notification must never be written to the store or assigned to new objects, or later purges would
 // miss those objects.
-func TestNewsRaisesNoEpoch(t *testing.T) {
+func TestApplyDoesNotAdvanceEpoch(t *testing.T) {
 	for _, scopes := range [][]string{{"tag:red"}, {whole}, {"", "tag:red", "tag:green"}} {
 		for _, ahead := range []uint64{1, 1000, math.MaxUint64 - 1} {
 			p := newPeers(t, 2)
@@ -41,7 +41,7 @@ func TestNewsRaisesNoEpoch(t *testing.T) {
 }
 
 // A flood of forged purges only triggers a store read. It must not exhaust memory or invalidate the cache.
-func TestAFloodOfNewsDropsNothing(t *testing.T) {
+func TestApplyToleratesFlood(t *testing.T) {
 	p := newPeers(t, 1, func(o *Options) { o.MaxGenerations = 10 })
 	r := p.registers[0]
 	known := p.request(0, "tag:red").Epoch
@@ -66,13 +66,14 @@ func TestAFloodOfNewsDropsNothing(t *testing.T) {
 }
 
 // A purge notification invalidates objects immediately, without a store read.
-func TestNewsKillsAtOnce(t *testing.T) {
+func TestApplyInvalidatesImmediately(t *testing.T) {
 	p := newPeers(t, 2)
 	before := p.current(1)
 	reads := p.store.Calls(fake.Get)
 	announce(p.registers[1], p.request(0, "tag:red").Epoch, "tag:red")
 	purged := p.store.Calls(fake.Get) - reads
-	if latest, err := p.registers[1].Latest(t.Context(), shop); err != nil || latest <= before || p.registers[1].Alive(shop, before, "tag:red") {
+	latest, err := p.registers[1].Latest(t.Context(), shop)
+	if err != nil || latest <= before || p.registers[1].Alive(shop, before, "tag:red") {
 		t.Errorf("Latest = %d, %v, want a newer epoch that invalidates the object", latest, err)
 	}
 	if n := p.store.Calls(fake.Get) - reads - purged; n != 0 {

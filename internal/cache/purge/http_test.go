@@ -17,9 +17,15 @@ func TestSelectorMatchesNamedResponses(t *testing.T) {
 		hits  []string // URLs that the purge removes
 		spare []string // URLs that stay in the cache
 	}{
-		{Selector{URLs: []string{"/a?b=1"}}, []string{"http://x/a?b=1", "https://y:1/%61?b=1"}, []string{"http://x/a", "http://x/a?b=2"}},
+		{
+			Selector{URLs: []string{"/a?b=1"}}, []string{"http://x/a?b=1", "https://y:1/%61?b=1"},
+			[]string{"http://x/a", "http://x/a?b=2"},
+		},
 		{Selector{URLs: []string{"http://x"}}, []string{"http://x/"}, []string{"http://x/a"}},
-		{Selector{Prefix: "/a/"}, []string{"http://x/a", "http://x/a/b?c", "http://x/a?b"}, []string{"http://x/ab", "http://x/"}},
+		{
+			Selector{Prefix: "/a/"}, []string{"http://x/a", "http://x/a/b?c", "http://x/a?b"},
+			[]string{"http://x/ab", "http://x/"},
+		},
 		{Selector{Prefix: "/"}, []string{"http://x/", "http://x/a/b"}, nil},
 		{Selector{Prefix: long}, []string{"http://x" + long, "http://x" + long + "a"}, []string{"http://x/long"}},
 		{Selector{URLs: []string{long}}, []string{"http://x" + long}, []string{"http://x" + long + "a"}},
@@ -66,7 +72,9 @@ func TestSelectorMatchesNamedResponses(t *testing.T) {
 }
 
 func TestSelectorRejectsEmptyOrInvalidPurge(t *testing.T) {
-	for _, purge := range []Selector{{}, {Soft: true}, {URLs: []string{""}}, {URLs: []string{"a"}}, {Prefix: "a"}, {URLs: []string{"http://[::1"}}} {
+	for _, purge := range []Selector{
+		{}, {Soft: true}, {URLs: []string{""}}, {URLs: []string{"a"}}, {Prefix: "a"}, {URLs: []string{"http://[::1"}},
+	} {
 		if scopes, err := purge.Scopes(); !errors.Is(err, ErrSelector) {
 			t.Errorf("%+v.Scopes() = %v, %v, want ErrSelector", purge, scopes, err)
 		}

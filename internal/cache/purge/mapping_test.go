@@ -15,8 +15,11 @@ func TestMappingExpandsURLsAndUser(t *testing.T) {
 		want  []string
 		whose string
 	}{
-		"the whole id":         {".*", []string{"/shop/$0"}, "", "a b/c", []string{"/shop/a%20b%2Fc"}, ""},
-		"groups":               {"(?P<user>.+):(?P<what>.+)", []string{"/$what/$user", "/users/${user}/*"}, "$user", "ann smith:cart", []string{"/cart/ann%20smith", "/users/ann%20smith/*"}, "ann smith"},
+		"the whole id": {".*", []string{"/shop/$0"}, "", "a b/c", []string{"/shop/a%20b%2Fc"}, ""},
+		"groups": {
+			"(?P<user>.+):(?P<what>.+)", []string{"/$what/$user", "/users/${user}/*"}, "$user", "ann smith:cart",
+			[]string{"/cart/ann%20smith", "/users/ann%20smith/*"}, "ann smith",
+		},
 		"a group without part": {"(a)?b", []string{"/x$1"}, "$1", "b", []string{"/x"}, ""},
 		"a line break":         {".*", []string{"/shop/$0"}, "", "a\nb", []string{"/shop/a%0Ab"}, ""},
 		"no match":             {"user:.*", []string{"/$0"}, "", "_design/views", nil, ""},

@@ -17,7 +17,7 @@ import (
 	"klatch/store/memory"
 )
 
-func TestRaiseKillsWhatWasFetchedBefore(t *testing.T) {
+func TestPurgeInvalidatesEarlierFetches(t *testing.T) {
 	p := newPeers(t, 3)
 	before := p.current(0)
 	p.wants(true, before, "tag:red", "url:/a")
@@ -40,14 +40,14 @@ func TestRaiseKillsWhatWasFetchedBefore(t *testing.T) {
 	p.wants(true, p.current(0), "tag:red")
 }
 
-func TestRaiseKillsAFetchUnderWayOnEveryNode(t *testing.T) {
+func TestPurgeInvalidatesFetchInFlight(t *testing.T) {
 	p := newPeers(t, 2)
 	began := p.current(1)            // the fetch begins
 	p.request(0, "tag:red")          // the page changes after the origin has responded
 	p.wants(false, began, "tag:red") // the response is cached with the old epoch and so is invalid
 }
 
-func TestANodeThatIsNotHeardKnowsAfterAFence(t *testing.T) {
+func TestFenceRecoversMissedPurge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2)
 		before := p.current(1)
@@ -78,7 +78,7 @@ func TestANodeThatIsNotHeardKnowsAfterAFence(t *testing.T) {
 	})
 }
 
-func TestWhatIsKnownAges(t *testing.T) {
+func TestRegisterRereadsAfterMaxAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2)
 		before := p.current(1)
@@ -97,10 +97,12 @@ func TestWhatIsKnownAges(t *testing.T) {
 
 // While the store is down, cached generations stay usable for a few minutes, unless a notification may have been
 // missed.
-func TestWhatIsKnownIsEnoughForAWhileWithoutTheStore(t *testing.T) {
+func TestRegisterHonorsStaleIfError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var down atomic.Bool
-		p := newPeers(t, 1, func(o *Options) { o.Down, o.MaxAge, o.StaleIfError = down.Load, time.Minute, 5*time.Minute })
+		p := newPeers(t, 1, func(o *Options) {
+			o.Down, o.MaxAge, o.StaleIfError = down.Load, time.Minute, 5*time.Minute
+		})
 		before := p.request(0, "tag:red").Epoch
 		p.current(0)
 		fail := fake.Fail(store.ErrUnavailable)
@@ -125,7 +127,7 @@ func TestWhatIsKnownIsEnoughForAWhileWithoutTheStore(t *testing.T) {
 }
 
 // A purge commits during a slow store read. An out-of-sync node must start a new read rather than join that one.
-func TestAnOldReadIsNotJoined(t *testing.T) {
+func TestRegisterDoesNotJoinOldRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2)
 		before := p.current(1)
@@ -150,7 +152,7 @@ func TestAnOldReadIsNotJoined(t *testing.T) {
 	})
 }
 
-func TestManyReadersShareOneRead(t *testing.T) {
+func TestRegisterCoalescesReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 1)
 		release := make(chan struct{})
@@ -170,7 +172,7 @@ func TestManyReadersShareOneRead(t *testing.T) {
 }
 
 // Registers converge regardless of the order of purges, notifications and store reads.
-func TestNewsInAnyOrderAddsUp(t *testing.T) {
+func TestApplyConvergesInAnyOrder(t *testing.T) {
 	p := newPeers(t, 1)
 	random := rand.New(rand.NewPCG(1, 0))
 	var received []proto.Notification
@@ -203,7 +205,7 @@ func TestNewsInAnyOrderAddsUp(t *testing.T) {
 	}
 }
 
-func TestConcurrentRaisesOnManyNodesAllCount(t *testing.T) {
+func TestPurgeConcurrentAcrossNodes(t *testing.T) {
 	p := newPeers(t, 4)
 	const each = 100
 	var purgers sync.WaitGroup
@@ -238,7 +240,7 @@ func TestConcurrentRaisesOnManyNodesAllCount(t *testing.T) {
 }
 
 // A purge takes effect even if the store's reply is lost, and its epoch is not issued twice.
-func TestAnAmbiguousWriteIsMadeAgain(t *testing.T) {
+func TestPurgeRetriesAmbiguousWrite(t *testing.T) {
 	p := newPeers(t, 2)
 	before := p.current(1)
 	var times atomic.Int32
@@ -253,11 +255,12 @@ func TestAnAmbiguousWriteIsMadeAgain(t *testing.T) {
 	first := p.request(0, "tag:red")
 	p.wants(false, before, "tag:red")
 	if second := p.request(1, "tag:green"); second.Epoch <= first.Epoch || times.Load() != 3 {
-		t.Errorf("got epochs %d and %d after %d writes, want increasing epochs and 3 writes", first.Epoch, second.Epoch, times.Load())
+		t.Errorf("got epochs %d and %d after %d writes, want increasing epochs and 3 writes",
+			first.Epoch, second.Epoch, times.Load())
 	}
 }
 
-func TestRaiseWithoutAStore(t *testing.T) {
+func TestPurgeWithStoreUnavailable(t *testing.T) {
 	p := newPeers(t, 2)
 	before := p.current(1)
 	down := fake.Fail(store.ErrUnavailable)
@@ -278,7 +281,7 @@ func TestRaiseWithoutAStore(t *testing.T) {
 }
 
 // If the first attempt is ambiguous, Purge must report that even when the retry fails definitively.
-func TestARaiseThatMayHaveSucceededSaysSo(t *testing.T) {
+func TestPurgeReportsAmbiguousOutcome(t *testing.T) {
 	p := newPeers(t, 1)
 	down := fake.Fail(store.ErrUnavailable)
 	lose := func(op *fake.Op) error {
@@ -287,12 +290,13 @@ func TestARaiseThatMayHaveSucceededSaysSo(t *testing.T) {
 		return store.ErrAmbiguous
 	}
 	p.store.Inject(fake.Put, lose)
-	if _, err := p.registers[0].Purge(t.Context(), shop, "tag:red"); !errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrUnavailable) {
+	_, err := p.registers[0].Purge(t.Context(), shop, "tag:red")
+	if !errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("Purge error = %v, want only ErrAmbiguous", err)
 	}
 }
 
-func TestARaiseThatAlwaysLosesIsRefused(t *testing.T) {
+func TestPurgeFailsAfterRepeatedConflicts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 1)
 		lose := fake.FailAfter(store.ErrConflict)
@@ -304,7 +308,7 @@ func TestARaiseThatAlwaysLosesIsRefused(t *testing.T) {
 }
 
 // After the store is restored from an old backup, epochs must not be reused and purged objects must stay invalid.
-func TestAStoreThatWentBackKillsEverything(t *testing.T) {
+func TestRegisterPurgesAllAfterStoreRollback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2)
 		p.request(0, "tag:red")
@@ -314,7 +318,9 @@ func TestAStoreThatWentBackKillsEverything(t *testing.T) {
 		}
 		before := p.current(1)
 		last := p.request(0, "tag:green").Epoch
-		if _, err := p.store.Put(t.Context(), proto.PurgesKey(shop), yesterday.Value, store.PutOptions{CAS: store.Any, TTL: store.Forever}); err != nil {
+		_, err = p.store.Put(t.Context(), proto.PurgesKey(shop), yesterday.Value,
+			store.PutOptions{CAS: store.Any, TTL: store.Forever})
+		if err != nil {
 			t.Fatal(err)
 		}
 
@@ -331,7 +337,7 @@ func TestAStoreThatWentBackKillsEverything(t *testing.T) {
 	})
 }
 
-func TestStampsAreDroppedWhenNothingOlderCanLive(t *testing.T) {
+func TestPurgeDropsExpiredGenerations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2, func(o *Options) { o.Lifetime, o.MaxAge = time.Hour, 24*time.Hour })
 		p.current(1)
@@ -352,7 +358,7 @@ func TestStampsAreDroppedWhenNothingOlderCanLive(t *testing.T) {
 	})
 }
 
-func TestTooManyStampsBecomeOneOfTheTenant(t *testing.T) {
+func TestPurgeCompactsGenerations(t *testing.T) {
 	p := newPeers(t, 2, func(o *Options) { o.MaxGenerations = 10 })
 	p.current(1)
 	var epochs []uint64
@@ -370,7 +376,7 @@ func TestTooManyStampsBecomeOneOfTheTenant(t *testing.T) {
 	}
 }
 
-func TestRecentStampsTellANewNode(t *testing.T) {
+func TestRecentCatchesUpPeer(t *testing.T) {
 	p := newPeers(t, 3)
 	late := p.registers[2]
 	before := p.current(2)
@@ -395,7 +401,7 @@ func TestRecentStampsTellANewNode(t *testing.T) {
 	}
 }
 
-func TestRaiseRefuses(t *testing.T) {
+func TestPurgeRejectsInvalidCalls(t *testing.T) {
 	p := newPeers(t, 1)
 	r := p.registers[0]
 	for name, scopes := range map[string][]string{
@@ -417,7 +423,7 @@ func TestRaiseRefuses(t *testing.T) {
 	}
 }
 
-func TestRaisesThatWaitAreBounded(t *testing.T) {
+func TestPurgeQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 1)
 		release := make(chan struct{})
@@ -474,7 +480,7 @@ func BenchmarkUse(b *testing.B) {
 	}
 }
 
-func TestTheMemoryOfARemovedTenantIsFreed(t *testing.T) {
+func TestForgetReleasesTenant(t *testing.T) {
 	p := newPeers(t, 1)
 	p.request(0, "tag:red")
 	p.registers[0].Forget(shop)

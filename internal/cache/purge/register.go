@@ -180,7 +180,8 @@ func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, er
 func (r *Register) inform(ctx context.Context, t *tenant) error {
 	now := r.opts.Now()
 	looked := t.view.Load().looked
-	if r.usable(looked, now, r.opts.MaxAge) || r.opts.Down() && r.usable(looked, now, r.opts.MaxAge+r.opts.StaleIfError) {
+	if r.usable(looked, now, r.opts.MaxAge) ||
+		r.opts.Down() && r.usable(looked, now, r.opts.MaxAge+r.opts.StaleIfError) {
 		return nil
 	}
 	if r.opts.ServeStale() && clock.Elapsed(looked, now) <= r.opts.MaxAge+r.opts.StaleIfError {

@@ -17,10 +17,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const hash = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08" // SHA-256 of "test"
 
-func TestATokenFileIsReadWholeOrNotAtAll(t *testing.T) {
+func TestParseTokens(t *testing.T) {
 	all, err := ParseTokens([]byte("# two\n\nshop " + hash + " read:shop,write:blog\n  ops\t-  admin \n"))
 	if err != nil || len(all) != 2 {
-		t.Fatalf("%v, %v", all, err)
+		t.Fatalf("ParseTokens = %v, %v, want 2 tokens", all, err)
 	}
 	for _, c := range []struct {
 		name, tenant string
@@ -37,11 +37,11 @@ func TestATokenFileIsReadWholeOrNotAtAll(t *testing.T) {
 		{"ops", "shop", Admin, true},
 	} {
 		if got := all.named(c.name).Allows(c.scope, c.tenant); got != c.want {
-			t.Errorf("%s may %s %q: %v", c.name, c.scope, c.tenant, got)
+			t.Errorf("%s: Allows(%s, %q) = %v, want %v", c.name, c.scope, c.tenant, got, c.want)
 		}
 	}
 	if all.withSecret("test") != all.named("shop") || all.withSecret("") != nil || all.withSecret(hash) != nil {
-		t.Error("a token is found without its secret")
+		t.Error("withSecret must match the secret and nothing else")
 	}
 	for text, says := range map[string]string{
 		"shop secret":                    "line 1",
@@ -55,8 +55,9 @@ func TestATokenFileIsReadWholeOrNotAtAll(t *testing.T) {
 		"a " + hash + " read\na - read":  "another a",
 		strings.Repeat("x", 1<<17):       "line 1",
 	} {
-		if _, err := ParseTokens([]byte(text)); err == nil || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%.40q: %v, want %q", text, err, says)
+		_, err := ParseTokens([]byte(text))
+		if err == nil || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("ParseTokens(%.40q) error = %v, want %q", text, err, says)
 		}
 	}
 }
@@ -67,7 +68,7 @@ func refuse(t *testing.T, g *Guard, address string) time.Duration {
 	return time.Since(begin)
 }
 
-func TestAnAddressThatKeepsFailingIsSlowedDown(t *testing.T) {
+func TestGuardThrottlesRepeatedFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, lines := observer.New(zap.WarnLevel)
 		g := NewGuard(zap.New(core))
@@ -76,25 +77,25 @@ func TestAnAddressThatKeepsFailingIsSlowedDown(t *testing.T) {
 			all += refuse(t, g, "192.0.2.1:999")
 		}
 		if all < 30*time.Second || all > 100*maxDelay {
-			t.Errorf("100 refusals took %s", all)
+			t.Errorf("100 refusals took %s, want between 30s and 100*maxDelay", all)
 		}
 		if other := refuse(t, g, "192.0.2.2:999"); other != 0 {
-			t.Errorf("another address waited %s", other)
+			t.Errorf("another address waited %s, want 0", other)
 		}
 		if n := g.Refusals()[UnknownToken]; n != 101 {
-			t.Errorf("%d refusals are counted", n)
+			t.Errorf("Refusals = %d, want 101", n)
 		}
 		if n := lines.FilterField(zap.String("address", "192.0.2.1:999")).Len(); n < 1 || n > int(all/logEvery)+1 {
-			t.Errorf("%d log lines in %s", n, all)
+			t.Errorf("got %d log lines in %s, want at least one and at most one per logEvery", n, all)
 		}
 		time.Sleep(time.Hour)
 		if later := refuse(t, g, "192.0.2.1:999"); later != 0 {
-			t.Errorf("an hour later the address still waits %s", later)
+			t.Errorf("delay after an hour = %s, want 0", later)
 		}
 	})
 }
 
-func TestManyRefusalsAtOnceHoldNoMoreThanSoMuch(t *testing.T) {
+func TestGuardBoundsDelayedRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard(zap.NewNop())
 		done := make(chan time.Duration)
@@ -103,14 +104,14 @@ func TestManyRefusalsAtOnceHoldNoMoreThanSoMuch(t *testing.T) {
 			go func() { done <- refuse(t, g, "[2001:db8::1]:1") }()
 		}
 		synctest.Wait()
-		g.mu.Lock() // the timers that end the delays are not ordered after this read
+		g.mu.Lock() // the delay timers do not synchronize with this read
 		if g.delayed != maxDelayed {
 			t.Errorf("%d refusals wait, want %d", g.delayed, maxDelayed)
 		}
 		g.mu.Unlock()
 		for range callers {
 			if took := <-done; took > maxDelay {
-				t.Errorf("a refusal took %s", took)
+				t.Errorf("a refusal took %s, want at most maxDelay", took)
 			}
 		}
 		if g.delayed != 0 {
@@ -119,8 +120,8 @@ func TestManyRefusalsAtOnceHoldNoMoreThanSoMuch(t *testing.T) {
 	})
 }
 
-// All callers may have the address of the same load balancer. Many refusals must not delay a caller with a valid token.
-func TestTheRightTokenNeverWaits(t *testing.T) {
+// Rejections must not delay a valid caller behind the same load balancer address.
+func TestGuardNeverDelaysValidToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard(zap.NewNop())
 		secret, line, err := NewToken("shop", "read")
@@ -142,7 +143,7 @@ func TestTheRightTokenNeverWaits(t *testing.T) {
 		r.Header.Set("Authorization", "bearer "+secret)
 		begin := time.Now()
 		if caller, reason := g.Identify(r); reason != "" || caller.Name != "shop" || time.Since(begin) != 0 {
-			t.Errorf("%v, %q after %s", caller, reason, time.Since(begin))
+			t.Errorf("Identify = %v, %q after %s, want token shop without delay", caller, reason, time.Since(begin))
 		}
 	})
 }

@@ -48,7 +48,8 @@ func parseGrant(text string) (grant, error) {
 	scope, ok := scopes[name]
 	switch {
 	case !ok:
-		return grant{}, fmt.Errorf("scope %.40q: use metrics, read, write or admin, or one for a single tenant, such as read:shop", text)
+		return grant{}, fmt.Errorf(
+			"scope %.40q: use metrics, read, write or admin, or one for a single tenant, such as read:shop", text)
 	case one && scope == Metrics:
 		return grant{}, fmt.Errorf("scope %.40q: metrics are always for the whole node; use metrics", text)
 	case one:

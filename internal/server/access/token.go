@@ -119,7 +119,8 @@ func parseToken(name, hash, scopes string) (Token, error) {
 	if hash == "-" {
 		_, _ = rand.Read(token.hash[:]) // a random hash matches no secret; Read never fails
 	} else if sum, err := hex.DecodeString(hash); err != nil || len(sum) != len(token.hash) {
-		return Token{}, fmt.Errorf("the hash of %s is not 64 hexadecimal digits: klatch token new makes a token with its line", name)
+		return Token{}, fmt.Errorf(
+			"the hash of %s is not 64 hexadecimal digits: klatch token new makes a token with its line", name)
 	} else {
 		copy(token.hash[:], sum)
 	}

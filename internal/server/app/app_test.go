@@ -43,7 +43,9 @@ func newClient(t *testing.T) *client {
 			t.Error(err)
 		}
 	})
-	middleware := m.Middleware(session.MiddlewareOptions{OnError: func(w http.ResponseWriter, _ *http.Request, err error) { problem.Of(err).Write(w) }})
+	middleware := m.Middleware(session.MiddlewareOptions{
+		OnError: func(w http.ResponseWriter, _ *http.Request, err error) { problem.Of(err).Write(w) },
+	})
 	return &client{t: t, sessions: m, handler: New(Options{Middleware: middleware, Node: "n1"})}
 }
 
@@ -68,7 +70,7 @@ func (c *client) do(method, target string, status int) reply {
 	return r
 }
 
-func TestANamedAttributeIsShown(t *testing.T) {
+func TestAppReturnsNamedAttribute(t *testing.T) {
 	c := newClient(t)
 	c.do("POST", "/app?attributes=3", http.StatusCreated)
 	c.do("PUT", "/app?name=a0&value=hello", http.StatusOK)
@@ -79,15 +81,16 @@ func TestANamedAttributeIsShown(t *testing.T) {
 	}
 }
 
-func TestTheLifeOfASession(t *testing.T) {
+func TestAppSessionLifecycle(t *testing.T) {
 	c := newClient(t)
 	created := c.do("POST", "/app?attributes=3&size=10", http.StatusCreated)
 	token, ok := session.ParseToken(c.cookie)
-	if !ok || created.Node != "n1" || created.Attributes != 3 || created.Session != token.Secret.ID() || created.Version != token.Version.String() {
-		t.Errorf("created %+v with cookie %s", created, c.cookie)
+	if !ok || created.Node != "n1" || created.Attributes != 3 ||
+		created.Session != token.Secret.ID() || created.Version != token.Version.String() {
+		t.Errorf("POST /app = %+v, want 3 attributes from n1, matching cookie %s", created, c.cookie)
 	}
 	if read := c.do("GET", "/app", http.StatusOK); read != created {
-		t.Errorf("read %+v", read)
+		t.Errorf("GET /app = %+v, want %+v", read, created)
 	}
 	for _, target := range []string{"/app", "/app?name=a1", "/app?name=a1&value=x", "/app?name=new&value="} {
 		before, _ := proto.ParseVersion(c.do("GET", "/app", http.StatusOK).Version)
@@ -97,19 +100,19 @@ func TestTheLifeOfASession(t *testing.T) {
 		}
 	}
 	if read := c.do("GET", "/app", http.StatusOK); read.Attributes != 4 {
-		t.Errorf("%d attributes", read.Attributes)
+		t.Errorf("Attributes = %d, want 4", read.Attributes)
 	}
 	held := c.cookie
 	c.do("DELETE", "/app", http.StatusOK)
 	c.cookie = held
 	for _, method := range []string{"GET", "PUT", "DELETE"} {
 		if r := c.do(method, "/app", http.StatusNotFound); r.Type != "urn:klatch:error:session-gone" {
-			t.Errorf("%s of a session that is gone: %+v", method, r)
+			t.Errorf("%s after DELETE = %+v, want session-gone", method, r)
 		}
 	}
 }
 
-func TestANumberGrows(t *testing.T) {
+func TestAppIncrementsAttribute(t *testing.T) {
 	c := newClient(t)
 	c.do("POST", "/app?attributes=1", http.StatusCreated)
 	for range 3 {
@@ -122,11 +125,11 @@ func TestANumberGrows(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v, _ := s.Get("n"); string(v.Data) != "6" {
-		t.Errorf("n is %s", v.Data)
+		t.Errorf("n = %s, want 6", v.Data)
 	}
 }
 
-func TestTheAnswerTellsWhenTheRequestCameBeganAndEnded(t *testing.T) {
+func TestAppReportsTimings(t *testing.T) {
 	c := newClient(t)
 	before := time.Now()
 	c.do("POST", "/app", http.StatusCreated)
@@ -138,12 +141,13 @@ func TestTheAnswerTellsWhenTheRequestCameBeganAndEnded(t *testing.T) {
 	if err := json.Unmarshal(recorder.Body.Bytes(), &times); err != nil {
 		t.Fatal(err)
 	}
-	if times.Came < before.UnixMicro() || times.Began < times.Came || times.Ended < times.Began+5000 || times.Ended > time.Now().UnixMicro() {
-		t.Errorf("%+v", times)
+	if times.Came < before.UnixMicro() || times.Began < times.Came ||
+		times.Ended < times.Began+5000 || times.Ended > time.Now().UnixMicro() {
+		t.Errorf("times = %+v, want them in order and spanning the 5 ms sleep", times)
 	}
 }
 
-func TestParametersAreBounded(t *testing.T) {
+func TestAppValidatesParameters(t *testing.T) {
 	c := newClient(t)
 	for target, status := range map[string]int{
 		"/app?attributes=-1":              http.StatusBadRequest,

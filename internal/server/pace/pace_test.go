@@ -17,7 +17,7 @@ import (
 
 const minRate = 500
 
-// uploading is the response writer for a request whose body comes from conn. It sets read deadlines on conn, as net/http does.
+// uploading is a ResponseWriter that sets read deadlines on the request body's conn, like net/http.
 type uploading struct {
 	*httptest.ResponseRecorder
 	conn net.Conn
@@ -26,22 +26,22 @@ type uploading struct {
 // SetReadDeadline is called by http.ResponseController.
 func (u uploading) SetReadDeadline(t time.Time) error { return u.conn.SetReadDeadline(t) }
 
-func TestBodies(t *testing.T) {
+func TestBodyMinRate(t *testing.T) {
 	for name, c := range map[string]struct {
-		bytes int           // size of each piece of the body
-		pause time.Duration // pause of the client before each piece
-		read  time.Duration // time that the handler needs to process each piece
+		bytes int           // chunk size
+		pause time.Duration // client delay before each chunk
+		read  time.Duration // handler time per chunk
 		waive bool
 		want  error
 	}{
-		"a fast client":                         {bytes: 1 << 20},
-		"a slow line":                           {bytes: 700, pause: time.Second},
-		"a line that fails now and then":        {bytes: 8 << 10, pause: 9 * time.Second},
-		"a client that trickles":                {bytes: 1, pause: time.Second, want: ErrSlow},
-		"a client below the rate":               {bytes: 300, pause: time.Second, want: ErrSlow},
-		"a client that stops":                   {bytes: 1 << 20, pause: time.Hour, want: ErrSlow},
-		"a handler that is slow itself":         {bytes: 10, read: time.Minute},
-		"a dialogue, once the answer has begun": {bytes: 1, pause: time.Hour, waive: true},
+		"a fast client":                  {bytes: 1 << 20},
+		"a slow line":                    {bytes: 700, pause: time.Second},
+		"a line that fails now and then": {bytes: 8 << 10, pause: 9 * time.Second},
+		"a client that trickles":         {bytes: 1, pause: time.Second, want: ErrSlow},
+		"a client below the rate":        {bytes: 300, pause: time.Second, want: ErrSlow},
+		"a client that stops":            {bytes: 1 << 20, pause: time.Hour, want: ErrSlow},
+		"a handler that is slow itself":  {bytes: 10, read: time.Minute},
+		"full duplex after StopPacing":   {bytes: 1, pause: time.Hour, waive: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -73,7 +73,7 @@ func TestBodies(t *testing.T) {
 						t.Errorf("the body ended with %v, want %v", err, c.want)
 					}
 					if took := time.Since(began); c.want != nil && took > Grace {
-						t.Errorf("it ended after %s", took)
+						t.Errorf("read failed after %s, want at most %s", took, Grace)
 					}
 				})).ServeHTTP(uploading{httptest.NewRecorder(), from}, request)
 			})
@@ -89,9 +89,9 @@ type once struct {
 
 func (o once) Accept() (net.Conn, error) { return o.conn, nil }
 
-func TestConnectionsWhoseClientsDoNotReadBreak(t *testing.T) {
+func TestConnTimesOutSlowReader(t *testing.T) {
 	for name, c := range map[string]struct {
-		bytes int // bytes that the client reads per second
+		bytes int // client read rate per second
 		want  error
 	}{
 		"a slow client":           {bytes: 600},
@@ -116,7 +116,7 @@ func TestConnectionsWhoseClientsDoNotReadBreak(t *testing.T) {
 						time.Sleep(time.Second)
 					}
 				})
-				for range 3 { // the handler pauses between writes, like a stream of events
+				for range 3 { // pause between writes, like an event stream
 					if _, err = accepted.Write(make([]byte, 200<<10)); err != nil {
 						break
 					}
@@ -130,7 +130,7 @@ func TestConnectionsWhoseClientsDoNotReadBreak(t *testing.T) {
 	}
 }
 
-func TestASlowClientIsServedAlthoughTheKernelTakesNothingForLong(t *testing.T) {
+func TestConnToleratesKernelBuffering(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
@@ -142,8 +142,8 @@ func TestASlowClientIsServedAlthoughTheKernelTakesNothingForLong(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const patience, size = 2 * time.Second, 6 << 20
-	server, err := listener{socket, patience}.Accept()
+	const timeout, size = 2 * time.Second, 6 << 20
+	server, err := listener{socket, timeout}.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,13 +167,13 @@ func TestASlowClientIsServedAlthoughTheKernelTakesNothingForLong(t *testing.T) {
 	t.Logf("the longest write took %s", longest)
 }
 
-// The client reads from the connection, but it does not read the data of this stream.
-func TestAStreamWhoseClientDoesNotReadEnds(t *testing.T) {
+// The client reads from the connection but not from this stream.
+func TestStreamTimesOutStalledReader(t *testing.T) {
 	t.Parallel()
 	ended := make(chan error, 1)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor != 2 {
-			t.Errorf("the client speaks %s", r.Proto)
+			t.Errorf("protocol = %s, want HTTP/2", r.Proto)
 		}
 		s := &stream{ResponseWriter: w, control: http.NewResponseController(w), maxWait: time.Second}
 		_, err := s.Write(make([]byte, 64<<20))
@@ -190,9 +190,9 @@ func TestAStreamWhoseClientDoesNotReadEnds(t *testing.T) {
 	select {
 	case err := <-ended:
 		if err == nil {
-			t.Error("the whole answer was written")
+			t.Error("Write succeeded, want a timeout")
 		}
 	case <-time.After(30 * time.Second):
-		t.Error("the handler still waits for the client")
+		t.Error("Write is still blocked after 30s")
 	}
 }

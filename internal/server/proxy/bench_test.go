@@ -19,13 +19,13 @@ func (d *discard) Header() http.Header         { return d.header }
 func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discard) WriteHeader(int)             {}
 
-// BenchmarkMiss measures a request that the origin answers. It includes net/http, and the origin.
+// BenchmarkMiss measures a cache miss, including net/http and the origin.
 func BenchmarkMiss(b *testing.B) {
 	for _, control := range []string{"max-age=3600", "no-store"} {
 		b.Run(control, func(b *testing.B) {
 			p := newProxy(b, func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Cache-Control", control)
-				_, _ = w.Write(make([]byte, 1024)) // fails only if the proxy is gone
+				_, _ = w.Write(make([]byte, 1024))
 			})
 			w := &discard{http.Header{}}
 			b.ReportAllocs()
@@ -35,13 +35,13 @@ func BenchmarkMiss(b *testing.B) {
 				p.ServeHTTP(w, request)
 			}
 			if !strings.Contains(w.header.Get("Cache-Status"), "fwd=uri-miss") {
-				b.Fatal("that was a hit")
+				b.Fatal("got a hit, want a miss")
 			}
 		})
 	}
 }
 
-// BenchmarkHit measures a request that is answered from memory, without net/http.
+// BenchmarkHit measures a memory hit, excluding net/http.
 func BenchmarkHit(b *testing.B) {
 	for _, purged := range []bool{false, true} {
 		name := "fresh"
@@ -72,7 +72,7 @@ func BenchmarkHit(b *testing.B) {
 				p.ServeHTTP(w, request)
 			}
 			if !strings.Contains(w.header.Get("Cache-Status"), "hit") {
-				b.Fatal("that was no hit")
+				b.Fatal("got a miss, want a hit")
 			}
 		})
 	}

@@ -14,7 +14,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// pausingClient calls pause before it reads a part of the body.
+// pausingClient calls pause before accepting each write.
 type pausingClient struct {
 	*httptest.ResponseRecorder
 	pause func()
@@ -28,15 +28,15 @@ func (c *pausingClient) Write(p []byte) (int, error) {
 
 func heap() int {
 	runtime.GC()
-	runtime.GC() // sync.Pool frees its objects only in the second round
+	runtime.GC() // sync.Pool takes two cycles to drain
 	var now runtime.MemStats
 	runtime.ReadMemStats(&now)
 	return int(now.HeapAlloc)
 }
 
-// Many clients stop reading large bodies. The memory for these bodies must stay limited, and other clients must still get whole
-// answers.
-func TestSlowClientsHoldABoundedMemory(t *testing.T) {
+// With many clients stalled on large bodies, memory must stay bounded and other clients must still get complete
+// responses.
+func TestProxyBoundsMemoryOfSlowClients(t *testing.T) {
 	testkit.Integration(t)
 	const size, room, clients = 1 << 20, 8 << 20, 80
 	body := make([]byte, size)
@@ -61,16 +61,15 @@ func TestSlowClientsHoldABoundedMemory(t *testing.T) {
 					})
 					synctest.Wait()
 				}
-				time.Sleep(time.Minute) // some timers keep ended requests in memory until they fire
-				// The limit is the sum of three parts: the cache, the bodies that clients read, and the buffers for each
-				// client.
+				time.Sleep(time.Minute) // timers keep finished requests reachable until they fire
+				// The bound covers the cache, the bodies being sent, and per-client buffers.
 				if held, most := heap()-before, 2*room+clients*2*maxUncounted; held > most {
 					t.Errorf("%d clients hold %d MB, more than %d", clients, held>>20, most>>20)
 				}
 				hit := false
-				for range 50 { // the cache admits only objects that are requested often
+				for range 50 { // the admission policy requires repeated requests
 					client := &pausingClient{httptest.NewRecorder(), sync.OnceFunc(func() {
-						time.Sleep(time.Second) // the whole body has arrived now
+						time.Sleep(time.Second) // let the whole body arrive
 						runtime.GC()
 					})}
 					p.ServeHTTP(client, httptest.NewRequest(http.MethodGet, "http://shop.example/popular", nil))
@@ -80,12 +79,13 @@ func TestSlowClientsHoldABoundedMemory(t *testing.T) {
 					}
 				}
 				if !hit {
-					t.Error("large objects are not stored any more")
+					t.Error("large objects are no longer cached")
 				}
 				close(goOn)
 				served.Wait()
 				time.Sleep(readTime)
-				if receiving, sending := p.receiving.free.Load(), p.sending.free.Load(); receiving != room || sending != room {
+				receiving, sending := p.receiving.free.Load(), p.sending.free.Load()
+				if receiving != room || sending != room {
 					t.Errorf("%d and %d bytes of %d are free after all clients have left", receiving, sending, room)
 				}
 			})

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 )
 
-func TestCopiesNameTheirVariantsAndTiers(t *testing.T) {
+func TestCopiesReportsVariantsAndTiers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Vary", "Accept-Language, X-Key")
@@ -36,8 +36,9 @@ func TestCopiesNameTheirVariantsAndTiers(t *testing.T) {
 		}
 		expect()
 		hit()
-		hit("Accept-Language: de", "X-Key: secret") // a variant with credentials stays off the disk
-		expect("Accept-Language: de; X-Key: (hidden) memory=true disk=false", "without Accept-Language, X-Key memory=true disk=true")
+		hit("Accept-Language: de", "X-Key: secret") // variants with credentials are not written to disk
+		expect("Accept-Language: de; X-Key: (hidden) memory=true disk=false",
+			"without Accept-Language, X-Key memory=true disk=true")
 
 		p.memory.entries.InvalidateAll()
 		expect("without Accept-Language, X-Key memory=false disk=true")

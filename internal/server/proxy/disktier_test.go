@@ -12,7 +12,7 @@ import (
 	"klatch/internal/sys/disk"
 )
 
-// onDisk returns an option that gives a proxy a disk tier and the id of its store.
+// onDisk returns an option that enables the disk tier with the given store ID.
 func onDisk(dir, storeID string) func(*Options) {
 	return func(o *Options) {
 		o.Disk = filecache.Options{Dir: dir, MaxBytes: 1 << 20, MinFree: func(disk.Space) int64 { return 0 }}
@@ -20,7 +20,8 @@ func onDisk(dir, storeID string) func(*Options) {
 	}
 }
 
-// written returns how many responses the proxy has written to disk once it is idle. Call it in a synctest bubble.
+// written waits for the proxy to go idle and returns the number of responses written to disk. Call it in a synctest
+// bubble.
 func written(t *testing.T, p *testProxy) uint64 {
 	t.Helper()
 	synctest.Wait()
@@ -31,14 +32,14 @@ func written(t *testing.T, p *testProxy) uint64 {
 	return s.Written
 }
 
-func TestOnlyResponsesWithHitsAreWrittenToTheDisk(t *testing.T) {
+func TestDiskTierWritesOnlyAfterHit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newSimulatedProxy(t, cacheable(strings.Repeat("x", 10<<10)), onDisk(t.TempDir(), "store"))
 		for i := range 600 {
 			ask(p, http.MethodGet, fmt.Sprint("http://shop.example/search?q=", i))
 		}
 		if n := written(t, p); n != 0 {
-			t.Errorf("%d responses without a hit are on the disk", n)
+			t.Errorf("wrote %d responses without a hit, want 0", n)
 		}
 		for range 3 {
 			ask(p, http.MethodGet, "http://shop.example/search?q=7")
@@ -49,7 +50,7 @@ func TestOnlyResponsesWithHitsAreWrittenToTheDisk(t *testing.T) {
 	})
 }
 
-func TestARestartFindsResponsesOnTheDiskUnlessTheyWerePurgedOrTheStoreIsAnother(t *testing.T) {
+func TestDiskTierSurvivesRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		purges := &fakePurges{scopes: map[string]uint64{}}
 		dir := t.TempDir()
@@ -84,7 +85,7 @@ func TestARestartFindsResponsesOnTheDiskUnlessTheyWerePurgedOrTheStoreIsAnother(
 
 		a := ask(start("two"), http.MethodGet, "http://shop.example/kept", "Accept-Language: en")
 		if strings.Contains(a.Header().Get("Cache-Status"), "disk") {
-			t.Errorf("with another store, which does not know the purges: %s", a.Header()["Cache-Status"])
+			t.Errorf("Cache-Status with a different store = %s, want no disk hit", a.Header()["Cache-Status"])
 		}
 	})
 }

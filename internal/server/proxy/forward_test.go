@@ -48,7 +48,7 @@ func get(t *testing.T, client *http.Client, url string, fields ...string) (*http
 func TestUpgradesPassThrough(t *testing.T) {
 	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") != "echo" {
-			t.Errorf("the origin is asked for %q", r.Header.Get("Upgrade"))
+			t.Errorf("origin got Upgrade %q, want echo", r.Header.Get("Upgrade"))
 		}
 		connection, buffered, err := http.NewResponseController(w).Hijack()
 		if err != nil {
@@ -56,7 +56,8 @@ func TestUpgradesPassThrough(t *testing.T) {
 			return
 		}
 		defer connection.Close()
-		_, _ = fmt.Fprint(connection, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\n")
+		_, _ = fmt.Fprint(connection,
+			"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\n")
 		_, _ = io.Copy(connection, buffered) // until the client closes the connection
 	})
 	connection, err := net.Dial("tcp", listen(t, p).Listener.Addr().String())
@@ -68,26 +69,27 @@ func TestUpgradesPassThrough(t *testing.T) {
 	reader := bufio.NewReader(connection)
 	response, err := http.ReadResponse(reader, nil)
 	if err != nil || response.StatusCode != http.StatusSwitchingProtocols {
-		t.Fatalf("got %v, %v", response, err)
+		t.Fatalf("got %v, %v, want 101", response, err)
 	}
 	_, _ = io.WriteString(connection, "hello\n")
 	if line, err := reader.ReadString('\n'); line != "hello\n" {
-		t.Errorf("got %q, %v", line, err)
+		t.Errorf("echo = %q, %v, want hello", line, err)
 	}
 }
 
-func TestNoClientGetsATunnelByHTTP2(t *testing.T) {
+func TestProxyStripsH2CUpgrade(t *testing.T) {
 	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header["Upgrade"] != nil || r.Header["Http2-Settings"] != nil {
-			t.Errorf("the origin is asked for %v", r.Header)
+			t.Errorf("origin got header %v, want no h2c upgrade", r.Header)
 		}
 		cacheable("plain")(w, r)
 	})
 	server := listen(t, p)
 	for range 2 {
-		response, body := get(t, server.Client(), server.URL, "Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABkAAQCAAAAAAIAAAAA")
+		response, body := get(t, server.Client(), server.URL, "Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c",
+			"HTTP2-Settings: AAMAAABkAAQCAAAAAAIAAAAA")
 		if response.StatusCode != http.StatusOK || body != "plain" {
-			t.Errorf("got %s %q", response.Status, body)
+			t.Errorf("got %s %q, want 200 plain", response.Status, body)
 		}
 	}
 }
@@ -122,9 +124,10 @@ func TestTrailersAndInterimResponsesPassThrough(t *testing.T) {
 			}
 			defer response.Body.Close()
 			if body, err := io.ReadAll(response.Body); string(body) != "body" || err != nil {
-				t.Errorf("got %q, %v", body, err)
+				t.Errorf("got %q, %v, want body", body, err)
 			}
-			if response.Trailer.Get("Checksum") != "1" || response.Trailer.Get("Late") != "2" || hints != "</style.css>" {
+			if response.Trailer.Get("Checksum") != "1" || response.Trailer.Get("Late") != "2" ||
+				hints != "</style.css>" {
 				t.Errorf("got trailers %v and hints %q", response.Trailer, hints)
 			}
 		})
@@ -150,11 +153,11 @@ func TestBodiesStreamBothWays(t *testing.T) {
 			defer response.Body.Close()
 			first := make([]byte, 5)
 			if _, err := io.ReadFull(response.Body, first); err != nil || string(first) != "first" {
-				t.Errorf("before the origin has ended: %q, %v", first, err)
+				t.Errorf("first chunk = %q, %v, want first", first, err)
 			}
 			close(more)
 			if rest, err := io.ReadAll(response.Body); err != nil || string(rest) != " second" {
-				t.Errorf("then: %q, %v", rest, err)
+				t.Errorf("rest of body = %q, %v, want second", rest, err)
 			}
 		})
 	}
@@ -163,7 +166,7 @@ func TestBodiesStreamBothWays(t *testing.T) {
 			_ = http.NewResponseController(w).EnableFullDuplex()
 			first := make([]byte, 5)
 			_, _ = io.ReadFull(r.Body, first)
-			_, _ = w.Write(first) // answers before the client has sent the rest of its body
+			_, _ = w.Write(first) // respond before the request body is complete
 			_ = http.NewResponseController(w).Flush()
 			_, _ = io.Copy(w, r.Body)
 		})
@@ -177,15 +180,15 @@ func TestBodiesStreamBothWays(t *testing.T) {
 		defer response.Body.Close()
 		first := make([]byte, 5)
 		if _, err := io.ReadFull(response.Body, first); err != nil || string(first) != "first" {
-			t.Errorf("got %q, %v", first, err)
+			t.Errorf("got %q, %v, want first", first, err)
 		}
 		writer.Close()
 	})
 }
 
-func TestABodyOverTheLimitReachesAllClientsAndIsNotStored(t *testing.T) {
+func TestProxyStreamsOversizedBodyUncached(t *testing.T) {
 	part := bytes.Repeat([]byte("0123456789abcdef"), 1<<10)
-	const parts, limit = 64, 128 << 10 // 1 MiB in all
+	const parts, limit = 64, 128 << 10 // 1 MiB in total
 	release := make(chan struct{})
 	arrived := make(chan struct{}, 8)
 	p := newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -200,7 +203,7 @@ func TestABodyOverTheLimitReachesAllClientsAndIsNotStored(t *testing.T) {
 	answers := make(chan int)
 	ask := func() {
 		var body string
-		defer func() { answers <- len(body) }() // deferred, because get may end this goroutine by t.FailNow
+		defer func() { answers <- len(body) }() // deferred because get may call t.FailNow
 		_, body = get(t, server.Client(), server.URL)
 	}
 	go ask()
@@ -215,11 +218,11 @@ func TestABodyOverTheLimitReachesAllClientsAndIsNotStored(t *testing.T) {
 		}
 	}
 	if s := p.Stats(); s.Bytes > limit {
-		t.Errorf("%d bytes are stored", s.Bytes)
+		t.Errorf("cached %d bytes, want at most %d", s.Bytes, limit)
 	}
 }
 
-func TestClientsMaySpeakHTTP2(t *testing.T) {
+func TestProxyServesHTTP2(t *testing.T) {
 	p := newProxy(t, cacheable("hello"))
 	server := httptest.NewUnstartedServer(p)
 	server.EnableHTTP2 = true
@@ -233,7 +236,7 @@ func TestClientsMaySpeakHTTP2(t *testing.T) {
 	}
 }
 
-func TestClientsCannotTellTheOriginWhoTheyAre(t *testing.T) {
+func TestProxyStripsSpoofedForwardingHeaders(t *testing.T) {
 	seen := make(chan http.Header, 1)
 	p := newProxy(t, func(_ http.ResponseWriter, r *http.Request) {
 		r.Header.Set("Host", r.Host)
@@ -243,8 +246,10 @@ func TestClientsCannotTellTheOriginWhoTheyAre(t *testing.T) {
 		request := httptest.NewRequest(http.MethodPost, "http://shop.example/", nil)
 		request.RemoteAddr = remote
 		for name, value := range map[string]string{
-			"X-Forwarded-For": "9.9.9.9", "X-Forwarded-Host": "evil", "X-Forwarded-Proto": "https", "Forwarded": "for=evil",
-			"Connection": "Secret", "Secret": "x", "X-Original-URL": "/admin", "X-Scheme": "evil", "Forwarded-Host": "evil", "X-Real-IP": "9.9.9.9", "CF_Connecting_IP": "9.9.9.9",
+			"X-Forwarded-For": "9.9.9.9", "X-Forwarded-Host": "evil", "X-Forwarded-Proto": "https",
+			"Forwarded":  "for=evil",
+			"Connection": "Secret", "Secret": "x", "X-Original-URL": "/admin", "X-Scheme": "evil",
+			"Forwarded-Host": "evil", "X-Real-IP": "9.9.9.9", "CF_Connecting_IP": "9.9.9.9",
 			"Proxy": "evil", "Remote-User": "admin", "Client-Cert": ":evil:",
 		} {
 			request.Header.Set(name, value)
@@ -254,40 +259,46 @@ func TestClientsCannotTellTheOriginWhoTheyAre(t *testing.T) {
 	}
 	for remote, want := range map[string]map[string]string{
 		"10.0.0.1:1234": {
-			"X-Forwarded-For": "10.0.0.1", "X-Forwarded-Proto": "http", "Forwarded": `for=10.0.0.1;host="shop.example";proto=http`,
+			"X-Forwarded-For": "10.0.0.1", "X-Forwarded-Proto": "http",
+			"Forwarded": `for=10.0.0.1;host="shop.example";proto=http`,
 			"X-Real-IP": "", "CF_Connecting_IP": "", "Proxy": "", "Remote-User": "", "Client-Cert": "",
 		},
 		"[::1]:1234": {
-			"X-Forwarded-For": "9.9.9.9, ::1", "X-Forwarded-Proto": "https", "Forwarded": `for="[::1]";host="shop.example";proto=https`,
+			"X-Forwarded-For": "9.9.9.9, ::1", "X-Forwarded-Proto": "https",
+			"Forwarded": `for="[::1]";host="shop.example";proto=https`,
 			"X-Real-IP": "9.9.9.9", "Remote-User": "admin",
 		},
 	} {
 		header := ask(remote)
-		want["X-Forwarded-Host"], want["Host"], want["Secret"], want["Via"] = "shop.example", "shop.example", "", "1.1 klatch-n1"
+		want["X-Forwarded-Host"], want["Host"], want["Secret"], want["Via"] = "shop.example", "shop.example", "",
+			"1.1 klatch-n1"
 		want["X-Original-URL"], want["X-Scheme"], want["Forwarded-Host"] = "", "", ""
 		for name, value := range want {
 			if header.Get(name) != value {
-				t.Errorf("from %s the origin learns %s: %q, want %q", remote, name, header.Get(name), value)
+				t.Errorf("from %s the origin got %s: %q, want %q", remote, name, header.Get(name), value)
 			}
 		}
 	}
 }
 
-func TestNoAddressIsTrustedUnlessNamed(t *testing.T) {
+func TestProxyTrustsNoAddressByDefault(t *testing.T) {
 	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		set(w.Header(), "Cache-Control: max-age=60")
-		_, _ = io.WriteString(w, r.Header.Get("X-Forwarded-For")+r.Header.Get("X-Forwarded-Proto")+r.Header.Get("True-Client-Ip")) // fails only if the proxy is gone
+		forwarded := r.Header.Get("X-Forwarded-For") + r.Header.Get("X-Forwarded-Proto")
+		_, _ = io.WriteString(w, forwarded+r.Header.Get("True-Client-Ip"))
 	}, func(o *Options) { o.Trusted, o.Purgers = nil, nil })
 	server := listen(t, p)
-	if _, body := get(t, server.Client(), server.URL, "X-Forwarded-For: 9.9.9.9", "X-Forwarded-Proto: https", "True-Client-IP: 9.9.9.9"); body != "127.0.0.1http" {
-		t.Errorf("a client on this machine tells the origin %q", body)
+	_, body := get(t, server.Client(), server.URL, "X-Forwarded-For: 9.9.9.9", "X-Forwarded-Proto: https",
+		"True-Client-IP: 9.9.9.9")
+	if body != "127.0.0.1http" {
+		t.Errorf("origin got %q from an untrusted loopback client, want 127.0.0.1http", body)
 	}
 	if answer := ask(p, methodPurge, server.URL); answer.Code != http.StatusForbidden {
-		t.Errorf("a client on this machine may purge: %d", answer.Code)
+		t.Errorf("PURGE from loopback = %d, want 403", answer.Code)
 	}
 }
 
-func TestTheFetchEndsWhenTheOnlyClientLeaves(t *testing.T) {
+func TestProxyCancelsFetchOnDisconnect(t *testing.T) {
 	arrived, ended := make(chan struct{}), make(chan struct{})
 	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
@@ -312,29 +323,29 @@ func TestTheFetchEndsWhenTheOnlyClientLeaves(t *testing.T) {
 	select {
 	case <-ended:
 	case <-time.After(30 * time.Second):
-		t.Error("the origin still answers a client that has gone")
+		t.Error("origin request was not canceled after the client disconnected")
 	}
 }
 
-func TestNoRequestIsLostBehindAnUnreadBody(t *testing.T) {
+func TestProxyHandlesUnreadRequestBody(t *testing.T) {
 	p := newProxy(t, nil)
 	gone := &Site{Tenant: "shop", Origin: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}}
 	p.siteOf = func(*http.Request) *Site { return gone }
 	server := listen(t, p)
 	server.Config.ErrorLog = log.New(failing{t}, "", 0)
-	for range 20 { // the client reuses its connection, unless the answer says close
+	for range 20 { // the connection is reused unless the response closes it
 		response, err := server.Client().Post(server.URL, "text/plain", strings.NewReader("hello"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := io.Copy(io.Discard, response.Body); err != nil || response.StatusCode != http.StatusBadGateway {
-			t.Errorf("got %s, %v", response.Status, err)
+			t.Errorf("got %s, %v, want 502", response.Status, err)
 		}
 		response.Body.Close()
 	}
 }
 
-// failing is a log that fails the test.
+// failing is a log writer that fails the test on any output.
 type failing struct{ t *testing.T }
 
 func (f failing) Write(line []byte) (int, error) {

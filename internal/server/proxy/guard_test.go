@@ -20,7 +20,7 @@ import (
 	"klatch/httpcache"
 )
 
-// raw sends the lines of a request without checks, and returns the status and body of the answer.
+// raw sends unvalidated request lines and returns the response status and body.
 func raw(t *testing.T, server *httptest.Server, lines ...string) (int, string) {
 	t.Helper()
 	connection, err := net.Dial("tcp", server.Listener.Addr().String())
@@ -45,20 +45,22 @@ func raw(t *testing.T, server *httptest.Server, lines ...string) (int, string) {
 	return response.StatusCode, string(body)
 }
 
-func TestNoClientChoosesWhatOthersGet(t *testing.T) {
+func TestProxyPreventsCachePoisoning(t *testing.T) {
 	server := listen(t, newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		set(w.Header(), "Cache-Control: max-age=60", "Vary: Origin")
 		choice := ""
-		for name, values := range r.Header { // like a framework that does not distinguish _ from -
+		for name, values := range r.Header { // mimic a framework that treats _ as -
 			name = strings.ToLower(strings.ReplaceAll(name, "_", "-"))
-			if name == "x-forwarded-host" || name == "x-forwarded-path" || name == "x-http-method-override" || name == "origin" {
+			if name == "x-forwarded-host" || name == "x-forwarded-path" || name == "x-http-method-override" ||
+				name == "origin" {
 				choice += fmt.Sprint(name, values)
 			}
 		}
-		_, _ = fmt.Fprint(w, r.Host, choice) // fails only if the proxy is gone
+		_, _ = fmt.Fprint(w, r.Host, choice)
 	}))
 	for i, odd := range []string{
-		"Host: SHOP.example::80", "X_Forwarded_Host: evil.example", "X-Forwarded-Path: /admin", "X-HTTP-Method-Override: DELETE",
+		"Host: SHOP.example::80", "X_Forwarded_Host: evil.example", "X-Forwarded-Path: /admin",
+		"X-HTTP-Method-Override: DELETE",
 		"Connection: Origin", "Connection: close, origin",
 	} {
 		target := fmt.Sprint("GET /", i, " HTTP/1.1")
@@ -75,14 +77,14 @@ func TestNoClientChoosesWhatOthersGet(t *testing.T) {
 	}
 }
 
-func TestAnAmbiguousTargetIsRefused(t *testing.T) {
+func TestProxyRejectsAmbiguousTarget(t *testing.T) {
 	p := newProxy(t, func(_ http.ResponseWriter, r *http.Request) {
-		t.Errorf("the origin is asked: %s %s", r.Method, r.RequestURI)
+		t.Errorf("unexpected origin request: %s %s", r.Method, r.RequestURI)
 	})
 	server := listen(t, p)
 	for _, line := range []string{"GET x:evil HTTP/1.1", "GET http:evil?a HTTP/1.1", "GET /a?b#c HTTP/1.1"} {
 		if status, _ := raw(t, server, line, "Host: shop.example"); status != http.StatusBadRequest {
-			t.Errorf("%s: %d", line, status)
+			t.Errorf("%s: status = %d, want 400", line, status)
 		}
 	}
 	tls := httptest.NewUnstartedServer(p)
@@ -100,27 +102,28 @@ func TestAnAmbiguousTargetIsRefused(t *testing.T) {
 	}
 	defer response.Body.Close()
 	if response.ProtoMajor != 2 || response.StatusCode != http.StatusBadRequest {
-		t.Errorf("a query with a space, by %s: %s", response.Proto, response.Status)
+		t.Errorf("query with a space: got %s %s, want HTTP/2 400", response.Proto, response.Status)
 	}
 }
 
-func TestNoClientHidesATunnelBehindAnotherUpgrade(t *testing.T) {
+func TestProxyStripsH2CAmongUpgrades(t *testing.T) {
 	server := listen(t, newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		if upgrade := r.Header["Upgrade"]; upgrade != nil {
-			t.Errorf("the origin is asked for %q", upgrade)
+			t.Errorf("origin got Upgrade %q, want none", upgrade)
 		}
 	}))
 	for _, upgrades := range []string{"Upgrade: h2c\r\nUpgrade: other", "Upgrade: other, H2C"} {
-		if status, _ := raw(t, server, "GET / HTTP/1.1", "Host: shop.example", "Connection: Upgrade", upgrades); status != http.StatusOK {
-			t.Errorf("%q: %d", upgrades, status)
+		status, _ := raw(t, server, "GET / HTTP/1.1", "Host: shop.example", "Connection: Upgrade", upgrades)
+		if status != http.StatusOK {
+			t.Errorf("%q: status = %d, want 200", upgrades, status)
 		}
 	}
 }
 
-func TestAResponseThatVariesByAddressIsForOneClient(t *testing.T) {
+func TestProxyDoesNotShareVaryByAddress(t *testing.T) {
 	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		set(w.Header(), "Cache-Control: max-age=60", "Vary: X-Forwarded-For")
-		_, _ = io.WriteString(w, r.Header.Get("X-Forwarded-For")) // fails only if the proxy is gone
+		_, _ = io.WriteString(w, r.Header.Get("X-Forwarded-For"))
 	})
 	for _, address := range []string{"10.0.0.1", "10.0.0.2"} {
 		request := httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
@@ -132,19 +135,20 @@ func TestAResponseThatVariesByAddressIsForOneClient(t *testing.T) {
 	}
 }
 
-func TestALoopIsDetected(t *testing.T) {
+func TestProxyDetectsLoop(t *testing.T) {
 	p := newProxy(t, nil)
 	server := listen(t, p)
 	itself := &Site{Tenant: "shop", Origin: &url.URL{Scheme: "http", Host: server.Listener.Addr().String()}}
 	p.siteOf = func(*http.Request) *Site { return itself }
 	for _, method := range []string{"POST", "GET"} {
-		if status, _ := raw(t, server, method+" / HTTP/1.1", "Host: shop.example", "Content-Length: 0"); status != http.StatusLoopDetected {
-			t.Errorf("%s: got %d", method, status)
+		status, _ := raw(t, server, method+" / HTTP/1.1", "Host: shop.example", "Content-Length: 0")
+		if status != http.StatusLoopDetected {
+			t.Errorf("%s: status = %d, want 508", method, status)
 		}
 	}
 }
 
-func TestOtherRequestsShareFetchesAfterOneWithCredentials(t *testing.T) {
+func TestProxyCollapsesAfterRequestWithCredentials(t *testing.T) {
 	p := newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
 		set(w.Header(), "Last-Modified: Mon, 04 May 2026 12:00:00 GMT")
 	})
@@ -158,13 +162,13 @@ func TestOtherRequestsShareFetchesAfterOneWithCredentials(t *testing.T) {
 		p.ServeHTTP(httptest.NewRecorder(), ask(credentials))
 		others := ask("Accept: */*")
 		if p.newMiss(others, site, p.lookup(others, site)).fetchAlone {
-			t.Errorf("after a request with %q, other requests do not share fetches any more", credentials)
+			t.Errorf("after a request with %q, anonymous requests are no longer collapsed", credentials)
 		}
 	}
 }
 
-// The origin answers one unusual request with an error. The cache must not give this error to other clients.
-func TestAnErrorIsForTheRequestThatProvokedIt(t *testing.T) {
+// An error provoked by one request must not be served to other clients.
+func TestProxyDoesNotShareRequestErrors(t *testing.T) {
 	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		set(w.Header(), "Cache-Control: public, max-age=60")
 		if status, err := strconv.Atoi(r.Header.Get("Accept")); err == nil {
@@ -181,8 +185,8 @@ func TestAnErrorIsForTheRequestThatProvokedIt(t *testing.T) {
 	}
 }
 
-// With ErrorLifetime, the cache keeps errors. But no error replaces a page, even if a client reloads it.
-func TestNoErrorReplacesAPage(t *testing.T) {
+// ErrorLifetime makes errors cacheable, but an error never replaces a cached page, even on reload.
+func TestProxyKeepsPageAfterFailedReload(t *testing.T) {
 	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		set(w.Header(), "Cache-Control: max-age=60")
 		if status, err := strconv.Atoi(r.Header.Get("Accept")); err == nil {
@@ -193,7 +197,7 @@ func TestNoErrorReplacesAPage(t *testing.T) {
 		kept, page := fmt.Sprint("http://shop.example/kept/", status), fmt.Sprint("http://shop.example/page/", status)
 		ask(p, http.MethodGet, kept, fmt.Sprint("Accept: ", status))
 		if got := ask(p, http.MethodGet, kept); got.Code != status {
-			t.Errorf("the error %d is not kept: %d", status, got.Code)
+			t.Errorf("error %d was not cached: got %d", status, got.Code)
 		}
 		ask(p, http.MethodGet, page)
 		ask(p, http.MethodGet, page, fmt.Sprint("Accept: ", status), "Cache-Control: no-cache")
@@ -203,11 +207,11 @@ func TestNoErrorReplacesAPage(t *testing.T) {
 	}
 }
 
-func TestAResponseThatVariesByCookieStaysOnItsNode(t *testing.T) {
+func TestProxyWithholdsVaryCookieFromPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
 			set(w.Header(), "Cache-Control: max-age=60", "Vary: Cookie")
-			_, _ = io.WriteString(w, r.Header.Get("Cookie")) // fails only if the proxy is gone
+			_, _ = io.WriteString(w, r.Header.Get("Cookie"))
 		})
 		request := httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
 		set(request.Header, "Cookie: secret=1")
@@ -218,13 +222,13 @@ func TestAResponseThatVariesByCookieStaysOnItsNode(t *testing.T) {
 		}
 		again := httptest.NewRecorder()
 		if nodes["n1"].ServeHTTP(again, request); !strings.Contains(again.Header().Get("Cache-Status"), "; hit") {
-			t.Errorf("the same user gets %s", again.Header().Get("Cache-Status"))
+			t.Errorf("Cache-Status for the same user = %s, want a hit", again.Header().Get("Cache-Status"))
 		}
 	})
 }
 
-// The origin must validate the stored response before a reload gets it. Parallel reloads share one validation.
-func TestReloadsAtOnceShareOneFetch(t *testing.T) {
+// A reload requires revalidation, and concurrent reloads share a single one.
+func TestProxyCollapsesConcurrentReloads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const reloads = 40
 		var validations atomic.Int64
@@ -232,7 +236,7 @@ func TestReloadsAtOnceShareOneFetch(t *testing.T) {
 		p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
 			set(w.Header(), "Cache-Control: max-age=60", `Etag: "a"`)
 			if r.Header.Get("If-None-Match") == "" {
-				_, _ = io.WriteString(w, "page") // fails only if the proxy is gone
+				_, _ = io.WriteString(w, "page")
 				return
 			}
 			validations.Add(1)
@@ -243,10 +247,11 @@ func TestReloadsAtOnceShareOneFetch(t *testing.T) {
 		var all sync.WaitGroup
 		for range reloads {
 			all.Go(func() {
-				answer, request := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
+				answer := httptest.NewRecorder()
+				request := httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
 				set(request.Header, "Cache-Control: no-cache")
 				if p.ServeHTTP(answer, request); answer.Body.String() != "page" {
-					t.Errorf("got %d %q", answer.Code, answer.Body)
+					t.Errorf("got %d %q, want page", answer.Code, answer.Body)
 				}
 			})
 		}
@@ -259,8 +264,8 @@ func TestReloadsAtOnceShareOneFetch(t *testing.T) {
 	})
 }
 
-// A request with a client certificate is treated like one with Authorization, even if the origin does not get the certificate.
-func TestAResponseToACertificateIsForItsOwner(t *testing.T) {
+// A client certificate counts as Authorization, even though it is not forwarded to the origin.
+func TestProxyTreatsClientCertAsAuthorization(t *testing.T) {
 	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header["Client-Cert"] != nil {
 			t.Error("the origin got Client-Cert")
@@ -273,15 +278,15 @@ func TestAResponseToACertificateIsForItsOwner(t *testing.T) {
 		owner.TLS.PeerCertificates = []*x509.Certificate{{}}
 		p.ServeHTTP(httptest.NewRecorder(), owner)
 		answer := httptest.NewRecorder()
-		if p.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, target, nil)); !strings.Contains(answer.Header().Get("Cache-Status"), want) {
+		p.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, target, nil))
+		if !strings.Contains(answer.Header().Get("Cache-Status"), want) {
 			t.Errorf("%s: others get %s, want %s", control, answer.Header().Get("Cache-Status"), want)
 		}
 	}
 }
 
-// One unusual request makes the origin close the connection. Other requests were waiting for the same fetch. They must still get
-// their answer.
-func TestOneOddRequestFailsAlone(t *testing.T) {
+// When one malformed request makes the origin drop the connection, the requests collapsed onto it must still succeed.
+func TestProxyRetriesWaitersAfterFailedFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		odd, broken := make(chan struct{}), make(chan struct{})
 		p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
@@ -296,14 +301,14 @@ func TestOneOddRequestFailsAlone(t *testing.T) {
 		var asking sync.WaitGroup
 		asking.Go(func() {
 			if answer := ask(p, http.MethodGet, target, "Odd: 1"); answer.Code != http.StatusBadGateway {
-				t.Errorf("the odd request gets %d", answer.Code)
+				t.Errorf("malformed request: status = %d, want 502", answer.Code)
 			}
 		})
 		<-odd
 		for range 3 {
 			asking.Go(func() {
 				if answer := ask(p, http.MethodGet, target); answer.Body.String() != "x" {
-					t.Errorf("another gets %d %s", answer.Code, answer.Body)
+					t.Errorf("collapsed request: got %d %s, want x", answer.Code, answer.Body)
 				}
 			})
 		}

@@ -25,8 +25,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type fakePurges struct {
 	mu     sync.Mutex // guards all fields below
 	epoch  uint64
-	scopes map[string]uint64 // the epoch of the last purge of each scope
-	slow   []string          // the nodes that Purge returns as unconfirmed
+	scopes map[string]uint64 // epoch of each scope's last purge
+	slow   []string          // nodes that Purge reports as unconfirmed
 }
 
 func (s *fakePurges) Current(context.Context, string) (uint64, error) {
@@ -69,7 +69,7 @@ type testProxy struct {
 // ServeHTTP implements http.Handler.
 func (p *testProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) { p.Serve(w, r, p.siteOf(r)) }
 
-// newProxy returns a proxy with an origin. Both are closed after the test.
+// newProxy starts a proxy and its origin, and closes both when the test ends.
 func newProxy(t testing.TB, origin http.HandlerFunc, options ...func(*Options)) *testProxy {
 	t.Helper()
 	server := httptest.NewServer(origin)
@@ -90,8 +90,8 @@ func newSimulatedProxy(t testing.TB, origin http.HandlerFunc, options ...func(*O
 	return p
 }
 
-// localOrigin is an origin without a network connection. Tests with synctest need it, because their clock stops while a
-// goroutine waits for the network.
+// localOrigin is an in-process origin for synctest, whose clock does not advance while a goroutine is blocked on the
+// network.
 type localOrigin func(*http.Request) *http.Response
 
 // RoundTrip implements http.RoundTripper.
@@ -100,7 +100,7 @@ func (o localOrigin) RoundTrip(r *http.Request) (*http.Response, error) {
 	return o(r), nil
 }
 
-// newLocalProxy returns a proxy with an origin that needs no network.
+// newLocalProxy returns a proxy with an in-process origin.
 func newLocalProxy(t testing.TB, origin localOrigin, options ...func(*Options)) *testProxy {
 	t.Helper()
 	p := newProxyFor(t, &url.URL{Scheme: "local", Host: "origin"}, options...)
@@ -110,7 +110,10 @@ func newLocalProxy(t testing.TB, origin localOrigin, options ...func(*Options)) 
 
 // localResponse returns a response for a localOrigin. Fields are given as "Name: value".
 func localResponse(status int, body []byte, fields ...string) *http.Response {
-	response := &http.Response{StatusCode: status, Header: http.Header{}, ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body))}
+	response := &http.Response{
+		StatusCode: status, Header: http.Header{}, ContentLength: int64(len(body)),
+		Body: io.NopCloser(bytes.NewReader(body)),
+	}
 	set(response.Header, fields...)
 	return response
 }
@@ -133,11 +136,11 @@ func newProxyFor(t testing.TB, target *url.URL, options ...func(*Options)) *test
 	return &testProxy{p, func(*http.Request) *Site { return site }}
 }
 
-// cacheable returns a handler whose response may be stored for an hour.
+// cacheable returns a handler whose response is cacheable for an hour.
 func cacheable(body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
-		_, _ = w.Write([]byte(body)) // fails only if the proxy is gone
+		_, _ = w.Write([]byte(body))
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestHeadUpdatesOrRemovesTheStoredResponse(t *testing.T) {
+func TestProxyFreshensFromHead(t *testing.T) {
 	for _, test := range []struct{ about, etag, status string }{
 		{"the same", `"1"`, "; hit"},
 		{"another", `"2"`, "; fwd=uri-miss"},
@@ -25,7 +25,7 @@ func TestHeadUpdatesOrRemovesTheStoredResponse(t *testing.T) {
 				if r.Method == http.MethodHead {
 					w.Header().Set("ETag", test.etag)
 				}
-				_, _ = io.WriteString(w, "body") // fails only if the proxy is gone
+				_, _ = io.WriteString(w, "body")
 			}, func(o *Options) { o.Now = now })
 			ask := func(method string) string {
 				w := httptest.NewRecorder()
@@ -35,7 +35,7 @@ func TestHeadUpdatesOrRemovesTheStoredResponse(t *testing.T) {
 			ask(http.MethodGet)
 			late.Store(int64(2 * time.Minute))
 			if status := ask(http.MethodHead); !strings.Contains(status, "; fwd=stale") {
-				t.Fatalf("HEAD for a stale response: %s", status)
+				t.Fatalf("HEAD: Cache-Status = %s, want fwd=stale", status)
 			}
 			if status := ask(http.MethodGet); !strings.Contains(status, test.status) {
 				t.Errorf("after HEAD: %s, want %s", status, test.status)

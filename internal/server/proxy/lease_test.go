@@ -20,7 +20,7 @@ import (
 	"klatch/proto"
 )
 
-// fakePeers implements cluster.Peers for proxies in one process. The node that mute names is unreachable.
+// fakePeers implements cluster.Peers for in-process proxies. The node named by mute is unreachable.
 type fakePeers struct {
 	nodes map[string]*testProxy
 	mute  *atomic.Pointer[string]
@@ -42,9 +42,11 @@ func (f *fakePeers) Invoke(ctx context.Context, member string, m cluster.MethodS
 	return mux.Serve(ctx, m.Name, body)
 }
 
-// threeProxies returns three nodes with the same stamps and the same origin. After a call of mute, the named node does not answer
-// the other nodes. Call it in a synctest bubble: in real time, a node that is slow to reply causes another fetch.
-func threeProxies(t *testing.T, origin http.HandlerFunc, options ...func(*Options)) (nodes map[string]*testProxy, mute func(name string)) {
+// threeProxies returns three nodes that share their purges and origin. mute makes a node unreachable to its peers. Call
+// it in a synctest bubble: in real time, a slow reply would cause an extra fetch.
+func threeProxies(
+	t *testing.T, origin http.HandlerFunc, options ...func(*Options),
+) (nodes map[string]*testProxy, mute func(name string)) {
 	nodes = map[string]*testProxy{}
 	var muted atomic.Pointer[string]
 	common := &fakePurges{scopes: map[string]uint64{}}
@@ -65,7 +67,7 @@ func ask(p *testProxy, method, target string, fields ...string) *httptest.Respon
 	return answer
 }
 
-func TestOneFetchServesAllNodes(t *testing.T) {
+func TestPeersShareOneFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fetches atomic.Int64
 		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
@@ -78,29 +80,31 @@ func TestOneFetchServesAllNodes(t *testing.T) {
 			for _, p := range nodes {
 				for range 5 {
 					asking.Go(func() {
-						if answer := ask(p, http.MethodGet, fmt.Sprint("http://shop.example/", i)); answer.Body.String() != "x" {
-							t.Errorf("got %d %q", answer.Code, answer.Body)
+						answer := ask(p, http.MethodGet, fmt.Sprint("http://shop.example/", i))
+						if answer.Body.String() != "x" {
+							t.Errorf("got %d %q, want x", answer.Code, answer.Body)
 						}
 					})
 				}
 			}
 			asking.Wait()
 			if n := fetches.Load(); n != 1 {
-				t.Errorf("round %d: %d fetches", i, n)
+				t.Errorf("round %d: %d fetches, want 1", i, n)
 			}
 		}
 	})
 }
 
-func TestANodeThatDoesNotAnswerDelaysNoRequest(t *testing.T) {
+func TestUnreachablePeerAddsNoDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes, mute := threeProxies(t, cacheable("x"))
 		mute("n2")
 		began := time.Now()
-		for i := range 20 { // n2 grants the leases for a third of these URLs
+		for i := range 20 { // n2 owns a third of these URLs
 			for _, name := range []string{"n1", "n3"} {
-				if answer := ask(nodes[name], http.MethodGet, fmt.Sprint("http://shop.example/", i)); answer.Body.String() != "x" {
-					t.Errorf("%s answers %d %q", name, answer.Code, answer.Body)
+				answer := ask(nodes[name], http.MethodGet, fmt.Sprint("http://shop.example/", i))
+				if answer.Body.String() != "x" {
+					t.Errorf("%s returned %d %q, want x", name, answer.Code, answer.Body)
 				}
 			}
 		}
@@ -110,24 +114,30 @@ func TestANodeThatDoesNotAnswerDelaysNoRequest(t *testing.T) {
 	})
 }
 
-func TestCacheStatusNamesTheNodesThatHaveNotConfirmedAPurge(t *testing.T) {
-	for details, want := range map[bool]string{true: `klatch-n1; fwd=method; detail="unconfirmed by n2 n3"`, false: "klatch; fwd=method"} {
-		p := newProxy(t, cacheable("x"), func(o *Options) { o.Purges.(*fakePurges).slow, o.Details = []string{"n2", "n3"}, details })
+func TestCacheStatusListsUnconfirmedNodes(t *testing.T) {
+	for details, want := range map[bool]string{
+		true: `klatch-n1; fwd=method; detail="unconfirmed by n2 n3"`, false: "klatch; fwd=method",
+	} {
+		p := newProxy(t, cacheable("x"), func(o *Options) {
+			o.Purges.(*fakePurges).slow, o.Details = []string{"n2", "n3"}, details
+		})
 		if got := ask(p, http.MethodPut, "http://shop.example/a").Header().Get("Cache-Status"); got != want {
 			t.Errorf("the writer gets %s, want %s", got, want)
 		}
 	}
 }
 
-func TestAPurgeReachesResponsesOfOtherNodes(t *testing.T) {
+func TestPurgeReachesPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var content atomic.Int64
-		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) { cacheable(fmt.Sprint(content.Load()))(w, r) })
+		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
+			cacheable(fmt.Sprint(content.Load()))(w, r)
+		})
 		const target = "http://shop.example/a"
 		for i := range 5 {
 			for name, p := range nodes {
 				if got := ask(p, http.MethodGet, target).Body.String(); got != fmt.Sprint(i) {
-					t.Errorf("after purge %d %s answers %q", i, name, got)
+					t.Errorf("after purge %d, %s returned stale body %q", i, name, got)
 				}
 			}
 			content.Add(1)
@@ -138,7 +148,7 @@ func TestAPurgeReachesResponsesOfOtherNodes(t *testing.T) {
 	})
 }
 
-func TestACookieFromAValidationReachesOneClient(t *testing.T) {
+func TestProxyDoesNotShareCookieFrom304(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var late, clients atomic.Int64
 		now := func() time.Time { return time.Now().Add(time.Duration(late.Load())) }
@@ -154,7 +164,7 @@ func TestACookieFromAValidationReachesOneClient(t *testing.T) {
 		for _, p := range nodes {
 			p.opts.Now = now
 		}
-		for i := range 10 { // each node grants the leases for some of these URLs
+		for i := range 10 { // spread the URLs across all owners
 			target := fmt.Sprint("http://shop.example/", i)
 			late.Store(0)
 			ask(nodes["n1"], http.MethodGet, target)
@@ -163,7 +173,7 @@ func TestACookieFromAValidationReachesOneClient(t *testing.T) {
 			for _, name := range []string{"n1", "n2", "n3", "n1", "n2", "n3"} {
 				cookie := ask(nodes[name], http.MethodGet, target).Header().Get("Set-Cookie")
 				if cookie != "" && seen[cookie] {
-					t.Errorf("%s gives a client %s, which another client got before", name, cookie)
+					t.Errorf("%s served cookie %s to a second client", name, cookie)
 				}
 				seen[cookie] = true
 			}
@@ -174,7 +184,7 @@ func TestACookieFromAValidationReachesOneClient(t *testing.T) {
 	})
 }
 
-func TestTenantsShareNothing(t *testing.T) {
+func TestProxyIsolatesTenants(t *testing.T) {
 	sites := map[string]*Site{}
 	var fetches atomic.Int64
 	for _, tenant := range []string{"a", "b"} {
@@ -204,7 +214,7 @@ func TestTenantsShareNothing(t *testing.T) {
 	for range 2 {
 		for tenant := range sites {
 			if got := as(tenant, http.MethodGet).Body.String(); got != "of "+tenant {
-				t.Errorf("%s gets %q", tenant, got)
+				t.Errorf("tenant %s got %q, want its own page", tenant, got)
 			}
 		}
 	}
@@ -215,6 +225,6 @@ func TestTenantsShareNothing(t *testing.T) {
 		}
 	}
 	if answer := as("nobody", http.MethodGet); answer.Code != http.StatusMisdirectedRequest {
-		t.Errorf("a host of no tenant: %d", answer.Code)
+		t.Errorf("unknown tenant: status = %d, want 421", answer.Code)
 	}
 }

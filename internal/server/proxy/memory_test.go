@@ -11,15 +11,18 @@ import (
 	"klatch/internal/testkit"
 )
 
-// The cache can limit its memory only if it computes the size of each object correctly.
-func TestTheSizeOfObjectsIsTheirMemory(t *testing.T) {
+// The memory limit depends on accurate object size estimates.
+func TestObjectSizeMatchesHeapUsage(t *testing.T) {
 	testkit.Integration(t)
-	for name, c := range map[string]struct{ objects, size int }{"tiny": {4000, 1}, "small": {3000, 1 << 10}, "large": {100, 100 << 10}} {
+	for name, c := range map[string]struct {
+		objects, size int
+	}{"tiny": {4000, 1}, "small": {3000, 1 << 10}, "large": {100, 100 << 10}} {
 		t.Run(name, func(t *testing.T) {
 			body := strings.Repeat("x", c.size)
 			p := newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
-				set(w.Header(), "Cache-Control: public, max-age=3600", `ETag: "0123456789"`, "Content-Type: text/html", "Surrogate-Key: product-1 shop sale")
-				_, _ = w.Write([]byte(body)) // fails only if the proxy is gone
+				set(w.Header(), "Cache-Control: public, max-age=3600", `ETag: "0123456789"`, "Content-Type: text/html",
+					"Surrogate-Key: product-1 shop sale")
+				_, _ = w.Write([]byte(body))
 			})
 			used := func() uint64 {
 				runtime.GC()
@@ -42,13 +45,12 @@ func TestTheSizeOfObjectsIsTheirMemory(t *testing.T) {
 	}
 }
 
-// If the origin sends Vary, a client can invent variants. The invented variants may take only a part of the memory, and must
-// not evict the variants in use.
-func TestInventedVariantsAreBounded(t *testing.T) {
+// With Vary, a client can create arbitrary variants. They must use bounded memory and not evict the variants in use.
+func TestMemoryBoundsVariants(t *testing.T) {
 	const limit = 16 << 20
 	p := newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
 		set(w.Header(), "Cache-Control: max-age=3600", "Vary: Accept-Language")
-		_, _ = w.Write(make([]byte, 100<<10)) // fails only if the proxy is gone
+		_, _ = w.Write(make([]byte, 100<<10))
 	}, func(o *Options) { o.MaxBytes = limit })
 	in := func(language string) string {
 		answer, request := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
@@ -59,11 +61,11 @@ func TestInventedVariantsAreBounded(t *testing.T) {
 	in("de")
 	for i := range 100 {
 		if status := in("de"); !strings.Contains(status, "; hit") {
-			t.Fatalf("after %d invented languages, the usual one gets %s", i, status)
+			t.Fatalf("after %d junk variants, Cache-Status = %s, want a hit", i, status)
 		}
 		in(fmt.Sprint("x-", i))
 	}
 	if bytes := p.Stats().Bytes; bytes > limit/variantShare*5/4 {
-		t.Errorf("one URL takes %d bytes", bytes)
+		t.Errorf("one URL uses %d bytes, want at most %d", bytes, limit/variantShare*5/4)
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-func TestRequestsWaitForAConnectionToABusyOriginForABoundedTime(t *testing.T) {
+func TestBusyOriginWaitIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		held, release := make(chan struct{}), make(chan struct{})
 		p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/events" {
-				_ = http.NewResponseController(w).Flush() // if Flush fails, the client notices
+				_ = http.NewResponseController(w).Flush() // a failure surfaces on the client side
 				close(held)
 				<-release
 			}
@@ -26,8 +26,10 @@ func TestRequestsWaitForAConnectionToABusyOriginForABoundedTime(t *testing.T) {
 
 		began := time.Now()
 		refused := ask(p, http.MethodPost, "http://shop.example/order")
-		if refused.Code != http.StatusServiceUnavailable || refused.Header().Get("Retry-After") == "" || !strings.Contains(refused.Body.String(), "origin-busy") {
-			t.Errorf("got %d, %v, %s", refused.Code, refused.Header(), refused.Body)
+		if refused.Code != http.StatusServiceUnavailable || refused.Header().Get("Retry-After") == "" ||
+			!strings.Contains(refused.Body.String(), "origin-busy") {
+			t.Errorf("got %d, %v, %s; want 503 origin-busy with Retry-After",
+				refused.Code, refused.Header(), refused.Body)
 		}
 		if waited := time.Since(began); waited != busyTime {
 			t.Errorf("waited for %v, want %v", waited, busyTime)
@@ -35,12 +37,13 @@ func TestRequestsWaitForAConnectionToABusyOriginForABoundedTime(t *testing.T) {
 		if hit := ask(p, http.MethodGet, "http://shop.example/kept"); hit.Code != http.StatusOK {
 			t.Errorf("a hit needs no connection, but got %d", hit.Code)
 		}
-		go func() { done <- ask(p, http.MethodPost, "http://shop.example/order").Code }() // this request gets a connection in time
+		// This request gets a connection just in time.
+		go func() { done <- ask(p, http.MethodPost, "http://shop.example/order").Code }()
 		time.Sleep(busyTime - time.Millisecond)
 		close(release)
 		for range 2 {
 			if code := <-done; code != http.StatusOK {
-				t.Errorf("got %d", code)
+				t.Errorf("status = %d, want 200", code)
 			}
 		}
 	})

@@ -9,13 +9,12 @@ import (
 	"testing/synctest"
 )
 
-// A page changes while it is still fresh. One client finds that out. After that, no node gives the old page to others: not from
-// its memory, not from its disk and not from another node.
-func TestAPageThatIsKnownToBeOutdatedIsGoneEverywhere(t *testing.T) {
+// Once one client discovers that a fresh page has changed, no node may serve the old one from memory, disk or a peer.
+func TestProxyRemovesOutdatedPageEverywhere(t *testing.T) {
 	const target = "http://shop.example/page"
 	for _, test := range []struct {
 		about, method string
-		changed       func(w http.ResponseWriter, r *http.Request) // the answer to the client that finds out
+		changed       func(w http.ResponseWriter, r *http.Request) // the response that reveals the change
 	}{
 		{"HEAD with another entity tag", http.MethodHead, func(w http.ResponseWriter, _ *http.Request) {
 			set(w.Header(), "Cache-Control: max-age=600", `ETag: "2"`)
@@ -25,11 +24,11 @@ func TestAPageThatIsKnownToBeOutdatedIsGoneEverywhere(t *testing.T) {
 		}},
 		{"GET with another page", http.MethodGet, func(w http.ResponseWriter, _ *http.Request) {
 			set(w.Header(), "Cache-Control: max-age=600", `ETag: "2"`)
-			_, _ = io.WriteString(w, "new") // fails only if the proxy is gone
+			_, _ = io.WriteString(w, "new")
 		}},
 		{"GET with another page without a tag", http.MethodGet, func(w http.ResponseWriter, _ *http.Request) {
 			set(w.Header(), "Cache-Control: max-age=600", "Vary: Accept-Language")
-			_, _ = io.WriteString(w, "new") // fails only if the proxy is gone
+			_, _ = io.WriteString(w, "new")
 		}},
 		{"GET with a page that may not be stored", http.MethodGet, func(w http.ResponseWriter, _ *http.Request) {
 			set(w.Header(), "Cache-Control: no-store")
@@ -45,7 +44,7 @@ func TestAPageThatIsKnownToBeOutdatedIsGoneEverywhere(t *testing.T) {
 				w.WriteHeader(http.StatusNotModified)
 				return
 			}
-			_, _ = io.WriteString(w, "new") // fails only if the proxy is gone
+			_, _ = io.WriteString(w, "new")
 		}},
 	} {
 		t.Run(test.about, func(t *testing.T) {
@@ -56,7 +55,7 @@ func TestAPageThatIsKnownToBeOutdatedIsGoneEverywhere(t *testing.T) {
 				page := func(body, tag string) http.HandlerFunc {
 					return func(w http.ResponseWriter, _ *http.Request) {
 						set(w.Header(), "Cache-Control: max-age=600", "ETag: "+tag)
-						_, _ = io.WriteString(w, body) // fails only if the proxy is gone
+						_, _ = io.WriteString(w, body)
 					}
 				}
 				dir := t.TempDir()
@@ -77,14 +76,14 @@ func TestAPageThatIsKnownToBeOutdatedIsGoneEverywhere(t *testing.T) {
 
 				for name, p := range nodes {
 					if got := ask(p, http.MethodGet, target).Body.String(); got != "new" {
-						t.Errorf("%s answers %q", name, got)
+						t.Errorf("%s returned %q, want new", name, got)
 					}
 				}
 				for name, p := range nodes {
 					p.Close()
 					restarted := newSimulatedProxy(t, origin, func(o *Options) { o.Node = name }, disk)
 					if got := ask(restarted, http.MethodGet, target).Body.String(); got != "new" {
-						t.Errorf("after its restart, %s answers %q", name, got)
+						t.Errorf("after its restart, %s returned %q, want new", name, got)
 					}
 				}
 			})
@@ -92,8 +91,8 @@ func TestAPageThatIsKnownToBeOutdatedIsGoneEverywhere(t *testing.T) {
 	}
 }
 
-// A reload of a page that has not changed disturbs no other node.
-func TestAReloadOfTheSamePageKeepsItOnAllNodes(t *testing.T) {
+// Reloading an unchanged page does not evict it from other nodes.
+func TestProxyKeepsUnchangedPageOnReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fetches atomic.Int64
 		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
@@ -107,7 +106,7 @@ func TestAReloadOfTheSamePageKeepsItOnAllNodes(t *testing.T) {
 			ask(nodes["n1"], http.MethodGet, "http://shop.example/", "Cache-Control: no-cache")
 		}
 		if n := fetches.Load(); n != 4 {
-			t.Errorf("%d fetches for one page and three reloads", n)
+			t.Errorf("%d fetches for one page and three reloads, want 4", n)
 		}
 	})
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// If one node has an object, the other nodes get the object from this node, not from the origin.
-func TestAnObjectIsFetchedOnceForAllNodes(t *testing.T) {
+// Once one node has an object, its peers fetch it from that node rather than the origin.
+func TestPeersServeCachedObject(t *testing.T) {
 	for name, meanwhile := range map[string]func(nodes map[string]*testProxy){
 		"at once": func(map[string]*testProxy) {},
 		"after a quarter of an hour": func(nodes map[string]*testProxy) {
@@ -20,7 +20,9 @@ func TestAnObjectIsFetchedOnceForAllNodes(t *testing.T) {
 				p.opts.Now = func() time.Time { return time.Now().Add(15 * time.Minute) }
 			}
 		},
-		"after another URL was purged": func(nodes map[string]*testProxy) { ask(nodes["n1"], "PURGE", "http://shop.example/other") },
+		"after another URL was purged": func(nodes map[string]*testProxy) {
+			ask(nodes["n1"], "PURGE", "http://shop.example/other")
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -30,29 +32,29 @@ func TestAnObjectIsFetchedOnceForAllNodes(t *testing.T) {
 					w.Header().Set("Vary", "Accept-Encoding")
 					cacheable(r.Header.Get("Accept-Encoding"))(w, r)
 				})
-				const urls = 10 // each node grants the leases for some of these URLs
+				const urls = 10 // spread across all owners
 				for _, node := range []string{"n1", "n2", "n3"} {
 					for i := range urls {
 						for _, encoding := range []string{"br", "gzip"} {
 							target := fmt.Sprint("http://shop.example/", i)
 							got := ask(nodes[node], http.MethodGet, target, "Accept-Encoding: "+encoding).Body.String()
 							if got != encoding {
-								t.Errorf("%s answers %q, want %q", node, got, encoding)
+								t.Errorf("%s returned %q, want %q", node, got, encoding)
 							}
 						}
 					}
 					meanwhile(nodes)
 				}
 				if n := fetches.Load(); n != 2*urls {
-					t.Errorf("%d fetches of %d responses", n, 2*urls)
+					t.Errorf("fetches = %d, want %d", n, 2*urls)
 				}
 			})
 		})
 	}
 }
 
-// If another node is still fetching a large object, a node does not wait for it. It asks the origin at once.
-func TestNodesDoNotWaitForLargeObjects(t *testing.T) {
+// A node goes straight to the origin instead of waiting for a peer that is fetching a large object.
+func TestPeersDoNotWaitForLargeObjects(t *testing.T) {
 	for name, length := range map[string]int{"with a length": 2 * maxPeerObject, "without": -1} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -62,7 +64,7 @@ func TestNodesDoNotWaitForLargeObjects(t *testing.T) {
 					if length >= 0 {
 						w.Header().Set("Content-Length", strconv.Itoa(length))
 					}
-					_, _ = w.Write(make([]byte, maxPeerObject+1)) // fails only if the proxy is gone
+					_, _ = w.Write(make([]byte, maxPeerObject+1))
 					_ = http.NewResponseController(w).Flush()
 					<-rest
 					_, _ = w.Write(make([]byte, maxPeerObject-1))

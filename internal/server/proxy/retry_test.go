@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// The origin answers each validation with an error, and forbids to use the stale response. The requests that have waited for
-// the first validation share a second one. If the second one fails too, each request asks the origin itself.
-func TestRequestsShareOneMoreValidationAfterAnErrorOfTheOrigin(t *testing.T) {
+// Every revalidation fails and serving stale is forbidden. The waiters on the first attempt share a second one; when
+// that fails too, each goes to the origin itself.
+func TestProxyCollapsesRetryAfterOriginError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int64
 		answer := make(chan struct{})
@@ -31,7 +31,7 @@ func TestRequestsShareOneMoreValidationAfterAnErrorOfTheOrigin(t *testing.T) {
 		for range clients {
 			asking.Go(func() {
 				if got := ask(p, http.MethodGet, target); got.Code != http.StatusServiceUnavailable {
-					t.Errorf("got %d", got.Code)
+					t.Errorf("status = %d, want 503", got.Code)
 				}
 			})
 		}

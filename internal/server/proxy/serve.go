@@ -13,7 +13,8 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	if site.Origin == nil {
 		problem.Problem{
 			Name: "no-site", Status: http.StatusMisdirectedRequest, Title: "This host has no origin",
-			Detail: fmt.Sprintf("No tenant with the host %.100q has an origin. ", r.Host) + "Create one with an origin, or start the node with --origin URL for a default.",
+			Detail: fmt.Sprintf("No tenant with the host %.100q has an origin. ", r.Host) +
+				"Create one with an origin, or start the node with --origin URL for a default.",
 		}.Write(w)
 		return
 	}

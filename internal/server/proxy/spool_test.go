@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-func TestASpoolNeverHoldsMoreThanItsLimit(t *testing.T) {
+func TestSpoolHonorsLimit(t *testing.T) {
 	body := bytes.Repeat([]byte("0123456789"), 100_000)
 	s := newSpool(64<<10, func() {}, plenty(), plenty())
 	var reading sync.WaitGroup
 	for i := range 3 {
 		r, ok := s.reader(t.Context())
 		if !ok {
-			t.Fatal("nothing has been dropped yet")
+			t.Fatal("reader failed on an empty spool")
 		}
 		reading.Go(func() {
 			defer r.Close()
@@ -41,11 +41,11 @@ func TestASpoolNeverHoldsMoreThanItsLimit(t *testing.T) {
 		t.Errorf("the spool holds %d bytes, its limit is %d", cap(s.buf), s.limit)
 	}
 	if _, ok := s.reader(t.Context()); ok {
-		t.Error("a late reader gets a body without its beginning")
+		t.Error("reader succeeded after the start of the body was dropped")
 	}
 }
 
-func TestABodyThatBreaksOffIsNotKept(t *testing.T) {
+func TestSpoolDiscardsTruncatedBody(t *testing.T) {
 	s := newSpool(1<<10, func() {}, plenty(), plenty())
 	r, _ := s.reader(t.Context())
 	broken := errors.New("broken")
@@ -53,31 +53,31 @@ func TestABodyThatBreaksOffIsNotKept(t *testing.T) {
 		t.Error("half a body was stored")
 	}
 	if got, err := io.ReadAll(r); string(got) != "half" || !errors.Is(err, broken) {
-		t.Errorf("the reader got %q, %v", got, err)
+		t.Errorf("the reader got %q, %v, want half and the read error", got, err)
 	}
 }
 
-func TestABodyWithoutReadersIsAbandonedInTheEnd(t *testing.T) {
+func TestSpoolCancelsOrphanedFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		s := newSpool(1<<10, cancel, plenty(), plenty())
 		r, _ := s.reader(t.Context())
 		r.Close()
 		time.Sleep(orphanTime - time.Second)
-		again, _ := s.reader(t.Context()) // a new reader stops the timer that would end the fetch
+		again, _ := s.reader(t.Context()) // a new reader stops the orphan timer
 		time.Sleep(orphanTime)
 		if ctx.Err() != nil {
-			t.Error("the fetch has ended although there is a reader")
+			t.Error("fetch was canceled despite an active reader")
 		}
 		again.Close()
 		time.Sleep(orphanTime + time.Second)
 		if ctx.Err() == nil {
-			t.Error("the fetch goes on without a reader")
+			t.Error("fetch was not canceled after orphanTime without readers")
 		}
 	})
 }
 
-// fill fills a spool, and reports whether the body was stored.
+// fill fills s and reports whether the body was stored.
 func fill(s *spool, body io.Reader, length int64) (kept bool) {
 	s.fill(body, length, func(whole []byte) *object {
 		kept = true
@@ -92,7 +92,7 @@ func plenty() *budget {
 	return b
 }
 
-func TestBodiesThatArriveShareTheirMemory(t *testing.T) {
+func TestSpoolsShareReceivingBudget(t *testing.T) {
 	b := new(budget)
 	b.release(300 << 10)
 	body := bytes.Repeat([]byte("x"), 200<<10)
@@ -102,7 +102,7 @@ func TestBodiesThatArriveShareTheirMemory(t *testing.T) {
 	go func() {
 		done <- fill(one, first, int64(len(body)))
 	}()
-	_, _ = release.Write(body[:1]) // the first spool has reserved its memory now
+	_, _ = release.Write(body[:1]) // the first spool now holds its reservation
 	other := newSpool(1<<20, func() {}, b, plenty())
 	if kept := fill(other, bytes.NewReader(body), int64(len(body))); kept {
 		t.Error("a body was stored although there is no memory for it")

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// answers sends a request, and fails the test unless the whole body arrives.
-func answers(t *testing.T, url string, size int, fields ...string) {
+// expectBody sends a request and fails the test unless the full body arrives.
+func expectBody(t *testing.T, url string, size int, fields ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -29,49 +29,51 @@ func answers(t *testing.T, url string, size int, fields ...string) {
 		t.Fatal(err)
 	}
 	defer response.Body.Close()
-	if n, err := io.Copy(io.Discard, response.Body); response.StatusCode != http.StatusOK || n != int64(size) || err != nil {
+	n, err := io.Copy(io.Discard, response.Body)
+	if response.StatusCode != http.StatusOK || n != int64(size) || err != nil {
 		t.Errorf("got %s with %d bytes of %d, %v", response.Status, n, size, err)
 	}
 }
 
-func TestABodyFarOverASmallLimitPassesThrough(t *testing.T) {
+func TestProxyStreamsBodyOverSmallLimit(t *testing.T) {
 	const size = 200 << 10
 	for _, limit := range []int{1, 1000, 40 << 10, 64 << 10} {
 		t.Run(strconv.Itoa(limit), func(t *testing.T) {
 			p := newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Cache-Control", "max-age=60")
 				for range 20 {
-					_, _ = w.Write(make([]byte, size/20)) // fails only if the proxy is gone
+					_, _ = w.Write(make([]byte, size/20))
 				}
 			}, func(o *Options) { o.MaxObject = limit })
-			answers(t, listen(t, p).URL, size)
+			expectBody(t, listen(t, p).URL, size)
 		})
 	}
 }
 
-func TestAConditionalRequestIsAnsweredWithoutMemoryForTheBody(t *testing.T) {
+func TestProxyServesConditionalRequestWithoutBudget(t *testing.T) {
 	const size = 2 << 20
 	p := newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
 		set(w.Header(), "Cache-Control: max-age=60", `ETag: "2"`, fmt.Sprint("Content-Length: ", size))
-		_, _ = w.Write(make([]byte, size)) // fails only if the proxy is gone
+		_, _ = w.Write(make([]byte, size))
 	}, func(o *Options) { o.MaxBytes = 1 << 20 })
-	answers(t, listen(t, p).URL, size, `If-None-Match: "1"`)
+	expectBody(t, listen(t, p).URL, size, `If-None-Match: "1"`)
 }
 
-func TestAStaleResponseIsReplacedWithoutMemoryForTheBody(t *testing.T) {
+func TestProxyRefetchesStaleResponseWithoutBudget(t *testing.T) {
 	const size = 200 << 10
 	var changes atomic.Int64
 	p := newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
-		set(w.Header(), "Cache-Control: no-cache", fmt.Sprintf(`ETag: "%d"`, changes.Add(1)), fmt.Sprint("Content-Length: ", size))
-		_, _ = w.Write(make([]byte, size)) // fails only if the proxy is gone
+		set(w.Header(), "Cache-Control: no-cache", fmt.Sprintf(`ETag: "%d"`, changes.Add(1)),
+			fmt.Sprint("Content-Length: ", size))
+		_, _ = w.Write(make([]byte, size))
 	})
 	url := listen(t, p).URL
-	answers(t, url, size)
-	p.receiving.reserve(p.receiving.free.Load()) // uses up the budget, as the bodies of other responses could
-	answers(t, url, size)
+	expectBody(t, url, size)
+	p.receiving.reserve(p.receiving.free.Load()) // exhaust the budget, as concurrent responses would
+	expectBody(t, url, size)
 }
 
-func TestAStoppedReaderDelaysOthersForABoundedTime(t *testing.T) {
+func TestSpoolRemovesStalledReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSpool(64<<10, func() {}, plenty(), plenty())
 		stopped, _ := s.reader(t.Context())
@@ -84,7 +86,7 @@ func TestAStoppedReaderDelaysOthersForABoundedTime(t *testing.T) {
 			t.Errorf("the other got %d bytes of %d, %v", n, size, err)
 		}
 		if _, err := stopped.Read(make([]byte, 1)); !errors.Is(err, errReaderRemoved) {
-			t.Errorf("the reader that had stopped reads on: %v", err)
+			t.Errorf("stalled reader: Read error = %v, want errReaderRemoved", err)
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"klatch/httpcache"
 )
 
-func TestSurrogateControlIsForThisNodeAlone(t *testing.T) {
+func TestProxyConsumesSurrogateControl(t *testing.T) {
 	var capability string
 	p := newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		capability = r.Header.Get("Surrogate-Capability")
@@ -20,13 +20,13 @@ func TestSurrogateControlIsForThisNodeAlone(t *testing.T) {
 		w := httptest.NewRecorder()
 		p.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://shop.example/", nil))
 		if status := w.Header().Get("Cache-Status"); !strings.Contains(status, want) {
-			t.Errorf("%s, want %s", status, want)
+			t.Errorf("Cache-Status = %s, want %s", status, want)
 		}
 		if control := w.Header().Get("Surrogate-Control"); control != "" {
-			t.Errorf("clients get %s", control)
+			t.Errorf("client got Surrogate-Control %s, want none", control)
 		}
 	}
 	if capability != `klatch="Surrogate/1.0"` {
-		t.Errorf("the origin got %q", capability)
+		t.Errorf("origin got unexpected Surrogate-Capability %q", capability)
 	}
 }

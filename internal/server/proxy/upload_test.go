@@ -14,7 +14,7 @@ import (
 	"klatch/internal/web/inbound"
 )
 
-// exchange sends the text of a request, and returns the answer. It reports whether the server has then closed the connection.
+// exchange sends a raw request and returns the response and whether the server then closed the connection.
 func exchange(t *testing.T, server *httptest.Server, request string) (answer *http.Response, closed bool) {
 	t.Helper()
 	connection, err := net.Dial("tcp", server.Listener.Addr().String())
@@ -31,7 +31,7 @@ func exchange(t *testing.T, server *httptest.Server, request string) (answer *ht
 		}
 	}
 	if _, err := io.Copy(io.Discard, answer.Body); err != nil {
-		t.Errorf("%q: the body of the answer: %v", request, err)
+		t.Errorf("%q: reading the response body: %v", request, err)
 	}
 	if !answer.Close {
 		return answer, false
@@ -44,11 +44,11 @@ func readAll(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/hints" {
 		w.WriteHeader(http.StatusEarlyHints)
 	}
-	_, _ = io.Copy(io.Discard, r.Body) // fails if the client has sent a bad body
+	_, _ = io.Copy(io.Discard, r.Body) // fails on a malformed body
 }
 
 // See RFC 9112, section 6.1.
-func TestAConnectionClosesAfterARequestWithTwoLengths(t *testing.T) {
+func TestProxyClosesConnectionOnAmbiguousFraming(t *testing.T) {
 	p := newProxy(t, readAll)
 	server := httptest.NewServer(inbound.Check(p))
 	t.Cleanup(server.Close)
@@ -62,36 +62,38 @@ func TestAConnectionClosesAfterARequestWithTwoLengths(t *testing.T) {
 	} {
 		answer, closed := exchange(t, server, request)
 		if closed != want || answer.StatusCode != http.StatusOK {
-			t.Errorf("%q: %s, closed %t", request, answer.Status, closed)
+			t.Errorf("%q: got %s, closed %t; want 200, closed %t", request, answer.Status, closed, want)
 		}
 	}
 }
 
-func TestABadBodyIsTheFaultOfItsClient(t *testing.T) {
+func TestProxyRejectsMalformedBody(t *testing.T) {
 	server := listen(t, newProxy(t, readAll))
-	for _, body := range []string{"zz\nbody\n0\n\n", "4\nbodyandmore\n0\n\n", "fffffffffffffffff\nbody", "-4\nbody\n0\n\n"} {
+	for _, body := range []string{
+		"zz\nbody\n0\n\n", "4\nbodyandmore\n0\n\n", "fffffffffffffffff\nbody", "-4\nbody\n0\n\n",
+	} {
 		answer, closed := exchange(t, server, "POST / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n"+body)
 		if answer.StatusCode != http.StatusBadRequest || !closed {
-			t.Errorf("%q: %s, closed %t", body, answer.Status, closed)
+			t.Errorf("%q: got %s, closed %t; want 400 and a closed connection", body, answer.Status, closed)
 		}
 	}
 }
 
-// The origin closes the connection before the body has its Content-Length.
-func TestABodyThatBreaksOffAtOnceIsAnErrorOfTheOrigin(t *testing.T) {
+// The origin closes the connection before sending Content-Length bytes.
+func TestProxyReportsEarlyTruncationAs502(t *testing.T) {
 	for _, control := range []string{"no-store", "max-age=60"} {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			for _, sent := range []int{0, 50, 2 << 10} {
 				t.Run(fmt.Sprint(control, method, sent), func(t *testing.T) {
 					server := listen(t, newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
 						set(w.Header(), "Cache-Control: "+control, "Content-Length: 5000")
-						_, _ = w.Write(make([]byte, sent)) // fails only if the proxy is gone
+						_, _ = w.Write(make([]byte, sent))
 						_ = http.NewResponseController(w).Flush()
 						panic(http.ErrAbortHandler)
 					}))
 					answer, _ := exchange(t, server, method+" / HTTP/1.1\nHost: a\nContent-Length: 0\n\n")
 					if answer.StatusCode != http.StatusBadGateway {
-						t.Errorf("got %s", answer.Status)
+						t.Errorf("status = %s, want 502", answer.Status)
 					}
 				})
 			}
@@ -99,15 +101,15 @@ func TestABodyThatBreaksOffAtOnceIsAnErrorOfTheOrigin(t *testing.T) {
 	}
 }
 
-// A browser shows an upload without a type as a file. With a guessed type, it could run the upload as a page of this site.
-func TestNoTypeIsInvented(t *testing.T) {
+// Content sniffing could make a browser run an untyped upload as a page of this site.
+func TestProxyDoesNotSniffContentType(t *testing.T) {
 	server := listen(t, newProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/hints" {
 			w.WriteHeader(http.StatusEarlyHints)
 		}
 		w.Header()["Content-Type"] = nil
 		set(w.Header(), "Cache-Control: max-age=60")
-		_, _ = io.WriteString(w, "<html><script>alert(1)</script>") // fails only if the proxy is gone
+		_, _ = io.WriteString(w, "<html><script>alert(1)</script>")
 	}))
 	for _, path := range []string{"/", "/hints"} {
 		for _, method := range []string{http.MethodGet, http.MethodGet, http.MethodPost} {
@@ -121,7 +123,7 @@ func TestNoTypeIsInvented(t *testing.T) {
 			}
 			response.Body.Close()
 			if kind, ok := response.Header["Content-Type"]; ok {
-				t.Errorf("%s %s: the proxy says %q", method, path, kind)
+				t.Errorf("%s %s: Content-Type = %q, want none", method, path, kind)
 			}
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 const originTime = time.Second
 
-// longest sends requests at once, one for each given field, and returns how long the slowest one took.
+// longest sends one concurrent request per header value and returns the duration of the slowest.
 func longest(t *testing.T, p *testProxy, name string, values ...string) time.Duration {
 	t.Helper()
 	var all sync.WaitGroup
@@ -36,15 +36,16 @@ func numbered(text string, from, to int) (values []string) {
 	return values
 }
 
-// Each client needs a variant of its own. Until the first response arrives, the node cannot know that.
-func TestNobodyWaitsForAVariantThatHeCannotUse(t *testing.T) {
+// Every client needs a different variant, which the node cannot know until the first response arrives.
+func TestProxyDoesNotSerializeVariants(t *testing.T) {
 	for _, field := range []string{"Cookie", "Accept-Language"} {
 		for _, control := range []string{"max-age=60", "public, no-cache"} {
 			t.Run(field+" "+control, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					p := newLocalProxy(t, func(r *http.Request) *http.Response {
 						time.Sleep(originTime)
-						return localResponse(http.StatusOK, []byte(r.Header.Get(field)), "Cache-Control: "+control, "Vary: "+field, `ETag: "`+r.Header.Get(field)+`"`)
+						return localResponse(http.StatusOK, []byte(r.Header.Get(field)), "Cache-Control: "+control,
+							"Vary: "+field, `ETag: "`+r.Header.Get(field)+`"`)
 					})
 					if took := longest(t, p, field, numbered("a=", 0, 40)...); took > 2*originTime {
 						t.Errorf("the first clients wait up to %s", took)
@@ -62,31 +63,33 @@ func TestNobodyWaitsForAVariantThatHeCannotUse(t *testing.T) {
 	}
 }
 
-// The response may answer only requests without credentials. So users do not wait for it.
-func TestNobodyWaitsForAResponseToStrangers(t *testing.T) {
+// Requests with credentials do not wait for a response that only anonymous requests can use.
+func TestProxyDoesNotSerializeRequestsWithCredentials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newLocalProxy(t, func(r *http.Request) *http.Response {
 			time.Sleep(originTime)
-			return localResponse(http.StatusOK, []byte(r.Header.Get("Cookie")), "Last-Modified: Thu, 01 Jan 1998 00:00:00 GMT")
+			return localResponse(http.StatusOK, []byte(r.Header.Get("Cookie")),
+				"Last-Modified: Thu, 01 Jan 1998 00:00:00 GMT")
 		})
-		var stranger sync.WaitGroup
-		stranger.Go(func() { ask(p, http.MethodGet, "http://shop.example/") })
+		var anonymous sync.WaitGroup
+		anonymous.Go(func() { ask(p, http.MethodGet, "http://shop.example/") })
 		synctest.Wait()
 		if took := longest(t, p, "Cookie", numbered("a=", 0, 40)...); took > 2*originTime {
 			t.Errorf("users wait up to %s", took)
 		}
-		stranger.Wait()
+		anonymous.Wait()
 	})
 }
 
-// Requests for one variant still share a fetch.
-func TestRequestsForOneVariantShareAFetch(t *testing.T) {
+// Requests for the same variant are still collapsed.
+func TestProxyCollapsesPerVariant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fetches atomic.Int64
 		p := newLocalProxy(t, func(r *http.Request) *http.Response {
 			fetches.Add(1)
 			time.Sleep(originTime)
-			return localResponse(http.StatusOK, []byte(r.Header.Get("Accept-Language")), "Cache-Control: max-age=60", "Vary: Accept-Language")
+			return localResponse(http.StatusOK, []byte(r.Header.Get("Accept-Language")), "Cache-Control: max-age=60",
+				"Vary: Accept-Language")
 		})
 		var languages []string
 		for range 10 {
@@ -96,14 +99,14 @@ func TestRequestsForOneVariantShareAFetch(t *testing.T) {
 			fetches.Store(0)
 			longest(t, p, "Accept-Language", languages...)
 			if n := fetches.Load(); n != 3 {
-				t.Errorf("%d fetches of three variants", n)
+				t.Errorf("%d fetches of three variants, want 3", n)
 			}
 			time.Sleep(2 * time.Minute) // all responses are stale now
 		}
 	})
 }
 
-// slowBody is a body of which a part arrives every 100 ms.
+// slowBody delivers one chunk every 100 ms.
 type slowBody struct{ parts, size int }
 
 func (b *slowBody) Read(p []byte) (int, error) {
@@ -114,9 +117,8 @@ func (b *slowBody) Read(p []byte) (int, error) {
 	return min(b.size, len(p)), nil
 }
 
-// One node is fetching a response that is too large or too slow to hand over. A client of another node gets its first byte in
-// about the same time as without the first node.
-func TestNoNodeWaitsForWhatAnotherWillNotHandOver(t *testing.T) {
+// A peer's fetch that is too large or too slow to share must not noticeably delay the first byte on another node.
+func TestPeersDoNotWaitForUnshareableFetch(t *testing.T) {
 	for name, body := range map[string]slowBody{"large": {parts: 30, size: 10 << 10}, "slow": {parts: 20, size: 1}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -142,14 +144,14 @@ func TestNoNodeWaitsForWhatAnotherWillNotHandOver(t *testing.T) {
 				}
 				nodes["n2"].ServeHTTP(first, request)
 				if took := first.at.Sub(began); took > 300*time.Millisecond {
-					t.Errorf("the client of the other node gets its first byte after %s", took)
+					t.Errorf("time to first byte on n2 = %s, want at most 300ms", took)
 				}
 			})
 		})
 	}
 }
 
-// firstByte is an http.ResponseWriter that notes when the body begins.
+// firstByte is an http.ResponseWriter that records the time of the first write.
 type firstByte struct {
 	discardResponse
 	at time.Time

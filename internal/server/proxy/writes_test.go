@@ -17,8 +17,8 @@ import (
 	durable "klatch/store/memory"
 )
 
-// A client may write to any number of URLs. Each write must purge its own URL on all nodes, and no other URL.
-func TestWritesDropNoOtherPages(t *testing.T) {
+// However many URLs are written, each write purges only its own URL, on all nodes.
+func TestWritesPurgeOnlyTheirURL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		truth := durable.New(durable.Options{})
 		t.Cleanup(func() { _ = truth.Close() }) // never fails
@@ -38,7 +38,7 @@ func TestWritesDropNoOtherPages(t *testing.T) {
 			t.Cleanup(registers[i].Close)
 			nodes[i] = newSimulatedProxy(t, func(w http.ResponseWriter, _ *http.Request) {
 				set(w.Header(), "Cache-Control: max-age=3600")
-				_, _ = io.WriteString(w, fmt.Sprint(content.Load())) // fails only if the proxy is gone
+				_, _ = io.WriteString(w, fmt.Sprint(content.Load()))
 			}, func(o *Options) { o.Node, o.Purges = fmt.Sprint("n", i+1), registers[i] })
 		}
 		const pages = 20
@@ -51,10 +51,10 @@ func TestWritesDropNoOtherPages(t *testing.T) {
 		var reads uint64
 		for i := range 1000 {
 			ask(nodes[0], http.MethodPost, fmt.Sprint("http://shop.example/?", i))
-			if i%64 == 63 { // the other node gets no requests, but must read the stamps
+			if i%64 == 63 { // the idle node must still read the purge generations
 				for deadline := time.Now().Add(30 * time.Second); registers[1].Stats().Reads == reads; time.Sleep(time.Millisecond) {
 					if time.Now().After(deadline) {
-						t.Fatal("the other node does not read the stamps")
+						t.Fatal("the other node did not read the purge generations")
 					}
 				}
 				reads = registers[1].Stats().Reads
@@ -77,17 +77,16 @@ func TestWritesDropNoOtherPages(t *testing.T) {
 			}
 		}
 		if registers[0].Stats().Compactions == 0 {
-			t.Error("no stamps were compacted")
+			t.Error("Compactions = 0, want at least 1")
 		}
 	})
 }
 
-// There is a purge while a page is being fetched. If the purge does not remove this page, new requests may still wait for the
-// fetch. Otherwise, they need a new fetch.
-func TestWritesToOtherURLsLetRequestsShareAFetch(t *testing.T) {
+// After a purge during a fetch, new requests join the flight only if the purge does not cover the page.
+func TestProxyCollapsesAcrossUnrelatedPurge(t *testing.T) {
 	const page = "http://shop.example/page"
 	for _, test := range []struct {
-		purge   string // the scope that is purged
+		purge   string // scope to purge
 		fetches int64
 	}{
 		{"url:/other", 1},

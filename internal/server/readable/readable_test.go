@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestPeopleGetAPageAndProgramsGetJSON(t *testing.T) {
+func TestHandlerNegotiatesHTML(t *testing.T) {
 	api := Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/text" {
 			_, _ = io.WriteString(w, "<text>")
@@ -16,13 +16,18 @@ func TestPeopleGetAPageAndProgramsGetJSON(t *testing.T) {
 		}
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusNotFound)
-		_, _ = io.WriteString(w, `{"title":"No such <thing>","detail":"Look elsewhere.","at":"/v1/things","site":"https://a.example/?b=1"}`)
+		_, _ = io.WriteString(w,
+			`{"title":"No such <thing>","detail":"Look elsewhere.","at":"/v1/things","site":"https://a.example/?b=1"}`)
 	}))
 	for _, c := range []struct {
 		accept, path string
 		want         []string
 	}{
-		{"text/html,*/*;q=0.8", "/", []string{"<h1>No such &lt;thing&gt;</h1>", "<p>Look elsewhere.</p>", `<a href="/v1/things">`, `<a href="https://a.example/?b=1">`}},
+		{
+			"text/html,*/*;q=0.8", "/",
+			[]string{"<h1>No such &lt;thing&gt;</h1>", "<p>Look elsewhere.</p>", `<a href="/v1/things">`,
+				`<a href="https://a.example/?b=1">`},
+		},
 		{"text/html", "/text", []string{"<text>"}},
 		{"*/*", "/", []string{`{"title":"No such <thing>"`}},
 		{"", "/", []string{`{"title":"No such <thing>"`}},
@@ -37,7 +42,7 @@ func TestPeopleGetAPageAndProgramsGetJSON(t *testing.T) {
 			}
 		}
 		if c.path == "/" && w.Code != http.StatusNotFound {
-			t.Errorf("the status is %d", w.Code)
+			t.Errorf("status = %d, want 404", w.Code)
 		}
 	}
 }

@@ -16,41 +16,41 @@ import (
 	"klatch/internal/testkit"
 )
 
-// maxWait is the longest time that a test waits for one event. It is long, because the machine may be busy.
+// maxWait bounds each wait in a test. It is generous to tolerate a loaded machine.
 const maxWait = 30 * time.Second
 
-// maxLag is how long a node may still use purged responses if it did not confirm the purge.
+// maxLag is how long a node that did not confirm a purge may keep serving purged responses.
 const maxLag = cluster.MaxLag
 
-// host is the host of all requests, as if the nodes were behind one balancer.
+// host is the Host of every request, as if the nodes were behind one load balancer.
 const host = "shop.example"
 
-// Node has the addresses of a node (host:port).
+// Node holds a node's name and its addresses, as host:port.
 type Node struct{ Name, Proxy, Admin string }
 
-// Cluster has three nodes in front of one origin.
+// Cluster is three nodes in front of one origin.
 type Cluster struct {
 	Origin *Origin
-	Nodes  func() []Node // with their current addresses
-	Kill   func(i int)   // ends a node at once, like a crash
-	Start  func(i int)   // restarts a node, and waits until this node is ready and sees the others
+	Nodes  func() []Node // returns the current addresses
+	Kill   func(i int)   // simulates a crash
+	Start  func(i int)   // restarts a node and waits until it is ready and sees its peers
 }
 
-// reply is the answer that a client got.
+// reply is a response as seen by a client.
 type reply struct {
 	status int
 	header http.Header
 	body   string
 }
 
-// hit reports whether the node has answered from its cache.
+// hit reports whether r was served from the cache.
 func (r reply) hit() bool { return strings.Contains(r.header.Get("Cache-Status"), "; hit") }
 
 func (r reply) String() string {
 	return fmt.Sprintf("%d %.40q (%s)", r.status, r.body, strings.Join(r.header["Cache-Status"], ", "))
 }
 
-// client sends requests to the nodes. It has enough idle connections for all tests.
+// client sends requests to the nodes, with a connection pool large enough for all tests.
 type client struct {
 	t       *testing.T
 	cluster *Cluster
@@ -61,7 +61,9 @@ func newClient(t *testing.T, c *Cluster) *client {
 	transport := &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}
 	t.Cleanup(transport.CloseIdleConnections)
 	return &client{t: t, cluster: c, http: &http.Client{
-		Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error {
+			return http.ErrUseLastResponse
+		},
 	}}
 }
 
@@ -84,7 +86,7 @@ func (c *client) ask(ctx context.Context, node int, method, path string, fields 
 	return reply{response.StatusCode, response.Header, string(body)}, err
 }
 
-// do calls ask, and fails the test if ask returns an error.
+// do is like ask but fails the test on error.
 func (c *client) do(node int, method, path string, fields ...string) reply {
 	c.t.Helper()
 	r, err := c.ask(c.t.Context(), node, method, path, fields...)
@@ -106,7 +108,7 @@ func (c *client) everywhere(step func(node int)) {
 	}
 }
 
-// warm requests a path until every node has the response in its cache.
+// warm caches path on every node.
 func (c *client) warm(path string, fields ...string) {
 	c.t.Helper()
 	c.everywhere(func(node int) {
@@ -132,8 +134,8 @@ func (c *client) metrics(node int) string {
 	return string(text)
 }
 
-// purge sends a purge to the API of a node. It repeats the purge until all nodes have confirmed it, because the first
-// try may be too slow on a busy machine.
+// purge sends a purge to a node's API, retrying until all nodes confirm it, since an attempt may time out on a loaded
+// machine.
 func (c *client) purge(node int, what map[string]any) {
 	c.t.Helper()
 	testkit.WaitFor(c.t, maxWait, fmt.Sprintf("all nodes confirm the purge of %v", what), func() bool {
@@ -141,14 +143,15 @@ func (c *client) purge(node int, what map[string]any) {
 	})
 }
 
-// purgeOnce returns the nodes that have not confirmed the purge.
+// purgeOnce sends a purge and returns the nodes that did not confirm it.
 func (c *client) purgeOnce(node int, what map[string]any) (unconfirmed []string) {
 	c.t.Helper()
 	body, err := json.Marshal(what)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	response, err := c.http.Post("http://"+c.cluster.Nodes()[node].Admin+"/v1/purge", "application/json", strings.NewReader(string(body)))
+	response, err := c.http.Post("http://"+c.cluster.Nodes()[node].Admin+"/v1/purge", "application/json",
+		strings.NewReader(string(body)))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -160,7 +163,8 @@ func (c *client) purgeOnce(node int, what map[string]any) (unconfirmed []string)
 	return receipt.Unconfirmed
 }
 
-// crowd sends n parallel requests to each node. It returns after it has sent all of them. Call replies to wait for the answers.
+// crowd sends n concurrent requests to each node and returns once all are written. Call replies to wait for the
+// responses.
 func (c *client) crowd(n int, method, path string, fields ...string) (replies func() []reply) {
 	c.t.Helper()
 	var mu sync.Mutex
@@ -192,7 +196,7 @@ func (c *client) crowd(n int, method, path string, fields ...string) (replies fu
 	}
 }
 
-// within waits until done is closed. It fails the test after maxWait.
+// within waits for done to be closed, failing the test after maxWait.
 func (c *client) within(what string, done <-chan struct{}) {
 	c.t.Helper()
 	select {

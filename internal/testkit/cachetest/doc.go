@@ -1,3 +1,3 @@
-// Package cachetest tests the caching proxies of a cluster. The nodes may be goroutines or processes. The tests decide what the
-// origin answers and when, so that no result depends on the speed of the machine.
+// Package cachetest is a test suite for a cluster's caching proxies, whether in-process or separate processes. The
+// tests control what the origin returns and when, so results do not depend on machine speed.
 package cachetest

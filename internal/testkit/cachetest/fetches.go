@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// crowdSize is the number of parallel requests to each node.
+// crowdSize is the number of concurrent requests per node.
 const crowdSize = 20
 
-// coldStampede (C1): many clients request a response that no node has. One fetch answers all of them, even if the
-// client whose request started the fetch disconnects.
+// coldStampede (C1) checks that concurrent requests for an uncached response share one fetch, even if the initiating
+// client disconnects.
 func coldStampede(t *testing.T, cluster *Cluster) {
 	c := newClient(t, cluster)
 	const path = "/c1"
@@ -30,7 +30,7 @@ func coldStampede(t *testing.T, cluster *Cluster) {
 	go func() {
 		defer close(left)
 		if r, err := c.ask(impatient, 0, http.MethodGet, path); err == nil {
-			t.Errorf("the impatient client was answered: %v", r)
+			t.Errorf("canceled request got %v, want an error", r)
 		}
 	}()
 	c.within("the origin got the request", arrived)
@@ -40,19 +40,18 @@ func coldStampede(t *testing.T, cluster *Cluster) {
 	close(release)
 	for _, r := range replies() {
 		if r.status != http.StatusOK || r.body != "same" {
-			t.Errorf("got %v", r)
+			t.Errorf("got %v, want 200 same", r)
 		}
 	}
 	if n := cluster.Origin.Fetches(path); n > len(cluster.Nodes()) {
-		t.Errorf("the origin was asked %d times, want once, or once for each node", n)
+		t.Errorf("origin fetches = %d, want at most one per node", n)
 	} else {
 		t.Logf("%d requests, %d to the origin", 3*crowdSize+1, n)
 	}
 }
 
-// uncacheableStampede (C2): many clients request a page that is different for each client. No client may get the page of
-// another client. In the first round, a request may wait for one other request. In the second round, no request waits for
-// another.
+// uncacheableStampede (C2) checks that concurrent requests for a personalized page never get each other's responses. In
+// the first round a request may wait for one other; in the second, none may wait.
 func uncacheableStampede(t *testing.T, cluster *Cluster) {
 	for _, control := range []string{"private, no-store", "no-cache", "max-age=0"} {
 		t.Run(control, func(t *testing.T) { unsharedStampede(t, cluster, control) })
@@ -66,11 +65,11 @@ func unsharedStampede(t *testing.T, cluster *Cluster, control string) {
 	for round, freeFirst := range []bool{true, false} {
 		var mu sync.Mutex
 		seen, n := map[string]bool{}, 0
-		together := make(chan struct{}) // closed when all requests are at the origin
+		together := make(chan struct{}) // closed once all requests have reached the origin
 		cluster.Origin.On(path, func(w http.ResponseWriter, r *http.Request) {
 			mu.Lock()
 			node := strings.Join(r.Header["Via"], "")
-			waits := seen[node] || !freeFirst // in the first round, the first request of each node is answered at once
+			waits := seen[node] || !freeFirst // in round one, each node's first request is not held
 			seen[node] = true
 			if n++; n == all {
 				close(together)
@@ -97,8 +96,8 @@ func unsharedStampede(t *testing.T, cluster *Cluster, control string) {
 	}
 }
 
-// writeDuringFill (C3): while a node fetches a page, the page changes and is purged. After the purge, each new request must get
-// the new page.
+// writeDuringFill (C3) checks that when a page is changed and purged during a fetch, all later requests get the new
+// page.
 func writeDuringFill(t *testing.T, cluster *Cluster) {
 	for purger := range 2 {
 		c := newClient(t, cluster)
@@ -128,7 +127,7 @@ func writeDuringFill(t *testing.T, cluster *Cluster) {
 		check := func(when string) {
 			c.everywhere(func(node int) {
 				if r := c.get(node, path); r.body != "new" {
-					t.Errorf("purged by node %d, %s: node %d answers %v", purger, when, node, r)
+					t.Errorf("purged by node %d, %s: node %d returned %v", purger, when, node, r)
 				}
 			})
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Origin is the server behind the proxies. For each path, a test can set a handler, called script.
+// Origin is the server behind the proxies. Tests script it with a handler per path.
 type Origin struct {
 	URL string
 
@@ -43,7 +43,7 @@ func (o *Origin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	script(w, r)
 }
 
-// On sets the script for a path. If the path ends with a slash, the script also answers all paths below it.
+// On sets the handler for path. A trailing slash matches the whole subtree.
 func (o *Origin) On(path string, script http.HandlerFunc) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -62,7 +62,7 @@ func text(body string, fields ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		set(w.Header(), fields)
 		if r.Method != http.MethodHead {
-			_, _ = w.Write([]byte(body)) // fails only if the node is gone
+			_, _ = w.Write([]byte(body))
 		}
 	}
 }

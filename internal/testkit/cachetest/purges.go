@@ -12,8 +12,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// tagPurge (C4): all nodes have many paths in their caches. A purge of a tag removes the paths with this tag from all
-// nodes. It removes no other paths.
+// tagPurge (C4) checks that purging a tag removes exactly the tagged paths from every node.
 func tagPurge(t *testing.T, cluster *Cluster) {
 	const paths = 1000
 	c := newClient(t, cluster)
@@ -25,7 +24,7 @@ func tagPurge(t *testing.T, cluster *Cluster) {
 		if _, err := fmt.Sscanf(r.URL.Path, "/c4/%d", &i); err != nil {
 			t.Error(err)
 		}
-		// Some responses have Surrogate-Key, some Cache-Tag.
+		// Use a mix of Surrogate-Key and Cache-Tag.
 		field := "Surrogate-Key: " + strings.Join(tags(i), " ")
 		if i%3 == 0 {
 			field = "Cache-Tag: " + strings.Join(tags(i), ", ")
@@ -45,12 +44,12 @@ func tagPurge(t *testing.T, cluster *Cluster) {
 		})
 	}
 	if wrong > 0 {
-		t.Errorf("%d of %d answers came from the cache although their tag was purged, or from the origin although it was not", wrong, 3*paths)
+		t.Errorf("%d of %d responses were purged hits or unpurged misses, want 0", wrong, 3*paths)
 	}
 	logDelays(c)
 }
 
-// logDelays logs how long it takes until all nodes have confirmed a purge.
+// logDelays logs the latency until all nodes confirm a purge.
 func logDelays(c *client) {
 	const purges = 200
 	delays := make([]time.Duration, purges)
@@ -60,14 +59,18 @@ func logDelays(c *client) {
 		delays[i] = time.Since(began)
 	}
 	slices.Sort(delays)
-	c.t.Logf("%d purges, until all nodes have confirmed: median %v, 99th percentile %v", purges, delays[purges/2], delays[purges*99/100])
+	c.t.Logf("%d purges, until all nodes have confirmed: median %v, 99th percentile %v",
+		purges, delays[purges/2], delays[purges*99/100])
 }
 
-// prefixPurge: the purge removes a path and everything below it, and nothing else.
+// prefixPurge checks that a prefix purge removes exactly the path and its subtree.
 func prefixPurge(t *testing.T, cluster *Cluster) {
 	c := newClient(t, cluster)
 	cluster.Origin.On("/p/", text("x", "Cache-Control: max-age=60"))
-	purged := map[string]bool{"/p/a/b": true, "/p/a/b?q=1": true, "/p/a/b/": true, "/p/a/%62/c": true, "/p/a/bc": false, "/p/a": false, "/p/b": false}
+	purged := map[string]bool{
+		"/p/a/b": true, "/p/a/b?q=1": true, "/p/a/b/": true, "/p/a/%62/c": true, "/p/a/bc": false, "/p/a": false,
+		"/p/b": false,
+	}
 	for path := range purged {
 		c.warm(path)
 	}
@@ -75,13 +78,13 @@ func prefixPurge(t *testing.T, cluster *Cluster) {
 	for path, dead := range purged {
 		c.everywhere(func(node int) {
 			if r := c.get(node, path); r.hit() == dead {
-				t.Errorf("%s after the purge of /p/a/b: node %d answers %v", path, node, r)
+				t.Errorf("%s after the purge of /p/a/b: node %d returned %v", path, node, r)
 			}
 		})
 	}
 }
 
-// softPurge: after a soft purge, each node uses the stale response once more, and fetches a new one in the background.
+// softPurge checks that after a soft purge each node serves stale once and refreshes in the background.
 func softPurge(t *testing.T, cluster *Cluster) {
 	c := newClient(t, cluster)
 	const path = "/soft"
@@ -91,14 +94,16 @@ func softPurge(t *testing.T, cluster *Cluster) {
 	c.purge(0, map[string]any{"tags": []string{"soft"}, "soft": true})
 	c.everywhere(func(node int) {
 		if r := c.get(node, path); r.body != "old" || !r.hit() {
-			t.Errorf("right after the purge: node %d answers %v", node, r)
+			t.Errorf("right after the purge: node %d returned %v", node, r)
 		}
-		testkit.WaitFor(c.t, maxWait, "the new response arrived", func() bool { return c.get(node, path).body == "new" })
+		testkit.WaitFor(c.t, maxWait, "the new response arrived", func() bool {
+			return c.get(node, path).body == "new"
+		})
 	})
 }
 
-// writes (C5): a client writes to a URL through any node. If the write succeeds, all nodes remove this URL from their caches,
-// and also the URLs that the answer names. The client gets the answer only after that. A failed write removes nothing.
+// writes (C5) checks that a successful write through any node invalidates its URL, Location and Content-Location on all
+// nodes before it is acknowledged. A failed write invalidates nothing.
 func writes(t *testing.T, cluster *Cluster) {
 	c := newClient(t, cluster)
 	var content atomic.Int64
@@ -120,7 +125,9 @@ func writes(t *testing.T, cluster *Cluster) {
 			}
 		})
 	}
-	for i, method := range []string{http.MethodPost, http.MethodPut, http.MethodDelete, http.MethodPatch, "FROBNICATE"} {
+	for i, method := range []string{
+		http.MethodPost, http.MethodPut, http.MethodDelete, http.MethodPatch, "FROBNICATE",
+	} {
 		for _, w := range []struct {
 			field string
 			dead  []string
@@ -141,7 +148,8 @@ func writes(t *testing.T, cluster *Cluster) {
 				c.everywhere(func(node int) {
 					r := c.get(node, path)
 					if current := r.body == fmt.Sprint(content.Load()); r.hit() == dead || dead && !current {
-						t.Errorf("%s with %s on node %d: of %s node %d answers %v", method, w.field, i%3, path, node, r)
+						t.Errorf("%s with %s on node %d: GET %s on node %d returned %v",
+							method, w.field, i%3, path, node, r)
 					}
 				})
 			}
@@ -149,8 +157,8 @@ func writes(t *testing.T, cluster *Cluster) {
 	}
 }
 
-// variants (C6): the cache stores each variant separately. Two spellings of a field with the same meaning select the same
-// variant. A purge of the URL removes all variants.
+// variants (C6) checks that variants are cached separately, that equivalent field values select the same variant, and
+// that purging the URL removes them all.
 func variants(t *testing.T, cluster *Cluster) {
 	c := newClient(t, cluster)
 	const path = "/c6"
@@ -169,9 +177,11 @@ func variants(t *testing.T, cluster *Cluster) {
 	}
 	for _, fields := range all {
 		c.everywhere(func(node int) {
-			want := strings.TrimPrefix(fields[0], "Accept-Encoding: ") + " " + strings.TrimPrefix(fields[1], "Accept-Language: ")
-			if r := c.get(node, path, strings.ToUpper(fields[1]), strings.ToLower(fields[0])); !r.hit() || r.body != want {
-				t.Errorf("%v, spelled differently: node %d answers %v", fields, node, r)
+			want := strings.TrimPrefix(fields[0], "Accept-Encoding: ") + " " +
+				strings.TrimPrefix(fields[1], "Accept-Language: ")
+			r := c.get(node, path, strings.ToUpper(fields[1]), strings.ToLower(fields[0]))
+			if !r.hit() || r.body != want {
+				t.Errorf("%v, spelled differently: node %d returned %v", fields, node, r)
 			}
 		})
 	}
@@ -180,10 +190,10 @@ func variants(t *testing.T, cluster *Cluster) {
 		c.everywhere(func(node int) {
 			before := cluster.Origin.Fetches(path)
 			if r := c.get(node, path, fields...); r.hit() {
-				t.Errorf("%v after the purge: node %d answers %v", fields, node, r)
+				t.Errorf("%v after the purge: node %d returned %v", fields, node, r)
 			}
 			if after := cluster.Origin.Fetches(path); node == 0 && after == before {
-				t.Errorf("%v after the purge: the origin was not asked", fields)
+				t.Errorf("%v after the purge: the origin was not contacted", fields)
 			}
 		})
 	}

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// ranges (C9): a node answers requests for ranges from the stored body. It never stores a range as the whole body.
+// ranges (C9) checks that range requests are served from the stored body, and that a partial response is never stored
+// as a full one.
 func ranges(t *testing.T, cluster *Cluster) {
 	c := newClient(t, cluster)
 	const path, whole = "/c9", "0123456789"
@@ -32,10 +33,12 @@ func ranges(t *testing.T, cluster *Cluster) {
 	} {
 		got := c.get(1, path, r.fields...)
 		if got.status != r.status || got.body != r.body || got.header.Get("Content-Range") != r.span {
-			t.Errorf("%v: got %v, Content-Range %q; want %d %q, %q", r.fields, got, got.header.Get("Content-Range"), r.status, r.body, r.span)
+			t.Errorf("%v: got %v, Content-Range %q; want %d %q, %q",
+				r.fields, got, got.header.Get("Content-Range"), r.status, r.body, r.span)
 		}
 	}
-	if r := c.get(1, path, "Range: bytes=0-1,8-9"); r.status != 206 || !strings.HasPrefix(r.header.Get("Content-Type"), "multipart/byteranges") ||
+	if r := c.get(1, path, "Range: bytes=0-1,8-9"); r.status != 206 ||
+		!strings.HasPrefix(r.header.Get("Content-Type"), "multipart/byteranges") ||
 		!strings.Contains(r.body, "\r\n\r\n01\r\n") || !strings.Contains(r.body, "\r\n\r\n89\r\n") {
 		t.Errorf("two ranges: got %v, %q", r, r.body)
 	}
@@ -51,7 +54,7 @@ func ranges(t *testing.T, cluster *Cluster) {
 		}
 		set(w.Header(), []string{"Cache-Control: max-age=600", "Content-Range: bytes 0-2/10"})
 		w.WriteHeader(http.StatusPartialContent)
-		_, _ = fmt.Fprint(w, whole[:3]) // fails only if the node is gone
+		_, _ = fmt.Fprint(w, whole[:3])
 	})
 	for _, fields := range [][]string{{"Range: bytes=0-2"}, nil, {"Range: bytes=0-2"}} {
 		want := reply{status: 200, body: whole}

@@ -8,11 +8,10 @@ import (
 	"klatch/internal/testkit"
 )
 
-// restart (C10): a response is purged while a node is down. After its restart, the node answers from its disk, but does not use
-// the purged response.
+// restart (C10) checks that a restarted node serves from its disk, except for a response purged while it was down.
 func restart(t *testing.T, cluster *Cluster) {
 	c := newClient(t, cluster)
-	large := strings.Repeat("0123456789abcdef", 200<<10) // 3.2 MB: too large for nodes to send to each other
+	large := strings.Repeat("0123456789abcdef", 200<<10) // 3.2 MB: too large to share between peers
 	cluster.Origin.On("/c10/", func(w http.ResponseWriter, r *http.Request) {
 		body := r.URL.Path
 		if r.URL.Path == "/c10/large" {

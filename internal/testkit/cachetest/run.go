@@ -2,8 +2,7 @@ package cachetest
 
 import "testing"
 
-// Run runs all tests on one cluster. Comments such as (C1) at the test functions refer to the
-// names in this list.
+// Run runs the suite against cluster. Labels such as (C1) in the doc comments refer to the subtest names below.
 func Run(t *testing.T, cluster *Cluster) {
 	for _, situation := range []struct {
 		name string

@@ -6,15 +6,15 @@ import (
 	"testing"
 )
 
-// twoUsers (C7): a response for one user must not reach another user or an anonymous client, unless the origin allows to share
-// the response. The test sends the requests one after the other, and then in parallel.
+// twoUsers (C7) checks that one user's response never reaches another user or an anonymous client unless the origin
+// allows sharing. It sends the requests sequentially and then concurrently.
 func twoUsers(t *testing.T, cluster *Cluster) {
 	c := newClient(t, cluster)
 	for i, kind := range []struct {
-		credentials string // the name of the field that has the credentials
+		credentials string // header field that carries the credentials
 		control     string
 		setsCookie  bool
-		shared      bool // whether RFC 9111 allows to share the response
+		shared      bool // RFC 9111 permits sharing the response
 	}{
 		{credentials: "Authorization", control: "max-age=60"},
 		{credentials: "Authorization", control: "max-age=60, public", shared: true},
@@ -36,11 +36,12 @@ func twoUsers(t *testing.T, cluster *Cluster) {
 		{credentials: "Cookie", control: "max-age=60, private"},
 		{credentials: "Cookie", control: "no-cache"},
 	} {
-		t.Run(fmt.Sprintf("%s, %s, sets cookie %v", kind.credentials, kind.control, kind.setsCookie), func(t *testing.T) {
+		name := fmt.Sprintf("%s, %s, sets cookie %v", kind.credentials, kind.control, kind.setsCookie)
+		t.Run(name, func(t *testing.T) {
 			c := *c
 			c.t = t
 			answer := func(w http.ResponseWriter, r *http.Request) {
-				// Like many origins, this one has the same Last-Modified for all users.
+				// Like many origins, send the same Last-Modified to every user.
 				fields := []string{"Last-Modified: Thu, 01 Jan 2026 00:00:00 GMT"}
 				if kind.control != "" {
 					fields = append(fields, "Cache-Control: "+kind.control)
@@ -66,7 +67,9 @@ func twoUsers(t *testing.T, cluster *Cluster) {
 			path := fmt.Sprint("/c7/", i)
 			cluster.Origin.On(path, answer)
 			for _, user := range []string{"ann", "bob", "ann", "bob"} {
-				c.everywhere(func(node int) { check("sequential", user, c.get(node, path, kind.credentials+": "+user)) })
+				c.everywhere(func(node int) {
+					check("sequential", user, c.get(node, path, kind.credentials+": "+user))
+				})
 				c.everywhere(func(node int) { check("sequential", "", c.get(node, path)) })
 			}
 
@@ -85,7 +88,7 @@ func twoUsers(t *testing.T, cluster *Cluster) {
 				}
 				first <- r
 			}()
-			c.within("the origin is asked", arrived)
+			c.within("the origin got the request", arrived)
 			others := c.crowd(3, http.MethodGet, path, kind.credentials+": bob")
 			visitors := c.crowd(3, http.MethodGet, path)
 			close(release)

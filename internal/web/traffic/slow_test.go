@@ -11,7 +11,7 @@ import (
 	"klatch/internal/telemetry/tracing"
 )
 
-func TestSlowAndFailedRequestsAreKeptWithTheirOwnWaits(t *testing.T) {
+func TestMeterRecordsSlowAndFailedRequests(t *testing.T) {
 	for _, version := range []int{1, 2} {
 		synctest.Test(t, func(t *testing.T) {
 			m, connection := New(), Connection(t.Context(), nil)
@@ -34,7 +34,10 @@ func TestSlowAndFailedRequestsAreKeptWithTheirOwnWaits(t *testing.T) {
 				time.Sleep(time.Second)
 				background.End()
 			})
-			want := SlowRequest{Answered: time.Now(), Space: "shop~1", Line: "GET example.com/slow", Status: 200, Took: time.Second, Lock: time.Second}
+			want := SlowRequest{
+				Answered: time.Now(), Space: "shop~1", Line: "GET example.com/slow", Status: 200, Took: time.Second,
+				Lock: time.Second,
+			}
 			if got := m.Slow(); len(got) != 1 || got[0] != want {
 				t.Errorf("HTTP/%d: got %+v, want %+v", version, got, want)
 			}

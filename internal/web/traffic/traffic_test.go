@@ -15,7 +15,7 @@ import (
 	"klatch/internal/server/pace"
 )
 
-// serve starts a server whose requests are measured, as on the listener http.
+// serve starts a server instrumented as the "http" listener.
 func serve(t *testing.T, m *Meter, handler http.HandlerFunc) *httptest.Server {
 	server := httptest.NewUnstartedServer(m.Handler("http", handler))
 	server.Config.ConnContext = Connection
@@ -25,7 +25,7 @@ func serve(t *testing.T, m *Meter, handler http.HandlerFunc) *httptest.Server {
 	return server
 }
 
-func TestAnswersAreCountedForTheirTenant(t *testing.T) {
+func TestMeterCountsPerTenant(t *testing.T) {
 	m := New()
 	shop := m.Tenant("shop~1", "shop")
 	server := serve(t, m, func(w http.ResponseWriter, r *http.Request) {
@@ -38,7 +38,8 @@ func TestAnswersAreCountedForTheirTenant(t *testing.T) {
 		}
 		w.WriteHeader(http.StatusEarlyHints)
 		w.WriteHeader(http.StatusNotFound)
-		_, _ = io.Copy(w, io.LimitReader(strings.NewReader("not here, and more"), 8)) // fails only if the client has gone
+		_, _ = io.Copy(w,
+			io.LimitReader(strings.NewReader("not here, and more"), 8)) // fails only if the client has gone
 	})
 	for _, path := range []string{"/healthz", "/a", "/b", "/panic"} {
 		response, err := server.Client().Post(server.URL+path, "text/plain", strings.NewReader("abc"))
@@ -56,25 +57,28 @@ func TestAnswersAreCountedForTheirTenant(t *testing.T) {
 		counted[c.Tenant] = c
 	}
 	if c := counted[Nobody]; c.Classes != [6]uint64{2: 1} || c.Latency.Count != 1 || c.Listener != "http" {
-		t.Errorf("without a tenant: %+v", c)
+		t.Errorf("counts without a tenant = %+v, want one 2xx on http", c)
 	}
-	if c := counted["shop"]; c.Classes != [6]uint64{4: 2, 5: 1} || c.Sent != 16 || c.Received != 9 || c.Latency.Count != 3 {
-		t.Errorf("for the tenant: %+v", c)
+	c := counted["shop"]
+	if c.Classes != [6]uint64{4: 2, 5: 1} || c.Sent != 16 || c.Received != 9 || c.Latency.Count != 3 {
+		t.Errorf("tenant counts = %+v, want two 4xx, one 5xx, 16 bytes sent and 9 received", c)
 	}
 }
 
-func TestOnlySomeTenantsHaveCountsOfTheirOwn(t *testing.T) {
+func TestMeterBoundsTenantCardinality(t *testing.T) {
 	m := New()
 	for i := range 10_000 {
 		t := m.Tenant(fmt.Sprint("t~", i), fmt.Sprint("t", i))
 		t.Limited.Add(1)
 	}
-	if tenants := m.Tenants(); len(tenants) != maxNamed+2 || tenants[maxNamed].Name != Others || tenants[maxNamed].Limited.Load() != 10_000-maxNamed {
-		t.Errorf("%d tenants have counts", len(tenants))
+	tenants := m.Tenants()
+	if len(tenants) != maxNamed+2 || tenants[maxNamed].Name != Others ||
+		tenants[maxNamed].Limited.Load() != 10_000-maxNamed {
+		t.Errorf("len(Tenants()) = %d, want %d with the overflow counted in Others", len(tenants), maxNamed+2)
 	}
 	m.Forget("t~0")
 	if m.Tenant("new~1", "new").Name != "new" {
-		t.Error("the place of a removed tenant is not given on")
+		t.Error("Forget did not free the tenant's slot")
 	}
 }
 
@@ -104,7 +108,7 @@ func BenchmarkRequest(b *testing.B) {
 	}
 }
 
-func TestTheAccessLogNamesTheClientBehindTrustedProxies(t *testing.T) {
+func TestAccessLogResolvesClientBehindProxies(t *testing.T) {
 	for format, want := range map[string]string{
 		"combined": `192.0.2.7 - - [TIME] "GET /a?b=\"c HTTP/1.1" 404 5 "-" "tool \"1\""`,
 		"json": `"client":"192.0.2.7","method":"GET","host":"HOST","uri":"/a?b=\"c","status":404,"bytes":5,"seconds":TIME,"listener":"http","tenant":"none",` +
@@ -112,7 +116,8 @@ func TestTheAccessLogNamesTheClientBehindTrustedProxies(t *testing.T) {
 	} {
 		var out strings.Builder
 		m := New()
-		m.LogTo(AccessLog{Out: &out, JSON: format == "json", Trusted: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
+		m.LogTo(AccessLog{Out: &out, JSON: format == "json",
+			Trusted: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
 		server := serve(t, m, func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusNotFound)
 			fmt.Fprint(w, "where")
@@ -124,7 +129,8 @@ func TestTheAccessLogNamesTheClientBehindTrustedProxies(t *testing.T) {
 			}
 			request.URL.Opaque = path
 			request.Header = http.Header{
-				"User-Agent": {`tool "1"`}, "X-Request-Id": {"r1"}, "X-Forwarded-For": {"10.9.9.9", "192.0.2.7, 127.0.0.9"},
+				"User-Agent": {
+					`tool "1"`}, "X-Request-Id": {"r1"}, "X-Forwarded-For": {"10.9.9.9", "192.0.2.7, 127.0.0.9"},
 				"Traceparent": {"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
 			}
 			response, err := server.Client().Do(request)
@@ -143,13 +149,13 @@ func TestTheAccessLogNamesTheClientBehindTrustedProxies(t *testing.T) {
 	}
 }
 
-// The connection holds back the beginning of a large answer. It must not do so if nothing follows.
-func TestAFlushSendsAllThatWasWritten(t *testing.T) {
+// Write coalescing holds back the start of a large response, but must not withhold it if nothing follows.
+func TestFlushSendsHeldBytes(t *testing.T) {
 	for _, size := range []int{1, 2049, 3900, 4096, 4097, 8192, 9000, 200_000} {
 		for _, method := range []string{http.MethodGet, http.MethodHead} {
 			want := strings.Repeat("1234567", size)[:size]
 			server := serve(t, New(), func(w http.ResponseWriter, r *http.Request) {
-				_, _ = w.Write([]byte(want)) // the client notices an error
+				_, _ = w.Write([]byte(want)) // a failure surfaces on the client side
 				w.(http.Flusher).Flush()
 				<-r.Context().Done()
 			})

@@ -10,14 +10,14 @@ import (
 	"sync"
 )
 
-// database is a fake CouchDB database. Its feed has lines that were recorded from pouchdb-server 4.
+// database is a fake CouchDB that serves feed lines recorded from pouchdb-server 4.
 type database struct {
-	mu    sync.Mutex // guards all below
-	lines []string   // the feed; the nth line has the sequence n
+	mu    sync.Mutex // guards the fields below
+	lines []string   // line n has sequence n
 	wake  chan struct{}
 	down  bool
-	born  int      // when the database was created; 0 if it does not say
-	since []string // the position at which each feed was opened
+	born  int      // creation time; 0 if not reported
+	since []string // starting position of each feed request
 }
 
 func newDatabase(lines ...string) *database {
@@ -36,8 +36,7 @@ func (d *database) change(id string) {
 	})
 }
 
-// set calls do, which changes the database. Then it wakes the open feed, which sends the new lines. If the database is down now,
-// the feed ends.
+// set runs do under the lock, then wakes the open feed to send new lines, or to end if the database is down.
 func (d *database) set(do func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -52,7 +51,7 @@ func (d *database) opened() []string {
 	return append([]string(nil), d.since...)
 }
 
-// RoundTrip implements http.RoundTripper. It uses no network, so that tests can run in virtual time.
+// RoundTrip implements http.RoundTripper in memory, so that tests can use virtual time.
 func (d *database) RoundTrip(r *http.Request) (*http.Response, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -72,7 +71,8 @@ func (d *database) RoundTrip(r *http.Request) (*http.Response, error) {
 		go d.feed(r.Context(), at, writer)
 		answer.Body = reader
 	default:
-		answer.Body = io.NopCloser(strings.NewReader(fmt.Sprintf(`{"db_name":"shop","update_seq":%d,"instance_start_time":"%d"}`, len(d.lines), d.born)))
+		info := fmt.Sprintf(`{"db_name":"shop","update_seq":%d,"instance_start_time":"%d"}`, len(d.lines), d.born)
+		answer.Body = io.NopCloser(strings.NewReader(info))
 	}
 	return answer, nil
 }

@@ -79,7 +79,8 @@ type about struct {
 // replaces reports whether the database has been recreated since known was fetched.
 func (a about) replaces(known about) bool {
 	tells := func(created sequence) bool { return created != "" && created != "0" }
-	return tells(a.Created) && tells(known.Created) && a.Created != known.Created || a.Sequence.behind(string(known.Sequence))
+	return tells(a.Created) && tells(known.Created) && a.Created != known.Created ||
+		a.Sequence.behind(string(known.Sequence))
 }
 
 // feed reads the changes of one database.
@@ -99,7 +100,8 @@ func (f *feed) describe(ctx context.Context) (about, error) {
 	}
 	defer response.Body.Close()
 	var now about
-	if err := json.NewDecoder(io.LimitReader(response.Body, maxInfoBytes)).Decode(&now); err != nil || now.Sequence == "" {
+	err = json.NewDecoder(io.LimitReader(response.Body, maxInfoBytes)).Decode(&now)
+	if err != nil || now.Sequence == "" {
 		return about{}, fmt.Errorf("%s is not a CouchDB database: %w",
 			f.database.Redacted(), errors.Join(err, errNoSequence))
 	}

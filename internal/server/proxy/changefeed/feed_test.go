@@ -8,14 +8,17 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestRowsOfTheFeed(t *testing.T) {
+func TestParseRow(t *testing.T) {
 	for name, c := range map[string]struct {
 		line string
 		want row
 		fail bool
 	}{
-		"PouchDB":           {recorded[2], row{Sequence: "3", ID: "ann:cart", Deleted: true}, false},
-		"CouchDB 3":         {`{"seq":"3-g1AAAACLeJz","id":"x","changes":[{"rev":"1-a"}]}`, row{Sequence: "3-g1AAAACLeJz", ID: "x"}, false},
+		"PouchDB": {recorded[2], row{Sequence: "3", ID: "ann:cart", Deleted: true}, false},
+		"CouchDB 3": {
+			`{"seq":"3-g1AAAACLeJz","id":"x","changes":[{"rev":"1-a"}]}`, row{Sequence: "3-g1AAAACLeJz", ID: "x"},
+			false,
+		},
 		"the end":           {`{"last_seq":"7-abc","pending":0}`, row{Last: "7-abc"}, false},
 		"an error":          {`{"error":"not_found","reason":"missing"}`, row{}, true},
 		"half of a line":    {recorded[0][:30], row{}, true},
@@ -23,16 +26,18 @@ func TestRowsOfTheFeed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got, err := parseRow([]byte(c.line)); got != c.want || (err != nil) != c.fail {
-				t.Errorf("got %+v, %v", got, err)
+				t.Errorf("parseRow = %+v, %v, want %+v (error: %t)", got, err, c.want, c.fail)
 			}
 		})
 	}
 }
 
-func TestLinesWithoutAPlaceAreRefused(t *testing.T) {
-	for _, line := range []string{`{"id":"a"}`, `{"seq":null,"id":"a"}`, `{"seq":1}`, `{"seq":1,"id":7}`, `null`, `<html>`} {
+func TestParseRowRejectsIncompleteLines(t *testing.T) {
+	for _, line := range []string{
+		`{"id":"a"}`, `{"seq":null,"id":"a"}`, `{"seq":1}`, `{"seq":1,"id":7}`, `null`, `<html>`,
+	} {
 		if r, err := parseRow([]byte(line)); err == nil {
-			t.Errorf("%s is %+v", line, r)
+			t.Errorf("parseRow(%s) = %+v, want an error", line, r)
 		}
 	}
 }
@@ -43,12 +48,12 @@ func FuzzParseRow(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, line []byte) {
 		if r, err := parseRow(line); err == nil && r.Last == "" && (r.ID == "" || r.Sequence == "") {
-			t.Errorf("%+v", r)
+			t.Errorf("parseRow accepted incomplete row %+v", r)
 		}
 	})
 }
 
-func TestAPositionBehindTheKnownOneShowsANewDatabase(t *testing.T) {
+func TestSequenceBehind(t *testing.T) {
 	for _, c := range []struct {
 		is     sequence
 		known  string

@@ -20,12 +20,12 @@ import (
 	"klatch/store/memory"
 )
 
-// witness records the purges and the events of a node, in order.
+// witness records a node's purges and events in order.
 type witness struct {
-	mu       sync.Mutex // guards all below
-	told     []string   // the purges and the events, as text
+	mu       sync.Mutex // guards the fields below
+	calls    []string   // purges and events, formatted
 	versions []proto.Version
-	refuse   error // the error that a purge returns
+	refuse   error // returned by purge if set
 }
 
 func (w *witness) purge(_ context.Context, urls []string) error {
@@ -34,7 +34,7 @@ func (w *witness) purge(_ context.Context, urls []string) error {
 	if w.refuse != nil {
 		return w.refuse
 	}
-	w.told = append(w.told, "purge "+strings.Join(urls, " "))
+	w.calls = append(w.calls, "purge "+strings.Join(urls, " "))
 	return nil
 }
 
@@ -44,7 +44,7 @@ func (w *witness) Confirm(_ context.Context, items ...proto.Notification) []stri
 	defer w.mu.Unlock()
 	for _, item := range items {
 		e := item.(proto.Event)
-		w.told = append(w.told, fmt.Sprintf("%s %s %s", e.Cause, strings.Join(e.URLs, " "), e.User))
+		w.calls = append(w.calls, fmt.Sprintf("%s %s %s", e.Cause, strings.Join(e.URLs, " "), e.User))
 		w.versions = append(w.versions, e.Version)
 	}
 	return nil
@@ -53,17 +53,17 @@ func (w *witness) Confirm(_ context.Context, items ...proto.Notification) []stri
 func (w *witness) take() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	told := w.told
-	w.told = nil
-	return told
+	calls := w.calls
+	w.calls = nil
+	return calls
 }
 
-// stage has one database and one store for all nodes of a test.
+// stage holds the database and store shared by a test's nodes.
 type stage struct {
 	t        *testing.T
 	database *database
 	store    store.Store
-	gone     sync.Map // the boots of nodes that have certainly stopped
+	gone     sync.Map // incarnations known to have stopped
 }
 
 func newStage(t *testing.T, d *database) *stage {
@@ -80,10 +80,13 @@ func (s *stage) start(incarnation uint64, with store.Store) (*Watcher, *witness)
 	}
 	seen := &witness{}
 	w, err := Start(Options{
-		Database: &url.URL{Scheme: "http", Host: "couch", Path: "/shop", User: url.UserPassword("a", fmt.Sprint(incarnation))}, Mapping: mapping,
-		Store: with, Tenant: "default", Self: proto.Sender{Node: fmt.Sprintf("n%d", incarnation), Incarnation: incarnation},
+		Database: &url.URL{Scheme: "http", Host: "couch", Path: "/shop",
+			User: url.UserPassword("a", fmt.Sprint(incarnation))}, Mapping: mapping,
+		Store: with, Tenant: "default",
+		Self:  proto.Sender{Node: fmt.Sprintf("n%d", incarnation), Incarnation: incarnation},
 		Gone:  func(o proto.Sender) bool { _, gone := s.gone.Load(o.Incarnation); return gone },
-		Purge: seen.purge, Publisher: seen, Clock: proto.NewClock(time.Now), Stats: &Stats{}, Client: &http.Client{Transport: s.database},
+		Purge: seen.purge, Publisher: seen, Clock: proto.NewClock(time.Now), Stats: &Stats{},
+		Client: &http.Client{Transport: s.database},
 	})
 	if err != nil {
 		s.t.Fatal(err)
@@ -99,29 +102,30 @@ func expect(t *testing.T, seen *witness, want ...string) {
 	}
 }
 
-func TestChangesArePurgedBeforeTheyAreTold(t *testing.T) {
+func TestWatcherPurgesBeforePublishing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, newDatabase())
 		w, seen := s.start(1, s.store)
 		defer w.Close()
-		expect(t, seen, "purge ") // the earlier changes are unknown, so everything is purged
+		expect(t, seen, "purge ") // earlier changes are unknown, so everything is purged
 		s.database.set(func() { s.database.lines = append(s.database.lines, recorded[0]) })
 		expect(t, seen, "purge /shop/ann:cart", "changed /shop/ann:cart ann")
 		s.database.set(func() { s.database.lines = append(s.database.lines, recorded[1:]...) })
 		synctest.Wait()
-		told := seen.take()
-		if got := slices.DeleteFunc(told, func(s string) bool { return strings.HasPrefix(s, "purge") }); !slices.Equal(got, []string{
+		calls := seen.take()
+		got := slices.DeleteFunc(calls, func(s string) bool { return strings.HasPrefix(s, "purge") })
+		if !slices.Equal(got, []string{
 			"changed /shop/b%2Fc b/c", "destroyed /shop/ann:cart ann",
 		}) {
-			t.Errorf("%q", got)
+			t.Errorf("events = %q, want b/c changed, then ann:cart destroyed", got)
 		}
 		if !slices.IsSorted(seen.versions) {
-			t.Errorf("versions %v", seen.versions)
+			t.Errorf("versions = %v, want them sorted", seen.versions)
 		}
 	})
 }
 
-func TestOneNodeAtATimeWatches(t *testing.T) {
+func TestWatcherHasSingleHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, newDatabase(recorded...))
 		first, seen := s.start(1, s.store)
@@ -139,10 +143,10 @@ func TestOneNodeAtATimeWatches(t *testing.T) {
 	})
 }
 
-func TestAnotherNodeTakesOverWithoutMissingAChange(t *testing.T) {
+func TestWatcherFailoverLosesNoChange(t *testing.T) {
 	for name, c := range map[string]struct {
-		known  bool          // whether the other node knows that the holder has stopped
-		within time.Duration // the other node must take over in this time
+		known  bool          // the standby knows that the holder has stopped
+		within time.Duration // takeover deadline
 	}{
 		"it certainly ended":        {true, checkEvery},
 		"its record is not renewed": {false, lapseAfter + 2*checkEvery},
@@ -157,37 +161,39 @@ func TestAnotherNodeTakesOverWithoutMissingAChange(t *testing.T) {
 				defer second.Close()
 				time.Sleep(10*time.Second + checkEvery/2)
 
-				s.database.change("x") // the holder publishes this event, but cannot save that it did
+				s.database.change("x") // published, but the holder never records that
 				expect(t, seen, "purge /shop/x", "changed /shop/x x")
 				cut.Inject(fake.Put, fake.Fail(store.ErrUnavailable))
 				if c.known {
 					s.gone.Store(uint64(1), true)
 				}
-				s.database.change("y") // the holder cannot publish this change any more
+				s.database.change("y") // the holder can no longer publish
 				expect(t, seen)
 				first.Close()
 				time.Sleep(c.within)
 				synctest.Wait()
-				told := slices.DeleteFunc(others.take(), func(s string) bool { return strings.HasPrefix(s, "purge") })
-				if !slices.Equal(told, []string{"changed /shop/x x", "changed /shop/y y"}) {
-					t.Errorf("%q", told)
+				calls := slices.DeleteFunc(others.take(), func(s string) bool { return strings.HasPrefix(s, "purge") })
+				if !slices.Equal(calls, []string{"changed /shop/x x", "changed /shop/y y"}) {
+					t.Errorf("events = %q, want changes to x and y", calls)
 				}
-				if len(others.versions) != 2 || others.versions[0] != seen.versions[0] || others.versions[1] <= others.versions[0] {
-					t.Errorf("versions %v after %v: an event that is published twice must have the same version", others.versions, seen.versions)
+				if len(others.versions) != 2 || others.versions[0] != seen.versions[0] ||
+					others.versions[1] <= others.versions[0] {
+					t.Errorf("versions %v after %v: an event that is published twice must have the same version",
+						others.versions, seen.versions)
 				}
 			})
 		})
 	}
 }
 
-func TestWhatCannotBePurgedIsToldLater(t *testing.T) {
+func TestWatcherRetriesFailedPurge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, newDatabase())
 		w, seen := s.start(1, s.store)
 		defer w.Close()
 		expect(t, seen, "purge ")
 		seen.mu.Lock()
-		seen.refuse = errors.New("the store does not answer")
+		seen.refuse = errors.New("store unavailable")
 		seen.mu.Unlock()
 		s.database.change("x")
 		time.Sleep(5 * time.Second)
@@ -200,7 +206,7 @@ func TestWhatCannotBePurgedIsToldLater(t *testing.T) {
 	})
 }
 
-func TestAFeedThatBreaksGoesOnWhereItWas(t *testing.T) {
+func TestWatcherResumesAfterDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, newDatabase(recorded...))
 		w, seen := s.start(1, s.store)
@@ -215,12 +221,12 @@ func TestAFeedThatBreaksGoesOnWhereItWas(t *testing.T) {
 		time.Sleep(2 * checkEvery)
 		expect(t, seen, "purge /shop/y", "changed /shop/y y")
 		if opened := s.database.opened(); opened[0] != "3" || opened[len(opened)-1] != "4" {
-			t.Errorf("opened at %v", opened)
+			t.Errorf("feed opened at %v, want first 3 and last 4", opened)
 		}
 	})
 }
 
-func TestADatabaseThatWasMadeAnewIsReadFromItsBeginning(t *testing.T) {
+func TestWatcherRewindsRecreatedDatabase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, newDatabase(recorded...))
 		w, seen := s.start(1, s.store)
@@ -235,8 +241,8 @@ func TestADatabaseThatWasMadeAnewIsReadFromItsBeginning(t *testing.T) {
 	})
 }
 
-// The new database has as many changes as the old one. Only the time of its creation shows that it is new.
-func TestADatabaseThatWasMadeAnewIsNoticedByItsAge(t *testing.T) {
+// The recreated database has as many changes as the old one, so only its creation time gives it away.
+func TestWatcherDetectsRecreationByCreationTime(t *testing.T) {
 	for name, watched := range map[string]bool{"while a node reads the feed": true, "while no node reads it": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -258,17 +264,18 @@ func TestADatabaseThatWasMadeAnewIsNoticedByItsAge(t *testing.T) {
 					w, seen = s.start(2, s.store)
 				}
 				time.Sleep(3 * checkEvery)
-				told := seen.take()
-				if len(told) == 0 || told[0] != "purge " {
-					t.Errorf("not everything is purged: %q", told)
+				calls := seen.take()
+				if len(calls) == 0 || calls[0] != "purge " {
+					t.Errorf("got %q, want a full purge first", calls)
 				}
-				told = slices.DeleteFunc(told, func(s string) bool { return strings.HasPrefix(s, "purge") })
-				if !slices.Equal(told, []string{"changed /shop/x x", "changed /shop/y y", "changed /shop/z z"}) {
-					t.Errorf("%q", told)
+				calls = slices.DeleteFunc(calls, func(s string) bool { return strings.HasPrefix(s, "purge") })
+				if !slices.Equal(calls, []string{"changed /shop/x x", "changed /shop/y y", "changed /shop/z z"}) {
+					t.Errorf("events = %q, want changes to x, y and z", calls)
 				}
 				s.database.set(func() { s.database.down = true })
 				time.Sleep(time.Second)
-				s.database.set(func() { s.database.down, s.database.born = false, 0 }) // another server of the cluster has an older release
+				// Fail over to a server with an older release.
+				s.database.set(func() { s.database.down, s.database.born = false, 0 })
 				time.Sleep(3 * checkEvery)
 				expect(t, seen)
 			})
@@ -276,8 +283,8 @@ func TestADatabaseThatWasMadeAnewIsNoticedByItsAge(t *testing.T) {
 	}
 }
 
-// A database is deleted, created again and filled again. Soon it has more changes than the old database had.
-func TestADatabaseThatWasMadeAnewMayGrowFast(t *testing.T) {
+// A recreated database quickly overtakes the old one's change count.
+func TestWatcherDetectsRecreationDespiteFastGrowth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, newDatabase(recorded...))
 		w, seen := s.start(1, s.store)
@@ -294,17 +301,18 @@ func TestADatabaseThatWasMadeAnewMayGrowFast(t *testing.T) {
 			time.Sleep(2 * reopenAfter)
 		}
 		time.Sleep(3 * checkEvery)
-		told := seen.take()
-		if len(told) == 0 || told[0] != "purge " {
-			t.Errorf("not everything is purged: %q", told)
+		calls := seen.take()
+		if len(calls) == 0 || calls[0] != "purge " {
+			t.Errorf("got %q, want a full purge first", calls)
 		}
-		if got := slices.DeleteFunc(told, func(s string) bool { return strings.HasPrefix(s, "purge") }); !slices.Equal(got, want) {
+		got := slices.DeleteFunc(calls, func(s string) bool { return strings.HasPrefix(s, "purge") })
+		if !slices.Equal(got, want) {
 			t.Errorf("got  %q\nwant %q", got, want)
 		}
 	})
 }
 
-func TestAnEventNamesWhatItCannotListByWhatThatHasInCommon(t *testing.T) {
+func TestEventCollapsesURLsToCommonPrefix(t *testing.T) {
 	var many []string
 	for i := range 100 {
 		many = append(many, fmt.Sprintf("/shop/products/%d", i))
@@ -319,7 +327,7 @@ func TestAnEventNamesWhatItCannotListByWhatThatHasInCommon(t *testing.T) {
 		{nil, nil},
 	} {
 		if got := Event("default", proto.NewClock(time.Now), c.urls, "").URLs; !slices.Equal(got, c.want) {
-			t.Errorf("%.60q are told as %.60q, want %.60q", c.urls, got, c.want)
+			t.Errorf("Event(%.60q).URLs = %.60q, want %.60q", c.urls, got, c.want)
 		}
 	}
 }

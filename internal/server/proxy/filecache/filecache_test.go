@@ -32,7 +32,7 @@ func put(t *testing.T, c *Cache, key, value string) {
 	}
 }
 
-// taken returns the disk space of all files in a directory.
+// taken returns the disk usage of all files in dir.
 func taken(t *testing.T, dir string) (bytes int64) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
@@ -51,7 +51,7 @@ func taken(t *testing.T, dir string) (bytes int64) {
 	return bytes
 }
 
-func TestTheFilesStayWithinTheLimit(t *testing.T) {
+func TestCacheHonorsMaxBytes(t *testing.T) {
 	const bound = 256 << 10
 	dir := t.TempDir()
 	c := open(t, dir, bound)
@@ -62,56 +62,56 @@ func TestTheFilesStayWithinTheLimit(t *testing.T) {
 		}
 	}
 	if _, ok := c.Get("key 99"); !ok {
-		t.Error("the value written last is gone")
+		t.Error("the most recent value was evicted")
 	}
 	if err := c.Put("large", make([]byte, bound)); !errors.Is(err, ErrNoRoom) {
-		t.Errorf("a value larger than the cache: %v", err)
+		t.Errorf("Put(oversized value) = %v, want ErrNoRoom", err)
 	}
 	if c.Bytes() == 0 {
-		t.Error("a value that does not fit has removed others")
+		t.Error("an oversized value evicted others")
 	}
 }
 
-func TestANewProcessFindsTheValuesAndKeepsTheLimit(t *testing.T) {
+func TestOpenAdoptsExistingFiles(t *testing.T) {
 	dir := t.TempDir()
 	first := open(t, dir, 1<<20)
 	for i := range 20 {
 		put(t, first, fmt.Sprint(i), fmt.Sprint("value ", i))
 	}
 	if _, err := Open(Options{Dir: dir, MaxBytes: 1 << 20}); !errors.Is(err, ErrInUse) {
-		t.Fatalf("a second process in the same directory: %v", err)
+		t.Fatalf("second Open = %v, want ErrInUse", err)
 	}
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
-	second := open(t, dir, 10*blockBytes) // the new limit is smaller than the old one
+	second := open(t, dir, 10*blockBytes) // reopen with a smaller limit
 	if got, ok := second.Get("19"); !ok || string(got) != "value 19" {
-		t.Errorf("got %q, %v", got, ok)
+		t.Errorf("Get(19) = %q, %v, want value 19", got, ok)
 	}
 	if got := taken(t, dir); got > 10*blockBytes {
-		t.Errorf("%d bytes", got)
+		t.Errorf("disk usage = %d, want at most %d", got, 10*blockBytes)
 	}
 }
 
-func TestDamagedValuesCountAsMissing(t *testing.T) {
+func TestGetTreatsCorruptFileAsMiss(t *testing.T) {
 	dir := t.TempDir()
 	c := open(t, dir, 1<<20)
-	for name, damage := range map[string]func(path string) error{
+	for name, corrupt := range map[string]func(path string) error{
 		"cut off": func(path string) error { return os.Truncate(path, 5) },
 		"empty":   func(path string) error { return os.Truncate(path, 0) },
 		"zeros":   func(path string) error { return os.WriteFile(path, make([]byte, 9), fileMode) },
 	} {
 		put(t, c, name, "value")
-		if err := damage(c.path(fileName(name))); err != nil {
+		if err := corrupt(c.path(fileName(name))); err != nil {
 			t.Fatal(err)
 		}
 		if got, ok := c.Get(name); ok {
-			t.Errorf("%s: got %q", name, got)
+			t.Errorf("%s: Get = %q, want a miss", name, got)
 		}
 	}
 }
 
-func TestFilesAreRemovedWhenTheDiskIsNearlyFull(t *testing.T) {
+func TestPutEvictsWhenDiskIsNearlyFull(t *testing.T) {
 	dir := t.TempDir()
 	other := filepath.Join(dir, "notes.txt")
 	if err := os.WriteFile(other, []byte("not ours"), fileMode); err != nil {
@@ -121,10 +121,10 @@ func TestFilesAreRemovedWhenTheDiskIsNearlyFull(t *testing.T) {
 	put(t, c, "key", "value")
 	c.opts.MinFree = free(1 << 60) // more than any disk has
 	if err := c.Put("another", []byte("value")); !errors.Is(err, ErrNoRoom) {
-		t.Errorf("put: %v", err)
+		t.Errorf("Put = %v, want ErrNoRoom", err)
 	}
 	if _, ok := c.Get("key"); ok || c.Bytes() != 0 {
-		t.Errorf("%d bytes are still taken", c.Bytes())
+		t.Errorf("Bytes = %d, want an empty cache", c.Bytes())
 	}
 	if _, err := os.Stat(other); err != nil {
 		t.Error(err)
