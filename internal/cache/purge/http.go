@@ -167,7 +167,8 @@ func parseTarget(text string) (*url.URL, error) {
 	}
 	target, err := parse(text)
 	if err != nil || !strings.HasPrefix(target.Path, "/") && (target.Host == "" || target.Path != "") {
-		return nil, fmt.Errorf("%w: %.100q is neither a URL, such as http://shop.example/a?b=1, nor a path that begins with /",
+		return nil, fmt.Errorf(
+			"%w: %.100q is neither a URL, such as http://shop.example/a?b=1, nor a path that begins with /",
 			ErrSelector, text)
 	}
 	if target.Path == "" {

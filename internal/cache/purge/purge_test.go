@@ -135,7 +135,7 @@ func TestRegisterDoesNotJoinOldRead(t *testing.T) {
 		p.deaf.Store(true)
 
 		release := make(chan struct{})
-		hold := func(*fake.Op) error { <-release; return errors.New("no answer") }
+		hold := func(*fake.Op) error { <-release; return errors.New("timed out") }
 		p.store.Inject(fake.Get, hold)
 		var slow sync.WaitGroup
 		slow.Go(func() { _, _ = p.registers[1].Current(t.Context(), shop) })

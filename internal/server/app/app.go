@@ -93,12 +93,12 @@ func (a app) create(w http.ResponseWriter, r *http.Request) {
 		a.fail(w, err)
 		return
 	}
-	a.answer(w, r, http.StatusCreated)
+	a.respond(w, r, http.StatusCreated)
 }
 
 func (a app) read(w http.ResponseWriter, r *http.Request) {
 	if a.requireSession(w, r) && a.wait(w, r) {
-		a.answer(w, r, http.StatusOK)
+		a.respond(w, r, http.StatusOK)
 	}
 }
 
@@ -132,7 +132,7 @@ func (a app) update(w http.ResponseWriter, r *http.Request) {
 		a.fail(w, err)
 		return
 	}
-	a.answer(w, r, http.StatusOK)
+	a.respond(w, r, http.StatusOK)
 }
 
 func (a app) end(w http.ResponseWriter, r *http.Request) {
@@ -168,8 +168,8 @@ func (a app) wait(w http.ResponseWriter, r *http.Request) bool {
 	return clock.Sleep(r.Context(), time.Duration(ms)*time.Millisecond) == nil
 }
 
-// answer saves the session and writes the response.
-func (a app) answer(w http.ResponseWriter, r *http.Request, status int) {
+// respond saves the session and writes the response.
+func (a app) respond(w http.ResponseWriter, r *http.Request, status int) {
 	s := session.From(r)
 	if err := s.Save(r.Context()); err != nil {
 		a.fail(w, err)

@@ -11,9 +11,9 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// answer serves a response from memory. It clears found before a long write so that a slow client does not keep the
+// serveHit serves a response from memory. It clears found before a long write so that a slow client does not keep the
 // object reachable.
-func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, found *lookupResult) {
+func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupResult) {
 	o, header := found.object, w.Header()
 	o.counts.Hits.Add(1)
 	if p.disk != nil {

@@ -52,7 +52,7 @@ func TestProxyBoundsMemoryOfSlowClients(t *testing.T) {
 				for i := range clients {
 					target := fmt.Sprint("http://shop.example/", i)
 					if warm {
-						ask(p, http.MethodGet, target)
+						send(p, http.MethodGet, target)
 					}
 					served.Go(func() {
 						client := &pausingClient{httptest.NewRecorder(), func() { <-goOn }}

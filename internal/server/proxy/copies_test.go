@@ -30,7 +30,7 @@ func TestCopiesReportsVariantsAndTiers(t *testing.T) {
 		}
 		hit := func(fields ...string) {
 			for hits := p.countsOf(tenant).Read().Hits; p.countsOf(tenant).Read().Hits == hits; {
-				ask(p, http.MethodGet, "/tea", fields...)
+				send(p, http.MethodGet, "/tea", fields...)
 			}
 			written(t, p)
 		}

@@ -36,13 +36,13 @@ func TestDiskTierWritesOnlyAfterHit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newSimulatedProxy(t, cacheable(strings.Repeat("x", 10<<10)), onDisk(t.TempDir(), "store"))
 		for i := range 600 {
-			ask(p, http.MethodGet, fmt.Sprint("http://shop.example/search?q=", i))
+			send(p, http.MethodGet, fmt.Sprint("http://shop.example/search?q=", i))
 		}
 		if n := written(t, p); n != 0 {
 			t.Errorf("wrote %d responses without a hit, want 0", n)
 		}
 		for range 3 {
-			ask(p, http.MethodGet, "http://shop.example/search?q=7")
+			send(p, http.MethodGet, "http://shop.example/search?q=7")
 		}
 		if n := written(t, p); n != 1 {
 			t.Errorf("%d responses were written, want 1: only one URL had hits", n)
@@ -63,7 +63,7 @@ func TestDiskTierSurvivesRestart(t *testing.T) {
 		first := start("one")
 		for _, path := range []string{"/kept", "/purged"} {
 			for _, language := range []string{"de", "en", "de", "en"} {
-				ask(first, http.MethodGet, "http://shop.example"+path, "Accept-Language: "+language)
+				send(first, http.MethodGet, "http://shop.example"+path, "Accept-Language: "+language)
 			}
 		}
 		if n := written(t, first); n != 4 {
@@ -76,14 +76,14 @@ func TestDiskTierSurvivesRestart(t *testing.T) {
 
 		second := start("one")
 		for path, want := range map[string]string{"/kept": `detail="from disk"`, "/purged": "fwd=uri-miss; stored"} {
-			a := ask(second, http.MethodGet, "http://shop.example"+path, "Accept-Language: en")
+			a := send(second, http.MethodGet, "http://shop.example"+path, "Accept-Language: en")
 			if a.Body.String() != "in en" || !strings.Contains(a.Header().Get("Cache-Status"), want) {
 				t.Errorf("%s: %q, %s; want %s", path, a.Body, a.Header()["Cache-Status"], want)
 			}
 		}
 		second.Close()
 
-		a := ask(start("two"), http.MethodGet, "http://shop.example/kept", "Accept-Language: en")
+		a := send(start("two"), http.MethodGet, "http://shop.example/kept", "Accept-Language: en")
 		if strings.Contains(a.Header().Get("Cache-Status"), "disk") {
 			t.Errorf("Cache-Status with a different store = %s, want no disk hit", a.Header()["Cache-Status"])
 		}

@@ -66,7 +66,8 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 		return
 	}
 	if body, ok := m.client.Body.(*upload); ok && body.broken.Load() {
-		problem.BadRequest("The body of the request could not be read: it ends too early, or its chunks are malformed.").Write(w)
+		problem.BadRequest("The body of the request could not be read: " +
+			"it ends too early, or its chunks are malformed.").Write(w)
 		return
 	}
 	p.addStatus(w.Header(), httpcache.Status{Cache: p.name, Forward: m.reason, Detail: "origin-failed"})

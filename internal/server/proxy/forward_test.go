@@ -201,15 +201,15 @@ func TestProxyStreamsOversizedBodyUncached(t *testing.T) {
 	}, func(o *Options) { o.MaxObject = limit })
 	server := listen(t, p)
 	answers := make(chan int)
-	ask := func() {
+	send := func() {
 		var body string
 		defer func() { answers <- len(body) }() // deferred because get may call t.FailNow
 		_, body = get(t, server.Client(), server.URL)
 	}
-	go ask()
+	go send()
 	<-arrived
 	for range 3 {
-		go ask()
+		go send()
 	}
 	close(release)
 	for range 4 {
@@ -242,7 +242,7 @@ func TestProxyStripsSpoofedForwardingHeaders(t *testing.T) {
 		r.Header.Set("Host", r.Host)
 		seen <- r.Header
 	})
-	ask := func(remote string) http.Header {
+	send := func(remote string) http.Header {
 		request := httptest.NewRequest(http.MethodPost, "http://shop.example/", nil)
 		request.RemoteAddr = remote
 		for name, value := range map[string]string{
@@ -269,7 +269,7 @@ func TestProxyStripsSpoofedForwardingHeaders(t *testing.T) {
 			"X-Real-IP": "9.9.9.9", "Remote-User": "admin",
 		},
 	} {
-		header := ask(remote)
+		header := send(remote)
 		want["X-Forwarded-Host"], want["Host"], want["Secret"], want["Via"] = "shop.example", "shop.example", "",
 			"1.1 klatch-n1"
 		want["X-Original-URL"], want["X-Scheme"], want["Forwarded-Host"] = "", "", ""
@@ -293,7 +293,7 @@ func TestProxyTrustsNoAddressByDefault(t *testing.T) {
 	if body != "127.0.0.1http" {
 		t.Errorf("origin got %q from an untrusted loopback client, want 127.0.0.1http", body)
 	}
-	if answer := ask(p, methodPurge, server.URL); answer.Code != http.StatusForbidden {
+	if answer := send(p, methodPurge, server.URL); answer.Code != http.StatusForbidden {
 		t.Errorf("PURGE from loopback = %d, want 403", answer.Code)
 	}
 }

@@ -152,15 +152,15 @@ func TestProxyCollapsesAfterRequestWithCredentials(t *testing.T) {
 	p := newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
 		set(w.Header(), "Last-Modified: Mon, 04 May 2026 12:00:00 GMT")
 	})
-	ask := func(header string) *http.Request {
+	send := func(header string) *http.Request {
 		request := httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
 		set(request.Header, header)
 		return request
 	}
 	site := p.siteOf(nil)
 	for _, credentials := range []string{"Authorization: Basic YTpi", "Cookie: user=ann"} {
-		p.ServeHTTP(httptest.NewRecorder(), ask(credentials))
-		others := ask("Accept: */*")
+		p.ServeHTTP(httptest.NewRecorder(), send(credentials))
+		others := send("Accept: */*")
 		if p.newMiss(others, site, p.lookup(others, site)).fetchAlone {
 			t.Errorf("after a request with %q, anonymous requests are no longer collapsed", credentials)
 		}
@@ -195,13 +195,13 @@ func TestProxyKeepsPageAfterFailedReload(t *testing.T) {
 	}, func(o *Options) { o.Policy = httpcache.New(httpcache.Options{ErrorLifetime: time.Minute}) })
 	for _, status := range []int{http.StatusBadRequest, http.StatusServiceUnavailable} {
 		kept, page := fmt.Sprint("http://shop.example/kept/", status), fmt.Sprint("http://shop.example/page/", status)
-		ask(p, http.MethodGet, kept, fmt.Sprint("Accept: ", status))
-		if got := ask(p, http.MethodGet, kept); got.Code != status {
+		send(p, http.MethodGet, kept, fmt.Sprint("Accept: ", status))
+		if got := send(p, http.MethodGet, kept); got.Code != status {
 			t.Errorf("error %d was not cached: got %d", status, got.Code)
 		}
-		ask(p, http.MethodGet, page)
-		ask(p, http.MethodGet, page, fmt.Sprint("Accept: ", status), "Cache-Control: no-cache")
-		if got := ask(p, http.MethodGet, page); got.Code != http.StatusOK {
+		send(p, http.MethodGet, page)
+		send(p, http.MethodGet, page, fmt.Sprint("Accept: ", status), "Cache-Control: no-cache")
+		if got := send(p, http.MethodGet, page); got.Code != http.StatusOK {
 			t.Errorf("after a reload that got %d, others get %d", status, got.Code)
 		}
 	}
@@ -243,7 +243,7 @@ func TestProxyCollapsesConcurrentReloads(t *testing.T) {
 			<-release
 			w.WriteHeader(http.StatusNotModified)
 		})
-		ask(p, http.MethodGet, "http://shop.example/")
+		send(p, http.MethodGet, "http://shop.example/")
 		var all sync.WaitGroup
 		for range reloads {
 			all.Go(func() {
@@ -298,22 +298,22 @@ func TestProxyRetriesWaitersAfterFailedFetch(t *testing.T) {
 			cacheable("x")(w, r)
 		})
 		const target = "http://shop.example/"
-		var asking sync.WaitGroup
-		asking.Go(func() {
-			if answer := ask(p, http.MethodGet, target, "Odd: 1"); answer.Code != http.StatusBadGateway {
+		var requests sync.WaitGroup
+		requests.Go(func() {
+			if answer := send(p, http.MethodGet, target, "Odd: 1"); answer.Code != http.StatusBadGateway {
 				t.Errorf("malformed request: status = %d, want 502", answer.Code)
 			}
 		})
 		<-odd
 		for range 3 {
-			asking.Go(func() {
-				if answer := ask(p, http.MethodGet, target); answer.Body.String() != "x" {
+			requests.Go(func() {
+				if answer := send(p, http.MethodGet, target); answer.Body.String() != "x" {
 					t.Errorf("collapsed request: got %d %s, want x", answer.Code, answer.Body)
 				}
 			})
 		}
 		synctest.Wait()
 		close(broken)
-		asking.Wait()
+		requests.Wait()
 	})
 }

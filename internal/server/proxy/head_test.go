@@ -27,17 +27,17 @@ func TestProxyFreshensFromHead(t *testing.T) {
 				}
 				_, _ = io.WriteString(w, "body")
 			}, func(o *Options) { o.Now = now })
-			ask := func(method string) string {
+			send := func(method string) string {
 				w := httptest.NewRecorder()
 				p.ServeHTTP(w, httptest.NewRequest(method, "http://shop.example/", nil))
 				return w.Header().Get("Cache-Status")
 			}
-			ask(http.MethodGet)
+			send(http.MethodGet)
 			late.Store(int64(2 * time.Minute))
-			if status := ask(http.MethodHead); !strings.Contains(status, "; fwd=stale") {
+			if status := send(http.MethodHead); !strings.Contains(status, "; fwd=stale") {
 				t.Fatalf("HEAD: Cache-Status = %s, want fwd=stale", status)
 			}
-			if status := ask(http.MethodGet); !strings.Contains(status, test.status) {
+			if status := send(http.MethodGet); !strings.Contains(status, test.status) {
 				t.Errorf("after HEAD: %s, want %s", status, test.status)
 			}
 		})

@@ -58,7 +58,7 @@ func threeProxies(
 	return nodes, func(name string) { muted.Store(&name) }
 }
 
-func ask(p *testProxy, method, target string, fields ...string) *httptest.ResponseRecorder {
+func send(p *testProxy, method, target string, fields ...string) *httptest.ResponseRecorder {
 	answer := httptest.NewRecorder()
 	request := httptest.NewRequest(method, target, nil)
 	request.RemoteAddr = "127.0.0.1:1"
@@ -76,18 +76,18 @@ func TestPeersShareOneFetch(t *testing.T) {
 		})
 		for i := range 20 {
 			fetches.Store(0)
-			var asking sync.WaitGroup
+			var requests sync.WaitGroup
 			for _, p := range nodes {
 				for range 5 {
-					asking.Go(func() {
-						answer := ask(p, http.MethodGet, fmt.Sprint("http://shop.example/", i))
+					requests.Go(func() {
+						answer := send(p, http.MethodGet, fmt.Sprint("http://shop.example/", i))
 						if answer.Body.String() != "x" {
 							t.Errorf("got %d %q, want x", answer.Code, answer.Body)
 						}
 					})
 				}
 			}
-			asking.Wait()
+			requests.Wait()
 			if n := fetches.Load(); n != 1 {
 				t.Errorf("round %d: %d fetches, want 1", i, n)
 			}
@@ -102,7 +102,7 @@ func TestUnreachablePeerAddsNoDelay(t *testing.T) {
 		began := time.Now()
 		for i := range 20 { // n2 owns a third of these URLs
 			for _, name := range []string{"n1", "n3"} {
-				answer := ask(nodes[name], http.MethodGet, fmt.Sprint("http://shop.example/", i))
+				answer := send(nodes[name], http.MethodGet, fmt.Sprint("http://shop.example/", i))
 				if answer.Body.String() != "x" {
 					t.Errorf("%s returned %d %q, want x", name, answer.Code, answer.Body)
 				}
@@ -121,7 +121,7 @@ func TestCacheStatusListsUnconfirmedNodes(t *testing.T) {
 		p := newProxy(t, cacheable("x"), func(o *Options) {
 			o.Purges.(*fakePurges).slow, o.Details = []string{"n2", "n3"}, details
 		})
-		if got := ask(p, http.MethodPut, "http://shop.example/a").Header().Get("Cache-Status"); got != want {
+		if got := send(p, http.MethodPut, "http://shop.example/a").Header().Get("Cache-Status"); got != want {
 			t.Errorf("the writer gets %s, want %s", got, want)
 		}
 	}
@@ -136,12 +136,12 @@ func TestPurgeReachesPeers(t *testing.T) {
 		const target = "http://shop.example/a"
 		for i := range 5 {
 			for name, p := range nodes {
-				if got := ask(p, http.MethodGet, target).Body.String(); got != fmt.Sprint(i) {
+				if got := send(p, http.MethodGet, target).Body.String(); got != fmt.Sprint(i) {
 					t.Errorf("after purge %d, %s returned stale body %q", i, name, got)
 				}
 			}
 			content.Add(1)
-			if answer := ask(nodes["n2"], "PURGE", target); answer.Code != http.StatusOK {
+			if answer := send(nodes["n2"], "PURGE", target); answer.Code != http.StatusOK {
 				t.Fatalf("PURGE: %d %s", answer.Code, answer.Body)
 			}
 		}
@@ -167,11 +167,11 @@ func TestProxyDoesNotShareCookieFrom304(t *testing.T) {
 		for i := range 10 { // spread the URLs across all owners
 			target := fmt.Sprint("http://shop.example/", i)
 			late.Store(0)
-			ask(nodes["n1"], http.MethodGet, target)
+			send(nodes["n1"], http.MethodGet, target)
 			late.Store(int64(2 * time.Minute))
 			seen := map[string]bool{}
 			for _, name := range []string{"n1", "n2", "n3", "n1", "n2", "n3"} {
-				cookie := ask(nodes[name], http.MethodGet, target).Header().Get("Set-Cookie")
+				cookie := send(nodes[name], http.MethodGet, target).Header().Get("Set-Cookie")
 				if cookie != "" && seen[cookie] {
 					t.Errorf("%s served cookie %s to a second client", name, cookie)
 				}

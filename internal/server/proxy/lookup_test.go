@@ -28,7 +28,7 @@ func TestProxyBypassesTheCacheWhilePurgesAreUnknown(t *testing.T) {
 	p := newProxy(t, cacheable("x"), func(o *Options) { purges.Purges, o.Purges = o.Purges, purges })
 	for i, want := range []string{"stored", "hit", "fwd=bypass", "fwd=bypass", "hit"} {
 		purges.down.Store(want == "fwd=bypass")
-		response := ask(p, http.MethodGet, "http://shop.example/")
+		response := send(p, http.MethodGet, "http://shop.example/")
 		if got := response.Header().Get("Cache-Status"); !strings.Contains(got, want) || response.Body.String() != "x" {
 			t.Errorf("request %d: Cache-Status %q and body %q, want %q and x", i, got, response.Body, want)
 		}

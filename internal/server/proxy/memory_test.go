@@ -31,10 +31,10 @@ func TestObjectSizeMatchesHeapUsage(t *testing.T) {
 				runtime.ReadMemStats(&m)
 				return m.HeapAlloc
 			}
-			ask(p, http.MethodGet, "http://shop.example/")
+			send(p, http.MethodGet, "http://shop.example/")
 			before, weighed := used(), p.Stats().Bytes
 			for i := range c.objects {
-				ask(p, http.MethodGet, fmt.Sprint("http://shop.example/products/of/the/shop/", i))
+				send(p, http.MethodGet, fmt.Sprint("http://shop.example/products/of/the/shop/", i))
 			}
 			taken, weight := used()-before, p.Stats().Bytes-weighed
 			t.Logf("%d bytes for each object, which weighs %d", taken/uint64(c.objects), weight/uint64(c.objects))

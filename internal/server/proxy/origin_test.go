@@ -19,13 +19,13 @@ func TestBusyOriginWaitIsBounded(t *testing.T) {
 			}
 			cacheable("x")(w, r)
 		}, func(o *Options) { o.MaxConnections = 1 })
-		ask(p, http.MethodGet, "http://shop.example/kept")
+		send(p, http.MethodGet, "http://shop.example/kept")
 		done := make(chan int)
-		go func() { done <- ask(p, http.MethodGet, "http://shop.example/events").Code }()
+		go func() { done <- send(p, http.MethodGet, "http://shop.example/events").Code }()
 		<-held
 
 		began := time.Now()
-		refused := ask(p, http.MethodPost, "http://shop.example/order")
+		refused := send(p, http.MethodPost, "http://shop.example/order")
 		if refused.Code != http.StatusServiceUnavailable || refused.Header().Get("Retry-After") == "" ||
 			!strings.Contains(refused.Body.String(), "origin-busy") {
 			t.Errorf("got %d, %v, %s; want 503 origin-busy with Retry-After",
@@ -34,11 +34,11 @@ func TestBusyOriginWaitIsBounded(t *testing.T) {
 		if waited := time.Since(began); waited != busyTime {
 			t.Errorf("waited for %v, want %v", waited, busyTime)
 		}
-		if hit := ask(p, http.MethodGet, "http://shop.example/kept"); hit.Code != http.StatusOK {
+		if hit := send(p, http.MethodGet, "http://shop.example/kept"); hit.Code != http.StatusOK {
 			t.Errorf("a hit needs no connection, but got %d", hit.Code)
 		}
 		// This request gets a connection just in time.
-		go func() { done <- ask(p, http.MethodPost, "http://shop.example/order").Code }()
+		go func() { done <- send(p, http.MethodPost, "http://shop.example/order").Code }()
 		time.Sleep(busyTime - time.Millisecond)
 		close(release)
 		for range 2 {

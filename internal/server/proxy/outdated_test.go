@@ -64,25 +64,25 @@ func TestProxyRemovesOutdatedPageEverywhere(t *testing.T) {
 				use(page("old", `"1"`))
 				for _, p := range nodes {
 					for range 2 {
-						ask(p, http.MethodGet, target)
+						send(p, http.MethodGet, target)
 					}
 					if n := written(t, p); n != 1 {
 						t.Fatalf("%d pages are on the disk, want 1", n)
 					}
 				}
 				use(test.changed)
-				ask(nodes["n1"], test.method, target, "Cache-Control: no-cache")
+				send(nodes["n1"], test.method, target, "Cache-Control: no-cache")
 				use(page("new", `"2"`))
 
 				for name, p := range nodes {
-					if got := ask(p, http.MethodGet, target).Body.String(); got != "new" {
+					if got := send(p, http.MethodGet, target).Body.String(); got != "new" {
 						t.Errorf("%s returned %q, want new", name, got)
 					}
 				}
 				for name, p := range nodes {
 					p.Close()
 					restarted := newSimulatedProxy(t, origin, func(o *Options) { o.Node = name }, disk)
-					if got := ask(restarted, http.MethodGet, target).Body.String(); got != "new" {
+					if got := send(restarted, http.MethodGet, target).Body.String(); got != "new" {
 						t.Errorf("after its restart, %s returned %q, want new", name, got)
 					}
 				}
@@ -101,9 +101,9 @@ func TestProxyKeepsUnchangedPageOnReload(t *testing.T) {
 		})
 		for range 3 {
 			for _, p := range nodes {
-				ask(p, http.MethodGet, "http://shop.example/")
+				send(p, http.MethodGet, "http://shop.example/")
 			}
-			ask(nodes["n1"], http.MethodGet, "http://shop.example/", "Cache-Control: no-cache")
+			send(nodes["n1"], http.MethodGet, "http://shop.example/", "Cache-Control: no-cache")
 		}
 		if n := fetches.Load(); n != 4 {
 			t.Errorf("%d fetches for one page and three reloads, want 4", n)

@@ -21,7 +21,7 @@ func TestPeersServeCachedObject(t *testing.T) {
 			}
 		},
 		"after another URL was purged": func(nodes map[string]*testProxy) {
-			ask(nodes["n1"], "PURGE", "http://shop.example/other")
+			send(nodes["n1"], "PURGE", "http://shop.example/other")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -37,7 +37,7 @@ func TestPeersServeCachedObject(t *testing.T) {
 					for i := range urls {
 						for _, encoding := range []string{"br", "gzip"} {
 							target := fmt.Sprint("http://shop.example/", i)
-							got := ask(nodes[node], http.MethodGet, target, "Accept-Encoding: "+encoding).Body.String()
+							got := send(nodes[node], http.MethodGet, target, "Accept-Encoding: "+encoding).Body.String()
 							if got != encoding {
 								t.Errorf("%s returned %q, want %q", node, got, encoding)
 							}
@@ -70,10 +70,10 @@ func TestPeersDoNotWaitForLargeObjects(t *testing.T) {
 					_, _ = w.Write(make([]byte, maxPeerObject-1))
 				})
 				const target = "http://shop.example/large"
-				var asking sync.WaitGroup
-				defer asking.Wait()
+				var requests sync.WaitGroup
+				defer requests.Wait()
 				defer close(rest)
-				asking.Go(func() { ask(nodes["n1"], http.MethodGet, target) })
+				requests.Go(func() { send(nodes["n1"], http.MethodGet, target) })
 				q := peerRequest{Tenant: "shop", Key: target}
 				synctest.Wait() // n1 has the first part of the body
 				began := time.Now()

@@ -24,13 +24,13 @@ func TestProxyCollapsesRetryAfterOriginError(t *testing.T) {
 			return localResponse(http.StatusServiceUnavailable, nil)
 		})
 		const target, clients = "http://shop.example/", 10
-		ask(p, http.MethodGet, target)
+		send(p, http.MethodGet, target)
 		time.Sleep(2 * time.Minute) // the response becomes stale
 
-		var asking sync.WaitGroup
+		var requests sync.WaitGroup
 		for range clients {
-			asking.Go(func() {
-				if got := ask(p, http.MethodGet, target); got.Code != http.StatusServiceUnavailable {
+			requests.Go(func() {
+				if got := send(p, http.MethodGet, target); got.Code != http.StatusServiceUnavailable {
 					t.Errorf("status = %d, want 503", got.Code)
 				}
 			})
@@ -45,6 +45,6 @@ func TestProxyCollapsesRetryAfterOriginError(t *testing.T) {
 			}
 		}
 		close(answer)
-		asking.Wait()
+		requests.Wait()
 	})
 }

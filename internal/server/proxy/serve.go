@@ -51,10 +51,10 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	found := p.lookup(r, site)
 	switch found.decision.Action {
 	case httpcache.Use:
-		p.answer(w, r, &found)
+		p.serveHit(w, r, &found)
 	case httpcache.UseAndRefresh:
 		p.refresh(r, site, found)
-		p.answer(w, r, &found)
+		p.serveHit(w, r, &found)
 	case httpcache.Refuse:
 		p.refuseUncached(w, found)
 	default:

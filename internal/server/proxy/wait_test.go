@@ -20,7 +20,7 @@ func longest(t *testing.T, p *testProxy, name string, values ...string) time.Dur
 	began := time.Now()
 	for _, value := range values {
 		all.Go(func() {
-			if got := ask(p, http.MethodGet, "http://shop.example/", name+": "+value).Body.String(); got != value {
+			if got := send(p, http.MethodGet, "http://shop.example/", name+": "+value).Body.String(); got != value {
 				t.Errorf("the request with %s: %s gets %q", name, value, got)
 			}
 		})
@@ -72,7 +72,7 @@ func TestProxyDoesNotSerializeRequestsWithCredentials(t *testing.T) {
 				"Last-Modified: Thu, 01 Jan 1998 00:00:00 GMT")
 		})
 		var anonymous sync.WaitGroup
-		anonymous.Go(func() { ask(p, http.MethodGet, "http://shop.example/") })
+		anonymous.Go(func() { send(p, http.MethodGet, "http://shop.example/") })
 		synctest.Wait()
 		if took := longest(t, p, "Cookie", numbered("a=", 0, 40)...); took > 2*originTime {
 			t.Errorf("users wait up to %s", took)
@@ -132,9 +132,9 @@ func TestPeersDoNotWaitForUnshareableFetch(t *testing.T) {
 						return response
 					}, func(o *Options) { o.Node, o.Peers = name, &fakePeers{nodes, &muted} })
 				}
-				var asking sync.WaitGroup
-				defer asking.Wait()
-				asking.Go(func() { ask(nodes["n1"], http.MethodGet, "http://shop.example/") })
+				var requests sync.WaitGroup
+				defer requests.Wait()
+				requests.Go(func() { send(nodes["n1"], http.MethodGet, "http://shop.example/") })
 				synctest.Wait()
 				began := time.Now()
 				first := &firstByte{discardResponse: discardResponse{http.Header{}}}

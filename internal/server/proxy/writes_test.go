@@ -45,12 +45,12 @@ func TestWritesPurgeOnlyTheirURL(t *testing.T) {
 		page := func(i int) string { return fmt.Sprint("http://shop.example/page/", i) }
 		for _, p := range nodes {
 			for i := range pages {
-				ask(p, http.MethodGet, page(i))
+				send(p, http.MethodGet, page(i))
 			}
 		}
 		var reads uint64
 		for i := range 1000 {
-			ask(nodes[0], http.MethodPost, fmt.Sprint("http://shop.example/?", i))
+			send(nodes[0], http.MethodPost, fmt.Sprint("http://shop.example/?", i))
 			if i%64 == 63 { // the idle node must still read the purge generations
 				for deadline := time.Now().Add(30 * time.Second); registers[1].Stats().Reads == reads; time.Sleep(time.Millisecond) {
 					if time.Now().After(deadline) {
@@ -61,12 +61,12 @@ func TestWritesPurgeOnlyTheirURL(t *testing.T) {
 			}
 			if i%100 == 0 {
 				content.Add(1)
-				ask(nodes[0], http.MethodPost, page(i/100))
+				send(nodes[0], http.MethodPost, page(i/100))
 			}
 		}
 		for n, p := range nodes {
 			for i := range pages {
-				answer := ask(p, http.MethodGet, page(i))
+				answer := send(p, http.MethodGet, page(i))
 				written := i < 10
 				if hit := strings.Contains(answer.Header().Get("Cache-Status"), "; hit"); hit == written {
 					t.Errorf("n%d, page %d: written %t, %s", n+1, i, written, answer.Header().Get("Cache-Status"))
@@ -106,9 +106,9 @@ func TestProxyCollapsesAcrossUnrelatedPurge(t *testing.T) {
 					w.Header().Set("Cache-Tag", "news")
 					cacheable("x")(w, r)
 				})
-				var asking sync.WaitGroup
+				var requests sync.WaitGroup
 				get := func() {
-					asking.Go(func() { ask(p, http.MethodGet, page) })
+					requests.Go(func() { send(p, http.MethodGet, page) })
 				}
 				get()
 				synctest.Wait()
@@ -119,7 +119,7 @@ func TestProxyCollapsesAcrossUnrelatedPurge(t *testing.T) {
 				get()
 				synctest.Wait()
 				close(answer)
-				asking.Wait()
+				requests.Wait()
 				if n := fetches.Load(); n != test.fetches {
 					t.Errorf("%d fetches, want %d", n, test.fetches)
 				}

@@ -36,7 +36,7 @@ func Handler(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		a := &answer{ResponseWriter: w}
+		a := &jsonBuffer{ResponseWriter: w}
 		next.ServeHTTP(a, r)
 		a.finish(r)
 	})
@@ -45,8 +45,8 @@ func Handler(next http.Handler) http.Handler {
 // ForPeople reports whether r explicitly accepts HTML, as browsers do. Other clients accept only other types, or */*.
 func ForPeople(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
 
-// answer buffers JSON responses and passes others through.
-type answer struct {
+// jsonBuffer buffers JSON responses and passes others through.
+type jsonBuffer struct {
 	http.ResponseWriter
 	status int // 0 until the header is written
 	isJSON bool
@@ -54,7 +54,7 @@ type answer struct {
 }
 
 // WriteHeader implements http.ResponseWriter.
-func (a *answer) WriteHeader(status int) {
+func (a *jsonBuffer) WriteHeader(status int) {
 	if a.status == 0 {
 		a.status = status
 		a.isJSON = strings.HasSuffix(a.Header().Get("Content-Type"), "json")
@@ -65,7 +65,7 @@ func (a *answer) WriteHeader(status int) {
 }
 
 // Write implements io.Writer.
-func (a *answer) Write(p []byte) (int, error) {
+func (a *jsonBuffer) Write(p []byte) (int, error) {
 	if a.status == 0 {
 		a.WriteHeader(http.StatusOK)
 	}
@@ -76,9 +76,9 @@ func (a *answer) Write(p []byte) (int, error) {
 }
 
 // Unwrap is called by http.ResponseController.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *jsonBuffer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
-func (a *answer) finish(r *http.Request) {
+func (a *jsonBuffer) finish(r *http.Request) {
 	if !a.isJSON {
 		return
 	}

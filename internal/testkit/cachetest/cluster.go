@@ -67,8 +67,8 @@ func newClient(t *testing.T, c *Cluster) *client {
 	}}
 }
 
-// ask sends a request to a node. It returns an error if the body is incomplete.
-func (c *client) ask(ctx context.Context, node int, method, path string, fields ...string) (reply, error) {
+// send sends a request to a node. It returns an error if the body is incomplete.
+func (c *client) send(ctx context.Context, node int, method, path string, fields ...string) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+c.cluster.Nodes()[node].Proxy+path, nil)
@@ -86,10 +86,10 @@ func (c *client) ask(ctx context.Context, node int, method, path string, fields 
 	return reply{response.StatusCode, response.Header, string(body)}, err
 }
 
-// do is like ask but fails the test on error.
+// do is like send but fails the test on error.
 func (c *client) do(node int, method, path string, fields ...string) reply {
 	c.t.Helper()
-	r, err := c.ask(c.t.Context(), node, method, path, fields...)
+	r, err := c.send(c.t.Context(), node, method, path, fields...)
 	if err != nil {
 		c.t.Fatalf("%s %s on node %d: %v", method, path, node, err)
 	}
@@ -179,7 +179,7 @@ func (c *client) crowd(n int, method, path string, fields ...string) (replies fu
 			})
 			answered.Go(func() {
 				defer once.Do(sent.Done)
-				r, err := c.ask(ctx, node, method, path, fields...)
+				r, err := c.send(ctx, node, method, path, fields...)
 				if err != nil {
 					c.t.Errorf("%s %s on node %d: %v", method, path, node, err)
 				}

@@ -29,7 +29,7 @@ func coldStampede(t *testing.T, cluster *Cluster) {
 	left := make(chan struct{})
 	go func() {
 		defer close(left)
-		if r, err := c.ask(impatient, 0, http.MethodGet, path); err == nil {
+		if r, err := c.send(impatient, 0, http.MethodGet, path); err == nil {
 			t.Errorf("canceled request got %v, want an error", r)
 		}
 	}()
@@ -115,7 +115,7 @@ func writeDuringFill(t *testing.T, cluster *Cluster) {
 		})
 		early := make(chan reply)
 		go func() {
-			r, err := c.ask(t.Context(), 0, http.MethodGet, path)
+			r, err := c.send(t.Context(), 0, http.MethodGet, path)
 			if err != nil {
 				t.Error(err)
 			}

@@ -54,7 +54,7 @@ func staleRules(t *testing.T, cluster *Cluster) {
 					t.Fatalf("first response = %v, want body stale", r)
 				}
 				cluster.Origin.On(path, script)
-				r, err := c.ask(t.Context(), 0, http.MethodGet, path)
+				r, err := c.send(t.Context(), 0, http.MethodGet, path)
 				switch {
 				case s.status == http.StatusOK:
 					if err != nil || r.status != http.StatusOK || r.body != "stale" {

@@ -82,7 +82,7 @@ func twoUsers(t *testing.T, cluster *Cluster) {
 			})
 			first := make(chan reply)
 			go func() {
-				r, err := c.ask(t.Context(), 0, http.MethodGet, path, kind.credentials+": ann")
+				r, err := c.send(t.Context(), 0, http.MethodGet, path, kind.credentials+": ann")
 				if err != nil {
 					t.Error(err)
 				}

@@ -203,7 +203,8 @@ func Of(err error) Problem {
 	case errors.Is(err, session.ErrLeaseLost):
 		p.Name, p.Title = "lease-lost", "The lock on the session is lost"
 		p.Detail = "The lock was released, or not renewed in time. " +
-			"Another client may have changed the session since. Nothing was changed. Lock the session again, and read it."
+			"Another client may have changed the session since. Nothing was changed. " +
+			"Lock the session again, and read it."
 	case errors.Is(err, session.ErrTooMany):
 		p.Name, p.Title = "too-many-sessions", "The user has too many sessions"
 		p.Detail = err.Error() + ". Nothing was changed. End one of them, or raise session.per-user."

@@ -32,7 +32,7 @@ func (m *Meter) LogTo(log AccessLog) {
 	m.log = &log
 }
 
-func (l *AccessLog) write(a *answer, r *http.Request, listener string) {
+func (l *AccessLog) write(a *recorder, r *http.Request, listener string) {
 	client, took := l.client(r), time.Since(a.began)
 	if l.json == nil {
 		line := append([]byte(client), " - - ["...)

@@ -50,7 +50,7 @@ type slowRequests struct {
 	added int
 }
 
-func (s *slowRequests) add(a *answer, r *http.Request) {
+func (s *slowRequests) add(a *recorder, r *http.Request) {
 	path, _, _ := strings.Cut(r.URL.Path, ";") // path parameters such as ;jsessionid= may be secret
 	// Clamp to took, since a request may keep waiting after its response starts.
 	part := func(cause tracing.Cause) time.Duration { return min(a.waits.For(cause), a.took) }

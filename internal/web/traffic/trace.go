@@ -43,7 +43,7 @@ func (m *Meter) trace(r *http.Request, listener string) (*http.Request, trace.Sp
 }
 
 // endSpan ends the span of the request.
-func (a *answer) endSpan() {
+func (a *recorder) endSpan() {
 	if a.span == nil || !a.span.IsRecording() {
 		return
 	}

@@ -38,8 +38,7 @@ func TestMeterCountsPerTenant(t *testing.T) {
 		}
 		w.WriteHeader(http.StatusEarlyHints)
 		w.WriteHeader(http.StatusNotFound)
-		_, _ = io.Copy(w,
-			io.LimitReader(strings.NewReader("not here, and more"), 8)) // fails only if the client has gone
+		_, _ = io.Copy(w, io.LimitReader(strings.NewReader("not here, and more"), 8))
 	})
 	for _, path := range []string{"/healthz", "/a", "/b", "/panic"} {
 		response, err := server.Client().Post(server.URL+path, "text/plain", strings.NewReader("abc"))
@@ -111,7 +110,8 @@ func BenchmarkRequest(b *testing.B) {
 func TestAccessLogResolvesClientBehindProxies(t *testing.T) {
 	for format, want := range map[string]string{
 		"combined": `192.0.2.7 - - [TIME] "GET /a?b=\"c HTTP/1.1" 404 5 "-" "tool \"1\""`,
-		"json": `"client":"192.0.2.7","method":"GET","host":"HOST","uri":"/a?b=\"c","status":404,"bytes":5,"seconds":TIME,"listener":"http","tenant":"none",` +
+		"json": `"client":"192.0.2.7","method":"GET","host":"HOST","uri":"/a?b=\"c","status":404,"bytes":5,` +
+			`"seconds":TIME,"listener":"http","tenant":"none",` +
 			`"referer":"","user_agent":"tool \"1\"","request_id":"r1","trace_id":"0af7651916cd43dd8448eb211c80319c"}`,
 	} {
 		var out strings.Builder
@@ -129,9 +129,9 @@ func TestAccessLogResolvesClientBehindProxies(t *testing.T) {
 			}
 			request.URL.Opaque = path
 			request.Header = http.Header{
-				"User-Agent": {
-					`tool "1"`}, "X-Request-Id": {"r1"}, "X-Forwarded-For": {"10.9.9.9", "192.0.2.7, 127.0.0.9"},
-				"Traceparent": {"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
+				"User-Agent": {`tool "1"`}, "X-Request-Id": {"r1"},
+				"X-Forwarded-For": {"10.9.9.9", "192.0.2.7, 127.0.0.9"},
+				"Traceparent":     {"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
 			}
 			response, err := server.Client().Do(request)
 			if err != nil {

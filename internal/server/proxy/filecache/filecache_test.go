@@ -97,9 +97,9 @@ func TestGetTreatsCorruptFileAsMiss(t *testing.T) {
 	dir := t.TempDir()
 	c := open(t, dir, 1<<20)
 	for name, corrupt := range map[string]func(path string) error{
-		"cut off": func(path string) error { return os.Truncate(path, 5) },
-		"empty":   func(path string) error { return os.Truncate(path, 0) },
-		"zeros":   func(path string) error { return os.WriteFile(path, make([]byte, 9), fileMode) },
+		"truncated": func(path string) error { return os.Truncate(path, 5) },
+		"empty":     func(path string) error { return os.Truncate(path, 0) },
+		"zeros":     func(path string) error { return os.WriteFile(path, make([]byte, 9), fileMode) },
 	} {
 		put(t, c, name, "value")
 		if err := corrupt(c.path(fileName(name))); err != nil {

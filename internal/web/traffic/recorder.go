@@ -14,9 +14,9 @@ import (
 	"klatch/internal/telemetry/tracing"
 )
 
-// answer is a ResponseWriter that records response metrics. Each connection reuses one across its requests to avoid
+// recorder is a ResponseWriter that records response metrics. Each connection reuses one across its requests to avoid
 // allocations.
-type answer struct {
+type recorder struct {
 	http.ResponseWriter
 	conn   expecter // nil if unsupported, e.g. with TLS
 	head   bool     // HEAD request: net/http discards the body
@@ -39,32 +39,32 @@ type connectionKey struct{}
 func Connection(ctx context.Context, c net.Conn) context.Context {
 	conn, _ := c.(expecter)
 	waits := &tracing.Waits{Context: ctx}
-	return context.WithValue(waits, connectionKey{}, &answer{conn: conn, waits: waits})
+	return context.WithValue(waits, connectionKey{}, &recorder{conn: conn, waits: waits})
 }
 
-// separate gives r its own answer and waits, in a single allocation.
-func separate(r *http.Request) (*answer, *http.Request) {
+// separate gives r its own recorder and waits, in a single allocation.
+func separate(r *http.Request) (*recorder, *http.Request) {
 	own := &struct {
-		answer  answer
-		waits   tracing.Waits
-		request http.Request
+		recorder recorder
+		waits    tracing.Waits
+		request  http.Request
 	}{}
-	own.waits.Context, own.answer.waits = r.Context(), &own.waits
+	own.waits.Context, own.recorder.waits = r.Context(), &own.waits
 	own.request = *r.WithContext(&own.waits)
-	return &own.answer, &own.request
+	return &own.recorder, &own.request
 }
 
 // Handler instruments the requests on a listener, whose server must use [Connection].
 func (m *Meter) Handler(listener string, next http.Handler) http.Handler {
 	index := slices.Index(Listeners[:], listener)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		a, ok := r.Context().Value(connectionKey{}).(*answer)
+		a, ok := r.Context().Value(connectionKey{}).(*recorder)
 		if !ok || r.ProtoMajor == 2 { // HTTP/2 multiplexes requests on a connection
 			a, r = separate(r)
 		}
 		a.waits.Reset()
 		r, span := m.trace(r, listener)
-		*a = answer{
+		*a = recorder{
 			ResponseWriter: w, conn: a.conn, head: r.Method == http.MethodHead,
 			tenant: m.none, waits: a.waits, began: time.Now(), span: span,
 		}
@@ -79,7 +79,7 @@ func (m *Meter) Handler(listener string, next http.Handler) http.Handler {
 func Of(w http.ResponseWriter, t *Tenant, space string) {
 	for t != nil {
 		switch known := w.(type) {
-		case *answer:
+		case *recorder:
 			known.tenant, known.space = t, space
 			return
 		case interface{ Unwrap() http.ResponseWriter }:
@@ -91,7 +91,7 @@ func Of(w http.ResponseWriter, t *Tenant, space string) {
 }
 
 // end records a request's metrics, span and access log line.
-func (m *Meter) end(a *answer, listener int, r *http.Request) {
+func (m *Meter) end(a *recorder, listener int, r *http.Request) {
 	a.begin(http.StatusInternalServerError) // takes effect only if the handler panicked
 	c := &a.tenant.listeners[listener]
 	c.classes[min(a.status/100, len(c.classes)-1)].Add(1)
@@ -115,14 +115,14 @@ func (m *Meter) end(a *answer, listener int, r *http.Request) {
 }
 
 // begin records the status and time to first byte. Only the first call has an effect.
-func (a *answer) begin(status int) {
+func (a *recorder) begin(status int) {
 	if a.status == 0 {
 		a.status, a.took = status, time.Since(a.began)
 	}
 }
 
 // WriteHeader implements http.ResponseWriter.
-func (a *answer) WriteHeader(status int) {
+func (a *recorder) WriteHeader(status int) {
 	if status >= http.StatusOK || status == http.StatusSwitchingProtocols {
 		a.begin(status)
 	}
@@ -130,7 +130,7 @@ func (a *answer) WriteHeader(status int) {
 }
 
 // Write implements io.Writer.
-func (a *answer) Write(p []byte) (int, error) {
+func (a *recorder) Write(p []byte) (int, error) {
 	a.begin(http.StatusOK)
 	if a.conn != nil && a.sent == 0 && !a.head {
 		a.conn.Expect(len(p))
@@ -142,7 +142,7 @@ func (a *answer) Write(p []byte) (int, error) {
 }
 
 // ReadFrom implements io.ReaderFrom. It lets net/http send files without copying them.
-func (a *answer) ReadFrom(source io.Reader) (int64, error) {
+func (a *recorder) ReadFrom(source io.Reader) (int64, error) {
 	a.begin(http.StatusOK)
 	n, err := io.Copy(a.ResponseWriter, source)
 	a.sent += n
@@ -150,19 +150,19 @@ func (a *answer) ReadFrom(source io.Reader) (int64, error) {
 }
 
 // Flush implements http.Flusher.
-func (a *answer) Flush() { _ = a.FlushError() } // http.Flusher cannot return an error
+func (a *recorder) Flush() { _ = a.FlushError() } // http.Flusher cannot return an error
 
 // FlushError is called by http.ResponseController.
-func (a *answer) FlushError() error {
+func (a *recorder) FlushError() error {
 	a.begin(http.StatusOK)
 	return http.NewResponseController(a.ResponseWriter).Flush()
 }
 
 // Hijack is called by http.ResponseController.
-func (a *answer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+func (a *recorder) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	a.begin(http.StatusSwitchingProtocols)
 	return http.NewResponseController(a.ResponseWriter).Hijack()
 }
 
 // Unwrap is called by http.ResponseController.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *recorder) Unwrap() http.ResponseWriter { return a.ResponseWriter }
