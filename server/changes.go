@@ -19,15 +19,15 @@ import (
 	"klatch/proto"
 )
 
-// login is the user of a database, or of all databases of a server.
+// login holds the credentials for one database, or for all databases on a server.
 type login struct {
-	place string // a URL that ends with a slash
+	place string // URL prefix, ending in a slash
 	user  *url.Userinfo
 }
 
 type logins []login
 
-// find returns the user for a database, or nil if there is none.
+// find returns the credentials for a database, or nil if there are none.
 func (all logins) find(database *url.URL) *url.Userinfo {
 	for _, l := range all {
 		if strings.HasPrefix(database.String()+"/", l.place) {
@@ -37,7 +37,8 @@ func (all logins) find(database *url.URL) *url.Userinfo {
 	return nil
 }
 
-// readLogins reads the credentials file. The passwords belong to places, so that a tenant cannot send them to a server of its choice.
+// readLogins parses the credentials file. Credentials are bound to URL prefixes, so that a tenant cannot have them sent
+// to a server of its choosing.
 func readLogins(c *config.ChangesConfig) (all logins, err error) {
 	if c.CredentialsFile == "" {
 		return nil, nil
@@ -47,7 +48,8 @@ func readLogins(c *config.ChangesConfig) (all logins, err error) {
 		place, who, _ := strings.Cut(line, " ")
 		user, password, complete := strings.Cut(strings.TrimSpace(who), ":")
 		if !complete || !strings.Contains(place, "://") {
-			err = fmt.Errorf("entry %d of %s: use a URL and a user, such as http://127.0.0.1:5984 USER:PASSWORD", i+1, c.CredentialsFile)
+			err = fmt.Errorf("entry %d of %s: use a URL and a user, such as http://127.0.0.1:5984 USER:PASSWORD",
+				i+1, c.CredentialsFile)
 			break
 		}
 		all = append(all, login{strings.TrimSuffix(place, "/") + "/", url.UserPassword(user, password)})
@@ -58,7 +60,7 @@ func readLogins(c *config.ChangesConfig) (all logins, err error) {
 	return all, nil
 }
 
-// followChanges starts to follow the change feeds of the databases behind the proxy, for all tenants that name one.
+// followChanges starts watching the change feed of every tenant that configures one for its origin database.
 func (h *host) followChanges() error {
 	logins, err := readLogins(&h.config.Changes)
 	if err != nil {
@@ -80,7 +82,7 @@ func (h *host) followChanges() error {
 	return nil
 }
 
-// hasFeed reports whether the tenant with this space has a change feed.
+// hasFeed reports whether the tenant that owns space has a change feed.
 func (h *host) hasFeed(space string) bool {
 	if space == proto.DefaultTenant {
 		return h.config.Changes.Feed != nil
@@ -91,16 +93,16 @@ func (h *host) hasFeed(space string) bool {
 
 const feedKey = "changes.feed"
 
-// feeds has the watchers of all change feeds. Only one goroutine uses it.
+// feeds manages the change feed watchers. It is confined to one goroutine.
 type feeds struct {
 	*host
 	logins logins
-	// watchers has a watcher for each definition of a tenant with a feed, and for nil the one of the default tenant. It is nil if a
-	// feed cannot be followed. A changed tenant has a new definition, and so gets a new watcher.
+	// watchers is keyed by tenant definition, with nil for the default tenant. A nil value marks a feed that failed to
+	// start. Updating a tenant replaces its definition, and therefore its watcher.
 	watchers map[*proto.Tenant]*changefeed.Watcher
 }
 
-// run starts and closes watchers when tenants change. It closes all of them when ctx ends.
+// run starts and stops watchers as tenants change, and stops them all when ctx is done.
 func (f *feeds) run(ctx context.Context) {
 	for known := proto.Version(0); ctx.Err() == nil; _ = clock.Sleep(ctx, time.Second) {
 		if now := f.Tenants.Version(); now != known {
@@ -134,7 +136,7 @@ func (f *feeds) update() {
 
 func (f *feeds) followTenant(t *proto.Tenant) (*changefeed.Watcher, error) {
 	config, _, err := f.config.ForTenant(t.Settings)
-	if config.Changes.Feed == nil { // a node of another release has accepted the URL
+	if config.Changes.Feed == nil { // the URL was accepted by a node running another release
 		return nil, err
 	}
 	return f.follow(t.Space(), &config.Changes)
@@ -149,13 +151,13 @@ func (f *feeds) keep(wanted map[*proto.Tenant]bool) {
 		}
 		delete(f.watchers, t)
 		if watcher != nil {
-			closing.Go(watcher.Close) // each one writes to the store
+			closing.Go(watcher.Close) // concurrently, since each writes to the store
 		}
 	}
 	closing.Wait()
 }
 
-// follow starts a watcher for the change feed of one tenant.
+// follow starts a watcher for one tenant's change feed.
 func (f *feeds) follow(space string, cfg *config.ChangesConfig) (*changefeed.Watcher, error) {
 	mapping, err := cfg.Mapping()
 	if err != nil {
@@ -171,7 +173,7 @@ func (f *feeds) follow(space string, cfg *config.ChangesConfig) (*changefeed.Wat
 	})
 }
 
-// purge drops the cached responses of a tenant for paths on all nodes. Without paths it drops all responses of the tenant.
+// purge invalidates a tenant's cached responses for paths on all nodes, or all of its responses if paths is empty.
 func (h *host) purge(ctx context.Context, space string, paths []string) error {
 	scopes, err := scopesOf(paths)
 	if err != nil {
@@ -181,9 +183,9 @@ func (h *host) purge(ctx context.Context, space string, paths []string) error {
 	return err
 }
 
-// scopesOf returns the scopes of a purge of these paths. A path that ends with /* also purges all paths below it. A path without
-// a query is treated as if it ended with /*. So the purge also covers the document with any query, and its attachments, whose
-// paths are below the path of the document.
+// scopesOf returns the purge scopes for paths. A trailing /* also covers everything below the path. It is implied for
+// paths without a query, so that purging a document also purges its query variants and its attachments, which live
+// below it.
 func scopesOf(paths []string) (scopes []string, err error) {
 	if len(paths) == 0 {
 		return purge.Selector{All: true}.Scopes()
@@ -203,7 +205,7 @@ func scopesOf(paths []string) (scopes []string, err error) {
 	return scopes, nil
 }
 
-// announce publishes the event that the responses for paths have changed.
+// announce publishes a change event for paths.
 func (h *host) announce(space string, paths []string, user string) {
 	h.Bus.Publish(changefeed.Event(space, h.Versions, paths, user))
 }

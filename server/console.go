@@ -13,7 +13,7 @@ import (
 	"klatch/internal/server/console"
 )
 
-// purgePages removes pages of a tenant from the caches of all nodes, for the console.
+// purgePages invalidates a tenant's cached pages on all nodes, on behalf of the console.
 func (h *host) purgePages(ctx context.Context, name string, pages purge.Selector) (unconfirmed []string, err error) {
 	found, err := h.Tenants.ByName(name)
 	if err != nil {
@@ -30,7 +30,7 @@ func (h *host) purgePages(ctx context.Context, name string, pages purge.Selector
 	return receipt.Unconfirmed, err
 }
 
-// headOnly is a response of which only status and header are of interest.
+// headOnly is an http.ResponseWriter that records the status and header and discards the body.
 type headOnly struct {
 	header http.Header
 	status int
@@ -49,7 +49,7 @@ func (h *headOnly) Write(body []byte) (int, error) {
 	return len(body), nil
 }
 
-// lookInCache asks the proxy of this node for a page, for the console.
+// lookInCache requests a page from this node's proxy on behalf of the console.
 func (h *host) lookInCache(ctx context.Context, url, client string) (console.Cached, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -57,7 +57,7 @@ func (h *host) lookInCache(ctx context.Context, url, client string) (console.Cac
 	}
 	r.RequestURI, r.RemoteAddr = r.URL.RequestURI(), client
 	if r.URL.Scheme == "https" {
-		r.TLS = &tls.ConnectionState{} // the proxy keeps the pages of each scheme apart
+		r.TLS = &tls.ConnectionState{} // the cache key includes the scheme
 	}
 	asked, answer := time.Now(), headOnly{header: http.Header{}}
 	h.proxied().ServeHTTP(&answer, r)
@@ -65,16 +65,19 @@ func (h *host) lookInCache(ctx context.Context, url, client string) (console.Cac
 	status := header.Get("Cache-Status")
 	age, _ := strconv.Atoi(header.Get("Age"))
 	found := console.Cached{
-		Hit: strings.Contains(status, "; hit"), Kept: strings.Contains(status, "; hit") || strings.Contains(status, "; stored"),
-		Age: time.Duration(age) * time.Second, Status: answer.status, Header: header,
+		Hit:  strings.Contains(status, "; hit"),
+		Kept: strings.Contains(status, "; hit") || strings.Contains(status, "; stored"),
+		Age:  time.Duration(age) * time.Second, Status: answer.status, Header: header,
 	}
 	storage := httpcache.New(h.config.Cache.Policy).Store(httpcache.Exchange{
-		Method: r.Method, Request: r.Header, Status: answer.status, Header: header, Requested: asked, Received: time.Now(),
+		Method: r.Method, Request: r.Header, Status: answer.status, Header: header,
+		Requested: asked, Received: time.Now(),
 	})
 	if found.Reason = storage.Reason; storage.Response != nil {
 		found.Left = storage.Response.TTL(time.Now())
-		if site, err := h.Tenants.ByHost(r.Host); err == nil && !found.Kept { // a page from the disk or another node does not say "stored"
-			copies, _ := h.proxy.Copies(ctx, site.Space, r.URL) // after an error, the proxy keeps nothing either
+		// Cache-Status omits "stored" for a page served from disk or by a peer.
+		if site, err := h.Tenants.ByHost(r.Host); err == nil && !found.Kept {
+			copies, _ := h.proxy.Copies(ctx, site.Space, r.URL) // on error, the proxy caches nothing either
 			found.Kept = len(copies) > 0
 		}
 	}

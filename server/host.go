@@ -35,7 +35,7 @@ type host struct {
 
 	guard     *access.Guard
 	transport transport
-	sockets   map[string]net.Listener // by setting
+	sockets   map[string]net.Listener // keyed by setting name
 	listeners []*listener
 	serving   sync.WaitGroup
 
@@ -113,14 +113,14 @@ func (h *host) Serve(members node.Membership) error {
 // Shutdown implements node.Servers.
 func (h *host) Shutdown(ctx context.Context) error {
 	if h.console != nil {
-		h.console.Close() // the listener would wait for its live pages
+		h.console.Close() // its live-update streams would block the listener's shutdown
 	}
 	var errs []error
 	for _, l := range h.listeners {
 		errs = append(errs, l.shutdown(ctx))
 	}
 	for _, socket := range h.sockets {
-		_ = socket.Close() // fails for the sockets that an HTTP server has closed
+		_ = socket.Close() // may already have been closed by its HTTP server
 	}
 	if h.redis != nil {
 		h.redis.Close(ctx)
@@ -135,7 +135,8 @@ func (h *host) newAPI(members node.Membership) *api.API {
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants, Events: h.Events, Purges: h.Purges, Problems: h.Problems,
 		Guard: h.guard, PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
 		Overview: func(ctx context.Context) any { return h.console.Summary(ctx) },
-		Backup:   h.node.WriteBackup, Announce: h.announce, Metrics: prometheus.Handler(h.writeMetrics), Logger: h.logger,
+		Backup:   h.node.WriteBackup, Announce: h.announce,
+		Metrics: prometheus.Handler(h.writeMetrics), Logger: h.logger,
 	})
 }
 
@@ -153,7 +154,7 @@ func (h *host) newConsole(members node.Membership) *console.Console {
 
 func (h *host) adminHosts() func(string) bool { return h.namedHosts("admin", h.config.Hosts.Has) }
 
-// handler returns the complete handler of the HTTP listener that a setting configures.
+// handler returns the full handler chain for the HTTP listener configured by the setting key.
 func (h *host) handler(key string) http.Handler {
 	measured := func(next http.Handler) http.Handler {
 		return h.Tenants.Traffic().Handler(key, inbound.Check(h.closeWhileDraining(next)))
@@ -170,7 +171,7 @@ func (h *host) handler(key string) http.Handler {
 	}
 }
 
-// application returns the test application, and the site of [Options] around it.
+// application returns the test application, combined with Options.Site if that is set.
 func (h *host) application() http.Handler {
 	test := readable.Handler(app.New(app.Options{Middleware: h.node.SessionHandler, Node: h.config.Name}))
 	if h.opts.Site == nil {

@@ -22,14 +22,14 @@ import (
 	"klatch/internal/web/traffic"
 )
 
-// listener is one HTTP server of the node.
+// listener is one of the node's HTTP servers.
 type listener struct {
-	key    string // the setting with the address of the listener, such as http or admin
+	key    string // name of the address setting, such as "http" or "admin"
 	server *http.Server
 	socket net.Listener
 }
 
-// listen binds the address of a setting.
+// listen binds the address configured by the setting key.
 func listen(key, address string) (net.Listener, error) {
 	socket, err := net.Listen("tcp", address)
 	if errors.Is(err, platform.ErrAddrInUse) {
@@ -41,7 +41,7 @@ func listen(key, address string) (net.Listener, error) {
 	return socket, nil
 }
 
-// newListener returns an HTTP server for a bound socket. It does not serve yet.
+// newListener returns an unstarted HTTP server for a bound socket.
 func newListener(key string, socket net.Listener, tlsConfig *tls.Config, logger *zap.Logger) *listener {
 	errorLog := &connectionLog{
 		logger: logger.With(zap.String("listener", key)), few: rate.Sometimes{First: 10, Interval: time.Second},
@@ -56,8 +56,8 @@ func newListener(key string, socket net.Listener, tlsConfig *tls.Config, logger 
 	}}
 }
 
-// connectionLog receives the messages of net/http about connections, such as failed TLS handshakes. It logs only a few of them.
-// Otherwise any client could fill the disk with log lines.
+// connectionLog receives net/http's connection errors, such as failed TLS handshakes. It is rate-limited so that
+// clients cannot fill the disk with log lines.
 type connectionLog struct {
 	logger *zap.Logger
 	few    rate.Sometimes
@@ -65,16 +65,16 @@ type connectionLog struct {
 
 // Write implements io.Writer.
 func (l *connectionLog) Write(line []byte) (int, error) {
-	level := zap.InfoLevel // most messages are about one client
+	level := zap.InfoLevel // most messages concern a single client
 	if bytes.Contains(line, []byte("Accept error")) {
-		level = zap.ErrorLevel // the node refuses all clients, such as when too many files are open
+		level = zap.ErrorLevel // affects all clients, as when file descriptors run out
 	}
 	l.few.Do(func() { l.logger.Log(level, strings.TrimSpace(string(line))) })
 	return len(line), nil
 }
 
-// serve answers requests with handler until shutdown. It closes the connections of clients that read an answer more slowly than
-// minRate, in bytes per second. Package pace explains the details.
+// serve serves handler until shutdown. It disconnects clients that read responses at less than minRate bytes per
+// second; see package pace.
 func (l *listener) serve(handler http.Handler, minRate int, running *sync.WaitGroup, logger *zap.Logger) {
 	l.server.Handler = handler
 	socket := pace.Listener(l.socket, minRate)
@@ -89,12 +89,12 @@ func (l *listener) serve(handler http.Handler, minRate int, running *sync.WaitGr
 	})
 }
 
-// shutdown accepts no new connections and waits for the requests under way. If ctx ends first, it closes their connections and
-// returns an error.
+// shutdown stops accepting connections and waits for in-flight requests. If ctx is done first, it closes their
+// connections and returns an error.
 func (l *listener) shutdown(ctx context.Context) error {
 	err := l.server.Shutdown(ctx)
 	if err != nil {
-		_ = l.server.Close() // ctx has ended: close the remaining connections
+		_ = l.server.Close() // ctx is done; force-close the remaining connections
 		err = fmt.Errorf("requests on --%s did not end in time: %w", l.key, err)
 	}
 	return err

@@ -8,35 +8,35 @@ import (
 
 var (
 	changesWatching = metrics.New("klatch_changes_watching",
-		"Databases behind the proxy whose changes this node reads. One node reads each of them.")
+		"Origin databases whose change feed this node reads. Each feed is read by one node.")
 	changesTold = metrics.New("klatch_changes_published_total",
 		"Database changes that this node has purged and published.")
 	apiRefusals = metrics.New("klatch_api_refusals_total",
-		"Requests to the API that were refused: without a token, with an unknown one, or with one of too small a scope.",
+		"API requests rejected for a missing token, an unknown token or an insufficient scope.",
 		"reason")
 	certificateEnds = metrics.New("klatch_tls_certificate_expiry_timestamp_seconds",
-		"Until when a certificate of the listeners is valid, in Unix time.", "file")
+		"Expiry of a listener's certificate, in Unix time.", "file")
 
 	cacheHits = metrics.New("klatch_http_cache_hits_total",
-		"Requests that the proxy has answered from memory.", "tenant")
+		"Proxy requests served from memory.", "tenant")
 	cacheMisses = metrics.New("klatch_http_cache_misses_total",
-		"All others, by the reason that Cache-Status gives (RFC 9211).", "tenant", "reason")
+		"Proxy cache misses, by Cache-Status reason (RFC 9211).", "tenant", "reason")
 	cacheSaved = metrics.New("klatch_http_cache_saved_total",
-		"Misses that needed no request to the origin, by what saved it: another request's fetch, the disk, another node.",
+		"Misses served without an origin request, by source: another request's fetch, the disk or another node.",
 		"tenant", "by")
 	cacheFetches = metrics.New("klatch_http_cache_origin_requests_total", "Requests to the origin.", "tenant")
 	cacheOrigin  = metrics.New("klatch_http_cache_origin_duration_seconds",
-		"Time until the origin began to answer, or failed.", "tenant")
+		"Time to the start of the origin's response, or to failure.", "tenant")
 	cacheRefreshes = metrics.New("klatch_http_cache_refreshes_total",
 		"Stale responses that were refreshed in the background.", "tenant")
-	cacheBytes = metrics.New("klatch_http_cache_bytes", "Memory of the responses that are kept.")
+	cacheBytes = metrics.New("klatch_http_cache_bytes", "Memory used by cached responses.")
 	cacheURLs  = metrics.New("klatch_http_cache_objects",
-		"URLs for which responses are kept, or of which it is known that they are not shared.")
-	cacheEvictions = metrics.New("klatch_http_cache_evictions_total", "URLs forgotten because memory was full.")
+		"URLs with cached responses, or known to be uncacheable.")
+	cacheEvictions = metrics.New("klatch_http_cache_evictions_total", "URLs evicted because memory was full.")
 	cacheDiskBytes = metrics.New("klatch_http_cache_disk_bytes",
-		"Responses on the node's disk, and those that wait to be written there.", "state")
+		"Size of the responses in the disk cache, written or queued.", "state")
 	cacheDiskTotal = metrics.New("klatch_http_cache_disk_writes_total",
-		"Responses for the node's disk: written, or dropped because too many waited or there was no room.",
+		"Disk cache writes: completed, or dropped because the queue or the disk was full.",
 		"outcome")
 )
 

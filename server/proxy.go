@@ -35,14 +35,14 @@ func (h *host) startProxy() (err error) {
 	return err
 }
 
-// proxied returns the handler that passes each request to the proxy, with the origin of its tenant.
+// proxied returns a handler that proxies each request to its tenant's origin.
 func (h *host) proxied() http.Handler {
 	return h.node.ByTenant(func(t *node.Tenant, w http.ResponseWriter, r *http.Request) {
 		h.proxy.Serve(w, r, (*proxy.Site)(&t.Upstream))
 	})
 }
 
-// cacheCounts returns the counters of the proxy for the tenant with this space.
+// cacheCounts returns the proxy counters of the tenant that owns space.
 func (h *host) cacheCounts(space string) *traffic.Cache {
 	name := space
 	if known := h.Tenants.InSpace(space); known != nil {
@@ -51,16 +51,15 @@ func (h *host) cacheCounts(space string) *traffic.Cache {
 	return &h.Tenants.Traffic().Tenant(space, name).Cache
 }
 
-// cacheDisk returns the options for the responses that the cache keeps on disk. Each node uses its own subdirectory, because
-// several nodes may have the same directory.
+// cacheDisk returns the disk cache options. Each node uses its own subdirectory, so several nodes can share a
+// directory.
 func cacheDisk(c *config.Config) filecache.Options {
 	if c.Cache.Disk == "" {
 		return filecache.Options{}
 	}
 	return filecache.Options{
 		Dir: filepath.Join(c.Cache.Disk, c.Name), MaxBytes: c.Cache.DiskBytes,
-		// The cache keeps twice as much space free as the store needs. So the cache makes room before the store has to refuse
-		// sessions.
+		// Keep twice the store's minimum free space, so that the cache evicts before the store has to reject sessions.
 		MinFree: func(s disk.Space) int64 { return 2 * c.MinFree(s) },
 	}
 }

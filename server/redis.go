@@ -27,8 +27,8 @@ func (h *host) serveRedis(socket net.Listener) {
 	h.serving.Go(func() { h.redis.Serve(socket) })
 }
 
-// loginRedis returns the values that a client may use. The user is the name of a token and the password is its secret. A token for one
-// tenant gives the values of this tenant.
+// loginRedis authenticates a Redis client, whose user name and password are a token's name and secret. A single-tenant
+// token grants that tenant's keyspace.
 func (h *host) loginRedis(ctx context.Context, address, name, password string) redis.Grant {
 	token := h.guard.Login(name, password)
 	if token == nil {
@@ -42,7 +42,7 @@ func (h *host) loginRedis(ctx context.Context, address, name, password string) r
 	return func() *keyspace.Manager { return h.valuesOf(h.guard.Renew(token)) }
 }
 
-// valuesOf returns the values that a token may change, or nil.
+// valuesOf returns the keyspace that token may write to, or nil.
 func (h *host) valuesOf(token *access.Token) *keyspace.Manager {
 	if token == nil {
 		return nil
@@ -54,12 +54,12 @@ func (h *host) valuesOf(token *access.Token) *keyspace.Manager {
 	return found.Values
 }
 
-// redisUsage returns the counters and the limiter for the commands of the tenant with this space.
+// redisUsage returns the command counters and rate limiter of the tenant that owns space.
 func (h *host) redisUsage(space string) (*traffic.Commands, *tenant.Limiter) {
 	found := h.Tenants.Default()
 	if space != found.Space {
 		known := h.Tenants.InSpace(space)
-		if known == nil { // it was just removed
+		if known == nil { // just removed
 			return nil, nil
 		}
 		found = known.Value()

@@ -20,10 +20,10 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// Options configure a [Server]. The zero value is valid.
+// Options configures a [Server]. The zero value is valid.
 type Options struct {
-	// Site returns the handler for the listener of the setting app. The test application remains at /app. Site is called
-	// once, while the node starts.
+	// Site returns the handler for the app listener. The test application remains at /app. Site is called once, during
+	// node startup.
 	Site func(*klatch.Node) http.Handler
 }
 

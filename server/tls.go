@@ -13,27 +13,28 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// transport holds the TLS configurations of the listeners. When the files change, transport replaces the configurations. So a TLS
-// handshake never has to read a file.
+// transport holds the listeners' TLS configurations and swaps them when the files change, so that handshakes never read
+// from disk.
 type transport struct {
 	current atomic.Pointer[transportFiles]
 }
 
-// transportFiles holds the TLS configurations from one read of the files.
+// transportFiles holds the TLS configurations built from one snapshot of the files.
 type transportFiles struct {
-	sites   *tls.Config          // for the application and the proxy, whose clients are browsers
-	callers *tls.Config          // for the API, whose callers may have certificates
-	expiry  map[string]time.Time // when each certificate expires, by the path of its file
+	sites   *tls.Config          // for the app and proxy listeners, which serve browsers
+	callers *tls.Config          // for the API, which accepts client certificates
+	expiry  map[string]time.Time // certificate expiry by file path
 }
 
-// watch reads the files with certificates and keys now, and again each time they change.
+// watch loads the certificate and key files, and reloads them whenever they change.
 func (t *transport) watch(c *config.Config, files *node.Reloader) error {
 	if len(c.TLSCert) == 0 {
 		return nil
 	}
 	var all []node.File
 	for i := range c.TLSCert {
-		all = append(all, node.File{Path: c.TLSCert[i], Read: os.ReadFile}, node.File{Path: c.TLSKey[i], Read: secret.ReadFile})
+		all = append(all,
+			node.File{Path: c.TLSCert[i], Read: os.ReadFile}, node.File{Path: c.TLSKey[i], Read: secret.ReadFile})
 	}
 	if c.TLSClientCA != "" {
 		all = append(all, node.File{Path: c.TLSClientCA, Read: os.ReadFile})
@@ -47,11 +48,10 @@ func (t *transport) watch(c *config.Config, files *node.Reloader) error {
 	}, all...)
 }
 
-// readTransport makes the TLS configurations from the contents of the files. texts has each certificate, followed by its key. If
-// --tls-client-ca is set, the last text has the authorities for client certificates.
+// readTransport builds the TLS configurations from the file contents. texts holds alternating certificates and keys,
+// followed by the client CA bundle if --tls-client-ca is set.
 func readTransport(c *config.Config, texts [][]byte) (*transportFiles, error) {
-	// crypto/tls uses the first certificate that fits the name in the handshake. If none fits, it uses the first certificate of
-	// the list.
+	// crypto/tls picks the first certificate that matches the SNI name, falling back to the first in the list.
 	sites := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}
 	read := &transportFiles{sites: sites, expiry: map[string]time.Time{}}
 	for i, path := range c.TLSCert {
@@ -85,7 +85,7 @@ func (t *transport) config(key string) *tls.Config {
 	}}
 }
 
-// expiry returns when each certificate expires, by the path of its file.
+// expiry returns each certificate's expiry time, keyed by file path.
 func (t *transport) expiry() map[string]time.Time {
 	if files := t.current.Load(); files != nil {
 		return files.expiry

@@ -27,14 +27,14 @@ func (h *host) useTokens(texts [][]byte) error {
 		return err
 	}
 	if len(tokens) == 0 {
-		h.logger.Warn("the token file is empty, so the API refuses all requests", zap.String("file", h.config.APITokens))
+		h.logger.Warn("the token file is empty, so the API refuses all requests",
+			zap.String("file", h.config.APITokens))
 	}
 	return nil
 }
 
-// namedHosts returns the function that checks the Host of each request to a listener. It returns nil if the listener accepts any
-// host. Only a listener on loopback without tokens needs this check, and gets the function named. Without the check, a web page
-// could use the API through a browser on this machine.
+// namedHosts returns a listener's Host header check: named for a loopback listener without tokens, and nil (any host)
+// otherwise. Without the check, a web page could reach such a listener's API through a local browser.
 func (h *host) namedHosts(key string, named func(host string) bool) func(string) bool {
 	for _, l := range h.config.HTTPListeners() {
 		if l.Key == key && h.config.APITokens == "" && config.IsLoopback(l.Address) {

@@ -1,5 +1,5 @@
-// Package api is the HTTP API of a node. Requests and answers are JSON, and errors are problem documents. docs/openapi.yaml
-// describes the API.
+// Package api implements a node's HTTP API. Requests and responses are JSON, and errors are problem details documents.
+// The API is specified in docs/openapi.yaml.
 package api
 
 import (
@@ -25,18 +25,19 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// requestTimeout limits one request. The time in which the request waits for a lock does not count.
+// requestTimeout is the per-request timeout, excluding time spent waiting for a lock.
 const requestTimeout = 10 * time.Second
 
 // Node is the part of a node that the API uses.
 type Node interface {
 	Name() string
-	// Ready reports whether load balancers should send requests to this node. state is the name of the node's state.
+	// Ready reports whether load balancers should route to this node, and the name of the node's state.
 	Ready() (ready bool, state string)
-	// Drain makes the node leave the cluster. It returns at once. If waitForBalancers is true, the node first goes on serving
-	// requests, until load balancers have noticed that it is not ready.
+	// Drain starts a graceful shutdown and returns immediately. If waitForBalancers is true, the node keeps serving
+	// until load balancers have seen its readiness check fail.
 	Drain(waitForBalancers bool)
-	// DescribeStore says where the data is, and which failures it survives. It returns an empty text if the store does not tell.
+	// DescribeStore summarizes where the data is stored and which failures it tolerates, or returns "" if the store
+	// provides no description.
 	DescribeStore(ctx context.Context) string
 }
 
@@ -47,10 +48,10 @@ type Membership interface {
 	Forget(ctx context.Context, name string) error
 }
 
-// Options configure an [API]. All fields are required, except PublicHosts and AdminHosts.
+// Options configures an [API]. All fields except PublicHosts and AdminHosts are required.
 type Options struct {
 	Tenants    Tenants
-	Registry   Registry // changes tenants
+	Registry   Registry // manages tenants
 	Events     *events.Log
 	Purges     *purge.Register
 	Keys       *keyring.Rotation
@@ -58,29 +59,28 @@ type Options struct {
 	Node       Node
 	Problems   *health.Problems
 	Membership Membership
-	// Announce sends an event to all clients that follow one of the URLs. If user is not empty, clients that follow this
-	// user get the event too.
+	// Announce publishes an event to the subscribers of the URLs and, if user is not empty, of that user.
 	Announce func(space string, urls []string, user string)
 	Guard    *access.Guard
-	// PublicHosts and AdminHosts report whether requests to a listener may name this host. They protect listeners without tokens:
-	// see inbound.LocalOnly. If the function is nil, the listener accepts every host.
+	// PublicHosts and AdminHosts report whether the listener accepts a Host header. They protect listeners that require
+	// no token; see inbound.LocalOnly. A nil function accepts every host.
 	PublicHosts, AdminHosts func(host string) bool
 
-	// Backup writes a copy of all records of the store.
+	// Backup writes all of the store's records to out.
 	Backup func(ctx context.Context, out io.Writer) error
 
-	// Overview returns the body of the answer to GET /v1/overview.
+	// Overview returns the response body for GET /v1/overview.
 	Overview func(ctx context.Context) any
 	Logs     cluster.Peers
 
-	Metrics http.Handler // answers GET /metrics on the admin listener
+	Metrics http.Handler // serves GET /metrics on the admin listener
 	Logger  *zap.Logger
 }
 
-// API serves the public and the admin listener of one node.
+// API serves a node's public and admin listeners.
 type API struct {
 	Options
-	running sync.Map // the keys of the operations that this node is applying now: see applyOnce
+	running sync.Map // keys of the idempotent operations in flight; see applyOnce
 }
 
 // New returns the API of a node.
@@ -94,11 +94,11 @@ type methods map[string]operation
 
 // operation is one method of a resource.
 type operation struct {
-	scope  access.Scope // the scope that callers need
+	scope  access.Scope // required of the caller
 	handle handler
 }
 
-// tenantResources returns the resources that each tenant has.
+// tenantResources returns the per-tenant resources.
 func (a *API) tenantResources() resources {
 	all := resources{
 		"/v1/sessions":       {http.MethodPost: {access.Write, ofTenant(tenantAPI.createSession)}},
@@ -121,11 +121,11 @@ func (a *API) tenantResources() resources {
 	return all
 }
 
-// byPath is for handlers whose resource is named by the path of the request.
+// byPath is the identity wrapper, for handlers whose resource is identified by the request path.
 func byPath(handle ofTenant) ofTenant { return handle }
 
-// sessionResources returns the resources of one session. path is their common path. Each handler is wrapped by the function find,
-// which finds the id of the session in the request.
+// sessionResources returns a session's resources, rooted at path. Each handler is wrapped in find, which extracts the
+// session ID from the request.
 func sessionResources(path string, find func(ofTenant) ofTenant) resources {
 	return resources{
 		path: {
@@ -144,7 +144,7 @@ func sessionResources(path string, find func(ofTenant) ofTenant) resources {
 	}
 }
 
-// adminResources returns the resources that only the admin listener has.
+// adminResources returns the resources served only on the admin listener.
 func (a *API) adminResources() resources {
 	return resources{
 		"/v1/stamps": {
@@ -152,7 +152,10 @@ func (a *API) adminResources() resources {
 			http.MethodPost: {access.Write, repeatable(byPath, tenantAPI.raiseStamps)},
 		},
 
-		"/v1/tenants": {http.MethodGet: {access.Read, ofNode(a.getTenants)}, http.MethodPut: {access.Admin, ofNode(a.putTenants)}},
+		"/v1/tenants": {
+			http.MethodGet: {access.Read, ofNode(a.getTenants)},
+			http.MethodPut: {access.Admin, ofNode(a.putTenants)},
+		},
 		"/v1/tenants/{name}": {
 			http.MethodGet:    {access.Read, ofNamedTenant(call.getTenant)},
 			http.MethodPut:    {access.Admin, ofNamedTenant(call.putTenant)},
@@ -184,7 +187,7 @@ func (a *API) adminResources() resources {
 	}
 }
 
-// healthResources returns the resources that every listener has.
+// healthResources returns the health checks, which every listener serves.
 func (a *API) healthResources() resources {
 	return resources{
 		"/healthz": {http.MethodGet: {access.Anyone, ofNode(a.healthz)}},
@@ -192,17 +195,16 @@ func (a *API) healthResources() resources {
 	}
 }
 
-// Public returns the handler for the listener --http. It selects the tenant by the host of the request.
+// Public returns the handler for the --http listener. The request's host selects the tenant.
 func (a *API) Public() http.Handler { return a.front(a.PublicHosts, a.byHost, a.tenantResources()) }
 
-// Admin returns the handler for the listener --admin. It has all resources of Public, and also the resources for operators. It
-// selects the tenant by the header Klatch-Tenant.
+// Admin returns the handler for the --admin listener, which serves everything in Public plus the operator endpoints.
+// The Klatch-Tenant header selects the tenant.
 func (a *API) Admin() http.Handler {
 	return a.front(a.AdminHosts, a.byHeader, a.tenantResources(), a.adminResources())
 }
 
-// front returns the handler for a listener. The handler checks each request, and then calls the operation of the requested
-// resource.
+// front returns a listener's handler, which validates each request and routes it to its operation.
 func (a *API) front(hosts func(string) bool, find finder, served ...resources) http.Handler {
 	mux := http.NewServeMux()
 	for _, part := range served {
@@ -214,7 +216,7 @@ func (a *API) front(hosts func(string) bool, find finder, served ...resources) h
 	mux.HandleFunc("GET /{$}", a.getIndex(served))
 	mux.HandleFunc("GET /docs/{name...}", getDocument)
 
-	sameOrigin := http.NewCrossOriginProtection() // refuses calls from web pages of other sites
+	sameOrigin := http.NewCrossOriginProtection() // rejects cross-origin browser requests
 	sameOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		problem.CrossOrigin().Write(w)
 	}))
@@ -229,30 +231,29 @@ func (a *API) front(hosts func(string) bool, find finder, served ...resources) h
 	})))
 }
 
-// clientKey is the key of a context value: the original context of the request, which has no deadline. The function within needs
-// the original context to replace a deadline by a later one.
+// clientKey is the context key for the request's original, deadline-free context, which within needs in order to extend
+// a deadline.
 type clientKey struct{}
 
-// within returns the request with a new deadline: now plus most. The new deadline replaces the deadline from an earlier call of
-// within.
+// within returns r with a timeout of most, replacing any deadline set by an earlier call.
 func within(w http.ResponseWriter, r *http.Request, most time.Duration) (*http.Request, context.CancelFunc) {
 	client, again := r.Context().Value(clientKey{}).(context.Context)
 	if !again {
 		client = r.Context()
 	}
-	// A client may send its body slowly, so reading the body needs a deadline too. Some connections in tests do not support
-	// deadlines. A request on such a connection ends when the connection is closed.
+	// Bound the body read too, in case the client is slow. Some test connections do not support deadlines; their
+	// requests end when the connection closes.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(most))
 	ctx, cancel := context.WithTimeout(context.WithValue(client, clientKey{}, client), most)
 	return r.WithContext(ctx), cancel
 }
 
-// withHealth serves /healthz and /readyz without a token, and passes all other requests to next. While the store does not answer,
-// it adds the header Klatch-Degraded: store to each answer.
+// withHealth serves /healthz and /readyz without authentication and passes other requests to next. While the store is
+// unavailable, it sets "Klatch-Degraded: store" on every response.
 func (a *API) withHealth(next http.Handler) http.Handler {
 	probes := a.healthResources()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if a.Problems.Has(health.StoreDown) { // other problems do not affect the answer
+		if a.Problems.Has(health.StoreDown) { // other problems do not affect the response
 			w.Header().Set("Klatch-Degraded", "store")
 		}
 		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
@@ -263,7 +264,8 @@ func (a *API) withHealth(next http.Handler) http.Handler {
 			a.serve(methods, nil, w, r)
 			return
 		}
-		if r.Method == http.MethodOptions && r.URL.Path == "/" { // HAProxy's option httpchk sends it, unless it names another request
+		// HAProxy's "option httpchk" sends OPTIONS / by default.
+		if r.Method == http.MethodOptions && r.URL.Path == "/" {
 			a.readyz(w, r)
 			return
 		}
@@ -271,9 +273,9 @@ func (a *API) withHealth(next http.Handler) http.Handler {
 	})
 }
 
-// WithProbes serves /healthz and /readyz for load balancers, and passes all other requests to next. Anyone may reach this
-// listener, so the answers have a status but no body. OPTIONS / without a host is the same as /readyz: HAProxy's option httpchk
-// sends it, and no client of an application does.
+// WithProbes serves /healthz and /readyz for load balancers and passes other requests to next. The listener is public,
+// so the responses have no body. OPTIONS / without a Host header is an alias for /readyz: HAProxy's "option httpchk"
+// sends it, and application clients never do.
 func (a *API) WithProbes(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := r.URL.Path

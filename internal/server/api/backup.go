@@ -9,11 +9,11 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// backupTimeout limits how long the copy of a store may take.
+// backupTimeout bounds the duration of a backup.
 const backupTimeout = 6 * time.Hour
 
-// getBackup sends a copy of all records of the store. If the copy fails after its first byte, the last line is missing, and the
-// client sees that the copy is incomplete.
+// getBackup streams all of the store's records. If the backup fails midway, the final line is missing, so the client
+// can detect the truncation.
 func (a *API) getBackup(w http.ResponseWriter, r *http.Request) {
 	if !knownParameters(w, r) {
 		return
@@ -26,17 +26,17 @@ func (a *API) getBackup(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err == nil:
 	case out.started:
-		a.Logger.Warn("a backup of the store has failed", zap.Error(err))
-		panic(http.ErrAbortHandler) // closes the connection, so that the client gets an error too
+		a.Logger.Warn("store backup failed", zap.Error(err))
+		panic(http.ErrAbortHandler) // abort the connection so that the client sees an error
 	default:
 		problem.Problem{
-			Name: "no-backup", Status: http.StatusServiceUnavailable, Title: "The store cannot be copied",
+			Name: "no-backup", Status: http.StatusServiceUnavailable, Title: "Store backup failed",
 			Detail: err.Error() + ".",
 		}.Write(w)
 	}
 }
 
-// startedWriter knows whether a part of the answer was sent.
+// startedWriter records whether any of the response has been written.
 type startedWriter struct {
 	http.ResponseWriter
 	started bool

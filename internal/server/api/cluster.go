@@ -10,7 +10,7 @@ import (
 	"klatch/store"
 )
 
-// memberBody is a member as the API shows it.
+// memberBody is the JSON representation of a cluster member.
 type memberBody struct {
 	Name    string `json:"name"`
 	Address string `json:"address"` // gossip address
@@ -71,7 +71,7 @@ func (a *API) joinCluster(w http.ResponseWriter, r *http.Request) {
 	a.writeJSON(w, http.StatusOK, map[string]any{"joined": joined})
 }
 
-// forgetMember makes all nodes forget a node that has vanished and will not come back.
+// forgetMember permanently removes a failed node from every node's member list.
 func (a *API) forgetMember(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Name string `json:"name"`
@@ -89,21 +89,24 @@ func (a *API) forgetMember(w http.ResponseWriter, r *http.Request) {
 	case errors.Is(err, cluster.ErrAlive):
 		problem.Problem{
 			Name: "node-alive", Status: http.StatusConflict, Title: "The node is alive",
-			Detail: fmt.Sprintf("%s is a live member. To stop it, use its own admin address: klatch leave --admin %s, or POST /v1/cluster/leave.", body.Name, a.adminOf(body.Name)),
+			Detail: fmt.Sprintf("%s is a live member. To stop it, use its own admin address: "+
+				"klatch leave --admin %s, or POST /v1/cluster/leave.", body.Name, a.adminOf(body.Name)),
 		}.Write(w)
 	case errors.Is(err, cluster.ErrNotMissed):
 		problem.Problem{
 			Name: "node-not-missed", Status: http.StatusNotFound, Title: "There is no such node to forget",
-			Detail: fmt.Sprintf("%.40q is not among the nodes that have vanished. GET /v1/cluster and klatch members list them.", body.Name),
+			Detail: fmt.Sprintf("%.40q is not among the failed nodes. GET /v1/cluster and klatch members list them.",
+				body.Name),
 		}.Write(w)
-	case permanent: // a retry cannot help
+	case permanent: // not retryable
 		problem.Problem{
 			Name: "removal-refused", Status: http.StatusConflict, Title: "The node remains a member of the store",
 			Detail: "It cannot be removed, because " + refused.Reason + ".",
 		}.Write(w)
 	case err != nil:
 		problem.Problem{
-			Name: "not-forgotten", Status: http.StatusServiceUnavailable, Title: "Not all nodes have forgotten the lost node", RetryAfter: 1,
+			Name: "not-forgotten", Status: http.StatusServiceUnavailable, RetryAfter: 1,
+			Title:  "Not all nodes have removed the failed node",
 			Detail: err.Error() + ". Try again.",
 		}.Write(w)
 	default:
@@ -121,7 +124,7 @@ func (a *API) adminOf(name string) string {
 	return "URL"
 }
 
-// leave returns a handler that makes this node finish its requests, leave the cluster and exit.
+// leave returns a handler that makes this node drain its requests, leave the cluster and exit.
 func (a *API) leave(waitForBalancers bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		a.Node.Drain(waitForBalancers)

@@ -10,7 +10,7 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// startCheck starts a check on all nodes. The check compares copies in memory with the store.
+// startCheck starts a cluster-wide coherence check, which compares near-cache entries with the store.
 func (a *API) startCheck(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Samples int        `json:"samples"`
@@ -29,7 +29,8 @@ func (a *API) startCheck(w http.ResponseWriter, r *http.Request) {
 		problem.BadRequest("%v.", err).Write(w)
 	case err != nil:
 		problem.Problem{
-			Name: "check-failed", Status: http.StatusServiceUnavailable, Title: "A node cannot run the check", RetryAfter: 10,
+			Name: "check-failed", Status: http.StatusServiceUnavailable, RetryAfter: 10,
+			Title:  "A node cannot run the check",
 			Detail: err.Error() + ".",
 		}.Write(w)
 	default:
@@ -37,14 +38,14 @@ func (a *API) startCheck(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// lookBody is one comparison of copies with the store. After is the time from the start of the check to this comparison.
+// lookBody is one comparison of the sampled entries with the store. After is its offset from the start of the check.
 type lookBody struct {
 	After  duration `json:"after"`
-	Served int      `json:"served"` // copies that the node would use for an answer
-	Stale  int      `json:"stale"`  // how many of these copies are older than the store's record at the start
+	Served int      `json:"served"` // entries that the node would serve
+	Stale  int      `json:"stale"`  // served entries older than the stored record was at the start
 }
 
-// checkBody has the results of a check on one node.
+// checkBody holds one node's check results.
 type checkBody struct {
 	Node    string     `json:"node"`
 	Sampled int        `json:"sampled"`
@@ -53,7 +54,7 @@ type checkBody struct {
 	Error   string     `json:"error,omitempty"`
 }
 
-// getCheck shows the results of a check so far.
+// getCheck returns a check's results so far.
 func (a *API) getCheck(w http.ResponseWriter, r *http.Request) {
 	if !knownParameters(w, r) {
 		return

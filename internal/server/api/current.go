@@ -8,24 +8,24 @@ import (
 )
 
 const (
-	// sessionHeader is the header with the value of the browser's session cookie.
+	// sessionHeader is the request header that carries the value of the browser's session cookie.
 	sessionHeader = "Klatch-Session"
-	// setCookieHeader is a header of the answer. The caller must send its value to the browser as Set-Cookie.
+	// setCookieHeader is a response header whose value the caller must forward to the browser as Set-Cookie.
 	setCookieHeader = "Klatch-Set-Cookie"
 )
 
-// byCookie wraps a handler of /v1/sessions/{id} for the path /v1/session. This path has no id. The header Klatch-Session names
-// the session instead.
+// byCookie adapts a /v1/sessions/{id} handler to /v1/session, where the Klatch-Session header identifies the session.
 func byCookie(handle ofTenant) ofTenant {
 	return func(a tenantAPI, w http.ResponseWriter, r *http.Request) {
 		value := r.Header.Get(sessionHeader)
 		if value == "" {
-			problem.BadRequest("Header %s is missing: send the value of the browser's session cookie.", sessionHeader).Write(w)
+			problem.BadRequest("Header %s is missing: send the value of the browser's session cookie.",
+				sessionHeader).Write(w)
 			return
 		}
 		var ok bool
 		if a.shown, ok = session.ParseToken(value); !ok {
-			problem.Of(session.ErrNotFound).Write(w) // not 400, because a browser may send any cookie
+			problem.Of(session.ErrNotFound).Write(w) // not 400: a browser may send any cookie
 			return
 		}
 		r.SetPathValue("id", a.shown.Secret.ID())
@@ -33,7 +33,8 @@ func byCookie(handle ofTenant) ofTenant {
 	}
 }
 
-// rotateSession gives a session a new secret and a new id. Only the new cookie contains the secret, not the body of the answer.
+// rotateSession gives a session a new secret and ID. The secret appears only in the new cookie, never in the response
+// body.
 func (a tenantAPI) rotateSession(w http.ResponseWriter, r *http.Request) {
 	var login struct {
 		User     string `json:"principal"`
@@ -61,8 +62,8 @@ func (a tenantAPI) rotateSession(w http.ResponseWriter, r *http.Request) {
 	writeSession(w, s)
 }
 
-// renewCookie sends a new cookie if a change has made the browser's cookie out of date. It does nothing if the request had no
-// session cookie in the header Klatch-Session.
+// renewCookie reissues the cookie if a write has made the browser's cookie stale. It is a no-op for requests without a
+// Klatch-Session header.
 func (a tenantAPI) renewCookie(w http.ResponseWriter, r *http.Request, s *session.Session) {
 	s.Remember(a.shown.Remember)
 	if s.Authenticate(a.shown.Secret) && !a.Sessions.Rotated(r.Context(), s) && s.Token() != a.shown {
@@ -70,7 +71,7 @@ func (a tenantAPI) renewCookie(w http.ResponseWriter, r *http.Request, s *sessio
 	}
 }
 
-// setCookie sends the cookie of s. If s is nil, it sends a cookie that deletes the old one.
+// setCookie sends the cookie for s, or a deletion cookie if s is nil.
 func (a tenantAPI) setCookie(w http.ResponseWriter, r *http.Request, s *session.Session) {
 	w.Header().Set(setCookieHeader, a.Middleware.Cookie(r, s).String())
 }

@@ -18,7 +18,8 @@ func (a tenantAPI) getDocument(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	d, err := a.Documents.Get(r.Context(), r.PathValue("id"), document.ReadOptions{Level: load.Level, After: load.After})
+	opts := document.ReadOptions{Level: load.Level, After: load.After}
+	d, err := a.Documents.Get(r.Context(), r.PathValue("id"), opts)
 	if err != nil {
 		var absent *document.AbsentError
 		if errors.As(err, &absent) {
@@ -29,12 +30,12 @@ func (a tenantAPI) getDocument(w http.ResponseWriter, r *http.Request) {
 	}
 	header := w.Header()
 	header.Set("ETag", etag(d.Version))
-	header.Set("Cache-Control", "no-cache") // a browser may keep the document, but must check its ETag before each use
+	header.Set("Cache-Control", "no-cache") // cacheable, but must be revalidated before each use
 	if matchesAny(r.Header.Values("If-None-Match"), d.Version) {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
-	// A browser must not run scripts of a document, because the reader may be an operator of this node.
+	// Keep browsers from running a document's scripts: the reader may be an operator of this node.
 	header.Set("Content-Security-Policy", "sandbox; default-src 'none'")
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Content-Type", d.ContentType)
@@ -58,16 +59,18 @@ func (a tenantAPI) putDocument(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	for _, name := range []string{"Content-Encoding", "Content-Range"} { // a reader needs them to decode the body
+	for _, name := range []string{"Content-Encoding", "Content-Range"} { // readers would need these to decode the body
 		if r.Header.Get(name) != "" {
-			problem.BadRequest("Header %s is not stored with a document. Send the whole body, without an encoding.", name).Write(w)
+			problem.BadRequest("Header %s is not stored with a document. Send the whole body, without an encoding.",
+				name).Write(w)
 			return
 		}
 	}
 	if draft.Body, ok = readBody(w, r, a.Documents.MaxBytes()); !ok {
 		return
 	}
-	written, created, err := a.Documents.Put(record.WithOperation(r.Context(), a.operation), r.PathValue("id"), draft, condition)
+	ctx := record.WithOperation(r.Context(), a.operation)
+	written, created, err := a.Documents.Put(ctx, r.PathValue("id"), draft, condition)
 	if err != nil {
 		problem.OfDocument(err).Write(w)
 		return
@@ -90,7 +93,8 @@ func (a tenantAPI) deleteDocument(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	end, unconfirmed, err := a.Documents.Delete(record.WithOperation(r.Context(), a.operation), r.PathValue("id"), condition)
+	ctx := record.WithOperation(r.Context(), a.operation)
+	end, unconfirmed, err := a.Documents.Delete(ctx, r.PathValue("id"), condition)
 	if err != nil {
 		problem.OfDocument(err).Write(w)
 		return
@@ -104,15 +108,16 @@ func answerDelete(w http.ResponseWriter, end proto.Version) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// nameEnd sets the header Klatch-After to the version of the deletion. A client that sends this header with its later reads never
-// gets an old copy of the deleted document.
+// nameEnd sets the Klatch-After header to the version of the deletion. A client that echoes the header on later reads
+// is never served the deleted document from a stale cache.
 func nameEnd(w http.ResponseWriter, end proto.Version) {
 	if end != 0 {
 		w.Header().Set("Klatch-After", end.String())
 	}
 }
 
-// documentCondition reads the headers If-Match and If-None-Match. If they are malformed, it sends an error and returns false.
+// documentCondition parses the If-Match and If-None-Match headers. If they are malformed, it writes an error response
+// and returns false.
 func documentCondition(w http.ResponseWriter, r *http.Request) (condition document.Condition, ok bool) {
 	if condition.Version, ok = ifMatch(w, r); !ok {
 		return condition, false

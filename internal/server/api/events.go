@@ -15,23 +15,22 @@ import (
 )
 
 const (
-	// heartbeat is the time between two empty comments while there are no events. The comments keep the connection open.
+	// heartbeat is the interval between keep-alive comments on an idle stream.
 	heartbeat = 15 * time.Second
-	// writeWithin is how long a client may take to read one event.
+	// writeWithin is the write timeout for one event.
 	writeWithin = 10 * time.Second
-	// maxTopics limits the topics of one stream.
+	// maxTopics is the maximum number of topics per stream.
 	maxTopics = 64
 )
 
-// eventBody is the data of an event. If a client then reads the session with the header Klatch-After set to Version, it gets at
-// least this change.
+// eventBody is an event's payload. A subsequent read with Klatch-After set to Version reflects at least this change.
 type eventBody struct {
 	Session  string `json:"session,omitempty"`
 	Document string `json:"document,omitempty"`
 	User     string `json:"principal,omitempty"`
 	Version  string `json:"version,omitempty"`
-	// URLs are paths whose pages have changed. The caching proxies have already dropped the old pages, so a read after the event
-	// gets the new page.
+	// URLs lists the paths of changed pages. The caching proxies have already purged them, so a read after the event
+	// returns the new page.
 	URLs []string `json:"urls,omitempty"`
 }
 
@@ -42,7 +41,8 @@ func (a tenantAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	}
 	names := r.URL.Query()["topic"]
 	if len(names) == 0 || len(names) > maxTopics {
-		problem.BadRequest("Send 1 to %d topics: topic=session:ID, document:ID, principal:NAME, url:/PATH or tenant.", maxTopics).Write(w)
+		problem.BadRequest("Send 1 to %d topics: topic=session:ID, document:ID, principal:NAME, url:/PATH or tenant.",
+			maxTopics).Write(w)
 		return
 	}
 	topics := make([]events.Topic, len(names))
@@ -63,7 +63,7 @@ func (a tenantAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
-	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx would buffer the events
+	w.Header().Set("X-Accel-Buffering", "no") // disable nginx's response buffering
 	stream := eventStream{w, http.NewResponseController(w), func() bool {
 		caller, reason := a.Guard.Identify(r)
 		return reason == "" && caller.Allows(access.Read, a.Name)
@@ -74,19 +74,19 @@ func (a tenantAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// forever is the time limit of an event stream. No connection lasts that long, so the stream has no limit in practice.
+// forever is the timeout of an event stream: effectively none.
 const forever = 365 * 24 * time.Hour
 
 type eventStream struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
-	allowed func() bool // whether the caller still has access; an operator may delete the caller's token while the stream is open
+	allowed func() bool // rechecks access, since the token may be revoked while the stream is open
 }
 
-// errEnded ends the stream of a caller whose token was deleted.
+// errEnded terminates a stream whose token has been revoked.
 var errEnded = errors.New("the token of the caller was deleted")
 
-// next waits for an event and writes it. If there is no event for the time heartbeat, next writes an empty comment.
+// next waits for an event and writes it, or writes an empty comment after one heartbeat interval without events.
 func (s eventStream) next(ctx context.Context, subscriber *events.Subscriber) error {
 	waiting, cancel := context.WithTimeout(ctx, heartbeat)
 	defer cancel()
@@ -100,7 +100,7 @@ func (s eventStream) next(ctx context.Context, subscriber *events.Subscriber) er
 		return s.write(fmt.Sprintf("event: reset\nid: %s\ndata: {}\n\n", e.ID))
 	}
 	body := eventBody{User: e.User, URLs: e.URLs}
-	if e.Version != 0 && e.Key.Kind != proto.KindOrigin { // events about pages of the origin have no version
+	if e.Version != 0 && e.Key.Kind != proto.KindOrigin { // origin page events have no version
 		body.Version = e.Version.String()
 	}
 	switch e.Key.Kind {
@@ -117,13 +117,13 @@ func (s eventStream) next(ctx context.Context, subscriber *events.Subscriber) er
 	return s.write(fmt.Sprintf("event: %s\nid: %s\ndata: %s\n\n", e.Cause, e.ID, data))
 }
 
-// write sends text to the client at once.
+// write sends text to the client and flushes it.
 func (s eventStream) write(text string) error {
 	if !s.allowed() {
 		return errEnded
 	}
-	// Ignore the error: some connections do not support deadlines. On such a connection, a slow client is disconnected when too
-	// many events wait for it.
+	// Some connections do not support deadlines. On those, a slow client is disconnected when its event queue
+	// overflows.
 	_ = s.control.SetWriteDeadline(time.Now().Add(writeWithin))
 	if _, err := s.w.Write([]byte(text)); err != nil {
 		return err

@@ -5,23 +5,25 @@ import (
 	"time"
 )
 
-// healthz answers 200 in every state of the node. The answer shows only that the process runs.
+// healthz is the liveness check. It returns 200 regardless of the node's state.
 func (a *API) healthz(w http.ResponseWriter, _ *http.Request) {
 	a.writeJSON(w, http.StatusOK, map[string]any{"node": a.Node.Name(), "status": "ok"})
 }
 
-// readyz reports whether load balancers should send requests to this node. It only reads what other goroutines have
-// found out, so it never blocks.
+// readyz is the readiness check for load balancers. It reads only state maintained by other goroutines, so it never
+// blocks.
 func (a *API) readyz(w http.ResponseWriter, _ *http.Request) {
 	ready, state := a.Node.Ready()
 	status := http.StatusOK
 	if !ready {
 		status = http.StatusServiceUnavailable
 	}
-	a.writeJSON(w, status, map[string]any{"node": a.Node.Name(), "ready": ready, "state": state, "problems": a.problems()})
+	a.writeJSON(w, status, map[string]any{
+		"node": a.Node.Name(), "ready": ready, "state": state, "problems": a.problems(),
+	})
 }
 
-// problemBody is a problem of the node as the API shows it.
+// problemBody is the JSON representation of a node's health problem.
 type problemBody struct {
 	Name  string    `json:"name"`
 	Text  string    `json:"text"`

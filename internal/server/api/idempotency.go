@@ -20,14 +20,14 @@ import (
 	"klatch/store"
 )
 
-// keyHeader is the header by which a client says that a request is the same as an earlier one: see
-// draft-ietf-httpapi-idempotency-key-header.
+// keyHeader lets a client identify retries of a request; see draft-ietf-httpapi-idempotency-key-header.
 const keyHeader = "Idempotency-Key"
 
-// repeatableHandler is a handler that takes the header Idempotency-Key. Every other write refuses the header.
+// repeatableHandler marks a handler that accepts Idempotency-Key. All other writes reject the header.
 type repeatableHandler struct{ handler }
 
-// repeatable returns a handler that applies a request only once, if it has an Idempotency-Key. find is as in sessionResources.
+// repeatable returns a handler that applies a request with an Idempotency-Key at most once. See sessionResources for
+// find.
 func repeatable(find func(ofTenant) ofTenant, handle ofTenant) handler {
 	return repeatableHandler{find(func(a tenantAPI, w http.ResponseWriter, r *http.Request) {
 		if r.Header[keyHeader] == nil {
@@ -38,8 +38,9 @@ func repeatable(find func(ofTenant) ofTenant, handle ofTenant) handler {
 	})}
 }
 
-// applyOnce answers a request with an Idempotency-Key. If the request was applied before, it gets the same answer again. Otherwise
-// applyOnce calls handle. The handler passes a.operation with its write, so that the store gets the answer in the same step.
+// applyOnce serves a request that has an Idempotency-Key. If the request has already been applied, it replays the
+// recorded response; otherwise it calls handle, which passes a.operation to its write so that the idempotency record is
+// committed atomically with it.
 func (a tenantAPI) applyOnce(w http.ResponseWriter, r *http.Request, handle ofTenant) {
 	key, err := idempotencyKey(r.Header[keyHeader])
 	if err != nil {
@@ -75,8 +76,9 @@ func (a tenantAPI) applyOnce(w http.ResponseWriter, r *http.Request, handle ofTe
 	}
 	answer := &heldAnswer{to: w, header: http.Header{}}
 	handle(a, answer, r)
-	if answer.status >= http.StatusBadRequest || errors.Is(a.operation.Keep(r.Context(), answer.memory(content)), record.ErrApplied) {
-		// Another node may have applied the request at the same time, or the store's answer was lost.
+	if answer.status >= http.StatusBadRequest ||
+		errors.Is(a.operation.Keep(r.Context(), answer.memory(content)), record.ErrApplied) {
+		// Another node may have applied the request concurrently, or the store's response may have been lost.
 		switch done, err := a.operation.Find(r.Context()); {
 		case errors.Is(err, store.ErrAmbiguous):
 			problem.Of(err).Write(w)
@@ -89,7 +91,7 @@ func (a tenantAPI) applyOnce(w http.ResponseWriter, r *http.Request, handle ofTe
 	answer.send()
 }
 
-// idempotencyKey returns the key in the header, which must be one string in quotes.
+// idempotencyKey parses the header, which must be a single quoted string.
 func idempotencyKey(fields []string) (string, error) {
 	item, err := httpsfv.UnmarshalItem(fields)
 	key, ok := item.Value.(string)
@@ -99,7 +101,7 @@ func idempotencyKey(fields []string) (string, error) {
 	return key, record.CheckOperationKey(key)
 }
 
-// answer sends the result of a write that takes an Idempotency-Key.
+// answer writes the response for the result of an idempotent write.
 func (a tenantAPI) answer(w http.ResponseWriter, r *http.Request, result any) {
 	switch done := result.(type) {
 	case *session.Session:
@@ -113,19 +115,22 @@ func (a tenantAPI) answer(w http.ResponseWriter, r *http.Request, result any) {
 		default:
 			a.answerTransaction(w, done)
 		}
-	default: // a session was deleted
+	default: // session deletion
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
 
-// answerAgain answers a request that was applied before.
-func (a tenantAPI) answerAgain(w http.ResponseWriter, r *http.Request, done *proto.Operation, content []byte, handle ofTenant) {
+// answerAgain replays the response to a request that has already been applied.
+func (a tenantAPI) answerAgain(
+	w http.ResponseWriter, r *http.Request, done *proto.Operation, content []byte, handle ofTenant,
+) {
 	if !bytes.Equal(done.Content, content) {
 		problem.KeyReused().Write(w)
 		return
 	}
 	if strings.HasPrefix(r.Pattern, "/v1/session") && r.Method == http.MethodDelete {
-		// The first node may have died before it told the others. So delete the session again: its id is never used for another one.
+		// The first node may have crashed before notifying its peers, so repeat the delete. This is safe because
+		// session IDs are never reused.
 		r.Header.Del("If-Match")
 		a.operation = nil
 		handle(a, w, r)
@@ -134,9 +139,10 @@ func (a tenantAPI) answerAgain(w http.ResponseWriter, r *http.Request, done *pro
 	for i := 0; i+1 < len(done.Header); i += 2 {
 		w.Header().Set(done.Header[i], done.Header[i+1])
 	}
-	if a.shown.Secret != "" { // the cookie has a secret, so it is not in the memory
+	if a.shown.Secret != "" { // the cookie contains a secret, so it was not recorded
 		after, _ := proto.ParseVersion(strings.Trim(w.Header().Get("ETag"), `"`))
-		if s, err := a.Sessions.Load(r.Context(), r.PathValue("id"), session.LoadOptions{After: after, Passive: true}); err == nil {
+		opts := session.LoadOptions{After: after, Passive: true}
+		if s, err := a.Sessions.Load(r.Context(), r.PathValue("id"), opts); err == nil {
 			a.renewCookie(w, r, s)
 		}
 	}
@@ -144,9 +150,9 @@ func (a tenantAPI) answerAgain(w http.ResponseWriter, r *http.Request, done *pro
 	_, _ = w.Write(done.Body) // fails only if the client is gone
 }
 
-// heldAnswer is an answer that is not sent yet. It implements http.ResponseWriter.
+// heldAnswer is an http.ResponseWriter that buffers the response.
 type heldAnswer struct {
-	to     http.ResponseWriter // nil if the answer is only kept
+	to     http.ResponseWriter // nil if the response is only recorded
 	header http.Header
 	status int
 	body   bytes.Buffer
@@ -158,7 +164,7 @@ func (a *heldAnswer) WriteHeader(status int) { a.status = status }
 
 func (a *heldAnswer) Write(p []byte) (int, error) { return a.body.Write(p) }
 
-// Unwrap lets the function within change the deadline of the request.
+// Unwrap lets within reach the connection to change its deadline.
 func (a *heldAnswer) Unwrap() http.ResponseWriter { return a.to }
 
 func (a *heldAnswer) send() {
@@ -169,10 +175,11 @@ func (a *heldAnswer) send() {
 	_, _ = a.to.Write(a.body.Bytes()) // fails only if the client is gone
 }
 
-// keptHeaders are the headers of an answer that its repetition has too. The others are about one request, or have a secret.
+// keptHeaders lists the response headers that are recorded and replayed. The rest are request-specific or contain a
+// secret.
 var keptHeaders = []string{"ETag", "Content-Type", "Cache-Control", "Klatch-After"}
 
-// memory returns what the store keeps of the answer.
+// memory returns the idempotency record for the response.
 func (a *heldAnswer) memory(content []byte) *proto.Operation {
 	memory := &proto.Operation{Content: content, Status: max(a.status, http.StatusOK), Body: a.body.Bytes()}
 	for _, name := range keptHeaders {

@@ -8,7 +8,8 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// getIndex returns a handler that says what this address is, to callers who know only the address. It needs no token, because it is the same on all nodes.
+// getIndex returns a handler that describes the API, for discovery. It requires no token because its response is the
+// same on every node.
 func (a *API) getIndex(served []resources) http.HandlerFunc {
 	var paths []string
 	for _, part := range served {
@@ -27,13 +28,13 @@ func (a *API) getIndex(served []resources) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { a.writeJSON(w, http.StatusOK, body) }
 }
 
-// getDocument answers with one of the documents that the program has.
+// getDocument serves a file of the embedded documentation.
 func getDocument(w http.ResponseWriter, r *http.Request) {
 	text, err := docs.Files.ReadFile(r.PathValue("name"))
 	if err != nil {
 		problem.NotFound(r.URL.Path).Write(w)
 		return
 	}
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8") // browsers would save a file of another type
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8") // browsers would download any other type
 	_, _ = w.Write(text)                                        // fails only if the client is gone
 }

@@ -22,14 +22,14 @@ import (
 func (a *API) writeJSON(w http.ResponseWriter, status int, body any) {
 	text, err := encodeJSON(body)
 	if err != nil {
-		a.Logger.Error("cannot encode an answer as JSON", zap.Error(err))
+		a.Logger.Error("cannot encode the response as JSON", zap.Error(err))
 		http.Error(w, "internal error", http.StatusInternalServerError)
 		return
 	}
 	writeEncoded(w, status, text)
 }
 
-// writeEncoded answers with a JSON text.
+// writeEncoded writes a response whose JSON body is already encoded.
 func writeEncoded(w http.ResponseWriter, status int, text []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
@@ -37,8 +37,7 @@ func writeEncoded(w http.ResponseWriter, status int, text []byte) {
 	_, _ = w.Write(append(text, '\n')) // fails only if the client is gone
 }
 
-// encodeJSON returns v as JSON. It does not escape <, > and &. So a client gets back the same JSON text that it has sent for an
-// attribute.
+// encodeJSON marshals v without escaping <, > and &, so that attributes round-trip unchanged.
 func encodeJSON(v any) ([]byte, error) {
 	var buf bytes.Buffer
 	encoder := json.NewEncoder(&buf)
@@ -47,7 +46,8 @@ func encodeJSON(v any) ([]byte, error) {
 	return bytes.TrimSuffix(buf.Bytes(), []byte("\n")), err
 }
 
-// readBody reads the whole body. If this fails, it sends an error and returns false. If it returns true, body is never nil.
+// readBody reads the whole request body. On failure it writes an error response and returns false; on success body is
+// non-nil.
 func readBody(w http.ResponseWriter, r *http.Request, limit int) (body []byte, ok bool) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, int64(limit)))
 	if err == nil {
@@ -65,7 +65,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int) (body []byte, o
 	return nil, false
 }
 
-// maxAdminBody is the largest body of requests to the node and the cluster.
+// maxAdminBody is the body size limit for node and cluster requests.
 const maxAdminBody = 1 << 20
 
 func (a *API) readJSON(w http.ResponseWriter, r *http.Request, v any) bool {
@@ -76,7 +76,7 @@ func (a tenantAPI) readJSON(w http.ResponseWriter, r *http.Request, v any) bool 
 	return readJSON(w, r, a.Sessions.MaxBytes(), v)
 }
 
-// readJSON decodes the body into v. If this fails, it sends an error and returns false.
+// readJSON decodes the request body into v. On failure it writes an error response and returns false.
 func readJSON(w http.ResponseWriter, r *http.Request, limit int, v any) bool {
 	body, ok := readBody(w, r, limit)
 	if !ok {
@@ -93,7 +93,7 @@ func readJSON(w http.ResponseWriter, r *http.Request, limit int, v any) bool {
 	return true
 }
 
-// decodeJSON decodes text, which must be exactly one JSON value. It refuses fields that v does not have.
+// decodeJSON decodes text, which must be exactly one JSON value. Unknown fields are an error.
 func decodeJSON(text []byte, v any) error {
 	if !utf8.Valid(text) {
 		return errors.New("the text is not UTF-8")
@@ -141,7 +141,7 @@ func jsonKind(goKind string) string {
 	}
 }
 
-// duration is a duration in JSON: a text such as "30m", a number of seconds, or "never".
+// duration is a JSON duration: a string such as "30m", a number of seconds, or "never".
 type duration time.Duration
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -169,14 +169,14 @@ func (d *duration) UnmarshalJSON(text []byte) error {
 	return fmt.Errorf(`duration %.40s: use a form like "30m", a number of seconds, or "never"`, text)
 }
 
-// parseDuration reads a duration from a query parameter. It accepts the same forms as in JSON, but without quotes.
+// parseDuration parses a query parameter in any of the JSON duration formats, without the quotes.
 func parseDuration(text string) (time.Duration, error) {
 	var d duration
 	err := d.UnmarshalJSON(quoted(text))
 	return time.Duration(d), err
 }
 
-// quoted converts a query parameter to JSON. It returns a number if the text is one, and otherwise a string.
+// quoted converts a query parameter to a JSON number if it is numeric, and to a JSON string otherwise.
 func quoted(text string) []byte {
 	if _, err := strconv.ParseFloat(text, 64); err != nil {
 		text = strconv.Quote(text)
@@ -184,8 +184,8 @@ func quoted(text string) []byte {
 	return []byte(text)
 }
 
-// maxWait is how long a request may wait for a lock. In JSON, 0 means that the request does not wait. In Go, a negative value has
-// this meaning, because zero means the default time.
+// maxWait is how long a request may wait for a lock. JSON 0 (do not wait) maps to a negative value, because in Go zero
+// selects the default.
 type maxWait time.Duration
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -197,7 +197,8 @@ func (p *maxWait) UnmarshalJSON(text []byte) error {
 	}
 	var d duration
 	if err := d.UnmarshalJSON(text); err != nil || d < 0 || time.Duration(d) > session.MaxLeaseWait {
-		return fmt.Errorf(`wait %.40s: use a form like "5s" or a number of seconds, up to %s, or 0 not to wait`, text, session.MaxLeaseWait)
+		return fmt.Errorf(`wait %.40s: use a form like "5s" or a number of seconds, up to %s, or 0 not to wait`,
+			text, session.MaxLeaseWait)
 	}
 	*p = maxWait(d)
 	return nil
@@ -206,7 +207,7 @@ func (p *maxWait) UnmarshalJSON(text []byte) error {
 // MarshalJSON implements json.Marshaler.
 func (d duration) MarshalJSON() ([]byte, error) { return json.Marshal(d.String()) }
 
-// String returns a form like "30m". It returns "never" for zero, because records use zero for this.
+// String formats d as in "30m". Zero is "never", matching its meaning in stored records.
 func (d duration) String() string {
 	if d == 0 {
 		return "never"

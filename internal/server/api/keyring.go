@@ -9,7 +9,7 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// getKeyring sends the fingerprints of the secrets that each node accepts.
+// getKeyring lists the fingerprints of the secrets that each node accepts.
 func (a *API) getKeyring(w http.ResponseWriter, r *http.Request) {
 	if !knownParameters(w, r) {
 		return
@@ -25,15 +25,17 @@ func (a *API) installSecret(w http.ResponseWriter, r *http.Request) {
 	if !knownParameters(w, r) || !a.readJSON(w, r, &body) {
 		return
 	}
-	if from, err := netip.ParseAddrPort(r.RemoteAddr); r.TLS == nil && (err != nil || !from.Addr().Unmap().IsLoopback()) {
-		problem.BadRequest("The secret was sent over the network in clear text: do not use it. Make a new one, and send it by HTTPS or from the node's own machine.").Write(w)
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	if r.TLS == nil && (err != nil || !from.Addr().Unmap().IsLoopback()) {
+		problem.BadRequest("The secret was sent over the network in clear text: do not use it. " +
+			"Make a new one, and send it by HTTPS or from the node's own machine.").Write(w)
 		return
 	}
 	a.changeKeyring(w, r, keyring.Change{Step: keyring.Install, Secret: body.Secret})
 }
 
-// stepKeyring returns a handler for the step Use or Remove. Use makes all nodes encrypt with a secret that they already accept.
-// Remove makes all nodes stop accepting a secret.
+// stepKeyring returns a handler for the Use or Remove step of key rotation. Use switches all nodes to encrypting with
+// an installed secret; Remove uninstalls a secret from all nodes.
 func (a *API) stepKeyring(step keyring.Step) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var body struct {
@@ -65,7 +67,8 @@ func keyringProblem(err error) problem.Problem {
 		}
 	default:
 		return problem.Problem{
-			Name: "keyring-unknown", Status: http.StatusServiceUnavailable, Title: "It is unknown whether the secrets were changed", RetryAfter: 1,
+			Name: "keyring-unknown", Status: http.StatusServiceUnavailable, RetryAfter: 1,
+			Title:  "It is unknown whether the secrets were changed",
 			Detail: err.Error() + ". Look at the secrets of all nodes. It is safe to send the same change again.",
 		}
 	}

@@ -11,19 +11,21 @@ import (
 	"klatch/proto"
 )
 
-// leaseHeader is the header for the token of the caller's lock.
+// leaseHeader carries the caller's lock token.
 const leaseHeader = "Klatch-Lease"
 
-// waiting sets the deadline of a request that may wait for a lock. The deadline includes the waiting time, so that the request
-// still has requestTimeout after it has got the lock.
-func (a tenantAPI) waiting(w http.ResponseWriter, r *http.Request, wait time.Duration) (*http.Request, context.CancelFunc) {
+// waiting extends the request's deadline by the lock wait, so that a full requestTimeout remains once the lock is
+// acquired.
+func (a tenantAPI) waiting(
+	w http.ResponseWriter, r *http.Request, wait time.Duration,
+) (*http.Request, context.CancelFunc) {
 	if wait == 0 {
 		wait = a.Sessions.LeaseWait()
 	}
 	return within(w, r, requestTimeout+min(max(wait, 0), session.MaxLeaseWait))
 }
 
-// acquireLease locks a session for a client.
+// acquireLease locks a session on behalf of a client.
 func (a tenantAPI) acquireLease(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		TTL  duration `json:"ttl"`
@@ -42,10 +44,10 @@ func (a tenantAPI) acquireLease(w http.ResponseWriter, r *http.Request) {
 		problem.Of(err).Write(w)
 		return
 	}
-	if r.Context().Err() != nil { // the client has disconnected: it does not know the token, so it cannot release the lock
+	if r.Context().Err() != nil { // the client disconnected without the token, so it cannot release the lock
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), requestTimeout)
 		defer cancel()
-		_ = a.Sessions.Locker().Release(ctx, id, token) // if this fails, the lock ends after its time to live
+		_ = a.Sessions.Locker().Release(ctx, id, token) // best effort; the lock has a TTL
 		problem.Of(session.ErrLocked).Write(w)
 		return
 	}
@@ -53,7 +55,7 @@ func (a tenantAPI) acquireLease(w http.ResponseWriter, r *http.Request) {
 	a.writeLease(w, token, sessionJSON(s, ""))
 }
 
-// renewLease extends the life of a lock.
+// renewLease extends a lock's TTL.
 func (a tenantAPI) renewLease(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		TTL duration `json:"ttl"`
@@ -96,8 +98,8 @@ func (a tenantAPI) writeLease(w http.ResponseWriter, token proto.Version, s json
 	}{token.String(), s})
 }
 
-// requireLease returns the token of the caller's lock. If the request has no token, or a malformed one, it sends an error and
-// returns false.
+// requireLease returns the caller's lock token. If it is missing or malformed, requireLease writes an error response
+// and returns false.
 func requireLease(w http.ResponseWriter, r *http.Request) (token proto.Version, ok bool) {
 	if token, ok = namedLease(w, r); ok && token == 0 {
 		problem.BadRequest("Header %s is missing: send the token that you got with the lock.", leaseHeader).Write(w)
@@ -106,8 +108,8 @@ func requireLease(w http.ResponseWriter, r *http.Request) (token proto.Version, 
 	return token, ok
 }
 
-// namedLease returns the token of the caller's lock, or zero if the request has no token. If the header is malformed, it sends an
-// error and returns false.
+// namedLease returns the caller's lock token, or zero if there is none. If the header is malformed, it writes an error
+// response and returns false.
 func namedLease(w http.ResponseWriter, r *http.Request) (token proto.Version, ok bool) {
 	text := r.Header.Get(leaseHeader)
 	if text == "" {
@@ -121,8 +123,8 @@ func namedLease(w http.ResponseWriter, r *http.Request) (token proto.Version, ok
 	return token, true
 }
 
-// leaseConditions reads the header and the query parameters about locks into opts. If they are malformed, it sends an error and
-// returns false.
+// leaseConditions parses the lock header and query parameters into opts. If they are malformed, it writes an error
+// response and returns false.
 func leaseConditions(w http.ResponseWriter, r *http.Request, opts *session.CommitOptions) (ok bool) {
 	query := r.URL.Query()
 	if opts.Lease, ok = namedLease(w, r); !ok {
@@ -133,7 +135,8 @@ func leaseConditions(w http.ResponseWriter, r *http.Request, opts *session.Commi
 		return false
 	}
 	if opts.Release && opts.Lease == 0 {
-		problem.BadRequest("Query parameter release needs the token of your lock in the header %s.", leaseHeader).Write(w)
+		problem.BadRequest("Query parameter release needs the token of your lock in the header %s.",
+			leaseHeader).Write(w)
 		return false
 	}
 	if text := query.Get("wait"); text != "" {

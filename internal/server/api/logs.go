@@ -9,7 +9,7 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// getLogs answers with the last lines of the logs of all nodes.
+// getLogs returns the tail of every node's log.
 func (a *API) getLogs(w http.ResponseWriter, r *http.Request) {
 	if !knownParameters(w, r, "after") {
 		return
@@ -19,7 +19,8 @@ func (a *API) getLogs(w http.ResponseWriter, r *http.Request) {
 		number, node, _ := strings.Cut(text, "@")
 		position, err := strconv.ParseInt(number, 10, 64)
 		if err != nil || node == "" {
-			problem.BadRequest(`Query parameter after must be POSITION@NODE, from the field "next" of the previous answer.`).Write(w)
+			problem.BadRequest(`Query parameter after must be POSITION@NODE, ` +
+				`from the field "next" of the previous response.`).Write(w)
 			return
 		}
 		after[node] = position

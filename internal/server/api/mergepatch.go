@@ -17,14 +17,14 @@ func (p *mergePatch) UnmarshalJSON(text []byte) error {
 	return unmarshalNamed(text, (*map[string]json.RawMessage)(p))
 }
 
-// maxPatchDepth limits how deep objects may be nested in a patch. At each level, all levels below are decoded again. So without a
-// limit, a small request could keep a node busy.
+// maxPatchDepth limits object nesting in a patch. Each level decodes all deeper levels again, so without a limit a
+// small request could tie up a node.
 const maxPatchDepth = 64
 
-// applyTo patches the attributes of s:
-//   - If the patch is null, it removes the attribute.
-//   - If the patch and the attribute are objects, it merges the patch into the attribute.
-//   - Otherwise the patch replaces the attribute.
+// applyTo patches the attributes of s. For each member of the patch:
+//   - null removes the attribute;
+//   - an object is merged into the attribute, if that is an object too;
+//   - anything else replaces the attribute.
 func (p mergePatch) applyTo(s *session.Session) error {
 	for name, patch := range p {
 		if isNull(patch) {
@@ -44,14 +44,15 @@ func (p mergePatch) applyTo(s *session.Session) error {
 	return nil
 }
 
-// merge implements RFC 7396, section 2. It works on JSON text, so numbers keep their exact form. target is nil if there is no
-// value yet. depth is how many more levels the patch may have.
+// merge implements RFC 7396, section 2. It operates on raw JSON to preserve numbers exactly. A nil target means that
+// there is no existing value, and depth is the remaining nesting budget.
 func merge(target, patch json.RawMessage, depth int) (json.RawMessage, error) {
 	if !isObject(patch) {
 		return patch, nil
 	}
 	if depth == 0 {
-		return nil, fmt.Errorf("%w: a merge patch may nest objects %d deep; replace the attributes by PUT instead", session.ErrInvalid, maxPatchDepth)
+		return nil, fmt.Errorf("%w: a merge patch may nest objects %d deep; replace the attributes by PUT instead",
+			session.ErrInvalid, maxPatchDepth)
 	}
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(patch, &members); err != nil {

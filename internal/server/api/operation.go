@@ -9,26 +9,26 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// call is a request from a known caller.
+// call is a request from an authenticated caller.
 type call struct {
 	*API
 	find   finder
 	caller *access.Token
-	scope  access.Scope // the scope that the caller needs
+	scope  access.Scope // required of the caller
 }
 
-// handler checks that the caller has the required scope, and then answers the request. The caller needs the scope for the tenant
-// whose data the request reads or changes.
+// handler authorizes a request and then serves it. The caller must hold the required scope on the tenant whose data the
+// request accesses.
 type handler interface {
 	serve(call, http.ResponseWriter, *http.Request)
 }
 
-// ofTenant handles requests to one tenant: the tenant that the host or the header Klatch-Tenant selects.
+// ofTenant handles requests for the tenant selected by the host or the Klatch-Tenant header.
 type ofTenant func(tenantAPI, http.ResponseWriter, *http.Request)
 
 func (handle ofTenant) serve(c call, w http.ResponseWriter, r *http.Request) {
 	t, err := c.find(r)
-	name := "" // if the tenant is unknown, only a caller with access to all tenants may learn this
+	name := "" // only a caller with access to all tenants may learn that a tenant does not exist
 	if err == nil {
 		name = t.Name
 	}
@@ -45,7 +45,7 @@ func (handle ofTenant) serve(c call, w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// ofNode handles requests to the node or the whole cluster. The caller needs the scope for all tenants.
+// ofNode handles node-level and cluster-level requests, which require the scope on all tenants.
 type ofNode http.HandlerFunc
 
 func (handle ofNode) serve(c call, w http.ResponseWriter, r *http.Request) {
@@ -63,8 +63,8 @@ func (handle ofNamedTenant) serve(c call, w http.ResponseWriter, r *http.Request
 	}
 }
 
-// permit reports whether the caller has the scope for a tenant. If tenant is empty, the caller needs the scope for all tenants.
-// If the caller does not have the scope, permit sends an error. Only callers with the scope get the name of the node in a header.
+// permit reports whether the caller holds the required scope on tenant, or on all tenants if tenant is empty, and
+// writes an error response if not. The node's name is disclosed only to authorized callers.
 func (c *call) permit(w http.ResponseWriter, r *http.Request, tenant string) bool {
 	if c.scope == access.Anyone {
 		return true
@@ -77,21 +77,25 @@ func (c *call) permit(w http.ResponseWriter, r *http.Request, tenant string) boo
 	return false
 }
 
-// forbid sends the error 403: the caller does not have the scope.
+// forbid responds with 403 to a caller that lacks the scope.
 func (c *call) forbid(w http.ResponseWriter, r *http.Request, tenant string) {
 	c.Guard.Refuse(r.Context(), r.RemoteAddr, access.OtherScope, c.caller.Name)
-	w.Header().Set("WWW-Authenticate", `Bearer realm="klatch", error="insufficient_scope", scope="`+c.scope.String()+`"`)
+	w.Header().Set("WWW-Authenticate",
+		`Bearer realm="klatch", error="insufficient_scope", scope="`+c.scope.String()+`"`)
 	problem.Forbidden(c.caller.Name, c.scope.String(), tenant).Write(w)
 }
 
-// unauthorized maps the reason of a refusal to the advice for the caller, who has no valid token or certificate.
+// unauthorized maps each cause of an authentication failure to advice for the caller.
 var unauthorized = map[access.Reason]string{
-	access.NoToken:      "Send a token as Authorization: Bearer TOKEN. klatch token new makes one, with its line for the node's token file (api-tokens).",
-	access.UnknownToken: "This node does not know the token. klatch token new makes one, with its line for the node's token file (api-tokens).",
-	access.UnknownName:  "The common name of the certificate has no line in the node's token file (api-tokens). Add one, such as: NAME - read",
+	access.NoToken: "Send a token as Authorization: Bearer TOKEN. " +
+		"klatch token new makes one, with its line for the node's token file (api-tokens).",
+	access.UnknownToken: "This node does not know the token. " +
+		"klatch token new makes one, with its line for the node's token file (api-tokens).",
+	access.UnknownName: "The common name of the certificate has no line in the node's token file (api-tokens). " +
+		"Add one, such as: NAME - read",
 }
 
-// serve answers a request for one resource.
+// serve authenticates a request and dispatches it by method.
 func (a *API) serve(m methods, find finder, w http.ResponseWriter, r *http.Request) {
 	method := r.Method
 	if method == http.MethodHead {
@@ -119,7 +123,7 @@ func (a *API) serve(m methods, find finder, w http.ResponseWriter, r *http.Reque
 	wanted.handle.serve(c, w, r)
 }
 
-// refuse sends the error 405 and lists the methods that the resource supports.
+// refuse responds with 405 and lists the allowed methods.
 func (m methods) refuse(w http.ResponseWriter, r *http.Request) {
 	allowed := make([]string, 0, len(m)+1)
 	for name := range m {

@@ -12,11 +12,11 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// maxProfileSeconds limits a profile of the processor.
+// maxProfileSeconds caps the duration of a CPU profile.
 const maxProfileSeconds = 300
 
-// getProfile answers a profile for go tool pprof. It does not use net/http/pprof, because importing that package would publish the
-// profiles on the http.DefaultServeMux of every program that uses klatch.
+// getProfile serves a profile for go tool pprof. It avoids net/http/pprof, whose import would register the profiles on
+// http.DefaultServeMux in every program that uses klatch.
 func getProfile(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
 	switch profile := pprof.Lookup(name); {
@@ -26,7 +26,7 @@ func getProfile(w http.ResponseWriter, r *http.Request) {
 		problem.NotFound(r.URL.Path).Write(w)
 	case knownParameters(w, r):
 		w.Header().Set("Content-Type", "application/octet-stream")
-		_ = profile.WriteTo(w, 0) // fails only if the client has left
+		_ = profile.WriteTo(w, 0) // fails only if the client is gone
 	}
 }
 
@@ -44,7 +44,7 @@ func profileProcessor(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	var profile bytes.Buffer
 	if err := pprof.StartCPUProfile(&profile); err != nil {
-		problem.BadRequest("The node records another profile now. Try again later.").Write(w)
+		problem.BadRequest("Another CPU profile is in progress. Try again later.").Write(w)
 		return
 	}
 	err = clock.Sleep(r.Context(), lasts)

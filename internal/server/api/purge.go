@@ -7,11 +7,11 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// purge removes pages from the caches of all nodes. It then sends events to the clients that follow the URLs or the user.
+// purge invalidates cached pages on all nodes and then notifies the subscribers of the URLs and the user.
 func (a tenantAPI) purge(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		purge.Selector
-		User string `json:"principal"` // clients that follow this user get an event too
+		User string `json:"principal"` // this user's subscribers are notified too
 	}
 	if !knownParameters(w, r) || !a.readJSON(w, r, &body) {
 		return

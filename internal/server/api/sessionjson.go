@@ -12,9 +12,10 @@ import (
 	"klatch/proto"
 )
 
-// sessionJSON returns a session for an answer. It leaves out an empty secret.
+// sessionJSON encodes a session for a response, omitting the secret if it is empty.
 //
-// Most answers of the API are sessions. encoding/json would need a seventh of the time of such a request, mostly to check the attributes.
+// It is hand-written because most API responses are sessions, and encoding/json would account for a seventh of the
+// request time, mostly in validating the attributes.
 func sessionJSON(s *session.Session, secret session.Secret) []byte {
 	text := append(make([]byte, 0, 512), '{')
 	field := func(name, value string) { text = gjson.AppendJSONString(appendName(text, name), value) }
@@ -37,7 +38,7 @@ func sessionJSON(s *session.Session, secret session.Secret) []byte {
 	return append(text, '}')
 }
 
-// appendName begins the next member of the open object in text.
+// appendName starts the next member of the unterminated object in text.
 func appendName(text []byte, name string) []byte {
 	if text[len(text)-1] != '{' {
 		text = append(text, ',')
@@ -45,8 +46,8 @@ func appendName(text []byte, name string) []byte {
 	return append(gjson.AppendJSONString(text, name), ':')
 }
 
-// appendAttribute appends a value as JSON without white space. Bytes that are not JSON become {"$base64": "…"}. The kind of a value is
-// no proof, because session.JSON does not check its text.
+// appendAttribute appends v as compact JSON, or as {"$base64": "…"} if it is not valid JSON. v.Kind alone cannot be
+// trusted, because session.JSON does not validate its input.
 func appendAttribute(text []byte, v session.Value) []byte {
 	if v.Kind != proto.JSON || !isJSON(v.Data) {
 		text = base64.StdEncoding.AppendEncode(append(text, `{"$base64":"`...), v.Data)
@@ -57,10 +58,11 @@ func appendAttribute(text []byte, v session.Value) []byte {
 	return text[:start+len(pretty.UglyInPlace(text[start:]))]
 }
 
-// maxJSONDepth is how deep encoding/json lets values be nested.
+// maxJSONDepth is encoding/json's nesting limit.
 const maxJSONDepth = 10_000
 
-// isJSON is a faster json.Valid. gjson has no limit for the depth, so it gets only texts that are too short to exceed maxJSONDepth.
+// isJSON is a faster json.Valid. gjson has no depth limit, so it is used only for input too short to exceed
+// maxJSONDepth.
 func isJSON(text []byte) bool {
 	if len(text) > 2*maxJSONDepth {
 		return json.Valid(text)

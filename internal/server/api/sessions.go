@@ -16,11 +16,11 @@ import (
 	"klatch/proto"
 )
 
-// attributes maps the names of all attributes of a session to their values in JSON.
+// attributes maps a session's attribute names to their JSON values.
 type attributes map[string]json.RawMessage
 
-// UnmarshalJSON implements json.Unmarshaler. It refuses names with half of a surrogate pair. Go decodes each such half to the
-// same character, so different names could become equal.
+// UnmarshalJSON implements json.Unmarshaler. It rejects names with unpaired surrogates, which all decode to U+FFFD and
+// could make distinct names collide.
 func (a *attributes) UnmarshalJSON(text []byte) error {
 	return unmarshalNamed(text, (*map[string]json.RawMessage)(a))
 }
@@ -72,7 +72,7 @@ func (a tenantAPI) createSession(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Location", "/v1/sessions/"+s.ID())
 	w.Header().Set("ETag", etag(s.Version()))
 	a.setCookie(w, r, s)
-	writeEncoded(w, http.StatusCreated, sessionJSON(s, s.Token().Secret)) // no other answer contains the secret
+	writeEncoded(w, http.StatusCreated, sessionJSON(s, s.Token().Secret)) // the only response that contains the secret
 }
 
 func (a tenantAPI) getSession(w http.ResponseWriter, r *http.Request) {
@@ -112,8 +112,8 @@ func (a tenantAPI) putSession(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// addToSession adds numbers to attributes that are whole numbers. It adds them to the newest revision, so no addition of a
-// parallel request is lost.
+// addToSession atomically increments integer attributes. The increments apply to the latest revision, so concurrent
+// updates are not lost.
 func (a tenantAPI) addToSession(w http.ResponseWriter, r *http.Request) {
 	var body attributes
 	if !a.readJSON(w, r, &body) {
@@ -136,8 +136,7 @@ func (a tenantAPI) addToSession(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// appendToSession adds one item to the end of each list in the body. If several requests do this at the same time, no item is
-// lost.
+// appendToSession atomically appends one item to each list named in the body, so concurrent appends are not lost.
 func (a tenantAPI) appendToSession(w http.ResponseWriter, r *http.Request) {
 	var items attributes
 	if !a.readJSON(w, r, &items) {
@@ -151,7 +150,7 @@ func (a tenantAPI) appendToSession(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// updateSession applies change to the newest revision of the session. It does this only if the conditions of the request are met.
+// updateSession applies change to the session's latest revision, provided that the request's preconditions hold.
 func (a tenantAPI) updateSession(w http.ResponseWriter, r *http.Request, change func(*session.Session) error) {
 	load, ok := a.loadOptions(w, r, "consistency", "passive", "conflict", "release", "wait")
 	if !ok {
@@ -200,7 +199,7 @@ func (a tenantAPI) deleteSession(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// nameUnconfirmed sets the header Klatch-Unconfirmed to the names of the nodes that have not confirmed the change.
+// nameUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change.
 func nameUnconfirmed(w http.ResponseWriter, nodes []string) {
 	if len(nodes) > 0 {
 		w.Header().Set("Klatch-Unconfirmed", strings.Join(nodes, ", "))
@@ -212,21 +211,24 @@ func writeSession(w http.ResponseWriter, s *session.Session) {
 	writeEncoded(w, http.StatusOK, sessionJSON(s, ""))
 }
 
-// knownParameters checks that the request has only known query parameters. If there is an unknown one, it sends an error and
-// returns false. Otherwise klatch would ignore a mistyped parameter, and the client would not notice.
+// knownParameters rejects unknown query parameters, so that a typo is not silently ignored. If it finds one, it writes
+// an error response and returns false.
 func knownParameters(w http.ResponseWriter, r *http.Request, known ...string) bool {
 	for name := range r.URL.Query() {
 		if !slices.Contains(known, name) {
-			problem.BadRequest("Query parameter %.64q is unknown here. Known: %s.", name, strings.Join(known, ", ")).Write(w)
+			problem.BadRequest("Query parameter %.64q is unknown here. Known: %s.",
+				name, strings.Join(known, ", ")).Write(w)
 			return false
 		}
 	}
 	return true
 }
 
-// loadOptions reads the query parameters and headers for reading a session. If they are malformed, it sends an error and returns
-// false.
-func (a tenantAPI) loadOptions(w http.ResponseWriter, r *http.Request, parameters ...string) (opts session.LoadOptions, ok bool) {
+// loadOptions parses the query parameters and headers of a session read. If they are malformed, it writes an error
+// response and returns false.
+func (a tenantAPI) loadOptions(
+	w http.ResponseWriter, r *http.Request, parameters ...string,
+) (opts session.LoadOptions, ok bool) {
 	if !knownParameters(w, r, parameters...) {
 		return opts, false
 	}
@@ -246,8 +248,8 @@ func (a tenantAPI) loadOptions(w http.ResponseWriter, r *http.Request, parameter
 	if after := r.Header.Get("Klatch-After"); after != "" {
 		version, err := proto.ParseVersion(after)
 		if err != nil {
-			// Do not repeat the value in the error. It may be a cookie, and clients write errors to their logs.
-			problem.BadRequest("Header Klatch-After: send the version that an answer gave, a decimal number.").Write(w)
+			// Do not echo the value: it may be a cookie, and clients log errors.
+			problem.BadRequest("Header Klatch-After: send a version from an earlier response, a decimal number.").Write(w)
 			return opts, false
 		}
 		opts.After = max(opts.After, version)
@@ -255,7 +257,7 @@ func (a tenantAPI) loadOptions(w http.ResponseWriter, r *http.Request, parameter
 	return opts, true
 }
 
-// flag reads a boolean query parameter. A parameter without a value is true, and a missing parameter is false.
+// flag parses a boolean query parameter. It is true if present without a value, and false if absent.
 func flag(query map[string][]string, name string) (value, ok bool) {
 	values, given := query[name]
 	if !given {
@@ -268,10 +270,10 @@ func flag(query map[string][]string, name string) (value, ok bool) {
 	return value, err == nil
 }
 
-// matchesNothing is a version that no session has. ifMatch returns it if the condition of the request can never be met.
+// matchesNothing is a version that no session can have. ifMatch returns it for an unsatisfiable precondition.
 const matchesNothing = proto.MaxVersion
 
-// commitOptions reads the conditions of a change. If they are malformed, it sends an error and returns false.
+// commitOptions parses a write's preconditions. If they are malformed, it writes an error response and returns false.
 func commitOptions(w http.ResponseWriter, r *http.Request) (opts session.CommitOptions, ok bool) {
 	switch r.URL.Query().Get("conflict") {
 	case "":
@@ -289,8 +291,8 @@ func commitOptions(w http.ResponseWriter, r *http.Request) (opts session.CommitO
 	return opts, leaseConditions(w, r, &opts)
 }
 
-// ifMatch returns the version in the header If-Match, or zero if any version is allowed. If the header is malformed, it sends an
-// error and returns false.
+// ifMatch returns the version in the If-Match header, or zero if any version is acceptable. If the header is malformed,
+// it writes an error response and returns false.
 func ifMatch(w http.ResponseWriter, r *http.Request) (version proto.Version, ok bool) {
 	fields := r.Header.Values("If-Match")
 	condition := strings.TrimSpace(strings.Join(fields, ","))
@@ -299,19 +301,20 @@ func ifMatch(w http.ResponseWriter, r *http.Request) (version proto.Version, ok 
 	case len(fields) == 0 || condition == "*":
 		return 0, true
 	case strings.Contains(condition, ",") || len(tag) < 2 || tag[0] != '"' || tag[len(tag)-1] != '"':
-		problem.BadRequest(`Header If-Match: send one entity tag in quotes, the ETag of the version that you have read, such as "%d".`, proto.VersionAt(time.Now())).Write(w)
+		problem.BadRequest(`Header If-Match: send one entity tag in quotes, `+
+			`the ETag of the version that you have read, such as "%d".`, proto.VersionAt(time.Now())).Write(w)
 		return 0, false
 	}
 	version, err := proto.ParseVersion(condition[1 : len(condition)-1])
 	if err != nil || etag(version) != condition || version == 0 {
-		return matchesNothing, true // the tag is not from this API, or it is weak; neither matches (RFC 9110, 13.1.1)
+		return matchesNothing, true // foreign and weak tags never match (RFC 9110, 13.1.1)
 	}
 	return version, true
 }
 
 func etag(v proto.Version) string { return `"` + v.String() + `"` }
 
-// matchesAny reports whether the header If-None-Match names the version. Weak tags match too (RFC 9110, 13.1.2).
+// matchesAny reports whether the If-None-Match fields match version, using weak comparison (RFC 9110, 13.1.2).
 func matchesAny(fields []string, version proto.Version) bool {
 	for tag := range strings.SplitSeq(strings.Join(fields, ","), ",") {
 		tag = strings.TrimSpace(tag)

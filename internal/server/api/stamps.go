@@ -12,16 +12,16 @@ import (
 	"klatch/store"
 )
 
-// receiptBody is the answer to a purge. It lists the nodes that have confirmed the purge.
+// receiptBody is the response to a purge. It lists the nodes that have acknowledged it.
 type receiptBody struct {
-	Epoch        string   `json:"epoch"`        // new epoch of the tenant
-	Acknowledged []string `json:"acknowledged"` // nodes that have confirmed the purge
-	Unconfirmed  []string `json:"unconfirmed"`  // nodes that have not confirmed it yet
-	Bound        duration `json:"bound"`        // after this time, unconfirmed nodes ask the store before each use of a page
+	Epoch        string   `json:"epoch"`        // the tenant's new epoch
+	Acknowledged []string `json:"acknowledged"` // nodes that have acknowledged the purge
+	Unconfirmed  []string `json:"unconfirmed"`  // nodes that have not yet done so
+	// Bound is the time after which unconfirmed nodes check the store before serving a page.
+	Bound duration `json:"bound"`
 }
 
-// raiseStamps invalidates objects that were fetched before now. The request names the purge scopes of these objects, such as
-// tag:red.
+// raiseStamps invalidates all previously fetched objects in the requested purge scopes, such as tag:red.
 func (a tenantAPI) raiseStamps(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Scopes []string `json:"scopes"`
@@ -43,7 +43,7 @@ func (a tenantAPI) raiseStamps(w http.ResponseWriter, r *http.Request) {
 	a.raise(w, r, body.Scopes, func() {})
 }
 
-// raise purges the scopes and then calls the function then. It answers with a receiptBody.
+// raise purges the scopes, calls then, and responds with a receiptBody.
 func (a tenantAPI) raise(w http.ResponseWriter, r *http.Request, scopes []string, then func()) {
 	receipt, err := a.Purges.Purge(r.Context(), a.Space, scopes...)
 	if err != nil {
@@ -52,7 +52,10 @@ func (a tenantAPI) raise(w http.ResponseWriter, r *http.Request, scopes []string
 	}
 	then()
 	answer := receiptBody{
-		Epoch: strconv.FormatUint(receipt.Epoch, 10), Acknowledged: []string{}, Unconfirmed: []string{}, Bound: duration(cluster.MaxLag),
+		Epoch:        strconv.FormatUint(receipt.Epoch, 10),
+		Acknowledged: []string{},
+		Unconfirmed:  []string{},
+		Bound:        duration(cluster.MaxLag),
 	}
 	answer.Unconfirmed = append(answer.Unconfirmed, receipt.Unconfirmed...)
 	for _, m := range a.Membership.Members() {
@@ -74,15 +77,15 @@ func raiseProblem(err error) problem.Problem {
 		}
 	case errors.Is(err, store.ErrAmbiguous):
 		p := problem.Of(err)
-		p.Detail = "The store's answer was lost. Send the request again. It is safe to purge twice."
+		p.Detail = "The store's response was lost. Send the request again. It is safe to purge twice."
 		return p
 	default:
 		return problem.Of(err)
 	}
 }
 
-// getStamps sends the current epoch. If the request names the epoch in which an object was fetched, getStamps also says whether
-// the object is still valid.
+// getStamps returns the current epoch. Given the epoch in which an object was fetched, it also reports whether the
+// object is still valid.
 func (a tenantAPI) getStamps(w http.ResponseWriter, r *http.Request) {
 	if !knownParameters(w, r, "scope", "fetched") {
 		return
@@ -97,12 +100,14 @@ func (a tenantAPI) getStamps(w http.ResponseWriter, r *http.Request) {
 	if query.Has("fetched") {
 		fetched, err := strconv.ParseUint(query.Get("fetched"), 10, 64)
 		if err != nil {
-			problem.BadRequest("Query parameter fetched: %.32s is not an epoch. Send the decimal number from an earlier answer.", query.Get("fetched")).Write(w)
+			problem.BadRequest("Query parameter fetched: %.32s is not an epoch. "+
+				"Send the decimal number from an earlier response.", query.Get("fetched")).Write(w)
 			return
 		}
 		answer["alive"] = a.Purges.Alive(a.Space, fetched, query["scope"]...)
 	} else if query.Has("scope") {
-		problem.BadRequest("Query parameter scope also needs fetched, the epoch in which the object was fetched.").Write(w)
+		problem.BadRequest("Query parameter scope also needs fetched, " +
+			"the epoch in which the object was fetched.").Write(w)
 		return
 	}
 	a.writeJSON(w, http.StatusOK, answer)

@@ -8,30 +8,30 @@ import (
 	"klatch/internal/session"
 )
 
-// tenantHeader selects the tenant on the admin listener. The public listener selects it by the host of the request.
+// tenantHeader selects the tenant on the admin listener. The public listener uses the request's host instead.
 const tenantHeader = "Klatch-Tenant"
 
-// Tenant is the state that a node keeps for one tenant.
+// Tenant is a node's per-tenant state.
 type Tenant = node.Tenant
 
-// Tenants finds the tenant of a request.
+// Tenants resolves the tenant of a request.
 type Tenants interface {
-	// ByHost returns the tenant for the host of a request.
+	// ByHost returns the tenant that serves host.
 	ByHost(host string) (*Tenant, error)
-	// ByName returns the tenant with that name. The empty name means the default tenant.
+	// ByName returns the named tenant, or the default tenant if name is empty.
 	ByName(name string) (*Tenant, error)
 }
 
-// tenantAPI is the API for one tenant and one request.
+// tenantAPI is the API scoped to one tenant and one request.
 type tenantAPI struct {
 	*API
 	*Tenant
-	caller    string            // the name of the caller's token
-	shown     session.Token     // the value of the header Klatch-Session: see byCookie
-	operation *record.Operation // what the request must apply only once: see applyOnce. Nil without an Idempotency-Key
+	caller    string            // name of the caller's token
+	shown     session.Token     // from the Klatch-Session header; see byCookie
+	operation *record.Operation // nil without an Idempotency-Key; see applyOnce
 }
 
-// finder finds the tenant of a request, by the host or by the header Klatch-Tenant.
+// finder resolves a request's tenant from its host or its Klatch-Tenant header.
 type finder func(*http.Request) (*Tenant, error)
 
 func (a *API) byHost(r *http.Request) (*Tenant, error) { return a.Tenants.ByHost(r.Host) }

@@ -16,7 +16,7 @@ import (
 	"klatch/proto"
 )
 
-// Registry reads and changes tenants.
+// Registry reads and updates tenants.
 type Registry interface {
 	Get(ctx context.Context, name string) (*proto.Tenant, error)
 	List(ctx context.Context, after string, most int) (page []*proto.Tenant, more bool, err error)
@@ -24,7 +24,7 @@ type Registry interface {
 	Remove(ctx context.Context, name string, condition tenant.Condition) (unconfirmed []string, err error)
 }
 
-// draftBody is a new or changed tenant in a request.
+// draftBody is the request body that creates or replaces a tenant.
 type draftBody struct {
 	Name     string                 `json:"name,omitempty"`
 	Hosts    []string               `json:"hosts"`
@@ -39,7 +39,7 @@ func (b draftBody) draft() tenant.Draft {
 	return tenant.Draft{Name: b.Name, Hosts: b.Hosts, Settings: settings}
 }
 
-// settingText is the value of a setting as text. In JSON it may also be a number or a boolean.
+// settingText is a setting's value as a string. JSON numbers and booleans are accepted too.
 type settingText string
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -59,7 +59,7 @@ func (t *settingText) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// tenantBody is a tenant in an answer.
+// tenantBody is the JSON representation of a tenant.
 type tenantBody struct {
 	Name     string            `json:"name"`
 	Version  string            `json:"version"`
@@ -148,7 +148,8 @@ func (a call) putTenant(w http.ResponseWriter, r *http.Request) {
 	}
 	name := r.PathValue("name")
 	if body.Name != "" && body.Name != name {
-		problem.BadRequest("The body names the tenant %.80q and the path %.80q. A tenant cannot be renamed.", body.Name, name).Write(w)
+		problem.BadRequest("The body names the tenant %.80q and the path %.80q. A tenant cannot be renamed.",
+			body.Name, name).Write(w)
 		return
 	}
 	body.Name = name
@@ -169,19 +170,21 @@ func (a call) putTenant(w http.ResponseWriter, r *http.Request) {
 	a.writeJSON(w, status, bodyOf(changed[0]))
 }
 
-// keepsToItself reports whether the admin of a single tenant may make a change. This admin may change only the settings of
-// sessions and cookies. Hosts, the origin, memory and limits also affect other tenants. If the change is not allowed,
-// keepsToItself sends an error and returns false.
+// keepsToItself reports whether a single tenant's admin may make the change, and writes an error response if not. Such
+// an admin may change only session and cookie settings, because hosts, the origin, memory and limits affect other
+// tenants.
 //
-// keepsToItself also sets condition to the version of the tenant that it has checked. So the change fails if another request
-// changes the tenant in the meantime.
-func (a call) keepsToItself(w http.ResponseWriter, r *http.Request, draft tenant.Draft, condition *tenant.Condition) bool {
+// It also pins condition to the tenant version that it checked, so a concurrent update makes the change fail.
+func (a call) keepsToItself(
+	w http.ResponseWriter, r *http.Request, draft tenant.Draft, condition *tenant.Condition,
+) bool {
 	known, err := a.Registry.Get(r.Context(), draft.Name)
 	if err != nil {
 		problem.OfTenant(err).Write(w)
 		return false
 	}
-	if !slices.Equal(known.Hosts, draft.Hosts) || !maps.Equal(givenSettings(known.Settings), givenSettings(draft.Settings)) {
+	if !slices.Equal(known.Hosts, draft.Hosts) ||
+		!maps.Equal(givenSettings(known.Settings), givenSettings(draft.Settings)) {
 		a.forbid(w, r, "")
 		return false
 	}
@@ -191,7 +194,7 @@ func (a call) keepsToItself(w http.ResponseWriter, r *http.Request, draft tenant
 	return true
 }
 
-// givenSettings returns the settings that the admin of a single tenant must not change.
+// givenSettings returns the settings that a single tenant's admin may not change.
 func givenSettings(settings map[string]string) map[string]string {
 	given := maps.Clone(settings)
 	maps.DeleteFunc(given, func(key, _ string) bool {
@@ -214,7 +217,8 @@ func (a *API) deleteTenant(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// tenantCondition reads the headers If-Match and If-None-Match. If they are malformed, it sends an error and returns false.
+// tenantCondition parses the If-Match and If-None-Match headers. If they are malformed, it writes an error response and
+// returns false.
 func tenantCondition(w http.ResponseWriter, r *http.Request) (tenant.Condition, bool) {
 	if !knownParameters(w, r) {
 		return tenant.Condition{}, false

@@ -24,7 +24,7 @@ type documentRead struct {
 	IfNoneMatch string `json:"ifNoneMatch"`
 }
 
-// documentWrite is a document that a transaction writes or deletes. It has one of JSON, Base64 and Delete.
+// documentWrite is a document that a transaction writes or deletes. Exactly one of JSON, Base64 and Delete is set.
 type documentWrite struct {
 	documentRead
 	JSON        json.RawMessage `json:"json"`
@@ -34,16 +34,17 @@ type documentWrite struct {
 	Delete      bool            `json:"delete"`
 }
 
-// maxTransactionBody is how many times larger than one document the body of a transaction may be.
+// maxTransactionBody is the size limit of a transaction body, as a multiple of the document size limit.
 const maxTransactionBody = 8
 
-// transact changes several documents in one step.
+// transact updates several documents atomically.
 func (a tenantAPI) transact(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Reads  []documentRead  `json:"reads"`
 		Writes []documentWrite `json:"writes"`
 	}
-	if !knownParameters(w, r) || !readJSON(w, r, min(maxTransactionBody*a.Sessions.MaxBytes(), store.MaxValueBytes), &body) {
+	limit := min(maxTransactionBody*a.Sessions.MaxBytes(), store.MaxValueBytes)
+	if !knownParameters(w, r) || !readJSON(w, r, limit, &body) {
 		return
 	}
 	changes := make([]document.Change, 0, len(body.Reads)+len(body.Writes))
@@ -82,7 +83,7 @@ func (a tenantAPI) answerTransaction(w http.ResponseWriter, changed []document.W
 	}
 	answer := make([]written, 0, len(changed))
 	for _, c := range changed {
-		if c.Version != 0 { // otherwise the document was only read
+		if c.Version != 0 { // zero for a document that was only read
 			answer = append(answer, written{c.ID, c.Version.String()})
 		}
 	}
@@ -95,14 +96,15 @@ func (d *documentRead) condition() (condition document.Condition, err error) {
 	case "*":
 		condition.Exists = true
 	default:
-		condition.Version, err = proto.ParseVersion(strings.Trim(d.IfMatch, `"`)) // in quotes, it is an ETag
+		condition.Version, err = proto.ParseVersion(strings.Trim(d.IfMatch, `"`)) // a quoted ETag is accepted too
 		if err != nil || condition.Version == 0 {
 			return condition, fmt.Errorf("ifMatch %.40q: send the version that you have read, or *", d.IfMatch)
 		}
 	}
 	condition.Absent = d.IfNoneMatch == "*"
 	if !condition.Absent && d.IfNoneMatch != "" {
-		return condition, fmt.Errorf("ifNoneMatch %.40q: use *, which allows the transaction only if there is no such document", d.IfNoneMatch)
+		return condition, fmt.Errorf("ifNoneMatch %.40q: use *, "+
+			"which allows the transaction only if there is no such document", d.IfNoneMatch)
 	}
 	return condition, nil
 }

@@ -7,7 +7,7 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// deviceBody is one session of a user in an answer.
+// deviceBody is the JSON representation of one of a user's sessions.
 type deviceBody struct {
 	ID         string `json:"id"`
 	Label      string `json:"label"`

@@ -8,10 +8,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// actionTimeout limits how long an action, or loading a page, may take.
+// actionTimeout is the timeout for an action or a page load.
 const actionTimeout = 10 * time.Second
 
-// ask asks before an action.
+// ask renders an action's confirmation page.
 func (c *Console) ask(w http.ResponseWriter, r *http.Request, v visitor, a action) {
 	q, err := a.ask(c, r.URL.Query())
 	if err != nil {
@@ -24,7 +24,7 @@ func (c *Console) ask(w http.ResponseWriter, r *http.Request, v visitor, a actio
 	}{q, r.URL.RequestURI(), a.back}))
 }
 
-// do does what the visitor has confirmed.
+// do performs an action that the visitor has confirmed.
 func (c *Console) do(w http.ResponseWriter, r *http.Request, v visitor, a action) {
 	query := r.URL.Query()
 	if _, err := a.ask(c, query); err != nil {
@@ -34,7 +34,8 @@ func (c *Console) do(w http.ResponseWriter, r *http.Request, v visitor, a action
 	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
 	defer cancel()
 	note, err := a.do(c, ctx, query)
-	c.audit("an action in the console", zap.String("token", v.Name()), zap.String("address", r.RemoteAddr), zap.String("action", r.URL.RequestURI()), zap.Error(err))
+	c.audit("an action in the console", zap.String("token", v.Name()), zap.String("address", r.RemoteAddr),
+		zap.String("action", r.URL.RequestURI()), zap.Error(err))
 	if err != nil {
 		c.fail(w, v, http.StatusBadGateway, err)
 		return

@@ -7,7 +7,9 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// audit logs what a visitor has done, at any level of the log. Otherwise a visitor could raise the level first, and leave no trace.
+// audit records a visitor's action regardless of the log level, so that a visitor cannot cover their tracks by raising
+// the level first.
 func (c *Console) audit(message string, fields ...zap.Field) {
-	_ = c.Logger.Core().Write(zapcore.Entry{Level: zap.InfoLevel, Time: time.Now(), Message: message}, fields) // only the log could tell of an error
+	// A logging error has nowhere to be reported.
+	_ = c.Logger.Core().Write(zapcore.Entry{Level: zap.InfoLevel, Time: time.Now(), Message: message}, fields)
 }

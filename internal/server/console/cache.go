@@ -15,31 +15,33 @@ import (
 	"klatch/proto"
 )
 
-// Cached says what the cache of this node does with a page.
+// Cached describes how this node's HTTP cache handled a page.
 type Cached struct {
-	Hit    bool          // the page was in memory
-	Kept   bool          // the cache keeps the page
-	Age    time.Duration // since the origin has sent it
-	Left   time.Duration // the page is fresh for so long
+	Hit    bool          // served from memory
+	Kept   bool          // the page is cached
+	Age    time.Duration // time since the origin sent it
+	Left   time.Duration // remaining freshness lifetime
 	Status int           // of the response
-	Reason string        // why the page is not kept: see httpcache.Storage
+	Reason string        // why the page is not cached; see httpcache.Storage
 	Header http.Header   // of the response
 }
 
-// reasons says in words why a page is not kept.
+// reasons explains each value of Cached.Reason.
 var reasons = map[string]string{
-	"partial":        "the server has sent only a part of it",
-	"request-status": "the server has answered with an error that may be due to this request alone. The setting cache.error-ttl keeps such answers",
-	"status":         "nothing in the answer allows a cache to keep it: add Cache-Control: max-age=60",
-	"no-store":       "the server forbids it with Cache-Control: no-store",
-	"private":        "the server says Cache-Control: private, so the page is for one user",
-	"set-cookie":     "the answer sets a cookie, so it may be for one user. Leave the cookie out, or add Cache-Control: public or s-maxage",
-	"vary-any":       "the server says Vary: *, so no other request gets the same page",
-	"credentials":    "the request has credentials, and the server does not allow to share the answer",
-	"stale":          "it is too old when it arrives, and has neither ETag nor Last-Modified",
+	"partial": "the server has sent only a part of it",
+	"request-status": "the server has answered with an error that may be due to this request alone. " +
+		"The setting cache.error-ttl keeps such answers",
+	"status":   "nothing in the answer allows a cache to keep it: add Cache-Control: max-age=60",
+	"no-store": "the server forbids it with Cache-Control: no-store",
+	"private":  "the server says Cache-Control: private, so the page is for one user",
+	"set-cookie": "the answer sets a cookie, so it may be for one user. " +
+		"Leave the cookie out, or add Cache-Control: public or s-maxage",
+	"vary-any":    "the server says Vary: *, so no other request gets the same page",
+	"credentials": "the request has credentials, and the server does not allow to share the answer",
+	"stale":       "it is too old when it arrives, and has neither ETag nor Last-Modified",
 }
 
-// Why says why the page is not kept.
+// Why explains why the page is not cached.
 func (c Cached) Why() string {
 	if text := reasons[c.Reason]; text != "" {
 		return text
@@ -47,16 +49,16 @@ func (c Cached) Why() string {
 	return "other pages needed the memory, or the page is too large: see cache.max-object-bytes"
 }
 
-// cachePage says where a page is kept.
+// cachePage is the data of the Cache page, which shows where a URL is cached.
 type cachePage struct {
 	Tenant, URL string
 	Copies      survey[[]inspect.Copy]
-	Keepers     int     // how many nodes have a copy
-	Found       *Cached // nil: the console has not asked for the page
+	Keepers     int     // number of nodes that have the page cached
+	Found       *Cached // nil unless the console fetched the page
 }
 
-// cache shows the copies of the page that the query names. If there are none, or the visitor wants it, cache then asks for the page as
-// a browser without cookies does. The answer shows why the page is not kept.
+// cache lists the cache entries for the URL in the query. If there are none, or on request, it also fetches the page
+// like a browser without cookies, so that the response can show why it is not cached.
 func (c *Console) cache(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	data := cachePage{Tenant: query.Get("tenant"), URL: query.Get("url")}
@@ -67,7 +69,8 @@ func (c *Console) cache(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	data.Copies = surveyAll(r.Context(), c.Cluster, inspect.CopiesMethod, inspect.Subject{Tenant: data.Tenant, URL: target.String()})
+	subject := inspect.Subject{Tenant: data.Tenant, URL: target.String()}
+	data.Copies = surveyAll(r.Context(), c.Cluster, inspect.CopiesMethod, subject)
 	for _, answer := range data.Copies.Answers {
 		data.Keepers += min(len(answer.Value), 1)
 	}
@@ -78,7 +81,7 @@ func (c *Console) cache(r *http.Request) (any, error) {
 		return nil, errors.New("this node has no cache: see the settings proxy and origin")
 	}
 	if site := r.Header.Get("Sec-Fetch-Site"); site == "cross-site" || site == "same-site" {
-		return data, nil // another web site must not send requests to the origin this way
+		return data, nil // do not let other sites trigger origin requests
 	}
 	found, err := c.Look(r.Context(), target.String(), r.RemoteAddr)
 	if found.Header["Set-Cookie"] != nil {
@@ -88,7 +91,7 @@ func (c *Console) cache(r *http.Request) (any, error) {
 	return data, err
 }
 
-// parsePage reads the URL of a page. Its host gets the form in which the proxy sees it.
+// parsePage parses a page URL and normalizes its host as the proxy does.
 func parsePage(text string) (*url.URL, error) {
 	target, err := url.Parse(text)
 	if err == nil {
@@ -100,7 +103,7 @@ func parsePage(text string) (*url.URL, error) {
 	return target, nil
 }
 
-// purgeOf returns what the query wants to purge.
+// purgeOf returns the purge selector for a query, and a description of it.
 func purgeOf(query url.Values) (selector purge.Selector, text string) {
 	what := query.Get("what")
 	switch query.Get("by") {

@@ -10,21 +10,21 @@ import (
 	"klatch/internal/telemetry/vitals"
 )
 
-// line is a curve of a chart: one value for each sample of the last 15 minutes, the newest last. A NaN is a gap.
+// line is a chart series with one value per sample of the last 15 minutes, oldest first. NaN marks a gap.
 type line []float64
 
-// chart is a small chart with its present value.
+// chart is a small time-series chart and its current value.
 type chart struct {
 	Title  string        `json:"title"`
 	Unit   string        `json:"unit"`
-	Now    string        `json:"now"`           // the newest value
-	Also   string        `json:"p99,omitempty"` // the newest 99th percentile, if Now is a median
-	Values line          `json:"values"`        // the main line
-	Top    string        `json:"-"`             // the value at the upper edge
+	Now    string        `json:"now"`           // latest value
+	Also   string        `json:"p99,omitempty"` // latest p99, if Now is a median
+	Values line          `json:"values"`        // primary series
+	Top    string        `json:"-"`             // maximum of the y-axis
 	SVG    template.HTML `json:"-"`
 }
 
-// The size of a chart in its own units. The browser stretches it.
+// Chart size in SVG user units. The browser scales it to fit.
 const chartWidth, chartHeight = 300.0, 64.0
 
 // newest returns the last value that is not a gap.
@@ -37,10 +37,11 @@ func (l line) newest() float64 {
 	return math.NaN()
 }
 
-// draw draws lines above a common axis that begins at 0. The first one is the main one.
+// draw renders lines as SVG on a shared y-axis from 0 to top. The first line is the primary series.
 func draw(top float64, lines ...line) template.HTML {
 	var svg strings.Builder
-	fmt.Fprintf(&svg, `<svg class="chart" viewBox="0 0 %g %g" preserveAspectRatio="none" aria-hidden="true">`, chartWidth, chartHeight)
+	fmt.Fprintf(&svg, `<svg class="chart" viewBox="0 0 %g %g" preserveAspectRatio="none" aria-hidden="true">`,
+		chartWidth, chartHeight)
 	for i, l := range lines {
 		for _, run := range l.runs() {
 			var path strings.Builder
@@ -49,7 +50,9 @@ func draw(top float64, lines ...line) template.HTML {
 				fmt.Fprintf(&path, " %.4g,%.4g", x, chartHeight-1-(chartHeight-3)*min(value/top, 1))
 			}
 			if i == 0 {
-				fmt.Fprintf(&svg, `<path class="area" d="M%.4g,%g L%s L%.4g,%g Z"/>`, float64(run[0])*chartWidth/float64(len(l)-1), chartHeight, path.String(), float64(run[1]-1)*chartWidth/float64(len(l)-1), chartHeight)
+				fmt.Fprintf(&svg, `<path class="area" d="M%.4g,%g L%s L%.4g,%g Z"/>`,
+					float64(run[0])*chartWidth/float64(len(l)-1), chartHeight, path.String(),
+					float64(run[1]-1)*chartWidth/float64(len(l)-1), chartHeight)
 			}
 			class := ""
 			if i > 0 {
@@ -59,10 +62,10 @@ func draw(top float64, lines ...line) template.HTML {
 		}
 	}
 	svg.WriteString(`</svg>`)
-	return template.HTML(svg.String()) // it has only numbers
+	return template.HTML(svg.String()) // safe: only numbers are interpolated
 }
 
-// runs returns the parts of the line without gaps, each as the index of its first value and the one after its last.
+// runs returns the gap-free segments of l as half-open index ranges.
 func (l line) runs() (runs [][2]int) {
 	begin := -1
 	for i := range len(l) + 1 {
@@ -77,7 +80,7 @@ func (l line) runs() (runs [][2]int) {
 	return runs
 }
 
-// ceiling returns a round number that is not below any value of the lines.
+// ceiling returns a round upper bound for least and all values in lines.
 func ceiling(least float64, lines ...line) float64 {
 	most := least
 	for _, l := range lines {
@@ -96,16 +99,16 @@ func ceiling(least float64, lines ...line) float64 {
 	return most
 }
 
-// total is what all nodes together have done in one interval.
+// total is the sum of all nodes' samples for one interval.
 type total struct {
 	vitals.Sample
-	nodes int // how many nodes have a sample; 0: a gap
+	nodes int // number of nodes with a sample; 0 is a gap
 }
 
-// late is how long after the end of an interval all nodes have reported it.
+// late is the time allowed after an interval ends for all nodes to report it.
 const late = 2 * time.Second
 
-// totals adds the samples of the nodes. It returns one total for each interval of the last 15 minutes, the newest last.
+// totals sums the nodes' samples into one total per interval of the last 15 minutes, oldest first.
 func totals(nodes []node, now time.Time) []total {
 	newest := vitals.Number(now.Add(-late))
 	all := make([]total, vitals.Kept)
@@ -128,12 +131,12 @@ func (t *total) add(s vitals.Sample) {
 	t.Store.Add(s.Store)
 	t.Reads, t.Hits, t.Notifications = t.Reads+s.Reads, t.Hits+s.Hits, t.Notifications+s.Notifications
 	t.Processor, t.Memory = t.Processor+s.Processor, t.Memory+s.Memory
-	if s.Sessions != nil { // one node counts them all
+	if s.Sessions != nil { // a single node reports the cluster-wide count
 		t.Sessions = s.Sessions
 	}
 }
 
-// curve returns one value for each total. value is not called for a gap.
+// curve maps totals to a line. value is not called for gaps.
 func curve(totals []total, value func(total) float64) line {
 	l := make(line, len(totals))
 	for i, t := range totals {

@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// refreshEvery is how old reports may be. All visitors share them.
+	// refreshEvery is the refresh interval of the reports, which all visitors share.
 	refreshEvery = time.Second
-	// askTimeout is how long a node may take to report. Its last report stays in use.
+	// askTimeout is the timeout of the report RPC. On timeout, the node's previous report is kept.
 	askTimeout = 700 * time.Millisecond
-	// maxAge is how old reports become only if no page was open for a while. The next visitor then waits for new ones.
+	// maxAge is the age at which a visitor waits for fresh reports. It is reached only when no page has been open for a
+	// while.
 	maxAge = 2 * time.Second
-	// staleAfter is when a node counts as one that does not answer.
+	// staleAfter is how long a node may go without reporting before it is considered unresponsive.
 	staleAfter = 3 * time.Second
 )
 
@@ -28,27 +29,27 @@ type Cluster interface {
 	Forget(ctx context.Context, name string) error
 }
 
-// node is one member of the cluster, and what it has reported.
+// node is a cluster member and its latest report.
 type node struct {
 	cluster.Member
 	inspect.Report
-	Reported time.Time // zero: never
-	Silent   bool      // the node is a live member, but does not report
+	Reported time.Time // zero if never
+	Silent   bool      // alive according to gossip, but not reporting
 }
 
-// reports has the last report of each node. While pages are open, it asks for new ones in the background, so that no page waits for a node
-// that has just died.
+// reports caches each node's latest report. While pages are open it refreshes them in the background, so that rendering
+// never blocks on a node that has just failed.
 type reports struct {
 	cluster Cluster
 	asking  sync.WaitGroup
 
-	mu         sync.Mutex    // guards the rest
-	refreshing chan struct{} // closed when the nodes have reported; nil: they are not asked now
+	mu         sync.Mutex    // guards the fields below
+	refreshing chan struct{} // closed when the refresh completes; nil if none is in flight
 	refreshed  time.Time
 	known      map[string]node
 }
 
-// look returns all members, sorted by name. It shows at once which ones have vanished; their reports are about a second old.
+// look returns all members, sorted by name. Membership is current; the reports are about a second old.
 func (all *reports) look(ctx context.Context) []node {
 	all.mu.Lock()
 	age := time.Since(all.refreshed)
@@ -71,14 +72,14 @@ func (all *reports) look(ctx context.Context) []node {
 	nodes := make([]node, len(members))
 	for i, m := range members {
 		nodes[i] = all.known[m.Name]
-		asked := nodes[i].Alive // false for a node that has joined since the last refresh
+		asked := nodes[i].Alive // false if the node joined after the last refresh
 		nodes[i].Member = m
 		nodes[i].Silent = m.Alive && asked && time.Since(nodes[i].Reported) > staleAfter
 	}
 	return nodes
 }
 
-// refresh asks each live member for its report.
+// refresh fetches a report from every live member.
 func (all *reports) refresh() {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
@@ -108,7 +109,7 @@ func (all *reports) refresh() {
 	all.refreshing, all.refreshed = nil, time.Now()
 }
 
-// ask adds a new report to what is known about a node.
+// ask fetches a node's report and merges it into n.
 func (all *reports) ask(ctx context.Context, n *node) {
 	last := int64(0)
 	if len(n.Samples) > 0 {

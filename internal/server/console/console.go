@@ -17,51 +17,52 @@ import (
 	"klatch/proto"
 )
 
-// Options configure a [Console]. All fields are required, except Hosts and Look.
+// Options configures a [Console]. All fields except Hosts and Look are required.
 type Options struct {
-	Node    string // the name of this node
+	Node    string // this node's name
 	Cluster Cluster
 	Guard   *access.Guard
-	// Hosts reports whether requests may name this host: see inbound.LocalOnly. If it is nil, all hosts are accepted.
+	// Hosts reports whether a Host header is allowed; see inbound.LocalOnly. If nil, all hosts are accepted.
 	Hosts  func(host string) bool
 	Logger *zap.Logger
 
 	Tenants  api.Tenants
 	Registry api.Registry
 	Events   *events.Log
-	// Settings returns all settings that a tenant has on this node. nil means the default tenant.
+	// Settings returns a tenant's effective settings on this node. A nil argument selects the default tenant.
 	Settings func(*proto.Tenant) []config.Effective
-	// CountSessions returns how many sessions the tenant with this space has.
+	// CountSessions returns the number of sessions in a tenant's space.
 	CountSessions func(ctx context.Context, space string) (int, error)
-	// Look asks the caching proxy of this node for a page, as the client with this address would. It is nil if the node has none.
+	// Look requests a page from this node's caching proxy on behalf of the given client address. It is nil if the node
+	// has no proxy.
 	Look func(ctx context.Context, url, client string) (Cached, error)
-	// Purge removes pages from the caches of all nodes. It returns the names of nodes that have not confirmed.
+	// Purge invalidates cached pages on all nodes and returns the names of those that have not acknowledged.
 	Purge func(ctx context.Context, tenant string, pages purge.Selector) (unconfirmed []string, err error)
 }
 
-// Console serves the pages. It is safe for concurrent use.
+// Console serves the web console. It is safe for concurrent use.
 type Console struct {
 	Options
 	reports reports
 	logins  logins
-	open    context.Context // ends with Close
+	open    context.Context // canceled by Close
 	close   context.CancelFunc
 }
 
-// New returns a console. Call Close to end its live pages.
+// New returns a Console. Call Close to terminate its live-update streams.
 func New(opts Options) *Console {
 	c := &Console{Options: opts, reports: reports{cluster: opts.Cluster}}
 	c.open, c.close = context.WithCancel(context.Background())
 	return c
 }
 
-// Close ends the live pages. Otherwise the listener would wait for them.
+// Close terminates the live-update streams, which would otherwise block the listener's shutdown.
 func (c *Console) Close() {
 	c.close()
 	c.reports.asking.Wait()
 }
 
-// Handler serves the pages to browsers. It passes the requests of programs, and those for other paths, to next.
+// Handler serves the console to browsers. It passes API requests and unknown paths to next.
 func (c *Console) Handler(next http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /assets/", assets())
@@ -71,15 +72,23 @@ func (c *Console) Handler(next http.Handler) http.Handler {
 	mux.Handle("POST /sessions/find", c.with(forTenant(access.Admin), c.findSessions))
 	mux.Handle("POST /sessions", c.with(forTenant(access.Admin), c.showAttributes))
 	for _, p := range pages {
-		mux.Handle("GET "+exactly(p.Path), c.with(p.need, func(w http.ResponseWriter, r *http.Request, v visitor) { c.show(w, r, v, p) }))
+		mux.Handle("GET "+exactly(p.Path), c.with(p.need, func(w http.ResponseWriter, r *http.Request, v visitor) {
+			c.show(w, r, v, p)
+		}))
 	}
 	for _, a := range actions {
-		mux.Handle("GET "+a.path, c.with(a.need, func(w http.ResponseWriter, r *http.Request, v visitor) { c.ask(w, r, v, a) }))
-		mux.Handle("POST "+a.path, c.with(a.need, func(w http.ResponseWriter, r *http.Request, v visitor) { c.do(w, r, v, a) }))
+		mux.Handle("GET "+a.path, c.with(a.need, func(w http.ResponseWriter, r *http.Request, v visitor) {
+			c.ask(w, r, v, a)
+		}))
+		mux.Handle("POST "+a.path, c.with(a.need, func(w http.ResponseWriter, r *http.Request, v visitor) {
+			c.do(w, r, v, a)
+		}))
 	}
 
 	sameOrigin := http.NewCrossOriginProtection()
-	sameOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { problem.CrossOrigin().Write(w) }))
+	sameOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		problem.CrossOrigin().Write(w)
+	}))
 	console := secure(sameOrigin.Handler(mux))
 	if c.Hosts != nil {
 		console = inbound.LocalOnly(c.Hosts, console)
@@ -100,21 +109,22 @@ func exactly(path string) string {
 	return path
 }
 
-// fromBrowser reports whether a request asks for something that the console has, and not for JSON.
+// fromBrowser reports whether r is meant for the console rather than the JSON API.
 func fromBrowser(r *http.Request) bool {
 	accept := r.Header.Get("Accept")
-	return r.Method == http.MethodPost || strings.HasPrefix(r.URL.Path, "/assets/") || strings.Contains(accept, "text/html") || isStream(r)
+	return r.Method == http.MethodPost || strings.HasPrefix(r.URL.Path, "/assets/") ||
+		strings.Contains(accept, "text/html") || isStream(r)
 }
 
-// isStream reports whether the request is from the script of an open page.
+// isStream reports whether r is the EventSource request of an open page.
 func isStream(r *http.Request) bool { return r.Header.Get("Accept") == "text/event-stream" }
 
-// secure lets browsers load nothing from other sites, and run no script and use no style inside of a page. No site can show the console
-// in a frame.
+// secure sets security headers that block third-party resources, inline scripts and styles, and framing.
 func secure(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		header := w.Header()
-		header.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+		header.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; "+
+			"img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 		header.Set("X-Frame-Options", "DENY")
 		header.Set("X-Content-Type-Options", "nosniff")
 		header.Set("Referrer-Policy", "same-origin")

@@ -1,23 +1,24 @@
-// Package console is the web console of a node: pages for operators, on the admin address.
+// Package console implements a node's web console, which operators reach on the admin listener.
 //
-// The server makes each page with html/template. While a page is open, the server makes it again four times a second, and sends its new
-// content if it has changed (server-sent events). One small script, assets/console.js, puts the changes in place. So a page needs no
-// script of its own, and works without one.
+// Pages are rendered on the server with html/template. An open page is re-rendered four times a second and, if it has
+// changed, pushed to the browser as a server-sent event. One small script, assets/console.js, patches the DOM, so pages
+// need no scripts of their own and still work without JavaScript.
 //
-// The overview also exists as JSON (summary.go), which klatch top draws in a terminal (top.go).
+// The overview is also available as JSON (summary.go), which klatch top renders in a terminal (top.go).
 //
 // # How to add a page
 //
-//  1. Write the template pages/NAME.html. It defines "main", the content of the page. Look at pages/nodes.html for the classes to use;
-//     assets/console.css explains them. The functions for templates are in format.go and chart.go. The browser refuses styles and scripts
-//     inside of a page.
-//  2. Write NAME.go with a method of [Console] that returns the data of the template, as nodes.go does. What the page needs from the node
-//     is a field of [Options], filled in internal/node/console.go. If all nodes have to answer, call look: it returns what each of them
-//     reports about itself. Add a field to [inspect.Report] if something is missing there. To ask them about one session, URL or tenant,
-//     call askAll.
-//  3. List the page in the table of routes.go. The navigation shows it, and the table says which permission a visitor needs.
-//  4. An action, such as ending a session, is an entry in the second table of routes.go. The console asks before it does something,
-//     checks the scope, and logs who did it. A page links to an action by its path and a query, such as /nodes/drain?node=n2.
+//  1. Write the template pages/NAME.html and define the page's content as "main". See pages/nodes.html for the CSS
+//     classes, which are documented in assets/console.css. Template functions are in format.go and chart.go. The
+//     Content Security Policy forbids inline styles and scripts.
+//  2. Write NAME.go with a [Console] method that returns the template's data, as nodes.go does. Anything it needs from
+//     the local node is a field of [Options], set in server/host.go. For cluster-wide data, call reports.look, which
+//     returns every node's report, and extend [inspect.Report] if necessary. To query all nodes about one session, URL
+//     or tenant, call surveyAll.
+//  3. Add the page to the pages table in routes.go, which drives the navigation and declares the required permission.
+//  4. Add actions, such as ending a session, to the actions table in routes.go. The console asks for confirmation,
+//     checks the scope and writes an audit log entry. Pages link to an action by path and query, as in
+//     /nodes/drain?node=n2.
 //
-// A page whose data is expensive has the field still: it is made once, and not live.
+// If a page's data is expensive to load, set its still field: the page is then rendered once, without live updates.
 package console

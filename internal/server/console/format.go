@@ -11,7 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// functions can be called in the templates of all pages.
+// functions are available in all page templates.
 var functions = template.FuncMap{
 	"amount": func(n any) string {
 		value, _ := strconv.ParseFloat(fmt.Sprint(n), 64)
@@ -27,7 +27,7 @@ var functions = template.FuncMap{
 	"clock":    clock,
 }
 
-// amount writes a number for people: 3 digits if it is small, and separated thousands if it is large.
+// amount formats n for display, with one decimal place for small fractions and thousands separators for large values.
 func amount(n float64) string {
 	switch {
 	case math.IsNaN(n):
@@ -40,7 +40,7 @@ func amount(n float64) string {
 	return humanize.Commaf(math.RoundToEven(n))
 }
 
-// size writes a size, such as 83 MB.
+// size formats a byte count, as in "83 MB".
 func size(n uint64) string {
 	value, unit := float64(n), 0
 	for ; value >= 999.5 && unit < 4; unit++ {
@@ -49,7 +49,7 @@ func size(n uint64) string {
 	return amount(value) + " " + [...]string{"B", "kB", "MB", "GB", "TB"}[unit]
 }
 
-// duration writes a short time, such as 0.4 ms.
+// duration formats a short duration, as in "0.4 ms".
 func duration(d time.Duration) string {
 	switch ms := d.Seconds() * 1000; {
 	case ms < 0.0995:
@@ -61,12 +61,12 @@ func duration(d time.Duration) string {
 	}
 }
 
-// exact writes a time as settings do, such as 1h30m.
+// exact formats a duration in the syntax of the settings, as in "1h30m".
 func exact(d time.Duration) string {
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }
 
-// clock says how far a clock is from the others.
+// clock describes a node's clock skew relative to its peers.
 func clock(ahead time.Duration) string {
 	switch {
 	case ahead.Abs() < 10*time.Millisecond:
@@ -78,7 +78,7 @@ func clock(ahead time.Duration) string {
 	}
 }
 
-// age writes a long time in its largest unit, such as 3 hours.
+// age formats a long duration in its largest unit, as in "3 hours".
 func age(d time.Duration) string {
 	for _, unit := range []struct {
 		size time.Duration
@@ -93,14 +93,14 @@ func age(d time.Duration) string {
 	return "0 seconds"
 }
 
-// sentence makes a sentence of a text for the log, which begins with a small letter and has no full stop.
+// sentence turns a log-style message into a sentence by capitalizing it and adding a period.
 func sentence(text string) string {
 	if text == "" {
 		return ""
 	}
 	text = strings.TrimSuffix(text, ".") + "."
 	if first, _, _ := strings.Cut(text[:len(text)-1], " "); strings.ContainsAny(first, "0123456789-_./") {
-		return text // the name of a node, a setting or a file
+		return text // starts with a node, setting or file name
 	}
 	return strings.ToUpper(text[:1]) + text[1:]
 }

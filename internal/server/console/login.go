@@ -18,21 +18,21 @@ import (
 
 const (
 	loginPath = "/login"
-	// idleLimit is how long a login lives after the last use.
+	// idleLimit is a login's idle timeout.
 	idleLimit = time.Hour
-	// loginLimit is how long a login lives at most.
+	// loginLimit is a login's absolute timeout.
 	loginLimit = 12 * time.Hour
-	// maxLogins limits the logins of one token. A limit for all would let one token lock out the others.
+	// maxLogins is the login limit per token. A global limit would let one token lock out the others.
 	maxLogins = 100
-	// maxForm is the largest body of a request, in bytes.
+	// maxForm is the maximum request body size in bytes.
 	maxForm = 4096
 )
 
-// visitor is a person who looks at a page.
+// visitor is the console user who made a request.
 type visitor struct {
 	token  *access.Token
-	login  string // the id of the login; empty: the visitor has a client certificate, or the node has no tokens
-	tenant string // of the page that is open; empty: the page is not for a certain tenant
+	login  string // login ID; empty with a client certificate, or if the node has no tokens
+	tenant string // tenant of the current page; empty if the page is not tenant-specific
 }
 
 // Name returns the name of the visitor's token. It is empty if the node has no tokens.
@@ -46,10 +46,10 @@ func (v visitor) Name() string {
 // LoggedIn reports whether the visitor can log out.
 func (v visitor) LoggedIn() bool { return v.login != "" }
 
-// Admin reports whether the visitor may do the actions of the page that is open.
+// Admin reports whether the visitor may perform the current page's actions.
 func (v visitor) Admin() bool { return v.token != nil && v.token.Allows(access.Admin, v.tenant) }
 
-// logins has the visitors who have sent a token. The cookie of a visitor has only the random id of the login.
+// logins tracks the visitors who have logged in with a token. Their cookies hold only a random login ID.
 type logins struct {
 	mu    sync.Mutex // guards known
 	known map[string]login
@@ -64,7 +64,7 @@ func (l login) ended(now time.Time) bool {
 	return now.Sub(l.used) > idleLimit || now.Sub(l.began) > loginLimit
 }
 
-// add returns the id of a new login. It is empty if there are too many.
+// add creates a login and returns its ID, or "" if the token has too many.
 func (all *logins) add(token *access.Token, now time.Time) string {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -86,7 +86,7 @@ func (all *logins) add(token *access.Token, now time.Time) string {
 	return id
 }
 
-// use returns the token of a login, or nil if it has ended.
+// use resets a login's idle timeout and returns its token, or nil if the login has expired.
 func (all *logins) use(id string, now time.Time) *access.Token {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -105,13 +105,13 @@ func (all *logins) remove(id string) {
 	delete(all.known, id)
 }
 
-// cookie returns the name of the cookie. Each node has its own, because browsers send cookies to all ports of a machine.
+// cookie returns the name of the login cookie. It differs per node, because cookies are not isolated by port.
 func (c *Console) cookie() string {
 	sum := sha256.Sum256([]byte(c.Node))
 	return "klatch-console-" + hex.EncodeToString(sum[:4])
 }
 
-// identify returns who has sent a request.
+// identify authenticates a request.
 func (c *Console) identify(r *http.Request) (visitor, access.Reason) {
 	token, reason := c.Guard.Identify(r)
 	if reason == "" {
@@ -121,14 +121,14 @@ func (c *Console) identify(r *http.Request) (visitor, access.Reason) {
 	if err != nil {
 		return visitor{}, reason
 	}
-	// The operator may have deleted the token, or changed its scopes.
+	// The token may have been revoked or rescoped since the login.
 	if token = c.Guard.Renew(c.logins.use(cookie.Value, time.Now())); token == nil {
 		return visitor{}, access.UnknownToken
 	}
 	return visitor{token: token, login: cookie.Value}, ""
 }
 
-// with calls handle for visitors with a permission. It sends others to the login.
+// with wraps handle in a permission check. Unauthenticated visitors are sent to the login page.
 func (c *Console) with(need permission, handle func(http.ResponseWriter, *http.Request, visitor)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, reason := c.identify(r)
@@ -143,9 +143,9 @@ func (c *Console) with(need permission, handle func(http.ResponseWriter, *http.R
 	})
 }
 
-// loginForm is the data of the page with the login.
+// loginForm is the data of the login page.
 type loginForm struct {
-	To    string // the page to show afterwards
+	To    string // redirect target after login
 	Error string
 }
 
@@ -158,22 +158,28 @@ func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
 	token := c.Guard.Login("default", strings.TrimSpace(r.PostFormValue("token")))
 	if token == nil {
 		c.Guard.Refuse(r.Context(), r.RemoteAddr, access.UnknownToken, "")
-		c.write(w, http.StatusUnauthorized, "login", c.frame(visitor{}, "Log in", loginForm{r.PostFormValue("to"), "This node does not know the token."}))
+		form := loginForm{r.PostFormValue("to"), "This node does not know the token."}
+		c.write(w, http.StatusUnauthorized, "login", c.frame(visitor{}, "Log in", form))
 		return
 	}
 	id := c.logins.add(token, time.Now())
 	if id == "" {
-		c.write(w, http.StatusServiceUnavailable, "login", c.frame(visitor{}, "Log in", loginForm{r.PostFormValue("to"), "Too many people are logged in with this token. Try again later."}))
+		form := loginForm{r.PostFormValue("to"), "Too many people are logged in with this token. Try again later."}
+		c.write(w, http.StatusServiceUnavailable, "login", c.frame(visitor{}, "Log in", form))
 		return
 	}
-	c.audit("a visitor has logged in to the console", zap.String("token", token.Name), zap.String("address", r.RemoteAddr))
-	http.SetCookie(w, &http.Cookie{Name: c.cookie(), Value: id, Path: "/", HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode})
+	c.audit("a visitor has logged in to the console",
+		zap.String("token", token.Name), zap.String("address", r.RemoteAddr))
+	http.SetCookie(w, &http.Cookie{
+		Name: c.cookie(), Value: id, Path: "/", HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
+	})
 	http.Redirect(w, r, ownPath(r.PostFormValue("to")), http.StatusSeeOther)
 }
 
-// ownPath returns a path of the console. Another site could have made a link to the login that leads back to it.
+// ownPath returns to if it is a local path, and "/" otherwise. This prevents an open redirect through the login page.
 func ownPath(to string) string {
-	if u, err := url.Parse(to); err != nil || u.Host != "" || u.Scheme != "" || !strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//") || strings.Contains(to, `\`) {
+	if u, err := url.Parse(to); err != nil || u.Host != "" || u.Scheme != "" ||
+		!strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//") || strings.Contains(to, `\`) {
 		return "/"
 	}
 	return to
@@ -183,6 +189,8 @@ func (c *Console) logOut(w http.ResponseWriter, r *http.Request) {
 	if cookie, err := r.Cookie(c.cookie()); err == nil {
 		c.logins.remove(cookie.Value)
 	}
-	http.SetCookie(w, &http.Cookie{Name: c.cookie(), Path: "/", MaxAge: -1, HttpOnly: true, SameSite: http.SameSiteStrictMode})
+	http.SetCookie(w, &http.Cookie{
+		Name: c.cookie(), Path: "/", MaxAge: -1, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+	})
 	http.Redirect(w, r, loginPath, http.StatusSeeOther)
 }

@@ -13,19 +13,19 @@ import (
 	"klatch/internal/telemetry/vitals"
 )
 
-// row is a node on the page Nodes.
+// row is one node on the Nodes page.
 type row struct {
 	node
-	Processors            float64 // how many processors it keeps busy
+	Processors            float64 // CPU usage, in cores
 	Memory                uint64
 	Requests              float64       // per second
-	Latency, StoreLatency time.Duration // the 99th percentiles; 0: nothing has happened
-	Delays                []delay       // to all other nodes
+	Latency, StoreLatency time.Duration // p99; 0 if there was no traffic
+	Delays                []delay       // to each peer
 }
 
 type delay struct {
 	To   string
-	Time time.Duration // 0: unknown
+	Time time.Duration // 0 if unknown
 }
 
 func (c *Console) nodes(r *http.Request) (any, error) {
@@ -51,13 +51,13 @@ func (c *Console) nodes(r *http.Request) (any, error) {
 	}{rows, levels}, nil
 }
 
-// Started returns when the node was started.
+// Started returns the node's start time.
 func (n node) Started() time.Time { return time.UnixMilli(int64(n.Meta.Started)) }
 
-// levels are the levels of the log that a visitor can choose.
+// levels lists the selectable log levels.
 var levels = []string{"debug", "info", "warn", "error"}
 
-// member returns the node that a query names.
+// member returns the node named in the query.
 func (c *Console) member(query url.Values) (node, error) {
 	name := query.Get("node")
 	nodes := c.reports.look(context.Background())
@@ -72,8 +72,9 @@ func (c *Console) askDrain(query url.Values) (question, error) {
 	n, err := c.member(query)
 	return question{
 		Title: "Drain " + n.Name + "?",
-		Text:  "It tells load balancers that it is not ready, finishes its requests, and ends. Users stay logged in. To get it back, start it on its machine.",
-		Do:    "Drain " + n.Name,
+		Text: "The node fails its readiness check, finishes its requests and exits. Users stay logged in. " +
+			"To bring it back, restart it on its machine.",
+		Do: "Drain " + n.Name,
 	}, err
 }
 
@@ -89,8 +90,9 @@ func (c *Console) askForget(query url.Values) (question, error) {
 	}
 	return question{
 		Title: "Forget " + n.Name + "?",
-		Text:  "The other nodes stop looking for it. Do this only if it will never come back. If it is started again, it joins as a new node.",
-		Do:    "Forget " + n.Name,
+		Text: "The other nodes stop trying to reconnect to it. Do this only if it is gone for good. " +
+			"If it is restarted, it joins as a new node.",
+		Do: "Forget " + n.Name,
 	}, err
 }
 
@@ -106,7 +108,7 @@ func (c *Console) askLogLevel(query url.Values) (question, error) {
 	}
 	return question{
 		Title: fmt.Sprintf("Log of %s: %s?", n.Name, level),
-		Text:  "Its log then has lines of this level and above. The next start of the node brings back the level of its settings.",
+		Text:  "The node will log at this level and above. A restart restores the configured level.",
 		Do:    "Change the log",
 	}, err
 }

@@ -6,10 +6,10 @@ import (
 	"klatch/cluster"
 )
 
-// other is the console of another node. A visitor needs it when this node has died.
+// other is another node's console, offered as a fallback if this node fails.
 type other struct{ Name, URL string }
 
-// others returns the consoles of the other live nodes that a visitor may reach.
+// others returns the consoles of the live peers that a visitor may be able to reach.
 func others(members []cluster.Member, tls bool) (all []other) {
 	scheme := "http://"
 	if tls {
@@ -25,7 +25,7 @@ func others(members []cluster.Member, tls bool) (all []other) {
 			admin = netip.AddrPortFrom(gossip.Addr(), admin.Port())
 		}
 		if admin.Addr().IsLoopback() && !gossip.Addr().IsLoopback() {
-			continue // only programs on that machine reach it
+			continue // reachable only from that machine
 		}
 		all = append(all, other{m.Name, scheme + admin.String()})
 	}

@@ -19,7 +19,7 @@ func (c *Console) overview(r *http.Request) (any, error) {
 	return overview{summarize(nodes), picture(nodes)}, nil
 }
 
-// charts returns the charts of the whole cluster.
+// charts returns the cluster-wide charts.
 func charts(all []total) []chart {
 	second := vitals.Interval.Seconds()
 	requests := curve(all, func(t total) float64 { return float64(t.Requests.Count()) / second })
@@ -46,13 +46,13 @@ func charts(all []total) []chart {
 	}
 }
 
-// one returns a chart with one line. least is the lowest value for its upper edge.
+// one returns a single-series chart whose y-axis extends to at least least.
 func one(title, unit string, least float64, l line, format func(float64) string) chart {
 	top := ceiling(least, l)
 	return chart{Title: title, Unit: unit, Now: format(l.newest()), Values: l, Top: format(top), SVG: draw(top, l)}
 }
 
-// times returns a chart with the median and the 99th percentile of durations.
+// times returns a latency chart that shows the median and p99.
 func times(title, unit string, all []total, of func(total) vitals.Times) chart {
 	quantile := func(q float64) line {
 		return curve(all, func(t total) float64 {
@@ -64,7 +64,10 @@ func times(title, unit string, all []total, of func(total) vitals.Times) chart {
 	}
 	median, slow := quantile(0.5), quantile(0.99)
 	top := ceiling(0.001, slow)
-	return chart{Title: title, Unit: unit, Now: seconds(median.newest()), Also: seconds(slow.newest()), Values: median, Top: seconds(top), SVG: draw(top, median, slow)}
+	return chart{
+		Title: title, Unit: unit, Now: seconds(median.newest()), Also: seconds(slow.newest()),
+		Values: median, Top: seconds(top), SVG: draw(top, median, slow),
+	}
 }
 
 func percent(n float64) string {

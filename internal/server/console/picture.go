@@ -11,14 +11,15 @@ import (
 
 const (
 	pictureWidth, pictureHeight = 420.0, 250.0
-	// maxLinked is how many nodes a cluster may have so that its connections are drawn. If there were more, the lines would cover each other.
+	// maxLinked is the largest cluster for which links are drawn. Beyond that, the lines would overlap.
 	maxLinked = 12
 )
 
-// picture draws the nodes in a ring. The line between two nodes is thicker if they tell each other more.
+// picture draws the nodes in a ring. The width of a link reflects the traffic between its two nodes.
 func picture(nodes []node) template.HTML {
 	var svg strings.Builder
-	fmt.Fprintf(&svg, `<svg class="picture" viewBox="0 0 %g %g" role="img" aria-label="The nodes of the cluster">`, pictureWidth, pictureHeight)
+	fmt.Fprintf(&svg, `<svg class="picture" viewBox="0 0 %g %g" role="img" aria-label="The nodes of the cluster">`,
+		pictureWidth, pictureHeight)
 	radius := min(30, 300/float64(max(len(nodes), 1)))
 	if len(nodes) <= maxLinked {
 		for i, a := range nodes {
@@ -31,12 +32,12 @@ func picture(nodes []node) template.HTML {
 		drawNode(&svg, n, place(i, len(nodes)), radius)
 	}
 	svg.WriteString(`</svg>`)
-	return template.HTML(svg.String()) // all names are escaped
+	return template.HTML(svg.String()) // safe: all names are escaped
 }
 
 type point struct{ x, y float64 }
 
-// place returns where a node is in the picture. The first one is at the top.
+// place returns the position of the ith node in the ring, starting at the top.
 func place(i, of int) point {
 	middle := point{pictureWidth / 2, pictureHeight/2 - 6}
 	switch of {
@@ -45,14 +46,14 @@ func place(i, of int) point {
 	case 2:
 		return point{middle.x + 110*float64(2*i-1), middle.y}
 	case 3:
-		middle.y += 24 // a triangle is not as high as a ring
+		middle.y += 24 // a triangle is shorter than the full ring
 	}
 	angle := 2*math.Pi*float64(i)/float64(of) - math.Pi/2
 	return point{middle.x + 150*math.Cos(angle), middle.y + 84*math.Sin(angle)}
 }
 
-// news returns how many items of news a node sends to each other one, per second.
-func (n node) news() float64 {
+// notificationRate returns the number of notifications per second that the node sends to each peer.
+func (n node) notificationRate() float64 {
 	if len(n.Samples) == 0 {
 		return 0
 	}
@@ -63,9 +64,11 @@ func drawLink(svg *strings.Builder, a, b node, from, to point) {
 	if !a.Alive || !b.Alive {
 		return
 	}
-	traffic := a.news() + b.news()
-	fmt.Fprintf(svg, `<line class="link" x1="%.4g" y1="%.4g" x2="%.4g" y2="%.4g" stroke-width="%.2g"><title>%s and %s tell each other %s changes per second</title></line>`,
-		from.x, from.y, to.x, to.y, 1+1.5*math.Log10(1+traffic), template.HTMLEscapeString(a.Name), template.HTMLEscapeString(b.Name), amount(traffic))
+	traffic := a.notificationRate() + b.notificationRate()
+	fmt.Fprintf(svg, `<line class="link" x1="%.4g" y1="%.4g" x2="%.4g" y2="%.4g" stroke-width="%.2g">`+
+		`<title>%s and %s exchange %s changes per second</title></line>`,
+		from.x, from.y, to.x, to.y, 1+1.5*math.Log10(1+traffic),
+		template.HTMLEscapeString(a.Name), template.HTMLEscapeString(b.Name), amount(traffic))
 }
 
 func drawNode(svg *strings.Builder, n node, at point, radius float64) {
@@ -77,11 +80,13 @@ func drawNode(svg *strings.Builder, n node, at point, radius float64) {
 	if len(n.Name) > 6 { // too long for the circle
 		inside, outside = "", name+" "
 	}
-	fmt.Fprintf(svg, `<a href="/nodes#%s" class="node %s"><circle cx="%.4g" cy="%.4g" r="%.3g"/><text class="name" x="%.4g" y="%.4g">%s</text><text x="%.4g" y="%.4g">%s%s</text></a>`,
-		template.URLQueryEscaper(n.Name), n.Look(), at.x, at.y, radius, at.x, at.y+5, inside, at.x, at.y+radius+16, outside, below)
+	fmt.Fprintf(svg, `<a href="/nodes#%s" class="node %s"><circle cx="%.4g" cy="%.4g" r="%.3g"/>`+
+		`<text class="name" x="%.4g" y="%.4g">%s</text><text x="%.4g" y="%.4g">%s%s</text></a>`,
+		template.URLQueryEscaper(n.Name), n.Look(), at.x, at.y, radius,
+		at.x, at.y+5, inside, at.x, at.y+radius+16, outside, below)
 }
 
-// Look returns the class that shows the state of a node: well, moving or wrong.
+// Look returns the CSS class for the node's state: "well", "moving" or "wrong".
 func (n node) Look() string {
 	switch {
 	case !n.Alive, n.Silent, len(n.Problems) > 0:

@@ -24,24 +24,25 @@ var embedded embed.FS
 
 var files fs.FS = embedded
 
-// frame is what the templates get.
+// frame is the data passed to every template.
 type frame struct {
 	Title string
 	Node  string
 	Pages []*page
-	Path  string // the page that is open
+	Path  string // path of the current page
 	Live  bool
 	visitor
-	Data   any     // of the page
-	Others []other // the consoles of the other nodes
+	Data   any     // page-specific data
+	Others []other // the other nodes' consoles
 
-	Build string // changes with the assets
+	Build string // cache-busting hash of the assets
 }
 
-// build identifies the assets, so that browsers can keep them.
+// build returns a hash of the assets, which lets browsers cache them.
 var build = sync.OnceValue(func() string {
 	all := sha256.New()
-	_ = fs.WalkDir(files, "assets", func(path string, entry fs.DirEntry, err error) error { // embedded files have no errors
+	// Reading embedded files cannot fail.
+	_ = fs.WalkDir(files, "assets", func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && !entry.IsDir() {
 			text, _ := fs.ReadFile(files, path)
 			all.Write(text)
@@ -51,14 +52,14 @@ var build = sync.OnceValue(func() string {
 	return hex.EncodeToString(all.Sum(nil)[:6])
 })
 
-// templates has the template of each page by its name.
+// templates returns the parsed page templates, keyed by name.
 var templates = sync.OnceValue(parse)
 
 func parse() map[string]*template.Template {
 	all := map[string]*template.Template{}
 	names, err := fs.Glob(files, "pages/*.html")
 	if err != nil {
-		panic(err) // the pattern is wrong
+		panic(err) // malformed pattern
 	}
 	for _, name := range names {
 		page := template.Must(template.New("frame.html").Funcs(functions).ParseFS(files, "pages/frame.html", name))
@@ -82,12 +83,12 @@ func (c *Console) frame(v visitor, title string, data any) frame {
 	return frame{Title: title, Node: c.Node, Pages: v.visiblePages(), visitor: v, Data: data, Build: build()}
 }
 
-// write sends a page.
+// write renders a page.
 func (c *Console) write(w http.ResponseWriter, status int, name string, f frame) {
 	var page bytes.Buffer
 	if err := templates()[name].Execute(&page, f); err != nil {
-		c.Logger.Error("a page of the console cannot be made", zap.String("page", name), zap.Error(err))
-		http.Error(w, "This page cannot be made. The log of the node says why.", http.StatusInternalServerError)
+		c.Logger.Error("cannot render a console page", zap.String("page", name), zap.Error(err))
+		http.Error(w, "This page could not be rendered. See the node's log.", http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
@@ -95,7 +96,7 @@ func (c *Console) write(w http.ResponseWriter, status int, name string, f frame)
 	_, _ = w.Write(page.Bytes()) // fails only if the visitor is gone
 }
 
-// fail tells the visitor what went wrong.
+// fail renders an error page.
 func (c *Console) fail(w http.ResponseWriter, v visitor, status int, err error) {
 	c.write(w, status, "message", c.frame(v, "Not done", sentence(err.Error())))
 }
@@ -103,7 +104,7 @@ func (c *Console) fail(w http.ResponseWriter, v visitor, status int, err error) 
 // template returns the name of the page's template.
 func (p *page) template() string { return cmp.Or(strings.TrimPrefix(p.Path, "/"), "overview") }
 
-// show sends a page, or the changes of an open page.
+// show serves a page, or the live-update stream of an open page.
 func (c *Console) show(w http.ResponseWriter, r *http.Request, v visitor, p *page) {
 	if isStream(r) && !p.still {
 		c.stream(w, r, p)
@@ -124,18 +125,18 @@ func (c *Console) show(w http.ResponseWriter, r *http.Request, v visitor, p *pag
 }
 
 const (
-	// redrawEvery is how often an open page is made again.
+	// redrawEvery is the interval at which an open page is re-rendered.
 	redrawEvery = 250 * time.Millisecond
-	// heartbeat is the longest time without a message to an open page.
+	// heartbeat is the keep-alive interval of a live-update stream.
 	heartbeat = 10 * time.Second
-	// writeWithin is how long a browser may take to read one message.
+	// writeWithin is the write timeout for one message.
 	writeWithin = 10 * time.Second
 )
 
-// stream sends the content of a page whenever it changes, until the visitor leaves the page or may not see it any more.
+// stream pushes the page's content whenever it changes, until the visitor disconnects or loses access.
 func (c *Console) stream(w http.ResponseWriter, r *http.Request, p *page) {
 	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx would buffer the events
+	w.Header().Set("X-Accel-Buffering", "no") // disable nginx's response buffering
 	control := http.NewResponseController(w)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -146,7 +147,7 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, p *page) {
 	for {
 		v, reason := c.identify(r)
 		if reason != "" || !v.token.Allows(p.need.scope, "") {
-			return // the browser connects again, and learns why
+			return // the browser reconnects and gets the error then
 		}
 		now, err := c.content(r, v, p)
 		switch {
@@ -154,7 +155,7 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, p *page) {
 			return
 		case now != last:
 			last = now
-			text, _ := json.Marshal(now) // a string has no errors
+			text, _ := json.Marshal(now) // marshaling a string cannot fail
 			err = push(w, control, fmt.Sprintf("retry: 1000\ndata: %s\n\n", text))
 			sent = time.Now()
 		case time.Since(sent) > heartbeat:
@@ -172,7 +173,7 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, p *page) {
 	}
 }
 
-// content returns the part of a page that changes.
+// content renders the live part of a page.
 func (c *Console) content(r *http.Request, v visitor, p *page) (string, error) {
 	data, err := p.load(c, r)
 	if err != nil {
@@ -184,7 +185,7 @@ func (c *Console) content(r *http.Request, v visitor, p *page) (string, error) {
 }
 
 func push(w http.ResponseWriter, control *http.ResponseController, text string) error {
-	_ = control.SetWriteDeadline(time.Now().Add(writeWithin)) // some connections in tests have no deadlines
+	_ = control.SetWriteDeadline(time.Now().Add(writeWithin)) // some test connections do not support deadlines
 	if _, err := w.Write([]byte(text)); err != nil {
 		return err
 	}

@@ -10,19 +10,19 @@ import (
 	"klatch/internal/web/traffic"
 )
 
-// slowRequest is a row of the page Requests.
+// slowRequest is a row on the Requests page.
 type slowRequest struct {
 	traffic.SlowRequest
 	Node string
 }
 
-// Tenant returns the name of the request's tenant: see proto.Tenant.Space.
+// Tenant returns the name of the request's tenant; see proto.Tenant.Space.
 func (r slowRequest) Tenant() string {
 	name, _, _ := strings.Cut(r.Space, "~")
 	return name
 }
 
-// requests lists the last slow or failed requests of all nodes, the newest first.
+// requests lists recent slow or failed requests from all nodes, newest first.
 func (c *Console) requests(r *http.Request) (any, error) {
 	tenant := r.URL.Query().Get("tenant")
 	if _, err := c.Tenants.ByName(tenant); err != nil {

@@ -8,15 +8,16 @@ import (
 	"klatch/internal/server/access"
 )
 
-// page is one page of the console. Its template is pages/NAME.html, where NAME is the last part of Path, or "overview" for "/".
+// page is a console page. Its template is pages/NAME.html, where NAME is the last element of Path, or "overview" for
+// "/".
 type page struct {
 	Path  string
-	Title string // in the navigation
+	Title string // shown in the navigation
 	need  permission
-	still bool // the page is not live, because its data is expensive
+	still bool // no live updates, because the data is expensive to load
 
-	// load returns the data for the template. It runs four times a second for each visitor, unless still is true. Its error is shown to the
-	// visitor.
+	// load returns the template's data. Unless still is set, it runs four times a second per visitor. Errors are shown
+	// to the visitor.
 	load func(c *Console, r *http.Request) (any, error)
 }
 
@@ -29,22 +30,22 @@ var pages = []*page{
 	{Path: "/tenants", Title: "Tenants", need: forTenant(access.Read), still: true, load: (*Console).tenants},
 }
 
-// action is something that a visitor can do. A GET request to its path shows the question, and a POST request does it.
+// action is an operation that a visitor can perform. GET on its path shows a confirmation prompt, and POST executes it.
 type action struct {
 	path string
-	back string // the page to which the visitor returns
+	back string // page to return to afterward
 	need permission
-	// ask returns the question for the values of the query. It returns an error if they make no sense.
+	// ask validates the query and returns the confirmation prompt.
 	ask func(c *Console, query url.Values) (question, error)
-	// do returns what the visitor must know about the result, if anything.
+	// do executes the action and returns an optional message for the visitor.
 	do func(c *Console, ctx context.Context, query url.Values) (note string, err error)
 }
 
-// question asks a visitor before something is done.
+// question is a confirmation prompt.
 type question struct {
-	Title string // such as: Drain n2?
+	Title string // for example, "Drain n2?"
 	Text  string // what will happen
-	Do    string // the text of the button
+	Do    string // button label
 }
 
 var actions = []action{

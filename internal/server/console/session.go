@@ -18,18 +18,18 @@ import (
 )
 
 const (
-	// maxHistory is how many events of a session the page shows.
+	// maxHistory is the maximum number of session events shown.
 	maxHistory = 20
-	// maxShown is how many characters of an attribute the page shows.
+	// maxShown is the display limit for an attribute value, in characters.
 	maxShown = 4000
 )
 
-// sessionDetails is what the cluster knows about one session.
+// sessionDetails is the cluster-wide view of one session.
 type sessionDetails struct {
 	ID         string
-	Session    *session.Session // nil: it has ended, or has never existed
+	Session    *session.Session // nil if expired, deleted or unknown
 	History    []events.Past
-	Attributes []attribute // nil until the visitor asks for them
+	Attributes []attribute // nil until the visitor reveals them
 	Lease      *proto.Lease
 	Queues     survey[inspect.Queue]
 }
@@ -39,9 +39,10 @@ type attribute struct {
 	Bytes      uint64
 }
 
-// readSession reads a session and its history. The read does not extend the life of the session.
+// readSession loads a session and its history without resetting its idle timeout.
 func (c *Console) readSession(ctx context.Context, tenant *api.Tenant, id string) (*sessionDetails, error) {
-	details := &sessionDetails{ID: id, History: c.Events.History(proto.NewKey(tenant.Space, proto.KindSession, id), maxHistory)}
+	key := proto.NewKey(tenant.Space, proto.KindSession, id)
+	details := &sessionDetails{ID: id, History: c.Events.History(key, maxHistory)}
 	s, err := tenant.Sessions.Load(ctx, id, session.LoadOptions{Level: session.Latest, Passive: true})
 	if err == nil {
 		details.Session, details.Lease = s, s.Lease()
@@ -51,7 +52,7 @@ func (c *Console) readSession(ctx context.Context, tenant *api.Tenant, id string
 	return details, nil
 }
 
-// Holder says who has the lock.
+// Holder describes who holds the lock.
 func (d *sessionDetails) Holder() string {
 	lease := d.Lease
 	if lease == nil {
@@ -72,12 +73,12 @@ func (d *sessionDetails) Holder() string {
 	}
 }
 
-// Waiting says on which nodes requests wait for the lock.
+// Waiting returns the number of lock waiters on each node, formatted for display.
 func (d *sessionDetails) Waiting() (texts []string) {
 	for _, answer := range d.Queues.Answers {
 		waiting := answer.Value.Requests
 		if d.Lease == nil || d.Lease.Writer == answer.Value.Incarnation {
-			waiting-- // the first request of this queue runs
+			waiting-- // the head of this queue is running, not waiting
 		}
 		if waiting > 0 {
 			texts = append(texts, fmt.Sprintf("%d on %s", waiting, answer.Node))
@@ -86,7 +87,8 @@ func (d *sessionDetails) Waiting() (texts []string) {
 	return texts
 }
 
-// NodeName returns the name of the node with this boot. It is empty if the node has not answered, or has started again.
+// NodeName returns the name of the node with the given incarnation, or "" if that node did not reply or has since
+// restarted.
 func (d *sessionDetails) NodeName(incarnation uint64) string {
 	name, _ := d.nodeOf(incarnation)
 	return name
@@ -101,7 +103,7 @@ func (d *sessionDetails) nodeOf(incarnation uint64) (name string, queue inspect.
 	return "", inspect.Queue{}
 }
 
-// showAttributes sends the page of a session with its attributes, and logs who has seen them.
+// showAttributes renders a session's page with its attributes revealed, and audits the access.
 func (c *Console) showAttributes(w http.ResponseWriter, r *http.Request, v visitor) {
 	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
 	defer cancel()
@@ -112,7 +114,8 @@ func (c *Console) showAttributes(w http.ResponseWriter, r *http.Request, v visit
 	}
 	if one := data.One; one != nil && one.Session != nil {
 		c.audit("the console has shown the attributes of a session",
-			zap.String("token", v.Name()), zap.String("address", r.RemoteAddr), zap.String("tenant", data.Tenant), zap.String("session", one.ID))
+			zap.String("token", v.Name()), zap.String("address", r.RemoteAddr),
+			zap.String("tenant", data.Tenant), zap.String("session", one.ID))
 		for name, value := range one.Session.All() {
 			one.Attributes = append(one.Attributes, attribute{name, printable(value.Data), uint64(len(value.Data))})
 		}
@@ -120,7 +123,7 @@ func (c *Console) showAttributes(w http.ResponseWriter, r *http.Request, v visit
 	c.writeSessions(w, v, data)
 }
 
-// printable returns the beginning of a value as text.
+// printable formats a value for display, truncating it if necessary.
 func printable(data []byte) string {
 	format := "%.*s"
 	if !utf8.Valid(data) {

@@ -15,19 +15,19 @@ import (
 	"klatch/store"
 )
 
-// sessionsPage has the sessions of a user, or one session.
+// sessionsPage holds either a user's sessions or a single session.
 type sessionsPage struct {
 	Tenant, User string
 	Devices      []session.Device
 	One          *sessionDetails
-	NoMatch      bool // a search has found nothing
+	NoMatch      bool // the search found nothing
 }
 
 func (c *Console) sessions(r *http.Request) (any, error) {
 	return c.loadSessions(r.Context(), r.URL.Query())
 }
 
-// loadSessions returns the session or the user that the query names.
+// loadSessions loads the session or user named in the query.
 func (c *Console) loadSessions(ctx context.Context, query url.Values) (sessionsPage, error) {
 	tenant, err := c.Tenants.ByName(query.Get("tenant"))
 	if err != nil {
@@ -36,7 +36,8 @@ func (c *Console) loadSessions(ctx context.Context, query url.Values) (sessionsP
 	data := sessionsPage{Tenant: tenant.Name}
 	if id := query.Get("id"); session.ValidID(id) {
 		if data.One, err = c.readSession(ctx, tenant, id); err == nil {
-			data.One.Queues = surveyAll(ctx, c.Cluster, inspect.QueueMethod, inspect.Subject{Tenant: tenant.Name, Session: id})
+			subject := inspect.Subject{Tenant: tenant.Name, Session: id}
+			data.One.Queues = surveyAll(ctx, c.Cluster, inspect.QueueMethod, subject)
 		}
 	} else if data.User = query.Get("user"); data.User != "" {
 		data.Devices, err = tenant.Sessions.Users().Devices(ctx, data.User)
@@ -44,15 +45,15 @@ func (c *Console) loadSessions(ctx context.Context, query url.Values) (sessionsP
 	return data, err
 }
 
-// writeSessions answers a form with the page Sessions.
+// writeSessions renders the Sessions page in response to a form submission.
 func (c *Console) writeSessions(w http.ResponseWriter, v visitor, data sessionsPage) {
 	f := c.frame(v, "Sessions", data)
 	f.Path = "/sessions"
 	c.write(w, http.StatusOK, "sessions", f)
 }
 
-// findSessions sends the visitor to the page of a user or a session. The text of the search may be a secret. So it comes by POST, and
-// appears in an answer only if it has proved to be an id or the name of a user.
+// findSessions redirects to the page of the matching user or session. The search text may be a secret, so it is sent by
+// POST and echoed only if it turns out to be an ID or a user name.
 func (c *Console) findSessions(w http.ResponseWriter, r *http.Request, v visitor) {
 	tenant, err := c.Tenants.ByName(v.tenant)
 	if err != nil {
@@ -62,8 +63,9 @@ func (c *Console) findSessions(w http.ResponseWriter, r *http.Request, v visitor
 	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
 	defer cancel()
 	switch query, err := c.match(ctx, tenant, strings.TrimSpace(r.PostFormValue("text"))); {
-	case err != nil && !errors.Is(err, store.ErrInvalid): // an invalid key is the name of no user
-		c.fail(w, v, http.StatusBadGateway, errors.New("the store cannot be read: try again")) // err may quote the text
+	case err != nil && !errors.Is(err, store.ErrInvalid): // an invalid key just matches no user
+		// Err may quote the secret.
+		c.fail(w, v, http.StatusBadGateway, errors.New("the store cannot be read: try again"))
 	case query == nil:
 		c.writeSessions(w, v, sessionsPage{Tenant: tenant.Name, NoMatch: true})
 	default:
@@ -72,16 +74,16 @@ func (c *Console) findSessions(w http.ResponseWriter, r *http.Request, v visitor
 	}
 }
 
-// match returns the query for the session or the user that a text means, or nil.
+// match returns the query for the session or user that text identifies, or nil.
 func (c *Console) match(ctx context.Context, tenant *api.Tenant, text string) (url.Values, error) {
 	var value string
-	for cookie := range strings.SplitSeq(text, ";") { // people copy the name of the cookie too, or the whole header
+	for cookie := range strings.SplitSeq(text, ";") { // the text may include the cookie name, or be a whole header
 		value = cookie[strings.Index(cookie, "=")+1:]
 		if token, ok := session.ParseToken(value); ok && strings.Contains(value, "~") {
 			return url.Values{"id": {token.Secret.ID()}}, nil
 		}
 	}
-	if session.ValidID(value) { // a secret without the rest of its cookie has the same form as an id
+	if session.ValidID(value) { // a bare secret has the same format as an ID
 		for _, id := range []string{session.Secret(value).ID(), value} {
 			found, err := c.readSession(ctx, tenant, id)
 			if err != nil {
@@ -100,7 +102,11 @@ func (c *Console) match(ctx context.Context, tenant *api.Tenant, text string) (u
 
 func (c *Console) askEnd(query url.Values) (question, error) {
 	if query.Get("user") == "" && query.Get("id") != "" {
-		return question{Title: "End this session?", Text: "It ends on all nodes, and its attributes are lost.", Do: "End the session"}, nil
+		return question{
+			Title: "End this session?",
+			Text:  "It ends on all nodes, and its attributes are lost.",
+			Do:    "End the session",
+		}, nil
 	}
 	if query.Get("user") == "" {
 		return question{}, errors.New("name a user")
@@ -131,7 +137,7 @@ func (c *Console) end(ctx context.Context, query url.Values) (string, error) {
 	return c.receipt(unconfirmed), err
 }
 
-// receipt says which nodes have confirmed a change.
+// receipt describes which nodes have acknowledged a change.
 func (c *Console) receipt(unconfirmed []string) string {
 	var confirmed []string
 	for _, m := range c.Cluster.Members() {

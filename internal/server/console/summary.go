@@ -9,7 +9,8 @@ import (
 	"klatch/internal/telemetry/vitals"
 )
 
-// Summary is the page Overview as data. GET /v1/overview answers with it, and klatch top and klatch status show it.
+// Summary is the data behind the Overview page. It is served by GET /v1/overview and displayed by klatch top and klatch
+// status.
 type Summary struct {
 	verdict
 	Charts []chart       `json:"charts"`
@@ -20,19 +21,20 @@ type nodeSummary struct {
 	Name  string    `json:"name"`
 	State string    `json:"state"`
 	Look  string    `json:"look"`           // see node.Look
-	Load  *nodeLoad `json:"load,omitempty"` // nil: the node has not reported it
+	Load  *nodeLoad `json:"load,omitempty"` // nil if not reported
 }
 
-// nodeLoad is the newest sample of a node.
+// nodeLoad is a node's latest sample.
 type nodeLoad struct {
 	Requests   float64 `json:"requests"`          // per second
-	Latency    float64 `json:"latency,omitempty"` // the 99th percentile in seconds; 0: there was no request
-	Store      float64 `json:"store,omitempty"`   // the same for operations of the store
+	Latency    float64 `json:"latency,omitempty"` // p99 in seconds; 0 if there were no requests
+	Store      float64 `json:"store,omitempty"`   // likewise, for store operations
 	Processors float64 `json:"processors"`
 	Memory     uint64  `json:"memory"`
 }
 
-// Summary says how the cluster is. It uses the same reports as the pages, so more callers cause no more questions to the nodes.
+// Summary returns the cluster's status. It shares the pages' cached reports, so additional callers cause no additional
+// RPCs.
 func (c *Console) Summary(ctx context.Context) Summary { return summarize(c.reports.look(ctx)) }
 
 func summarize(nodes []node) Summary {
@@ -58,7 +60,7 @@ func summarize(nodes []node) Summary {
 	return s
 }
 
-// MarshalJSON writes a gap as null, because JSON has no NaN.
+// MarshalJSON encodes gaps as null, since JSON has no NaN.
 func (l line) MarshalJSON() ([]byte, error) {
 	values := make([]*float64, len(l))
 	for i := range l {
@@ -69,7 +71,7 @@ func (l line) MarshalJSON() ([]byte, error) {
 	return json.Marshal(values)
 }
 
-// UnmarshalJSON reads null as a gap.
+// UnmarshalJSON decodes null as a gap.
 func (l *line) UnmarshalJSON(text []byte) error {
 	var values []*float64
 	if err := json.Unmarshal(text, &values); err != nil {

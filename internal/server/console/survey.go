@@ -7,10 +7,10 @@ import (
 	"klatch/internal/membership/inspect"
 )
 
-// survey has the answers of all live nodes to one question, sorted by node.
+// survey holds the replies of all live nodes to one RPC, sorted by node.
 type survey[T any] struct {
 	Answers []nodeAnswer[T]
-	Missing []string // the nodes that have given no answer
+	Missing []string // nodes that did not reply
 }
 
 type nodeAnswer[T any] struct {
@@ -19,7 +19,9 @@ type nodeAnswer[T any] struct {
 }
 
 // surveyAll calls a method on all live nodes, including this one.
-func surveyAll[T any](ctx context.Context, peers Cluster, m cluster.Method[inspect.Subject, T], about inspect.Subject) (s survey[T]) {
+func surveyAll[T any](
+	ctx context.Context, peers Cluster, m cluster.Method[inspect.Subject, T], about inspect.Subject,
+) (s survey[T]) {
 	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
 	defer cancel()
 	for _, r := range cluster.CallAll(ctx, peers, m, about) {

@@ -9,25 +9,25 @@ import (
 	"klatch/proto"
 )
 
-// tenantsPerPage is how many tenants the list shows at once.
+// tenantsPerPage is the page size of the tenant list.
 const tenantsPerPage = 50
 
-// tenantsPage has either one tenant or a part of the list.
+// tenantsPage holds either one tenant or one page of the list.
 type tenantsPage struct {
 	One         *tenantDetails
 	List        []*proto.Tenant
-	After, Next string // the last name of the previous part, and of this part if more follow
+	After, Next string // pagination cursors; Next is empty on the last page
 }
 
 type tenantDetails struct {
 	Name     string
 	Hosts    []string
-	Sessions int // -1: the store cannot count them
+	Sessions int // -1 if the store cannot count them
 	Settings []config.Effective
 	Use      survey[inspect.Use]
 }
 
-// tenants shows the tenant that the query names, or else the list.
+// tenants shows the tenant named in the query, or the tenant list if there is none.
 func (c *Console) tenants(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	if name := query.Get("tenant"); name != "" {
@@ -44,7 +44,7 @@ func (c *Console) tenants(r *http.Request) (any, error) {
 
 func (c *Console) describeTenant(ctx context.Context, name string) (_ *tenantDetails, err error) {
 	details, space := &tenantDetails{Name: name}, proto.DefaultTenant
-	var record *proto.Tenant // the default tenant has none
+	var record *proto.Tenant // nil for the default tenant
 	if name != proto.DefaultTenant {
 		if record, err = c.Registry.Get(ctx, name); err != nil {
 			return nil, err
@@ -54,7 +54,7 @@ func (c *Console) describeTenant(ctx context.Context, name string) (_ *tenantDet
 	details.Settings = c.Settings(record)
 	details.Use = surveyAll(ctx, c.Cluster, inspect.UseMethod, inspect.Subject{Tenant: name})
 	if details.Sessions, err = c.CountSessions(ctx, space); err != nil {
-		details.Sessions = -1 // the rest of the page needs no store
+		details.Sessions = -1 // the rest of the page works without the store
 	}
 	return details, nil
 }

@@ -10,7 +10,7 @@ import (
 	"klatch/internal/sys/terminal"
 )
 
-// Headline returns the one sentence that says how the cluster is.
+// Headline returns a one-sentence summary of the cluster's health.
 func (s Summary) Headline() terminal.Line {
 	if s.Well {
 		return terminal.Line{Style: terminal.Green, Text: s.Sentence}
@@ -18,7 +18,7 @@ func (s Summary) Headline() terminal.Line {
 	return terminal.Line{Style: terminal.Red, Text: s.Sentence}
 }
 
-// Top returns the screen of klatch top for a terminal of this size.
+// Top renders the klatch top screen for a terminal of the given size.
 func (s Summary) Top(width, height int) []terminal.Line {
 	lines := terminal.Wrap(s.Headline().Style, s.Sentence+" "+s.Ready, width)
 	for _, t := range s.Troubles {
@@ -29,19 +29,22 @@ func (s Summary) Top(width, height int) []terminal.Line {
 	}
 
 	const figures = 42 // columns before a sparkline
-	lines = append(lines, terminal.Line{}, terminal.Line{Style: terminal.Faint, Text: fmt.Sprintf("%-*s%s", figures, "CLUSTER", "LAST 15 MINUTES")})
+	heading := fmt.Sprintf("%-*s%s", figures, "CLUSTER", "LAST 15 MINUTES")
+	lines = append(lines, terminal.Line{}, terminal.Line{Style: terminal.Faint, Text: heading})
 	for _, c := range s.Charts {
 		if c.Also != "" {
 			c.Unit = "(99 %: " + c.Also + ")"
 		}
 		now := fmt.Sprintf("%-10s %10s %s", c.Title, c.Now, c.Unit)
-		lines = append(lines, terminal.Line{Text: fmt.Sprintf("%-*s%s", figures, now, sparkline(c.Values, width-figures))})
+		text := fmt.Sprintf("%-*s%s", figures, now, sparkline(c.Values, width-figures))
+		lines = append(lines, terminal.Line{Text: text})
 	}
 	lines = append(lines, terminal.Line{})
 	return append(lines, nodeTable(s.Nodes, width, height-len(lines))...)
 }
 
-// sparkline draws a line with at most width characters. Each bar is the highest of its values, so that a short peak stays visible.
+// sparkline renders l in at most width characters. Each bar shows the maximum of its values, so that short spikes stay
+// visible.
 func sparkline(l line, width int) string {
 	if width < 1 || len(l) == 0 {
 		return ""
@@ -69,12 +72,15 @@ func (l line) highest() float64 {
 	return most
 }
 
-// nodeTable returns a heading, and a line for each node. If not all nodes fit, it shows first the nodes that are not well, then the slowest.
+// nodeTable returns a header and one row per node. If they do not all fit, unhealthy nodes come first, then the
+// slowest.
 func nodeTable(nodes []nodeSummary, width, height int) []terminal.Line {
 	const figures = 50 // columns after the state
 	shown := nodes
 	if len(nodes) >= height {
-		shown = slices.SortedStableFunc(slices.Values(nodes), func(a, b nodeSummary) int { return cmp.Compare(b.urgency(), a.urgency()) })
+		shown = slices.SortedStableFunc(slices.Values(nodes), func(a, b nodeSummary) int {
+			return cmp.Compare(b.urgency(), a.urgency())
+		})
 		shown = shown[:max(0, height-2)]
 	}
 	names, states := len("NODE"), len("vanished")
@@ -83,18 +89,20 @@ func nodeTable(nodes []nodeSummary, width, height int) []terminal.Line {
 	}
 	names = min(names, max(8, width-figures-states-2))
 	row := func(name, state string, load ...any) string {
-		if letters := []rune(name); len(letters) > names { // the names of one cluster differ at their ends
+		if letters := []rune(name); len(letters) > names { // keep the suffix, where node names usually differ
 			name = "…" + string(letters[len(letters)-names+1:])
 		}
 		return fmt.Sprintf("%-*s  %-*s", names, name, states, state) + fmt.Sprintf("%12s%9s%12s%8s%9s", load...)
 	}
-	lines := []terminal.Line{{Style: terminal.Faint, Text: row("NODE", "STATE", "REQUESTS/S", "99 %", "STORE 99 %", "CPU", "MEMORY")}}
+	header := row("NODE", "STATE", "REQUESTS/S", "99 %", "STORE 99 %", "CPU", "MEMORY")
+	lines := []terminal.Line{{Style: terminal.Faint, Text: header}}
 	styles := map[string]terminal.Style{"wrong": terminal.Red, "moving": terminal.Yellow}
 	for _, n := range shown {
 		lines = append(lines, terminal.Line{Style: styles[n.Look], Text: row(n.Name, n.State, n.Load.cells()...)})
 	}
 	if more := len(nodes) - len(shown); more > 0 {
-		lines = append(lines, terminal.Line{Style: terminal.Faint, Text: fmt.Sprintf("… and %d more: klatch top | cat shows all", more)})
+		text := fmt.Sprintf("… and %d more: klatch top | cat shows all", more)
+		lines = append(lines, terminal.Line{Style: terminal.Faint, Text: text})
 	}
 	return lines
 }
@@ -114,5 +122,8 @@ func (l *nodeLoad) cells() []any {
 		return []any{"–", "–", "–", "–", "–"}
 	}
 	none := math.NaN()
-	return []any{amount(l.Requests), seconds(cmp.Or(l.Latency, none)), seconds(cmp.Or(l.Store, none)), percent(100 * l.Processors), size(l.Memory)}
+	return []any{
+		amount(l.Requests), seconds(cmp.Or(l.Latency, none)), seconds(cmp.Or(l.Store, none)),
+		percent(100 * l.Processors), size(l.Memory),
+	}
 }

@@ -9,30 +9,30 @@ import (
 	"klatch/proto"
 )
 
-// verdict says how the cluster is.
+// verdict summarizes the cluster's health.
 type verdict struct {
 	Well     bool      `json:"well"`
 	Sentence string    `json:"sentence"`
-	Ready    string    `json:"ready"` // how many nodes are ready, and what else happens
+	Ready    string    `json:"ready"` // ready count, plus any node that is starting or draining
 	Troubles []trouble `json:"troubles,omitempty"`
 }
 
-// trouble is something that is wrong, on one node or several.
+// trouble is a problem that affects one or more nodes.
 type trouble struct {
-	Name  string   `json:"name"`  // as in health.Kind, or vanished or silent
-	Nodes []string `json:"nodes"` // that have it
-	Text  string   `json:"text"`  // what is wrong, and what to do about it
+	Name  string   `json:"name"`  // a health.Kind name, "vanished" or "silent"
+	Nodes []string `json:"nodes"` // affected nodes
+	Text  string   `json:"text"`  // description and remedy
 }
 
 func (t trouble) String() string { return enumerate(t.Nodes) + ": " + t.Text }
 
-// The troubles that other nodes see.
+// Problems that are observed by peers rather than self-reported.
 const (
 	vanished = "vanished"
 	silent   = "silent"
 )
 
-// judge finds out what is wrong in the cluster.
+// judge assesses the cluster's health.
 func judge(nodes []node) verdict {
 	var troubles []trouble
 	note := func(name, node, text string) {
@@ -47,10 +47,12 @@ func judge(nodes []node) verdict {
 	for _, n := range nodes {
 		switch {
 		case !n.Alive:
-			note(vanished, n.Name, "it has ended without a word, or its network is cut: start it again. If it will never come back, forget it")
+			note(vanished, n.Name, "it has ended without a word, or its network is cut: start it again. "+
+				"If it will never come back, forget it")
 			continue
 		case n.Silent:
-			note(silent, n.Name, "it is alive, but does not say how it is: look at its log, and at the load of its machine")
+			note(silent, n.Name, "it is alive, but does not say how it is: "+
+				"look at its log, and at the load of its machine")
 		case n.Ready:
 			ready++
 		case n.Meta.State == proto.Draining:
@@ -62,7 +64,7 @@ func judge(nodes []node) verdict {
 			note(p.Name, n.Name, p.Text)
 		}
 	}
-	// The loss of the quorum comes first: the failed nodes and the failing store are only its cause and its effect.
+	// List a lost quorum first: the failed nodes are only its cause, and the store errors its effect.
 	if i := slices.IndexFunc(troubles, func(t trouble) bool { return t.Name == health.NoQuorum.Name }); i > 0 {
 		troubles = slices.Concat(troubles[i:i+1], troubles[:i], troubles[i+1:])
 	}
@@ -79,12 +81,13 @@ func judge(nodes []node) verdict {
 	case ready < len(nodes):
 		v.Ready = fmt.Sprintf("%d of %d nodes are ready%s.", ready, len(nodes), moving)
 	default:
-		v.Ready = fmt.Sprintf("%s ready.", map[bool]string{true: "1 node is", false: fmt.Sprintf("All %d nodes are", ready)}[ready == 1])
+		subject := map[bool]string{true: "1 node is", false: fmt.Sprintf("All %d nodes are", ready)}[ready == 1]
+		v.Ready = fmt.Sprintf("%s ready.", subject)
 	}
 	return v
 }
 
-// headline says what is wrong, without what to do about it.
+// headline describes the problem without its remedy.
 func (t trouble) headline(nodes int) string {
 	who := enumerate(t.Nodes)
 	switch t.Name {
@@ -100,7 +103,7 @@ func (t trouble) headline(nodes int) string {
 	return who + ": " + what + "."
 }
 
-// enumerate writes names as people do: n1, n2 and n3.
+// enumerate joins names in prose style: "n1, n2 and n3".
 func enumerate(names []string) string {
 	if len(names) < 2 {
 		return strings.Join(names, "")

@@ -8,49 +8,50 @@ import (
 	"klatch/internal/keyspace"
 )
 
-// command is one command of the protocol.
+// command describes a Redis command.
 type command struct {
 	name string
-	// arity is the number of arguments with the name of the command. A negative number means at least so many.
+	// arity is the argument count, including the command name. A negative arity -n means at least n.
 	arity int
-	// run answers the command. If it returns an error, the client gets this error instead of what run has written.
+	// run executes the command and writes its reply. If it returns an error, the error replaces any reply written so
+	// far.
 	run func(*call) error
-	// writes says that the command changes values.
+	// writes is set if the command modifies values.
 	writes bool
-	// subcommands has the arity of each subcommand, with both names. It is nil for a command without subcommands.
+	// subcommands maps each subcommand to its arity, counting both names. It is nil if there are no subcommands.
 	subcommands map[string]int
-	// isolated says that what the command writes depends on other keys that it reads. See value.Unit.Isolate.
+	// isolated is set if the command's writes depend on other keys that it reads. See keyspace.Unit.Isolate.
 	isolated bool
 }
 
-// connectionCommand is a command that concerns the connection, so it runs by itself and not in a unit of work.
+// connectionCommand is a connection-level command. It runs on its own, outside any unit of work.
 type connectionCommand struct {
 	name    string
 	arity   int
 	run     func(*connection, context.Context, [][]byte) error
-	limited bool // it works on keys, so the rate of the tenant applies
-	public  bool // allowed before the login
+	limited bool // accesses keys, so the tenant's rate limit applies
+	public  bool // allowed before authentication
 
 	subcommands map[string]int // as in command
 }
 
-// call is one call of a command. A command that may write gets a unit.
+// call is one invocation of a command. Commands that may write run in a unit of work.
 type call struct {
 	ctx      context.Context
 	values   *keyspace.Manager
-	unit     *keyspace.Unit // nil for a command that only reads, and comes before all writes of its pipeline
+	unit     *keyspace.Unit // nil for a read that precedes all writes in its pipeline
 	database int
-	args     [][]byte // without the name of the command
+	args     [][]byte // excluding the command name
 	out      *reply
 	now      time.Time
 
 	server   *Server
-	failed   error // the error of the store that has ended a script
-	readOnly bool  // the command belongs to a script that must not write
-	script   bool  // a script has called the command
+	failed   error // store error that aborted a script
+	readOnly bool  // running in a read-only script
+	script   bool  // invoked from a script
 
-	unsaved bool            // the command has read a session that its unit of work has changed, so the version is not known yet
-	refused *keyspace.Value // the lock that another client holds, after SET with NX and a time to live
+	unsaved bool            // read a session modified in the same unit of work, which has no version yet
+	refused *keyspace.Value // another client's lock that made SET NX with a TTL fail
 }
 
 // get returns the value of a key, or nil.
@@ -61,7 +62,7 @@ func (c *call) get(key []byte) (*keyspace.Value, error) {
 	return c.unit.Get(c.database, key)
 }
 
-// set gives a key a new value. It deletes the key if v is nil or its deadline is past.
+// set stores v under key. A nil or already expired v deletes the key.
 func (c *call) set(key []byte, v *keyspace.Value) error {
 	if v != nil && !v.Expires.IsZero() && !v.Expires.After(c.unit.Now) {
 		v = nil
@@ -69,7 +70,7 @@ func (c *call) set(key []byte, v *keyspace.Value) error {
 	return c.unit.Set(c.database, key, v)
 }
 
-// put is like set for a command that does not need the old value. See value.Unit.Put.
+// put is like set, for commands that do not need the old value. See keyspace.Unit.Put.
 func (c *call) put(key []byte, v *keyspace.Value) error {
 	if !v.Expires.IsZero() && !v.Expires.After(c.unit.Now) {
 		return c.set(key, nil)
@@ -77,7 +78,7 @@ func (c *call) put(key []byte, v *keyspace.Value) error {
 	return c.unit.Put(c.database, key, v)
 }
 
-// typed returns the value of a key if it has this type, nil if there is none, and otherwise an error.
+// typed returns the value at key, or nil if there is none. It returns errWrongType if the value is not of type t.
 func (c *call) typed(key []byte, t byte) (*keyspace.Value, error) {
 	v, err := c.get(key)
 	if err == nil && v != nil && byte(v.Type) != t {
@@ -86,7 +87,7 @@ func (c *call) typed(key []byte, t byte) (*keyspace.Value, error) {
 	return v, err
 }
 
-// commands has the commands on values, by their names in lower case.
+// commands indexes the data commands by lowercase name.
 var commands = index(stringCommands, bitCommands, keyCommands, hashCommands)
 
 func index(lists ...[]command) map[string]*command {
@@ -99,7 +100,7 @@ func index(lists ...[]command) map[string]*command {
 	return all
 }
 
-// lower returns a name in lower case. The result shares memory with name, and the compiler needs no allocation to look it up.
+// lower lowercases name in place and returns it, so that a map lookup needs no allocation.
 func lower(name []byte) []byte {
 	for i, c := range name {
 		if c >= 'A' && c <= 'Z' {
@@ -109,12 +110,12 @@ func lower(name []byte) []byte {
 	return name
 }
 
-// is reports whether an argument is this word, in any case.
+// is reports whether argument equals word, ignoring case.
 func is(argument []byte, word string) bool {
 	return len(argument) == len(word) && strings.EqualFold(string(argument), word)
 }
 
-// checkForm returns the error for a wrong number of arguments or an unknown subcommand, or nil.
+// checkForm validates a command's arity and subcommand.
 func checkForm(name string, arity int, subcommands map[string]int, args [][]byte) error {
 	if !fits(arity, len(args)) {
 		return errArguments(name)

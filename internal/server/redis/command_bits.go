@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// bitCommands treat a string as a row of bits. Bit 0 is the highest one of the first byte.
+// bitCommands treat a string as a bit array. Bit 0 is the most significant bit of the first byte.
 var bitCommands = []command{
 	{name: "getbit", arity: 3, run: getbit},
 	{name: "bitcount", arity: -2, run: bitcount},
@@ -24,7 +24,7 @@ func bitOffset(text []byte) (int64, error) {
 	return offset, nil
 }
 
-// bitAt returns a bit of a text. Behind the end of the text, all bits are 0.
+// bitAt returns the bit at offset. Bits past the end of text are 0.
 func bitAt(text []byte, offset int64) byte {
 	if offset/8 >= int64(len(text)) {
 		return 0
@@ -66,7 +66,7 @@ func setbit(c *call) error {
 	return c.changeText(c.args[0], text)
 }
 
-// bitRange returns the first bit and the one behind the last, for the arguments of BITCOUNT and BITPOS: start, end, and BYTE or BIT.
+// bitRange converts the start, end and BYTE|BIT arguments of BITCOUNT and BITPOS to a half-open range of bit offsets.
 func bitRange(args [][]byte, length int) (from, to int64, err error) {
 	limit := [2]int64{0, -1}
 	for i, a := range args[:min(len(args), 2)] {
@@ -139,17 +139,18 @@ func bitpos(c *call) error {
 			found++
 		}
 	}
-	if found == to && (wanted == 1 || from == to || len(c.args) > 3) { // without an end, zeros follow the text
+	// With no explicit end, the string counts as zero-padded.
+	if found == to && (wanted == 1 || from == to || len(c.args) > 3) {
 		found = -1
 	}
 	c.out.integer(found)
 	return nil
 }
 
-// wholeByte reports whether the bits of a range begin with a whole byte.
+// wholeByte reports whether the bit range starts with a full, aligned byte.
 func wholeByte(from, to int64) bool { return from%8 == 0 && to-from >= 8 }
 
-// bitop has the result of a command on several strings. The shorter ones continue with zeros.
+// bitop implements BITOP. Shorter operands are zero-padded.
 func bitop(c *call) error {
 	change, known := map[string]func(a, b byte) byte{
 		"and": func(a, b byte) byte { return a & b }, "or": func(a, b byte) byte { return a | b },

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// clientInfo is what CLIENT LIST shows of a connection. The connection replaces it when something changes.
+// clientInfo holds the connection attributes shown by CLIENT LIST. It is updated copy-on-write.
 type clientInfo struct {
-	space                  string // of the tenant; empty until the client has logged in
+	space                  string // the tenant's key prefix; empty until the client authenticates
 	name, library, release string
 	database               int
 	resp3, tracking        bool
@@ -22,15 +22,17 @@ func portOf(c net.Conn) string {
 	return port
 }
 
-// describe returns the line of CLIENT LIST.
+// describe returns the connection's line in CLIENT LIST.
 func (c *connection) describe() string {
 	i := c.info.Load()
-	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=0 flags=%s db=%d sub=0 psub=0 ssub=0 multi=-1 qbuf=0 user=default resp=%d lib-name=%s lib-ver=%s",
-		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), i.name, int(time.Since(c.began).Seconds()), map[bool]string{true: "t", false: "N"}[i.tracking], i.database,
+	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=0 flags=%s db=%d "+
+		"sub=0 psub=0 ssub=0 multi=-1 qbuf=0 user=default resp=%d lib-name=%s lib-ver=%s",
+		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), i.name, int(time.Since(c.began).Seconds()),
+		map[bool]string{true: "t", false: "N"}[i.tracking], i.database,
 		map[bool]int{true: 3, false: 2}[i.resp3], i.library, i.release)
 }
 
-// change replaces the information about the connection.
+// change applies set to a copy of the connection's clientInfo and publishes the result.
 func (c *connection) change(set func(*clientInfo)) {
 	next := *c.info.Load()
 	set(&next)
@@ -57,7 +59,7 @@ func client(c *connection, _ context.Context, args [][]byte) error {
 	case is(what, "list"):
 		var text strings.Builder
 		for _, other := range c.server.clients() {
-			if other.info.Load().space == c.values.Space() { // a client sees only the clients of its own tenant
+			if other.info.Load().space == c.values.Space() { // tenants see only their own clients
 				text.WriteString(other.describe() + "\n")
 			}
 		}
@@ -84,7 +86,7 @@ func client(c *connection, _ context.Context, args [][]byte) error {
 	return nil
 }
 
-// setName is also for HELLO. The name appears in lists, so it must be a printable word.
+// setName implements CLIENT SETNAME. The name appears in CLIENT LIST, so it must be printable and contain no spaces.
 func (c *connection) setName(name string) error {
 	if slices.ContainsFunc([]byte(name), func(b byte) bool { return b <= ' ' || b > '~' }) {
 		return errorReply("ERR Client names cannot contain spaces, newlines or special characters.")

@@ -6,13 +6,13 @@ import (
 	"klatch/internal/keyspace"
 )
 
-// version is the release of Redis that the server says it is. Clients choose their commands by it.
+// redisVersion is the Redis version that the server reports. Clients use it to decide which commands to send.
 const redisVersion = "7.2.4"
 
-// connectionCommands has the commands that concern the connection, by their names in lower case.
+// connectionCommands indexes the connection-level commands by lowercase name.
 var connectionCommands map[string]*connectionCommand
 
-func init() { // because hello calls auth, which is in the table too
+func init() { // init avoids an initialization cycle
 	connectionCommands = map[string]*connectionCommand{}
 	for _, command := range []connectionCommand{
 		{name: "hello", arity: -1, run: hello, public: true},
@@ -20,8 +20,10 @@ func init() { // because hello calls auth, which is in the table too
 		{name: "quit", arity: -1, run: quit, public: true},
 		{name: "reset", arity: 1, run: reset, public: true},
 		{name: "select", arity: 2, run: selectDatabase},
-		{name: "client", arity: -2, run: client, subcommands: map[string]int{"id": 2, "getname": 2, "setname": 3, "setinfo": 4, "info": 2, "list": -2,
-			"no-evict": 3, "no-touch": 3, "tracking": -3, "caching": 3, "getredir": 2, "trackinginfo": 2}},
+		{name: "client", arity: -2, run: client, subcommands: map[string]int{
+			"id": 2, "getname": 2, "setname": 3, "setinfo": 4, "info": 2, "list": -2,
+			"no-evict": 3, "no-touch": 3, "tracking": -3, "caching": 3, "getredir": 2, "trackinginfo": 2,
+		}},
 		{name: "multi", arity: 1, run: multi},
 		{name: "exec", arity: 1, run: exec},
 		{name: "discard", arity: 1, run: discard},
@@ -31,8 +33,12 @@ func init() { // because hello calls auth, which is in the table too
 		{name: "keys", arity: 2, limited: true, run: keys},
 		{name: "dbsize", arity: 1, limited: true, run: dbsize},
 		{name: "randomkey", arity: 1, limited: true, run: randomkey},
-		{name: "flushdb", arity: -1, limited: true, run: flush(func(c *connection) (first, last int) { return c.database, c.database })},
-		{name: "flushall", arity: -1, limited: true, run: flush(func(*connection) (first, last int) { return 0, keyspace.MaxDatabases - 1 })},
+		{name: "flushdb", arity: -1, limited: true, run: flush(func(c *connection) (first, last int) {
+			return c.database, c.database
+		})},
+		{name: "flushall", arity: -1, limited: true, run: flush(func(*connection) (first, last int) {
+			return 0, keyspace.MaxDatabases - 1
+		})},
 		{name: "info", arity: -1, run: info},
 		{name: "config", arity: -2, run: config, subcommands: map[string]int{"get": -3, "set": -4, "resetstat": 2}},
 		{name: "command", arity: -1, run: commandCommand, subcommands: map[string]int{"count": 2, "info": -2}},
@@ -75,7 +81,9 @@ func hello(c *connection, ctx context.Context, args [][]byte) error {
 		}
 	}
 	if c.values == nil {
-		return errorReply("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
+		return errorReply("NOAUTH HELLO must be called with the client already authenticated, " +
+			"otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client " +
+			"and select the RESP protocol version at the same time")
 	}
 	c.out.resp3 = resp3
 	c.change(func(i *clientInfo) { i.resp3, i.name = resp3, name })
@@ -133,7 +141,7 @@ func quit(c *connection, _ context.Context, _ [][]byte) error {
 	return nil
 }
 
-// reset brings the connection back to its first state.
+// reset restores the connection to its initial state.
 func reset(c *connection, _ context.Context, _ [][]byte) error {
 	c.endTracking()
 	c.multi, c.watched, c.database, c.out.resp3 = nil, nil, 0, false

@@ -31,10 +31,10 @@ var hashCommands = []command{
 	{name: "hincrbyfloat", arity: 4, run: hincrbyfloat, writes: true},
 }
 
-// fields has the names and values of a hash: name, value, name, value.
+// fields holds a hash as alternating names and values.
 type fields [][]byte
 
-// index returns the index of a name, or -1.
+// index returns the position of name in f, or -1.
 func (f fields) index(name []byte) int {
 	for i := 0; i < len(f); i += 2 {
 		if bytes.Equal(f[i], name) {
@@ -52,7 +52,7 @@ func (f fields) get(name []byte) []byte {
 	return nil
 }
 
-// with returns the fields with one field changed. added is true if the field is new. It changes f, so f must be a copy.
+// with sets a field and reports whether it is new. It modifies f, so the caller must pass a copy.
 func (f fields) with(name, text []byte) (changed fields, added bool) {
 	text = append([]byte{}, text...)
 	if i := f.index(name); i >= 0 {
@@ -62,7 +62,7 @@ func (f fields) with(name, text []byte) (changed fields, added bool) {
 	return append(f, append([]byte{}, name...), text), true
 }
 
-// fields returns the fields of a hash. They are shared, so do not change them.
+// fields returns the hash at key. The result is shared and must not be modified.
 func (c *call) fields(key []byte) (fields, error) {
 	v, err := c.typed(key, isHash)
 	if v == nil || err != nil {
@@ -71,7 +71,7 @@ func (c *call) fields(key []byte) (fields, error) {
 	return v.Members, nil
 }
 
-// changeFields gives a hash new fields. A hash without fields is deleted.
+// changeFields replaces a hash's fields, deleting the key if none remain.
 func (c *call) changeFields(key []byte, changed fields) error {
 	if len(changed) == 0 {
 		return c.set(key, nil)
@@ -113,7 +113,7 @@ func hgetall(c *call) error {
 	return err
 }
 
-// hashParts returns HKEYS or HVALS.
+// hashParts returns the handler for HKEYS or HVALS.
 func hashParts(first int) func(*call) error {
 	return func(c *call) error {
 		f, err := c.fields(c.args[0])
@@ -143,7 +143,7 @@ func hstrlen(c *call) error {
 	return err
 }
 
-// hrandfield answers one name, or an array if the client gives a count. With a negative count, fields may be in the array more than once.
+// hrandfield replies with one field name, or with an array if a count is given. A negative count allows duplicates.
 func hrandfield(c *call) error {
 	f, err := c.fields(c.args[0])
 	if err != nil {
@@ -173,10 +173,10 @@ func hrandfield(c *call) error {
 	return nil
 }
 
-// maxRandom is how many fields HRANDFIELD answers at most if it may repeat them.
+// maxRandom caps the number of fields that HRANDFIELD returns when duplicates are allowed.
 const maxRandom = 100_000
 
-// random returns fields by chance: count different ones, or -count ones of which some may be the same.
+// random samples count fields without replacement or, if count is negative, -count fields with replacement.
 func (f fields) random(count int64) (chosen fields, err error) {
 	if len(f) == 0 {
 		return nil, nil
@@ -212,7 +212,7 @@ func (r *reply) fields(f fields, values bool) {
 	}
 }
 
-// hset returns HSET or HMSET.
+// hset returns the handler for HSET or HMSET.
 func hset(name string) func(*call) error {
 	return func(c *call) error {
 		if len(c.args)%2 == 0 {

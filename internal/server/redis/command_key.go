@@ -12,7 +12,9 @@ var keyCommands = []command{
 	{name: "ping", arity: -1, run: ping},
 	{name: "echo", arity: 2, run: echo},
 	{name: "time", arity: 1, run: timeOfDay},
-	{name: "object", arity: -2, run: objectInfo, subcommands: map[string]int{"encoding": 3, "refcount": 3, "idletime": 3}},
+	{name: "object", arity: -2, run: objectInfo, subcommands: map[string]int{
+		"encoding": 3, "refcount": 3, "idletime": 3,
+	}},
 	{name: "memory", arity: -2, run: memoryUsage, subcommands: map[string]int{"usage": -3}},
 	{name: "exists", arity: -2, run: exists},
 	{name: "touch", arity: -2, run: exists},
@@ -55,7 +57,7 @@ func del(c *call) error {
 	return err
 }
 
-// delete deletes keys, and returns how many of them had a value.
+// delete removes keys and returns the number that existed.
 func (c *call) delete(keys [][]byte) (deleted int64, err error) {
 	for _, key := range keys {
 		v, err := c.get(key)
@@ -66,7 +68,7 @@ func (c *call) delete(keys [][]byte) (deleted int64, err error) {
 			continue
 		}
 		deleted++
-		if c.script { // client libraries release their locks by a script, which compares the token first
+		if c.script { // client libraries release locks with a compare-and-delete script
 			err = c.unit.Release(c.database, key)
 		} else {
 			err = c.set(key, nil)
@@ -90,7 +92,7 @@ func typeOf(c *call) error {
 	return err
 }
 
-// remaining returns TTL, PTTL, EXPIRETIME or PEXPIRETIME.
+// remaining returns the handler for TTL, PTTL, EXPIRETIME or PEXPIRETIME.
 func remaining(unit time.Duration, absolute bool) func(*call) error {
 	return func(c *call) error {
 		v, err := c.get(c.args[0])
@@ -104,7 +106,8 @@ func remaining(unit time.Duration, absolute bool) func(*call) error {
 		case absolute:
 			c.out.integer(v.Expires.UnixMilli() / int64(unit/time.Millisecond))
 		default:
-			c.out.integer(int64((time.Duration(v.Expires.UnixMilli()-c.now.UnixMilli())*time.Millisecond + unit/2) / unit))
+			left := time.Duration(v.Expires.UnixMilli()-c.now.UnixMilli()) * time.Millisecond
+			c.out.integer(int64((left + unit/2) / unit))
 		}
 		return nil
 	}
@@ -120,7 +123,7 @@ func persist(c *call) error {
 	return c.expireAt(c.args[0], v, time.Time{})
 }
 
-// expire returns EXPIRE or one of its variants.
+// expire returns the handler for EXPIRE or one of its variants.
 func expire(name string, unit time.Duration, absolute bool) func(*call) error {
 	return func(c *call) error {
 		allowed, err := expireCondition(c.args[2:])
@@ -145,7 +148,7 @@ func expire(name string, unit time.Duration, absolute bool) func(*call) error {
 	}
 }
 
-// expireCondition reads the options NX, XX, GT and LT.
+// expireCondition parses the NX, XX, GT and LT options.
 func expireCondition(options [][]byte) (allowed func(old, next time.Time) bool, err error) {
 	var onlyNew, onlyOld, greater, less bool
 	for _, o := range options {
@@ -170,7 +173,8 @@ func expireCondition(options [][]byte) (allowed func(old, next time.Time) bool, 
 	}
 	return func(old, next time.Time) bool {
 		never := old.IsZero()
-		return !(onlyNew && !never || onlyOld && never || greater && (never || !next.After(old)) || less && !never && !next.Before(old))
+		return !(onlyNew && !never || onlyOld && never ||
+			greater && (never || !next.After(old)) || less && !never && !next.Before(old))
 	}, nil
 }
 
@@ -184,7 +188,7 @@ func rename(c *call) error {
 	}
 	c.out.ok()
 	if bytes.Equal(c.args[0], c.args[1]) {
-		return nil // without a write, which WATCH would notice
+		return nil // skip the write, which would trigger WATCH
 	}
 	return c.move(c.args[0], c.args[1])
 }
@@ -248,7 +252,7 @@ func copyKey(c *call) error {
 	return c.unit.Set(database, c.args[1], v)
 }
 
-// moveToDatabase is MOVE.
+// moveToDatabase implements MOVE.
 func moveToDatabase(c *call) error {
 	database, err := databaseNumber(c.args[1])
 	if err != nil {
@@ -295,7 +299,7 @@ func timeOfDay(c *call) error {
 	return nil
 }
 
-// objectInfo answers what is true of all values of klatch.
+// objectInfo implements OBJECT, with fixed replies that hold for any klatch value.
 func objectInfo(c *call) error {
 	if len(c.args) != 2 {
 		return errSubcommand("OBJECT", c.args[0])
@@ -327,7 +331,7 @@ func objectInfo(c *call) error {
 	return nil
 }
 
-// memoryUsage answers the bytes of a key and its value.
+// memoryUsage implements MEMORY USAGE as the combined size of the key and its value, in bytes.
 func memoryUsage(c *call) error {
 	if !is(c.args[0], "usage") {
 		return errSubcommand("MEMORY", c.args[0])

@@ -2,13 +2,13 @@ package redis
 
 import "slices"
 
-// maxPairs limits the work of LCS: the product of the lengths of both strings.
+// maxPairs bounds the cost of LCS, which is the product of the two string lengths.
 const maxPairs = 4 << 20
 
-// lcsOptions are the words behind LCS key key.
+// lcsOptions holds the options that follow LCS key1 key2.
 type lcsOptions struct {
 	length, ranges, lengths bool
-	shortest                int64 // ranges that are shorter are left out
+	shortest                int64 // omit shorter ranges
 }
 
 func parseLCSOptions(args [][]byte) (o lcsOptions, err error) {
@@ -35,7 +35,7 @@ func parseLCSOptions(args [][]byte) (o lcsOptions, err error) {
 	return o, nil
 }
 
-// lcs answers the longest common subsequence of two strings.
+// lcs replies with the longest common subsequence of two strings.
 func lcs(c *call) error {
 	var texts [2][]byte
 	var err error
@@ -65,13 +65,13 @@ func lcs(c *call) error {
 	return nil
 }
 
-// match is a part that two strings have in common, and where it begins in both.
+// match is a common substring and its offset in each string.
 type match struct{ a, b, length int }
 
-// commonSubsequence returns the longest common subsequence of a and b, and its parts, the last one first.
+// commonSubsequence returns the longest common subsequence of a and b, and its contiguous matches in reverse order.
 func commonSubsequence(a, b []byte) (common []byte, matches []match) {
 	width := len(b) + 1
-	best := make([]uint32, (len(a)+1)*width) // the length of the subsequence of a[:i] and b[:j]
+	best := make([]uint32, (len(a)+1)*width) // LCS length of a[:i] and b[:j]
 	for i := range a {
 		for j := range b {
 			if a[i] == b[j] {

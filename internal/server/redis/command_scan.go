@@ -14,7 +14,7 @@ const (
 	errCursor     errorReply = "ERR invalid cursor"
 )
 
-// list returns the keys of the selected database behind a position.
+// list returns the selected database's keys after the given cursor position.
 func (c *connection) list(ctx context.Context, after uint64) ([]keyspace.Entry, error) {
 	all, err := c.values.List(ctx, c.database, after)
 	if errors.Is(err, errors.ErrUnsupported) {
@@ -26,11 +26,11 @@ func (c *connection) list(ctx context.Context, after uint64) ([]keyspace.Entry, 
 // scanOptions are the options of SCAN and HSCAN.
 type scanOptions struct {
 	count    int64
-	match    []byte // nil: all
-	typeName string // empty: all
+	match    []byte // nil matches all
+	typeName string // empty matches all
 }
 
-// parseScanOptions reads the options behind the cursor. Only SCAN has types.
+// parseScanOptions parses the options that follow the cursor. Only SCAN accepts TYPE.
 func parseScanOptions(args [][]byte, types bool) (o scanOptions, err error) {
 	o.count = 10
 	for ; len(args) > 1; args = args[2:] {
@@ -121,7 +121,7 @@ func randomkey(c *connection, ctx context.Context, _ [][]byte) error {
 	return nil
 }
 
-// flush returns FLUSHDB or FLUSHALL.
+// flush returns the handler for FLUSHDB or FLUSHALL.
 func flush(databases func(c *connection) (first, last int)) func(*connection, context.Context, [][]byte) error {
 	return func(c *connection, ctx context.Context, args [][]byte) error {
 		if len(args) > 1 || len(args) == 1 && !is(args[0], "sync") && !is(args[0], "async") {
@@ -137,7 +137,7 @@ func flush(databases func(c *connection) (first, last int)) func(*connection, co
 	}
 }
 
-// hscan answers all fields at once, because they are in one record.
+// hscan returns all fields in one page, since a hash is a single record.
 func hscan(c *call) error {
 	if _, err := strconv.ParseUint(string(c.args[1]), 10, 64); err != nil {
 		return errCursor
@@ -147,7 +147,7 @@ func hscan(c *call) error {
 		return err
 	}
 	var o scanOptions
-	if f != nil { // Redis does not look at the options without a hash
+	if f != nil { // Redis ignores the options if the key does not exist
 		if o, err = parseScanOptions(c.args[2:], false); err != nil {
 			return err
 		}

@@ -18,13 +18,15 @@ import (
 	"klatch/proto"
 )
 
-func init() { // because a script can call all commands
+func init() { // init avoids an initialization cycle: scripts can call any command
 	for _, c := range []command{
 		{name: "eval", arity: -3, run: eval, writes: true, isolated: true},
 		{name: "evalsha", arity: -3, run: evalsha, writes: true, isolated: true},
 		{name: "eval_ro", arity: -3, run: withoutWrites(eval)},
 		{name: "evalsha_ro", arity: -3, run: withoutWrites(evalsha)},
-		{name: "script", arity: -2, run: scriptCommand, writes: true, subcommands: map[string]int{"load": 3, "exists": -3, "flush": -2, "kill": 2}},
+		{name: "script", arity: -2, run: scriptCommand, writes: true, subcommands: map[string]int{
+			"load": 3, "exists": -3, "flush": -2, "kill": 2,
+		}},
 	} {
 		commands[c.name] = &c
 	}
@@ -35,16 +37,16 @@ const (
 	errReadOnly errorReply = "ERR Write commands are not allowed from read-only scripts."
 )
 
-// The scripts are the fields of one hash in a database that no client can select, so EVALSHA works on every node. Their names are
-// their SHA-1 in hexadecimal digits.
+// Scripts are stored in one hash, keyed by hex SHA-1, in a database that clients cannot select. This makes EVALSHA work
+// on every node.
 const scriptDatabase = -1
 
 var scriptKey = []byte("scripts")
 
-// maxScripts is how many bytes of scripts the cluster keeps. If there are more, the oldest ones are removed.
+// maxScripts caps the total size of stored scripts, in bytes. The oldest are evicted first.
 const maxScripts = 512 << 10
 
-// scripts runs scripts.
+// scripts holds the interpreter pool and the cache of compiled scripts.
 type scripts struct {
 	pool *script.Pool
 
@@ -52,7 +54,7 @@ type scripts struct {
 	compiled map[scriptID]*compiledScript
 }
 
-// scriptID names a script of one tenant.
+// scriptID identifies a script within a tenant.
 type scriptID struct{ space, hash string }
 
 type compiledScript struct {
@@ -60,14 +62,14 @@ type compiledScript struct {
 	readOnly bool
 }
 
-// maxCompiled is how many compiled scripts a node keeps.
+// maxCompiled is the capacity of a node's cache of compiled scripts.
 const maxCompiled = 500
 
 func newScripts() *scripts {
 	return &scripts{pool: script.NewPool(redisLibrary), compiled: map[scriptID]*compiledScript{}}
 }
 
-// find returns a script that this node has compiled before, or nil.
+// find returns a cached compiled script, or nil.
 func (s *scripts) find(id scriptID) *compiledScript {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,7 +82,7 @@ func (s *scripts) forget() {
 	clear(s.compiled)
 }
 
-// compile returns the compiled form of a script.
+// compile compiles a script and caches the result.
 func (s *scripts) compile(id scriptID, text string) (*compiledScript, error) {
 	if known := s.find(id); known != nil {
 		return known, nil
@@ -108,8 +110,8 @@ func hashOf(text []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// storedScripts returns the scripts that the cluster knows. It does not use the unit of work, because a script does not depend on the
-// other scripts.
+// storedScripts returns the cluster's stored scripts. It reads outside the unit of work, because a script does not
+// depend on the others.
 func (c *call) storedScripts() (fields, error) {
 	found, err := c.values.Get(c.ctx, scriptDatabase, scriptKey)
 	if found == nil || err != nil {
@@ -118,7 +120,7 @@ func (c *call) storedScripts() (fields, error) {
 	return found.Members, nil
 }
 
-// storeScript keeps a script for EVALSHA.
+// storeScript persists a script for EVALSHA.
 func (c *call) storeScript(hash string, text []byte) error {
 	old, err := c.unit.Get(scriptDatabase, scriptKey)
 	if err != nil {
@@ -163,7 +165,7 @@ func eval(c *call) error {
 	return c.runScript(hash, compiled)
 }
 
-// withoutWrites returns EVAL_RO or EVALSHA_RO.
+// withoutWrites returns the handler for EVAL_RO or EVALSHA_RO.
 func withoutWrites(run func(*call) error) func(*call) error {
 	return func(c *call) error {
 		c.readOnly = true
@@ -193,7 +195,7 @@ func evalsha(c *call) error {
 	return c.runScript(hash, compiled)
 }
 
-// checkKeys checks the number of keys. The arguments behind the script are this number, the keys and the rest.
+// checkKeys validates numkeys, which follows the script and precedes the keys and arguments.
 func (c *call) checkKeys() error {
 	keys, err := integer(c.args[1])
 	switch {
@@ -208,9 +210,9 @@ func (c *call) checkKeys() error {
 	}
 }
 
-// runScript runs a script and answers its result.
+// runScript runs a script and writes its result as the reply.
 func (c *call) runScript(hash string, compiled *compiledScript) error {
-	keys, _ := integer(c.args[1]) // see checkKeys
+	keys, _ := integer(c.args[1]) // validated by checkKeys
 	c.readOnly = c.readOnly || compiled.readOnly
 	result, err := c.server.scripts.pool.Run(c.ctx, c.values.Space(), compiled.FunctionProto, map[string]lua.LValue{
 		"KEYS": list(c.args[2 : 2+keys]), "ARGV": list(c.args[2+keys:]),
@@ -234,7 +236,7 @@ func list(texts [][]byte) *lua.LTable {
 
 var scriptLine = regexp.MustCompile(`user_script:\d+`)
 
-// scriptError returns the error reply for a script that has failed.
+// scriptError converts a script failure to an error reply.
 func scriptError(err error, hash string) error {
 	var raised *lua.ApiError
 	if !errors.As(err, &raised) {
@@ -244,7 +246,8 @@ func scriptError(err error, hash string) error {
 	if table, ok := raised.Object.(*lua.LTable); ok {
 		text = lua.LVAsString(table.RawGetString("err"))
 	}
-	return errorReply(printable(fmt.Sprintf("%s script: %s, on @%s.", text, hash, scriptLine.FindString(raised.StackTrace))))
+	line := scriptLine.FindString(raised.StackTrace)
+	return errorReply(printable(fmt.Sprintf("%s script: %s, on @%s.", text, hash, line)))
 }
 
 func scriptCommand(c *call) error {
@@ -263,7 +266,8 @@ func scriptCommand(c *call) error {
 			c.out.truth(known != nil && fields(known.Members).index(lower(hash)) >= 0)
 		}
 		return err
-	case is(what, "flush") && (len(c.args) == 1 || len(c.args) == 2 && (is(c.args[1], "sync") || is(c.args[1], "async"))):
+	case is(what, "flush") &&
+		(len(c.args) == 1 || len(c.args) == 2 && (is(c.args[1], "sync") || is(c.args[1], "async"))):
 		c.out.ok()
 		c.server.scripts.forget()
 		return c.unit.Set(scriptDatabase, scriptKey, nil)
@@ -285,7 +289,7 @@ func redisLibrary(l *lua.LState) script.Libraries {
 			return 1
 		})
 	}
-	withCode := func(text string) string { // an error begins with a word for programs
+	withCode := func(text string) string { // an error reply starts with an error code
 		text = strings.TrimPrefix(text, "-")
 		if code, _, found := strings.Cut(text, " "); !found || strings.ContainsAny(code, "\r\n") {
 			return "ERR " + text
@@ -310,8 +314,9 @@ func redisLibrary(l *lua.LState) script.Libraries {
 			return 1
 		}),
 		"error_reply": single("err", withCode), "status_reply": single("ok", func(text string) string { return text }),
-		"log": nothing, "setresp": nothing, "replicate_commands": l.NewFunction(func(l *lua.LState) int { l.Push(lua.LTrue); return 1 }),
-		"REDIS_VERSION": lua.LString(redisVersion),
+		"log": nothing, "setresp": nothing,
+		"replicate_commands": l.NewFunction(func(l *lua.LState) int { l.Push(lua.LTrue); return 1 }),
+		"REDIS_VERSION":      lua.LString(redisVersion),
 	}
 	for level, name := range []string{"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"} {
 		library[name] = lua.LNumber(level)
@@ -319,7 +324,7 @@ func redisLibrary(l *lua.LState) script.Libraries {
 	return script.Libraries{"redis": library, "cjson": script.JSON(l), "bit": script.Bit(l)}
 }
 
-// fromScript runs the command that a script has called, and returns the answer.
+// fromScript runs a command on behalf of a script and returns the reply as a Lua value.
 func (c *call) fromScript(l *lua.LState) lua.LValue {
 	args := make([][]byte, l.GetTop())
 	for i := range args {
@@ -335,17 +340,19 @@ func (c *call) fromScript(l *lua.LState) lua.LValue {
 	}
 	called := commands[string(lower(args[0]))]
 	switch {
-	case string(args[0]) == "select" && len(args) == 2: // for the rest of the script
+	case string(args[0]) == "select" && len(args) == 2: // applies to the rest of the script
 		database, err := databaseNumber(args[1])
 		if err != nil {
 			return luaError(replyOf(err))
 		}
 		c.database = database
 		return luaStatus("ok", "OK")
-	case called == nil && connectionCommands[string(args[0])] != nil, called != nil && strings.HasPrefix(called.name, "eval"):
+	case called == nil && connectionCommands[string(args[0])] != nil,
+		called != nil && strings.HasPrefix(called.name, "eval"):
 		return luaError("ERR This Redis command is not allowed from script")
 	case called == nil:
-		return luaError(errorReply(printable(fmt.Sprintf("ERR Unknown Redis command called from script: '%.128s'", args[0]))))
+		text := fmt.Sprintf("ERR Unknown Redis command called from script: '%.128s'", args[0])
+		return luaError(errorReply(printable(text)))
 	case !fits(called.arity, len(args)):
 		return luaError("ERR Wrong number of args calling Redis command from script")
 	case called.writes && c.readOnly:
@@ -355,7 +362,7 @@ func (c *call) fromScript(l *lua.LState) lua.LValue {
 	inner.out, inner.args, inner.script = &reply{}, args[1:], true
 	if err := called.run(&inner); err != nil {
 		var own errorReply
-		if !errors.As(err, &own) { // the store has failed, so the script must not go on
+		if !errors.As(err, &own) { // a store failure aborts the script
 			c.failed = err
 			l.RaiseError("%s", err.Error())
 		}
@@ -368,14 +375,14 @@ func (c *call) fromScript(l *lua.LState) lua.LValue {
 
 func luaError(err errorReply) lua.LValue { return luaStatus("err", string(err)) }
 
-// luaStatus returns a table with one field: ok or err.
+// luaStatus returns a table with a single field, "ok" or "err".
 func luaStatus(field, text string) lua.LValue {
 	table := &lua.LTable{Metatable: lua.LNil}
 	table.RawSetString(field, lua.LString(text))
 	return table
 }
 
-// toLua returns what an answer in RESP2 is in Lua, and what follows the answer.
+// toLua converts the first RESP2 reply in its argument to a Lua value and returns the remaining bytes.
 func toLua(answer []byte) (value lua.LValue, rest []byte) {
 	end := bytes.IndexByte(answer, '\r')
 	line, after := string(answer[1:end]), answer[end+2:]
@@ -401,14 +408,14 @@ func toLua(answer []byte) (value lua.LValue, rest []byte) {
 	return table, after
 }
 
-// Limits for the result of a script. A table can contain itself.
+// Limits on a script's result, needed because a table can contain itself.
 const (
-	maxDepth  = 1000    // tables in tables
+	maxDepth  = 1000    // levels of nested tables
 	maxResult = 8 << 20 // bytes
 )
 
-// lua writes the result of a script. It returns an error if the result has more than depth tables in tables, or if the answers would
-// become longer than most bytes.
+// lua writes a script's result. It fails if tables are nested more than depth levels or the reply buffer exceeds most
+// bytes.
 func (r *reply) lua(value lua.LValue, depth, most int) error {
 	if depth == 0 || len(r.buf) > most {
 		return errorReply("ERR reached lua stack limit")

@@ -12,10 +12,12 @@ import (
 	"klatch/internal/keyspace"
 )
 
-// info answers what clients look for in INFO. Symfony does not write to a cache that may remove keys by itself.
+// info implements INFO with the fields that clients inspect. Symfony, for one, will not write to a cache that may evict
+// keys.
 func info(c *connection, _ context.Context, args [][]byte) error {
 	sections := []struct{ name, text string }{
-		{"Server", fmt.Sprintf("redis_version:%s\r\nredis_mode:standalone\r\nserver_name:klatch\r\ntcp_port:%s\r\nuptime_in_seconds:%d\r\n",
+		{"Server", fmt.Sprintf("redis_version:%s\r\nredis_mode:standalone\r\nserver_name:klatch\r\n"+
+			"tcp_port:%s\r\nuptime_in_seconds:%d\r\n",
 			redisVersion, portOf(c.net), int(time.Since(c.server.started).Seconds()))},
 		{"Clients", fmt.Sprintf("connected_clients:%d\r\nmaxclients:%d\r\n", len(c.server.clients()), maxConnections)},
 		{"Memory", "maxmemory:0\r\nmaxmemory_policy:noeviction\r\n"},
@@ -37,10 +39,12 @@ func info(c *connection, _ context.Context, args [][]byte) error {
 	return nil
 }
 
-// settings are the parameters of Redis that clients ask for, with the values that describe klatch.
+// settings holds the Redis configuration parameters that clients query, with values that describe klatch.
 var settings = map[string]string{
-	"appendonly": "yes", "databases": "16", "maxclients": fmt.Sprint(maxConnections), "maxmemory": "0", "maxmemory-policy": "noeviction",
-	"notify-keyspace-events": "", "proto-max-bulk-len": fmt.Sprint(maxArgument), "replica-read-only": "yes", "save": "", "slave-read-only": "yes", "timeout": "0",
+	"appendonly": "yes", "databases": "16", "maxclients": fmt.Sprint(maxConnections),
+	"maxmemory": "0", "maxmemory-policy": "noeviction",
+	"notify-keyspace-events": "", "proto-max-bulk-len": fmt.Sprint(maxArgument),
+	"replica-read-only": "yes", "save": "", "slave-read-only": "yes", "timeout": "0",
 }
 
 func config(c *connection, _ context.Context, args [][]byte) error {
@@ -62,7 +66,8 @@ func config(c *connection, _ context.Context, args [][]byte) error {
 	case is(args[0], "set") && len(args) > 2 && len(args)%2 == 1:
 		for pair := range slices.Chunk(args[1:], 2) {
 			if name := string(lower(pair[0])); settings[name] != string(pair[1]) {
-				return errorReply(printable(fmt.Sprintf("ERR CONFIG SET failed (possibly related to argument '%.100s') - klatch has settings of its own, see klatch serve --help", name)))
+				return errorReply(printable(fmt.Sprintf("ERR CONFIG SET failed (possibly related to argument '%.100s') - "+
+					"klatch has settings of its own, see klatch serve --help", name)))
 			}
 		}
 		c.out.ok()
@@ -74,8 +79,8 @@ func config(c *connection, _ context.Context, args [][]byte) error {
 	return nil
 }
 
-// commandCommand answers COMMAND, by which clients find the keys in a command. There is no COMMAND DOCS: without it, redis-cli shows the help
-// that it has built in.
+// commandCommand implements COMMAND, which clients use to locate a command's keys. COMMAND DOCS is omitted so that
+// redis-cli falls back to its built-in help.
 func commandCommand(c *connection, _ context.Context, args [][]byte) error {
 	switch {
 	case len(args) == 1 && is(args[0], "count"):
@@ -98,9 +103,10 @@ func commandCommand(c *connection, _ context.Context, args [][]byte) error {
 	return nil
 }
 
-// lastKeys has the commands with more than one key: the index of the last key, and the distance between two.
+// lastKeys maps each multi-key command to the position of its last key and the step between keys.
 var lastKeys = map[string][2]int64{
-	"del": {-1, 1}, "unlink": {-1, 1}, "exists": {-1, 1}, "touch": {-1, 1}, "mget": {-1, 1}, "mset": {-1, 2}, "msetnx": {-1, 2},
+	"del": {-1, 1}, "unlink": {-1, 1}, "exists": {-1, 1}, "touch": {-1, 1},
+	"mget": {-1, 1}, "mset": {-1, 2}, "msetnx": {-1, 2},
 	"rename": {2, 1}, "renamenx": {2, 1}, "copy": {2, 1}, "lcs": {2, 1},
 }
 
@@ -120,7 +126,7 @@ func (r *reply) describe(c *command) {
 	}
 }
 
-// wait answers how many other servers have a write. Every answered write is in the store, so there is nothing to wait for.
+// wait implements WAIT. Acknowledged writes are already in the store, so there are no replicas to wait for.
 func wait(c *connection, _ context.Context, _ [][]byte) error {
 	c.out.integer(0)
 	return nil
@@ -134,7 +140,7 @@ func role(c *connection, _ context.Context, _ [][]byte) error {
 	return nil
 }
 
-// refuseMode returns a command of another mode of Redis. Clients try it to find out the mode.
+// refuseMode returns a handler that rejects a command of another Redis mode. Clients send these to detect the mode.
 func refuseMode(answer errorReply) func(*connection, context.Context, [][]byte) error {
 	return func(*connection, context.Context, [][]byte) error { return answer }
 }

@@ -48,12 +48,12 @@ func (c *call) text(key []byte) ([]byte, error) {
 	return v.Members[0], nil
 }
 
-// newString returns a string value. It copies text, because an argument is only valid during its command.
+// newString returns a string value. It copies text, since arguments are valid only while their command runs.
 func newString(text []byte, expires time.Time) *keyspace.Value {
 	return &keyspace.Value{Type: proto.StringValue, Expires: expires, Members: [][]byte{append([]byte{}, text...)}}
 }
 
-// changeText replaces the text of a string, and keeps its time to live.
+// changeText replaces a string's contents, preserving its TTL.
 func (c *call) changeText(key, text []byte) error {
 	v, err := c.get(key)
 	if err != nil {
@@ -83,7 +83,7 @@ func get(c *call) error {
 	return nil
 }
 
-// show answers a string, or null if there is none.
+// show replies with a string value, or with null if v is nil.
 func (c *call) show(key []byte, v *keyspace.Value) {
 	if v == nil {
 		c.out.null()
@@ -131,7 +131,7 @@ func getRange(c *call) error {
 	return nil
 }
 
-// span returns the first index of a range and the one behind the last. to is part of the range, and negative indexes count from the end.
+// span converts an inclusive range, in which negative indexes count from the end, to a half-open one.
 func span(from, to, length int64) (first, behind int64) {
 	if from < 0 && to < 0 && from > to {
 		return 0, 0
@@ -148,7 +148,7 @@ func span(from, to, length int64) (first, behind int64) {
 	return from, to + 1
 }
 
-// setOptions are the words behind SET key value.
+// setOptions holds the options that follow SET key value.
 type setOptions struct {
 	expiry
 	onlyNew, onlyOld, keepTTL, get bool
@@ -230,7 +230,7 @@ func (c *call) setText(key []byte, next *keyspace.Value) error {
 	return c.put(key, next)
 }
 
-// setWithExpiry returns SETEX or PSETEX.
+// setWithExpiry returns the handler for SETEX or PSETEX.
 func setWithExpiry(name string, unit time.Duration) func(*call) error {
 	return func(c *call) error {
 		e := expiry{given: true, unit: unit, text: c.args[1]}
@@ -402,7 +402,7 @@ func (c *call) increment(by int64) error {
 	return c.changeText(c.args[0], strconv.AppendInt(nil, next, 10))
 }
 
-// addInteger adds to the number in a text. No text is zero.
+// addInteger adds by to the integer in text. A nil text counts as zero.
 func addInteger(text []byte, by int64) (sum int64, err error) {
 	old := int64(0)
 	if text != nil {
@@ -429,15 +429,16 @@ func incrbyfloat(c *call) error {
 	return c.changeText(c.args[0], sum)
 }
 
-// The limits of a long double in Redis. Without them, one number could take minutes to read or print.
+// Limits of Redis's long double. Without them, parsing or formatting one number could take minutes.
 const (
 	maxFloatBytes = 5 << 10
-	maxExponent   = 1 << 14 // of two
+	maxExponent   = 1 << 14 // base 2
 )
 
-// addFloat adds to the number in a text, with the 17 digits behind the point that Redis has. No text is zero.
+// addFloat adds by to the number in text and formats the sum with up to 17 decimal places, as Redis does. A nil text
+// counts as zero.
 func addFloat(text, by []byte) ([]byte, error) {
-	sum := new(big.Float).SetPrec(64) // as the long double of Redis
+	sum := new(big.Float).SetPrec(64) // precision of Redis's long double
 	infinite := false
 	for _, part := range [][]byte{text, by} {
 		if part == nil {
@@ -471,10 +472,11 @@ func addFloat(text, by []byte) ([]byte, error) {
 	return result, nil
 }
 
-// integer reads a number as Redis does: no plus sign, no leading zeros or spaces.
+// integer parses an integer as Redis does, rejecting a plus sign, leading zeros and spaces.
 func integer(text []byte) (int64, error) {
 	n, err := strconv.ParseInt(string(text), 10, 64)
-	if err != nil || text[0] == '+' || len(text) > 1 && text[0] == '0' || len(text) > 1 && text[0] == '-' && text[1] == '0' {
+	if err != nil || text[0] == '+' ||
+		len(text) > 1 && text[0] == '0' || len(text) > 1 && text[0] == '-' && text[1] == '0' {
 		return 0, errNotInteger
 	}
 	return n, nil

@@ -18,21 +18,21 @@ import (
 )
 
 const (
-	// commandTimeout limits the commands of one pipeline. See limitTime.
+	// commandTimeout is the timeout for one pipeline; see limitTime.
 	commandTimeout = 10 * time.Second
-	// writeTimeout limits how long a client may take to read its answers.
+	// writeTimeout bounds how long a client may take to read its replies.
 	writeTimeout = 30 * time.Second
-	// maxPipeline is how many commands run in one unit of work at most.
+	// maxPipeline is the maximum number of commands per unit of work.
 	maxPipeline = 1000
-	// keptBytes is the size up to which a connection keeps its buffers.
+	// keptBytes is the largest buffer that a connection retains for reuse.
 	keptBytes = 64 << 10
-	// flushBytes is the size from which answers are sent before the rest of their pipeline runs.
+	// flushBytes is the buffered reply size that triggers a flush in mid-pipeline.
 	flushBytes = 1 << 20
-	// loginTimeout limits how long a client may keep a connection without logging in.
+	// loginTimeout is how long a connection may stay unauthenticated.
 	loginTimeout = 30 * time.Second
 )
 
-// connection is one client. Only the goroutine of serve uses it.
+// connection is a client connection, owned by the goroutine that runs serve.
 type connection struct {
 	server *Server
 	net    net.Conn
@@ -40,22 +40,22 @@ type connection struct {
 	reader reader
 	out    reply
 
-	values   *keyspace.Manager // nil until the client has logged in
+	values   *keyspace.Manager // nil until the client authenticates
 	grant    Grant             // nil if the client has not sent a password
 	database int
-	closing  bool // the client has sent QUIT, or does not read its answers
+	closing  bool // the client sent QUIT or stopped reading replies
 
 	pipeline []request
-	args     [][]byte // of all commands in pipeline
+	args     [][]byte // backs the arguments of all commands in pipeline
 
-	multi        *transaction // after MULTI
+	multi        *transaction // non-nil after MULTI
 	watched      []watched
 	watchedBytes int
 
 	ctx     context.Context // see limitTime
 	cancel  context.CancelFunc
 	limited time.Time
-	reading call // of commands that only read, so that they need no allocation
+	reading call // reused by read-only commands to avoid allocation
 
 	info    atomic.Pointer[clientInfo]
 	began   time.Time
@@ -63,11 +63,11 @@ type connection struct {
 	usage   usage
 }
 
-// request is one command of a client.
+// request is a parsed command.
 type request struct {
 	command    *command
-	connection *connectionCommand // of a transaction, in place of command
-	args       [][]byte           // without the name
+	connection *connectionCommand // set instead of command for a connection command queued by MULTI
+	args       [][]byte           // excluding the command name
 }
 
 // severalKeys reports whether the command may use more than one key.
@@ -80,19 +80,21 @@ func (r request) severalKeys() bool {
 }
 
 func newConnection(s *Server, accepted net.Conn) *connection {
-	c := &connection{server: s, net: accepted, id: s.lastID.Add(1), values: s.Values, began: time.Now(), cancel: func() {}}
+	c := &connection{
+		server: s, net: accepted, id: s.lastID.Add(1), values: s.Values, began: time.Now(), cancel: func() {},
+	}
 	c.info.Store(&clientInfo{space: s.Values.Space()})
 	c.reader = reader{source: accepted, known: c.values != nil}
 	return c
 }
 
-// serve answers commands until the connection ends.
+// serve processes commands until the connection closes.
 func (c *connection) serve() {
 	defer c.net.Close()
 	defer c.endTracking()
 	defer func() {
-		if p := recover(); p != nil { // a fault in one command must not end the node
-			c.server.Logger.Error("a command of a Redis client has failed", zap.Any("panic", p), zap.Stack("stack"))
+		if p := recover(); p != nil { // a panic in one command must not crash the node
+			c.server.Logger.Error("panic in a Redis command", zap.Any("panic", p), zap.Stack("stack"))
 		}
 	}()
 	defer func() { c.cancel() }()
@@ -117,14 +119,15 @@ func (c *connection) serve() {
 		}
 		c.trim()
 		if err := c.reader.wait(); errors.Is(err, os.ErrDeadlineExceeded) {
-			_ = c.net.SetReadDeadline(time.Time{}) // others end the wait by a deadline, after they have set closed or changed
+			// Other goroutines set closed or changed and then interrupt the read with a deadline.
+			_ = c.net.SetReadDeadline(time.Time{})
 		} else if err != nil {
 			return
 		}
 	}
 }
 
-// allowed reports whether the client may still use the keys for which it has logged in.
+// allowed reports whether the client's credentials still grant access to the same keyspace.
 func (c *connection) allowed() bool {
 	if c.grant == nil {
 		return true
@@ -133,11 +136,11 @@ func (c *connection) allowed() bool {
 	if now == nil || now.Space() != c.values.Space() {
 		return false
 	}
-	c.values = now // the settings of the tenant may have changed
+	c.values = now // pick up changes to the tenant's settings
 	return true
 }
 
-// flush sends the answers.
+// flush sends the buffered replies.
 func (c *connection) flush() {
 	if len(c.out.buf) == 0 {
 		return
@@ -148,8 +151,8 @@ func (c *connection) flush() {
 	c.out.buf = c.out.buf[:0]
 }
 
-// limitTime returns a context for the next commands, and limits the time to write their answers. Timers for each command would cost more
-// than a GET, so commands share them for up to commandTimeout.
+// limitTime returns the context for the next commands and sets the write deadline for their replies. Per-command timers
+// would cost more than a GET, so they are reused for up to commandTimeout.
 func (c *connection) limitTime(now time.Time) context.Context {
 	if c.ctx == nil || now.Sub(c.limited) > commandTimeout {
 		c.cancel()
@@ -170,8 +173,8 @@ func (c *connection) trim() {
 	}
 }
 
-// answer runs the commands that are in the buffer. It returns errIncomplete if the rest of a command has not arrived yet, and another
-// error if the connection cannot go on.
+// answer runs the buffered commands. It returns errIncomplete if it needs more input; any other error is fatal to the
+// connection.
 func (c *connection) answer(ctx context.Context) error {
 	defer func() { clear(c.args); c.pipeline, c.args = c.pipeline[:0], c.args[:0] }()
 	defer c.usage.flush()
@@ -193,7 +196,7 @@ func (c *connection) answer(ctx context.Context) error {
 	return nil
 }
 
-// take handles one command. Commands on values wait in the pipeline until run.
+// take dispatches one command. Data commands are queued in the pipeline until the next call to run.
 func (c *connection) take(ctx context.Context, args [][]byte) {
 	name := lower(args[0])
 	if n := string(name); n == "post" || n == "host:" {
@@ -205,7 +208,7 @@ func (c *connection) take(ctx context.Context, args [][]byte) {
 		switch {
 		case wrong != nil:
 			c.refuse(ctx, wrong)
-		case command.name != "ping" && !c.usage.admit(): // load balancers check the node with PING
+		case command.name != "ping" && !c.usage.admit(): // load balancers use PING as a health check
 			c.refuse(ctx, errRate)
 		case c.multi != nil:
 			c.queue(ctx, request{command: command, args: args[1:]})
@@ -224,7 +227,8 @@ func (c *connection) take(ctx context.Context, args [][]byte) {
 		c.refuse(ctx, errUnknown(args[0], args[1:]))
 	case checkForm(command.name, command.arity, command.subcommands, args) != nil:
 		c.refuse(ctx, checkForm(command.name, command.arity, command.subcommands, args))
-	case c.multi != nil && (command.name == "monitor" || command.name == "auth"): // other clients may wait for the transaction
+	// Other clients may be waiting on the transaction.
+	case c.multi != nil && (command.name == "monitor" || command.name == "auth"):
 		c.refuse(ctx, errorReply("ERR Command not allowed inside a transaction"))
 	case command.limited && !c.usage.admit():
 		c.refuse(ctx, errRate)
@@ -236,10 +240,11 @@ func (c *connection) take(ctx context.Context, args [][]byte) {
 	}
 }
 
-// refuseHTTP ends a connection on which a request of HTTP has come. A web page can make the browser of a visitor send one, also to an address
-// that only this machine can reach, and its body could have commands.
+// refuseHTTP closes a connection that received an HTTP request. This blocks cross-protocol attacks: a web page can make
+// a browser send a request, even to a loopback address, with Redis commands in its body.
 func (c *connection) refuseHTTP() {
-	c.server.Logger.Warn("the address for clients of Redis got an HTTP request, perhaps from a web page in a browser; nothing was done", zap.Stringer("from", c.net.RemoteAddr()))
+	c.server.Logger.Warn("the address for clients of Redis got an HTTP request, perhaps from a web page in a browser; nothing was done",
+		zap.Stringer("from", c.net.RemoteAddr()))
 	c.pipeline, c.closing = c.pipeline[:0], true
 }
 
@@ -251,7 +256,7 @@ func (c *connection) runOnConnection(ctx context.Context, command *connectionCom
 	}
 }
 
-// refuse answers a command that cannot run. After MULTI, EXEC fails too.
+// refuse rejects a command with err. Inside MULTI, it also makes EXEC fail.
 func (c *connection) refuse(ctx context.Context, err error) {
 	c.run(ctx)
 	if c.multi != nil {
@@ -260,7 +265,7 @@ func (c *connection) refuse(ctx context.Context, err error) {
 	c.fail(err)
 }
 
-// run runs the commands in the pipeline.
+// run executes the queued pipeline.
 func (c *connection) run(ctx context.Context) {
 	if len(c.pipeline) == 0 {
 		return
@@ -274,8 +279,8 @@ func (c *connection) run(ctx context.Context) {
 	}
 }
 
-// write runs commands. Commands that only read one key need no unit of work, unless a command before them writes. refused is the lock that the
-// last command wanted.
+// write executes commands. Single-key reads bypass the unit of work unless they follow a write. refused is the lock
+// that the last command failed to acquire, if any.
 func (c *connection) write(ctx context.Context, now time.Time, rest []request) (refused *keyspace.Value) {
 	for first := true; len(rest) > 0; first = false {
 		if !first && len(c.out.buf) >= flushBytes {
@@ -296,7 +301,7 @@ func (c *connection) write(ctx context.Context, now time.Time, rest []request) (
 	return refused
 }
 
-// writeTogether runs as many commands as fit into one unit of work, and returns their number.
+// writeTogether executes as many commands as fit in one unit of work and returns how many it ran.
 func (c *connection) writeTogether(ctx context.Context, rest []request) (done int, refused *keyspace.Value) {
 	begin := len(c.out.buf)
 	err := c.values.Do(ctx, func(u *keyspace.Unit) error {
@@ -326,7 +331,8 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 	c.out.buf = c.out.buf[:begin]
 	tooLarge := isTooLarge(err)
 	switch name := rest[0].command.name; {
-	case tooLarge && done > 1: // the commands of a pipeline may belong to different requests, so only the one over the limit may fail
+	// Pipelined commands may belong to unrelated requests, so only the oversized one may fail.
+	case tooLarge && done > 1:
 		return c.writeTogether(ctx, rest[:done/2])
 	case tooLarge && (name == "del" || name == "unlink"):
 		c.deleteInParts(ctx, rest[0].args)
@@ -338,7 +344,8 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 	return done, nil
 }
 
-// deleteInParts answers a DEL with more keys than a transaction may have. Libraries send one to clear a cache.
+// deleteInParts executes, in chunks, a DEL with too many keys for one transaction. Libraries send these to clear a
+// cache.
 func (c *connection) deleteInParts(ctx context.Context, keys [][]byte) {
 	var all, deleted int64
 	for part := range slices.Chunk(keys, store.PortableChanges) {
@@ -356,13 +363,15 @@ func (c *connection) deleteInParts(ctx context.Context, keys [][]byte) {
 	c.out.integer(all)
 }
 
-// newCall returns a call in a unit of work.
+// newCall returns a call that runs in unit.
 func (c *connection) newCall(ctx context.Context, unit *keyspace.Unit) *call {
-	return &call{ctx: ctx, values: c.values, server: c.server, unit: unit, database: c.database, out: &c.out, now: unit.Now}
+	return &call{
+		ctx: ctx, values: c.values, server: c.server, unit: unit, database: c.database, out: &c.out, now: unit.Now,
+	}
 }
 
-// call runs one command, and answers the errors that Redis has too. It returns other errors, such as a failure of the store. They can
-// stop a command in the middle, so the caller must not commit the unit of work.
+// call runs one command. Redis-level errors are written as replies; others, such as store failures, are returned. A
+// returned error may leave the command half-applied, so the caller must not commit the unit of work.
 func (c *connection) call(made *call, r request) error {
 	begin := len(c.out.buf)
 	made.args = r.args

@@ -1,7 +1,7 @@
-// Package redis answers clients of Redis: it speaks the protocol RESP, versions 2 and 3, and keeps the keys as values of the
-// cluster.
+// Package redis implements a Redis-compatible server. It speaks RESP2 and RESP3 and stores keys in the cluster's
+// keyspace.
 //
-// A connection reads all commands that the client has sent (reader.go), runs them in one unit of work (see package value), and sends
-// all answers at once (reply.go). So a pipeline costs one write to the store. The commands are in a table; each file command_*.go has
-// the commands for one kind of value.
+// A connection reads all pending commands (reader.go), runs them in one unit of work (see package keyspace), and
+// flushes the replies together (reply.go), so a pipeline costs a single store write. Commands are table-driven, with
+// one command_*.go file per command group.
 package redis

@@ -11,7 +11,7 @@ import (
 	"klatch/store"
 )
 
-// errorReply is an error for the client, in the words of Redis, because some client libraries parse them.
+// errorReply is an error sent to the client. It uses Redis's wording, which some client libraries parse.
 type errorReply string
 
 func (e errorReply) Error() string { return string(e) }
@@ -32,8 +32,9 @@ const (
 	errAborted    errorReply = "EXECABORT Transaction discarded because of previous errors."
 )
 
-// errLongAnswer is not an errorReply, because a transaction with such an answer must not be committed.
-var errLongAnswer = fmt.Errorf("%w: the answer would have more than %d bytes, ask for fewer keys", store.ErrTooLarge, maxAnswer)
+// errLongAnswer is deliberately not an errorReply: it must abort the transaction.
+var errLongAnswer = fmt.Errorf("%w: the answer would have more than %d bytes, ask for fewer keys",
+	store.ErrTooLarge, maxAnswer)
 
 func errArguments(command string) errorReply {
 	return errorReply(fmt.Sprintf("ERR wrong number of arguments for '%s' command", command))
@@ -47,9 +48,9 @@ func errExpireTime(command string) errorReply {
 	return errorReply(fmt.Sprintf("ERR invalid expire time in '%s' command", command))
 }
 
-// errUnknown names the command and its first arguments, as Redis does.
+// errUnknown reports an unknown command and its first arguments, as Redis does.
 func errUnknown(name []byte, arguments [][]byte) errorReply {
-	const most = 128 // bytes of the name, and of all arguments together
+	const most = 128 // byte limit for the name, and for all arguments combined
 	var begin strings.Builder
 	for _, a := range arguments {
 		if begin.Len() >= most {
@@ -58,16 +59,17 @@ func errUnknown(name []byte, arguments [][]byte) errorReply {
 		text, _, _ := bytes.Cut(a, []byte{0})
 		fmt.Fprintf(&begin, "'%.*s' ", most-begin.Len(), text)
 	}
-	return errorReply(printable(fmt.Sprintf("ERR unknown command '%.*s', with args beginning with: %s", most, name, begin.String())))
+	return errorReply(printable(fmt.Sprintf("ERR unknown command '%.*s', with args beginning with: %s",
+		most, name, begin.String())))
 }
 
-// printable replaces line breaks, which would end an error. As in Redis, the text ends before a zero byte.
+// printable replaces line breaks, which would terminate an error reply, and truncates at the first NUL, as Redis does.
 func printable(text string) string {
 	text, _, _ = strings.Cut(text, "\x00")
 	return strings.NewReplacer("\r", " ", "\n", " ").Replace(text)
 }
 
-// replyOf returns what a client gets for an error of the store.
+// replyOf maps a store error to the reply sent to the client.
 func replyOf(err error) errorReply {
 	var own errorReply
 	switch {

@@ -7,16 +7,17 @@ import (
 	"klatch/internal/keyspace"
 )
 
-// expiry is the time to live in the arguments of a command.
+// expiry is a command's TTL argument.
 type expiry struct {
 	given    bool
-	absolute bool          // text is a time, not a duration
+	absolute bool          // text is a Unix time, not a duration
 	unit     time.Duration // of text
 	text     []byte
-	at       time.Time // the result of resolve
+	at       time.Time // set by resolve
 }
 
-// parse reads an option with its argument, such as EX 10. It returns false if there is no such option, or if there was another one.
+// parse reads an option and its argument, such as EX 10. It returns false if the option is unknown or conflicts with an
+// earlier one.
 func (e *expiry) parse(option, text []byte) bool {
 	next := expiry{given: true, unit: time.Second, text: text}
 	switch {
@@ -37,7 +38,7 @@ func (e *expiry) parse(option, text []byte) bool {
 	return true
 }
 
-// resolve sets at. command is for the error if the time is out of range.
+// resolve computes e.at. command is used in the error for an out-of-range time.
 func (e *expiry) resolve(now time.Time, command string) error {
 	if !e.given {
 		return nil
@@ -57,10 +58,10 @@ func (e *expiry) resolve(now time.Time, command string) error {
 	return nil
 }
 
-// latest is the last deadline that a record can have.
-const latest = 9_000_000_000_000 // milliseconds since 1970
+// latest is the latest expiry time that a record can hold.
+const latest = 9_000_000_000_000 // Unix milliseconds
 
-// moment returns the time that an argument means. ok is false if it is out of range.
+// moment converts an expiry argument to an absolute time. ok is false on overflow.
 func moment(n int64, unit time.Duration, absolute bool, now time.Time) (at time.Time, ok bool) {
 	scale := int64(unit / time.Millisecond)
 	if n > math.MaxInt64/scale || n < math.MinInt64/scale {
@@ -76,7 +77,7 @@ func moment(n int64, unit time.Duration, absolute bool, now time.Time) (at time.
 	return time.UnixMilli(min(ms, latest)), true
 }
 
-// expireAt changes the deadline of a value. The zero time means never.
+// expireAt sets a value's expiry time. The zero time means no expiry.
 func (c *call) expireAt(key []byte, old *keyspace.Value, at time.Time) error {
 	next := old.Clone()
 	next.Expires = at

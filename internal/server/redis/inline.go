@@ -4,8 +4,8 @@ import (
 	"encoding/hex"
 )
 
-// splitLine splits a line into arguments, as redis-cli does: they are separated by spaces, and quotes keep spaces together. It returns
-// false if a quote is not closed, or if a closing quote is not the end of the argument.
+// splitLine splits a line into space-separated, optionally quoted arguments, as redis-cli does. It returns false if a
+// quote is unterminated or a closing quote does not end its argument.
 func splitLine(dst [][]byte, line []byte) ([][]byte, bool) {
 	for {
 		for len(line) > 0 && isSpace(line[0]) {
@@ -39,10 +39,10 @@ func cutArgument(line []byte) (argument, rest []byte, ok bool) {
 	return argument, nil, true
 }
 
-// escapes has the characters that a backslash makes in double quotes. Before other characters it means nothing.
+// escapes lists the backslash escapes recognized in double quotes. Any other escaped character stands for itself.
 var escapes = map[byte]byte{'n': '\n', 'r': '\r', 't': '\t', 'b': '\b', 'a': '\a'}
 
-// unquote appends the text until the closing quote to dst. It returns false if there is no closing quote.
+// unquote appends text up to the closing quote to dst. It returns false if the quote is unterminated.
 func unquote(dst, text []byte, quote byte) (argument, rest []byte, ok bool) {
 	for i := 0; i < len(text); i++ {
 		c := text[i]

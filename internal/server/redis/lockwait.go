@@ -10,18 +10,19 @@ import (
 	"klatch/internal/keyspace"
 )
 
-// lockPatience is how long the refusal of a lock is held back. Clients ask for a lock again and again: phpredis 5.3.7 every 2 ms, redis-py
-// every 100 ms. If the lock becomes free in the meantime, the client gets it at once.
+// lockPatience is how long the reply to a failed lock attempt is delayed. Clients poll for locks (phpredis 5.3.7 every
+// 2 ms, redis-py every 100 ms); a lock released during the delay is granted immediately.
 const lockPatience = 15 * time.Millisecond
 
-// awaitLock repeats a refused SET with NX whenever its key changes. It ends when the client has the lock, after lockPatience, or when
-// the client sends more: then other requests use the connection too and must not wait. begin is where the answer begins in c.out.
+// awaitLock retries a failed SET NX whenever its key changes. It returns once the lock is acquired, after lockPatience,
+// or when more input arrives, which means that other requests share the connection and must not be blocked. begin is
+// the reply's offset in c.out.
 func (c *connection) awaitLock(ctx context.Context, r request, refused *keyspace.Value, begin int) {
-	r.args = copyAll(r.args) // the buffer of the connection may move
+	r.args = copyAll(r.args) // fill may move the read buffer
 	var changed atomic.Bool
 	defer c.values.Watch(c.database, r.args[0], func() {
 		changed.Store(true)
-		_ = c.net.SetReadDeadline(time.Now()) // ends fill
+		_ = c.net.SetReadDeadline(time.Now()) // interrupts fill
 	})()
 	defer c.net.SetReadDeadline(time.Time{})
 	for end := time.Now().Add(lockPatience); refused != nil && time.Now().Before(end); {

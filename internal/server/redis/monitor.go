@@ -9,20 +9,21 @@ import (
 	"time"
 )
 
-// monitors are the clients that watch all commands.
+// monitors tracks the clients in MONITOR mode.
 type monitors struct {
-	count atomic.Int64           // so that a command costs nothing while no client watches
+	count atomic.Int64           // fast path when no client is monitoring
 	mu    sync.Mutex             // guards all
-	all   map[chan string]string // the space of each client, which sees only the commands of its tenant
+	all   map[chan string]string // maps each client to its space; it sees only its own tenant's commands
 }
 
-// tell shows a command to the clients that watch. A client that reads too slowly misses some.
+// tell sends a command to the monitoring clients, dropping it for those that have fallen behind.
 func (m *monitors) tell(c *connection, r request) {
 	if m.count.Load() == 0 {
 		return
 	}
 	now := time.Now()
-	line := fmt.Sprintf("+%d.%06d [%d %s] %q\r\n", now.Unix(), now.Nanosecond()/1000, c.database, c.net.RemoteAddr(), strings.Join(r.words(), " "))
+	line := fmt.Sprintf("+%d.%06d [%d %s] %q\r\n",
+		now.Unix(), now.Nanosecond()/1000, c.database, c.net.RemoteAddr(), strings.Join(r.words(), " "))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for watching, space := range m.all {
@@ -49,14 +50,14 @@ func (m *monitors) add(lines chan string, space string) (remove func()) {
 	}
 }
 
-// monitor shows the client the commands that this node gets for its tenant, until the client sends something.
+// monitor streams the commands that this node receives for the client's tenant, until the client sends more input.
 func monitor(c *connection, _ context.Context, _ [][]byte) error {
-	c.usage.flush() // the time of watching is no latency
+	c.usage.flush() // time spent monitoring does not count as latency
 	lines := make(chan string, 1000)
 	defer c.server.monitors.add(lines, c.values.Space())()
 	c.out.ok()
 	ended := make(chan struct{})
-	go func() { // ends with the connection, or when the client sends something
+	go func() { // exits when the connection closes or the client sends input
 		defer close(ended)
 		_ = c.reader.fill(1)
 	}()

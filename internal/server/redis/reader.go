@@ -9,38 +9,38 @@ import (
 	"strconv"
 )
 
-// Limits for one command. A client that has not logged in gets much less, because anybody may connect.
+// Per-command limits. They are much lower for unauthenticated clients, since anyone can connect.
 const (
 	maxArguments = 1 << 20
 	maxArgument  = 64 << 20 // bytes
-	maxCommand   = 64 << 20 // bytes of all arguments together
+	maxCommand   = 64 << 20 // bytes, all arguments combined
 
 	maxStrangerArguments = 10
 	maxStrangerArgument  = 16 << 10
 
-	maxInline = 64 << 10 // bytes of a command that is one line of text
+	maxInline = 64 << 10 // bytes in an inline command
 
 	readBuffer = 4 << 10
 )
 
-// protocolError is an error in the form of a command. The server sends it to the client and closes the connection.
+// protocolError reports malformed input. The server sends it to the client and closes the connection.
 type protocolError string
 
 func (e protocolError) Error() string { return "Protocol error: " + string(e) }
 
-// errIncomplete means that the rest of the command has not arrived yet.
+// errIncomplete means that the buffer holds only part of a command.
 var errIncomplete = errors.New("incomplete command")
 
-// reader reads commands. The arguments of a command share memory with the buffer, so they are valid until the next call of wait.
+// reader parses commands. Their arguments alias its buffer and are valid until the next call to wait.
 type reader struct {
 	source io.Reader
 	buf    []byte
-	begin  int  // the first byte in buf that is not read yet
-	need   int  // how many bytes the next command lacks at least
-	known  bool // the client has logged in
+	begin  int  // offset of the first unparsed byte in buf
+	need   int  // lower bound on the bytes missing from the next command
+	known  bool // the client is authenticated
 }
 
-// wait waits for more bytes. Call it when next has returned errIncomplete.
+// wait blocks until more input arrives. Call it after next returns errIncomplete.
 func (r *reader) wait() error {
 	if r.begin == len(r.buf) {
 		r.buf, r.begin = r.buf[:0], 0
@@ -48,13 +48,13 @@ func (r *reader) wait() error {
 	return r.fill(r.need)
 }
 
-// fill reads more bytes. It makes room for need bytes behind those that are in the buffer.
+// fill reads more input, first making room for need more bytes.
 func (r *reader) fill(need int) error {
 	if r.begin > 0 && len(r.buf)+max(need, 1) > cap(r.buf) {
 		r.buf, r.begin = r.buf[:copy(r.buf, r.buf[r.begin:])], 0
 	}
 	if room := cap(r.buf) - len(r.buf); room < min(max(need, 1), readBuffer) {
-		// Grow with what has arrived, not with what the client has announced: an announcement costs it nothing.
+		// Grow with the data received, not the declared length, which a client can inflate for free.
 		r.buf = append(make([]byte, 0, 2*cap(r.buf)+readBuffer), r.buf...)
 	}
 	n, err := r.source.Read(r.buf[len(r.buf):cap(r.buf)])
@@ -65,7 +65,8 @@ func (r *reader) fill(need int) error {
 	return err
 }
 
-// next returns the next command that is in the buffer. It appends the arguments to dst. It returns errIncomplete if there is none.
+// next appends the arguments of the next buffered command to dst. It returns errIncomplete if no complete command is
+// buffered.
 func (r *reader) next(dst [][]byte) ([][]byte, error) {
 	for {
 		arguments, end, need, err := r.parse(dst)
@@ -80,7 +81,8 @@ func (r *reader) next(dst [][]byte) ([][]byte, error) {
 	}
 }
 
-// parse reads one command from the buffer. end is the index behind it. After errIncomplete, need is how many bytes are missing at least.
+// parse parses one command and returns the offset just past it. With errIncomplete, need is a lower bound on the
+// missing bytes.
 func (r *reader) parse(dst [][]byte) (arguments [][]byte, end, need int, err error) {
 	if r.begin == len(r.buf) {
 		return nil, 0, 1, errIncomplete
@@ -127,7 +129,7 @@ func (r *reader) parse(dst [][]byte) (arguments [][]byte, end, need int, err err
 	return dst, at, 0, nil
 }
 
-// line returns the line that begins at an index, and the index behind it.
+// line returns the line that starts at begin and the offset just past it.
 func (r *reader) line(begin int, tooLong protocolError) (line []byte, end int, err error) {
 	length := bytes.IndexByte(r.buf[begin:], '\r')
 	switch {
@@ -139,9 +141,9 @@ func (r *reader) line(begin int, tooLong protocolError) (line []byte, end int, e
 	return r.buf[begin : begin+length], begin + length + 2, nil
 }
 
-// number reads a length in the protocol.
+// number parses a RESP length.
 func number(line []byte) (int, bool) {
-	if n := len(line); n > 0 && n < 10 && line[0] >= '1' { // nearly all lengths; this way allocates nothing
+	if n := len(line); n > 0 && n < 10 && line[0] >= '1' { // allocation-free fast path
 		value := 0
 		for _, c := range line {
 			if c < '0' || c > '9' {
@@ -155,7 +157,7 @@ func number(line []byte) (int, bool) {
 	return int(min(value, math.MaxInt32)), err == nil
 }
 
-// parseInline reads a command that is one line of text, as people type it in telnet.
+// parseInline parses an inline command: a single line of text, as typed in telnet.
 func (r *reader) parseInline(dst [][]byte) (arguments [][]byte, end, need int, err error) {
 	length := bytes.IndexByte(r.buf[r.begin:], '\n')
 	if length < 0 {

@@ -4,13 +4,13 @@ import (
 	"strconv"
 )
 
-// reply collects answers. The methods write the types of RESP3, and in RESP2 the types that Redis uses instead.
+// reply buffers replies. Its methods write RESP3 types, or the RESP2 equivalents that Redis uses.
 type reply struct {
 	buf   []byte
 	resp3 bool
 }
 
-// length writes the first line of a type with a length.
+// length writes the header of a length-prefixed type.
 func (r *reply) length(kind byte, n int) {
 	r.buf = append(r.buf, kind)
 	r.buf = strconv.AppendInt(r.buf, int64(n), 10)
@@ -40,10 +40,10 @@ func (r *reply) texts(all []string) {
 	}
 }
 
-// maxAnswer limits the bytes of one answer, because a short command can ask for a large value many times.
+// maxAnswer caps the size of a reply in bytes, since a short command can request a large value many times.
 const maxAnswer = 128 << 20
 
-// overflowed reports whether the answer is too long. Then it is incomplete and must not be sent.
+// overflowed reports whether the reply has exceeded the limit, in which case it is truncated and must not be sent.
 func (r *reply) overflowed() bool { return len(r.buf) > maxAnswer }
 
 func (r *reply) bulk(p []byte) {
@@ -64,7 +64,7 @@ func (r *reply) truth(is bool) {
 	}
 }
 
-// null writes that there is no value.
+// null writes a null reply.
 func (r *reply) null() {
 	if r.resp3 {
 		r.buf = append(r.buf, "_\r\n"...)
@@ -73,7 +73,7 @@ func (r *reply) null() {
 	}
 }
 
-// noArray writes that there is no array, as EXEC does if a watched key has changed.
+// noArray writes a null array, which EXEC returns if a watched key has changed.
 func (r *reply) noArray() {
 	if r.resp3 {
 		r.null()
@@ -82,7 +82,7 @@ func (r *reply) noArray() {
 	}
 }
 
-// mapping begins a map of n pairs. The caller then writes each key and its value.
+// mapping writes the header of a map with n pairs. The caller then writes the keys and values.
 func (r *reply) mapping(n int) {
 	if r.resp3 {
 		r.length('%', n)
@@ -91,7 +91,7 @@ func (r *reply) mapping(n int) {
 	}
 }
 
-// set begins a set of n members.
+// set writes the header of a set with n members.
 func (r *reply) set(n int) {
 	if r.resp3 {
 		r.length('~', n)
@@ -100,7 +100,7 @@ func (r *reply) set(n int) {
 	}
 }
 
-// verbatim writes a text that redis-cli prints as it is.
+// verbatim writes a verbatim string, which redis-cli prints unescaped.
 func (r *reply) verbatim(s string) {
 	if r.resp3 {
 		r.length('=', len(s)+len("txt:"))

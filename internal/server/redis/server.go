@@ -18,26 +18,26 @@ import (
 	"klatch/internal/web/traffic"
 )
 
-// Options configure a [Server]. Login and Logger are required.
+// Options configures a [Server]. Login and Logger are required.
 type Options struct {
-	// Values has the keys of clients that have not logged in. If it is nil, clients must log in first.
+	// Values is the keyspace of unauthenticated clients. If it is nil, authentication is required.
 	Values *keyspace.Manager
-	// Login returns what a user may use. It returns nil if the password is wrong. Clients that send only a password have
-	// the name "default".
+	// Login authenticates a user and returns a Grant, or nil if the password is wrong. The name is "default" for
+	// clients that send only a password.
 	Login func(ctx context.Context, address, name, password string) Grant
-	// Tenant returns the counters and the limiter of the tenant with this prefix of keys. It is called once for a pipeline. Both results
-	// may be nil.
+	// Tenant returns the counters and rate limiter of the tenant with the given key prefix. It is called once per
+	// pipeline. Either result may be nil.
 	Tenant func(space string) (*traffic.Commands, *tenant.Limiter)
-	// Sessions are patterns of keys with sessions in JSON; see session.go.
+	// Sessions lists the patterns of keys that hold JSON sessions; see session.go.
 	Sessions []string
 	Logger   *zap.Logger
 }
 
-// Grant returns the keys that a client may use now. It returns nil after an operator has removed the token or the tenant. Then the
-// connection ends.
+// Grant returns the keyspace that a client may currently access. It returns nil once the token or tenant has been
+// removed, which closes the connection.
 type Grant func() *keyspace.Manager
 
-// maxConnections limits the clients of one node.
+// maxConnections is the per-node connection limit.
 const maxConnections = 10_000
 
 // Server serves the clients of one listener.
@@ -57,7 +57,13 @@ type Server struct {
 
 // New returns a server. Call Serve with a listener.
 func New(opts Options) *Server {
-	return &Server{Options: opts, scripts: newScripts(), monitors: monitors{all: map[chan string]string{}}, started: time.Now(), connections: map[*connection]bool{}}
+	return &Server{
+		Options:     opts,
+		scripts:     newScripts(),
+		monitors:    monitors{all: map[chan string]string{}},
+		started:     time.Now(),
+		connections: map[*connection]bool{},
+	}
 }
 
 // Serve accepts connections until the listener is closed.
@@ -68,7 +74,7 @@ func (s *Server) Serve(listener net.Listener) {
 			return
 		}
 		if err != nil { // for example, too many open files
-			s.Logger.Warn("a client of the Redis protocol could not connect", zap.Error(err))
+			s.Logger.Warn("cannot accept a Redis connection", zap.Error(err))
 			time.Sleep(50 * time.Millisecond)
 			continue
 		}
@@ -95,19 +101,20 @@ func (s *Server) begin(accepted net.Conn) {
 	})
 }
 
-// clients returns the connections, the oldest first.
+// clients returns the open connections, oldest first.
 func (s *Server) clients() []*connection {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.SortedFunc(maps.Keys(s.connections), func(a, b *connection) int { return cmp.Compare(a.id, b.id) })
 }
 
-// Close ends all connections after their current command. Close the listener first. If ctx ends, Close interrupts the commands.
+// Close closes each connection after its current command, or immediately once ctx is done. The caller must close the
+// listener first.
 func (s *Server) Close(ctx context.Context) {
 	s.closed.Store(true)
 	s.mu.Lock()
 	for c := range s.connections {
-		_ = c.net.SetReadDeadline(time.Now()) // a connection that waits for a command ends now
+		_ = c.net.SetReadDeadline(time.Now()) // wake idle connections
 	}
 	s.mu.Unlock()
 	stop := context.AfterFunc(ctx, func() {

@@ -16,27 +16,28 @@ import (
 	"klatch/proto"
 )
 
-// Session libraries such as express-session save a whole session as one JSON object. So of two requests that run at the same time, the
-// later save undoes what the other one has changed, and a save after a log-out brings the session back. For the keys in
-// Options.Sessions, klatch prevents both: each GET adds a member to the object that names the version, and the library writes the member
-// back. So klatch knows what each request has read, over any connection, and merges its changes into the newest session.
+// Session libraries such as express-session save the whole session as one JSON object. Concurrent requests therefore
+// overwrite each other's changes, and a save after logout resurrects the session. klatch prevents both for the keys in
+// Options.Sessions: each GET adds a version token to the object, and the library writes it back. The token identifies
+// what the request read, on whichever connection, so its changes can be merged into the latest session.
 
-// tokenMember is the member that names the version. Its value is VERSION.REQUEST.CHECK.
+// tokenMember is the JSON member that holds the version token, formatted VERSION.REQUEST.CHECK.
 const tokenMember = "~v"
 
 const (
-	// changesKept is how long a session remembers its changes. A request that takes longer overwrites the session, as on Redis.
+	// changesKept is the retention of a session's change history. A request that takes longer overwrites the session,
+	// as it would on Redis.
 	changesKept = 2 * time.Minute
-	// maxChanges is how many changes a session remembers.
+	// maxChanges caps the length of a session's change history.
 	maxChanges = 64
 )
 
-// isSession reports whether a key holds a session in JSON.
+// isSession reports whether key holds a JSON session.
 func (s *Server) isSession(key []byte) bool {
 	return slices.ContainsFunc(s.Sessions, func(pattern string) bool { return keyspace.Match([]byte(pattern), key) })
 }
 
-// shown returns the text of a string as GET answers it.
+// shown returns a string value as GET serves it, with a version token added to sessions.
 func (c *call) shown(key []byte, v *keyspace.Value) []byte {
 	text := v.Members[0]
 	if !c.server.isSession(key) {
@@ -58,12 +59,12 @@ func (c *call) shown(key []byte, v *keyspace.Value) []byte {
 	return fmt.Appendf(shown, `"%s":"%d.%d.%d"}`, tokenMember, v.Version, request, tokenCheck(key, v.Version, request))
 }
 
-// tokenCheck binds a token to its key. Some libraries copy all members of a session into a new one at a log-in.
+// tokenCheck binds a token to its key, because some libraries copy all members into a new session at login.
 func tokenCheck(key []byte, version proto.Version, request uint32) uint32 {
 	return crc32.ChecksumIEEE(fmt.Appendf(slices.Clone(key), "\x00%d.%d", version, request))
 }
 
-// token is what a request has read.
+// token identifies a request and the session version that it read.
 type token struct {
 	version proto.Version
 	request uint32
@@ -87,7 +88,7 @@ type member struct {
 	text json.RawMessage
 }
 
-// object is a JSON object with its members in their order.
+// object is a JSON object that preserves member order.
 type object []member
 
 func parseObject(text []byte) (object, bool) {
@@ -111,7 +112,7 @@ func parseObject(text []byte) (object, bool) {
 	return o, err == nil
 }
 
-// get returns the text of a member, or nil.
+// get returns a member's raw value, or nil.
 func (o object) get(name string) json.RawMessage {
 	for _, m := range o {
 		if m.name == name {
@@ -127,7 +128,7 @@ func (o object) encode() []byte {
 		if i > 0 {
 			text = append(text, ',')
 		}
-		name, _ := json.Marshal(m.name) // a string cannot fail
+		name, _ := json.Marshal(m.name) // marshaling a string cannot fail
 		text = append(append(append(text, name...), ':'), m.text...)
 	}
 	return append(text, '}')
@@ -137,8 +138,8 @@ func hash(text []byte) uint32 { return crc32.Checksum(text, castagnoli) }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// saveSession returns the value to store when a client sets a session. It returns nil if the session was deleted after the client had
-// read it: it must not come back.
+// saveSession returns the value to store when a client sets a session. It returns nil if the session was deleted after
+// the client read it, so that it is not resurrected.
 func (c *call) saveSession(key []byte, next *keyspace.Value) (*keyspace.Value, error) {
 	sent, ok := parseObject(next.Members[0])
 	if !ok {
@@ -167,8 +168,8 @@ func (c *call) saveSession(key []byte, next *keyspace.Value) (*keyspace.Value, e
 	return next, nil
 }
 
-// mergeSession returns the current session with the changes of a request. A member that the request has not changed keeps its newest
-// value. It also returns the list of changes with the new ones.
+// mergeSession applies a request's changes to the current session; members that the request left alone keep their
+// latest values. It also returns the updated change history.
 func mergeSession(current, sent object, old *keyspace.Value, read token) (merged object, changes []proto.MemberChange) {
 	changes = slices.Clone(old.Changes)
 	known := read.version >= old.ChangesAfter
@@ -182,7 +183,7 @@ func mergeSession(current, sent object, old *keyspace.Value, read token) (merged
 		return true
 	}
 	take := func(name string) bool {
-		if name == "cookie" { // the newest expiry is right for all
+		if name == "cookie" { // the latest expiry always wins
 			return true
 		}
 		return changed(hash([]byte(name)), hash(current.get(name)), hash(sent.get(name)))
@@ -201,7 +202,7 @@ func mergeSession(current, sent object, old *keyspace.Value, read token) (merged
 			merged = append(merged, m)
 		}
 	}
-	for _, c := range old.Changes { // members that this request has removed too
+	for _, c := range old.Changes { // members that this request also removed
 		if !seen[c.Member] {
 			changed(c.Member, hash(nil), hash(nil))
 		}
@@ -209,8 +210,8 @@ func mergeSession(current, sent object, old *keyspace.Value, read token) (merged
 	return merged, changes
 }
 
-// asRead returns the hash of a member as the request knows it: as it has read it, or as it has saved it since. current is the hash of
-// its value now.
+// asRead returns the hash of a member as the request last saw it, whether by reading or by saving it. current is the
+// hash of the member's current value.
 func asRead(changes []proto.MemberChange, read token, member, current uint32) uint32 {
 	from := 0
 	for i, c := range changes {
@@ -226,9 +227,10 @@ func asRead(changes []proto.MemberChange, read token, member, current uint32) ui
 	return current
 }
 
-// forgetOld removes changes that no request needs any more. It returns the version after which the list is complete.
+// forgetOld trims the change history and returns the version after which it is complete.
 func forgetOld(changes []proto.MemberChange, after proto.Version, now time.Time) ([]proto.MemberChange, proto.Version) {
-	for len(changes) > maxChanges || len(changes) > 0 && changes[0].Version != 0 && now.Sub(changes[0].Version.Time()) > changesKept {
+	for len(changes) > maxChanges ||
+		len(changes) > 0 && changes[0].Version != 0 && now.Sub(changes[0].Version.Time()) > changesKept {
 		after = max(after, changes[0].Version)
 		changes = changes[1:]
 	}

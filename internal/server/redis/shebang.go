@@ -2,11 +2,12 @@ package redis
 
 import "strings"
 
-// scriptFlags are the words that Redis knows in the first line of a script. Only no-writes makes a difference here.
-var scriptFlags = map[string]bool{"no-writes": true, "allow-oom": true, "allow-stale": true, "no-cluster": true, "allow-cross-slot-keys": true}
+// scriptFlags lists the shebang flags that Redis accepts. Only no-writes has an effect here.
+var scriptFlags = map[string]bool{
+	"no-writes": true, "allow-oom": true, "allow-stale": true, "no-cluster": true, "allow-cross-slot-keys": true,
+}
 
-// cutShebang reads the first line of a script if it begins with #!, such as #!lua flags=no-writes. It returns the rest, in which the
-// numbers of the lines are the same.
+// cutShebang parses and strips a leading shebang such as "#!lua flags=no-writes", preserving line numbers.
 func cutShebang(text string) (rest string, readOnly bool, err error) {
 	line, found := strings.CutPrefix(text, "#!")
 	if !found {

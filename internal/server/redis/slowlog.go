@@ -12,30 +12,30 @@ import (
 )
 
 const (
-	// slow is how long a command takes that the slow log keeps.
+	// slow is the slow log's latency threshold.
 	slow = 10 * time.Millisecond
-	// maxSlow is how many commands the slow log keeps.
+	// maxSlow is the slow log's capacity.
 	maxSlow = 128
 )
 
-// slowCommand is an entry of SLOWLOG.
+// slowCommand is a SLOWLOG entry.
 type slowCommand struct {
 	id     int64
 	at     time.Time
 	took   time.Duration
 	words  []string
 	client string
-	space  string // a client sees only the commands of its tenant
+	space  string // tenants see only their own commands
 }
 
-// slowlog has the last slow commands.
+// slowlog holds the most recent slow commands.
 type slowlog struct {
 	mu      sync.Mutex // guards the fields below
 	lastID  int64
-	entries []slowCommand // the newest first
+	entries []slowCommand // newest first
 }
 
-// add notes a pipeline that has begun at this time, under its first command.
+// add records a pipeline that started at began, if it was slow. The entry shows its first command.
 func (l *slowlog) add(began time.Time, c *connection, r request) {
 	took := time.Since(began)
 	if took < slow {
@@ -44,11 +44,12 @@ func (l *slowlog) add(began time.Time, c *connection, r request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lastID++
-	l.entries = append([]slowCommand{{l.lastID, began, took, r.words(), c.net.RemoteAddr().String(), c.values.Space()}}, l.entries[:min(len(l.entries), maxSlow-1)]...)
+	entry := slowCommand{l.lastID, began, took, r.words(), c.net.RemoteAddr().String(), c.values.Space()}
+	l.entries = append([]slowCommand{entry}, l.entries[:min(len(l.entries), maxSlow-1)]...)
 }
 
-// words returns the name of the command and its first argument, which is nearly always a key. A key may hold the secret of a session, so
-// it appears as its prefix and a hash. Values do not appear.
+// words returns the command name and its first argument, which is almost always a key. Keys may contain session
+// secrets, so they are redacted to a prefix and a hash. Values are omitted.
 func (r request) words() []string {
 	words := []string{r.command.name}
 	if len(r.args) > 0 && !strings.HasPrefix(r.command.name, "eval") && r.command.name != "script" {

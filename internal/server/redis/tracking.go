@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// tracker tells a client that caches values when they may have changed. It does not know what the client has read. So after any change
-// of its tenant, it tells the client once to forget everything.
+// tracker implements invalidation for client-side caching. It does not track which keys the client has read: any change
+// in the tenant sends a single invalidate-all message.
 type tracker struct {
 	changed atomic.Bool
-	stop    func() // nil while the client does not track
+	stop    func() // nil while tracking is off
 }
 
 func (c *connection) setTracking(args [][]byte) error {
@@ -29,7 +29,7 @@ func (c *connection) setTracking(args [][]byte) error {
 	if on {
 		c.tracker.stop = c.values.WatchAll(func() {
 			if !c.tracker.changed.Swap(true) {
-				_ = c.net.SetReadDeadline(time.Now()) // wakes the connection, which then sends the message
+				_ = c.net.SetReadDeadline(time.Now()) // wake the connection to send the invalidation
 			}
 		})
 	}
@@ -45,7 +45,7 @@ func (c *connection) endTracking() {
 	}
 }
 
-// invalidate writes the message that something has changed, if it has.
+// invalidate writes the pending invalidation message, if any.
 func (c *connection) invalidate() {
 	if c.tracker.changed.Swap(false) && c.tracker.stop != nil {
 		c.out.length('>', 2)

@@ -8,21 +8,21 @@ import (
 	"klatch/proto"
 )
 
-// transaction has the commands between MULTI and EXEC.
+// transaction holds the commands queued between MULTI and EXEC.
 type transaction struct {
 	requests []request
-	bytes    int  // memory of requests
-	failed   bool // a command was wrong, so EXEC must fail
+	bytes    int  // memory used by requests
+	failed   bool // a command was rejected, so EXEC must fail
 }
 
-// watched is a key that a client watches, and the version that it had then. A key without a value has the version zero.
+// watched is a key and its version at the time of WATCH. A missing key has version zero.
 type watched struct {
 	database int
 	key      []byte
 	version  proto.Version
 }
 
-// queue keeps a command until EXEC. It copies the arguments, because the buffer of the connection is used again.
+// queue holds a command until EXEC. It copies the arguments, because the read buffer is reused.
 func (c *connection) queue(ctx context.Context, r request) {
 	if c.multi.bytes += weight(r.args); c.multi.bytes > maxCommand {
 		c.refuse(ctx, errorReply("ERR the transaction is too large, send fewer commands"))
@@ -33,7 +33,7 @@ func (c *connection) queue(ctx context.Context, r request) {
 	c.out.status("QUEUED")
 }
 
-// weight returns about how many bytes a copy of a command needs.
+// weight estimates the memory used by a copy of a command, in bytes.
 func weight(args [][]byte) int {
 	const overhead = 48
 	bytes := overhead
@@ -51,7 +51,7 @@ func copyAll(args [][]byte) [][]byte {
 	return kept
 }
 
-// unqueued are the commands that run at once after MULTI.
+// unqueued lists the commands that execute immediately inside MULTI.
 var unqueued = map[string]bool{"multi": true, "exec": true, "discard": true, "watch": true, "quit": true, "reset": true}
 
 func multi(c *connection, _ context.Context, _ [][]byte) error {
@@ -106,7 +106,7 @@ func version(v *keyspace.Value) proto.Version {
 	return v.Version
 }
 
-// exec runs the commands since MULTI in one unit of work, which also checks the watched keys.
+// exec runs the queued commands in one unit of work, which also validates the watched keys.
 func exec(c *connection, ctx context.Context, _ [][]byte) error {
 	if c.multi == nil {
 		return errorReply("ERR EXEC without MULTI")
@@ -120,7 +120,7 @@ func exec(c *connection, ctx context.Context, _ [][]byte) error {
 	return c.values.Do(ctx, func(u *keyspace.Unit) error {
 		c.out.buf, c.database, c.out.resp3 = c.out.buf[:begin], database, resp3
 		c.info.Store(info)
-		u.Writing(len(watched) > 0) // only the store knows whether a watched key has changed
+		u.Writing(len(watched) > 0) // watched keys must be validated against the store
 		for _, w := range watched {
 			v, err := u.Get(w.database, w.key)
 			if err != nil {

@@ -10,11 +10,11 @@ import (
 	"klatch/store"
 )
 
-// usage counts the commands of one pipeline, and applies the rate of their tenant. All connections of a tenant share its counters, so a
-// connection adds to them only once for a pipeline.
+// usage counts a pipeline's commands and enforces the tenant's rate limit. The counters are shared by all of the
+// tenant's connections, so they are updated only once per pipeline.
 type usage struct {
 	values  *keyspace.Manager // identifies the tenant
-	counts  *traffic.Commands // nil: the commands are not counted
+	counts  *traffic.Commands // nil disables counting
 	limiter *tenant.Limiter
 	began   time.Time
 
@@ -22,10 +22,10 @@ type usage struct {
 	commands, failed, limited uint64
 }
 
-// countCommand counts the command that the connection handles next.
+// countCommand counts the command that is about to be handled.
 func (c *connection) countCommand() {
 	u := &c.usage
-	if u.values != c.values { // the first command of a pipeline, or the first after AUTH
+	if u.values != c.values { // first command of a pipeline, or first after AUTH
 		u.flush()
 		if u.values = c.values; c.values != nil && c.server.Tenant != nil {
 			u.counts, u.limiter = c.server.Tenant(c.values.Space())
@@ -35,8 +35,9 @@ func (c *connection) countCommand() {
 	u.commands++
 }
 
-// admit reports whether the rate of the tenant allows one more command. The first command decides for its whole pipeline. Otherwise an
-// INCR could lose its EXPIRE, and a transaction with more commands than the burst could never run.
+// admit reports whether the tenant's rate limit allows another command. A pipeline is admitted or rejected as a whole,
+// based on its first command. Otherwise an INCR could lose its EXPIRE, and a transaction longer than the burst could
+// never run.
 func (u *usage) admit() bool {
 	switch {
 	case u.admitted:
@@ -49,10 +50,10 @@ func (u *usage) admit() bool {
 	return u.admitted
 }
 
-// flush adds the pipeline to the counters of its tenant.
+// flush adds the pipeline's counts to the tenant's counters.
 func (u *usage) flush() {
 	if u.counts != nil {
-		failed := min(u.failed, u.commands-u.limited) // one EXEC can have several errors
+		failed := min(u.failed, u.commands-u.limited) // one EXEC can produce several errors
 		u.counts.Latency.ObserveN(time.Since(u.began), u.commands)
 		u.counts.Answered.Add(u.commands - u.limited - failed)
 		if failed+u.limited > 0 {
@@ -63,7 +64,7 @@ func (u *usage) flush() {
 	*u = usage{}
 }
 
-// fail answers a command with an error. The command counts as failed, unless the client has caused the error.
+// fail writes an error reply. The command counts as failed unless the client was at fault.
 func (c *connection) fail(err error) {
 	if _, own := errors.AsType[errorReply](err); !own && !isTooLarge(err) {
 		c.usage.failed++

@@ -1,4 +1,4 @@
-// Puts the changes that the server sends into the page. It changes only what differs, so the focus, a selection and an open menu stay.
+// Applies server-sent updates to the page. Only differences are patched, which preserves focus, selection and open menus.
 'use strict'
 
 function update(old, now) {
@@ -29,7 +29,7 @@ function children(old, now) {
 // again reloads the page once a node responds: the login has expired, or the node has restarted.
 async function again() {
   const response = await fetch(location.href, { method: 'HEAD' }).catch(() => null)
-  if (response && response.status < 500) location.reload() // 5xx is from a load balancer without nodes
+  if (response && response.status < 500) location.reload() // 5xx comes from a load balancer with no backends
   else setTimeout(again, 1000)
 }
 
@@ -44,7 +44,7 @@ if ('live' in document.body.dataset) {
   }
   events.onerror = () => {
     lost.hidden = false
-    if (events.readyState === EventSource.CLOSED) again() // else the browser connects again by itself
+    if (events.readyState === EventSource.CLOSED) again() // otherwise the browser reconnects automatically
   }
   addEventListener('pagehide', () => events.close())
 }

@@ -10,28 +10,29 @@ import (
 )
 
 const (
-	// maxSteps is how many instructions a script may execute: some hundredths of a second.
+	// maxSteps is a script's instruction budget, worth a few tens of milliseconds.
 	maxSteps = 1_000_000
-	// maxBytes is how many bytes a script may make, also if it does not keep them.
+	// maxBytes is a script's allocation budget, including memory that it does not retain.
 	maxBytes = 64 << 20
-	// checkSteps is how many instructions pass between two looks at the clock.
+	// checkSteps is the number of instructions between deadline checks.
 	checkSteps = 1000
 )
 
-// ErrLimit is returned for a script that needs too much time or memory.
+// ErrLimit is returned when a script exceeds its time or memory budget.
 var ErrLimit = errors.New("the script needs too many steps or too much memory")
 
-// budget is what a script may still use. It is the context of the interpreter, which calls Done before each instruction.
+// budget tracks a script's remaining resources. It serves as the interpreter's context, whose Done method is called
+// before every instruction.
 type budget struct {
 	context.Context
 	host  any // see Host
 	steps int
 	bytes int
 
-	random *rand.Rand // nil until the script uses it
+	random *rand.Rand // created on first use
 }
 
-// ended is the channel that ends a script.
+// ended is a closed channel, returned by Done to abort a script.
 var ended = func() chan struct{} {
 	c := make(chan struct{})
 	close(c)
@@ -42,11 +43,11 @@ func (b *budget) reset(ctx context.Context, host any) {
 	*b = budget{Context: ctx, host: host, steps: maxSteps, bytes: maxBytes}
 }
 
-// Done counts an instruction. It ends the script if nothing is left of the budget.
+// Done charges one instruction and aborts the script if the budget is exhausted.
 func (b *budget) Done() <-chan struct{} {
 	b.steps--
 	if b.steps < 0 || b.steps%checkSteps == 0 && b.Context.Err() != nil {
-		b.steps = -1 // so that pcall cannot go on
+		b.steps = -1 // keep pcall from resuming the script
 		return ended
 	}
 	return nil
@@ -65,7 +66,7 @@ func (b *budget) Deadline() (time.Time, bool) { return b.Context.Deadline() }
 
 func budgetOf(l *lua.LState) *budget { return l.Context().(*budget) }
 
-// work takes steps from the budget for a function that does much at once. It ends the script if there are not enough.
+// work charges steps for an expensive function and aborts the script if the budget is exhausted.
 func work(l *lua.LState, steps int) {
 	b := budgetOf(l)
 	if b.steps -= steps; b.steps < 0 {
@@ -74,7 +75,7 @@ func work(l *lua.LState, steps int) {
 	}
 }
 
-// Spend takes bytes from the budget before they are made. It ends the script if there are not enough.
+// Spend charges for an allocation in advance and aborts the script if the budget is exhausted.
 func Spend(l *lua.LState, bytes int) {
 	b := budgetOf(l)
 	if bytes < 0 || bytes > b.bytes {
@@ -84,5 +85,5 @@ func Spend(l *lua.LState, bytes int) {
 	b.bytes -= bytes
 }
 
-// Host returns what the caller has passed to Run. It is for the functions of Libraries.
+// Host returns the host value passed to Run, for use by the functions in Libraries.
 func Host(l *lua.LState) any { return budgetOf(l).host }

@@ -1,7 +1,8 @@
-// Package script runs Lua scripts of clients within limits, so that no script can disturb the other clients of the node.
+// Package script runs client-supplied Lua scripts under resource limits, so that no script can starve the node's other
+// clients.
 //
-// A script may execute a number of instructions, may make a number of bytes, and has a deadline. The interpreter, gopher-lua, has no
-// such limits. So [Compile] rewrites the script: a function that counts bytes takes the place of each concatenation and of each
-// assignment to a table (rewrite.go). The functions for strings and tables count too (strings.go). Patterns become regular expressions,
-// because they take linear time (pattern.go).
+// Each script has an instruction budget, an allocation budget and a deadline. The interpreter, gopher-lua, has no such
+// limits, so [Compile] rewrites every concatenation and table assignment into a call to a metered function
+// (rewrite.go). The string and table libraries are metered too (strings.go). Lua patterns are translated to regular
+// expressions, which match in linear time (pattern.go).
 package script

@@ -10,10 +10,10 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// null is what JSON's null becomes, because a table of Lua cannot hold nil.
+// null represents JSON null, since a Lua table cannot hold nil.
 var null = &lua.LUserData{Value: "null", Metatable: lua.LNil}
 
-// JSON returns the library cjson.
+// JSON returns the cjson library.
 func JSON(l *lua.LState) map[string]lua.LValue {
 	return map[string]lua.LValue{
 		"encode": l.NewFunction(func(l *lua.LState) int {
@@ -24,7 +24,7 @@ func JSON(l *lua.LState) map[string]lua.LValue {
 		}),
 		"decode": l.NewFunction(func(l *lua.LState) int {
 			text := l.CheckString(1)
-			Spend(l, 4*elementBytes*len(text)) // a table is larger than its text
+			Spend(l, 4*elementBytes*len(text)) // tables are larger than their JSON
 			d := json.NewDecoder(bytes.NewReader([]byte(text)))
 			value, err := decode(l, d, 0)
 			if _, more := d.Token(); err != nil || more != io.EOF {
@@ -37,7 +37,7 @@ func JSON(l *lua.LState) map[string]lua.LValue {
 	}
 }
 
-// maxNesting is how deep arrays and objects may be nested.
+// maxNesting is the maximum nesting depth of arrays and objects.
 const maxNesting = 1000
 
 func encode(l *lua.LState, text *bytes.Buffer, value lua.LValue, depth int) {
@@ -66,7 +66,7 @@ func encode(l *lua.LState, text *bytes.Buffer, value lua.LValue, depth int) {
 	}
 }
 
-// encodeText writes a string as lua-cjson does, which escapes slashes, and leaves bytes beyond ASCII as they are.
+// encodeText encodes a string as lua-cjson does: slashes are escaped, and non-ASCII bytes pass through.
 func encodeText(text *bytes.Buffer, s string) {
 	text.WriteByte('"')
 	for i := range len(s) {

@@ -11,7 +11,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// numeric are the arguments that Lua also takes as a string, such as ARGV[1]. gopher-lua only takes numbers there.
+// numeric lists the argument positions where Lua coerces a string, such as ARGV[1], to a number but gopher-lua does
+// not.
 var numeric = map[string]map[string][]int{
 	"":       {"unpack": {2, 3}, "select": {1}, "tonumber": {2}},
 	"string": {"byte": {2, 3}, "char": {1, 2, 3, 4}, "find": {3}, "gsub": {4}, "rep": {2}, "sub": {2, 3}},
@@ -19,7 +20,7 @@ var numeric = map[string]map[string][]int{
 	"math":   {"ldexp": {2}, "random": {1, 2}, "randomseed": {1}},
 }
 
-// toNumbers turns these arguments into numbers, if they are strings that have one.
+// toNumbers coerces numeric strings at the given argument positions to numbers.
 func toNumbers(l *lua.LState, arguments []int) {
 	for _, i := range arguments {
 		if text, ok := l.Get(i).(lua.LString); ok && i <= l.GetTop() {
@@ -30,7 +31,7 @@ func toNumbers(l *lua.LState, arguments []int) {
 	}
 }
 
-// random is math.random. Its numbers are the same after the same seed.
+// random implements math.random. The sequence is deterministic for a given seed.
 func random(l *lua.LState) int {
 	source := budgetOf(l).random
 	if source == nil {
@@ -59,7 +60,7 @@ func randomSeed(l *lua.LState) int {
 	return 0
 }
 
-// Bit returns the library bit, whose functions use the lowest 32 bits of a number.
+// Bit returns the bit library, whose functions operate on the low 32 bits of a number.
 func Bit(l *lua.LState) map[string]lua.LValue {
 	argument := func(l *lua.LState, i int) uint32 { return uint32(int64(math.RoundToEven(float64(l.CheckNumber(i))))) }
 	library := map[string]lua.LValue{"tohex": l.NewFunction(func(l *lua.LState) int {
@@ -75,7 +76,9 @@ func Bit(l *lua.LState) map[string]lua.LValue {
 		return 1
 	})}
 	for name, change := range map[string]func(a uint32) uint32{
-		"tobit": func(a uint32) uint32 { return a }, "bnot": func(a uint32) uint32 { return ^a }, "bswap": bits.ReverseBytes32,
+		"tobit": func(a uint32) uint32 { return a },
+		"bnot":  func(a uint32) uint32 { return ^a },
+		"bswap": bits.ReverseBytes32,
 	} {
 		library[name] = l.NewFunction(func(l *lua.LState) int {
 			l.Push(lua.LNumber(int32(change(argument(l, 1)))))
@@ -83,10 +86,14 @@ func Bit(l *lua.LState) map[string]lua.LValue {
 		})
 	}
 	for name, combine := range map[string]func(a, b uint32) uint32{
-		"band": func(a, b uint32) uint32 { return a & b }, "bor": func(a, b uint32) uint32 { return a | b }, "bxor": func(a, b uint32) uint32 { return a ^ b },
-		"lshift": func(a, b uint32) uint32 { return a << (b & 31) }, "rshift": func(a, b uint32) uint32 { return a >> (b & 31) },
+		"band":    func(a, b uint32) uint32 { return a & b },
+		"bor":     func(a, b uint32) uint32 { return a | b },
+		"bxor":    func(a, b uint32) uint32 { return a ^ b },
+		"lshift":  func(a, b uint32) uint32 { return a << (b & 31) },
+		"rshift":  func(a, b uint32) uint32 { return a >> (b & 31) },
 		"arshift": func(a, b uint32) uint32 { return uint32(int32(a) >> (b & 31)) },
-		"rol":     func(a, b uint32) uint32 { return bits.RotateLeft32(a, int(b&31)) }, "ror": func(a, b uint32) uint32 { return bits.RotateLeft32(a, -int(b&31)) },
+		"rol":     func(a, b uint32) uint32 { return bits.RotateLeft32(a, int(b&31)) },
+		"ror":     func(a, b uint32) uint32 { return bits.RotateLeft32(a, -int(b&31)) },
 	} {
 		library[name] = l.NewFunction(func(l *lua.LState) int {
 			result := argument(l, 1)

@@ -9,19 +9,21 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// classes maps the letter of a character class in Lua, such as the d of %d, to the name of the class in a regular expression.
+// classes maps the letter of a Lua character class, such as the d in %d, to its POSIX class name.
 var classes = map[byte]string{
-	'a': "alpha", 'c': "cntrl", 'd': "digit", 'l': "lower", 'p': "punct", 's': "space", 'u': "upper", 'w': "alnum", 'x': "xdigit",
+	'a': "alpha", 'c': "cntrl", 'd': "digit", 'l': "lower",
+	'p': "punct", 's': "space", 'u': "upper", 'w': "alnum", 'x': "xdigit",
 }
 
-// pattern is a compiled pattern of Lua.
+// pattern is a compiled Lua pattern.
 type pattern struct {
 	*regexp.Regexp
-	positions []bool // captures that are positions, written as ()
+	positions []bool // marks the position captures, written ()
 	anchored  bool
 }
 
-// compilePattern translates a pattern of Lua into a regular expression, which takes linear time. It does not know %b, %f and %1.
+// compilePattern translates a Lua pattern to a regular expression, which matches in linear time. %b, %f and
+// back-references are not supported.
 func compilePattern(text string) (*pattern, error) {
 	p := &pattern{}
 	expression := strings.Builder{}
@@ -64,7 +66,7 @@ func compilePattern(text string) (*pattern, error) {
 	return p, nil
 }
 
-// patternItem translates what stands for one character: a character, a class or a set.
+// patternItem translates a single-character item: a literal, a class or a set.
 func patternItem(text string, i int) (item string, next int, err error) {
 	switch c := text[i]; c {
 	case '.':
@@ -104,7 +106,7 @@ func patternItem(text string, i int) (item string, next int, err error) {
 	}
 }
 
-// patternClass translates what follows a percent sign, for use in a set.
+// patternClass translates the escape after a percent sign, for use in a set.
 func patternClass(text string) (string, error) {
 	if text == "" {
 		return "", fmt.Errorf("malformed pattern (ends with '%%')")
@@ -127,8 +129,8 @@ func patternClass(text string) (string, error) {
 
 func quoted(c byte) string { return fmt.Sprintf(`\x{%x}`, c) }
 
-// subject is a text in which a pattern is looked for. Lua matches bytes and regexp matches characters, so each byte becomes one
-// character.
+// subject is a string being searched. Lua matches bytes whereas regexp matches runes, so each byte is widened to a
+// rune.
 type subject struct {
 	bytes, characters string
 }
@@ -145,7 +147,7 @@ func newSubject(text string) subject {
 	return s
 }
 
-// find returns the first match in the text from an index on, as indexes into the bytes, or nil.
+// find returns the byte offsets of the first match at or after from, or nil.
 func (p *pattern) find(l *lua.LState, text string, from int) []int {
 	work(l, (len(text)-from)/8+10)
 	s := newSubject(text[from:])
@@ -187,7 +189,7 @@ func checkPattern(l *lua.LState, argument int) *pattern {
 	return p
 }
 
-// start returns the index from which string.find and string.match look, or -1 if it is behind the text.
+// start returns the offset at which string.find and string.match begin searching, or -1 if it is past the end of text.
 func start(l *lua.LState, text string) int {
 	from := l.OptInt(3, 1)
 	if from < 0 {
@@ -291,7 +293,7 @@ func gsub(l *lua.LState) int {
 	return 2
 }
 
-// replacement returns what takes the place of a match: the third argument of gsub is a text, a table or a function.
+// replacement returns the substitution for a match, according to gsub's third argument: a string, table or function.
 func (p *pattern) replacement(l *lua.LState, text string, found []int) string {
 	var made lua.LValue
 	top := l.GetTop()
@@ -315,7 +317,7 @@ func (p *pattern) replacement(l *lua.LState, text string, found []int) string {
 	return lua.LVAsString(made)
 }
 
-// expand replaces %0 to %9 by the captures.
+// expand substitutes the captures for %0 through %9.
 func (p *pattern) expand(l *lua.LState, form, text string, found []int) string {
 	var made strings.Builder
 	for {

@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// maxText is the largest script in bytes.
+	// maxText is the maximum script size in bytes.
 	maxText = 256 << 10
-	// maxDepth is how deep expressions and blocks may be nested. The compiler calls itself for each level.
+	// maxDepth limits the nesting of expressions and blocks, on which the compiler recurses.
 	maxDepth = 250
 )
 
-// The functions that count. No script can name them, because the names have a space.
+// Names of the metered functions. They contain spaces, so scripts cannot refer to them.
 const (
 	concatName = "concat strings"
 	assignName = "assign to a table"
@@ -26,7 +26,7 @@ const (
 
 var errDepth = errors.New("chunk has too many syntax levels")
 
-// Compile compiles a script. name is for its error messages.
+// Compile compiles a script. name identifies it in error messages.
 func Compile(name, text string) (script *lua.FunctionProto, err error) {
 	if len(text) > maxText {
 		return nil, ErrLimit
@@ -41,7 +41,7 @@ func Compile(name, text string) (script *lua.FunctionProto, err error) {
 	return lua.Compile(block, name)
 }
 
-// rewrite replaces the concatenations and the assignments to tables below a node by calls of functions that count.
+// rewrite replaces the concatenations and table assignments under node with calls to the metered functions.
 func rewrite(node reflect.Value, depth int) error {
 	if depth > maxDepth {
 		return errDepth
@@ -93,7 +93,7 @@ func rewrite(node reflect.Value, depth int) error {
 	return nil
 }
 
-// call returns the call of a function at the place of another node.
+// call builds a function call node with the source position of at.
 func call(at ast.PositionHolder, function string, args ...ast.Expr) *ast.FuncCallExpr {
 	name := &ast.IdentExpr{Value: function}
 	made := &ast.FuncCallExpr{Func: name, Args: args, AdjustRet: true}
@@ -101,7 +101,7 @@ func call(at ast.PositionHolder, function string, args ...ast.Expr) *ast.FuncCal
 		node.SetLine(at.Line())
 		node.SetLastLine(at.LastLine())
 	}
-	switch last := args[len(args)-1].(type) { // of several results, only the first one counts
+	switch last := args[len(args)-1].(type) { // truncate multiple results to the first
 	case *ast.FuncCallExpr:
 		last.AdjustRet = true
 	case *ast.Comma3Expr:
@@ -110,7 +110,7 @@ func call(at ast.PositionHolder, function string, args ...ast.Expr) *ast.FuncCal
 	return made
 }
 
-// assign returns the statement for an assignment to elements of tables, or nil if there are none.
+// assign rewrites an assignment to table elements. It returns nil if old assigns to none.
 func assign(old *ast.AssignStmt) ast.Stmt {
 	elements := 0
 	for _, to := range old.Lhs {
@@ -130,7 +130,7 @@ func assign(old *ast.AssignStmt) ast.Stmt {
 	if len(old.Lhs) == 1 && len(old.Rhs) == 1 {
 		return set(old.Lhs[0].(*ast.AttrGetExpr), old.Rhs[0])
 	}
-	// First all values, then the elements, then the variables, because a variable may be the key of an element.
+	// Evaluate all values, then assign the elements, and assign the variables last: a variable may be an element's key.
 	values, variables := &ast.LocalAssignStmt{Exprs: old.Rhs}, &ast.AssignStmt{}
 	block := &ast.DoBlockStmt{Stmts: []ast.Stmt{values}}
 	for i, to := range old.Lhs {
@@ -154,7 +154,7 @@ func assign(old *ast.AssignStmt) ast.Stmt {
 	return block
 }
 
-// definition returns the assignment that the definition of a function means.
+// definition desugars a function definition into an assignment.
 func definition(old *ast.FuncDefStmt) *ast.AssignStmt {
 	to := old.Name.Func
 	if to == nil { // function object:method()

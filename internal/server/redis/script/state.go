@@ -7,33 +7,36 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// Libraries are the functions that scripts can use in addition to the standard ones of Lua. The keys are the names of the library and of
-// the function.
+// Libraries holds the functions available to scripts beyond Lua's standard library, keyed by library name and function
+// name.
 type Libraries map[string]map[string]lua.LValue
 
-// Pool runs scripts. It keeps interpreters for the next script.
+// Pool runs scripts, reusing interpreters between them.
 type Pool struct {
 	open   func(l *lua.LState) Libraries
 	states sync.Pool
 }
 
-// NewPool returns a pool whose scripts have these libraries. open is called for each new interpreter.
+// NewPool returns a pool that calls open to load the libraries into each new interpreter.
 func NewPool(open func(l *lua.LState) Libraries) *Pool {
 	return &Pool{open: open}
 }
 
-// state is one interpreter. All that a script can change outlives it only in globals, which Run empties.
+// state is one interpreter. The only script-modifiable state that outlives a script is globals, which Run clears.
 type state struct {
 	*lua.LState
-	tenant  string // of all scripts that it runs
+	tenant  string // an interpreter serves a single tenant
 	budget  budget
 	globals *lua.LTable
 }
 
-// removed are functions of Lua that read files or compile text, or that would let a script change the next one.
-var removed = []string{"dofile", "loadfile", "load", "loadstring", "require", "module", "print", "_printregs", "collectgarbage", "newproxy", "setfenv", "getfenv"}
+// removed lists the Lua functions that read files, compile source, or would let a script affect the next one.
+var removed = []string{
+	"dofile", "loadfile", "load", "loadstring", "require", "module",
+	"print", "_printregs", "collectgarbage", "newproxy", "setfenv", "getfenv",
+}
 
-// maxValues is how many values a script can have on its stack. Redis lets unpack return 8000.
+// maxValues is the size limit of a script's stack. Redis allows unpack to return 8000 values.
 const maxValues = 20_000
 
 func newState(open func(l *lua.LState) Libraries) *state {
@@ -75,7 +78,8 @@ func newState(open func(l *lua.LState) Libraries) *state {
 		return 1
 	}))
 	behind.RawSetString("__newindex", s.NewFunction(func(l *lua.LState) int {
-		l.RaiseError("Attempt to modify a readonly table: script attempted to create global variable '%s'", l.Get(2).String())
+		l.RaiseError("Attempt to modify a readonly table: script attempted to create global variable '%s'",
+			l.Get(2).String())
 		return 0
 	}))
 	protected[behind] = true
@@ -84,11 +88,13 @@ func newState(open func(l *lua.LState) Libraries) *state {
 	return s
 }
 
-// Run runs a script and returns its result. globals are the variables that the script has. host is for the functions of Libraries.
-// Run returns ErrLimit, or the error that the script has raised as a *lua.ApiError.
+// Run runs a script with the given global variables and returns its result. The functions in Libraries can retrieve
+// host with [Host]. The error is ErrLimit, or a *lua.ApiError raised by the script.
 //
-// Tenants never share an interpreter. So a hole in the sandbox cannot give a script the keys of another tenant.
-func (p *Pool) Run(ctx context.Context, tenant string, script *lua.FunctionProto, globals map[string]lua.LValue, host any) (lua.LValue, error) {
+// Tenants never share an interpreter, so a sandbox escape cannot expose another tenant's keys.
+func (p *Pool) Run(
+	ctx context.Context, tenant string, script *lua.FunctionProto, globals map[string]lua.LValue, host any,
+) (lua.LValue, error) {
 	s, _ := p.states.Get().(*state)
 	if s == nil || s.tenant != tenant {
 		s = newState(p.open)
@@ -101,7 +107,7 @@ func (p *Pool) Run(ctx context.Context, tenant string, script *lua.FunctionProto
 	s.Push(s.NewFunctionFromProto(script))
 	err := s.PCall(0, 1, nil)
 	if s.budget.Err() != nil {
-		return nil, ErrLimit // and the interpreter is not used again
+		return nil, ErrLimit // the interpreter is discarded
 	}
 	result := lua.LValue(lua.LNil)
 	if err == nil {

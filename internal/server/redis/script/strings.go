@@ -8,11 +8,11 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// elementBytes is about how many bytes an element of a table needs.
+// elementBytes is the approximate size of a table element.
 const elementBytes = 16
 
-// replace replaces the functions of gopher-lua that can allocate much memory in one call. The new functions count the bytes first. No
-// script may change a table in protected, because the next script uses the same tables.
+// replace substitutes metered versions for the gopher-lua functions that can allocate heavily in one call. Tables in
+// protected are read-only, because they are shared with later scripts.
 func (s *state) replace(protected map[*lua.LTable]bool) {
 	all := s.Get(lua.GlobalsIndex).(*lua.LTable)
 	change := func(l *lua.LState, to lua.LValue, key lua.LValue) {
@@ -53,7 +53,7 @@ func (s *state) replace(protected map[*lua.LTable]bool) {
 		}))
 	}
 	oldToNumber := all.RawGetString("tonumber").(*lua.LFunction).GFunction
-	all.RawSetString("tonumber", s.NewFunction(func(l *lua.LState) int { // the one of gopher-lua does not know 1e2
+	all.RawSetString("tonumber", s.NewFunction(func(l *lua.LState) int { // gopher-lua's version rejects 1e2
 		if text, ok := l.Get(1).(lua.LString); ok && l.GetTop() == 1 {
 			if n, err := strconv.ParseFloat(strings.TrimSpace(string(text)), 64); err == nil {
 				l.Push(lua.LNumber(n))
@@ -65,7 +65,7 @@ func (s *state) replace(protected map[*lua.LTable]bool) {
 	first := func(l *lua.LState) int { change(l, l.Get(1), lua.LNil); return 0 }
 	wrap(all, "rawset", func(l *lua.LState) int { change(l, l.Get(1), l.Get(2)); return 0 })
 	wrap(all, "setmetatable", func(l *lua.LState) int {
-		l.CheckTable(1) // gopher-lua would set the metatable of all strings or numbers, also for the next script
+		l.CheckTable(1) // gopher-lua would set the metatable of all strings or numbers, affecting later scripts
 		return first(l)
 	})
 	table := all.RawGetString("table").(*lua.LTable)
@@ -133,7 +133,7 @@ func tableConcat(l *lua.LState) int {
 func repeat(l *lua.LState) int {
 	text, times := l.CheckString(1), max(l.CheckInt(2), 0)
 	if len(text) > 0 && times > maxBytes {
-		times = maxBytes + 1 // so that the product does not overflow
+		times = maxBytes + 1 // avoid overflow in the product
 	}
 	Spend(l, len(text)*times)
 	if text != "" {
@@ -174,7 +174,7 @@ func format(l *lua.LState) int {
 	return 1
 }
 
-// formatted returns one argument in the form that flags and verb describe.
+// formatted formats one argument according to flags and verb.
 func formatted(l *lua.LState, argument int, flags string, verb byte) string {
 	width, precision, _ := strings.Cut(strings.TrimLeft(flags, "-+ #0"), ".")
 	if len(width) > 2 || len(precision) > 2 {
@@ -193,7 +193,8 @@ func formatted(l *lua.LState, argument int, flags string, verb byte) string {
 		}
 		return fmt.Sprintf("%"+flags+string(verb), float64(l.CheckNumber(argument)))
 	case 'q':
-		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`).Replace(l.CheckString(argument)) + `"`
+		escaper := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)
+		return `"` + escaper.Replace(l.CheckString(argument)) + `"`
 	case 's':
 		value := l.ToStringMeta(l.CheckAny(argument)).String()
 		Spend(l, len(value))
