@@ -25,14 +25,17 @@ func TestChangeFeedSendsPasswordOnlyToItsServer(t *testing.T) {
 		}
 		cfg := config.Default()
 		cfg.Changes.CredentialsFile = file
-		if err := node.Check(&cfg, New(Options{}).Hooks()); (err == nil) != valid || err != nil && (!errors.Is(err, config.ErrInvalid) || strings.Contains(err.Error(), "ann")) {
-			t.Errorf("%s: %v", text, err)
+		err := node.Check(&cfg, New(Options{}).Hooks())
+		if (err == nil) != valid ||
+			err != nil && (!errors.Is(err, config.ErrInvalid) || strings.Contains(err.Error(), "ann")) {
+			t.Errorf("Check(%q) = %v, want valid = %t and no credentials in the error", text, err, valid)
 		}
 	}
 	ann := url.User("ann")
 	all := logins{{"http://couch:5984/shop/", ann}, {"http://couch/", ann}}
 	for database, want := range map[string]bool{
-		"http://couch:5984/shop": true, "http://couch:5984/shop2": false, "http://couch/a": true, "http://couch.example/a": false, "https://couch/a": false,
+		"http://couch:5984/shop": true, "http://couch:5984/shop2": false, "http://couch/a": true,
+		"http://couch.example/a": false, "https://couch/a": false,
 	} {
 		if got := all.find(parseURL(t, database)) != nil; got != want {
 			t.Errorf("%s has a user: %v, want %v", database, got, want)
@@ -52,7 +55,7 @@ func TestChangeFeedPurgesAffectedURLs(t *testing.T) {
 		"all below a path": {[]string{"/shop/*"}, []string{"prefix:/shop"}},
 	} {
 		if got, err := scopesOf(c.paths); err != nil || !slices.Equal(got, c.want) {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: scopesOf = %q, %v; want %q", name, got, err, c.want)
 		}
 	}
 }

@@ -59,18 +59,18 @@ func (h *host) lookInCache(ctx context.Context, url, client string) (console.Cac
 	if r.URL.Scheme == "https" {
 		r.TLS = &tls.ConnectionState{} // the cache key includes the scheme
 	}
-	asked, answer := time.Now(), headOnly{header: http.Header{}}
-	h.proxied().ServeHTTP(&answer, r)
-	header := answer.header
+	asked, resp := time.Now(), headOnly{header: http.Header{}}
+	h.proxied().ServeHTTP(&resp, r)
+	header := resp.header
 	status := header.Get("Cache-Status")
 	age, _ := strconv.Atoi(header.Get("Age"))
 	found := console.Cached{
 		Hit:  strings.Contains(status, "; hit"),
 		Kept: strings.Contains(status, "; hit") || strings.Contains(status, "; stored"),
-		Age:  time.Duration(age) * time.Second, Status: answer.status, Header: header,
+		Age:  time.Duration(age) * time.Second, Status: resp.status, Header: header,
 	}
 	storage := httpcache.New(h.config.Cache.Policy).Store(httpcache.Exchange{
-		Method: r.Method, Request: r.Header, Status: answer.status, Header: header,
+		Method: r.Method, Request: r.Header, Status: resp.status, Header: header,
 		Requested: asked, Received: time.Now(),
 	})
 	if found.Reason = storage.Reason; storage.Response != nil {

@@ -9,7 +9,7 @@ import (
 	"klatch/server"
 )
 
-// Programs in other languages use the API with a token. Browsers get the pages, and each browser has its session.
+// Programs in other languages call the API with a token, while browsers are served pages with sessions.
 func ExampleServer_API() {
 	servers := server.New(server.Options{})
 	node, err := klatch.Open(klatch.Config{Servers: servers, Store: "memory:"})
@@ -25,7 +25,7 @@ func ExampleServer_API() {
 	http.Handle("/", node.Middleware(http.NotFoundHandler())) // your pages
 }
 
-// The node caches the pages of another server.
+// The node acts as a caching reverse proxy for another server.
 func ExampleServer_Proxy() {
 	servers := server.New(server.Options{})
 	node, err := klatch.Open(klatch.Config{Servers: servers, Store: "memory:", Origin: "http://127.0.0.1:3000"})

@@ -8,13 +8,13 @@ import (
 )
 
 // net/http logs one line for each failed handshake.
-func TestClientsCannotFillTheLog(t *testing.T) {
+func TestConnectionLogIsRateLimited(t *testing.T) {
 	core, lines := observer.New(zap.InfoLevel)
 	l := newListener("http", nil, nil, zap.New(core))
 	for port := range 10_000 {
 		l.server.ErrorLog.Printf("http: TLS handshake error from 192.0.2.1:%d: EOF", port)
 	}
 	if logged := lines.Len(); logged == 0 || logged > 100 {
-		t.Errorf("%d lines for 10,000 handshakes that failed", logged)
+		t.Errorf("logged %d lines for 10,000 failed handshakes, want 1 to 100", logged)
 	}
 }

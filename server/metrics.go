@@ -9,7 +9,7 @@ import (
 var (
 	changesWatching = metrics.New("klatch_changes_watching",
 		"Origin databases whose change feed this node reads. Each feed is read by one node.")
-	changesTold = metrics.New("klatch_changes_published_total",
+	changesPublished = metrics.New("klatch_changes_published_total",
 		"Database changes that this node has purged and published.")
 	apiRefusals = metrics.New("klatch_api_refusals_total",
 		"API requests rejected for a missing token, an unknown token or an insufficient scope.",
@@ -53,7 +53,7 @@ func (h *host) writeMetrics(out metrics.Writer) {
 		writeCache(h.proxy.Stats(), h.Tenants.Traffic().Tenants(), out)
 	}
 	out.Gauge(changesWatching, float64(h.feedStats.Watching.Load()))
-	out.Counter(changesTold, float64(h.feedStats.Told.Load()))
+	out.Counter(changesPublished, float64(h.feedStats.Told.Load()))
 }
 
 // writeCache writes the metrics of the caching proxy.

@@ -42,13 +42,14 @@ func TestTLSSelectsCertificateByNameAndReloadsIt(t *testing.T) {
 	defer server.Close()
 	shown := func(host string) string {
 		t.Helper()
-		connection, err := tls.Dial("tcp", server.Listener.Addr().String(), &tls.Config{ServerName: host, InsecureSkipVerify: true, NextProtos: []string{"h2"}})
+		connection, err := tls.Dial("tcp", server.Listener.Addr().String(),
+			&tls.Config{ServerName: host, InsecureSkipVerify: true, NextProtos: []string{"h2"}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer connection.Close()
 		if got := connection.ConnectionState().NegotiatedProtocol; got != "h2" {
-			t.Errorf("the protocol is %q", got)
+			t.Errorf("negotiated protocol = %q, want h2", got)
 		}
 		return connection.ConnectionState().PeerCertificates[0].Subject.CommonName
 	}
@@ -56,9 +57,10 @@ func TestTLSSelectsCertificateByNameAndReloadsIt(t *testing.T) {
 		files.Check(zap.NewNop())
 		files.Check(zap.NewNop())
 	}
-	for host, want := range map[string]string{"a.example": "a.example", "b.example": "b.example", "other.example": "a.example"} {
+	for host, want := range map[string]string{"a.example": "a.example", "b.example": "b.example",
+		"other.example": "a.example"} {
 		if got := shown(host); got != want {
-			t.Errorf("%s is shown the certificate of %s", host, got)
+			t.Errorf("certificate for %s = %s, want %s", host, got, want)
 		}
 	}
 
@@ -74,7 +76,7 @@ func TestTLSSelectsCertificateByNameAndReloadsIt(t *testing.T) {
 	}
 	look()
 	if got := shown("b.example"); got != "b, renewed" || !files.Refused()["tls-cert"] {
-		t.Errorf("after a faulty file the certificate is %s, refused: %v", got, files.Refused())
+		t.Errorf("after an invalid file: certificate %s, refused %v; want the previous one", got, files.Refused())
 	}
 }
 
@@ -89,12 +91,12 @@ func TestStartFailsOnInvalidTLSFiles(t *testing.T) {
 		cfg := certificates(t, authority, "a.example", "b.example")
 		spoil(cfg)
 		if err := new(transport).watch(cfg, &node.Reloader{}); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("watch = %v, want an error with %q", err, want)
 		}
 	}
 }
 
-// If the other listeners asked for certificates, browsers would ask their users to choose one.
+// Requesting client certificates on the other listeners would make browsers prompt their users for one.
 func TestTLSRequestsClientCertificatesOnlyOnAPI(t *testing.T) {
 	authority := testcert.New(t)
 	cfg := certificates(t, authority, "a.example")
@@ -105,8 +107,9 @@ func TestTLSRequestsClientCertificatesOnlyOnAPI(t *testing.T) {
 	}
 	for key, asked := range map[string]bool{"http": true, "admin": true, "app": false, "proxy": false} {
 		used, err := secure.config(key).GetConfigForClient(nil)
-		if err != nil || (used.ClientAuth == tls.VerifyClientCertIfGiven) != asked || !asked && used.ClientAuth != tls.NoClientCert {
-			t.Errorf("%s: %v, %v", key, used.ClientAuth, err)
+		if err != nil || (used.ClientAuth == tls.VerifyClientCertIfGiven) != asked ||
+			!asked && used.ClientAuth != tls.NoClientCert {
+			t.Errorf("%s: ClientAuth = %v, %v; want certificate requested = %t", key, used.ClientAuth, err, asked)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"klatch/internal/server/access"
 )
 
-// To revoke a leaked token, an operator deletes its line. This must also work if the file has no other line.
+// An operator revokes a leaked token by deleting its line, which must work even if that leaves the file empty.
 func TestReloadRevokesLastTokenOfFile(t *testing.T) {
 	h := &host{config: &config.Config{}, guard: access.NewGuard(zap.NewNop()), logger: zap.NewNop()}
 	secret, line, err := access.NewToken("ops", "admin")
@@ -25,7 +25,7 @@ func TestReloadRevokesLastTokenOfFile(t *testing.T) {
 		reason access.Reason
 	}{{line, ""}, {"# no caller any more\n", access.UnknownToken}, {line, ""}, {"", access.UnknownToken}} {
 		if err := h.useTokens([][]byte{[]byte(c.text)}); err != nil {
-			t.Errorf("%.20q: %v", c.text, err)
+			t.Errorf("useTokens(%.20q) = %v", c.text, err)
 		}
 		if _, reason := h.guard.Identify(caller); reason != c.reason {
 			t.Errorf("%.20q: the caller is refused for %q, want %q", c.text, reason, c.reason)

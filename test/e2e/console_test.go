@@ -140,7 +140,7 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 	})
 	o.shoot("requests")
 	o.open("/cache?url=" + site + "/broken")
-	o.waitFor("main", "not kept")
+	o.waitFor("main", "From the origin, not cached")
 	o.shoot("cache-not-kept")
 }
 

@@ -68,7 +68,7 @@ func TestTerminalShowsActivityOfAnotherNode(t *testing.T) {
 	watch(`destroyed +` + created.session.ID)
 
 	all[1].kill()
-	prints("status", `(?s)n2: it has ended without a word.*node n1 is`)
+	prints("status", `(?s)n2: it crashed or is partitioned.*node n1 is`)
 	prints("top", `\nn2 +vanished`)
 	logs(`no answer from n2`)
 

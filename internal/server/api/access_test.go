@@ -17,7 +17,7 @@ import (
 	"klatch/proto"
 )
 
-// sites finds tenants by name.
+// sites is a fake tenant table, keyed by name.
 type sites map[string]*Tenant
 
 func (s sites) ByHost(host string) (*Tenant, error) {
@@ -30,8 +30,8 @@ func (s sites) ByName(name string) (*Tenant, error) {
 	return nil, tenant.ErrUnknownHost
 }
 
-// callers makes one token for each list of scopes. It returns a guard that knows these tokens, and the header Authorization for
-// each list.
+// callers creates one token per scope list. It returns a guard that accepts the tokens, and each list's Authorization
+// header.
 func callers(t *testing.T, scopes ...string) (*access.Guard, map[string]string) {
 	t.Helper()
 	var file strings.Builder
@@ -55,9 +55,9 @@ func callers(t *testing.T, scopes ...string) (*access.Guard, map[string]string) 
 	return guard, headers
 }
 
-// unanswered returns a copy of the table in which each operation only answers 418. This status shows that the API has admitted
-// the caller.
-func unanswered(table resources) resources {
+// stubbed returns a copy of table with every handler stubbed to return 418, which shows that the caller was
+// authorized.
+func stubbed(table resources) resources {
 	letIn := func(w http.ResponseWriter) { w.WriteHeader(http.StatusTeapot) }
 	stubs := resources{}
 	for pattern, methods := range table {
@@ -77,22 +77,27 @@ func unanswered(table resources) resources {
 	return stubs
 }
 
-func TestEveryOperationNeedsItsScope(t *testing.T) {
-	guard, headers := callers(t, "metrics", "read", "write", "admin", "read:shop", "write:shop", "admin:shop", "admin:blog")
-	headers["wrong"], headers["none"], headers["basic"] = "Bearer x", "", strings.Replace(headers["admin"], "Bearer", "Basic", 1)
-	a := New(Options{Tenants: sites{"shop": {Name: "shop"}, "blog": {Name: "blog"}}, Guard: guard, Node: &fakeNode{}, Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+func TestOperationsRequireScope(t *testing.T) {
+	guard, headers := callers(t, "metrics", "read", "write", "admin", "read:shop", "write:shop", "admin:shop",
+		"admin:blog")
+	headers["wrong"], headers["none"] = "Bearer x", ""
+	headers["basic"] = strings.Replace(headers["admin"], "Bearer", "Basic", 1)
+	a := New(Options{Tenants: sites{"shop": {Name: "shop"}, "blog": {Name: "blog"}}, Guard: guard, Node: &fakeNode{},
+		Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
 	sent := 0
 	smaller := map[access.Scope]string{access.Read: "metrics", access.Write: "read", access.Admin: "write"}
 	for listener, find := range map[string]finder{"public": a.byHost, "admin": a.byHeader} {
-		for _, table := range []resources{unanswered(a.tenantResources()), unanswered(a.adminResources())} {
+		for _, table := range []resources{stubbed(a.tenantResources()), stubbed(a.adminResources())} {
 			front := a.front(nil, find, table)
 			for pattern, methods := range table {
 				for method, o := range methods {
 					status := func(caller string) int {
-						r := httptest.NewRequestWithContext(t.Context(), method, strings.NewReplacer("{id}", "x", "{name}", "shop").Replace(pattern), nil)
+						r := httptest.NewRequestWithContext(t.Context(), method,
+							strings.NewReplacer("{id}", "x", "{name}", "shop").Replace(pattern), nil)
 						r.Host = "shop.example"
 						sent++
-						r.RemoteAddr = fmt.Sprintf("10.0.%d.%d:1", sent/256, sent%256) // refusals of one address would be delayed
+						// Vary the address, since repeated failures from one are throttled.
+						r.RemoteAddr = fmt.Sprintf("10.0.%d.%d:1", sent/256, sent%256)
 						r.Header.Set("Klatch-Tenant", "shop")
 						r.Header.Set("Authorization", headers[caller])
 						w := httptest.NewRecorder()
@@ -105,15 +110,18 @@ func TestEveryOperationNeedsItsScope(t *testing.T) {
 						forOne = http.StatusForbidden
 					}
 					want := map[string]int{
-						"none": http.StatusUnauthorized, "wrong": http.StatusUnauthorized, "basic": http.StatusUnauthorized,
-						"admin:blog": http.StatusForbidden, "admin:shop": forOne, o.scope.String(): http.StatusTeapot, "admin": http.StatusTeapot,
+						"none": http.StatusUnauthorized, "wrong": http.StatusUnauthorized,
+						"basic":      http.StatusUnauthorized,
+						"admin:blog": http.StatusForbidden, "admin:shop": forOne, o.scope.String(): http.StatusTeapot,
+						"admin": http.StatusTeapot,
 					}
 					if less := smaller[o.scope]; less != "" {
 						want[less] = http.StatusForbidden
 					}
 					for caller, code := range want {
 						if got := status(caller); got != code {
-							t.Errorf("%s: %s %s by %s: status %d, want %d", listener, method, pattern, caller, got, code)
+							t.Errorf("%s: %s %s by %s: status %d, want %d", listener, method, pattern, caller, got,
+								code)
 						}
 					}
 				}
@@ -130,12 +138,14 @@ func TestHealthNeedsNoToken(t *testing.T) {
 	r.expectProblem(http.StatusUnauthorized, "unauthorized", http.MethodGet, "/v1/cluster", "")
 }
 
-// A caller with access to a single tenant must not find out which other tenants exist.
-func TestATenantThatIsNotThereLooksLikeOneOfOthers(t *testing.T) {
+// A single-tenant caller must not be able to enumerate other tenants.
+func TestAuthorizationHidesUnknownTenants(t *testing.T) {
 	guard, headers := callers(t, "read:shop", "read")
-	a := New(Options{Tenants: sites{"blog": {Name: "blog"}}, Guard: guard, Node: &fakeNode{}, Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+	a := New(Options{Tenants: sites{"blog": {Name: "blog"}}, Guard: guard, Node: &fakeNode{},
+		Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
 	for _, name := range []string{"blog", "nothing"} {
-		for caller, want := range map[string]int{"read:shop": http.StatusForbidden, "read": map[string]int{"blog": http.StatusBadRequest, "nothing": http.StatusMisdirectedRequest}[name]} {
+		for caller, want := range map[string]int{"read:shop": http.StatusForbidden,
+			"read": map[string]int{"blog": http.StatusBadRequest, "nothing": http.StatusMisdirectedRequest}[name]} {
 			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/events", nil)
 			r.Header.Set("Klatch-Tenant", name)
 			r.Header.Set("Authorization", headers[caller])
@@ -148,12 +158,13 @@ func TestATenantThatIsNotThereLooksLikeOneOfOthers(t *testing.T) {
 	}
 }
 
-func TestAStreamOfEventsEndsWithItsToken(t *testing.T) {
+func TestEventStreamClosesOnTokenRevocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		guard, headers := callers(t, "read:shop")
 		log := events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now)
 		defer log.Close()
-		a := New(Options{Tenants: sites{"shop": {Name: "shop", Space: "shop"}}, Guard: guard, Events: log, Node: &fakeNode{}, Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+		a := New(Options{Tenants: sites{"shop": {Name: "shop", Space: "shop"}}, Guard: guard, Events: log,
+			Node: &fakeNode{}, Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/events?topic=tenant", nil)
 		r.Header.Set("Klatch-Tenant", "shop")
 		r.Header.Set("Authorization", headers["read:shop"])
@@ -165,7 +176,7 @@ func TestAStreamOfEventsEndsWithItsToken(t *testing.T) {
 		time.Sleep(time.Hour)
 		select {
 		case <-ended:
-			t.Fatal("the stream ended by itself")
+			t.Fatal("stream ended while its token was valid")
 		default:
 		}
 		if err := guard.SetTokens(nil); err != nil {
@@ -176,24 +187,27 @@ func TestAStreamOfEventsEndsWithItsToken(t *testing.T) {
 		select {
 		case <-ended:
 		default:
-			t.Error("the stream continues although its token was deleted")
+			t.Error("stream still open after its token was revoked")
 		}
 	})
 }
 
-func TestTheAdminOfOneTenantChangesWhatConcernsNoOther(t *testing.T) {
+func TestTenantAdminCannotChangeSharedSettings(t *testing.T) {
 	r := newRig(t)
 	guard, headers := callers(t, "admin", "admin:shop")
 	r.api.Guard = guard
 	all, one := "Authorization: "+headers["admin"], "Authorization: "+headers["admin:shop"]
-	r.expect(http.StatusCreated, http.MethodPut, "/v1/tenants/shop", `{"hosts":["shop.example"],"settings":{"limits.rate":5}}`, all)
-	r.expect(http.StatusOK, http.MethodPut, "/v1/tenants/shop", `{"hosts":["shop.example"],"settings":{"limits.rate":5,"session.idle":"1h"}}`, one)
+	r.expect(http.StatusCreated, http.MethodPut, "/v1/tenants/shop",
+		`{"hosts":["shop.example"],"settings":{"limits.rate":5}}`, all)
+	r.expect(http.StatusOK, http.MethodPut, "/v1/tenants/shop",
+		`{"hosts":["shop.example"],"settings":{"limits.rate":5,"session.idle":"1h"}}`, one)
 	for _, body := range []string{
 		`{"hosts":["shop.example","bank.example"],"settings":{"limits.rate":5}}`,
 		`{"hosts":["shop.example"],"settings":{"limits.rate":6}}`,
 		`{"hosts":["shop.example"],"settings":{"limits.rate":5,"origin":"http://10.0.0.1"}}`,
 	} {
 		r.expectProblem(http.StatusForbidden, "forbidden", http.MethodPut, "/v1/tenants/shop", body, one)
-		r.expect(http.StatusOK, http.MethodPut, "/v1/tenants/shop", `{"hosts":["shop.example"],"settings":{"limits.rate":5}}`, all)
+		r.expect(http.StatusOK, http.MethodPut, "/v1/tenants/shop",
+			`{"hosts":["shop.example"],"settings":{"limits.rate":5}}`, all)
 	}
 }

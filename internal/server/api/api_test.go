@@ -89,7 +89,7 @@ type rig struct {
 	api      *API
 	server   *httptest.Server
 
-	announced []string // one string for each call of announce: the URLs and the user
+	announced []string // one entry per announce call: the URLs and the user
 }
 
 func (r *rig) announce(_ string, urls []string, user string) {
@@ -107,10 +107,11 @@ func newRig(t *testing.T) *rig {
 	return newRigOn(t, records, 1)
 }
 
-// newRigOn returns one more node that uses the same store. Each node needs its own writer number.
+// newRigOn returns another node on the given store. Each node needs a distinct writer ID.
 func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	t.Helper()
-	r := &rig{t: t, node: &fakeNode{state: proto.Ready, drained: make(chan bool, 1)}, problems: health.New(zap.NewNop()), store: records}
+	r := &rig{t: t, node: &fakeNode{state: proto.Ready, drained: make(chan bool, 1)},
+		problems: health.New(zap.NewNop()), store: records}
 	var err error
 	engine := record.New(record.Options{Store: r.store, Publisher: fake.Publisher{}, Node: "n1", Writer: writer})
 	r.manager, err = session.New(session.Options{Records: engine, Settings: session.Settings{MaxBytes: 64 << 10}})
@@ -127,21 +128,27 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(documents.Close)
-	served := only{&Tenant{Middleware: session.NewMiddleware(session.MiddlewareOptions{}), Space: proto.DefaultTenant, Sessions: *r.manager, Documents: documents}}
+	served := only{&Tenant{Middleware: session.NewMiddleware(session.MiddlewareOptions{}), Space: proto.DefaultTenant,
+		Sessions: *r.manager, Documents: documents}}
 	registry, err := tenant.New(tenant.Options[string]{
-		Store: r.store, Publisher: fake.Publisher{}, Home: proto.DefaultTenant, Writer: 1, Make: func(*tenant.Site[string]) string { return "" },
+		Store: r.store, Publisher: fake.Publisher{}, Home: proto.DefaultTenant, Writer: 1,
+		Make: func(*tenant.Site[string]) string { return "" },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(registry.Close)
-	r.api = New(Options{Tenants: served, Registry: registry, Events: events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now), Purges: register, Announce: r.announce, Node: r.node, Problems: r.problems, Membership: members{}, Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+	r.api = New(Options{
+		Tenants: served, Registry: registry, Events: events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now),
+		Purges: register, Announce: r.announce, Node: r.node, Problems: r.problems, Membership: members{},
+		Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler(), Logger: zap.NewNop(),
+	})
 	t.Cleanup(func() { r.manager.Close() })
 	r.server = netsim.NewServer(t, r.api.Admin())
 	return r
 }
 
-type answer struct {
+type testResponse struct {
 	status int
 	header http.Header
 	text   string
@@ -149,7 +156,7 @@ type answer struct {
 }
 
 // do sends a request. Each header has the form "Name: value".
-func (r *rig) do(method, path, body string, headers ...string) answer {
+func (r *rig) do(method, path, body string, headers ...string) testResponse {
 	r.t.Helper()
 	request, err := http.NewRequestWithContext(r.t.Context(), method, r.server.URL+path, strings.NewReader(body))
 	if err != nil {
@@ -168,15 +175,15 @@ func (r *rig) do(method, path, body string, headers ...string) answer {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	a := answer{status: response.StatusCode, header: response.Header, text: string(text)}
+	a := testResponse{status: response.StatusCode, header: response.Header, text: string(text)}
 	decoder := json.NewDecoder(strings.NewReader(a.text))
 	decoder.UseNumber()
-	_ = decoder.Decode(&a.body) // if the answer is not JSON, a.body stays empty
+	_ = decoder.Decode(&a.body) // a.body stays empty for a non-JSON response
 	return a
 }
 
-// expect sends a request and checks the status of the answer.
-func (r *rig) expect(status int, method, path, body string, headers ...string) answer {
+// expect sends a request and checks the response status.
+func (r *rig) expect(status int, method, path, body string, headers ...string) testResponse {
 	r.t.Helper()
 	a := r.do(method, path, body, headers...)
 	if a.status != status {
@@ -185,11 +192,11 @@ func (r *rig) expect(status int, method, path, body string, headers ...string) a
 	return a
 }
 
-func (r *rig) expectProblem(status int, name, method, path, body string, headers ...string) answer {
+func (r *rig) expectProblem(status int, name, method, path, body string, headers ...string) testResponse {
 	r.t.Helper()
 	a := r.expect(status, method, path, body, headers...)
 	if a.body["type"] != "urn:klatch:error:"+name || a.header.Get("Content-Type") != "application/problem+json" {
-		r.t.Errorf("%s %s %.80s: %s", method, path, body, a.text)
+		r.t.Errorf("%s %s %.80s = %s, want problem %s", method, path, body, a.text, name)
 	}
 	for _, member := range []string{"title", "status", "detail"} {
 		if a.body[member] == nil || a.body[member] == "" {
@@ -199,20 +206,21 @@ func (r *rig) expectProblem(status int, name, method, path, body string, headers
 	return a
 }
 
-func (r *rig) create(body string) (path string, created answer) {
+func (r *rig) create(body string) (path string, created testResponse) {
 	r.t.Helper()
 	created = r.expect(http.StatusCreated, http.MethodPost, "/v1/sessions", body)
 	return created.header.Get("Location"), created
 }
 
-func TestASessionsLife(t *testing.T) {
+func TestSessionLifecycle(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{"attributes":{"cart":{"items":[1]}},"idle":"10m","absolute":3600,"principal":"ann"}`)
-	if created.header.Get("ETag") != `"`+created.body["version"].(string)+`"` || created.header.Get("Klatch-Node") != "n1" {
-		t.Errorf("headers %v", created.header)
+	if created.header.Get("ETag") != `"`+created.body["version"].(string)+`"` ||
+		created.header.Get("Klatch-Node") != "n1" {
+		t.Errorf("POST headers = %v, want the version as ETag and Klatch-Node n1", created.header)
 	}
 	if path != "/v1/sessions/"+created.body["id"].(string) {
-		t.Errorf("Location %q", path)
+		t.Errorf("Location = %q, want the path of the new session", path)
 	}
 	for member, want := range map[string]string{"idle": "10m", "absolute": "1h", "principal": "ann", "route": "n1"} {
 		if created.body[member] != want {
@@ -221,7 +229,7 @@ func TestASessionsLife(t *testing.T) {
 	}
 	for _, member := range []string{"created", "lastAccess"} {
 		if _, err := time.Parse(time.RFC3339, created.body[member].(string)); err != nil {
-			t.Errorf("%s: %v", member, err)
+			t.Errorf("%s is not an RFC 3339 time: %v", member, err)
 		}
 	}
 	r.expect(http.StatusOK, http.MethodGet, path, "")
@@ -234,18 +242,19 @@ func TestASessionsLife(t *testing.T) {
 	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPatch, path, `{"x":1}`)
 }
 
-func TestDefaultsOfASession(t *testing.T) {
+func TestSessionDefaults(t *testing.T) {
 	r := newRig(t)
 	for _, body := range []string{`{}`, `{"idle":null,"attributes":null}`} {
 		_, created := r.create(body)
 		if created.body["idle"] != "30m" || created.body["absolute"] != "never" {
-			t.Errorf("%s: idle %v, absolute %v", body, created.body["idle"], created.body["absolute"])
+			t.Errorf("%s: idle %v, absolute %v; want 30m, never", body, created.body["idle"], created.body["absolute"])
 		}
 	}
 }
 
 func TestJSONSurvivesUnchanged(t *testing.T) {
-	const attributes = `{"big":1234567890123456789012345678901234567890,"deep":{"a":[[[{"b":null}]]]},"exp":1e400,"float":0.10,` +
+	const attributes = `{"big":1234567890123456789012345678901234567890,"deep":{"a":[[[{"b":null}]]]},` +
+		`"exp":1e400,"float":0.10,` +
 		`"html":"<a href=\"x\">&</a>","minus":-0,"null":null,"text":"\u0000 \ud83d\ude00 ünïcode","":"empty name"}`
 	r := newRig(t)
 	path, _ := r.create(`{"attributes":` + attributes + `}`)
@@ -258,8 +267,9 @@ func TestJSONSurvivesUnchanged(t *testing.T) {
 		if err := json.Unmarshal([]byte(`{"attributes":`+attributes+`}`), &want); err != nil {
 			t.Fatal(err)
 		}
-		if !maps.EqualFunc(got.Attributes, want.Attributes, func(a, b json.RawMessage) bool { return string(a) == string(b) }) {
-			t.Errorf("%s: got %s", step, got.Attributes)
+		if !maps.EqualFunc(got.Attributes, want.Attributes,
+			func(a, b json.RawMessage) bool { return string(a) == string(b) }) {
+			t.Errorf("%s: got %s, want %s", step, got.Attributes, want.Attributes)
 		}
 	}
 	check("POST")
@@ -268,8 +278,8 @@ func TestJSONSurvivesUnchanged(t *testing.T) {
 	check("PUT")
 }
 
-func TestPatchIsAJSONMergePatch(t *testing.T) {
-	// These are the cases of RFC 7396, appendix A. Each one patches the attribute "v".
+func TestPatchImplementsMergePatch(t *testing.T) {
+	// The test cases of RFC 7396, appendix A, each applied to the attribute "v".
 	for _, c := range []struct{ before, patch, after string }{
 		{`{"a":"b"}`, `{"a":"c"}`, `{"a":"c"}`},
 		{`{"a":"b"}`, `{"b":"c"}`, `{"a":"b","b":"c"}`},
@@ -296,19 +306,20 @@ func TestPatchIsAJSONMergePatch(t *testing.T) {
 	}
 }
 
-func TestParallelAddAndAppendAllCount(t *testing.T) {
+func TestAddAndAppendAreAtomic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const callers, requests = 8, 10
 		first := newRig(t)
-		nodes := []*rig{first, newRigOn(t, first.store, 2)} // these nodes get no news from each other
+		nodes := []*rig{first, newRigOn(t, first.store, 2)} // the nodes exchange no invalidations
 		path, _ := first.create(`{"attributes":{"visits":1,"cart":["pen"],"name":"ann"}}`)
 		var all sync.WaitGroup
 		for i := range callers {
 			all.Go(func() {
 				for range requests {
-					for operation, body := range map[string]string{"add": `{"visits":1,"new":-1}`, "append": `{"cart":{"book":1}}`} {
+					for operation, body := range map[string]string{"add": `{"visits":1,"new":-1}`,
+						"append": `{"cart":{"book":1}}`} {
 						if a := nodes[i%2].do(http.MethodPost, path+"/"+operation, body); a.status != http.StatusOK {
-							t.Errorf("%s: %s", operation, a.text)
+							t.Errorf("POST %s = %s, want status 200", operation, a.text)
 						}
 					}
 				}
@@ -317,13 +328,14 @@ func TestParallelAddAndAppendAllCount(t *testing.T) {
 		all.Wait()
 		got := first.expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", "").text
 		cart := `["pen"` + strings.Repeat(`,{"book":1}`, callers*requests) + "]"
-		if want := `"attributes":{"cart":` + cart + `,"name":"ann","new":-80,"visits":81}`; !strings.Contains(got, want) {
+		want := `"attributes":{"cart":` + cart + `,"name":"ann","new":-80,"visits":81}`
+		if !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	})
 }
 
-func TestAddAndAppendRefuse(t *testing.T) {
+func TestAddAndAppendRejectInvalidInput(t *testing.T) {
 	r := newRig(t)
 	path, _ := r.create(`{"attributes":{"n":1}}`)
 	for _, body := range []string{`{"n":1.5}`, `{"n":"1"}`, `{"n":null}`, `{"n":9223372036854775808}`, `[1]`, ``} {
@@ -332,7 +344,8 @@ func TestAddAndAppendRefuse(t *testing.T) {
 	large := `{"cart":"` + strings.Repeat("x", 40<<10) + `"}`
 	r.expect(http.StatusOK, http.MethodPost, path+"/append", large)
 	r.expectProblem(http.StatusRequestEntityTooLarge, "too-large", http.MethodPost, path+"/append", large)
-	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPost, "/v1/sessions/"+strings.Repeat("x", 27)+"/add", `{"n":1}`)
+	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPost,
+		"/v1/sessions/"+strings.Repeat("x", 27)+"/add", `{"n":1}`)
 }
 
 func TestIfMatch(t *testing.T) {
@@ -340,9 +353,11 @@ func TestIfMatch(t *testing.T) {
 	path, created := r.create(`{"attributes":{"x":0}}`)
 	first := created.header.Get("ETag")
 	second := r.expect(http.StatusOK, http.MethodPatch, path, `{"x":1}`, "If-Match: "+first).header.Get("ETag")
-	for _, condition := range []string{first, `"1"`, `"9223372036854775807"`, `"abc"`, `W/` + second, `"0` + second[1:]} {
+	for _, condition := range []string{first, `"1"`, `"9223372036854775807"`, `"abc"`, `W/` + second,
+		`"0` + second[1:]} {
 		for _, method := range []string{http.MethodPatch, http.MethodPut} {
-			a := r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", method, path, `{"x":2}`, "If-Match: "+condition)
+			a := r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", method, path, `{"x":2}`,
+				"If-Match: "+condition)
 			if `"`+fmt.Sprint(a.body["currentVersion"])+`"` != second {
 				t.Errorf("currentVersion %v, want %s", a.body["currentVersion"], second)
 			}
@@ -354,13 +369,14 @@ func TestIfMatch(t *testing.T) {
 			r.expectProblem(http.StatusBadRequest, "bad-request", method, path, `{"x":2}`, "If-Match: "+malformed)
 		}
 	}
-	r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", http.MethodDelete, path, "", "If-Match: "+second)
+	r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", http.MethodDelete, path, "",
+		"If-Match: "+second)
 	current := r.expect(http.StatusOK, http.MethodGet, path, "").header.Get("ETag")
 	r.expect(http.StatusNoContent, http.MethodDelete, path, "", "If-Match: "+current)
 	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodDelete, path, "", "If-Match: "+current)
 }
 
-func TestBadRequestsAreRefusedAndChangeNothing(t *testing.T) {
+func TestBadRequestsHaveNoEffect(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{"attributes":{"x":0}}`)
 	big := strings.Repeat("b", 70<<10)
@@ -380,7 +396,8 @@ func TestBadRequestsAreRefusedAndChangeNothing(t *testing.T) {
 		{400, "bad-request", "POST", "/v1/sessions", `{"absolute":"2562047h"}`, ""},
 		{400, "bad-request", "POST", "/v1/sessions", `{"attributes":{"\ud800":1,"\ud801":2}}`, ""},
 		{400, "bad-request", "POST", "/v1/sessions?idle=5m", `{}`, ""},
-		{400, "bad-request", "PATCH", path, `{"v":` + strings.Repeat(`{"a":`, 70) + `1` + strings.Repeat(`}`, 70) + `}`, ""},
+		{400, "bad-request", "PATCH", path, `{"v":` + strings.Repeat(`{"a":`, 70) + `1` + strings.Repeat(`}`, 70) + `}`,
+			""},
 		{400, "bad-request", "POST", "/v1/sessions", `{"attributes":[1]}`, ""},
 		{400, "bad-request", "POST", "/v1/sessions", `{"idel":"5m"}`, ""},
 		{400, "bad-request", "POST", "/v1/sessions", `{"idle":"soon"}`, ""},
@@ -441,7 +458,7 @@ func TestBadRequestsAreRefusedAndChangeNothing(t *testing.T) {
 	}
 }
 
-func TestKlatchAfterBelowTheTruthIsHarmless(t *testing.T) {
+func TestKlatchAfterAcceptsAnyVersion(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{}`)
 	for _, after := range []string{"0", "1", created.body["version"].(string), "9223372036854775807"} {
@@ -449,10 +466,11 @@ func TestKlatchAfterBelowTheTruthIsHarmless(t *testing.T) {
 	}
 }
 
-func TestAPassiveChangeDoesNotExtendTheSession(t *testing.T) {
+func TestPassiveWriteKeepsLastAccess(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{}`)
-	for _, c := range []struct{ method, query string }{{http.MethodPatch, "?passive"}, {http.MethodPut, "?passive=true"}} {
+	for _, c := range []struct{ method, query string }{{http.MethodPatch, "?passive"},
+		{http.MethodPut, "?passive=true"}} {
 		got := r.expect(http.StatusOK, c.method, path+c.query, `{"x":"`+c.method+`"}`)
 		if got.body["lastAccess"] != created.body["lastAccess"] {
 			t.Errorf("%s moved lastAccess from %v to %v", c.method, created.body["lastAccess"], got.body["lastAccess"])
@@ -460,7 +478,7 @@ func TestAPassiveChangeDoesNotExtendTheSession(t *testing.T) {
 	}
 }
 
-func TestADamagedSessionIsAClearError(t *testing.T) {
+func TestGetSessionReportsCorruption(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{}`)
 	key := proto.NewKey(proto.DefaultTenant, proto.KindSession, created.body["id"].(string))
@@ -470,20 +488,21 @@ func TestADamagedSessionIsAClearError(t *testing.T) {
 	r.expectProblem(http.StatusInternalServerError, "session-corrupt", http.MethodGet, path+"?consistency=latest", "")
 }
 
-func TestAStoreThatFailsIsA503ThatSaysWhenToTryAgain(t *testing.T) {
+func TestStoreFailureReturns503WithRetryAfter(t *testing.T) {
 	r := newRig(t)
 	if err := r.store.(*memory.Store).Close(); err != nil {
 		t.Fatal(err)
 	}
 	unknown := "/v1/sessions/" + strings.Repeat("a", 27)
-	for _, a := range []answer{
-		r.expectProblem(http.StatusServiceUnavailable, "store-unavailable", http.MethodPost, "/v1/stamps", `{"all":true}`),
+	for _, a := range []testResponse{
+		r.expectProblem(http.StatusServiceUnavailable, "store-unavailable", http.MethodPost, "/v1/stamps",
+			`{"all":true}`),
 		r.expectProblem(http.StatusServiceUnavailable, "store-unavailable", http.MethodGet, "/v1/stamps", ""),
 		r.expectProblem(http.StatusServiceUnavailable, "store-unavailable", http.MethodPost, "/v1/sessions", `{}`),
 		r.expectProblem(http.StatusServiceUnavailable, "store-unavailable", http.MethodGet, unknown, ""),
 	} {
 		if a.header.Get("Retry-After") == "" {
-			t.Errorf("no Retry-After: %v", a.header)
+			t.Errorf("headers = %v, want Retry-After", a.header)
 		}
 	}
 }
@@ -493,15 +512,17 @@ func TestReadiness(t *testing.T) {
 	r.expect(http.StatusOK, http.MethodGet, "/readyz", "")
 	r.node.state = proto.Draining
 	if a := r.expect(http.StatusServiceUnavailable, http.MethodGet, "/readyz", ""); a.body["state"] != "draining" {
-		t.Errorf("answer %s", a.text)
+		t.Errorf("GET /readyz = %s, want state draining", a.text)
 	}
 	r.expect(http.StatusOK, http.MethodGet, "/healthz", "")
 }
 
-// HAProxy checks servers by OPTIONS / without a host if its configuration has a bare "option httpchk".
-func TestTheDefaultCheckOfHAProxyIsAnswered(t *testing.T) {
+// With a bare "option httpchk", HAProxy's health check is OPTIONS / without a Host header.
+func TestReadinessServesHAProxyDefaultCheck(t *testing.T) {
 	r := newRig(t)
-	own := New(Options{Node: r.node}).WithProbes(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) }))
+	own := New(Options{Node: r.node}).WithProbes(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusTeapot)
+	}))
 	for _, c := range []struct {
 		state      proto.NodeState
 		host       string
@@ -509,32 +530,33 @@ func TestTheDefaultCheckOfHAProxyIsAnswered(t *testing.T) {
 	}{
 		{proto.Ready, "", http.StatusOK, http.StatusOK},
 		{proto.Draining, "", http.StatusServiceUnavailable, http.StatusServiceUnavailable},
-		{proto.Draining, "shop.example", http.StatusServiceUnavailable, http.StatusTeapot}, // the application's request
+		{proto.Draining, "shop.example", http.StatusServiceUnavailable, http.StatusTeapot}, // passed to the application
 	} {
 		r.node.state = c.state
 		r.expect(c.api, http.MethodOptions, "/", "")
-		request, answer := httptest.NewRequest(http.MethodOptions, "/", nil), httptest.NewRecorder()
+		request, resp := httptest.NewRequest(http.MethodOptions, "/", nil), httptest.NewRecorder()
 		request.Host = c.host
-		own.ServeHTTP(answer, request)
-		if answer.Code != c.other {
-			t.Errorf("%s, host %q: status %d, want %d", c.state, c.host, answer.Code, c.other)
+		own.ServeHTTP(resp, request)
+		if resp.Code != c.other {
+			t.Errorf("%s, host %q: status %d, want %d", c.state, c.host, resp.Code, c.other)
 		}
 	}
 }
 
-func TestANodeWithoutItsStoreIsReadyAndSaysSo(t *testing.T) {
+func TestReadinessReportsDegradedStore(t *testing.T) {
 	r := newRig(t)
 	path, _ := r.create(`{}`)
 	r.problems.Set(health.StoreDown, "it is off")
-	if a := r.expect(http.StatusOK, http.MethodGet, "/readyz", ""); !strings.Contains(a.text, `"name":"store-down","text":"it is off"`) {
-		t.Errorf("answer %s", a.text)
+	a := r.expect(http.StatusOK, http.MethodGet, "/readyz", "")
+	if !strings.Contains(a.text, `"name":"store-down","text":"it is off"`) {
+		t.Errorf("GET /readyz = %s, want problem store-down", a.text)
 	}
 	if a := r.expect(http.StatusOK, http.MethodGet, path, ""); a.header.Get("Klatch-Degraded") != "store" {
-		t.Errorf("headers %v", a.header)
+		t.Errorf("headers = %v, want Klatch-Degraded: store", a.header)
 	}
 }
 
-func TestTheOpenAPIFileListsWhatIsServed(t *testing.T) {
+func TestOpenAPIMatchesRoutes(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/openapi.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -584,7 +606,7 @@ func TestTheOpenAPIFileListsWhatIsServed(t *testing.T) {
 	}
 }
 
-// only returns the same tenant for all requests.
+// only resolves every request to the same tenant.
 type only struct{ *Tenant }
 
 func (o only) ByHost(string) (*Tenant, error) { return o.Tenant, nil }

@@ -12,7 +12,7 @@ import (
 	"klatch/store"
 )
 
-// The tests of this file spell out the numbers of docs/reference/guarantees.md, so that a changed constant fails them.
+// These tests hard-code the limits in docs/reference/guarantees.md, so that changing a constant fails them.
 
 func TestSessionBoundsAreExact(t *testing.T) {
 	nested := func(depth int) string {
@@ -67,7 +67,8 @@ func TestRequestsEndInTimeWhenTheStoreHangs(t *testing.T) {
 			status, text := send(t, client, c.method, path, c.body)
 			took := time.Since(began)
 			if status != http.StatusServiceUnavailable || !strings.Contains(text, c.problem) || took > c.bound {
-				t.Errorf("%s = %d after %s, want 503 %s within %s: %s", c.method, status, took, c.problem, c.bound, text)
+				t.Errorf("%s = %d after %s, want 503 %s within %s: %s", c.method, status, took, c.problem, c.bound,
+					text)
 			}
 		}
 	})

@@ -8,12 +8,12 @@ import (
 	"testing"
 )
 
-func TestTheCluster(t *testing.T) {
+func TestClusterEndpoints(t *testing.T) {
 	r := newRig(t)
 	a := r.expect(http.StatusOK, http.MethodGet, "/v1/cluster", "")
 	for _, want := range []string{`"name":"n1"`, `"state":"ready"`, `"state":"vanished"`} {
 		if !strings.Contains(a.text, want) {
-			t.Errorf("%s lacks %s", a.text, want)
+			t.Errorf("GET /v1/cluster = %s, want it to contain %s", a.text, want)
 		}
 	}
 	r.expect(http.StatusOK, http.MethodPost, "/v1/cluster/join", `{"addresses":["127.0.0.1:1"]}`)
@@ -27,7 +27,7 @@ func TestTheCluster(t *testing.T) {
 	}
 }
 
-func TestStampsKillWhatWasFetchedBefore(t *testing.T) {
+func TestStampsInvalidateEarlierFetches(t *testing.T) {
 	r := newRig(t)
 	before := r.expect(http.StatusOK, http.MethodGet, "/v1/stamps", "").body["epoch"]
 	object := fmt.Sprintf("/v1/stamps?fetched=%v&scope=url:/a&scope=tag:red", before)
@@ -36,19 +36,21 @@ func TestStampsKillWhatWasFetchedBefore(t *testing.T) {
 		t.Error("the object is invalid before the purge")
 	}
 	receipt := r.expect(http.StatusOK, http.MethodPost, "/v1/stamps", `{"scopes":["tag:red"]}`)
-	if want := `{"epoch":"1","acknowledged":["n1"],"unconfirmed":[],"bound":"3s"}`; strings.TrimSpace(receipt.text) != want {
+	want := `{"epoch":"1","acknowledged":["n1"],"unconfirmed":[],"bound":"3s"}`
+	if strings.TrimSpace(receipt.text) != want {
 		t.Errorf("receipt %s, want %s", receipt.text, want)
 	}
-	if alive(object) != false || alive("/v1/stamps?fetched=1&scope=tag:red") != true || alive("/v1/stamps?fetched=0&scope=tag:blue") != true {
-		t.Error("the purge has invalidated the wrong objects")
+	if alive(object) != false || alive("/v1/stamps?fetched=1&scope=tag:red") != true ||
+		alive("/v1/stamps?fetched=0&scope=tag:blue") != true {
+		t.Error("the purge invalidated the wrong objects")
 	}
 	r.expect(http.StatusOK, http.MethodPost, "/v1/stamps", `{"all":true}`)
 	if alive("/v1/stamps?fetched=1&scope=tag:blue") != false {
-		t.Error("the purge of everything has not invalidated the object")
+		t.Error("purging everything did not invalidate the object")
 	}
 }
 
-func TestThePublicListenerHasNoClusterResources(t *testing.T) {
+func TestPublicListenerOmitsAdminEndpoints(t *testing.T) {
 	r := newRig(t)
 	public := httptest.NewServer(r.api.Public())
 	defer public.Close()

@@ -56,7 +56,7 @@ func (a tenantAPI) rotateSession(w http.ResponseWriter, r *http.Request) {
 		problem.Of(err).Write(w)
 		return
 	}
-	nameUnconfirmed(w, unconfirmed)
+	setUnconfirmed(w, unconfirmed)
 	w.Header().Set("Location", "/v1/sessions/"+s.ID())
 	a.setCookie(w, r, s)
 	writeSession(w, s)

@@ -9,20 +9,19 @@ import (
 	"klatch/internal/session"
 )
 
-// browser simulates a browser and the web application that it uses. The application sends the cookie of the browser to the API,
-// and sends new cookies back to the browser.
+// browser simulates a browser and its web application, which relays cookies between the browser and the API.
 type browser struct {
 	*rig
 	cookie *http.Cookie
 }
 
-func newBrowser(r *rig, created answer) *browser {
+func newBrowser(r *rig, created testResponse) *browser {
 	b := &browser{rig: r}
 	b.receive(created)
 	return b
 }
 
-func (b *browser) receive(a answer) {
+func (b *browser) receive(a testResponse) {
 	if line := a.header.Get("Klatch-Set-Cookie"); line != "" {
 		cookie, err := http.ParseSetCookie(line)
 		if err != nil {
@@ -32,19 +31,20 @@ func (b *browser) receive(a answer) {
 	}
 }
 
-func (b *browser) do(status int, method, path, body string, headers ...string) (a answer, setCookie bool) {
+func (b *browser) do(status int, method, path, body string, headers ...string) (a testResponse, setCookie bool) {
 	b.t.Helper()
 	a = b.expect(status, method, path, body, append(headers, "Klatch-Session: "+b.cookie.Value)...)
 	b.receive(a)
 	return a, a.header.Get("Klatch-Set-Cookie") != ""
 }
 
-func TestAClientInAnotherLanguageKeepsTheSessionOfABrowser(t *testing.T) {
+func TestCookieSessionLifecycle(t *testing.T) {
 	r := newRig(t)
 	_, created := r.create(`{"attributes":{"n":1}}`)
 	b, location := newBrowser(r, created), ""
-	if token, ok := session.ParseToken(b.cookie.Value); !ok || string(token.Secret) != created.body["secret"] || !b.cookie.HttpOnly || b.cookie.Secure {
-		t.Fatalf("cookie %v, answer %s", b.cookie, created.text)
+	token, ok := session.ParseToken(b.cookie.Value)
+	if !ok || string(token.Secret) != created.body["secret"] || !b.cookie.HttpOnly || b.cookie.Secure {
+		t.Fatalf("cookie = %v, want HttpOnly, not Secure, with the secret in %s", b.cookie, created.text)
 	}
 	for _, step := range []struct {
 		method, path, body string
@@ -69,12 +69,13 @@ func TestAClientInAnotherLanguageKeepsTheSessionOfABrowser(t *testing.T) {
 		}
 		old, _ := session.ParseToken(before)
 		now, _ := session.ParseToken(b.cookie.Value)
-		if rotated := now.Secret != old.Secret; rotated != (strings.HasSuffix(step.path, "rotate") || step.method == http.MethodDelete) {
-			t.Errorf("%s %s: another secret %t", step.method, step.path, rotated)
+		rotated := now.Secret != old.Secret
+		if rotated != (strings.HasSuffix(step.path, "rotate") || step.method == http.MethodDelete) {
+			t.Errorf("%s %s: secret changed = %t, want %t", step.method, step.path, rotated, !rotated)
 		}
 		for _, secret := range []session.Secret{old.Secret, now.Secret} {
 			if secret != "" && strings.Contains(got.text, string(secret)) {
-				t.Errorf("%s %s shows the secret: %s", step.method, step.path, got.text)
+				t.Errorf("%s %s leaks the secret: %s", step.method, step.path, got.text)
 			}
 		}
 	}
@@ -84,11 +85,12 @@ func TestAClientInAnotherLanguageKeepsTheSessionOfABrowser(t *testing.T) {
 	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodGet, location, "")
 }
 
-func TestARememberedSessionKeepsItsCookieAfterTheBrowserIsClosed(t *testing.T) {
+func TestRememberSetsPersistentCookie(t *testing.T) {
 	r := newRig(t)
 	_, created := r.create(`{"remember":true,"absolute":"720h"}`)
 	b := newBrowser(r, created)
-	for _, step := range [][2]string{{"", ""}, {http.MethodPatch, `{"n":2}`}, {http.MethodPost, `{"principal":"ann"}`}} {
+	for _, step := range [][2]string{{"", ""}, {http.MethodPatch, `{"n":2}`},
+		{http.MethodPost, `{"principal":"ann"}`}} {
 		switch step[0] {
 		case http.MethodPatch:
 			b.do(http.StatusOK, step[0], "/v1/session", step[1])
@@ -101,34 +103,38 @@ func TestARememberedSessionKeepsItsCookieAfterTheBrowserIsClosed(t *testing.T) {
 	}
 	_, created = r.create(`{}`)
 	if b = newBrowser(r, created); b.cookie.MaxAge != 0 {
-		t.Errorf("by default: Max-Age %d", b.cookie.MaxAge)
+		t.Errorf("default Max-Age = %d, want 0", b.cookie.MaxAge)
 	}
-	if b.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", `{"principal":"ann","remember":true}`); b.cookie.MaxAge == 0 {
-		t.Error("the login does not remember the user")
+	b.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", `{"principal":"ann","remember":true}`)
+	if b.cookie.MaxAge == 0 {
+		t.Error("Max-Age = 0 after a login with remember, want a persistent cookie")
 	}
 }
 
-// A browser may already have a new cookie when the API answers a request with the old cookie. This answer must not replace the
-// new cookie.
-func TestAChangeByTheOldSecretSetsNoCookie(t *testing.T) {
+// A response to a request with the old cookie may arrive after the browser has received the new one, and must not
+// overwrite it.
+func TestWriteWithOldSecretSetsNoCookie(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{}`)
 	leased := r.expect(http.StatusOK, http.MethodPost, path+"/lease", `{}`)
 	old, login := newBrowser(r, created), newBrowser(r, created)
 	login.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", "")
-	if got, set := old.do(http.StatusOK, http.MethodPatch, "/v1/session", `{"x":1}`, "Klatch-Lease: "+leased.body["token"].(string)); set {
-		t.Errorf("the browser gets the old secret again: %v", got.header)
+	got, set := old.do(http.StatusOK, http.MethodPatch, "/v1/session", `{"x":1}`,
+		"Klatch-Lease: "+leased.body["token"].(string))
+	if set {
+		t.Errorf("PATCH with the old secret set a cookie: %v", got.header)
 	}
 	if _, set := old.do(http.StatusConflict, http.MethodPost, "/v1/session/rotate", ""); set {
-		t.Error("the old secret gets the new one")
+		t.Error("rotate with the old secret set a cookie")
 	}
-	// After 404 the web server would create a session, whose cookie would replace the cookie of the login.
+	// A 404 would make the web server create a session, whose cookie would overwrite the login's.
 	for _, method := range []string{http.MethodPatch, http.MethodPut} {
-		r.expectProblem(http.StatusConflict, "session-replaced", method, "/v1/session", `{"x":2}`, "Klatch-Session: "+old.cookie.Value)
+		r.expectProblem(http.StatusConflict, "session-replaced", method, "/v1/session", `{"x":2}`,
+			"Klatch-Session: "+old.cookie.Value)
 	}
 }
 
-func TestWithoutACookieThereIsNoCurrentSession(t *testing.T) {
+func TestCookieSessionRequiresValidCookie(t *testing.T) {
 	r := newRig(t)
 	_, created := r.create(`{}`)
 	id := created.body["id"].(string)

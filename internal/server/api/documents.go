@@ -23,7 +23,7 @@ func (a tenantAPI) getDocument(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		var absent *document.AbsentError
 		if errors.As(err, &absent) {
-			nameEnd(w, absent.Since)
+			setDeletionVersion(w, absent.Since)
 		}
 		problem.OfDocument(err).Write(w)
 		return
@@ -75,10 +75,10 @@ func (a tenantAPI) putDocument(w http.ResponseWriter, r *http.Request) {
 		problem.OfDocument(err).Write(w)
 		return
 	}
-	answerPut(w, written.Version, created)
+	writePutResult(w, written.Version, created)
 }
 
-func answerPut(w http.ResponseWriter, version proto.Version, created bool) {
+func writePutResult(w http.ResponseWriter, version proto.Version, created bool) {
 	w.Header().Set("ETag", etag(version))
 	if created {
 		w.WriteHeader(http.StatusCreated)
@@ -99,18 +99,18 @@ func (a tenantAPI) deleteDocument(w http.ResponseWriter, r *http.Request) {
 		problem.OfDocument(err).Write(w)
 		return
 	}
-	nameUnconfirmed(w, unconfirmed)
-	answerDelete(w, end)
+	setUnconfirmed(w, unconfirmed)
+	writeDeleteResult(w, end)
 }
 
-func answerDelete(w http.ResponseWriter, end proto.Version) {
-	nameEnd(w, end)
+func writeDeleteResult(w http.ResponseWriter, end proto.Version) {
+	setDeletionVersion(w, end)
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// nameEnd sets the Klatch-After header to the version of the deletion. A client that echoes the header on later reads
+// setDeletionVersion sets the Klatch-After header to the version of the deletion. A client that echoes the header on later reads
 // is never served the deleted document from a stale cache.
-func nameEnd(w http.ResponseWriter, end proto.Version) {
+func setDeletionVersion(w http.ResponseWriter, end proto.Version) {
 	if end != 0 {
 		w.Header().Set("Klatch-After", end.String())
 	}

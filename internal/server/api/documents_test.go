@@ -11,7 +11,7 @@ import (
 	"klatch/store"
 )
 
-func TestADocumentComesBackAsItWasStored(t *testing.T) {
+func TestDocumentRoundTrip(t *testing.T) {
 	r := newRig(t)
 	const body = "\x00\xff{not json"
 	for _, c := range []struct{ id, sent, stored string }{
@@ -23,27 +23,31 @@ func TestADocumentComesBackAsItWasStored(t *testing.T) {
 		r.expectProblem(http.StatusNotFound, "document-gone", http.MethodGet, path, "")
 		created := r.expect(http.StatusCreated, http.MethodPut, path, body, "Content-Type: "+c.sent)
 		got := r.expect(http.StatusOK, http.MethodGet, path, "")
-		if got.text != body || got.header.Get("Content-Type") != c.stored || got.header.Get("ETag") != created.header.Get("ETag") {
-			t.Errorf("%.20s: %q, %v", c.id, got.text, got.header)
+		if got.text != body || got.header.Get("Content-Type") != c.stored ||
+			got.header.Get("ETag") != created.header.Get("ETag") {
+			t.Errorf("GET %.20s = %q, %v; want the stored document", c.id, got.text, got.header)
 		}
 		head := r.expect(http.StatusOK, http.MethodHead, path, "")
-		if head.text != "" || head.header.Get("Content-Length") != "11" || head.header.Get("ETag") != created.header.Get("ETag") {
-			t.Errorf("%.20s: HEAD %q, %v", c.id, head.text, head.header)
+		if head.text != "" || head.header.Get("Content-Length") != "11" ||
+			head.header.Get("ETag") != created.header.Get("ETag") {
+			t.Errorf("HEAD %.20s = %q, %v; want the headers of GET and no body", c.id, head.text, head.header)
 		}
 		r.expect(http.StatusNotModified, http.MethodGet, path, "", "If-None-Match: "+got.header.Get("ETag"))
 		changed := r.expect(http.StatusOK, http.MethodPut, path, "")
-		if got := r.expect(http.StatusOK, http.MethodGet, path, "", "If-None-Match: "+got.header.Get("ETag")); got.text != "" || got.header.Get("ETag") != changed.header.Get("ETag") {
-			t.Errorf("%.20s: changed to %q, %v", c.id, got.text, got.header)
+		got = r.expect(http.StatusOK, http.MethodGet, path, "", "If-None-Match: "+got.header.Get("ETag"))
+		if got.text != "" || got.header.Get("ETag") != changed.header.Get("ETag") {
+			t.Errorf("GET %.20s after PUT = %q, %v; want an empty body and the new ETag", c.id, got.text, got.header)
 		}
 	}
 }
 
-func TestConditionsOfDocuments(t *testing.T) {
+func TestDocumentPreconditions(t *testing.T) {
 	r := newRig(t)
 	const path = "/v1/documents/a"
-	refused := func(method string, headers ...string) answer {
+	refused := func(method string, headers ...string) testResponse {
 		t.Helper()
-		return r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", method, path, "refused", headers...)
+		return r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", method, path, "refused",
+			headers...)
 	}
 	refused(http.MethodPut, "If-Match: *")
 	refused(http.MethodPut, `If-Match: "7"`)
@@ -60,9 +64,10 @@ func TestConditionsOfDocuments(t *testing.T) {
 		t.Errorf("a refused request changed the document to %q", got.text)
 	}
 	end := r.expect(http.StatusNoContent, http.MethodDelete, path, "", "If-Match: "+second).header.Get("Klatch-After")
-	for _, a := range []answer{
+	for _, a := range []testResponse{
 		r.expect(http.StatusNoContent, http.MethodDelete, path, ""),
-		r.expectProblem(http.StatusNotFound, "document-gone", http.MethodGet, path+"?consistency=latest", "", "Klatch-After: "+end),
+		r.expectProblem(http.StatusNotFound, "document-gone", http.MethodGet, path+"?consistency=latest", "",
+			"Klatch-After: "+end),
 	} {
 		if end == "" || a.header.Get("Klatch-After") != end {
 			t.Errorf("Klatch-After %q, want %q", a.header.Get("Klatch-After"), end)
@@ -71,7 +76,7 @@ func TestConditionsOfDocuments(t *testing.T) {
 	r.expect(http.StatusCreated, http.MethodPut, path, "3", "If-None-Match: *")
 }
 
-func TestTheTimeToLiveOfADocument(t *testing.T) {
+func TestDocumentTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		const path = "/v1/documents/a"
@@ -87,7 +92,7 @@ func TestTheTimeToLiveOfADocument(t *testing.T) {
 	})
 }
 
-func TestBadRequestsForDocumentsAreRefusedAndChangeNothing(t *testing.T) {
+func TestBadDocumentRequestsHaveNoEffect(t *testing.T) {
 	r := newRig(t)
 	const path = "/v1/documents/a"
 	etag := r.expect(http.StatusCreated, http.MethodPut, path, "x").header.Get("ETag")
@@ -121,7 +126,7 @@ func TestBadRequestsForDocumentsAreRefusedAndChangeNothing(t *testing.T) {
 	}
 }
 
-func TestADamagedDocumentIsAClearError(t *testing.T) {
+func TestGetDocumentReportsCorruption(t *testing.T) {
 	r := newRig(t)
 	key := proto.NewKey(proto.DefaultTenant, proto.KindDocument, "a")
 	if _, err := r.store.Put(t.Context(), key, []byte{1}, store.PutOptions{TTL: time.Hour}); err != nil {

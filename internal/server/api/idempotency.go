@@ -56,9 +56,9 @@ func (a tenantAPI) applyOnce(w http.ResponseWriter, r *http.Request, handle ofTe
 	content := hash[:]
 
 	a.operation = a.Documents.Operation(func(result any) *proto.Operation {
-		answer := &heldAnswer{header: http.Header{}}
-		a.answer(answer, r, result)
-		return answer.memory(content)
+		resp := &bufferedResponse{header: http.Header{}}
+		a.writeResult(resp, r, result)
+		return resp.toRecord(content)
 	}, a.caller, r.Method, r.URL.EscapedPath(), r.PathValue("id"), key)
 	if _, running := a.running.LoadOrStore(a.operation.Key(), nil); running {
 		problem.StillRunning().Write(w)
@@ -71,24 +71,24 @@ func (a tenantAPI) applyOnce(w http.ResponseWriter, r *http.Request, handle ofTe
 		problem.Of(err).Write(w)
 		return
 	case done != nil:
-		a.answerAgain(w, r, done, content, handle)
+		a.replay(w, r, done, content, handle)
 		return
 	}
-	answer := &heldAnswer{to: w, header: http.Header{}}
-	handle(a, answer, r)
-	if answer.status >= http.StatusBadRequest ||
-		errors.Is(a.operation.Keep(r.Context(), answer.memory(content)), record.ErrApplied) {
+	resp := &bufferedResponse{to: w, header: http.Header{}}
+	handle(a, resp, r)
+	if resp.status >= http.StatusBadRequest ||
+		errors.Is(a.operation.Keep(r.Context(), resp.toRecord(content)), record.ErrApplied) {
 		// Another node may have applied the request concurrently, or the store's response may have been lost.
 		switch done, err := a.operation.Find(r.Context()); {
 		case errors.Is(err, store.ErrAmbiguous):
 			problem.Of(err).Write(w)
 			return
 		case err == nil && done != nil:
-			a.answerAgain(w, r, done, content, handle)
+			a.replay(w, r, done, content, handle)
 			return
 		}
 	}
-	answer.send()
+	resp.send()
 }
 
 // idempotencyKey parses the header, which must be a single quoted string.
@@ -101,27 +101,27 @@ func idempotencyKey(fields []string) (string, error) {
 	return key, record.CheckOperationKey(key)
 }
 
-// answer writes the response for the result of an idempotent write.
-func (a tenantAPI) answer(w http.ResponseWriter, r *http.Request, result any) {
+// writeResult writes the response for the result of an idempotent write.
+func (a tenantAPI) writeResult(w http.ResponseWriter, r *http.Request, result any) {
 	switch done := result.(type) {
 	case *session.Session:
 		writeSession(w, done)
 	case []document.Written:
 		switch r.Method {
 		case http.MethodPut:
-			answerPut(w, done[0].Version, done[0].Created)
+			writePutResult(w, done[0].Version, done[0].Created)
 		case http.MethodDelete:
-			answerDelete(w, done[0].Version)
+			writeDeleteResult(w, done[0].Version)
 		default:
-			a.answerTransaction(w, done)
+			a.writeTransactionResult(w, done)
 		}
 	default: // session deletion
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
 
-// answerAgain replays the response to a request that has already been applied.
-func (a tenantAPI) answerAgain(
+// replay replays the response to a request that has already been applied.
+func (a tenantAPI) replay(
 	w http.ResponseWriter, r *http.Request, done *proto.Operation, content []byte, handle ofTenant,
 ) {
 	if !bytes.Equal(done.Content, content) {
@@ -150,24 +150,24 @@ func (a tenantAPI) answerAgain(
 	_, _ = w.Write(done.Body) // fails only if the client is gone
 }
 
-// heldAnswer is an http.ResponseWriter that buffers the response.
-type heldAnswer struct {
+// bufferedResponse is an http.ResponseWriter that buffers the response.
+type bufferedResponse struct {
 	to     http.ResponseWriter // nil if the response is only recorded
 	header http.Header
 	status int
 	body   bytes.Buffer
 }
 
-func (a *heldAnswer) Header() http.Header { return a.header }
+func (a *bufferedResponse) Header() http.Header { return a.header }
 
-func (a *heldAnswer) WriteHeader(status int) { a.status = status }
+func (a *bufferedResponse) WriteHeader(status int) { a.status = status }
 
-func (a *heldAnswer) Write(p []byte) (int, error) { return a.body.Write(p) }
+func (a *bufferedResponse) Write(p []byte) (int, error) { return a.body.Write(p) }
 
 // Unwrap lets within reach the connection to change its deadline.
-func (a *heldAnswer) Unwrap() http.ResponseWriter { return a.to }
+func (a *bufferedResponse) Unwrap() http.ResponseWriter { return a.to }
 
-func (a *heldAnswer) send() {
+func (a *bufferedResponse) send() {
 	maps.Copy(a.to.Header(), a.header)
 	if a.status != 0 {
 		a.to.WriteHeader(a.status)
@@ -179,13 +179,13 @@ func (a *heldAnswer) send() {
 // secret.
 var keptHeaders = []string{"ETag", "Content-Type", "Cache-Control", "Klatch-After"}
 
-// memory returns the idempotency record for the response.
-func (a *heldAnswer) memory(content []byte) *proto.Operation {
-	memory := &proto.Operation{Content: content, Status: max(a.status, http.StatusOK), Body: a.body.Bytes()}
+// toRecord returns the idempotency record for the response.
+func (a *bufferedResponse) toRecord(content []byte) *proto.Operation {
+	op := &proto.Operation{Content: content, Status: max(a.status, http.StatusOK), Body: a.body.Bytes()}
 	for _, name := range keptHeaders {
 		if value := a.header.Get(name); value != "" {
-			memory.Header = append(memory.Header, name, value)
+			op.Header = append(op.Header, name, value)
 		}
 	}
-	return memory
+	return op
 }

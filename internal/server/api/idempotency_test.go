@@ -20,7 +20,7 @@ import (
 
 const opKey = `Idempotency-Key: "8e03978e-40d5-43e8-bc93-6894a57f9324"`
 
-// newCluster returns nodes that share a store. They get no news from each other.
+// newCluster returns nodes that share a store but exchange no invalidations.
 func newCluster(t *testing.T, size int) []*rig {
 	t.Helper()
 	nodes := []*rig{newRig(t)}
@@ -30,10 +30,10 @@ func newCluster(t *testing.T, size int) []*rig {
 	return nodes
 }
 
-// expectSame checks that two answers are the same, except for the headers that are about one request.
-func expectSame(t *testing.T, first, again answer) {
+// expectSame checks that two responses are identical, ignoring request-specific headers.
+func expectSame(t *testing.T, first, again testResponse) {
 	t.Helper()
-	of := func(a answer) string {
+	of := func(a testResponse) string {
 		header := maps.Clone(a.header)
 		for _, name := range []string{"Date", "Content-Length"} {
 			header.Del(name)
@@ -41,17 +41,19 @@ func expectSame(t *testing.T, first, again answer) {
 		return fmt.Sprint(a.status, header, a.text)
 	}
 	if of(first) != of(again) {
-		t.Errorf("the repetition was answered in another way:\n%s\n%s", of(first), of(again))
+		t.Errorf("original and replayed responses differ:\n%s\n%s", of(first), of(again))
 	}
 }
 
-func TestARepeatedRequestIsAppliedOnceAndAnsweredAsTheFirstTime(t *testing.T) {
+func TestIdempotencyReplaysResponse(t *testing.T) {
 	nodes := newCluster(t, 2)
 	path, created := nodes[0].create(`{"attributes":{"n":1,"list":[]}}`)
 	nodes[0].create(`{"principal":"ann"}`)
-	cookie := "Klatch-Session: " + strings.TrimPrefix(strings.Split(created.header.Get("Klatch-Set-Cookie"), ";")[0], "klatch=")
+	cookie := "Klatch-Session: " + strings.TrimPrefix(strings.Split(created.header.Get("Klatch-Set-Cookie"), ";")[0],
+		"klatch=")
 	version := func(path string) string {
-		return "If-Match: " + nodes[0].expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", "").header.Get("ETag")
+		return "If-Match: " + nodes[0].expect(http.StatusOK, http.MethodGet, path+"?consistency=latest",
+			"").header.Get("ETag")
 	}
 	for i, c := range []struct {
 		status             int
@@ -67,7 +69,9 @@ func TestARepeatedRequestIsAppliedOnceAndAnsweredAsTheFirstTime(t *testing.T) {
 		{201, "PUT", "/v1/documents/a?ttl=1h", "one", false},
 		{200, "PUT", "/v1/documents/a", "two", true},
 		{204, "DELETE", "/v1/documents/a", "", true},
-		{200, "POST", "/v1/transactions", `{"reads":[{"document":"b","ifNoneMatch":"*"}],"writes":[{"document":"a","json":1,"ifNoneMatch":"*"}]}`, false},
+		{200, "POST", "/v1/transactions",
+			`{"reads":[{"document":"b","ifNoneMatch":"*"}],"writes":[{"document":"a","json":1,"ifNoneMatch":"*"}]}`,
+			false},
 		{200, "POST", "/v1/purge", `{"urls":["/a"]}`, false},
 		{204, "DELETE", "/v1/principals/ann/sessions", "", false},
 		{204, "DELETE", path, "", true},
@@ -83,33 +87,34 @@ func TestARepeatedRequestIsAppliedOnceAndAnsweredAsTheFirstTime(t *testing.T) {
 		expectSame(t, first, nodes[1].expect(c.status, c.method, c.path, c.body, headers...))
 		expectSame(t, first, nodes[0].expect(c.status, c.method, c.path, c.body, headers...))
 		if c.path == "/v1/session/add" && !strings.Contains(first.text, `"n":3`) {
-			t.Errorf("the additions were applied more or less than once: %s", first.text)
+			t.Errorf("increments were not applied exactly once: %s", first.text)
 		}
 	}
 }
 
-func TestTheMemoryOfARequestHasNoSecret(t *testing.T) {
+func TestIdempotencyRecordOmitsSecret(t *testing.T) {
 	r := newRig(t)
 	_, created := r.create(`{"attributes":{}}`)
 	secret := created.body["secret"].(string)
 	changed := r.expect(http.StatusOK, http.MethodPatch, "/v1/session", `{"a":1}`, opKey, "Klatch-Session: "+secret)
 	if !strings.Contains(changed.header.Get("Klatch-Set-Cookie"), secret) {
-		t.Fatalf("no cookie: %v", changed.header)
+		t.Fatalf("headers = %v, want a cookie with the secret", changed.header)
 	}
 	found := 0
-	err := store.List(t.Context(), r.store, proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindOperation}, func(_ proto.Key, record store.Record) error {
-		found++
-		if bytes.Contains(record.Value, []byte(secret)) {
-			t.Error("the store has the secret of a cookie")
-		}
-		return nil
-	})
+	err := store.List(t.Context(), r.store, proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindOperation},
+		func(_ proto.Key, record store.Record) error {
+			found++
+			if bytes.Contains(record.Value, []byte(secret)) {
+				t.Error("idempotency record contains the cookie's secret")
+			}
+			return nil
+		})
 	if err != nil || found != 1 {
-		t.Errorf("%d records, %v", found, err)
+		t.Errorf("List = %d records, %v; want 1", found, err)
 	}
 }
 
-func TestOneRequestToManyNodesAtOnceIsAppliedOnce(t *testing.T) {
+func TestIdempotencyWithConcurrentRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := newCluster(t, 3)
 		path, _ := nodes[0].create(`{"attributes":{"n":0}}`)
@@ -119,34 +124,36 @@ func TestOneRequestToManyNodesAtOnceIsAppliedOnce(t *testing.T) {
 			{"POST", "/v1/transactions", `{"writes":[{"document":"b","json":1},{"document":"c","json":1}]}`},
 			{"DELETE", "/v1/documents/a", ""},
 		} {
-			answers := make([]answer, 30)
+			responses := make([]testResponse, 30)
 			var clients sync.WaitGroup
-			for i := range answers {
+			for i := range responses {
 				clients.Go(func() {
-					for answers[i] = nodes[i%3].do(c.method, c.path, c.body, opKey); answers[i].status == http.StatusConflict; {
-						if answers[i].body["type"] != "urn:klatch:error:request-running" {
+					for responses[i] = nodes[i%3].do(c.method, c.path, c.body,
+						opKey); responses[i].status == http.StatusConflict; {
+						if responses[i].body["type"] != "urn:klatch:error:request-running" {
 							break
 						}
 						time.Sleep(time.Millisecond)
-						answers[i] = nodes[i%3].do(c.method, c.path, c.body, opKey)
+						responses[i] = nodes[i%3].do(c.method, c.path, c.body, opKey)
 					}
 				})
 			}
 			clients.Wait()
-			for _, a := range answers {
+			for _, a := range responses {
 				if a.status >= 300 {
-					t.Fatalf("%s %s: %d %s", c.method, c.path, a.status, a.text)
+					t.Fatalf("%s %s = %d %s, want 2xx", c.method, c.path, a.status, a.text)
 				}
-				expectSame(t, answers[0], a)
+				expectSame(t, responses[0], a)
 			}
 		}
-		if got := nodes[1].expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", ""); !strings.Contains(got.text, `"n":1`) {
-			t.Errorf("the addition was applied more or less than once: %s", got.text)
+		got := nodes[1].expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", "")
+		if !strings.Contains(got.text, `"n":1`) {
+			t.Errorf("increment was not applied exactly once: %s", got.text)
 		}
 	})
 }
 
-func TestAnIdempotencyKeyCountsForOneCallerTenantMethodAndPath(t *testing.T) {
+func TestIdempotencyKeyScope(t *testing.T) {
 	r := newRig(t)
 	guard, headers := callers(t, "write", "admin")
 	r.api.Guard = guard
@@ -157,28 +164,31 @@ func TestAnIdempotencyKeyCountsForOneCallerTenantMethodAndPath(t *testing.T) {
 
 	writer, admin := "Authorization: "+headers["write"], "Authorization: "+headers["admin"]
 	r.expect(http.StatusCreated, http.MethodPut, "/v1/documents/a", "x", opKey, writer)
-	r.expectProblem(http.StatusUnprocessableEntity, "idempotency-key-reused", http.MethodPut, "/v1/documents/a", "y", opKey, writer)
-	r.expectProblem(http.StatusUnprocessableEntity, "idempotency-key-reused", http.MethodPut, "/v1/documents/a?ttl=1h", "x", opKey, writer)
+	r.expectProblem(http.StatusUnprocessableEntity, "idempotency-key-reused", http.MethodPut, "/v1/documents/a", "y",
+		opKey, writer)
+	r.expectProblem(http.StatusUnprocessableEntity, "idempotency-key-reused", http.MethodPut, "/v1/documents/a?ttl=1h",
+		"x", opKey, writer)
 	r.expect(http.StatusCreated, http.MethodPut, "/v1/documents/b", "x", opKey, writer)
 	r.expect(http.StatusCreated, http.MethodPut, "/v1/documents/a", "y", opKey, writer, "Klatch-Tenant: shop")
 	r.expect(http.StatusOK, http.MethodPut, "/v1/documents/a", "z", opKey, admin)
 	r.expect(http.StatusNoContent, http.MethodDelete, "/v1/documents/a", "", opKey, writer)
-	r.expect(http.StatusCreated, http.MethodPut, "/v1/documents/a", "x", opKey, writer) // the first answer, although the document is deleted
+	// Replays the original response, although the document has been deleted.
+	r.expect(http.StatusCreated, http.MethodPut, "/v1/documents/a", "x", opKey, writer)
 	r.expectProblem(http.StatusNotFound, "document-gone", http.MethodGet, "/v1/documents/a", "", writer)
 }
 
-func TestARefusedRequestIsNotRemembered(t *testing.T) {
+func TestIdempotencySkipsRejectedRequests(t *testing.T) {
 	r := newRig(t)
 	r.expect(http.StatusCreated, http.MethodPut, "/v1/documents/a", "x")
 	r.expect(http.StatusPreconditionFailed, http.MethodPut, "/v1/documents/a", "y", opKey, "If-None-Match: *")
 	r.expect(http.StatusBadRequest, http.MethodPut, "/v1/documents/a?ttl=soon", "z", opKey)
 	r.expect(http.StatusOK, http.MethodPut, "/v1/documents/a", "w", opKey)
 	if got := r.expect(http.StatusOK, http.MethodGet, "/v1/documents/a", ""); got.text != "w" {
-		t.Errorf("the document is %q", got.text)
+		t.Errorf("document = %q, want w", got.text)
 	}
 }
 
-func TestTheHeaderIsRefusedWhereItCannotBeKept(t *testing.T) {
+func TestIdempotencyKeyRejectedIfUnsupportedOrMalformed(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{"attributes":{}}`)
 	cookie := "Klatch-Session: " + created.body["secret"].(string)
@@ -196,12 +206,12 @@ func TestTheHeaderIsRefusedWhereItCannotBeKept(t *testing.T) {
 	} {
 		r.expectProblem(http.StatusBadRequest, "bad-request", c.method, c.path, `{"a":1}`, c.header, cookie)
 	}
-	r.expect(http.StatusOK, http.MethodGet, path, "", opKey) // a read changes nothing, so the header does not matter
+	r.expect(http.StatusOK, http.MethodGet, path, "", opKey) // reads ignore the header
 }
 
-// TestANodeDiesAfterItHasAppliedARequest also plants a fault: a node that writes the memory in a step of its own. The test must see
-// that the request is applied twice.
-func TestANodeDiesAfterItHasAppliedARequest(t *testing.T) {
+// The together=false case injects a bug, in which the idempotency record is not committed atomically with the write,
+// and checks that the test detects the duplicate.
+func TestIdempotencySurvivesNodeCrash(t *testing.T) {
 	for _, together := range []bool{true, false} {
 		t.Run(fmt.Sprintf("together=%t", together), func(t *testing.T) {
 			survivor := newRig(t)
@@ -210,14 +220,14 @@ func TestANodeDiesAfterItHasAppliedARequest(t *testing.T) {
 			faulty := fake.NewStore(survivor.store)
 			faulty.Inject(fake.Transact, func(op *fake.Op) error {
 				if !together {
-					op.Changes = withoutMemory(op.Changes)
+					op.Changes = withoutIdempotencyRecord(op.Changes)
 				}
 				err := op.Apply()
 				if err != nil {
 					t.Error(err)
 				}
 				close(applied)
-				<-dead // the call never returns while the test runs
+				<-dead // block until the test ends
 				return store.ErrUnavailable
 			})
 			dying := newRigOn(t, faulty, 2)
@@ -236,7 +246,7 @@ func TestANodeDiesAfterItHasAppliedARequest(t *testing.T) {
 	}
 }
 
-func withoutMemory(changes []store.Change) (rest []store.Change) {
+func withoutIdempotencyRecord(changes []store.Change) (rest []store.Change) {
 	for _, c := range changes {
 		if c.Key.Kind != proto.KindOperation {
 			rest = append(rest, c)
@@ -245,7 +255,7 @@ func withoutMemory(changes []store.Change) (rest []store.Change) {
 	return rest
 }
 
-func TestARequestWhoseAnswerTheStoreLosesIsAppliedOnce(t *testing.T) {
+func TestIdempotencyWithAmbiguousWrite(t *testing.T) {
 	good := newRig(t)
 	for _, arrives := range []bool{true, false} {
 		var calls atomic.Int32
@@ -271,31 +281,32 @@ func TestARequestWhoseAnswerTheStoreLosesIsAppliedOnce(t *testing.T) {
 			calls.Store(0)
 			first := r.do(c.method, c.path, c.body, key)
 			if first.status >= 300 || strings.HasSuffix(c.path, "/add") && !strings.Contains(first.text, `"n":1`) {
-				t.Errorf("%s %s: %d %s", c.method, c.path, first.status, first.text)
+				t.Errorf("%s %s = %d %s, want it applied once", c.method, c.path, first.status, first.text)
 			}
 			expectSame(t, first, good.do(c.method, c.path, c.body, key))
 		}
 	}
 }
 
-func TestARepetitionWhileTheFirstRequestRunsIsToldSo(t *testing.T) {
+func TestIdempotencyRejectsRetryInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		path, _ := r.create(`{"attributes":{"n":0}}`)
 		token := r.expect(http.StatusOK, http.MethodPost, path+"/lease", `{"ttl":"1m"}`).header.Get("Klatch-Lease")
 		var client sync.WaitGroup
 		client.Go(func() { r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey) })
-		synctest.Wait() // the request waits for the lease
+		synctest.Wait() // the request is now blocked on the lease
 		r.expectProblem(http.StatusConflict, "request-running", http.MethodPost, path+"/add", `{"n":1}`, opKey)
 		r.expect(http.StatusNoContent, http.MethodDelete, path+"/lease", "", "Klatch-Lease: "+token)
 		client.Wait()
-		if again := r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey); !strings.Contains(again.text, `"n":1`) {
-			t.Error(again.text)
+		again := r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey)
+		if !strings.Contains(again.text, `"n":1`) {
+			t.Errorf("replayed response = %s, want n = 1", again.text)
 		}
 	})
 }
 
-func TestARepeatedRequestFollowsEarlierChangesThatAreNotSavedYet(t *testing.T) {
+func TestIdempotencyWithWriteBehind(t *testing.T) {
 	r := newRig(t)
 	engine := r.manager.Tenant("async", session.Settings{WriteBehind: true, MaxBytes: 64 << 10})
 	r.api.Tenants.(only).Sessions = *engine
@@ -305,13 +316,14 @@ func TestARepeatedRequestFollowsEarlierChangesThatAreNotSavedYet(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Add("n", 1)
-	if err := engine.Commit(t.Context(), s, session.CommitOptions{}); err != nil { // returns before the store has it
+	// Returns before the write reaches the store.
+	if err := engine.Commit(t.Context(), s, session.CommitOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	first := r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey)
 	expectSame(t, first, r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey))
 	if !strings.Contains(first.text, `"n":2`) {
-		t.Error(first.text)
+		t.Errorf("POST add = %s, want n = 2", first.text)
 	}
 	r.expect(http.StatusNoContent, http.MethodDelete, path, "")
 	expectSame(t, first, r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey))

@@ -11,8 +11,8 @@ import (
 	"klatch/internal/server/access"
 )
 
-// A caller who knows only the address finds the rest from there, without a token.
-func TestTheAPILeadsToItsDocuments(t *testing.T) {
+// The API must be discoverable from its address alone, without a token.
+func TestIndexLinksToDocumentation(t *testing.T) {
 	a := New(Options{Logger: zap.NewNop(), Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler()})
 	for path, want := range map[string]string{
 		"/":                           `"/docs/openapi.yaml"`,

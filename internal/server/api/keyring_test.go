@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestASecretThatCameInClearTextFromAnotherMachineIsRefused(t *testing.T) {
+func TestKeyringInstallRejectsRemoteCleartext(t *testing.T) {
 	admin := newRig(t).api.Admin()
 	for name, tt := range map[string]struct {
 		from      string
@@ -20,16 +20,18 @@ func TestASecretThatCameInClearTextFromAnotherMachineIsRefused(t *testing.T) {
 		"this machine":           {"127.0.0.1:1000", false, false},
 		"this machine, by IPv6":  {"[::1]:1000", false, false},
 	} {
-		request := httptest.NewRequest(http.MethodPost, "/v1/keyring/install", strings.NewReader(`{"secret":"no secret"}`))
+		request := httptest.NewRequest(http.MethodPost, "/v1/keyring/install",
+			strings.NewReader(`{"secret":"no secret"}`))
 		request.Header.Set("Content-Type", "application/json")
 		request.Host, request.RemoteAddr = "localhost", tt.from
 		if tt.encrypted {
 			request.TLS = &tls.ConnectionState{}
 		}
-		answer := httptest.NewRecorder()
-		admin.ServeHTTP(answer, request)
-		if clear := strings.Contains(answer.Body.String(), "in clear text: do not use it"); answer.Code != http.StatusBadRequest || clear != tt.clear {
-			t.Errorf("%s: %d %s", name, answer.Code, answer.Body)
+		resp := httptest.NewRecorder()
+		admin.ServeHTTP(resp, request)
+		clear := strings.Contains(resp.Body.String(), "in clear text: do not use it")
+		if resp.Code != http.StatusBadRequest || clear != tt.clear {
+			t.Errorf("%s: got %d %s, want 400 with clear-text warning = %t", name, resp.Code, resp.Body, tt.clear)
 		}
 	}
 }

@@ -21,40 +21,42 @@ import (
 	"klatch/store/memory"
 )
 
-// lock locks a session. It returns the header with the token of the lock, and the whole answer.
-func (r *rig) lock(path, body string) (header string, taken answer) {
+// lock locks a session and returns the Klatch-Lease header and the full response.
+func (r *rig) lock(path, body string) (header string, taken testResponse) {
 	r.t.Helper()
 	taken = r.expect(http.StatusOK, http.MethodPost, path+"/lease", body)
 	token, _ := taken.body["token"].(string)
 	if token == "" || taken.header.Get("Klatch-Lease") != token {
-		r.t.Fatalf("no token: %v %s", taken.header, taken.text)
+		r.t.Fatalf("POST lease = %v %s, want the token in header and body", taken.header, taken.text)
 	}
 	return "Klatch-Lease: " + token, taken
 }
 
-func TestALeasedSessionIsChangedByItsHolderAlone(t *testing.T) {
+func TestLeaseExcludesOtherWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		path, created := r.create(`{"attributes":{"n":1}}`)
 		lease, taken := r.lock(path, "")
-		if taken.header.Get("ETag") != created.header.Get("ETag") || fmt.Sprint(taken.body["session"].(map[string]any)["attributes"]) != "map[n:1]" {
-			t.Errorf("taken: %v %s", taken.header, taken.text)
+		if taken.header.Get("ETag") != created.header.Get("ETag") ||
+			fmt.Sprint(taken.body["session"].(map[string]any)["attributes"]) != "map[n:1]" {
+			t.Errorf("POST lease = %v %s, want the unchanged session", taken.header, taken.text)
 		}
 
-		for _, refused := range []answer{
+		for _, refused := range []testResponse{
 			r.expectProblem(http.StatusLocked, "session-locked", http.MethodPost, path+"/lease", `{"wait":"20ms"}`),
 			r.expectProblem(http.StatusLocked, "session-locked", http.MethodPatch, path+"?wait=0", `{"n":7}`),
 			r.expectProblem(http.StatusLocked, "session-locked", http.MethodPut, path+"?wait=0.02", `{"n":7}`),
 		} {
 			if refused.header.Get("Retry-After") == "" {
-				t.Errorf("no Retry-After: %v", refused.header)
+				t.Errorf("headers = %v, want Retry-After", refused.header)
 			}
 		}
 		r.expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", "")
 
 		r.expect(http.StatusOK, http.MethodPatch, path, `{"n":2}`, lease)
-		if renewed := r.expect(http.StatusOK, http.MethodPut, path+"/lease", `{"ttl":60}`, lease); renewed.body["token"] != taken.body["token"] {
-			t.Errorf("renewed: %s", renewed.text)
+		renewed := r.expect(http.StatusOK, http.MethodPut, path+"/lease", `{"ttl":60}`, lease)
+		if renewed.body["token"] != taken.body["token"] {
+			t.Errorf("PUT lease = %s, want the same token", renewed.text)
 		}
 		r.expect(http.StatusOK, http.MethodPut, path+"?release", `{"n":3}`, lease)
 		r.expect(http.StatusOK, http.MethodPatch, path+"?wait=0", `{"m":1}`)
@@ -62,30 +64,31 @@ func TestALeasedSessionIsChangedByItsHolderAlone(t *testing.T) {
 		lease, _ = r.lock(path, `{"ttl":"1m","wait":0}`)
 		r.expect(http.StatusNoContent, http.MethodDelete, path+"/lease", "", lease)
 		if got := r.expect(http.StatusOK, http.MethodGet, path, ""); !strings.Contains(got.text, `{"m":1,"n":3}`) {
-			t.Errorf("the session is %s", got.text)
+			t.Errorf("session = %s, want m = 1, n = 3", got.text)
 		}
 	})
 }
 
-func TestALostLeaseIsGoodForNothing(t *testing.T) {
+func TestLostLeaseIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		path, _ := r.create(`{"attributes":{"n":1}}`)
 		late, _ := r.lock(path, `{"ttl":"100ms"}`)
-		current, _ := r.lock(path, "") // this call waits until the first lock has expired
+		current, _ := r.lock(path, "") // blocks until the first lock expires
 		for _, lease := range []string{late, "Klatch-Lease: 1"} {
 			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPatch, path, `{"n":7}`, lease)
 			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPut, path+"?release", `{"n":7}`, lease)
 			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPut, path+"/lease", "", lease)
 			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodDelete, path+"/lease", "", lease)
 		}
-		if got := r.expect(http.StatusOK, http.MethodPatch, path, `{"m":1}`, current); !strings.Contains(got.text, `{"m":1,"n":1}`) {
-			t.Errorf("the session is %s", got.text)
+		got := r.expect(http.StatusOK, http.MethodPatch, path, `{"m":1}`, current)
+		if !strings.Contains(got.text, `{"m":1,"n":1}`) {
+			t.Errorf("session = %s, want m = 1, n = 1", got.text)
 		}
 	})
 }
 
-func TestALeaseDoesNotKeepASessionFromEnding(t *testing.T) {
+func TestLeaseDoesNotBlockDelete(t *testing.T) {
 	r := newRig(t)
 	path, _ := r.create(`{}`)
 	lease, _ := r.lock(path, "")
@@ -95,7 +98,7 @@ func TestALeaseDoesNotKeepASessionFromEnding(t *testing.T) {
 	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPost, path+"/lease", "")
 }
 
-func TestMalformedLeasesAreRefused(t *testing.T) {
+func TestLeaseRejectsMalformedRequests(t *testing.T) {
 	r := newRig(t)
 	path, _ := r.create(`{}`)
 	for _, c := range []struct{ method, at, body, header string }{
@@ -121,11 +124,13 @@ func TestMalformedLeasesAreRefused(t *testing.T) {
 		}
 		r.expectProblem(http.StatusBadRequest, "bad-request", c.method, path+c.at, c.body, headers...)
 	}
-	r.lock(path, `{"wait":0}`) // this works, because no request above has locked the session
+	r.lock(path, `{"wait":0}`) // succeeds only if no request above took the lock
 }
 
-// onVirtualTime runs test in virtual time. The test gets a client of the API and the path of a session.
-func onVirtualTime(t *testing.T, wrap func(store.Store) store.Store, test func(t *testing.T, path string, client *http.Client)) {
+// onVirtualTime runs test in a synctest bubble, passing it an API client and a session's URL.
+func onVirtualTime(
+	t *testing.T, wrap func(store.Store) store.Store, test func(t *testing.T, path string, client *http.Client),
+) {
 	synctest.Test(t, func(t *testing.T) {
 		kept := memory.New(memory.Options{})
 		defer kept.Close()
@@ -168,31 +173,34 @@ func send(t *testing.T, client *http.Client, method, url, body string) (status i
 	return response.StatusCode, string(read)
 }
 
-func TestARequestMayWaitForLongerThanItMayWork(t *testing.T) {
+func TestLeaseWaitExtendsRequestTimeout(t *testing.T) {
 	onVirtualTime(t, asIs, func(t *testing.T, path string, client *http.Client) {
 		for _, c := range []struct{ method, url, body string }{
 			{http.MethodPost, path + "/lease", `{"wait":"50s"}`},
 			{http.MethodPatch, path + "?wait=50s", `{"x":1}`},
 		} {
-			if status, text := send(t, client, http.MethodPost, path+"/lease", `{"ttl":"40s","wait":"1m"}`); status != http.StatusOK {
-				t.Fatalf("%d %s", status, text)
+			status, text := send(t, client, http.MethodPost, path+"/lease", `{"ttl":"40s","wait":"1m"}`)
+			if status != http.StatusOK {
+				t.Fatalf("POST lease = %d %s, want 200", status, text)
 			}
 			begun := time.Now()
-			status, text := send(t, client, c.method, c.url, c.body)
-			if waited := time.Since(begun); status != http.StatusOK || waited < 40*time.Second || waited > 45*time.Second {
-				t.Errorf("%s after %s: %d %s", c.method, waited, status, text)
+			status, text = send(t, client, c.method, c.url, c.body)
+			waited := time.Since(begun)
+			if status != http.StatusOK || waited < 40*time.Second || waited > 45*time.Second {
+				t.Errorf("%s after %s: %d %s, want 200 after 40s to 45s", c.method, waited, status, text)
 			}
 		}
 	})
 }
 
-func TestAClientThatLeavesWhileItGetsTheLeaseDoesNotKeepIt(t *testing.T) {
+func TestLeaseReleasedOnClientDisconnect(t *testing.T) {
 	var s *fake.Store
-	onVirtualTime(t, func(kept store.Store) store.Store { s = fake.NewStore(kept); return s }, func(t *testing.T, path string, client *http.Client) {
+	wrap := func(kept store.Store) store.Store { s = fake.NewStore(kept); return s }
+	onVirtualTime(t, wrap, func(t *testing.T, path string, client *http.Client) {
 		ctx, leave := context.WithCancel(t.Context())
 		s.Inject(fake.Put, func(op *fake.Op) error {
 			leave()
-			time.Sleep(time.Millisecond) // give the server time to notice that the client has disconnected
+			time.Sleep(time.Millisecond) // let the server notice the disconnect
 			if op.Context.Err() != nil {
 				return store.ErrUnavailable
 			}
@@ -204,11 +212,12 @@ func TestAClientThatLeavesWhileItGetsTheLeaseDoesNotKeepIt(t *testing.T) {
 		}
 		if response, err := client.Do(request); err == nil {
 			response.Body.Close()
-			t.Fatal("the client was answered")
+			t.Fatal("canceled request got a response, want an error")
 		}
 		begun := time.Now()
-		if status, text := send(t, client, http.MethodPatch, path, `{"x":1}`); status != http.StatusOK || time.Since(begun) > time.Second {
-			t.Errorf("after %s: %d %s", time.Since(begun), status, text)
+		status, text := send(t, client, http.MethodPatch, path, `{"x":1}`)
+		if status != http.StatusOK || time.Since(begun) > time.Second {
+			t.Errorf("PATCH after %s = %d %s, want 200 within 1s", time.Since(begun), status, text)
 		}
 	})
 }

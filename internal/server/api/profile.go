@@ -21,7 +21,7 @@ func getProfile(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
 	switch profile := pprof.Lookup(name); {
 	case name == "profile":
-		profileProcessor(w, r)
+		profileCPU(w, r)
 	case profile == nil:
 		problem.NotFound(r.URL.Path).Write(w)
 	case knownParameters(w, r):
@@ -30,7 +30,7 @@ func getProfile(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func profileProcessor(w http.ResponseWriter, r *http.Request) {
+func profileCPU(w http.ResponseWriter, r *http.Request) {
 	if !knownParameters(w, r, "seconds") {
 		return
 	}

@@ -6,11 +6,12 @@ import (
 	"testing"
 )
 
-func TestANodeAnswersProfiles(t *testing.T) {
+func TestProfileEndpoints(t *testing.T) {
 	r := newRig(t)
 	for _, name := range []string{"heap", "profile?seconds=1"} {
-		if a := r.expect(http.StatusOK, http.MethodGet, "/debug/pprof/"+name, ""); !strings.HasPrefix(a.text, "\x1f\x8b") {
-			t.Errorf("%s is not compressed as go tool pprof expects it: %.20q", name, a.text)
+		a := r.expect(http.StatusOK, http.MethodGet, "/debug/pprof/"+name, "")
+		if !strings.HasPrefix(a.text, "\x1f\x8b") {
+			t.Errorf("profile %s = %.20q, want gzip data", name, a.text)
 		}
 	}
 	r.expect(http.StatusBadRequest, http.MethodGet, "/debug/pprof/profile?seconds=301", "")

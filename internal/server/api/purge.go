@@ -21,7 +21,7 @@ func (a tenantAPI) purge(w http.ResponseWriter, r *http.Request) {
 		problem.BadRequest("%v.", err).Write(w)
 		return
 	}
-	a.raise(w, r, scopes, func() {
+	a.purgeScopes(w, r, scopes, func() {
 		if paths := body.Paths(); len(paths) > 0 || body.User != "" {
 			a.Announce(a.Space, paths, body.User)
 		}

@@ -13,13 +13,14 @@ import (
 	"klatch/proto"
 )
 
-func TestFollowersHearOfPurges(t *testing.T) {
+func TestPurgeNotifiesSubscribers(t *testing.T) {
 	for name, c := range map[string]struct {
 		body   string
 		status int
 		want   []string
 	}{
-		"URLs":                  {`{"urls":["http://shop.example/a?b=1","/c d"]}`, http.StatusOK, []string{"/a?b=1 /c%20d "}},
+		"URLs": {`{"urls":["http://shop.example/a?b=1","/c d"]}`, http.StatusOK,
+			[]string{"/a?b=1 /c%20d "}},
 		"a prefix":              {`{"prefix":"/a/"}`, http.StatusOK, []string{"/a /a/* "}},
 		"everything":            {`{"all":true}`, http.StatusOK, []string{"/* "}},
 		"tags of a principal":   {`{"tags":["cart"],"principal":"ann"}`, http.StatusOK, []string{"ann"}},
@@ -29,19 +30,22 @@ func TestFollowersHearOfPurges(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			response, err := r.server.Client().Post(r.server.URL+"/v1/purge", "application/json", strings.NewReader(c.body))
+			response, err := r.server.Client().Post(r.server.URL+"/v1/purge", "application/json",
+				strings.NewReader(c.body))
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer response.Body.Close()
-			if text, _ := io.ReadAll(response.Body); response.StatusCode != c.status || !slices.Equal(r.announced, c.want) {
-				t.Errorf("%s: %s, announced %q", response.Status, text, r.announced)
+			text, _ := io.ReadAll(response.Body)
+			if response.StatusCode != c.status || !slices.Equal(r.announced, c.want) {
+				t.Errorf("POST /v1/purge = %s %s, announced %q; want %d, %q",
+					response.Status, text, r.announced, c.status, c.want)
 			}
 		})
 	}
 }
 
-func TestEventsOfTheOriginNameURLs(t *testing.T) {
+func TestOriginEventsListURLs(t *testing.T) {
 	r := newRig(t)
 	response, err := r.server.Client().Get(r.server.URL + "/v1/events?topic=url:/shop/*")
 	if err != nil {
@@ -50,7 +54,8 @@ func TestEventsOfTheOriginNameURLs(t *testing.T) {
 	defer response.Body.Close()
 	versions := proto.NewClock(time.Now)
 	for _, path := range []string{"/other", "/shop/cart"} {
-		r.api.Events.Publish(changefeed.Event(proto.DefaultTenant, versions, []string{path}, "ann"), func(proto.Event) {})
+		r.api.Events.Publish(changefeed.Event(proto.DefaultTenant, versions, []string{path}, "ann"),
+			func(proto.Event) {})
 	}
 	lines := bufio.NewScanner(response.Body)
 	for lines.Scan() {
@@ -61,5 +66,5 @@ func TestEventsOfTheOriginNameURLs(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("no event came: %v", lines.Err())
+	t.Errorf("stream ended without an event: %v", lines.Err())
 }

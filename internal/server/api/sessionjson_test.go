@@ -26,7 +26,8 @@ func FuzzAttributesAreShownAsByEncodingJSON(f *testing.F) {
 		text := append(appendAttribute(appendName([]byte("{"), name), session.JSON(data)), '}')
 
 		var got map[string]json.RawMessage
-		if err := json.Unmarshal(text, &got); err != nil || len(got) != 1 || !bytes.Equal(got[string([]rune(name))], want.Bytes()) {
+		err := json.Unmarshal(text, &got)
+		if err != nil || len(got) != 1 || !bytes.Equal(got[string([]rune(name))], want.Bytes()) {
 			t.Errorf("got %.200q (%v), want the value %.200q", text, err, want.Bytes())
 		}
 	})

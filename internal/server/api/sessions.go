@@ -192,15 +192,15 @@ func (a tenantAPI) deleteSession(w http.ResponseWriter, r *http.Request) {
 		problem.Of(err).Write(w)
 		return
 	}
-	nameUnconfirmed(w, unconfirmed)
+	setUnconfirmed(w, unconfirmed)
 	if a.shown.Secret != "" {
 		a.setCookie(w, r, nil)
 	}
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// nameUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change.
-func nameUnconfirmed(w http.ResponseWriter, nodes []string) {
+// setUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change.
+func setUnconfirmed(w http.ResponseWriter, nodes []string) {
 	if len(nodes) > 0 {
 		w.Header().Set("Klatch-Unconfirmed", strings.Join(nodes, ", "))
 	}
@@ -249,7 +249,7 @@ func (a tenantAPI) loadOptions(
 		version, err := proto.ParseVersion(after)
 		if err != nil {
 			// Do not echo the value: it may be a cookie, and clients log errors.
-			problem.BadRequest("Header Klatch-After: send a version from an earlier response, a decimal number.").Write(w)
+			problem.BadRequest("Header Klatch-After: send a decimal version from an earlier response.").Write(w)
 			return opts, false
 		}
 		opts.After = max(opts.After, version)

@@ -40,33 +40,33 @@ func (a tenantAPI) raiseStamps(w http.ResponseWriter, r *http.Request) {
 	case body.All:
 		body.Scopes = []string{""}
 	}
-	a.raise(w, r, body.Scopes, func() {})
+	a.purgeScopes(w, r, body.Scopes, func() {})
 }
 
-// raise purges the scopes, calls then, and responds with a receiptBody.
-func (a tenantAPI) raise(w http.ResponseWriter, r *http.Request, scopes []string, then func()) {
+// purgeScopes purges the scopes, calls then, and responds with a receiptBody.
+func (a tenantAPI) purgeScopes(w http.ResponseWriter, r *http.Request, scopes []string, then func()) {
 	receipt, err := a.Purges.Purge(r.Context(), a.Space, scopes...)
 	if err != nil {
-		raiseProblem(err).Write(w)
+		purgeProblem(err).Write(w)
 		return
 	}
 	then()
-	answer := receiptBody{
+	resp := receiptBody{
 		Epoch:        strconv.FormatUint(receipt.Epoch, 10),
 		Acknowledged: []string{},
 		Unconfirmed:  []string{},
 		Bound:        duration(cluster.MaxLag),
 	}
-	answer.Unconfirmed = append(answer.Unconfirmed, receipt.Unconfirmed...)
+	resp.Unconfirmed = append(resp.Unconfirmed, receipt.Unconfirmed...)
 	for _, m := range a.Membership.Members() {
 		if m.Alive && !slices.Contains(receipt.Unconfirmed, m.Name) {
-			answer.Acknowledged = append(answer.Acknowledged, m.Name)
+			resp.Acknowledged = append(resp.Acknowledged, m.Name)
 		}
 	}
-	a.writeJSON(w, http.StatusOK, answer)
+	a.writeJSON(w, http.StatusOK, resp)
 }
 
-func raiseProblem(err error) problem.Problem {
+func purgeProblem(err error) problem.Problem {
 	switch {
 	case errors.Is(err, purge.ErrInvalid):
 		return problem.BadRequest("%v.", err)
@@ -96,7 +96,7 @@ func (a tenantAPI) getStamps(w http.ResponseWriter, r *http.Request) {
 		problem.Of(err).Write(w)
 		return
 	}
-	answer := map[string]any{"epoch": strconv.FormatUint(epoch, 10)}
+	resp := map[string]any{"epoch": strconv.FormatUint(epoch, 10)}
 	if query.Has("fetched") {
 		fetched, err := strconv.ParseUint(query.Get("fetched"), 10, 64)
 		if err != nil {
@@ -104,11 +104,11 @@ func (a tenantAPI) getStamps(w http.ResponseWriter, r *http.Request) {
 				"Send the decimal number from an earlier response.", query.Get("fetched")).Write(w)
 			return
 		}
-		answer["alive"] = a.Purges.Alive(a.Space, fetched, query["scope"]...)
+		resp["alive"] = a.Purges.Alive(a.Space, fetched, query["scope"]...)
 	} else if query.Has("scope") {
 		problem.BadRequest("Query parameter scope also needs fetched, " +
 			"the epoch in which the object was fetched.").Write(w)
 		return
 	}
-	a.writeJSON(w, http.StatusOK, answer)
+	a.writeJSON(w, http.StatusOK, resp)
 }

@@ -96,11 +96,11 @@ func (a *API) getTenants(w http.ResponseWriter, r *http.Request) {
 		problem.OfTenant(err).Write(w)
 		return
 	}
-	answer := map[string]any{"tenants": bodiesOf(page)}
+	resp := map[string]any{"tenants": bodiesOf(page)}
 	if more {
-		answer["next"] = page[len(page)-1].Name
+		resp["next"] = page[len(page)-1].Name
 	}
-	a.writeJSON(w, http.StatusOK, answer)
+	a.writeJSON(w, http.StatusOK, resp)
 }
 
 // putTenants creates or replaces several tenants in one request.
@@ -154,7 +154,7 @@ func (a call) putTenant(w http.ResponseWriter, r *http.Request) {
 	}
 	body.Name = name
 	draft := body.draft()
-	if !a.caller.Allows(access.Admin, "") && !a.keepsToItself(w, r, draft, &condition) {
+	if !a.caller.Allows(access.Admin, "") && !a.checkTenantAdmin(w, r, draft, &condition) {
 		return
 	}
 	changed, err := a.Registry.Put(r.Context(), condition, draft)
@@ -170,12 +170,12 @@ func (a call) putTenant(w http.ResponseWriter, r *http.Request) {
 	a.writeJSON(w, status, bodyOf(changed[0]))
 }
 
-// keepsToItself reports whether a single tenant's admin may make the change, and writes an error response if not. Such
+// checkTenantAdmin reports whether a single tenant's admin may make the change, and writes an error response if not. Such
 // an admin may change only session and cookie settings, because hosts, the origin, memory and limits affect other
 // tenants.
 //
 // It also pins condition to the tenant version that it checked, so a concurrent update makes the change fail.
-func (a call) keepsToItself(
+func (a call) checkTenantAdmin(
 	w http.ResponseWriter, r *http.Request, draft tenant.Draft, condition *tenant.Condition,
 ) bool {
 	known, err := a.Registry.Get(r.Context(), draft.Name)
@@ -184,7 +184,7 @@ func (a call) keepsToItself(
 		return false
 	}
 	if !slices.Equal(known.Hosts, draft.Hosts) ||
-		!maps.Equal(givenSettings(known.Settings), givenSettings(draft.Settings)) {
+		!maps.Equal(restrictedSettings(known.Settings), restrictedSettings(draft.Settings)) {
 		a.forbid(w, r, "")
 		return false
 	}
@@ -194,8 +194,8 @@ func (a call) keepsToItself(
 	return true
 }
 
-// givenSettings returns the settings that a single tenant's admin may not change.
-func givenSettings(settings map[string]string) map[string]string {
+// restrictedSettings returns the settings that a single tenant's admin may not change.
+func restrictedSettings(settings map[string]string) map[string]string {
 	given := maps.Clone(settings)
 	maps.DeleteFunc(given, func(key, _ string) bool {
 		return strings.HasPrefix(key, "session.") || strings.HasPrefix(key, "cookie.")
@@ -213,7 +213,7 @@ func (a *API) deleteTenant(w http.ResponseWriter, r *http.Request) {
 		problem.OfTenant(err).Write(w)
 		return
 	}
-	nameUnconfirmed(w, unconfirmed)
+	setUnconfirmed(w, unconfirmed)
 	w.WriteHeader(http.StatusNoContent)
 }
 

@@ -6,38 +6,48 @@ import (
 	"testing"
 )
 
-func TestATenantsLife(t *testing.T) {
+func TestTenantLifecycle(t *testing.T) {
 	r := newRig(t)
-	made := r.expect(http.StatusCreated, http.MethodPut, "/v1/tenants/shop", `{"hosts":["Shop.example.com:443"],"settings":{"limits.rate":50}}`, "If-None-Match: *")
+	made := r.expect(http.StatusCreated, http.MethodPut, "/v1/tenants/shop",
+		`{"hosts":["Shop.example.com:443"],"settings":{"limits.rate":50}}`, "If-None-Match: *")
 	if got := fmt.Sprint(made.body["hosts"], made.body["settings"]); got != "[shop.example.com] map[limits.rate:50]" {
-		t.Errorf("made %s", got)
+		t.Errorf("created tenant = %s, want the normalized host and the setting", got)
 	}
 	old := "If-Match: " + made.header.Get("ETag")
-	r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", http.MethodPut, "/v1/tenants/shop", `{}`, "If-None-Match: *")
+	r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", http.MethodPut, "/v1/tenants/shop", `{}`,
+		"If-None-Match: *")
 	changed := r.expect(http.StatusOK, http.MethodPut, "/v1/tenants/shop", `{"hosts":["shop.example.com"]}`, old)
 	r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", http.MethodPut, "/v1/tenants/shop", `{}`, old)
-	r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", http.MethodDelete, "/v1/tenants/shop", ``, old)
-	r.expectProblem(http.StatusConflict, "host-taken", http.MethodPut, "/v1/tenants/blog", `{"hosts":["SHOP.example.com."]}`)
-	r.expect(http.StatusNotModified, http.MethodGet, "/v1/tenants/shop", "", "If-None-Match: "+changed.header.Get("ETag"))
+	r.expectProblem(http.StatusPreconditionFailed, "precondition-failed", http.MethodDelete, "/v1/tenants/shop", ``,
+		old)
+	r.expectProblem(http.StatusConflict, "host-taken", http.MethodPut, "/v1/tenants/blog",
+		`{"hosts":["SHOP.example.com."]}`)
+	r.expect(http.StatusNotModified, http.MethodGet, "/v1/tenants/shop", "",
+		"If-None-Match: "+changed.header.Get("ETag"))
 
 	r.expect(http.StatusNoContent, http.MethodDelete, "/v1/tenants/shop", ``, "If-Match: "+changed.header.Get("ETag"))
 	r.expectProblem(http.StatusNotFound, "tenant-gone", http.MethodGet, "/v1/tenants/shop", ``)
 	r.expectProblem(http.StatusNotFound, "tenant-gone", http.MethodDelete, "/v1/tenants/shop", ``)
 }
 
-func TestManyTenantsAtOnce(t *testing.T) {
+func TestTenantBatchPutAndPagination(t *testing.T) {
 	r := newRig(t)
-	r.expect(http.StatusOK, http.MethodPut, "/v1/tenants", `{"tenants":[{"name":"a","hosts":["x.example"]},{"name":"b"},{"name":"c"}]}`)
-	r.expect(http.StatusOK, http.MethodPut, "/v1/tenants", `{"tenants":[{"name":"a"},{"name":"b","hosts":["x.example"]}]}`) // the host moves to b
-	r.expectProblem(http.StatusBadRequest, "bad-request", http.MethodPut, "/v1/tenants", `{"tenants":[{"name":"d"},{"name":"D"}]}`)
+	r.expect(http.StatusOK, http.MethodPut, "/v1/tenants",
+		`{"tenants":[{"name":"a","hosts":["x.example"]},{"name":"b"},{"name":"c"}]}`)
+	// Move the host from a to b.
+	r.expect(http.StatusOK, http.MethodPut, "/v1/tenants",
+		`{"tenants":[{"name":"a"},{"name":"b","hosts":["x.example"]}]}`)
+	r.expectProblem(http.StatusBadRequest, "bad-request", http.MethodPut, "/v1/tenants",
+		`{"tenants":[{"name":"d"},{"name":"D"}]}`)
 	first := r.expect(http.StatusOK, http.MethodGet, "/v1/tenants?limit=2", "")
 	second := r.expect(http.StatusOK, http.MethodGet, "/v1/tenants?after="+first.body["next"].(string), "")
-	if all := len(first.body["tenants"].([]any)) + len(second.body["tenants"].([]any)); all != 3 || second.body["next"] != nil {
-		t.Errorf("listed %d tenants: %s%s", all, first.text, second.text)
+	all := len(first.body["tenants"].([]any)) + len(second.body["tenants"].([]any))
+	if all != 3 || second.body["next"] != nil {
+		t.Errorf("listed %d tenants, want 3 and no further page: %s%s", all, first.text, second.text)
 	}
 }
 
-func TestTenantsThatCannotBeAreRefused(t *testing.T) {
+func TestPutTenantRejectsInvalidInput(t *testing.T) {
 	r := newRig(t)
 	for path, body := range map[string]string{
 		"/v1/tenants/default":  `{}`,

@@ -72,22 +72,22 @@ func (a tenantAPI) transact(w http.ResponseWriter, r *http.Request) {
 		problem.OfDocument(err).Write(w)
 		return
 	}
-	nameUnconfirmed(w, unconfirmed)
-	a.answerTransaction(w, changed)
+	setUnconfirmed(w, unconfirmed)
+	a.writeTransactionResult(w, changed)
 }
 
-func (a tenantAPI) answerTransaction(w http.ResponseWriter, changed []document.Written) {
+func (a tenantAPI) writeTransactionResult(w http.ResponseWriter, changed []document.Written) {
 	type written struct {
 		Document string `json:"document"`
 		Version  string `json:"version"`
 	}
-	answer := make([]written, 0, len(changed))
+	resp := make([]written, 0, len(changed))
 	for _, c := range changed {
 		if c.Version != 0 { // zero for a document that was only read
-			answer = append(answer, written{c.ID, c.Version.String()})
+			resp = append(resp, written{c.ID, c.Version.String()})
 		}
 	}
-	a.writeJSON(w, http.StatusOK, map[string]any{"writes": answer})
+	a.writeJSON(w, http.StatusOK, map[string]any{"writes": resp})
 }
 
 func (d *documentRead) condition() (condition document.Condition, err error) {

@@ -45,6 +45,6 @@ func (a tenantAPI) revokeAll(w http.ResponseWriter, r *http.Request) {
 		problem.Of(err).Write(w)
 		return
 	}
-	nameUnconfirmed(w, unconfirmed)
+	setUnconfirmed(w, unconfirmed)
 	w.WriteHeader(http.StatusNoContent)
 }

@@ -34,7 +34,7 @@ func (c *Console) do(w http.ResponseWriter, r *http.Request, v visitor, a action
 	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
 	defer cancel()
 	note, err := a.do(c, ctx, query)
-	c.audit("an action in the console", zap.String("token", v.Name()), zap.String("address", r.RemoteAddr),
+	c.audit("console action", zap.String("token", v.Name()), zap.String("address", r.RemoteAddr),
 		zap.String("action", r.URL.RequestURI()), zap.Error(err))
 	if err != nil {
 		c.fail(w, v, http.StatusBadGateway, err)

@@ -28,17 +28,17 @@ type Cached struct {
 
 // reasons explains each value of Cached.Reason.
 var reasons = map[string]string{
-	"partial": "the server has sent only a part of it",
-	"request-status": "the server has answered with an error that may be due to this request alone. " +
-		"The setting cache.error-ttl keeps such answers",
-	"status":   "nothing in the answer allows a cache to keep it: add Cache-Control: max-age=60",
-	"no-store": "the server forbids it with Cache-Control: no-store",
-	"private":  "the server says Cache-Control: private, so the page is for one user",
-	"set-cookie": "the answer sets a cookie, so it may be for one user. " +
-		"Leave the cookie out, or add Cache-Control: public or s-maxage",
-	"vary-any":    "the server says Vary: *, so no other request gets the same page",
-	"credentials": "the request has credentials, and the server does not allow to share the answer",
-	"stale":       "it is too old when it arrives, and has neither ETag nor Last-Modified",
+	"partial": "the origin sent a partial response",
+	"request-status": "the origin returned an error that may be specific to this request. " +
+		"Set cache.error-ttl to cache such responses",
+	"status":   "nothing in the response makes it cacheable: add Cache-Control: max-age=60",
+	"no-store": "the origin forbids caching with Cache-Control: no-store",
+	"private":  "the origin sent Cache-Control: private, so the page is for one user",
+	"set-cookie": "the response sets a cookie, so it may be for one user. " +
+		"Omit the cookie, or add Cache-Control: public or s-maxage",
+	"vary-any":    "the origin sent Vary: *, so the page cannot be reused",
+	"credentials": "the request has credentials, and the origin does not mark the response as shareable",
+	"stale":       "it is already stale on arrival and has neither ETag nor Last-Modified",
 }
 
 // Why explains why the page is not cached.
@@ -46,7 +46,7 @@ func (c Cached) Why() string {
 	if text := reasons[c.Reason]; text != "" {
 		return text
 	}
-	return "other pages needed the memory, or the page is too large: see cache.max-object-bytes"
+	return "the page was evicted or is too large: see cache.max-object-bytes"
 }
 
 // cachePage is the data of the Cache page, which shows where a URL is cached.
@@ -71,8 +71,8 @@ func (c *Console) cache(r *http.Request) (any, error) {
 	}
 	subject := inspect.Subject{Tenant: data.Tenant, URL: target.String()}
 	data.Copies = surveyAll(r.Context(), c.Cluster, inspect.CopiesMethod, subject)
-	for _, answer := range data.Copies.Answers {
-		data.Keepers += min(len(answer.Value), 1)
+	for _, reply := range data.Copies.Replies {
+		data.Keepers += min(len(reply.Value), 1)
 	}
 	if data.Keepers > 0 && !query.Has("ask") {
 		return data, nil
@@ -118,13 +118,13 @@ func purgeOf(query url.Values) (selector purge.Selector, text string) {
 
 func (c *Console) askPurge(query url.Values) (question, error) {
 	if query.Get("what") == "" {
-		return question{}, errors.New("say what to purge")
+		return question{}, errors.New("specify what to purge")
 	}
 	purge, text := purgeOf(query)
 	_, err := purge.Scopes()
 	return question{
 		Title: fmt.Sprintf("Purge for the tenant %.64q?", cmp.Or(query.Get("tenant"), proto.DefaultTenant)),
-		Text:  fmt.Sprintf("%s will leave the caches of all nodes. The next request fetches it from the server.", text),
+		Text:  fmt.Sprintf("%s will be purged on all nodes. The next request goes to the origin.", text),
 		Do:    "Purge",
 	}, err
 }

@@ -14,8 +14,8 @@ import (
 const (
 	// refreshEvery is the refresh interval of the reports, which all visitors share.
 	refreshEvery = time.Second
-	// askTimeout is the timeout of the report RPC. On timeout, the node's previous report is kept.
-	askTimeout = 700 * time.Millisecond
+	// reportTimeout is the timeout of the report RPC. On timeout, the node's previous report is kept.
+	reportTimeout = 700 * time.Millisecond
 	// maxAge is the age at which a visitor waits for fresh reports. It is reached only when no page has been open for a
 	// while.
 	maxAge = 2 * time.Second
@@ -81,7 +81,7 @@ func (all *reports) look(ctx context.Context) []node {
 
 // refresh fetches a report from every live member.
 func (all *reports) refresh() {
-	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
 	defer cancel()
 	all.mu.Lock()
 	before := maps.Clone(all.known)

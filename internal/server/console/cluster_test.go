@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestTheFirstVisitorAfterAWhileSeesNewReports(t *testing.T) {
+func TestReportsRefreshAfterIdlePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := reports{cluster: &fakeCluster{}}
 		for range 3 {
@@ -16,7 +16,7 @@ func TestTheFirstVisitorAfterAWhileSeesNewReports(t *testing.T) {
 			}
 			for _, n := range nodes {
 				if n.Silent || !n.Ready || time.Since(n.Reported) > refreshEvery {
-					t.Errorf("%s was last heard at %s", n.Name, n.Reported)
+					t.Errorf("%s last reported at %s, want a fresh report", n.Name, n.Reported)
 				}
 			}
 			time.Sleep(time.Hour)

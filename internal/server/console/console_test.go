@@ -34,9 +34,9 @@ import (
 	"klatch/store/memory"
 )
 
-// fakeCluster has the nodes n1, n2 and n3.
+// fakeCluster is a cluster of three nodes: n1, n2 and n3.
 type fakeCluster struct {
-	mu        sync.Mutex // guards all below
+	mu        sync.Mutex // guards the fields below
 	dead      string
 	problems  []inspect.Problem
 	drained   []string
@@ -50,7 +50,10 @@ func (f *fakeCluster) Members() (members []cluster.Member) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, name := range []string{"n1", "n2", "n3"} {
-		members = append(members, cluster.Member{Name: name, Address: "127.0.0.1:7946", Alive: name != f.dead, Self: name == "n1", Meta: proto.NodeMeta{State: proto.Ready, Admin: "[::]:7071"}})
+		members = append(members, cluster.Member{
+			Name: name, Address: "127.0.0.1:7946", Alive: name != f.dead, Self: name == "n1",
+			Meta: proto.NodeMeta{State: proto.Ready, Admin: "[::]:7071"},
+		})
 	}
 	return members
 }
@@ -58,12 +61,14 @@ func (f *fakeCluster) Members() (members []cluster.Member) {
 func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.MethodSpec, body []byte) ([]byte, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	answers := inspect.Responder{
+	responder := inspect.Responder{
 		Report: func(after int64) inspect.Report {
-			r := inspect.Report{Ready: true, State: "ready", Problems: f.problems, LogLevel: "info", Delays: map[string]time.Duration{"n2": time.Millisecond}}
+			r := inspect.Report{Ready: true, State: "ready", Problems: f.problems, LogLevel: "info",
+				Delays: map[string]time.Duration{"n2": time.Millisecond}}
 			for number := vitals.Number(time.Now()) - 10; number <= vitals.Number(time.Now()); number++ {
 				if number > after {
-					r.Samples = append(r.Samples, vitals.Sample{Number: number, Requests: vitals.Times{80: 50}, Reads: 10, Hits: 9})
+					r.Samples = append(r.Samples,
+						vitals.Sample{Number: number, Requests: vitals.Times{80: 50}, Reads: 10, Hits: 9})
 				}
 			}
 			return r
@@ -79,7 +84,7 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 		},
 	}
 	var mux cluster.Mux
-	answers.Register(&mux)
+	responder.Register(&mux)
 	return mux.Serve(ctx, m.Name, body)
 }
 
@@ -121,7 +126,7 @@ func (f *fakeCluster) purge(_ context.Context, tenant string, purge purge.Select
 	return []string{"n3"}, nil
 }
 
-// start serves a console. tokens are lines of the token file; empty: the node has none.
+// start serves a console. tokens is the content of the token file; if it is empty, no login is required.
 func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observer.ObservedLogs) {
 	t.Helper()
 	core, logs := observer.New(zap.ErrorLevel)
@@ -137,18 +142,21 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 	}
 	f := &fakeCluster{sessions: newSessions(t)}
 	c := New(Options{
-		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f, Events: events.New(proto.Sender{}, time.Now), Purge: f.purge,
+		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f,
+		Events: events.New(proto.Sender{}, time.Now), Purge: f.purge,
 		Look: func(context.Context, string, string) (Cached, error) {
 			return Cached{Status: 200, Reason: "private"}, nil
 		},
 	})
-	server := httptest.NewServer(c.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "for programs") })))
+	server := httptest.NewServer(c.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "for programs")
+	})))
 	t.Cleanup(server.Close)
 	t.Cleanup(c.Close)
 	return f, server, logs
 }
 
-// browser is a client that keeps cookies and asks for pages.
+// browser is an HTTP client that keeps cookies and accepts HTML.
 type browser struct {
 	t      *testing.T
 	client http.Client
@@ -156,7 +164,7 @@ type browser struct {
 }
 
 func open(t *testing.T, server *httptest.Server) *browser {
-	jar, _ := cookiejar.New(nil) // has no errors
+	jar, _ := cookiejar.New(nil) // never fails
 	return &browser{t, http.Client{Jar: jar}, server.URL}
 }
 
@@ -191,15 +199,16 @@ func (b *browser) expect(path string, want ...string) {
 	response, body := b.send(http.MethodGet, path, nil)
 	for _, text := range want {
 		if !strings.Contains(body, text) {
-			b.t.Errorf("GET %s: %s without %q: %s", path, response.Status, text, body)
+			b.t.Errorf("GET %s: %s, want %q in: %s", path, response.Status, text, body)
 		}
 	}
 }
 
-func TestTheFirstPageSaysHowTheClusterIs(t *testing.T) {
+func TestOverviewShowsClusterHealth(t *testing.T) {
 	f, server, _ := start(t, "")
 	b := open(t, server)
-	b.expect("/", "All is well.", "All 3 nodes are ready.", "30</p>", "90 %</p>", `<a href="http://127.0.0.1:7071">n3</a>`)
+	b.expect("/", "All is well.", "All 3 nodes are ready.", "30</p>", "90 %</p>",
+		`<a href="http://127.0.0.1:7071">n3</a>`)
 
 	f.mu.Lock()
 	f.dead = "n2"
@@ -207,27 +216,27 @@ func TestTheFirstPageSaysHowTheClusterIs(t *testing.T) {
 	b.expect("/", "n2 has vanished.", "2 of 3 nodes are ready.", "start it again")
 
 	f.mu.Lock()
-	f.dead, f.problems = "", []inspect.Problem{{Name: "store-down", Text: "the store does not answer: look at its load"}}
+	f.dead, f.problems = "", []inspect.Problem{{Name: "store-down", Text: "the store is unavailable: look at its load"}}
 	f.mu.Unlock()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		if _, body := b.send(http.MethodGet, "/", nil); strings.Contains(body, "look at its load") {
-			break // the nodes have reported again
+			break // the reports have been refreshed
 		}
 	}
-	b.expect("/", "The store does not answer.", "look at its load")
+	b.expect("/", "The store is unavailable.", "look at its load")
 }
 
-func TestProgramsGetNoPages(t *testing.T) {
+func TestHandlerPassesAPIRequestsThrough(t *testing.T) {
 	_, server, _ := start(t, "")
 	for _, accept := range []string{"*/*", "application/json", ""} {
 		if _, body := open(t, server).send(http.MethodGet, "/", nil, "Accept: "+accept); body != "for programs" {
-			t.Errorf("Accept %q: %s", accept, body)
+			t.Errorf("Accept %q: got %s, want the API's response", accept, body)
 		}
 	}
 }
 
-// An open page gets its new content without a reload.
-func TestAnOpenPageShowsADeadNode(t *testing.T) {
+// An open page is updated without a reload.
+func TestLivePageShowsFailedNode(t *testing.T) {
 	f, server, _ := start(t, "")
 	r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+"/", nil)
 	r.Header.Set("Accept", "text/event-stream")
@@ -244,13 +253,13 @@ func TestAnOpenPageShowsADeadNode(t *testing.T) {
 				err = json.Unmarshal([]byte(data), &content)
 			}
 			if err != nil {
-				t.Fatalf("%v: %s", err, line)
+				t.Fatalf("read event: %v: %s", err, line)
 			}
 		}
 		return content
 	}
 	if first := next(); !strings.Contains(first, "All is well.") {
-		t.Error(first)
+		t.Errorf("first event = %s, want a healthy cluster", first)
 	}
 	f.mu.Lock()
 	f.dead = "n3"
@@ -259,34 +268,37 @@ func TestAnOpenPageShowsADeadNode(t *testing.T) {
 	}
 }
 
-func TestVisitorsLogInWithAToken(t *testing.T) {
+func TestLoginWithToken(t *testing.T) {
 	admin, adminLine, _ := access.NewToken("ops", "admin")
 	reader, readerLine, _ := access.NewToken("guest", "read")
 	f, server, logs := start(t, adminLine+"\n"+readerLine+"\n")
 	b := open(t, server)
 	b.expect("/nodes", "Log in")
-	if response, body := b.send(http.MethodPost, "/login", url.Values{"token": {"wrong"}}); response.StatusCode != http.StatusUnauthorized || !strings.Contains(body, "does not know the token") {
-		t.Errorf("%s: %s", response.Status, body)
+	response, body := b.send(http.MethodPost, "/login", url.Values{"token": {"wrong"}})
+	if response.StatusCode != http.StatusUnauthorized || !strings.Contains(body, "does not know the token") {
+		t.Errorf("login with a wrong token = %s, want 401: %s", response.Status, body)
 	}
 
 	b.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	response, _ := b.send(http.MethodPost, "/login", url.Values{"token": {admin}, "to": {"//evil.example"}})
+	response, _ = b.send(http.MethodPost, "/login", url.Values{"token": {admin}, "to": {"//evil.example"}})
 	cookies := response.Cookies()
 	if response.Header.Get("Location") != "/" || len(cookies) != 1 {
-		t.Fatalf("%+v", response)
+		t.Fatalf("login = %+v, want a redirect to / and one cookie", response)
 	}
 	if c := cookies[0]; !c.HttpOnly || c.SameSite != http.SameSiteStrictMode || strings.Contains(c.Value, admin) {
-		t.Errorf("the cookie is %s", c)
+		t.Errorf("cookie = %s, want HttpOnly, SameSite=Strict and no token", c)
 	}
 	b.client.CheckRedirect = nil
 	b.expect("/nodes", "Drain", "Log out ops")
 	b.expect("/nodes/drain?node=n2", "Drain n2?")
 	if len(f.drained) != 0 {
-		t.Error("the question alone has drained a node")
+		t.Error("the confirmation page drained a node")
 	}
 	b.send(http.MethodPost, "/nodes/drain?node=n2", url.Values{})
-	if !slices.Equal(f.drained, []string{"n2"}) || logs.FilterField(zap.String("token", "ops")).FilterField(zap.String("action", "/nodes/drain?node=n2")).Len() != 1 {
-		t.Errorf("drained %v, and logged %v", f.drained, logs.All())
+	if !slices.Equal(f.drained, []string{"n2"}) ||
+		logs.FilterField(zap.String("token", "ops")).FilterField(zap.String("action",
+			"/nodes/drain?node=n2")).Len() != 1 {
+		t.Errorf("drained %v and logged %v, want n2 and one audit entry", f.drained, logs.All())
 	}
 	b.send(http.MethodPost, "/logout", url.Values{})
 	b.expect("/nodes", "Log in")
@@ -294,17 +306,20 @@ func TestVisitorsLogInWithAToken(t *testing.T) {
 	guest := open(t, server)
 	guest.send(http.MethodPost, "/login", url.Values{"token": {reader}})
 	guest.expect("/", "All is well.")
-	if response, body := guest.send(http.MethodPost, "/nodes/drain?node=n2", url.Values{}); response.StatusCode != http.StatusForbidden || len(f.drained) != 1 {
-		t.Errorf("a reader got %s: %s", response.Status, body)
+	response, body = guest.send(http.MethodPost, "/nodes/drain?node=n2", url.Values{})
+	if response.StatusCode != http.StatusForbidden || len(f.drained) != 1 {
+		t.Errorf("drain with a read token = %s, want 403: %s", response.Status, body)
 	}
 }
 
-func TestOtherSitesCannotUseTheConsole(t *testing.T) {
+func TestConsoleRejectsCrossSiteRequests(t *testing.T) {
 	f, server, _ := start(t, "")
 	b := open(t, server)
-	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Origin: http://evil.example"} {
-		if response, _ := b.send(http.MethodPost, "/nodes/drain?node=n2", url.Values{}, header); response.StatusCode != http.StatusForbidden || len(f.drained) != 0 {
-			t.Errorf("%s: %s", header, response.Status)
+	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site",
+		"Origin: http://evil.example"} {
+		response, _ := b.send(http.MethodPost, "/nodes/drain?node=n2", url.Values{}, header)
+		if response.StatusCode != http.StatusForbidden || len(f.drained) != 0 {
+			t.Errorf("POST with %s = %s, want 403 and no drain", header, response.Status)
 		}
 	}
 	for _, page := range []string{"/", "/nodes", "/login", "/nodes/drain?node=n2"} {
@@ -313,16 +328,19 @@ func TestOtherSitesCannotUseTheConsole(t *testing.T) {
 			t.Errorf("GET %s = %s, %q; want a page", page, response.Status, body)
 		}
 		policy := response.Header.Get("Content-Security-Policy")
-		if !strings.Contains(policy, "frame-ancestors 'none'") || !strings.HasPrefix(policy, "default-src 'none'; script-src 'self'; style-src 'self';") || response.Header.Get("X-Frame-Options") != "DENY" {
-			t.Errorf("%s has the headers %v", page, response.Header)
+		if !strings.Contains(policy, "frame-ancestors 'none'") ||
+			!strings.HasPrefix(policy, "default-src 'none'; script-src 'self'; style-src 'self';") ||
+			response.Header.Get("X-Frame-Options") != "DENY" {
+			t.Errorf("%s: headers = %v, want a strict CSP and X-Frame-Options", page, response.Header)
 		}
-		if strings.Contains(body, "style=") || strings.Contains(body, "onclick") || strings.Contains(body, "<script>") || strings.Contains(body, "//") && strings.Contains(body, "src=\"http") {
-			t.Errorf("%s has something that its policy forbids: %s", page, body)
+		if strings.Contains(body, "style=") || strings.Contains(body, "onclick") ||
+			strings.Contains(body, "<script>") || strings.Contains(body, "//") && strings.Contains(body, "src=\"http") {
+			t.Errorf("%s violates its CSP: %s", page, body)
 		}
 	}
 }
 
-func TestAVisitorEndsTheSessionsOfAUser(t *testing.T) {
+func TestSessionsPageEndsUserSessions(t *testing.T) {
 	f, server, _ := start(t, "")
 	for _, label := range []string{"phone", "laptop"} {
 		if _, err := f.sessions.Create(t.Context(), session.Draft{User: "ann", Label: label}); err != nil {
@@ -344,31 +362,32 @@ func TestAVisitorEndsTheSessionsOfAUser(t *testing.T) {
 	b.expect("/sessions?user=ann", "0 sessions of ann")
 }
 
-func TestAVisitorPurgesPages(t *testing.T) {
+func TestCachePagePurges(t *testing.T) {
 	f, server, _ := start(t, "")
 	b := open(t, server)
 	b.expect("/cache?url=http://shop.example/tea", "the page is for one user")
 	b.expect("/cache/purge?by=prefix&what=/shop", "Everything below /shop")
-	if _, body := b.send(http.MethodPost, "/cache/purge?by=prefix&what=/shop", url.Values{}); !strings.Contains(body, "Confirmed by n1, n2. Not yet by n3") || !slices.Contains(f.purged, "/shop/*") {
-		t.Errorf("purged %v: %s", f.purged, body)
+	_, body := b.send(http.MethodPost, "/cache/purge?by=prefix&what=/shop", url.Values{})
+	if !strings.Contains(body, "Confirmed by n1, n2. Not yet by n3") || !slices.Contains(f.purged, "/shop/*") {
+		t.Errorf("purged %v, want /shop/* and a receipt: %s", f.purged, body)
 	}
 	b.expect("/cache/purge?by=url&what=no+path", "neither a URL")
 }
 
-func TestAPurgeGoesToTheTenantOfItsURL(t *testing.T) {
+func TestPurgeSelectsTenantByURL(t *testing.T) {
 	f, server, _ := start(t, "")
 	open(t, server).send(http.MethodPost, "/cache/purge?what=http://SHOP.example/tea", url.Values{})
 	if !slices.Equal(f.purged, []string{"shop/tea"}) {
-		t.Errorf("purged %v", f.purged)
+		t.Errorf("purged %v, want [shop/tea]", f.purged)
 	}
 }
 
-func TestAPageNamesTheNodesThatDoNotAnswer(t *testing.T) {
+func TestPageListsUnresponsiveNodes(t *testing.T) {
 	_, server, _ := start(t, "")
-	open(t, server).expect("/requests", "no answer from n1, n2, n3")
+	open(t, server).expect("/requests", "no reply from n1, n2, n3")
 }
 
-func TestOneTokenCannotUseUpTheLoginsOfOthers(t *testing.T) {
+func TestLoginLimitIsPerToken(t *testing.T) {
 	var all logins
 	for all.add(&access.Token{Name: "metrics"}, time.Now()) != "" {
 	}
@@ -377,12 +396,13 @@ func TestOneTokenCannotUseUpTheLoginsOfOthers(t *testing.T) {
 	}
 }
 
-func TestOtherSitesCannotMakeTheConsoleAskTheOrigin(t *testing.T) {
+func TestCachePageBlocksCrossSiteFetch(t *testing.T) {
 	_, server, _ := start(t, "")
 	for site, want := range map[string]bool{"same-origin": true, "cross-site": false} {
-		_, body := open(t, server).send(http.MethodGet, "/cache?ask&url=http://example.org/tea", nil, "Sec-Fetch-Site: "+site)
+		_, body := open(t, server).send(http.MethodGet, "/cache?ask&url=http://example.org/tea", nil,
+			"Sec-Fetch-Site: "+site)
 		if strings.Contains(body, "Cache-Control: private") != want {
-			t.Errorf("%s: %s", site, body)
+			t.Errorf("%s: origin requested = %t, want %t: %s", site, !want, want, body)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func exact(d time.Duration) string {
 func clock(ahead time.Duration) string {
 	switch {
 	case ahead.Abs() < 10*time.Millisecond:
-		return "right"
+		return "in sync"
 	case ahead < 0:
 		return duration(-ahead) + " behind"
 	default:

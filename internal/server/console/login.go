@@ -18,10 +18,10 @@ import (
 
 const (
 	loginPath = "/login"
-	// idleLimit is a login's idle timeout.
-	idleLimit = time.Hour
-	// loginLimit is a login's absolute timeout.
-	loginLimit = 12 * time.Hour
+	// idleTimeout is a login's idle timeout.
+	idleTimeout = time.Hour
+	// absoluteTimeout is a login's absolute timeout.
+	absoluteTimeout = 12 * time.Hour
 	// maxLogins is the login limit per token. A global limit would let one token lock out the others.
 	maxLogins = 100
 	// maxForm is the maximum request body size in bytes.
@@ -61,7 +61,7 @@ type login struct {
 }
 
 func (l login) ended(now time.Time) bool {
-	return now.Sub(l.used) > idleLimit || now.Sub(l.began) > loginLimit
+	return now.Sub(l.used) > idleTimeout || now.Sub(l.began) > absoluteTimeout
 }
 
 // add creates a login and returns its ID, or "" if the token has too many.
@@ -168,7 +168,7 @@ func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
 		c.write(w, http.StatusServiceUnavailable, "login", c.frame(visitor{}, "Log in", form))
 		return
 	}
-	c.audit("a visitor has logged in to the console",
+	c.audit("console login",
 		zap.String("token", token.Name), zap.String("address", r.RemoteAddr))
 	http.SetCookie(w, &http.Cookie{
 		Name: c.cookie(), Value: id, Path: "/", HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,

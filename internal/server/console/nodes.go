@@ -107,9 +107,9 @@ func (c *Console) askLogLevel(query url.Values) (question, error) {
 		err = fmt.Errorf("there is no level %.40q", level)
 	}
 	return question{
-		Title: fmt.Sprintf("Log of %s: %s?", n.Name, level),
+		Title: fmt.Sprintf("Set the log level of %s to %s?", n.Name, level),
 		Text:  "The node will log at this level and above. A restart restores the configured level.",
-		Do:    "Change the log",
+		Do:    "Set log level",
 	}, err
 }
 

@@ -9,7 +9,7 @@ import (
 	"klatch/internal/server/access"
 )
 
-func TestATokenKeepsToItsTenants(t *testing.T) {
+func TestPermissionsConfineTokenToTenants(t *testing.T) {
 	const refused = "Not allowed"
 	token, line, _ := access.NewToken("keeper", "read:blog,admin:shop")
 	for _, c := range []struct{ request, formTenant, want string }{
@@ -30,7 +30,7 @@ func TestATokenKeepsToItsTenants(t *testing.T) {
 		{"GET /requests?tenant=default", "", refused},
 		{"GET /tenants?tenant=default", "", refused},
 	} {
-		f, server, _ := start(t, line) // a new one, because a node delays repeated refusals
+		f, server, _ := start(t, line) // a fresh console, since repeated failures are throttled
 		method, path, _ := strings.Cut(strings.Replace(c.request, "ID", f.logInAnn(t).ID(), 1), " ")
 		form := url.Values{}
 		if c.formTenant != "" {
@@ -38,8 +38,9 @@ func TestATokenKeepsToItsTenants(t *testing.T) {
 		}
 		b := open(t, server)
 		b.send(http.MethodPost, "/login", url.Values{"token": {token}, "to": {"/cache"}})
-		if _, body := b.send(method, path, form); !strings.Contains(body, c.want) || strings.Contains(body, `href="/nodes"`) {
-			t.Errorf("%+v: %s", c, body)
+		_, body := b.send(method, path, form)
+		if !strings.Contains(body, c.want) || strings.Contains(body, `href="/nodes"`) {
+			t.Errorf("%+v: got %s", c, body)
 		}
 	}
 }

@@ -30,9 +30,9 @@ func (c *Console) requests(r *http.Request) (any, error) {
 	}
 	all := surveyAll(r.Context(), c.Cluster, inspect.SlowMethod, inspect.Subject{Tenant: tenant})
 	var rows []slowRequest
-	for _, answer := range all.Answers {
-		for _, request := range answer.Value {
-			rows = append(rows, slowRequest{request, answer.Node})
+	for _, reply := range all.Replies {
+		for _, request := range reply.Value {
+			rows = append(rows, slowRequest{request, reply.Node})
 		}
 	}
 	slices.SortFunc(rows, func(a, b slowRequest) int { return b.Answered.Compare(a.Answered) })

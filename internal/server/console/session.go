@@ -67,21 +67,21 @@ func (d *sessionDetails) Holder() string {
 	case lease.Writer == 0:
 		return "A client of the API holds the lock. It has acquired it through " + lease.Holder + "."
 	case holder == "":
-		return "A node that does not answer holds the lock: " + lease.Holder + "."
+		return "An unresponsive node holds the lock: " + lease.Holder + "."
 	default:
-		return holder + " keeps the lock for its next request, and passes it on if another node asks."
+		return holder + " retains the lock for its next request and hands it over on demand."
 	}
 }
 
 // Waiting returns the number of lock waiters on each node, formatted for display.
 func (d *sessionDetails) Waiting() (texts []string) {
-	for _, answer := range d.Queues.Answers {
-		waiting := answer.Value.Requests
-		if d.Lease == nil || d.Lease.Writer == answer.Value.Incarnation {
+	for _, reply := range d.Queues.Replies {
+		waiting := reply.Value.Requests
+		if d.Lease == nil || d.Lease.Writer == reply.Value.Incarnation {
 			waiting-- // the head of this queue is running, not waiting
 		}
 		if waiting > 0 {
-			texts = append(texts, fmt.Sprintf("%d on %s", waiting, answer.Node))
+			texts = append(texts, fmt.Sprintf("%d on %s", waiting, reply.Node))
 		}
 	}
 	return texts
@@ -95,9 +95,9 @@ func (d *sessionDetails) NodeName(incarnation uint64) string {
 }
 
 func (d *sessionDetails) nodeOf(incarnation uint64) (name string, queue inspect.Queue) {
-	for _, answer := range d.Queues.Answers {
-		if answer.Value.Incarnation == incarnation {
-			return answer.Node, answer.Value
+	for _, reply := range d.Queues.Replies {
+		if reply.Value.Incarnation == incarnation {
+			return reply.Node, reply.Value
 		}
 	}
 	return "", inspect.Queue{}
@@ -113,7 +113,7 @@ func (c *Console) showAttributes(w http.ResponseWriter, r *http.Request, v visit
 		return
 	}
 	if one := data.One; one != nil && one.Session != nil {
-		c.audit("the console has shown the attributes of a session",
+		c.audit("session attributes viewed in the console",
 			zap.String("token", v.Name()), zap.String("address", r.RemoteAddr),
 			zap.String("tenant", data.Tenant), zap.String("session", one.ID))
 		for name, value := range one.Session.All() {

@@ -13,32 +13,35 @@ import (
 	"klatch/internal/session"
 )
 
-// logInAnn makes a session of the default tenant.
+// logInAnn creates a session for the user ann in the default tenant.
 func (f *fakeCluster) logInAnn(t *testing.T) *session.Session {
 	t.Helper()
-	s, err := f.sessions.Create(t.Context(), session.Draft{User: "ann", Attributes: map[string]session.Value{"cart": session.JSON([]byte(`"<oolong>"`))}})
+	s, err := f.sessions.Create(t.Context(),
+		session.Draft{User: "ann", Attributes: map[string]session.Value{"cart": session.JSON([]byte(`"<oolong>"`))}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func TestASearchFindsASessionAndNeverRepeatsItsSecret(t *testing.T) {
+func TestSearchFindsSessionWithoutEchoingSecret(t *testing.T) {
 	f, server, logs := start(t, "")
 	s := f.logInAnn(t)
 	cookie, secret := s.Token().Cookie(), string(s.Token().Secret)
 	for text, want := range map[string]string{
 		cookie: "1 attribute", "klatch=" + cookie: "1 attribute", secret: "1 attribute", s.ID(): "1 attribute",
-		" ann ": "1 session of ann", "bob": "No session", "": "No session", strings.Repeat("x", 2000): "No session", "copied badly " + cookie: "No session",
+		" ann ": "1 session of ann", "bob": "No session", "": "No session", strings.Repeat("x", 2000): "No session",
+		"copied badly " + cookie: "No session",
 	} {
 		response, body := open(t, server).send(http.MethodPost, "/sessions/find", url.Values{"text": {text}})
-		if !strings.Contains(body, want) || strings.Contains(fmt.Sprint(response.Request.URL, body, logs.All()), secret) {
+		if !strings.Contains(body, want) ||
+			strings.Contains(fmt.Sprint(response.Request.URL, body, logs.All()), secret) {
 			t.Errorf("%q leads to %s, want %q and no secret: %s", text, response.Request.URL, want, body)
 		}
 	}
 }
 
-func TestTheLogNamesWhoHasSeenAttributes(t *testing.T) {
+func TestShowAttributesIsAudited(t *testing.T) {
 	token, line, _ := access.NewToken("ops", "admin")
 	f, server, logs := start(t, line)
 	id := f.logInAnn(t).ID()
@@ -48,12 +51,12 @@ func TestTheLogNamesWhoHasSeenAttributes(t *testing.T) {
 		_, body := b.send(method, "/sessions?id="+id, nil)
 		logged := logs.FilterField(zap.String("token", "ops")).FilterField(zap.String("session", id)).Len()
 		if strings.Count(body, "&lt;oolong&gt;") != looks || logged != looks {
-			t.Errorf("%s has logged %d looks: %s", method, logged, body)
+			t.Errorf("%s logged %d views, want %d shown and logged: %s", method, logged, looks, body)
 		}
 	}
 }
 
-func TestTheHolderOfALockDoesNotWait(t *testing.T) {
+func TestLockWaitersExcludeHolder(t *testing.T) {
 	f, server, _ := start(t, "")
 	id := f.logInAnn(t).ID()
 	lease, err := f.sessions.Locker().Acquire(t.Context(), id, session.LeaseOptions{})

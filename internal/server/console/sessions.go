@@ -109,7 +109,7 @@ func (c *Console) askEnd(query url.Values) (question, error) {
 		}, nil
 	}
 	if query.Get("user") == "" {
-		return question{}, errors.New("name a user")
+		return question{}, errors.New("specify a user")
 	}
 	q := question{
 		Title: fmt.Sprintf("Log out %.64q everywhere?", query.Get("user")),

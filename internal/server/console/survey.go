@@ -9,11 +9,11 @@ import (
 
 // survey holds the replies of all live nodes to one RPC, sorted by node.
 type survey[T any] struct {
-	Answers []nodeAnswer[T]
+	Replies []nodeReply[T]
 	Missing []string // nodes that did not reply
 }
 
-type nodeAnswer[T any] struct {
+type nodeReply[T any] struct {
 	Node  string
 	Value T
 }
@@ -26,7 +26,7 @@ func surveyAll[T any](
 	defer cancel()
 	for _, r := range cluster.CallAll(ctx, peers, m, about) {
 		if r.Err == nil {
-			s.Answers = append(s.Answers, nodeAnswer[T]{r.Member, r.Value})
+			s.Replies = append(s.Replies, nodeReply[T]{r.Member, r.Value})
 		} else {
 			s.Missing = append(s.Missing, r.Member)
 		}

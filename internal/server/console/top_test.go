@@ -14,11 +14,12 @@ import (
 	"klatch/internal/telemetry/vitals"
 )
 
-func TestTopFitsALargeClusterAndKeepsItsWorstNodesInSight(t *testing.T) {
+func TestTopShowsWorstNodesOfLargeCluster(t *testing.T) {
 	nodes := make([]node, 50)
 	for i := range nodes {
 		nodes[i].Member = cluster.Member{Name: fmt.Sprint("klatch-production-frankfurt-", i), Alive: i != 40}
-		nodes[i].Report = inspect.Report{Ready: true, Samples: []vitals.Sample{{Number: vitals.Number(time.Now()) - 1, Requests: vitals.Times{i: 500_000}}}}
+		nodes[i].Report = inspect.Report{Ready: true,
+			Samples: []vitals.Sample{{Number: vitals.Number(time.Now()) - 1, Requests: vitals.Times{i: 500_000}}}}
 	}
 	nodes[30].Problems = []inspect.Problem{{Name: "store-down", Text: strings.Repeat("long advice ", 100)}}
 	sent, err := json.Marshal(summarize(nodes))
@@ -38,15 +39,15 @@ func TestTopFitsALargeClusterAndKeepsItsWorstNodesInSight(t *testing.T) {
 	}
 	for _, want := range []string{"-30  store-down", "-40  vanished", "-49  ", "100,000", "·█", "and 45 more"} {
 		if !strings.Contains(screen, want) {
-			t.Errorf("%q is missing in\n%s", want, screen)
+			t.Errorf("%q is missing from\n%s", want, screen)
 		}
 	}
 	s.Top(1, 1) // must not panic
 }
 
-func TestASparklineShowsGapsAndPeaks(t *testing.T) {
+func TestSparklineShowsGapsAndPeaks(t *testing.T) {
 	gap := math.NaN()
 	if got := sparkline(line{gap, gap, 0, gap, 7, 0, 3, 3}, 4); got != "·▁█▄" {
-		t.Errorf("got %s", got)
+		t.Errorf("sparkline = %s, want ·▁█▄", got)
 	}
 }

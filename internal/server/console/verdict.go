@@ -47,12 +47,12 @@ func judge(nodes []node) verdict {
 	for _, n := range nodes {
 		switch {
 		case !n.Alive:
-			note(vanished, n.Name, "it has ended without a word, or its network is cut: start it again. "+
-				"If it will never come back, forget it")
+			note(vanished, n.Name, "it crashed or is partitioned: start it again. "+
+				"If it is gone for good, forget it")
 			continue
 		case n.Silent:
-			note(silent, n.Name, "it is alive, but does not say how it is: "+
-				"look at its log, and at the load of its machine")
+			note(silent, n.Name, "it is alive but not reporting its status: "+
+				"check its log and the load on its machine")
 		case n.Ready:
 			ready++
 		case n.Meta.State == proto.Draining:

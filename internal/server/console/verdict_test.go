@@ -22,7 +22,8 @@ func TestJudgePutsTheLostQuorumFirst(t *testing.T) {
 
 func TestSentenceKeepsTheCaseOfNames(t *testing.T) {
 	for text, want := range map[string]string{
-		"n1 is alive": "n1 is alive.", "klatch-a is alive.": "klatch-a is alive.", "the disk is full": "The disk is full.",
+		"n1 is alive": "n1 is alive.", "klatch-a is alive.": "klatch-a is alive.",
+		"the disk is full": "The disk is full.",
 	} {
 		if got := sentence(text); got != want {
 			t.Errorf("sentence(%q) = %q, want %q", text, got, want)

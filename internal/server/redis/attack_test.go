@@ -12,18 +12,18 @@ import (
 	"klatch/internal/testkit"
 )
 
-// refused sends a command and expects an error with this text in it.
+// refused sends a command and expects an error reply that contains want.
 func (c *testClient) refused(command, want string) {
 	c.t.Helper()
 	if _, err := io.WriteString(c.net, command+"\r\n"); err != nil {
 		c.t.Fatal(err)
 	}
-	if got, err := c.answers.ReadString('\n'); err != nil || got[0] != '-' || !strings.Contains(got, want) {
+	if got, err := c.replies.ReadString('\n'); err != nil || got[0] != '-' || !strings.Contains(got, want) {
 		c.t.Fatalf("%.80s: got %.200q, %v, want an error with %q", command, got, err, want)
 	}
 }
 
-// withTenants gives each user a tenant of the same name, until revoked is set.
+// withTenants grants each user the tenant of the same name, until revoked is set.
 func withTenants(revoked *atomic.Bool) func(*Options) {
 	return func(o *Options) {
 		all := o.Values
@@ -38,14 +38,14 @@ func withTenants(revoked *atomic.Bool) func(*Options) {
 	}
 }
 
-func TestAConnectionEndsWithItsToken(t *testing.T) {
+func TestConnectionClosesOnTokenRevocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var revoked atomic.Bool
 		c := connect(t, start(t, "x", withTenants(&revoked)))
 		c.expect("auth a x; set k 1", "+OK | +OK")
 		revoked.Store(true)
 		_, _ = io.WriteString(c.net, "get k\r\n")
-		if got, err := c.answers.ReadString('\n'); err != io.EOF {
+		if got, err := c.replies.ReadString('\n'); err != io.EOF {
 			t.Errorf("read %q, %v; want EOF", got, err)
 		}
 	})
@@ -62,7 +62,7 @@ func TestScriptsDoNotReachOtherTenants(t *testing.T) {
 	})
 }
 
-func TestShortCommandsCannotTakeMuchMemoryOrTime(t *testing.T) {
+func TestCommandsBoundMemoryAndTime(t *testing.T) {
 	testkit.Integration(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))
@@ -76,13 +76,13 @@ func TestShortCommandsCannotTakeMuchMemoryOrTime(t *testing.T) {
 	})
 }
 
-func TestNoCommandBringsASessionBack(t *testing.T) {
+func TestCommandsDoNotResurrectSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))
 		c.expect("set sess:a {}", "+OK")
 		_, _ = io.WriteString(c.net, "get sess:a\r\n")
-		_, _ = c.answers.ReadString('\n')
-		read, _ := c.answers.ReadString('\n')
+		_, _ = c.replies.ReadString('\n')
+		read, _ := c.replies.ReadString('\n')
 		pair := " sess:a '" + strings.TrimSpace(read) + "'; "
 		c.expect("del sess:a; mset"+pair+"getset"+pair+"setnx"+pair+"exists sess:a", ":1 | +OK | $-1 | :1 | :0")
 	})

@@ -298,11 +298,11 @@ func redisLibrary(l *lua.LState) script.Libraries {
 	}
 	library := map[string]lua.LValue{
 		"call": l.NewFunction(func(l *lua.LState) int {
-			answer := script.Host(l).(*call).fromScript(l)
-			if table, ok := answer.(*lua.LTable); ok && table.RawGetString("err") != lua.LNil {
+			resp := script.Host(l).(*call).fromScript(l)
+			if table, ok := resp.(*lua.LTable); ok && table.RawGetString("err") != lua.LNil {
 				l.Error(table, 1)
 			}
-			l.Push(answer)
+			l.Push(resp)
 			return 1
 		}),
 		"pcall": l.NewFunction(func(l *lua.LState) int {
@@ -369,8 +369,8 @@ func (c *call) fromScript(l *lua.LState) lua.LValue {
 		return luaError(own)
 	}
 	script.Spend(l, len(inner.out.buf))
-	answer, _ := toLua(inner.out.buf)
-	return answer
+	resp, _ := toLua(inner.out.buf)
+	return resp
 }
 
 func luaError(err errorReply) lua.LValue { return luaStatus("err", string(err)) }
@@ -383,21 +383,21 @@ func luaStatus(field, text string) lua.LValue {
 }
 
 // toLua converts the first RESP2 reply in its argument to a Lua value and returns the remaining bytes.
-func toLua(answer []byte) (value lua.LValue, rest []byte) {
-	end := bytes.IndexByte(answer, '\r')
-	line, after := string(answer[1:end]), answer[end+2:]
-	switch answer[0] {
+func toLua(resp []byte) (value lua.LValue, rest []byte) {
+	end := bytes.IndexByte(resp, '\r')
+	line, after := string(resp[1:end]), resp[end+2:]
+	switch resp[0] {
 	case '+', '-':
-		return luaStatus(map[byte]string{'+': "ok", '-': "err"}[answer[0]], line), after
+		return luaStatus(map[byte]string{'+': "ok", '-': "err"}[resp[0]], line), after
 	}
 	n, _ := number([]byte(line))
 	switch {
-	case answer[0] == ':':
+	case resp[0] == ':':
 		exact, _ := integer([]byte(line))
 		return lua.LNumber(exact), after
 	case n < 0:
 		return lua.LFalse, after
-	case answer[0] == '$':
+	case resp[0] == '$':
 		return lua.LString(after[:n]), after[n+2:]
 	}
 	table := &lua.LTable{Metatable: lua.LNil}

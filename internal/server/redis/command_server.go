@@ -66,7 +66,8 @@ func config(c *connection, _ context.Context, args [][]byte) error {
 	case is(args[0], "set") && len(args) > 2 && len(args)%2 == 1:
 		for pair := range slices.Chunk(args[1:], 2) {
 			if name := string(lower(pair[0])); settings[name] != string(pair[1]) {
-				return errorReply(printable(fmt.Sprintf("ERR CONFIG SET failed (possibly related to argument '%.100s') - "+
+				return errorReply(printable(fmt.Sprintf("ERR CONFIG SET failed "+
+					"(possibly related to argument '%.100s') - "+
 					"klatch has settings of its own, see klatch serve --help", name)))
 			}
 		}
@@ -141,6 +142,6 @@ func role(c *connection, _ context.Context, _ [][]byte) error {
 }
 
 // refuseMode returns a handler that rejects a command of another Redis mode. Clients send these to detect the mode.
-func refuseMode(answer errorReply) func(*connection, context.Context, [][]byte) error {
-	return func(*connection, context.Context, [][]byte) error { return answer }
+func refuseMode(resp errorReply) func(*connection, context.Context, [][]byte) error {
+	return func(*connection, context.Context, [][]byte) error { return resp }
 }

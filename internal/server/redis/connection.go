@@ -106,7 +106,7 @@ func (c *connection) serve() {
 		}).Stop()
 	}
 	for c.allowed() {
-		err := c.answer(c.limitTime(time.Now()))
+		err := c.process(c.limitTime(time.Now()))
 		c.invalidate()
 		c.flush()
 		switch {
@@ -173,9 +173,9 @@ func (c *connection) trim() {
 	}
 }
 
-// answer runs the buffered commands. It returns errIncomplete if it needs more input; any other error is fatal to the
+// process runs the buffered commands. It returns errIncomplete if it needs more input; any other error is fatal to the
 // connection.
-func (c *connection) answer(ctx context.Context) error {
+func (c *connection) process(ctx context.Context) error {
 	defer func() { clear(c.args); c.pipeline, c.args = c.pipeline[:0], c.args[:0] }()
 	defer c.usage.flush()
 	for count := 0; !c.closing && count < maxPipeline && len(c.out.buf) < flushBytes; count++ {
@@ -214,7 +214,7 @@ func (c *connection) take(ctx context.Context, args [][]byte) {
 			c.queue(ctx, request{command: command, args: args[1:]})
 		default:
 			r := request{command: command, args: args[1:]}
-			c.server.monitors.tell(c, r)
+			c.server.monitors.publish(c, r)
 			c.pipeline = append(c.pipeline, r)
 		}
 		return
@@ -243,7 +243,7 @@ func (c *connection) take(ctx context.Context, args [][]byte) {
 // refuseHTTP closes a connection that received an HTTP request. This blocks cross-protocol attacks: a web page can make
 // a browser send a request, even to a loopback address, with Redis commands in its body.
 func (c *connection) refuseHTTP() {
-	c.server.Logger.Warn("the address for clients of Redis got an HTTP request, perhaps from a web page in a browser; nothing was done",
+	c.server.Logger.Warn("rejected an HTTP request on the Redis port; possible cross-protocol attack",
 		zap.Stringer("from", c.net.RemoteAddr()))
 	c.pipeline, c.closing = c.pipeline[:0], true
 }
@@ -307,13 +307,13 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 	err := c.values.Do(ctx, func(u *keyspace.Unit) error {
 		c.out.buf = c.out.buf[:begin]
 		for done = 0; done < len(rest) && !u.Full() && len(c.out.buf)-begin < flushBytes; done++ {
-			made, answer := c.newCall(ctx, u), len(c.out.buf)
+			made, mark := c.newCall(ctx, u), len(c.out.buf)
 			if err := c.call(made, rest[done]); err != nil {
 				done++
 				return err
 			}
 			if made.unsaved && done > 0 {
-				c.out.buf = c.out.buf[:answer]
+				c.out.buf = c.out.buf[:mark]
 				return nil
 			}
 			refused = made.refused
@@ -380,14 +380,14 @@ func (c *connection) call(made *call, r request) error {
 	}
 	err := r.command.run(made)
 	if c.out.overflowed() {
-		err = errLongAnswer
+		err = errReplyTooLarge
 	}
 	if err == nil {
 		return nil
 	}
 	c.out.buf = c.out.buf[:begin]
-	if answer, ok := errors.AsType[errorReply](err); ok {
-		c.out.failure(answer)
+	if resp, ok := errors.AsType[errorReply](err); ok {
+		c.out.failure(resp)
 		return nil
 	}
 	return err

@@ -28,13 +28,13 @@ const (
 	errTooLarge   errorReply = "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
 	errNoAuth     errorReply = "NOAUTH Authentication required."
 	errWrongPass  errorReply = "WRONGPASS invalid username-password pair or user is disabled."
-	errRate       errorReply = "TRYAGAIN the tenant sends too many commands (limits.rate); nothing was changed"
+	errRate       errorReply = "TRYAGAIN tenant rate limit exceeded (limits.rate); command not applied"
 	errAborted    errorReply = "EXECABORT Transaction discarded because of previous errors."
 )
 
-// errLongAnswer is deliberately not an errorReply: it must abort the transaction.
-var errLongAnswer = fmt.Errorf("%w: the answer would have more than %d bytes, ask for fewer keys",
-	store.ErrTooLarge, maxAnswer)
+// errReplyTooLarge is deliberately not an errorReply: it must abort the transaction.
+var errReplyTooLarge = fmt.Errorf("%w: the reply would exceed %d bytes, ask for fewer keys",
+	store.ErrTooLarge, maxReply)
 
 func errArguments(command string) errorReply {
 	return errorReply(fmt.Sprintf("ERR wrong number of arguments for '%s' command", command))
@@ -78,9 +78,9 @@ func replyOf(err error) errorReply {
 	case errors.Is(err, keyspace.ErrTooLarge):
 		return "ERR string exceeds maximum allowed size (session.max-bytes)"
 	case errors.Is(err, record.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
-		return "ERR the store did not answer in time, so it is unknown whether the change was saved"
+		return "ERR store timed out; write outcome unknown"
 	case errors.Is(err, store.ErrUnavailable):
-		return "TRYAGAIN the store does not answer; nothing was changed"
+		return "TRYAGAIN store unavailable; write not applied"
 	default:
 		return errorReply(printable("ERR " + err.Error()))
 	}

@@ -10,11 +10,11 @@ import (
 	"klatch/internal/keyspace"
 )
 
-// lockPatience is how long the reply to a failed lock attempt is delayed. Clients poll for locks (phpredis 5.3.7 every
+// lockRetryWindow is how long the reply to a failed lock attempt is delayed. Clients poll for locks (phpredis 5.3.7 every
 // 2 ms, redis-py every 100 ms); a lock released during the delay is granted immediately.
-const lockPatience = 15 * time.Millisecond
+const lockRetryWindow = 15 * time.Millisecond
 
-// awaitLock retries a failed SET NX whenever its key changes. It returns once the lock is acquired, after lockPatience,
+// awaitLock retries a failed SET NX whenever its key changes. It returns once the lock is acquired, after lockRetryWindow,
 // or when more input arrives, which means that other requests share the connection and must not be blocked. begin is
 // the reply's offset in c.out.
 func (c *connection) awaitLock(ctx context.Context, r request, refused *keyspace.Value, begin int) {
@@ -25,7 +25,7 @@ func (c *connection) awaitLock(ctx context.Context, r request, refused *keyspace
 		_ = c.net.SetReadDeadline(time.Now()) // interrupts fill
 	})()
 	defer c.net.SetReadDeadline(time.Time{})
-	for end := time.Now().Add(lockPatience); refused != nil && time.Now().Before(end); {
+	for end := time.Now().Add(lockRetryWindow); refused != nil && time.Now().Before(end); {
 		wake := end
 		if !refused.Expires.IsZero() && refused.Expires.Before(end) {
 			wake = refused.Expires

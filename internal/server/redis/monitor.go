@@ -16,8 +16,8 @@ type monitors struct {
 	all   map[chan string]string // maps each client to its space; it sees only its own tenant's commands
 }
 
-// tell sends a command to the monitoring clients, dropping it for those that have fallen behind.
-func (m *monitors) tell(c *connection, r request) {
+// publish sends a command to the monitoring clients, dropping it for those that have fallen behind.
+func (m *monitors) publish(c *connection, r request) {
 	if m.count.Load() == 0 {
 		return
 	}

@@ -15,8 +15,8 @@ const (
 	maxArgument  = 64 << 20 // bytes
 	maxCommand   = 64 << 20 // bytes, all arguments combined
 
-	maxStrangerArguments = 10
-	maxStrangerArgument  = 16 << 10
+	maxUnauthArguments = 10
+	maxUnauthArgument  = 16 << 10
 
 	maxInline = 64 << 10 // bytes in an inline command
 
@@ -98,7 +98,7 @@ func (r *reader) parse(dst [][]byte) (arguments [][]byte, end, need int, err err
 	switch {
 	case !ok || count > maxArguments:
 		return nil, 0, 0, protocolError("invalid multibulk length")
-	case count > maxStrangerArguments && !r.known:
+	case count > maxUnauthArguments && !r.known:
 		return nil, 0, 0, protocolError("unauthenticated multibulk length")
 	}
 	total := 0
@@ -117,7 +117,7 @@ func (r *reader) parse(dst [][]byte) (arguments [][]byte, end, need int, err err
 		switch {
 		case !ok || size < 0 || size > maxArgument || total > maxCommand:
 			return nil, 0, 0, protocolError("invalid bulk length")
-		case size > maxStrangerArgument && !r.known:
+		case size > maxUnauthArgument && !r.known:
 			return nil, 0, 0, protocolError("unauthenticated bulk length")
 		}
 		if missing := at + size + 2 - len(r.buf); missing > 0 {

@@ -10,7 +10,7 @@ import (
 	"testing/iotest"
 )
 
-// readAll returns all commands in the input, and the error that ended the reading.
+// readAll returns all commands in source and the error that stopped the reader.
 func readAll(source io.Reader, known bool) (commands [][]string, err error) {
 	r := &reader{source: source, known: known}
 	for {
@@ -34,7 +34,7 @@ func readAll(source io.Reader, known bool) (commands [][]string, err error) {
 	}
 }
 
-func TestCommandsAreReadInBothForms(t *testing.T) {
+func TestReaderParsesArrayAndInlineCommands(t *testing.T) {
 	for input, want := range map[string][][]string{
 		"*1\r\n$4\r\nPING\r\n":                              {{"PING"}},
 		"*2\r\n$3\r\nGET\r\n$0\r\n\r\n*1\r\n$1\r\nx\r\n":    {{"GET", ""}, {"x"}},
@@ -43,7 +43,8 @@ func TestCommandsAreReadInBothForms(t *testing.T) {
 		"*1\r\n$5\r\na\r\nbc\r\n":                           {{"a\r\nbc"}},
 		"*2\r\n$1\r\na\r\n$10000\r\n" + long + "\r\nping\n": {{"a", long}, {"ping"}},
 	} {
-		for name, source := range map[string]io.Reader{"at once": strings.NewReader(input), "byte by byte": iotest.OneByteReader(strings.NewReader(input))} {
+		for name, source := range map[string]io.Reader{"at once": strings.NewReader(input),
+			"byte by byte": iotest.OneByteReader(strings.NewReader(input))} {
 			got, err := readAll(source, true)
 			if err != io.EOF || !slices.EqualFunc(got, want, slices.Equal) {
 				t.Errorf("%.60q %s: got %.80q, %v, want %.80q", input, name, got, err, want)
@@ -54,7 +55,7 @@ func TestCommandsAreReadInBothForms(t *testing.T) {
 
 var long = strings.Repeat("x", 10000)
 
-func TestMalformedCommandsEndTheConnectionWithTheErrorsOfRedis(t *testing.T) {
+func TestReaderReportsProtocolErrors(t *testing.T) {
 	for input, want := range map[string]string{
 		"*x\r\n":                               "invalid multibulk length",
 		"*99999999999999999999\r\n":            "invalid multibulk length",
@@ -74,8 +75,8 @@ func TestMalformedCommandsEndTheConnectionWithTheErrorsOfRedis(t *testing.T) {
 	}
 }
 
-// Anybody may connect, so a client must log in before it may use much memory.
-func TestStrangersMaySendOnlySmallCommands(t *testing.T) {
+// Anyone can connect, so unauthenticated clients must not be able to use much memory.
+func TestReaderLimitsUnauthenticatedClients(t *testing.T) {
 	for input, want := range map[string]string{
 		"*11\r\n":          "unauthenticated multibulk length",
 		"*1\r\n$16385\r\n": "unauthenticated bulk length",
@@ -91,7 +92,7 @@ func TestStrangersMaySendOnlySmallCommands(t *testing.T) {
 		}
 	}
 	if cap(r.buf) > 4*readBuffer {
-		t.Errorf("an announcement made the reader take %d bytes", cap(r.buf))
+		t.Errorf("a declared length made the reader allocate %d bytes", cap(r.buf))
 	}
 }
 

@@ -40,11 +40,11 @@ func (r *reply) texts(all []string) {
 	}
 }
 
-// maxAnswer caps the size of a reply in bytes, since a short command can request a large value many times.
-const maxAnswer = 128 << 20
+// maxReply caps the size of a reply in bytes, since a short command can request a large value many times.
+const maxReply = 128 << 20
 
 // overflowed reports whether the reply has exceeded the limit, in which case it is truncated and must not be sent.
-func (r *reply) overflowed() bool { return len(r.buf) > maxAnswer }
+func (r *reply) overflowed() bool { return len(r.buf) > maxReply }
 
 func (r *reply) bulk(p []byte) {
 	if r.overflowed() {

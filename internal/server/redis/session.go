@@ -164,7 +164,7 @@ func (c *call) saveSession(key []byte, next *keyspace.Value) (*keyspace.Value, e
 	}
 	merged, changes := mergeSession(current, sent, old, read)
 	next.Members = [][]byte{merged.encode()}
-	next.Changes, next.ChangesAfter = forgetOld(changes, old.ChangesAfter, c.unit.Now)
+	next.Changes, next.ChangesAfter = trimChanges(changes, old.ChangesAfter, c.unit.Now)
 	return next, nil
 }
 
@@ -227,8 +227,10 @@ func asRead(changes []proto.MemberChange, read token, member, current uint32) ui
 	return current
 }
 
-// forgetOld trims the change history and returns the version after which it is complete.
-func forgetOld(changes []proto.MemberChange, after proto.Version, now time.Time) ([]proto.MemberChange, proto.Version) {
+// trimChanges trims the change history and returns the version after which it is complete.
+func trimChanges(
+	changes []proto.MemberChange, after proto.Version, now time.Time,
+) ([]proto.MemberChange, proto.Version) {
 	for len(changes) > maxChanges ||
 		len(changes) > 0 && changes[0].Version != 0 && now.Sub(changes[0].Version.Time()) > changesKept {
 		after = max(after, changes[0].Version)

@@ -12,14 +12,14 @@ import (
 	"testing/synctest"
 )
 
-// ask sends one command and returns the answer: a string, or nil.
+// ask sends one command and returns its reply, or nil for a null reply.
 func (c *testClient) ask(args ...string) *string {
 	c.t.Helper()
 	c.send(args)
-	return c.answer()
+	return c.readReply()
 }
 
-// send sends commands together.
+// send pipelines commands.
 func (c *testClient) send(commands ...[]string) {
 	c.t.Helper()
 	text := ""
@@ -34,9 +34,9 @@ func (c *testClient) send(commands ...[]string) {
 	}
 }
 
-func (c *testClient) answer() *string {
+func (c *testClient) readReply() *string {
 	c.t.Helper()
-	line, err := c.answers.ReadString('\n')
+	line, err := c.replies.ReadString('\n')
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -47,18 +47,18 @@ func (c *testClient) answer() *string {
 	if size < 0 {
 		return nil
 	}
-	answer := make([]byte, size+2)
-	if _, err := io.ReadFull(c.answers, answer); err != nil {
+	resp := make([]byte, size+2)
+	if _, err := io.ReadFull(c.replies, resp); err != nil {
 		c.t.Fatal(err)
 	}
-	found := string(answer[:size])
+	found := string(resp[:size])
 	return &found
 }
 
-// webRequest is a request to an application with express-session: it loads the session, changes it and saves it, perhaps several times.
+// webRequest simulates an express-session request, which loads the session, modifies it and saves it one or more times.
 type webRequest struct {
-	session map[string]any // with the token of klatch
-	known   map[string]any // what the request has read or saved last
+	session map[string]any // includes the version token
+	known   map[string]any // as last read or saved by this request
 }
 
 func load(c *testClient, key string) *webRequest {
@@ -66,16 +66,16 @@ func load(c *testClient, key string) *webRequest {
 	return loaded(c)
 }
 
-// loaded returns a request whose GET has been sent.
+// loaded reads the reply to a GET that has already been sent and returns the request.
 func loaded(c *testClient) *webRequest {
-	text := c.answer()
+	text := c.readReply()
 	if text == nil {
 		return nil
 	}
 	r := &webRequest{}
 	for _, to := range []*map[string]any{&r.session, &r.known} {
 		if err := json.Unmarshal([]byte(*text), to); err != nil {
-			c.t.Fatalf("%s: %v", *text, err)
+			c.t.Fatalf("decode session %s: %v", *text, err)
 		}
 	}
 	delete(r.known, tokenMember)
@@ -87,13 +87,14 @@ func (r *webRequest) save(c *testClient, key string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	if answer := c.ask("SET", key, string(text), "EX", "1000"); *answer != "+OK\r\n" {
-		c.t.Fatal(*answer)
+	if resp := c.ask("SET", key, string(text), "EX", "1000"); *resp != "+OK\r\n" {
+		c.t.Fatalf("SET = %q, want +OK", *resp)
 	}
 }
 
-// Requests run at the same time and save in any order. Each change of a member survives until a later save changes the same member.
-func TestSessionsInJSONLoseNoChange(t *testing.T) {
+// Concurrent requests save in arbitrary order. A change to a member must survive until a later save changes that
+// member.
+func TestSessionMergeLosesNoUpdates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))
 		for seed := range uint64(100) {
@@ -143,12 +144,12 @@ func TestSessionsInJSONLoseNoChange(t *testing.T) {
 	})
 }
 
-// A client that sends the commands of several requests over one connection may read a session right after it has changed it.
-func TestSessionsInAPipelineLoseNoChange(t *testing.T) {
+// A client that multiplexes requests over one connection may read a session in the same pipeline that modified it.
+func TestSessionMergeInPipeline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))
 		c.send([]string{"SET", "sess:a", `{"a":1}`}, []string{"GET", "sess:a"})
-		c.answer()
+		c.readReply()
 		slow := loaded(c)
 		fast := load(c, "sess:a")
 		fast.session["a"] = 3
@@ -161,7 +162,7 @@ func TestSessionsInAPipelineLoseNoChange(t *testing.T) {
 	})
 }
 
-func TestNoSessionComesBackAfterALogout(t *testing.T) {
+func TestSessionStaysDeletedAfterLogout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))
 		(&webRequest{session: map[string]any{"user": "ann"}}).save(c, "sess:a")
@@ -169,21 +170,21 @@ func TestNoSessionComesBackAfterALogout(t *testing.T) {
 		c.ask("DEL", "sess:a")
 		slow.save(c, "sess:a")
 		if found := c.ask("GET", "sess:a"); found != nil {
-			t.Errorf("the session is back: %s", *found)
+			t.Errorf("GET after logout = %s, want null", *found)
 		}
 
-		// At a log-in, some libraries copy everything into a new session.
+		// Some libraries copy every member into a new session at login.
 		copied := &webRequest{session: maps.Clone(slow.session)}
 		copied.save(c, "sess:b")
 		if r := load(c, "sess:b"); r == nil || r.session["user"] != "ann" {
-			t.Errorf("the new session is %v", r)
+			t.Errorf("new session = %v, want user ann", r)
 		}
 		if found := c.ask("GET", "other"); found != nil {
-			t.Error(*found)
+			t.Errorf("GET other = %s, want null", *found)
 		}
 		c.ask("SET", "other", `{"x":1}`)
 		if found := c.ask("GET", "other"); *found != `{"x":1}` {
-			t.Errorf("a key that is no session has changed: %s", *found)
+			t.Errorf("GET of a non-session key = %s, want it unchanged", *found)
 		}
 	})
 }

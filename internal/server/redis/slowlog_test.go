@@ -11,8 +11,8 @@ import (
 	"klatch/store/memory"
 )
 
-// secretCommands have the word "secret" wherever a client may put a session ID or private data. logged is how MONITOR
-// and SLOWLOG show them.
+// secretCommands contain "secret" wherever a client might put a session ID or private data. logged is their redacted
+// form in MONITOR and SLOWLOG.
 var secretCommands = []struct{ command, reply, logged string }{
 	{"set sess:secretname secretvalue", "+OK", "set " + hidden("sess:secretname") + " (1 more arguments)"},
 	{"set secretname secretvalue", "+OK", "set " + hidden("secretname") + " (1 more arguments)"},
@@ -39,8 +39,8 @@ func TestSlowlogShowsNoSecrets(t *testing.T) {
 			c.expect(tt.command, tt.reply)
 			c.expect("slowlog len; slowlog get", ":1 | *1 | *6")
 			var words []string
-			for c.answers.Buffered() > 0 {
-				if line, _ := c.answers.ReadString('\n'); !strings.ContainsAny(line[:1], ":*$") {
+			for c.replies.Buffered() > 0 {
+				if line, _ := c.replies.ReadString('\n'); !strings.ContainsAny(line[:1], ":*$") {
 					words = append(words, strings.TrimSpace(line))
 				}
 			}
@@ -59,7 +59,7 @@ func TestMonitorShowsNoSecrets(t *testing.T) {
 		monitor.expect("monitor", "+OK")
 		for _, tt := range secretCommands {
 			c.expect(tt.command, tt.reply)
-			got, err := monitor.answers.ReadString('\n')
+			got, err := monitor.replies.ReadString('\n')
 			if err != nil || strings.Contains(got, "secret") || !strings.Contains(got, tt.logged) {
 				t.Errorf("MONITOR after %s = %q, %v; want %q and no secret", tt.command, got, err, tt.logged)
 			}

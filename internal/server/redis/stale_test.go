@@ -16,17 +16,19 @@ import (
 	"klatch/store/memory"
 )
 
-// keyStates are commands that bring the key k into each state that a write command may depend on.
+// keyStates lists commands that put the key k into each state that a write command can depend on.
 var keyStates = []string{
-	"ping", "set k 1; del k", "set k 1", "set k text", "set k 1 ex 1000", "set k 1 ex 10", "hset k f 1", "hset k f text g 1",
+	"ping", "set k 1; del k", "set k 1", "set k text", "set k 1 ex 1000", "set k 1 ex 10", "hset k f 1",
+	"hset k f text g 1",
 	"set k 1; set other 1",
 }
 
 const existsScript = "return redis.call('exists',KEYS[1])"
 
-// writeCommands has examples for each write command, by its name.
+// writeCommands holds examples of every write command, keyed by name.
 var writeCommands = map[string][]string{
-	"set":   {"set k 1", "set k 2 nx", "set k 2 xx", "set k 2 nx px 5000", "set k 2 get", "set k 2 keepttl", "set k 2 pxat 1"},
+	"set": {"set k 1", "set k 2 nx", "set k 2 xx", "set k 2 nx px 5000", "set k 2 get", "set k 2 keepttl",
+		"set k 2 pxat 1"},
 	"setex": {"setex k 1000 1"}, "psetex": {"psetex k 1000000 1"}, "setnx": {"setnx k 2"}, "getset": {"getset k 1"},
 	"getdel": {"getdel k"}, "getex": {"getex k persist", "getex k ex 1001"}, "mset": {"mset k 1 other 1"},
 	"msetnx": {"msetnx new 2 k 2"}, "append": {"append k x"}, "setrange": {"setrange k 0 x", `setrange k 0 ""`},
@@ -35,15 +37,17 @@ var writeCommands = map[string][]string{
 	"hset": {"hset k f 1"}, "hmset": {"hmset k f 1"}, "hsetnx": {"hsetnx k f 2"}, "hdel": {"hdel k g"},
 	"hincrby": {"hincrby k f 1"}, "hincrbyfloat": {"hincrbyfloat k f 1"},
 	"del":    {"del k", "del other k", "set new 1; del k", "multi; del k; exec", "multi; set new 1; del k; exec"},
-	"unlink": {"unlink k"}, "persist": {"persist k"}, "expire": {"expire k 1001", "expire k 100 nx", "expire k 100 gt", "expire k 0"},
+	"unlink": {"unlink k"}, "persist": {"persist k"},
+	"expire":  {"expire k 1001", "expire k 100 nx", "expire k 100 gt", "expire k 0"},
 	"pexpire": {"pexpire k 1001000"}, "expireat": {"expireat k 2000000000"}, "pexpireat": {"pexpireat k 1"},
-	"rename": {"rename k new", "rename k k"}, "renamenx": {"renamenx k other"}, "copy": {"copy k other"}, "move": {"move k 1"},
+	"rename": {"rename k new", "rename k k"}, "renamenx": {"renamenx k other"}, "copy": {"copy k other"},
+	"move":    {"move k 1"},
 	"eval":    {`eval "if redis.call('get',KEYS[1]) == '1' then return redis.call('del',KEYS[1]) end return 0" 1 k`},
 	"evalsha": {`script load "` + existsScript + `"; evalsha ` + hashOf([]byte(existsScript)) + " 1 k"},
 	"script":  {"script flush"},
 }
 
-// pipeline sends commands at once and returns all their replies.
+// pipeline sends commands in one batch and returns all their replies.
 func (c *testClient) pipeline(commands string) string {
 	c.t.Helper()
 	const end = "$3\r\nend\r\n"
@@ -52,7 +56,7 @@ func (c *testClient) pipeline(commands string) string {
 	}
 	replies := ""
 	for !strings.HasSuffix(replies, end) {
-		line, err := c.answers.ReadString('\n')
+		line, err := c.replies.ReadString('\n')
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -63,9 +67,11 @@ func (c *testClient) pipeline(commands string) string {
 
 var keyNames = regexp.MustCompile(`\b(k|other|new)\b`)
 
-// outcomes runs each example on a node that has cached one state of the keys and missed the change to the current one. With
-// cached empty, the node has cached nothing. It returns the replies and the contents of the store for each example.
-func outcomes(t *testing.T, cached, current string, examples []string, wrap func(store.Store) store.Store) (all []string) {
+// outcomes runs each example on a node that has cached the state cached (nothing, if empty) and missed the invalidation
+// for the state current. It returns each example's replies and the resulting store contents.
+func outcomes(
+	t *testing.T, cached, current string, examples []string, wrap func(store.Store) store.Store,
+) (all []string) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		t.Cleanup(func() { backing.Close() })
@@ -96,13 +102,16 @@ func outcomes(t *testing.T, cached, current string, examples []string, wrap func
 	return all
 }
 
-func wantNoEffectOfCache(t *testing.T, cachedStates []string, current string, examples []string, wrap func(store.Store) store.Store) {
+func wantNoEffectOfCache(
+	t *testing.T, cachedStates []string, current string, examples []string, wrap func(store.Store) store.Store,
+) {
 	t.Helper()
 	want := outcomes(t, "", current, examples, wrap)
 	for _, cached := range cachedStates {
 		for i, got := range outcomes(t, cached, current, examples, wrap) {
 			if got != want[i] {
-				t.Errorf("%s, with %q cached and %q in the store: got %q, want %q", examples[i], cached, current, got, want[i])
+				t.Errorf("%s, with %q cached and %q in the store: got %q, want %q", examples[i], cached, current, got,
+					want[i])
 			}
 		}
 	}
@@ -126,7 +135,8 @@ func TestWriteCommandsDoNotDependOnStaleEntries(t *testing.T) {
 // If the store cannot list its records, FLUSHDB leaves them unchanged.
 func TestWriteWithoutEffectNoticesAFlush(t *testing.T) {
 	examples := []string{"setnx k 2", "hset k f 1", "persist k", "msetnx new 1 k 1"}
-	wantNoEffectOfCache(t, []string{"set k 1"}, "flushdb", examples, func(s store.Store) store.Store { return struct{ store.Store }{s} })
+	wantNoEffectOfCache(t, []string{"set k 1"}, "flushdb", examples,
+		func(s store.Store) store.Store { return struct{ store.Store }{s} })
 }
 
 func TestExecValidatesWatchedKeysWithoutAWrite(t *testing.T) {

@@ -139,7 +139,7 @@ func exec(c *connection, ctx context.Context, _ [][]byte) error {
 				return err
 			}
 			if c.out.overflowed() {
-				return errLongAnswer
+				return errReplyTooLarge
 			}
 		}
 		u.Isolate()

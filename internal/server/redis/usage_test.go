@@ -13,27 +13,30 @@ import (
 	"klatch/store/memory"
 )
 
-func expectCounts(t *testing.T, c *traffic.Commands, answered, failed, limited uint64) {
+func expectCounts(t *testing.T, c *traffic.Commands, ok, failed, limited uint64) {
 	t.Helper()
 	got := [...]uint64{c.Answered.Load(), c.Failed.Load(), c.Limited.Load(), c.Latency.Read().Count}
-	if want := [...]uint64{answered, failed, limited, answered + failed + limited}; got != want {
-		t.Errorf("answered, failed, limited, timed: got %v, want %v", got, want)
+	if want := [...]uint64{ok, failed, limited, ok + failed + limited}; got != want {
+		t.Errorf("ok, failed, limited, timed: got %v, want %v", got, want)
 	}
 }
 
-func TestEachTenantHasItsOwnCountsAndRate(t *testing.T) {
+func TestUsageIsPerTenant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		counts := map[string]*traffic.Commands{"t": {}, "shop": {}}
 		limiters := map[string]*tenant.Limiter{"shop": {}}
 		limiters["shop"].SetLimits(tenant.Limits{Rate: 1e-6, Burst: 2})
 		c := connect(t, start(t, "", func(o *Options) {
 			shop := o.Values.Tenant("shop", 1000)
-			o.Login = func(context.Context, string, string, string) Grant { return func() *keyspace.Manager { return shop } }
+			o.Login = func(context.Context, string, string, string) Grant {
+				return func() *keyspace.Manager { return shop }
+			}
 			o.Tenant = func(space string) (*traffic.Commands, *tenant.Limiter) { return counts[space], limiters[space] }
 		}))
 		over := "-" + string(errRate)
 
-		c.expect("get a; auth shop x; incr a; incr a; incr a", "$-1 | +OK | :1 | :2 | :3") // a pipeline runs to its end
+		// An admitted pipeline runs in full.
+		c.expect("get a; auth shop x; incr a; incr a; incr a", "$-1 | +OK | :1 | :2 | :3")
 		c.expect("incr a; keys *; ping; select 0", over+" | "+over+" | +PONG | +OK")
 		c.expect("multi; incr a; exec", "+OK | "+over+" | -"+string(errAborted))
 		limiters["shop"].SetLimits(tenant.Limits{})
@@ -44,7 +47,7 @@ func TestEachTenantHasItsOwnCountsAndRate(t *testing.T) {
 	})
 }
 
-func TestAnErrorOfTheStoreCountsAsAFailure(t *testing.T) {
+func TestUsageCountsStoreErrorAsFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := memory.New(memory.Options{})
 		engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1})
@@ -62,7 +65,7 @@ func TestAnErrorOfTheStoreCountsAsAFailure(t *testing.T) {
 		if _, err := c.net.Write([]byte("get b\r\n")); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.answers.ReadString('\n'); err != nil {
+		if _, err := c.replies.ReadString('\n'); err != nil {
 			t.Fatal(err)
 		}
 		expectCounts(t, &counts, 2, 1, 0)

@@ -20,50 +20,57 @@ func run(t *testing.T, p *Pool, text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// There is no deadline: a script must be stopped by its budget, however fast the machine is.
-	result, err := p.Run(t.Context(), "", compiled, map[string]lua.LValue{"KEYS": &lua.LTable{Metatable: lua.LNil}}, nil)
+	// No deadline: the budget alone must stop a script, regardless of machine speed.
+	result, err := p.Run(t.Context(), "", compiled, map[string]lua.LValue{"KEYS": &lua.LTable{Metatable: lua.LNil}},
+		nil)
 	if err != nil {
 		return "", err
 	}
 	return result.String(), nil
 }
 
-func TestScriptsMeanWhatTheyMeanInLua(t *testing.T) {
+func TestScriptsFollowLuaSemantics(t *testing.T) {
 	p := testPool()
-	for text, want := range map[string]string{
-		"return 'a'..1 ..'b'..2.5":                                                                                       "a1b2.5",
-		"local t={} t[1]=5 t.x='y' t['z']=t.x..t[1] return t.z":                                                          "y5",
-		"local i,t=1,{} i,t[i]=i+1,20 return i..':'..t[1]":                                                               "2:20",
-		"local t={1,2} t[1],t[2]=t[2],t[1] return t[1]..t[2]":                                                            "21",
-		"local function f() return 'a','b' end local t={} t.x=f() return t.x..f()":                                       "aa",
-		"local t={[2]='b',[1]='a',x='c'} return t[1]..t[2]..t.x..#t":                                                     "abc2",
-		"local t=setmetatable({},{__index=function(t,k) return k..'!' end}) return t.a":                                  "a!",
-		"return ('x'):rep(3)..string.upper('a')..('abc'):sub(2)..#'abc'":                                                 "xxxAbc3",
-		"return string.format('%5.1f|%d|%s|%%|%x|%03d|%g|%-3s|', 1.25, 3.9, 'a', 255, 7, 0.1, 'z')":                      "  1.2|3|a|%|ff|007|0.1|z  |",
-		"local o={n=1} function o:f(x) return self.n..x end function o.g() return 'g' end return o:f(2)..o.g()":          "12g",
-		"return table.concat({1,2,'x'}, ', ')..table.concat({},'x')":                                                     "1, 2, x",
-		"local a,b,c=string.find('key: value','(%w+):%s*(%w+)') return a..b..c":                                          "110key",
-		"return string.match('a=1, b=2','b=(%d+)')..(string.match('x','y') or 'nil')":                                    "2nil",
-		"return (string.gsub('hello world','o','0'))..(string.gsub('abc','%w','%0%0',2))":                                "hell0 w0rldaabbc",
-		"return (string.gsub('$a $b','%$(%w+)',{a='1'}))..(string.gsub('ab','.',function(c) return c:upper() end))":      "1 $bAB",
-		"local s='' for k,v in string.gmatch('a=1,b=2','(%w)=(%w)') do s=s..v..k end return s":                           "1a2b",
-		"return string.match('äx','(.-)x')..string.match('  trim ','^%s*(.-)%s*$')":                                      "ätrim",
-		"return string.find('a.b','.',1,true)..string.match('[x]','%[([^%]]*)%]')":                                       "2x",
-		"return cjson.encode({1,'a/b',true,{x=cjson.null}})..cjson.decode('{\"a\":[1,{\"b\":2}]}').a[2].b":               `[1,"a\/b",true,{"x":null}]2`,
-		"return bit.band(-1,255)..bit.tohex(-1,-4)..bit.tohex(255)..bit.rol(1,33)..bit.arshift(-4,1)..bit.tobit(2^32+1)": "255FFFF000000ff2-21",
-		"return ('abc'):sub('2')..('x'):rep('2')..select('2',7,'8')..select('#',unpack({1,2,3},'2'))":                    "bcxx82",
-		"math.randomseed('7') local a=math.random(1e9) math.randomseed(7) return tostring(a==math.random('1000000000'))": "true",
-		"return tostring(_G.KEYS==KEYS)..select('#',unpack({},1,7999))":                                                  "true7999",
-		"return tostring(pcall(error,'x'))..select('#',unpack({1,2,3}))":                                                 "false3",
+	for _, c := range []struct{ text, want string }{
+		{"return 'a'..1 ..'b'..2.5", "a1b2.5"},
+		{"local t={} t[1]=5 t.x='y' t['z']=t.x..t[1] return t.z", "y5"},
+		{"local i,t=1,{} i,t[i]=i+1,20 return i..':'..t[1]", "2:20"},
+		{"local t={1,2} t[1],t[2]=t[2],t[1] return t[1]..t[2]", "21"},
+		{"local function f() return 'a','b' end local t={} t.x=f() return t.x..f()", "aa"},
+		{"local t={[2]='b',[1]='a',x='c'} return t[1]..t[2]..t.x..#t", "abc2"},
+		{"local t=setmetatable({},{__index=function(t,k) return k..'!' end}) return t.a", "a!"},
+		{"return ('x'):rep(3)..string.upper('a')..('abc'):sub(2)..#'abc'", "xxxAbc3"},
+		{"return string.format('%5.1f|%d|%s|%%|%x|%03d|%g|%-3s|', 1.25, 3.9, 'a', 255, 7, 0.1, 'z')",
+			"  1.2|3|a|%|ff|007|0.1|z  |"},
+		{"local o={n=1} function o:f(x) return self.n..x end function o.g() return 'g' end return o:f(2)..o.g()",
+			"12g"},
+		{"return table.concat({1,2,'x'}, ', ')..table.concat({},'x')", "1, 2, x"},
+		{"local a,b,c=string.find('key: value','(%w+):%s*(%w+)') return a..b..c", "110key"},
+		{"return string.match('a=1, b=2','b=(%d+)')..(string.match('x','y') or 'nil')", "2nil"},
+		{"return (string.gsub('hello world','o','0'))..(string.gsub('abc','%w','%0%0',2))", "hell0 w0rldaabbc"},
+		{"return (string.gsub('$a $b','%$(%w+)',{a='1'}))..(string.gsub('ab','.',function(c) return c:upper() end))",
+			"1 $bAB"},
+		{"local s='' for k,v in string.gmatch('a=1,b=2','(%w)=(%w)') do s=s..v..k end return s", "1a2b"},
+		{"return string.match('äx','(.-)x')..string.match('  trim ','^%s*(.-)%s*$')", "ätrim"},
+		{"return string.find('a.b','.',1,true)..string.match('[x]','%[([^%]]*)%]')", "2x"},
+		{"return cjson.encode({1,'a/b',true,{x=cjson.null}})..cjson.decode('{\"a\":[1,{\"b\":2}]}').a[2].b",
+			`[1,"a\/b",true,{"x":null}]2`},
+		{"return bit.band(-1,255)..bit.tohex(-1,-4)..bit.tohex(255)..bit.rol(1,33)..bit.arshift(-4,1)..bit.tobit(2^32+1)",
+			"255FFFF000000ff2-21"},
+		{"return ('abc'):sub('2')..('x'):rep('2')..select('2',7,'8')..select('#',unpack({1,2,3},'2'))", "bcxx82"},
+		{"math.randomseed('7') local a=math.random(1e9) math.randomseed(7) return tostring(a==math.random('1000000000'))",
+			"true"},
+		{"return tostring(_G.KEYS==KEYS)..select('#',unpack({},1,7999))", "true7999"},
+		{"return tostring(pcall(error,'x'))..select('#',unpack({1,2,3}))", "false3"},
 	} {
-		if got, err := run(t, p, text); err != nil || got != want {
-			t.Errorf("%s\ngot  %s, %v\nwant %s", text, got, err, want)
+		if got, err := run(t, p, c.text); err != nil || got != c.want {
+			t.Errorf("%s\ngot  %s, %v\nwant %s", c.text, got, err, c.want)
 		}
 	}
 }
 
-// A script must not change what the next one finds.
-func TestScriptsLeaveNothingBehind(t *testing.T) {
+// A script must not affect later scripts.
+func TestScriptsCannotModifySharedState(t *testing.T) {
 	p := testPool()
 	for text, want := range map[string]string{
 		"x=1":                           "create global variable 'x'",
@@ -85,18 +92,19 @@ func TestScriptsLeaveNothingBehind(t *testing.T) {
 		"return 1 ..{}":                 "attempt to concatenate a table value",
 		strings.Repeat("(", 1000) + "1": "",
 		"return " + strings.Repeat("-", 1) + strings.Repeat("(", 5000) + "1" + strings.Repeat(")", 5000): "",
-		"return " + strings.Repeat("{", 5000) + strings.Repeat("}", 5000):                                "syntax levels",
+
+		"return " + strings.Repeat("{", 5000) + strings.Repeat("}", 5000): "syntax levels",
 	} {
 		if got, err := run(t, p, text); err == nil && want != "" || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60s: %s, %v, want %s", text, got, err, want)
 		}
 	}
 	if got, err := run(t, p, "return ('ab'):rep(2)"); err != nil || got != "abab" {
-		t.Errorf("after the other scripts: %s, %v", got, err)
+		t.Errorf("after the other scripts: got %s, %v, want abab", got, err)
 	}
 }
 
-func TestNoScriptNeedsMuchTimeOrMemory(t *testing.T) {
+func TestBudgetBoundsTimeAndMemory(t *testing.T) {
 	testkit.Integration(t)
 	p := testPool()
 	for _, text := range []string{
@@ -104,17 +112,23 @@ func TestNoScriptNeedsMuchTimeOrMemory(t *testing.T) {
 		"while true do pcall(function() while true do end end) end",
 		"local s='x' while true do s=s..s end",
 		"return ('x'):rep(1e9)", "return ('x'):rep(1e18)", "return (''):rep(1e18)..('xy'):rep(2^62)",
-		"local s=('x'):rep(1e6) return s:gsub('x',s)", "local s=('x'):rep(1e6) return s:gsub('x',function() return s end)",
+		"local s=('x'):rep(1e6) return s:gsub('x',s)",
+		"local s=('x'):rep(1e6) return s:gsub('x',function() return s end)",
 		"local s=('x'):rep(1e6) return s:gsub('x',{x=s})", "local s=('x'):rep(1e6) return s:gsub('x',('%0'):rep(1000))",
-		"return string.format('%999999999d',1)", "local s=('x'):rep(1e7) return string.format('%s%s%s%s%s%s%s%s%s',s,s,s,s,s,s,s,s,s)",
-		"local t={} t[60000000]=1", "local t={} table.insert(t,60000000,1)", "local t={} rawset(t,60000000,1)", "return {[60000000]=1}",
+		"return string.format('%999999999d',1)",
+		"local s=('x'):rep(1e7) return string.format('%s%s%s%s%s%s%s%s%s',s,s,s,s,s,s,s,s,s)",
+		"local t={} t[60000000]=1",
+		"local t={} table.insert(t,60000000,1)",
+		"local t={} rawset(t,60000000,1)",
+		"return {[60000000]=1}",
 		"local t={} while true do t[#t+1]={1} end",
 		"local t={} for i=1,1e9 do t[i]=('x'):rep(1000) end",
 		"local function f() return f()+1 end return f()",
 		"local s=('a'):rep(30000) return s:find('.-.-.-.-.-.-.-b')",
 		"local s=('x'):rep(1e6) local t={} while true do t[#t+1]=s:upper() end",
 		"local s=('['):rep(1e6) return cjson.decode(s)",
-		"local s=('x'):rep(1e6) local t={} for i=1,1000 do t[i]=s end return table.concat(t)", "local s=('x'):rep(1e6) local t={} for i=1,1000 do t[i]=s end return cjson.encode(t)",
+		"local s=('x'):rep(1e6) local t={} for i=1,1000 do t[i]=s end return table.concat(t)",
+		"local s=('x'):rep(1e6) local t={} for i=1,1000 do t[i]=s end return cjson.encode(t)",
 		"local t={} t.t=t return cjson.encode(t)",
 	} {
 		var before, after runtime.MemStats
@@ -122,14 +136,14 @@ func TestNoScriptNeedsMuchTimeOrMemory(t *testing.T) {
 		_, err := run(t, p, text)
 		runtime.ReadMemStats(&after)
 		if made := after.TotalAlloc - before.TotalAlloc; made > 600<<20 {
-			t.Errorf("%s: made %d MiB", text, made>>20)
+			t.Errorf("%s: allocated %d MiB, want at most 600", text, made>>20)
 		}
 		if err == nil && !strings.Contains(text, "find") && !strings.Contains(text, "('xy')") {
 			t.Errorf("%s: got no error, want one for an exhausted budget", text)
 		}
 	}
 	if got, err := run(t, p, "return 1"); err != nil || got != "1" {
-		t.Errorf("after the other scripts: %s, %v", got, err)
+		t.Errorf("after the other scripts: got %s, %v, want 1", got, err)
 	}
 }
 
