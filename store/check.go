@@ -21,7 +21,7 @@ func CheckPut(key proto.Key, value []byte, opts PutOptions) error {
 // CheckDelete rejects an invalid key or the condition Absent. Drivers call it at the start of Delete.
 func CheckDelete(key proto.Key, cas CAS) error {
 	if cas == Absent {
-		return fmt.Errorf("%w: delete %s: Absent is no condition of a delete", ErrInvalid, key)
+		return fmt.Errorf("%w: delete %s: Absent is not a valid precondition", ErrInvalid, key)
 	}
 	return CheckKey(key)
 }

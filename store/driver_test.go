@@ -10,7 +10,7 @@ import (
 	_ "klatch/store/sqlite"
 )
 
-func TestAURLWithoutADriverSaysWhichImportIsMissing(t *testing.T) {
+func TestParseNamesMissingDriverImport(t *testing.T) {
 	for url, want := range map[string]string{
 		"couchbases://app:hunter2@db1,db2/shop": `add import _ "klatch/store/couchbase"`,
 		"cluster:data":                          `add import _ "klatch/store/cluster"`,
@@ -20,11 +20,12 @@ func TestAURLWithoutADriverSaysWhichImportIsMissing(t *testing.T) {
 		"memory:hunter2":                        "takes no name",
 	} {
 		_, err := store.Parse(url)
-		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%s: %v, want %q", url, err, want)
+		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("Parse(%q) = %v, want ErrInvalid containing %q", url, err, want)
 		}
 		if shown := store.Redact(url); strings.Contains(shown, "hunter2") {
-			t.Errorf("%s is shown as %s", url, shown)
+			t.Errorf("Redact(%q) = %q, want no password", url, shown)
 		}
 	}
 }

@@ -30,7 +30,7 @@ var (
 
 	// ErrCorrupt is returned when a stored record is corrupt. Get also returns the record's CAS and the corrupt value,
 	// so that the caller can replace it. If the CAS is unreadable too, Get returns one that matches no record.
-	ErrCorrupt = errors.New("the stored record is damaged")
+	ErrCorrupt = errors.New("the stored record is corrupt")
 
 	// ErrMissing is returned when the server responds, but the database or table of the store no longer exists. The
 	// error also wraps ErrUnavailable.
@@ -41,7 +41,7 @@ var (
 
 	// ErrFull is returned by a write that would add a record to a store at capacity. Existing records can still be
 	// updated and deleted. The error also wraps ErrUnavailable.
-	ErrFull = errors.New("the store takes no new records")
+	ErrFull = errors.New("store at capacity")
 
 	// ErrNoStandby is the cause of a [RefusedError] when a write must be acknowledged by a standby and none responds.
 	ErrNoStandby = errors.New("no synchronous standby")

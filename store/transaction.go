@@ -56,7 +56,7 @@ func CheckTransaction(changes []Change) error {
 				err = fmt.Errorf("%w: the check of %s has no condition", ErrInvalid, c.Key)
 			}
 		default:
-			err = fmt.Errorf("%w: the verb %d is not known", ErrInvalid, c.Verb)
+			err = fmt.Errorf("%w: unknown verb %d", ErrInvalid, c.Verb)
 		}
 		if err != nil {
 			return err

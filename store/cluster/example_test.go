@@ -7,7 +7,7 @@ import (
 	_ "klatch/store/cluster"
 )
 
-// The servers run klatch serve --store cluster:/var/lib/klatch. Their secret was copied to klatch-data/secret.
+// The servers run klatch serve --store cluster:/var/lib/klatch, and their secret has been copied to klatch-data/secret.
 func Example() {
 	node, err := klatch.Open(klatch.Config{Store: "cluster:klatch-data", Join: []string{"web1", "web2", "web3"}})
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 // operations fail with store.ErrUnavailable.
 var (
 	// ErrAuthentication is returned when the cluster rejects the credentials.
-	ErrAuthentication = errors.New("the cluster refuses the user or the password")
+	ErrAuthentication = errors.New("authentication failed")
 
 	// ErrBucket is returned when there is no such bucket, or the user has no access to it.
 	ErrBucket = errors.New("no such bucket, or no access to it")

@@ -19,12 +19,12 @@ func TestExpiryIsNeverEarly(t *testing.T) {
 		30 * day:                   30*day + time.Second,
 		400 * day:                  400*day + time.Second,
 		store.Forever:              0,
-		math.MaxInt64:              0, // ends in the year 2318
-		80 * 365 * day:             0, // ends after 2106, which the protocol cannot express
+		math.MaxInt64:              0, // expires in 2318
+		80 * 365 * day:             0, // expires after 2106, beyond the protocol's range
 		79*365*day + 1500*1000_000: 79*365*day + 3*time.Second,
 	} {
 		if got := expiry(ttl, now); got != want {
-			t.Errorf("a TTL of %s became %s, want %s", ttl, got, want)
+			t.Errorf("expiry(%s) = %s, want %s", ttl, got, want)
 		}
 	}
 }

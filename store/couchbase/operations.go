@@ -44,7 +44,7 @@ func (d documents) read(
 		return record, expires, fmt.Errorf("get %s: %w", key, err)
 	}
 	if err := result.Content(&record.Value); err != nil {
-		return store.Record{}, expires, fmt.Errorf("get %s: %w: the document is not one of klatch's: %w",
+		return store.Record{}, expires, fmt.Errorf("get %s: %w: not a klatch document: %w",
 			key, store.ErrUnavailable, err)
 	}
 	record.CAS = store.CAS(result.Cas())

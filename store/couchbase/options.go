@@ -142,14 +142,14 @@ func (o Options) validate() error {
 	case o.Network != "" && o.Network != "default" && o.Network != "external":
 		return refuse("network %q: use default or external", o.Network)
 	case o.CAFile != "" && !o.TLS:
-		return refuse("a CA file is of use with couchbases:// only")
+		return refuse("a CA file requires couchbases://")
 	case o.KVTimeout < time.Millisecond, o.ConnectTimeout < time.Millisecond, o.StartWait < 0,
 		o.ProbeInterval < time.Millisecond:
-		return refuse("time-outs and intervals must be at least 1ms")
+		return refuse("timeouts and intervals must be at least 1ms")
 	case o.KVTimeout > maxTimeout, o.ConnectTimeout > maxTimeout, o.DurableTimeout > maxTimeout:
-		return refuse("a time-out above %s would hold a node that stops", maxTimeout)
+		return refuse("a timeout above %s would delay shutdown", maxTimeout)
 	case o.DurableTimeout < durableFloor:
-		return refuse("durable-timeout %s: use at least %s, which the client takes anyway",
+		return refuse("durable-timeout %s: use at least %s, the client's minimum",
 			o.DurableTimeout, durableFloor)
 	case o.Connections < 1 || o.Connections > 64:
 		return refuse("connections %d: use 1 to 64", o.Connections)
@@ -163,7 +163,7 @@ func checkHost(host string) error {
 	if h, p, err := net.SplitHostPort(host); err == nil {
 		name, port = h, p
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return fmt.Errorf("host %q: the port is no number from 1 to 65535", host)
+			return fmt.Errorf("host %q: the port must be a number from 1 to 65535", host)
 		}
 	} else if strings.Contains(strings.Trim(host, "[]"), ":") && net.ParseIP(strings.Trim(host, "[]")) == nil {
 		return fmt.Errorf("host %q: use HOST or HOST:PORT, with brackets around an IPv6 address", host)

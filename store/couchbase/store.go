@@ -137,11 +137,11 @@ func (s *Store) setStatus(err error) {
 	switch {
 	case fmt.Sprint(err) == fmt.Sprint(previous):
 	case err == nil:
-		s.logger.Info("the store answers", zap.Stringer("store", s.opts))
+		s.logger.Info("store reachable", zap.Stringer("store", s.opts))
 	case permanent(err):
 		s.logger.Error("the store cannot be used", zap.Stringer("store", s.opts), zap.Error(err))
 	default:
-		s.logger.Warn("the store does not answer; trying again until it does",
+		s.logger.Warn("store unreachable; retrying",
 			zap.Stringer("store", s.opts), zap.Error(err))
 	}
 }

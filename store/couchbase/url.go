@@ -53,7 +53,7 @@ func ParseURL(text string) (Options, error) {
 	}
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return refuse("the URL's part after the question mark cannot be read: %w", err)
+		return refuse("invalid query string: %w", err)
 	}
 	for name, given := range values {
 		set, known := parameters[name]

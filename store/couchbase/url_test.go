@@ -21,9 +21,11 @@ func TestParseURL(t *testing.T) {
 		"couchbase://127.0.0.1:11210/default":     {Hosts: []string{"127.0.0.1:11210"}, Bucket: "default"},
 		"couchbase://[::1]:11210,[fe80::1]/b%2Ec": {Hosts: []string{"[::1]:11210", "[fe80::1]"}, Bucket: "b.c"},
 		"couchbase://h/b?scope=s&collection=c&durability=majority&kv-timeout=250ms": {
-			Hosts: []string{"h"}, Bucket: "b", Scope: "s", Collection: "c", Durability: Majority, KVTimeout: 250 * time.Millisecond,
+			Hosts: []string{"h"}, Bucket: "b", Scope: "s", Collection: "c",
+			Durability: Majority, KVTimeout: 250 * time.Millisecond,
 		},
-		"couchbases://h/b?ca-file=/etc/ca.pem&network=external&durable-timeout=3s&connect-timeout=4s&start-wait=1s&probe-interval=1s&connections=2": {
+		"couchbases://h/b?ca-file=/etc/ca.pem&network=external&durable-timeout=3s" +
+			"&connect-timeout=4s&start-wait=1s&probe-interval=1s&connections=2": {
 			Hosts: []string{"h"}, Bucket: "b", TLS: true, CAFile: "/etc/ca.pem", Network: "external",
 			DurableTimeout: 3 * time.Second, ConnectTimeout: 4 * time.Second, StartWait: time.Second,
 			ProbeInterval: time.Second, Connections: 2,
@@ -31,17 +33,17 @@ func TestParseURL(t *testing.T) {
 	} {
 		got, err := ParseURL(text)
 		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: %+v, %v", text, got, err)
+			t.Errorf("ParseURL(%q) = %+v, %v, want %+v", text, got, err, want)
 			continue
 		}
 		got.User, got.Password, got.CAFile = "u", "p", ""
 		if _, err := got.withDefaults(); err != nil {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("withDefaults for %s: %v", text, err)
 		}
 	}
 }
 
-func TestURLsThatAreRefused(t *testing.T) {
+func TestParseURLRejectsInvalid(t *testing.T) {
 	for text, why := range map[string]string{
 		"memory:":                               "couchbase://HOST/BUCKET",
 		"couchbase:h/b":                         "couchbase://HOST/BUCKET",
@@ -54,7 +56,7 @@ func TestURLsThatAreRefused(t *testing.T) {
 		"couchbase://h/b?connections=0":         "connections=0",
 		"couchbase://h/b?scope=a&scope=b":       `"scope" needs one value`,
 		"couchbase://h/b?scope=":                `"scope" needs one value`,
-		"couchbase://h/b?a;b":                   "question mark",
+		"couchbase://h/b?a;b":                   "invalid query string",
 		"couchbase://h/b?durability=some":       `durability "some"`,
 		"couchbase://h/b?durable-timeout=1s":    "durable-timeout",
 		"couchbase://h/b?connections=65":        "connections 65",
@@ -81,29 +83,30 @@ func TestURLsThatAreRefused(t *testing.T) {
 		}
 		if text == "couchbase://::1/b" {
 			if err != nil {
-				t.Errorf("%s: %v", text, err)
+				t.Errorf("%s: error = %v, want nil", text, err)
 			}
 			continue
 		}
 		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), why) {
-			t.Errorf("%s: %v, want %q", text, err, why)
+			t.Errorf("%s: error = %v, want ErrInvalid containing %q", text, err, why)
 		}
 		if err != nil && strings.Contains(err.Error(), "secret") {
-			t.Errorf("%s: the error shows the password: %v", text, err)
+			t.Errorf("%s: error leaks the password: %v", text, err)
 		}
 	}
 }
 
-func TestUserAndPasswordAreRequired(t *testing.T) {
+func TestOptionsRequireCredentials(t *testing.T) {
 	for _, o := range []Options{{User: "u"}, {Password: "p"}} {
 		o.Hosts, o.Bucket = []string{"h"}, "b"
-		if _, err := o.withDefaults(); !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), "KLATCH_STORE_USER") {
-			t.Errorf("%v", err)
+		_, err := o.withDefaults()
+		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), "KLATCH_STORE_USER") {
+			t.Errorf("withDefaults() = %v, want ErrInvalid naming KLATCH_STORE_USER", err)
 		}
 	}
 }
 
-func TestOptionsNeverShowThePassword(t *testing.T) {
+func TestOptionsFormatOmitsPassword(t *testing.T) {
 	const url = "couchbases://h1,h2:1/b?scope=s&collection=c&durability=majority"
 	o, err := ParseURL(url)
 	if err != nil {
@@ -113,21 +116,21 @@ func TestOptionsNeverShowThePassword(t *testing.T) {
 	for _, format := range []string{"%v", "%+v", "%s", "%#v", "%q"} {
 		shown := fmt.Sprintf(format, o)
 		if strings.Contains(shown, o.Password) || !strings.Contains(shown, url) {
-			t.Errorf("%s: %s", format, shown)
+			t.Errorf("Sprintf(%q) = %s, want the URL without the password", format, shown)
 		}
 	}
 }
 
-func TestCAFileMustHoldACertificate(t *testing.T) {
+func TestOpenRejectsInvalidCAFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "ca.pem")
 	o := Options{Hosts: []string{"h"}, Bucket: "b", User: "u", Password: "p", TLS: true, CAFile: path}
 	if _, err := Open(t.Context(), o); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("without the file: %v", err)
+		t.Errorf("Open with a missing CA file = %v, want ErrNotExist", err)
 	}
 	if err := os.WriteFile(path, []byte("nonsense"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(t.Context(), o); err == nil || !strings.Contains(err.Error(), path) {
-		t.Errorf("with nonsense in it: %v", err)
+		t.Errorf("Open with an invalid CA file = %v, want an error naming it", err)
 	}
 }

@@ -20,8 +20,8 @@ import (
 
 const benchRecords = 4096
 
-// BenchmarkStores saves and reads sessions of 1 kB from 1, 16 and 256 goroutines: in an etcd with one member, through all members of an
-// etcd with three, and in a SQLite file.
+// BenchmarkStores saves and reads 1 kB sessions from 1, 16 and 256 goroutines. It compares a single etcd member, a
+// three-member cluster accessed through all members, and SQLite.
 func BenchmarkStores(b *testing.B) {
 	for _, c := range []struct {
 		name string
@@ -51,7 +51,8 @@ func BenchmarkStores(b *testing.B) {
 				b.Run(fmt.Sprint("put-", callers), func(b *testing.B) {
 					value := make([]byte, 1000)
 					each(b, callers, func(i int) (err error) {
-						tokens[i], err = stores[i%len(stores)].Put(context.Background(), keys[i], value, store.PutOptions{CAS: tokens[i], TTL: time.Hour})
+						opts := store.PutOptions{CAS: tokens[i], TTL: time.Hour}
+						tokens[i], err = stores[i%len(stores)].Put(context.Background(), keys[i], value, opts)
 						return err
 					})
 				})
@@ -69,14 +70,16 @@ func BenchmarkStores(b *testing.B) {
 func fill(b *testing.B, s store.Store) ([]proto.Key, []store.CAS) {
 	keys, tokens := make([]proto.Key, benchRecords), make([]store.CAS, benchRecords)
 	for i := range keys {
-		keys[i] = proto.NewKey("default", proto.KindSession, fmt.Sprintf("%08x-0123456789abcdefghi", uint32(i)*2654435761))
+		id := fmt.Sprintf("%08x-0123456789abcdefghi", uint32(i)*2654435761)
+		keys[i] = proto.NewKey("default", proto.KindSession, id)
 	}
 	var running sync.WaitGroup
 	for w := range 64 {
 		running.Go(func() {
 			for i := w; i < benchRecords; i += 64 {
 				var err error
-				if tokens[i], err = s.Put(context.Background(), keys[i], make([]byte, 1000), store.PutOptions{TTL: time.Hour}); err != nil {
+				opts := store.PutOptions{TTL: time.Hour}
+				if tokens[i], err = s.Put(context.Background(), keys[i], make([]byte, 1000), opts); err != nil {
 					b.Error(err)
 				}
 			}
@@ -86,7 +89,7 @@ func fill(b *testing.B, s store.Store) ([]proto.Key, []store.CAS) {
 	return keys, tokens
 }
 
-// each calls do b.N times from a number of goroutines. Each goroutine has its own records.
+// each spreads b.N calls of do over the given number of goroutines, each with its own records.
 func each(b *testing.B, callers int, do func(i int) error) {
 	b.ReportAllocs()
 	before := platform.CPUTime()

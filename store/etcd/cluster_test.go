@@ -22,7 +22,7 @@ import (
 	"klatch/store/etcd"
 )
 
-// cluster is an etcd of three members in this process. Each one has a store.
+// cluster is an in-process, three-member etcd cluster with one store per member.
 type cluster struct {
 	testing.TB
 	members [3]*member
@@ -41,7 +41,7 @@ type member struct {
 	store   *etcd.Store
 }
 
-// startCluster starts the members. change may change their configuration.
+// startCluster starts the members. change can adjust their configuration.
 func startCluster(t testing.TB, change func(*embed.Config)) *cluster {
 	t.Helper()
 	c := &cluster{TB: t, change: change}
@@ -88,7 +88,7 @@ func (c *cluster) start(m *member) {
 	config := embed.NewConfig()
 	config.Name, config.Dir = m.name, m.dir
 	config.ListenPeerUrls, config.ListenClientUrls = nil, nil
-	config.UnsafeNoFsync = true // the machine stays up
+	config.UnsafeNoFsync = true // only processes fail, not the machine
 	config.AdvertisePeerUrls = []url.URL{{Scheme: "http", Host: m.address}}
 	config.InitialCluster = strings.Join(c.peers, ",")
 	config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
@@ -104,13 +104,13 @@ func (c *cluster) start(m *member) {
 	m.store.Use(m.client, running.Server.LeaderChangedNotify)
 }
 
-// kill stops a member without a word to the others. Its store has no client then.
+// kill stops a member without notifying its peers, and leaves its store without a client.
 func (m *member) kill() {
 	if m.etcd == nil {
 		return
 	}
 	m.http.Close()
-	m.socket.Close() // Serve may not have taken it over yet
+	m.socket.Close() // Serve may not own it yet
 	m.store.Use(nil, nil)
 	m.etcd.Server.HardStop()
 	m.etcd.Close()
@@ -131,8 +131,9 @@ func (c *cluster) leader() *member {
 	return leader
 }
 
-// TestNoIncrementIsLostWhileMembersFail kills the leader, and then all members, while all stores change one counter.
-func TestNoIncrementIsLostWhileMembersFail(t *testing.T) {
+// TestWritesSurviveMemberFailures kills the leader, and then all members, while every store increments a shared
+// counter.
+func TestWritesSurviveMemberFailures(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := startCluster(t, func(*embed.Config) {})
@@ -171,7 +172,8 @@ func TestNoIncrementIsLostWhileMembersFail(t *testing.T) {
 		t.Helper()
 		before, began := acknowledged.Load(), time.Now()
 		testkit.WaitFor(t, maxWait, "increments go on", func() bool { return acknowledged.Load() >= before+30 })
-		t.Logf("30 increments after %s; %d unknown, %d refused", time.Since(began).Round(time.Millisecond), unknown.Load(), refused.Load())
+		t.Logf("30 increments after %s; %d unknown, %d refused",
+			time.Since(began).Round(time.Millisecond), unknown.Load(), refused.Load())
 	}
 	progress()
 	for range 2 {
@@ -191,7 +193,8 @@ func TestNoIncrementIsLostWhileMembersFail(t *testing.T) {
 	close(stopping)
 	counting.Wait()
 	t.Logf("%d acknowledged, %d unknown, %d refused", acknowledged.Load(), unknown.Load(), refused.Load())
-	if n := int64(value(t, c.members[0].store, counter)); n < acknowledged.Load() || n > acknowledged.Load()+unknown.Load() {
-		t.Errorf("the counter is %d after %d acknowledged increments and %d with an unknown outcome", n, acknowledged.Load(), unknown.Load())
+	n := int64(value(t, c.members[0].store, counter))
+	if n < acknowledged.Load() || n > acknowledged.Load()+unknown.Load() {
+		t.Errorf("counter = %d, want %d plus up to %d ambiguous increments", n, acknowledged.Load(), unknown.Load())
 	}
 }

@@ -85,7 +85,7 @@ func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn,
 func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan<- error) {
 	config.Context = ctx
 	report := sync.OnceFunc(func() {
-		r.opts.Logger.Warn("the store does not answer; trying again until it does", zap.Error(r.address.dial(ctx)))
+		r.opts.Logger.Warn("store unreachable; retrying", zap.Error(r.address.dial(ctx)))
 	})
 	for {
 		client, err := clientv3.New(config)
@@ -127,7 +127,7 @@ func misconfigured(err error) error {
 	advice := ""
 	switch {
 	case errors.Is(err, rpctypes.ErrAuthFailed), errors.Is(err, rpctypes.ErrUserNotFound):
-		advice = "etcd refuses the user or the password"
+		advice = "etcd authentication failed"
 	case errors.Is(err, rpctypes.ErrUserEmpty):
 		advice = "etcd needs a user and a password: " + whereCredentials
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
@@ -147,7 +147,7 @@ func (r *remote) Describe(ctx context.Context) string {
 	if _, err := r.get(reading, r.opts.Prefix+claim); err == nil {
 		return where
 	}
-	return fmt.Sprintf("%s It does not answer: %v.", where, r.address.dial(ctx))
+	return fmt.Sprintf("%s It is unreachable: %v.", where, r.address.dial(ctx))
 }
 
 // Close implements store.Conn.

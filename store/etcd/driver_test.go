@@ -20,7 +20,7 @@ import (
 	"klatch/store/storetest"
 )
 
-// serve starts an etcd that answers on a port of this machine, and returns its address. change may change its configuration.
+// serve starts an etcd that listens on a local port, and returns its address. change can adjust its configuration.
 func serve(t testing.TB, change func(*embed.Config)) (*server, string) {
 	t.Helper()
 	return startWith(t, func(config *embed.Config) {
@@ -50,7 +50,7 @@ func connect(t testing.TB, url string, opts store.OpenOptions) (store.Conn, erro
 func TestConformanceOverTheNetwork(t *testing.T) {
 	testkit.Integration(t)
 	_, address := serve(t, func(config *embed.Config) { config.MaxRequestBytes = 24 << 20 })
-	clock := newClock() // so the tests run one after the other, and no read waits for the large values of another test
+	clock := newClock() // serializes the tests, so that no read queues behind another test's large values
 	storetest.Run(t, storetest.Harness{Advance: clock.Advance, Open: func(t *testing.T) store.Store {
 		s, err := connect(t, "etcd://"+address, store.OpenOptions{Now: clock.Now})
 		if err != nil {
@@ -60,17 +60,17 @@ func TestConformanceOverTheNetwork(t *testing.T) {
 	}})
 }
 
-func TestAValueAboveTheLimitOfTheServerIsTooLarge(t *testing.T) {
+func TestPutAboveServerLimit(t *testing.T) {
 	t.Parallel()
 	_, address := serve(t, func(*embed.Config) {})
 	s, err := connect(t, "etcd://"+address, store.OpenOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, size := range []int{2 << 20, 10 << 20} { // etcd refuses the first one, and gRPC the second
+	for _, size := range []int{2 << 20, 10 << 20} { // rejected by etcd and by gRPC, respectively
 		_, err := s.Put(t.Context(), key("large"), make([]byte, size), store.PutOptions{TTL: time.Hour})
 		if !errors.Is(err, store.ErrTooLarge) || !strings.Contains(err.Error(), "--max-request-bytes") {
-			t.Errorf("%d bytes: %v", size, err)
+			t.Errorf("Put of %d bytes = %v, want ErrTooLarge naming --max-request-bytes", size, err)
 		}
 	}
 	put(t, s, "small", time.Hour)
@@ -78,7 +78,8 @@ func TestAValueAboveTheLimitOfTheServerIsTooLarge(t *testing.T) {
 
 func TestUserAndPassword(t *testing.T) {
 	t.Parallel()
-	server, address := serve(t, func(config *embed.Config) { config.BcryptCost = 4 }) // the default takes seconds with the race detector
+	// The default cost takes seconds under the race detector.
+	server, address := serve(t, func(config *embed.Config) { config.BcryptCost = 4 })
 	admin := v3client.New(server.Server)
 	for _, step := range []func() error{
 		func() error { _, err := admin.UserAdd(t.Context(), "root", "r"); return err },
@@ -87,7 +88,8 @@ func TestUserAndPassword(t *testing.T) {
 		func() error { _, err := admin.RoleAdd(t.Context(), "app"); return err },
 		func() error { _, err := admin.UserGrantRole(t.Context(), "app", "app"); return err },
 		func() error {
-			_, err := admin.RoleGrantPermission(t.Context(), "app", "shop/", clientv3.GetPrefixRangeEnd("shop/"), clientv3.PermissionType(clientv3.PermReadWrite))
+			_, err := admin.RoleGrantPermission(t.Context(), "app", "shop/", clientv3.GetPrefixRangeEnd("shop/"),
+				clientv3.PermissionType(clientv3.PermReadWrite))
 			return err
 		},
 		func() error { _, err := admin.AuthEnable(t.Context()); return err },
@@ -103,18 +105,19 @@ func TestUserAndPassword(t *testing.T) {
 	put(t, s, "a", time.Hour)
 
 	for name, c := range map[string]struct{ url, user, password, want string }{
-		"wrong password": {"/shop", "app", "wrong", "refuses the user or the password"},
-		"unknown user":   {"/shop", "eve", "secret", "refuses the user or the password"},
+		"wrong password": {"/shop", "app", "wrong", "etcd authentication failed"},
+		"unknown user":   {"/shop", "eve", "secret", "etcd authentication failed"},
 		"no user":        {"/shop", "", "", "KLATCH_STORE_USER"},
 		"no password":    {"/shop", "app", "", "KLATCH_STORE_PASSWORD"},
 		"other prefix":   {"/bank", "app", "secret", "role grant-permission"},
 	} {
 		var err error
-		for try := 0; try < 10 && err == nil; try++ { // Open succeeds if etcd is too slow to answer
+		for try := 0; try < 10 && err == nil; try++ { // Open succeeds if etcd is slow to respond
 			_, err = connect(t, "etcd://"+address+c.url, store.OpenOptions{User: c.user, Password: c.password})
 		}
-		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "wrong") {
-			t.Errorf("%s: %v, want %q", name, err, c.want)
+		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), c.want) ||
+			strings.Contains(err.Error(), "wrong") {
+			t.Errorf("%s: Open = %v, want ErrInvalid containing %q", name, err, c.want)
 		}
 	}
 }
@@ -126,7 +129,9 @@ func TestTLS(t *testing.T) {
 	authority.Issue(t, cert, key, time.Now().Add(time.Hour), "etcd", "localhost")
 	_, address := serve(t, func(config *embed.Config) {
 		config.ListenClientUrls[0].Scheme = "https"
-		config.ClientTLSInfo = transport.TLSInfo{CertFile: cert, KeyFile: key, TrustedCAFile: authority.File, ClientCertAuth: true}
+		config.ClientTLSInfo = transport.TLSInfo{
+			CertFile: cert, KeyFile: key, TrustedCAFile: authority.File, ClientCertAuth: true,
+		}
 	})
 	address = strings.Replace(address, "127.0.0.1", "localhost", 1)
 	s, err := connect(t, "etcds://"+address+"?cacert="+authority.File+"&cert="+cert+"&key="+key, store.OpenOptions{})
@@ -136,8 +141,9 @@ func TestTLS(t *testing.T) {
 	put(t, s, "a", time.Hour)
 }
 
-// TestAServerThatIsDown checks that the store opens, refuses within its time-out, and works as soon as etcd is there.
-func TestAServerThatIsDown(t *testing.T) {
+// TestOpenWithServerDown checks that the store opens without a server, fails operations within its timeout, and works
+// if any endpoint is up.
+func TestOpenWithServerDown(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	_, address := serve(t, func(*embed.Config) {})
@@ -151,16 +157,16 @@ func TestAServerThatIsDown(t *testing.T) {
 	}
 	began := time.Now()
 	if err := put(closed); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("put: %v", err)
+		t.Errorf("Put = %v, want ErrUnavailable", err)
 	}
 	if _, err := closed.Get(t.Context(), key("a")); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("get: %v", err)
+		t.Errorf("Get = %v, want ErrUnavailable", err)
 	}
 	if took := time.Since(began); took > 20*time.Second {
-		t.Errorf("both took %s", took)
+		t.Errorf("Put and Get took %s, want at most 20s", took)
 	}
 	if s, err := connect(t, "etcd://127.0.0.1:1,"+address, store.OpenOptions{}); err != nil || put(s) != nil {
-		t.Errorf("with one of two servers: %v", err)
+		t.Errorf("Open or Put failed with one of two endpoints up; Open = %v", err)
 	}
 }
 
@@ -180,21 +186,22 @@ func TestURLs(t *testing.T) {
 	} {
 		connector, err := store.Parse(url)
 		if err == nil && connector.String() != want {
-			t.Errorf("%s is %s, want %s", url, connector, want)
+			t.Errorf("Parse(%q) = %s, want %s", url, connector, want)
 		}
-		if err != nil && (!errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2")) {
-			t.Errorf("%s: %v, want %q", url, err, want)
+		if err != nil && (!errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "hunter2")) {
+			t.Errorf("Parse(%q) = %v, want ErrInvalid containing %q", url, err, want)
 		}
 	}
 }
 
-func TestDescribeSaysWhyEtcdDoesNotAnswer(t *testing.T) {
+func TestDescribeReportsDialErrors(t *testing.T) {
 	s, err := connect(t, "etcd://127.0.0.1:1,127.0.0.1:2", store.OpenOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := s.(store.Describer).Describe(t.Context())
 	if !strings.Contains(text, "127.0.0.1:1") || !strings.Contains(text, "connection refused") {
-		t.Error(text)
+		t.Errorf("Describe() = %q, want the endpoint and the dial error", text)
 	}
 }

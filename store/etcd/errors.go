@@ -17,11 +17,11 @@ var (
 	errClosed   = fmt.Errorf("%w: closed", store.ErrUnavailable)
 	errNoClient = errors.New("not connected yet")
 
-	errUnreachable = errors.New("etcd does not answer")
-	errSlow        = errors.New("no answer in time")
+	errUnreachable = errors.New("etcd is unreachable")
+	errSlow        = errors.New("timed out")
 
 	// errExpired means that a write was blocked by an expired record and must be resent.
-	errExpired = errors.New("an expired record is in the way")
+	errExpired = errors.New("blocked by an expired record")
 )
 
 // refused returns a store error if etcd definitely rejected the request and a retry would not help. It returns nil for

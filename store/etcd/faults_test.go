@@ -21,11 +21,11 @@ import (
 	"klatch/store/etcd"
 )
 
-// faulty is a client on whose way proposals and their answers get lost or late.
+// faulty is a client that drops and delays proposals and their responses.
 type faulty struct {
 	clientv3.KV
-	slow time.Duration  // how long each proposal takes; if 0, some get lost
-	late sync.WaitGroup // proposals that arrive after their time-out
+	slow time.Duration  // latency of each proposal; if 0, inject random faults instead
+	late sync.WaitGroup // proposals delivered after their timeout
 }
 
 type faultyTxn struct {
@@ -34,7 +34,7 @@ type faultyTxn struct {
 }
 
 func (f *faulty) Txn(context.Context) clientv3.Txn {
-	// A proposal that has left the client is not stopped by the end of its context.
+	// Canceling the context does not stop a proposal that has already left the client.
 	return faultyTxn{f.KV.Txn(context.Background()), f}
 }
 
@@ -48,10 +48,10 @@ func (t faultyTxn) Commit() (*clientv3.TxnResponse, error) {
 		return t.Txn.Commit()
 	}
 	switch rand.IntN(10) {
-	case 0: // the answer is lost
+	case 0: // the response is lost
 		_, _ = t.Txn.Commit()
 		return nil, rpctypes.ErrTimeout
-	case 1: // the proposal arrives late, perhaps after the next attempts
+	case 1: // the proposal arrives late, possibly after its retries
 		t.on.late.Go(func() {
 			time.Sleep(rand.N(100 * time.Millisecond))
 			_, _ = t.Txn.Commit()
@@ -65,7 +65,7 @@ func (t faultyTxn) Commit() (*clientv3.TxnResponse, error) {
 	return t.Txn.Commit()
 }
 
-// openFaulty returns a store whose proposals get lost or late, or are slow.
+// openFaulty returns a store on top of a faulty client.
 func (s *server) openFaulty(t testing.TB, slow time.Duration) *etcd.Store {
 	client := clientv3.NewCtxClient(context.Background())
 	faults := &faulty{KV: s.client.KV, slow: slow}
@@ -81,16 +81,18 @@ func (s *server) openFaulty(t testing.TB, slow time.Duration) *etcd.Store {
 	return opened
 }
 
-// TestEveryWriteIsAppliedOnce changes counters on stores whose proposals and answers get lost or late. No increment may be lost, or
-// be applied twice, and no deleted record may come back.
-func TestEveryWriteIsAppliedOnce(t *testing.T) {
+// TestProposerAppliesWritesOnce increments counters while proposals and responses are dropped or delayed. Every
+// increment must be applied exactly once, and no deleted record may reappear.
+func TestProposerAppliesWritesOnce(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	server := start(t)
 	stores := []*etcd.Store{server.openFaulty(t, 0), server.openFaulty(t, 0), server.openFaulty(t, 0)}
 	const workers, each, counters = 24, 30, 4
 	for i := range counters {
-		if _, err := stores[0].Put(t.Context(), key(fmt.Sprint("counter ", i)), []byte("0"), store.PutOptions{TTL: time.Hour}); err != nil {
+		_, err := stores[0].Put(t.Context(), key(fmt.Sprint("counter ", i)), []byte("0"),
+			store.PutOptions{TTL: time.Hour})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -109,27 +111,28 @@ func TestEveryWriteIsAppliedOnce(t *testing.T) {
 		})
 	}
 	running.Wait()
-	time.Sleep(200 * time.Millisecond) // the last late proposals arrive
+	time.Sleep(200 * time.Millisecond) // let the last delayed proposals arrive
 	sum := 0
 	for i := range counters {
 		sum += value(t, stores[0], key(fmt.Sprint("counter ", i)))
 	}
 	if sum != workers*each {
-		t.Errorf("the counters say %d after %d increments", sum, workers*each)
+		t.Errorf("sum of the counters = %d, want %d", sum, workers*each)
 	}
 	if n := server.count(t, "r/t/d/short"); n != 0 {
-		t.Errorf("%d deleted records are there again", n)
+		t.Errorf("%d deleted records reappeared, want 0", n)
 	}
 }
 
-// TestASlowServerIsWaitedFor checks writes that take longer than the time after which they are sent again.
-func TestASlowServerIsWaitedFor(t *testing.T) {
+// TestProposerToleratesSlowServer checks writes that take longer than the resend timeout.
+func TestProposerToleratesSlowServer(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	s := start(t).openFaulty(t, 1500*time.Millisecond)
 	put(t, s, "counter", time.Hour)
-	if _, err := s.Put(t.Context(), key("counter"), nil, store.PutOptions{CAS: store.Absent, TTL: time.Hour}); !errors.Is(err, store.ErrConflict) {
-		t.Error(err)
+	_, err := s.Put(t.Context(), key("counter"), nil, store.PutOptions{CAS: store.Absent, TTL: time.Hour})
+	if !errors.Is(err, store.ErrConflict) {
+		t.Errorf("Put(Absent) of an existing key = %v, want ErrConflict", err)
 	}
 }
 
@@ -168,7 +171,7 @@ func value(t testing.TB, s store.Store, key proto.Key) int {
 	return n
 }
 
-// kindOf returns the error of package store that err wraps.
+// kindOf returns the store error that err wraps.
 func kindOf(err error) error {
 	for _, kind := range []error{store.ErrAmbiguous, store.ErrUnavailable, store.ErrConflict, store.ErrNotFound} {
 		if errors.Is(err, kind) {
@@ -178,7 +181,7 @@ func kindOf(err error) error {
 	return err
 }
 
-func TestAFullServerStillReadsAndDeletes(t *testing.T) {
+func TestFullServerAllowsReadsAndDeletes(t *testing.T) {
 	t.Parallel()
 	server, _ := startWith(t, func(config *embed.Config) { config.QuotaBackendBytes = 2 << 20 })
 	s := server.open(t, etcd.Options{})
@@ -192,7 +195,7 @@ func TestAFullServerStillReadsAndDeletes(t *testing.T) {
 	}
 	var refused *store.RefusedError
 	if !errors.As(err, &refused) || !strings.Contains(refused.Reason, "full") {
-		t.Fatalf("after %d records: %v", len(written), err)
+		t.Fatalf("Put after %d records = %v, want a RefusedError for a full store", len(written), err)
 	}
 	if _, err := s.Get(t.Context(), written[0]); err != nil {
 		t.Error(err)
@@ -201,12 +204,12 @@ func TestAFullServerStillReadsAndDeletes(t *testing.T) {
 		t.Error(err)
 	}
 	if err := s.Delete(t.Context(), written[0], store.Any); !errors.Is(err, store.ErrNotFound) {
-		t.Errorf("a second delete: %v", err)
+		t.Errorf("second Delete = %v, want ErrNotFound", err)
 	}
 	if _, err := s.Get(t.Context(), written[0]); !errors.Is(err, store.ErrNotFound) {
-		t.Errorf("after the delete: %v", err)
+		t.Errorf("Get after Delete = %v, want ErrNotFound", err)
 	}
-	for _, key := range written[1:] { // no acknowledged record is lost
+	for _, key := range written[1:] { // acknowledged writes must survive
 		if _, err := s.Get(t.Context(), key); err != nil {
 			t.Error(err)
 		}

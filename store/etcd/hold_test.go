@@ -13,8 +13,8 @@ import (
 	"klatch/store/etcd"
 )
 
-// A backup of a large store takes longer than etcd keeps old revisions.
-func TestASlowSnapshotHasTheRecordsOfOneMoment(t *testing.T) {
+// Backing up a large store takes longer than etcd's compaction window.
+func TestSnapshotSurvivesCompaction(t *testing.T) {
 	testkit.Integration(t)
 	server := start(t)
 	s := server.open(t, etcd.Options{Prefix: "p/", SweepInterval: 5 * time.Millisecond, Compact: true})
@@ -36,23 +36,27 @@ func TestASlowSnapshotHasTheRecordsOfOneMoment(t *testing.T) {
 	found := 0
 	err = store.Snapshot(t.Context(), s, func(_ proto.Key, value []byte, _ time.Time) error {
 		if found++; found == 1 {
-			testkit.WaitFor(t, maxWait, "old revisions are removed", func() bool { return removed(began.Header.Revision) })
+			testkit.WaitFor(t, maxWait, "old revisions are removed", func() bool {
+				return removed(began.Header.Revision)
+			})
 			for range 100 {
 				removed(0)
 				time.Sleep(time.Millisecond)
 			}
 		}
 		if string(value) != "value" {
-			t.Errorf("a record has %q, which was written later", value)
+			t.Errorf("Snapshot visited %q, want the value from before it began", value)
 		}
 		return nil
 	})
 	if err != nil || found != all {
-		t.Errorf("%d records, %v", found, err)
+		t.Errorf("Snapshot = %d records, %v, want %d", found, err, all)
 	}
 	now, err := server.client.Get(t.Context(), "a")
 	if err != nil {
 		t.Fatal(err)
 	}
-	testkit.WaitFor(t, maxWait, "later revisions are removed after the snapshot", func() bool { return removed(now.Header.Revision) })
+	testkit.WaitFor(t, maxWait, "later revisions are removed after the snapshot", func() bool {
+		return removed(now.Header.Revision)
+	})
 }

@@ -177,8 +177,8 @@ func (s *Store) Snapshot(ctx context.Context, visit func(key proto.Key, value []
 		return visit(key, rec.Value, expires(kv))
 	})
 	if errors.Is(err, rpctypes.ErrCompacted) {
-		err = fmt.Errorf("reading all records took so long that etcd has removed what they were at the beginning: "+
-			"try again when fewer of them change: %w", err)
+		err = fmt.Errorf("etcd compacted the snapshot's revision before all records were read: "+
+			"retry under a lighter write load: %w", err)
 	}
 	return errors.Join(err, corrupt)
 }

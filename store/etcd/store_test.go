@@ -16,20 +16,20 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// server is an etcd with a single member in this process.
+// server is an in-process, single-member etcd.
 type server struct {
 	*embed.Etcd
 	client *clientv3.Client
 }
 
-// start starts an etcd without ports.
+// start starts an etcd with no listeners.
 func start(t testing.TB) *server {
 	t.Helper()
 	s, _ := startWith(t, func(config *embed.Config) { config.MaxRequestBytes = 24 << 20 })
 	return s
 }
 
-// startWith starts an etcd. It also returns the address for clients, if the etcd has one.
+// startWith starts an etcd and returns it with its client address, if it has one.
 func startWith(t testing.TB, change func(*embed.Config)) (*server, string) {
 	t.Helper()
 	config := embed.NewConfig()
@@ -51,7 +51,7 @@ func startWith(t testing.TB, change func(*embed.Config)) (*server, string) {
 	return &server{running, v3client.New(running.Server)}, address
 }
 
-// open returns a store in the etcd, which is closed at the end of the test.
+// open returns a store on s that is closed when the test ends.
 func (s *server) open(t testing.TB, opts etcd.Options) *etcd.Store {
 	t.Helper()
 	opened := etcd.New(opts)

@@ -40,7 +40,7 @@ func (s *Store) sweep() {
 			continue
 		}
 		if err := w.work(s.closing); err != nil && s.closing.Err() == nil {
-			s.opts.Logger.Warn("expired records were not deleted; the next sweep tries again", zap.Error(err))
+			s.opts.Logger.Warn("failed to delete expired records; retrying at the next sweep", zap.Error(err))
 		}
 	}
 }

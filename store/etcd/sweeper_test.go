@@ -16,7 +16,7 @@ import (
 	"klatch/store/etcd"
 )
 
-// testClock is a clock that only the test moves.
+// testClock is a manually advanced clock.
 type testClock struct{ nanos atomic.Int64 }
 
 func newClock() *testClock {
@@ -40,7 +40,7 @@ func put(t testing.TB, s store.Store, id string, ttl time.Duration) {
 // maxWait bounds each wait for a condition.
 const maxWait = 30 * time.Second
 
-// count returns how many keys etcd has under a prefix.
+// count returns the number of keys under prefix.
 func (s *server) count(t testing.TB, prefix string) int64 {
 	t.Helper()
 	found, err := s.client.Get(context.Background(), prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
@@ -50,7 +50,7 @@ func (s *server) count(t testing.TB, prefix string) int64 {
 	return found.Count
 }
 
-func TestExpiredRecordsAreDeleted(t *testing.T) {
+func TestSweeperDeletesExpiredRecords(t *testing.T) {
 	server, clock := start(t), newClock()
 	s := server.open(t, etcd.Options{Prefix: "p/", Now: clock.Now, SweepInterval: 10 * time.Millisecond})
 	const expiring = 300
@@ -61,7 +61,7 @@ func TestExpiredRecordsAreDeleted(t *testing.T) {
 	put(t, s, "renewed", 2*time.Hour)
 	put(t, s, "kept", store.Forever)
 	if n := server.count(t, "p/r/"); n != expiring+2 {
-		t.Fatalf("%d records", n)
+		t.Fatalf("got %d records, want %d", n, expiring+2)
 	}
 	clock.Advance(time.Hour)
 	testkit.WaitFor(t, maxWait, "only live records are there", func() bool {
@@ -70,12 +70,14 @@ func TestExpiredRecordsAreDeleted(t *testing.T) {
 	})
 }
 
-// A record that is saved again and again gets an entry in the index only if its deadline needs another one.
-func TestARecordThatWasRenewedIsDeletedAfterItsLastDeadline(t *testing.T) {
+// Rewriting a record adds an index entry only when its deadline moves to another bucket.
+func TestSweeperDeletesRenewedRecord(t *testing.T) {
 	server, clock := start(t), newClock()
 	s := server.open(t, etcd.Options{Now: clock.Now, SweepInterval: 10 * time.Millisecond})
 	cas := store.Absent
-	for _, ttl := range []time.Duration{time.Hour, time.Hour, 3 * time.Hour, time.Hour, store.Forever, 2 * time.Hour, 2 * time.Hour, time.Hour} {
+	for _, ttl := range []time.Duration{
+		time.Hour, time.Hour, 3 * time.Hour, time.Hour, store.Forever, 2 * time.Hour, 2 * time.Hour, time.Hour,
+	} {
 		clock.Advance(time.Second)
 		var err error
 		if cas, err = s.Put(t.Context(), key("a"), nil, store.PutOptions{CAS: cas, TTL: ttl}); err != nil {
@@ -83,17 +85,18 @@ func TestARecordThatWasRenewedIsDeletedAfterItsLastDeadline(t *testing.T) {
 		}
 	}
 	if n := server.count(t, "e/"); n != 3 {
-		t.Errorf("%d entries in the index, want one for each of 3 times", n)
+		t.Errorf("got %d index entries, want 3, one per bucket", n)
 	}
 	clock.Advance(time.Hour)
-	if _, err := s.Put(t.Context(), key("a"), nil, store.PutOptions{CAS: cas, TTL: time.Hour}); !errors.Is(err, store.ErrNotFound) {
-		t.Errorf("a save of the expired record: %v", err)
+	_, err := s.Put(t.Context(), key("a"), nil, store.PutOptions{CAS: cas, TTL: time.Hour})
+	if !errors.Is(err, store.ErrNotFound) {
+		t.Errorf("Put over the expired record = %v, want ErrNotFound", err)
 	}
 	clock.Advance(15 * time.Minute)
 	testkit.WaitFor(t, maxWait, "the record is deleted", func() bool { return server.count(t, "r/") == 0 })
 }
 
-func TestANodeWhoseClockIsAheadDeletesNoRecordOfOthers(t *testing.T) {
+func TestSweeperToleratesClockSkew(t *testing.T) {
 	server, clock, ahead := start(t), newClock(), newClock()
 	ahead.Advance(5 * time.Hour)
 	right := server.open(t, etcd.Options{Now: clock.Now, SweepInterval: time.Hour})
@@ -111,7 +114,7 @@ func TestANodeWhoseClockIsAheadDeletesNoRecordOfOthers(t *testing.T) {
 	}
 }
 
-func TestOldRevisionsAreRemoved(t *testing.T) {
+func TestSweeperCompacts(t *testing.T) {
 	server := start(t)
 	s := server.open(t, etcd.Options{SweepInterval: 10 * time.Millisecond, Compact: true})
 	put(t, s, "a", time.Hour)

@@ -61,7 +61,7 @@ func parseURL(text string) (*address, error) {
 	}
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return refuse("the part after the question mark cannot be read: %w", err)
+		return refuse("invalid query string: %w", err)
 	}
 	for name, given := range values {
 		to := map[string]*string{"cacert": &a.cacert, "cert": &a.cert, "key": &a.key}[name]
@@ -71,7 +71,7 @@ func parseURL(text string) (*address, error) {
 		case len(given) > 1 || given[0] == "":
 			return refuse("parameter %q needs one value", name)
 		case scheme != "etcds":
-			return refuse("the parameter %q is of use with etcds:// only", name)
+			return refuse("parameter %q requires etcds://", name)
 		}
 		*to = given[0]
 	}

@@ -15,7 +15,7 @@ import (
 	"klatch/store/intent"
 )
 
-// base is a store in memory that can change one record at a time.
+// base is an in-memory intent.Base.
 type base struct {
 	mu      sync.Mutex // guards records and last
 	records map[proto.Key]entry
@@ -32,7 +32,7 @@ func newBase() *base { return &base{records: map[proto.Key]entry{}} }
 
 func (e entry) live() bool { return e.expires.IsZero() || e.expires.After(time.Now()) }
 
-// left returns how many records have not expired.
+// left returns the number of unexpired records.
 func (b *base) left() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -111,19 +111,19 @@ func (b *base) change(key proto.Key, condition store.CAS, apply func()) error {
 	return nil
 }
 
-// fate says what happens to one operation of a node.
+// fate is the fault injected into one operation.
 type fate uint8
 
 const (
 	fine     fate = iota
-	dead          // the node has crashed before the operation
-	lost          // the operation is applied, and its answer is lost
-	dropped       // the operation is not applied, and the caller gets no error
-	late          // the operation is applied after its answer was given up
-	refusing      // the store says that it has not applied the operation
+	dead          // the node crashed before the operation
+	lost          // applied, but the response is lost
+	dropped       // not applied, and the outcome is reported as ambiguous
+	late          // applied after the caller has timed out
+	refusing      // rejected by the store
 )
 
-// link is the way of one node to the store.
+// link is one node's fault-injecting connection to the store.
 type link struct {
 	*base
 	next    func() fate
@@ -170,7 +170,7 @@ func (l *link) write(do func() (store.CAS, error)) (store.CAS, error) {
 	return do()
 }
 
-// opened is a store for storetest, with the method Close.
+// opened adds the Close method that storetest expects.
 type opened struct {
 	*intent.Store
 	base *base

@@ -49,8 +49,8 @@ func contents(t *testing.T, s *intent.Store, ids ...string) string {
 	return all
 }
 
-// TestAnotherNodeFinishesWhatADeadOneHasBegun lets a node die after each operation of a transaction.
-func TestAnotherNodeFinishesWhatADeadOneHasBegun(t *testing.T) {
+// TestTransactRecoversFromCrash crashes the coordinator after each step of a transaction in turn.
+func TestTransactRecoversFromCrash(t *testing.T) {
 	ids := []string{"changed", "created", "deleted", "checked", "absent"}
 	const before, after = "1 - 3 4 - ", "new new - 4 - "
 	outcomes := map[string]int{}
@@ -86,33 +86,34 @@ func TestAnotherNodeFinishesWhatADeadOneHasBegun(t *testing.T) {
 			seen := contents(t, survivor, ids...)
 			outcomes[seen]++
 			if seen != before && seen != after || err == nil && seen != after {
-				t.Errorf("after %d steps: %q, %v", steps, seen, err)
+				t.Errorf("crash after %d steps: records = %q, Transact = %v, want all or nothing", steps, seen, err)
 			}
 			if record, err := survivor.Get(t.Context(), key("checked")); err != nil || record.CAS != cas["checked"] {
-				t.Errorf("after %d steps the CAS of a checked record is %d, want %d: %v", steps, record.CAS, cas["checked"], err)
+				t.Errorf("crash after %d steps: Get(checked) = CAS %d, %v, want CAS %d",
+					steps, record.CAS, err, cas["checked"])
 			}
-			// A write of one record puts all of them in order. The old CAS is still a condition for writes.
+			// Writing one record resolves the whole transaction. The old CAS is still a valid precondition.
 			if _, err := survivor.Put(t.Context(), key("checked"), []byte("4"), hourly(cas["checked"])); err != nil {
-				t.Errorf("after %d steps: %v", steps, err)
+				t.Errorf("crash after %d steps: Put = %v, want nil", steps, err)
 			}
 			if again := contents(t, survivor, ids...); again != seen {
-				t.Errorf("after %d steps: %q became %q", steps, seen, again)
+				t.Errorf("crash after %d steps: recovery changed %q to %q", steps, seen, again)
 			}
 			time.Sleep(2 * time.Hour)
 			if left := b.left(); left > 0 {
-				t.Errorf("after %d steps %d records have not expired", steps, left)
+				t.Errorf("crash after %d steps: %d records never expired, want 0", steps, left)
 			}
 		})
 	}
-	t.Logf("%v", outcomes)
+	t.Logf("outcomes: %v", outcomes)
 	if outcomes[before] == 0 || outcomes[after] == 0 {
-		t.Errorf("outcomes %v", outcomes)
+		t.Errorf("outcomes = %v, want both rollbacks and commits", outcomes)
 	}
 }
 
-// TestTheSumStays moves amounts between accounts, on several nodes, while operations fail in all ways. A check of all accounts in one
-// transaction must always find the same sum.
-func TestTheSumStays(t *testing.T) {
+// TestTransactIsAtomicUnderFaults transfers amounts between accounts from several nodes while injecting every kind of
+// fault. A transactional read of all accounts must always see the same total.
+func TestTransactIsAtomicUnderFaults(t *testing.T) {
 	for seed := range uint64(6) {
 		synctest.Test(t, func(t *testing.T) { sumStays(t, seed) })
 	}
@@ -127,7 +128,8 @@ func sumStays(t *testing.T, seed uint64) {
 	var running sync.WaitGroup
 	var moved, seen atomic.Int64
 	for i := range accounts {
-		if _, err := intent.New(b).Put(ctx, key(strconv.Itoa(i)), []byte(strconv.Itoa(opening)), hourly(store.Absent)); err != nil {
+		_, err := intent.New(b).Put(ctx, key(strconv.Itoa(i)), []byte(strconv.Itoa(opening)), hourly(store.Absent))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -139,7 +141,8 @@ func sumStays(t *testing.T, seed uint64) {
 			mu.Lock()
 			delay, fault, kind := random.IntN(1000), random.IntN(15) == 0, lost+fate(random.IntN(4))
 			mu.Unlock()
-			time.Sleep(time.Duration(delay) * time.Microsecond) // not under the lock: the clock of the test stands while one waits for it
+			// Sleep outside the lock: the fake clock stalls while a goroutine waits for a mutex.
+			time.Sleep(time.Duration(delay) * time.Microsecond)
 			if !fault {
 				return fine
 			}
@@ -160,7 +163,7 @@ func sumStays(t *testing.T, seed uint64) {
 					moved.Add(1)
 				}
 				if sum, ok := total(ctx, s); ok && sum != accounts*opening {
-					t.Errorf("seed %d: the sum is %d", seed, sum)
+					t.Errorf("seed %d: total = %d, want %d", seed, sum, accounts*opening)
 				} else if ok {
 					seen.Add(1)
 				}
@@ -173,21 +176,22 @@ func sumStays(t *testing.T, seed uint64) {
 		l.waiting.Wait()
 	}
 	s := intent.New(b)
-	for i := range accounts { // ends what is left of the transactions
-		if err := transfer(ctx, s, strconv.Itoa(i), strconv.Itoa((i+1)%accounts)); err != nil && !errors.Is(err, store.ErrConflict) {
-			t.Errorf("seed %d: %v", seed, err)
+	for i := range accounts { // resolves any leftover transactions
+		err := transfer(ctx, s, strconv.Itoa(i), strconv.Itoa((i+1)%accounts))
+		if err != nil && !errors.Is(err, store.ErrConflict) {
+			t.Errorf("seed %d: transfer: %v", seed, err)
 		}
 	}
 	s.Close()
 	if sum, ok := total(ctx, s); !ok || sum != accounts*opening {
-		t.Errorf("seed %d: the sum is %d at the end", seed, sum)
+		t.Errorf("seed %d: final total = %d, want %d", seed, sum, accounts*opening)
 	}
 	t.Logf("seed %d: %d transfers, %d sums, %d records are left", seed, moved.Load(), seen.Load(), b.left())
 	if time.Sleep(2 * time.Hour); b.left() > 0 {
 		t.Errorf("seed %d: %d records have not expired", seed, b.left())
 	}
 	if moved.Load() < 200 || seen.Load() < 20 {
-		t.Error("too few")
+		t.Errorf("seed %d: got %d transfers and %d totals, want at least 200 and 20", seed, moved.Load(), seen.Load())
 	}
 }
 
@@ -216,7 +220,7 @@ func transfer(ctx context.Context, s *intent.Store, from, to string) error {
 	return err
 }
 
-// total returns the sum of all accounts at one moment, or false if an account has changed meanwhile.
+// total returns a consistent sum of all accounts, or false if one changed during the read.
 func total(ctx context.Context, s *intent.Store) (int, bool) {
 	sum, checks := 0, []store.Change(nil)
 	for i := range accounts {
@@ -225,7 +229,9 @@ func total(ctx context.Context, s *intent.Store) (int, bool) {
 			return 0, false
 		}
 		sum += n
-		checks = append(checks, store.Change{Verb: store.Check, Key: key(strconv.Itoa(i)), PutOptions: store.PutOptions{CAS: cas}})
+		checks = append(checks, store.Change{
+			Verb: store.Check, Key: key(strconv.Itoa(i)), PutOptions: store.PutOptions{CAS: cas},
+		})
 	}
 	_, err := s.Transact(ctx, checks)
 	return sum, err == nil

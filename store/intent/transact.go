@@ -25,7 +25,7 @@ const (
 )
 
 // errInterrupted means that the attempt collided with another transaction and was rolled back.
-var errInterrupted = errors.New("another transaction came in between")
+var errInterrupted = errors.New("interrupted by another transaction")
 
 // Transact implements store.Store. All its writes are durable, because a failover could otherwise undo some of them.
 func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {

@@ -150,7 +150,7 @@ func (s *Store) wait(ctx context.Context, key proto.Key) (view, error) {
 			s.end(ctx, v.commit)
 		}
 		if err := clock.Sleep(ctx, pause<<min(polls, 4)); err != nil {
-			return v, fmt.Errorf("%w: another transaction has not ended: %w", store.ErrUnavailable, err)
+			return v, fmt.Errorf("%w: locked by another transaction: %w", store.ErrUnavailable, err)
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// clock is a clock that only the test moves.
+// clock is a manually advanced clock.
 type clock struct{ nanos atomic.Int64 }
 
 func newClock() *clock {
@@ -49,7 +49,7 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-func TestConformanceByTheWallClock(t *testing.T) {
+func TestConformanceWithRealClock(t *testing.T) {
 	t.Parallel()
 	storetest.Run(t, storetest.Harness{
 		Open: func(t *testing.T) store.Store { return open(t, memory.Options{}) },
@@ -61,7 +61,8 @@ func TestExpiredRecordsAreCollectedByWrites(t *testing.T) {
 	s := open(t, memory.Options{Now: c.Now})
 	put := func(id string, ttl time.Duration, size int) {
 		t.Helper()
-		if _, err := s.Put(context.Background(), proto.NewKey("t", proto.KindSession, id), make([]byte, size), store.PutOptions{TTL: ttl}); err != nil {
+		key := proto.NewKey("t", proto.KindSession, id)
+		if _, err := s.Put(context.Background(), key, make([]byte, size), store.PutOptions{TTL: ttl}); err != nil {
 			t.Fatal(err)
 		}
 	}

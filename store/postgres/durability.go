@@ -28,7 +28,8 @@ var _ store.Confirmer = (*Store)(nil)
 const confirm = `CASE WHEN current_setting('synchronous_standby_names') <> '' ` +
 	`THEN pg_logical_emit_message(true, 'klatch', '') END IS NULL`
 
-// isRelaxed is true if commits do not wait for standbys by default. The server, the database or the role may set this at any time.
+// isRelaxed is true if commits do not wait for standbys by default. This can be changed at any time for the server, the
+// database or the role.
 const isRelaxed = `current_setting('synchronous_commit') IN ('off', 'local')`
 
 // Barrier implements store.Confirmer. The barrier is an empty durable write. Concurrent barriers share one commit.
@@ -45,8 +46,8 @@ func (s *Store) Barrier() store.Barrier {
 	}
 }
 
-// isStalled is true if a commit of this role has waited for a standby for more than $1 microseconds. A role needs no privilege to see
-// its own backends.
+// isStalled is true if a commit by this role has been waiting for a standby for more than $1 microseconds. A role needs
+// no privilege to see its own backends.
 const isStalled = `EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND usename = session_user
 	AND coalesce(query_start < clock_timestamp() - $1::bigint * interval '1 microsecond', true))`
 
@@ -69,8 +70,8 @@ func (s *Store) checkStandby(ctx context.Context, conn *pgxpool.Conn, durable bo
 	return nil
 }
 
-// selectStandbys needs no privilege. Without pg_read_all_stats, pg_stat_replication has its rows, but sync_state is NULL. A
-// partitioned standby stays there until wal_sender_timeout, so only a waiting commit shows that it is missing.
+// selectStandbys needs no privileges: without pg_read_all_stats, pg_stat_replication still has its rows, but sync_state
+// is NULL. A partitioned standby stays listed until wal_sender_timeout, so only a stalled commit reveals its absence.
 const selectStandbys = `SELECT current_setting('synchronous_standby_names'), ` + isRelaxed + `, ` + isStalled + `,
 	(SELECT count(*) FROM pg_stat_replication WHERE coalesce(sync_state IN ('sync', 'quorum'), true))`
 

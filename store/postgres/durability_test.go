@@ -20,8 +20,8 @@ func must(t *testing.T, s *pgtest.Server, database, sql string) string {
 	return result
 }
 
-// TestStoreConfirmsNothingWithoutStandby ends the wait of a commit in each possible way, for each way to connect. The delete, its
-// repetition and a barrier must all fail until the standby is back.
+// TestStoreConfirmsNothingWithoutStandby interrupts a commit's wait for the standby in every possible way, over each
+// kind of connection. The delete, its retry and a barrier must all fail while the standby is down.
 func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -31,7 +31,8 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	must(t, primary, user, "ALTER ROLE "+user+" SET client_min_messages = error") // hides the warning of a cancelled wait
+	// Suppresses the warning about a canceled wait.
+	must(t, primary, user, "ALTER ROLE "+user+" SET client_min_messages = error")
 	must(t, primary, user, "ALTER ROLE "+user+" SET synchronous_commit = local")
 	urls := map[string]string{"role with overrides": primary.URL(user), "PgBouncer": bouncer}
 	const waiting = " FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
@@ -55,15 +56,17 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 	for _, end := range ends {
 		for name, url := range urls {
 			if end == "restart" && name == "PgBouncer" {
-				continue // it waits 15 s before it connects again
+				continue // PgBouncer waits 15 s before reconnecting
 			}
 			k := key(name + end)
-			// interrupted runs a write, and ends its wait for the standby.
+			// interrupted runs a write and interrupts its wait for the standby.
 			interrupted := func(what, end string, write func(*Store) error) {
 				s, result := connect(t, url+slowMachine, user), make(chan error, 1)
 				defer s.Close()
 				go func() { result <- write(s) }()
-				testkit.WaitFor(t, maxWait, "a waiting commit", func() bool { return len(result) > 0 || must(t, primary, user, "SELECT count(*)"+waiting) != "0" })
+				testkit.WaitFor(t, maxWait, "a waiting commit", func() bool {
+					return len(result) > 0 || must(t, primary, user, "SELECT count(*)"+waiting) != "0"
+				})
 				if end != "restart" {
 					must(t, primary, user, fmt.Sprintf("SELECT %s(pid)", end)+waiting)
 				} else if err := primary.Restart(); err != nil {
@@ -84,7 +87,7 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 		}
 	}
 
-	// The timeout of the driver exposes nothing, and further writes are refused.
+	// A driver timeout must not expose the write, and further writes must be rejected.
 	s := connect(t, primary.URL(user)+"&timeout=1s", user)
 	durable := hourly(store.Any)
 	durable.Durable = true
@@ -106,7 +109,7 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 		t.Errorf("Describe() = %q, want the missing standby", got)
 	}
 
-	// The advice of errNoStandby.
+	// Follow the advice in errNoStandby.
 	must(t, primary, user, "ALTER SYSTEM SET synchronous_standby_names = ''")
 	must(t, primary, user, "SELECT pg_reload_conf()")
 	testkit.WaitFor(t, maxWait, "a barrier", func() bool { return s.Barrier().Wait(t.Context()) == nil })
@@ -149,8 +152,14 @@ func TestLineageProvesTheLossOfOneWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	must(t, standby, user, "SELECT pg_promote()")
-	for s, want := range map[*Store]store.Lineage{replicatedWriter: {Failovers: 1}, lostWriter: {Failovers: 1, Losses: 1}} {
-		testkit.WaitFor(t, maxWait, "the new primary", func() bool { _, err := s.Get(t.Context(), key("kept")); return err == nil })
+	for s, want := range map[*Store]store.Lineage{
+		replicatedWriter: {Failovers: 1},
+		lostWriter:       {Failovers: 1, Losses: 1},
+	} {
+		testkit.WaitFor(t, maxWait, "the new primary", func() bool {
+			_, err := s.Get(t.Context(), key("kept"))
+			return err == nil
+		})
 		if got := s.Lineage(); got != want {
 			t.Errorf("Lineage() = %+v, want %+v", got, want)
 		}

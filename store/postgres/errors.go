@@ -110,7 +110,7 @@ func notConnected(conn *pgx.ConnConfig, err error) error {
 	case refusal.Code == codeWrongPassword:
 		advice = "wrong user or password: " + whereCredentials
 	case strings.HasPrefix(refusal.Code, classAuthorization):
-		advice = "the server does not let this user in: see its file pg_hba.conf, and " + whereCredentials
+		advice = "the server rejects this user: check pg_hba.conf, and " + whereCredentials
 	case refusal.Code == codeNoDatabase:
 		advice = fmt.Sprintf("the database does not exist: run this as an administrator: CREATE DATABASE %s OWNER %s",
 			database, user)

@@ -22,21 +22,21 @@ import (
 const (
 	// maxWait is how long a test waits for an event.
 	maxWait = 60 * time.Second
-	// faultTimeout is short, so that the driver notices faults soon.
+	// faultTimeout is short, so that the driver detects faults quickly.
 	faultTimeout = "&timeout=300ms&connect_timeout=1"
 )
 
-// race has clients that change the same few records through several stores, and records what they were answered.
+// race runs clients that contend for a few records through several stores, and records the history of their operations.
 type race struct {
 	*testing.T
-	stores   []*Store
-	recorder *history.Recorder
-	keys     []string
-	answered atomic.Int64
-	outcomes sync.Map // outcome → *atomic.Int64
+	stores       []*Store
+	recorder     *history.Recorder
+	keys         []string
+	acknowledged atomic.Int64
+	outcomes     sync.Map // outcome → *atomic.Int64
 }
 
-// newRace creates the records.
+// newRace returns a race with its records created.
 func newRace(t *testing.T, stores ...*Store) *race {
 	t.Helper()
 	r := &race{T: t, stores: stores, recorder: history.NewRecorder(time.Now)}
@@ -53,7 +53,7 @@ func newRace(t *testing.T, stores ...*Store) *race {
 	return r
 }
 
-// run lets the clients work until disturb returns and all stores answer again. Then it checks the answers and the records.
+// run runs the clients until disturb returns and writes succeed again, then verifies the history and the final records.
 func (r *race) run(disturb func()) {
 	r.Helper()
 	stop := make(chan struct{})
@@ -75,16 +75,19 @@ func (r *race) run(disturb func()) {
 		})
 	}
 	r.outcomes.Range(func(outcome, count any) bool { r.Log(outcome, count.(*atomic.Int64).Load()); return true })
-	if err := history.Check(r.recorder.History(), history.Linearizable{}, history.NothingLost{Final: final}); err != nil {
+	err := history.Check(r.recorder.History(), history.Linearizable{}, history.NothingLost{Final: final})
+	if err != nil {
 		r.Error(err)
 	}
 }
 
-// progress waits until n more writes were acknowledged.
+// progress waits for n more acknowledged writes.
 func (r *race) progress(n int64) {
 	r.Helper()
-	wanted := r.answered.Load() + n
-	testkit.WaitFor(r.T, maxWait, fmt.Sprint(n, " acknowledged writes"), func() bool { return r.answered.Load() >= wanted })
+	wanted := r.acknowledged.Load() + n
+	testkit.WaitFor(r.T, maxWait, fmt.Sprint(n, " acknowledged writes"), func() bool {
+		return r.acknowledged.Load() >= wanted
+	})
 }
 
 func (r *race) client(c int, stop <-chan struct{}) {
@@ -103,12 +106,14 @@ func (r *race) client(c int, stop <-chan struct{}) {
 			continue
 		}
 		value := fmt.Sprintf("%d %s-%d", version+1, name, n)
-		pending := r.recorder.Begin(history.Operation{Client: name, Key: id, Kind: history.CAS, Expect: version, Value: value})
+		pending := r.recorder.Begin(history.Operation{
+			Client: name, Key: id, Kind: history.CAS, Expect: version, Value: value,
+		})
 		_, err = s.Put(r.Context(), key(id), []byte(value), hourly(cas))
 		answer := history.Answer{Outcome: outcomeOf(err)}
 		if err == nil {
 			answer.Version = version + 1
-			r.answered.Add(1)
+			r.acknowledged.Add(1)
 		}
 		pending.End(answer)
 		r.count(answer.Outcome)
@@ -120,7 +125,7 @@ func (r *race) count(outcome history.Outcome) {
 	count.(*atomic.Int64).Add(1)
 }
 
-// read returns the version and the text of a record.
+// read returns a record's version, value and CAS.
 func (r *race) read(s *Store, client, id string) (version proto.Version, value string, cas store.CAS, err error) {
 	pending := r.recorder.Begin(history.Operation{Client: client, Key: id, Kind: history.Read, Level: history.Latest})
 	record, err := s.Get(r.Context(), key(id))
@@ -151,11 +156,11 @@ func outcomeOf(err error) history.Outcome {
 	return history.Unknown
 }
 
-func TestRequestsAndAnswersAreLost(t *testing.T) {
+func TestStoreIsLinearizableUnderMessageLoss(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	url, user := database(t)
-	connect(t, url+slowMachine, user) // create the table before the faults
+	connect(t, url+slowMachine, user) // create the table before injecting faults
 	for name, fault := range pgtest.Faults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -164,14 +169,15 @@ func TestRequestsAndAnswersAreLost(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(proxy.Close)
-			r := newRace(t, connect(t, proxy.URL(user)+faultTimeout, user), connect(t, proxy.URL(user)+faultTimeout, user))
+			faulty := proxy.URL(user) + faultTimeout
+			r := newRace(t, connect(t, faulty, user), connect(t, faulty, user))
 			proxy.Cause(fault, 20)
 			r.run(func() { r.progress(200); proxy.Cause(pgtest.None, 1) })
 		})
 	}
 }
 
-// TestServerFails causes faults of a server with a standby, one after the other.
+// TestServerFails injects a series of faults into a primary with a standby.
 func TestServerFails(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -185,7 +191,7 @@ func TestServerFails(t *testing.T) {
 			}
 		}
 	}
-	outage := func() { time.Sleep(time.Second) } // longer than the time-out of the stores
+	outage := func() { time.Sleep(time.Second) } // longer than the stores' timeout
 	for _, c := range []struct {
 		name   string
 		happen func(t *testing.T, r *race)
@@ -224,7 +230,7 @@ func TestServerFails(t *testing.T) {
 			})
 			cancelTheWaitForTheStandby(t, primary, standby, user)
 			r.progress(50)
-			_ = primary.Signal(syscall.SIGSTOP) // it never answers again
+			_ = primary.Signal(syscall.SIGSTOP) // never resumed
 			began := time.Now()
 			if _, err := standby.Exec(user, "SELECT pg_promote()"); err != nil {
 				t.Error(err)
@@ -241,7 +247,8 @@ func TestServerFails(t *testing.T) {
 	}
 }
 
-// cancelTheWaitForTheStandby checks a trap: PostgreSQL then answers that the transaction is committed, although the standby lacks it.
+// cancelTheWaitForTheStandby checks a pitfall: after a canceled wait, PostgreSQL reports a successful commit even
+// though the standby does not have it.
 func cancelTheWaitForTheStandby(t *testing.T, primary, standby *pgtest.Server, user string) {
 	t.Helper()
 	s := connect(t, primary.URL(user)+slowMachine, user)
@@ -256,11 +263,12 @@ func cancelTheWaitForTheStandby(t *testing.T, primary, standby *pgtest.Server, u
 		select {
 		case err := <-written:
 			if !errors.Is(err, errUnconfirmed) {
-				t.Errorf("the write returned %v", err)
+				t.Errorf("Put = %v, want errUnconfirmed", err)
 			}
 			return
 		case <-time.After(10 * time.Millisecond):
-			if _, err := primary.Exec(user, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"); err != nil {
+			const cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+			if _, err := primary.Exec(user, cancel); err != nil {
 				t.Error(err)
 			}
 		}

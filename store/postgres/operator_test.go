@@ -15,7 +15,7 @@ import (
 	"klatch/store"
 )
 
-func TestOpenSaysWhatAnOperatorMustCorrect(t *testing.T) {
+func TestOpenExplainsMisconfiguration(t *testing.T) {
 	t.Parallel()
 	const guest = pgtest.Guest
 	url, user := database(t)
@@ -35,8 +35,9 @@ func TestOpenSaysWhatAnOperatorMustCorrect(t *testing.T) {
 	}
 	fails := func(err error, want string) {
 		t.Helper()
-		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("error %v, want %s", err, want)
+		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("Open = %v, want ErrInvalid containing %q", err, want)
 		}
 	}
 	fails(open(url, guest, "hunter2"), "KLATCH_STORE_PASSWORD")
@@ -55,7 +56,7 @@ func TestOpenSaysWhatAnOperatorMustCorrect(t *testing.T) {
 		err := open(url, step.user, step.user)
 		if step.advice == "" {
 			if err != nil {
-				t.Errorf("%s has followed the advice: %v", step.user, err)
+				t.Errorf("Open as %s after following the advice = %v, want nil", step.user, err)
 			}
 			continue
 		}
@@ -66,7 +67,7 @@ func TestOpenSaysWhatAnOperatorMustCorrect(t *testing.T) {
 	}
 }
 
-func TestOpenSaysThatTheCertificateIsNotTrusted(t *testing.T) {
+func TestOpenReportsUntrustedCertificate(t *testing.T) {
 	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -85,7 +86,7 @@ func TestOpenSaysThatTheCertificateIsNotTrusted(t *testing.T) {
 			if err != nil {
 				return
 			}
-			request := make([]byte, 8) // SSLRequest, which the server answers with S
+			request := make([]byte, 8) // SSLRequest; the server replies with S
 			if _, err := io.ReadFull(conn, request); err == nil {
 				_, _ = conn.Write([]byte("S"))
 				_ = tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{certificate}}).Handshake()
@@ -99,7 +100,7 @@ func TestOpenSaysThatTheCertificateIsNotTrusted(t *testing.T) {
 	}
 	_, err = connector.Open(t.Context(), store.OpenOptions{User: "klatch"})
 	if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), "sslrootcert") {
-		t.Error(err)
+		t.Errorf("Open = %v, want ErrInvalid naming sslrootcert", err)
 	}
 }
 
@@ -117,15 +118,16 @@ func TestURLs(t *testing.T) {
 		connector, err := store.Parse(url)
 		if want == "" {
 			if err != nil || connector.String() != url {
-				t.Errorf("%s: %v, %v", url, connector, err)
+				t.Errorf("Parse(%q) = %v, %v, want the same URL", url, connector, err)
 			}
 			continue
 		}
-		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%s: %v, want %s", url, err, want)
+		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("Parse(%q) = %v, want ErrInvalid containing %q", url, err, want)
 		}
 		if shown := store.Redact(url); strings.Contains(shown, "hunter2") {
-			t.Errorf("%s is shown as %s", url, shown)
+			t.Errorf("Redact(%q) = %q, want no password", url, shown)
 		}
 	}
 }

@@ -16,7 +16,8 @@ import (
 	"klatch/store/storetest"
 )
 
-// server is for all tests that cause no faults. Each uses a database of its own; the first call of database starts it.
+// server is shared by the tests that inject no faults, each with its own database. The first call to database starts
+// it.
 var (
 	server      *pgtest.Server
 	startServer = sync.OnceValue(func() (err error) {
@@ -34,7 +35,7 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// slowMachine is a time-out that is long enough for a busy test machine.
+// slowMachine is a timeout generous enough for a loaded test machine.
 const slowMachine = "&timeout=20s"
 
 // database returns the URL of an empty database, and its user.
@@ -72,26 +73,31 @@ func hourly(cas store.CAS) store.PutOptions { return store.PutOptions{CAS: cas, 
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	url, user := database(t)
-	storetest.Run(t, storetest.Harness{Open: func(t *testing.T) store.Store { return connect(t, url+slowMachine, user) }})
+	storetest.Run(t, storetest.Harness{
+		Open: func(t *testing.T) store.Store { return connect(t, url+slowMachine, user) },
+	})
 }
 
-func TestSweepingDeletesOnlyWhatHasExpired(t *testing.T) {
+func TestSweeperDeletesOnlyExpiredRecords(t *testing.T) {
 	t.Parallel()
 	url, user := database(t)
 	s := connect(t, url+slowMachine, user)
-	for id, ttl := range map[string]time.Duration{"old": time.Millisecond, "live": time.Hour, "forever": store.Forever} {
+	ttls := map[string]time.Duration{"old": time.Millisecond, "live": time.Hour, "forever": store.Forever}
+	for id, ttl := range ttls {
 		if _, err := s.Put(t.Context(), key(id), []byte("v"), store.PutOptions{TTL: ttl}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := server.Exec(user, `UPDATE klatch.records SET expires = expires - interval '3 hours' WHERE key LIKE '%old'`); err != nil {
+	const backdate = `UPDATE klatch.records SET expires = expires - interval '3 hours' WHERE key LIKE '%old'`
+	if _, err := server.Exec(user, backdate); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.sweepOnce(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if left, err := server.Exec(user, "SELECT string_agg(convert_from(key, 'UTF8'), ' ' ORDER BY key) FROM klatch.records"); err != nil || left != "t/s/forever t/s/live" {
-		t.Errorf("%s, %v", left, err)
+	const selectKeys = "SELECT string_agg(convert_from(key, 'UTF8'), ' ' ORDER BY key) FROM klatch.records"
+	if left, err := server.Exec(user, selectKeys); err != nil || left != "t/s/forever t/s/live" {
+		t.Errorf("keys after the sweep = %q, %v, want forever and live", left, err)
 	}
 }
 
@@ -111,14 +117,17 @@ func TestBehindPgBouncer(t *testing.T) {
 	}
 	for _, s := range stores {
 		change := store.Change{Verb: store.Put, Key: key("changed"), PutOptions: hourly(store.Any)}
-		if _, err := s.Transact(t.Context(), []store.Change{change, {Verb: store.Check, Key: key("none"), PutOptions: hourly(store.Absent)}}); err != nil {
+		check := store.Change{Verb: store.Check, Key: key("none"), PutOptions: hourly(store.Absent)}
+		if _, err := s.Transact(t.Context(), []store.Change{change, check}); err != nil {
 			t.Error(err)
 		}
 		listed, copied := 0, 0
-		if err := s.List(t.Context(), key(""), func(proto.Key, store.Record) error { listed++; return nil }); err != nil {
+		err := s.List(t.Context(), key(""), func(proto.Key, store.Record) error { listed++; return nil })
+		if err != nil {
 			t.Error(err)
 		}
-		if err := s.Snapshot(t.Context(), func(proto.Key, []byte, time.Time) error { copied++; return nil }); err != nil {
+		err = s.Snapshot(t.Context(), func(proto.Key, []byte, time.Time) error { copied++; return nil })
+		if err != nil {
 			t.Error(err)
 		}
 		if want := len(r.keys) + 1; listed != want || copied != want {
@@ -130,7 +139,7 @@ func TestBehindPgBouncer(t *testing.T) {
 	}
 }
 
-func TestDurableWritesWaitWhereOthersDoNot(t *testing.T) {
+func TestDurableWriteForcesSynchronousCommit(t *testing.T) {
 	t.Parallel()
 	url, user := database(t)
 	if _, err := server.Exec(user, "ALTER ROLE "+user+" SET synchronous_commit = off"); err != nil {
@@ -140,16 +149,18 @@ func TestDurableWritesWaitWhereOthersDoNot(t *testing.T) {
 	// A trigger records the setting of each transaction that writes.
 	if _, err := server.Exec(user, `CREATE TABLE seen (setting text);
 		GRANT INSERT ON seen TO `+user+`;
-		CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.seen VALUES (current_setting(''synchronous_commit'')); RETURN NULL; END';
+		CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql
+		AS 'BEGIN INSERT INTO public.seen VALUES (current_setting(''synchronous_commit'')); RETURN NULL; END';
 		CREATE TRIGGER see AFTER INSERT OR DELETE ON klatch.records EXECUTE FUNCTION see()`); err != nil {
 		t.Fatal(err)
 	}
 	for _, durable := range []bool{false, true, false} {
-		if _, err := s.Put(t.Context(), key(fmt.Sprint(time.Now())), nil, store.PutOptions{TTL: time.Hour, Durable: durable}); err != nil {
+		opts := store.PutOptions{TTL: time.Hour, Durable: durable}
+		if _, err := s.Put(t.Context(), key(fmt.Sprint(time.Now())), nil, opts); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if seen, err := server.Exec(user, "SELECT string_agg(setting, ' ') FROM seen"); err != nil || seen != "off on off" {
-		t.Errorf("%s, %v", seen, err)
+		t.Errorf("synchronous_commit per write = %q, %v, want off on off", seen, err)
 	}
 }

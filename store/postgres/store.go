@@ -106,7 +106,7 @@ func (s *Store) tryConnection(ctx context.Context) error {
 	if wrong := new(operatorError); errors.As(err, &wrong) {
 		return fmt.Errorf("%w: %w", store.ErrInvalid, wrong)
 	}
-	s.logger.Warn("the store does not answer; trying again until it does", zap.Error(err))
+	s.logger.Warn("store unreachable; retrying", zap.Error(err))
 	return nil
 }
 

@@ -35,7 +35,7 @@ func (s *Store) sweep(ctx context.Context) {
 			return
 		}
 		if err := s.sweepOnce(ctx); err != nil && ctx.Err() == nil {
-			s.logger.Warn("expired records were not deleted; the next sweep tries again", zap.Error(err))
+			s.logger.Warn("failed to delete expired records; retrying at the next sweep", zap.Error(err))
 		}
 	}
 }

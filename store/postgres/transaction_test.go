@@ -11,7 +11,7 @@ import (
 	"klatch/store"
 )
 
-func TestTransactionsChangeAllRecordsOrNone(t *testing.T) {
+func TestTransactIsAtomic(t *testing.T) {
 	t.Parallel()
 	url, user := database(t)
 	s := connect(t, url+slowMachine, user)
@@ -24,41 +24,49 @@ func TestTransactionsChangeAllRecordsOrNone(t *testing.T) {
 	remove := func(id string, cas store.CAS) store.Change {
 		return store.Change{Verb: store.Delete, Key: key(id), PutOptions: store.PutOptions{CAS: cas}}
 	}
-	tokens, err := s.Transact(t.Context(), []store.Change{put("b", "1", store.Absent), check("c", store.Absent), put("a", "2", store.Any)})
+	tokens, err := s.Transact(t.Context(), []store.Change{
+		put("b", "1", store.Absent), check("c", store.Absent), put("a", "2", store.Any),
+	})
 	if err != nil || len(tokens) != 3 || tokens[1] != 0 {
-		t.Fatalf("%v, %v", tokens, err)
+		t.Fatalf("Transact = %v, %v, want 3 CAS values, with 0 for the check", tokens, err)
 	}
 	a, b := tokens[2], tokens[0]
 	for name, condition := range map[string]store.Change{
-		"put absent": put("b", "x", store.Absent), "put exact": put("b", "x", 12345), "put missing": put("c", "x", 12345),
-		"delete": remove("b", 12345), "check": check("b", 12345), "check absent": check("b", store.Absent), "check missing": check("c", 12345),
+		"put absent":    put("b", "x", store.Absent),
+		"put exact":     put("b", "x", 12345),
+		"put missing":   put("c", "x", 12345),
+		"delete":        remove("b", 12345),
+		"check":         check("b", 12345),
+		"check absent":  check("b", store.Absent),
+		"check missing": check("c", 12345),
 	} {
 		for _, changes := range [][]store.Change{{put("a", "y", a), condition}, {condition, put("a", "y", a)}} {
 			if _, err := s.Transact(t.Context(), changes); !errors.Is(err, store.ErrConflict) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: Transact = %v, want ErrConflict", name, err)
 			}
 		}
 	}
-	if _, err := s.Transact(t.Context(), []store.Change{check("b", b), remove("a", a), remove("none", store.Any)}); err != nil {
+	valid := []store.Change{check("b", b), remove("a", a), remove("none", store.Any)}
+	if _, err := s.Transact(t.Context(), valid); err != nil {
 		t.Error(err)
 	}
 	if _, err := s.Get(t.Context(), key("a")); !errors.Is(err, store.ErrNotFound) {
-		t.Errorf("a deleted record: %v", err)
+		t.Errorf("Get of a deleted record = %v, want ErrNotFound", err)
 	}
 	if left, err := server.Exec(user, "SELECT count(*) FROM klatch.records"); err != nil || left != "1" {
-		t.Errorf("%s records, %v", left, err)
+		t.Errorf("row count = %s, %v, want 1", left, err)
 	}
 }
 
-// TestTransactionsAreSerializable lets two transactions read both records and write one each. If both succeed, each has missed the write
-// of the other.
+// TestTransactionsAreSerializable checks for write skew: two transactions read both records and write one each, so only
+// one may commit.
 func TestTransactionsAreSerializable(t *testing.T) {
 	t.Parallel()
 	url, user := database(t)
 	stores := []*Store{connect(t, url+slowMachine, user), connect(t, url+slowMachine, user)}
 	for round := range 100 {
 		keys := []proto.Key{key(fmt.Sprint("x", round)), key(fmt.Sprint("y", round))}
-		read := []store.CAS{store.Absent, store.Absent} // in odd rounds there are no records
+		read := []store.CAS{store.Absent, store.Absent} // odd rounds start without records
 		for i := range keys {
 			if round%2 == 1 {
 				break

@@ -19,7 +19,7 @@ const (
 	benchValueBytes = 500
 )
 
-// filled returns a store with many sessions, their keys, and the CAS of each session.
+// filled returns a store populated with sessions, along with their keys and CAS values.
 func filled(b *testing.B) (*sqlite.Store, []proto.Key, []store.CAS) {
 	b.Helper()
 	s, err := sqlite.Open(context.Background(), sqlite.Options{Path: filepath.Join(b.TempDir(), "bench.db")})
@@ -37,9 +37,11 @@ func filled(b *testing.B) (*sqlite.Store, []proto.Key, []store.CAS) {
 		writers.Go(func() {
 			value := make([]byte, benchValueBytes)
 			for i := w; i < benchRecords; i += 64 {
-				keys[i] = proto.NewKey("default", proto.KindSession, fmt.Sprintf("%08x-0123456789abcdefghi", i*2654435761))
+				id := fmt.Sprintf("%08x-0123456789abcdefghi", i*2654435761)
+				keys[i] = proto.NewKey("default", proto.KindSession, id)
 				var err error
-				if tokens[i], err = s.Put(context.Background(), keys[i], value, store.PutOptions{CAS: store.Absent, TTL: time.Hour}); err != nil {
+				opts := store.PutOptions{CAS: store.Absent, TTL: time.Hour}
+				if tokens[i], err = s.Put(context.Background(), keys[i], value, opts); err != nil {
 					b.Error(err)
 					return
 				}
@@ -50,8 +52,8 @@ func filled(b *testing.B) (*sqlite.Store, []proto.Key, []store.CAS) {
 	return s, keys, tokens
 }
 
-// BenchmarkPut64Writers saves sessions from 64 goroutines, like 64 requests at the same time. Each save waits for the disk, and
-// replaces the revision that its goroutine has written before.
+// BenchmarkPut64Writers simulates 64 concurrent requests saving sessions. Each save is fsynced and is conditional on
+// the revision that its goroutine last wrote.
 func BenchmarkPut64Writers(b *testing.B) {
 	const writers = 64
 	s, keys, tokens := filled(b)
@@ -64,10 +66,11 @@ func BenchmarkPut64Writers(b *testing.B) {
 		running.Go(func() {
 			value := make([]byte, benchValueBytes)
 			for n := w; done.Add(1) <= int64(b.N); n++ {
-				// Each writer has its own records, so no write fails because of a changed CAS. Each writer also has its own
-				// step, so that two writers do not write neighbouring records at the same time.
+				// Writers own disjoint records, so there are no CAS conflicts. Each uses a different stride, so that
+				// they do not write adjacent records at the same time.
 				i := (n*(2*w+1)%(benchRecords/writers))*writers + w
-				cas, err := s.Put(context.Background(), keys[i], value, store.PutOptions{CAS: tokens[i], TTL: time.Hour})
+				opts := store.PutOptions{CAS: tokens[i], TTL: time.Hour}
+				cas, err := s.Put(context.Background(), keys[i], value, opts)
 				if err != nil {
 					b.Error(err)
 					return
@@ -83,7 +86,7 @@ func BenchmarkPut64Writers(b *testing.B) {
 	b.ReportMetric(float64(after.Puts-before.Puts)/float64(after.Transactions-before.Transactions), "puts/commit")
 }
 
-// BenchmarkPut saves sessions one after the other, so each commit has a single write.
+// BenchmarkPut saves sessions sequentially, so each commit holds a single write.
 func BenchmarkPut(b *testing.B) {
 	s, keys, tokens := filled(b)
 	value := make([]byte, benchValueBytes)
@@ -97,7 +100,7 @@ func BenchmarkPut(b *testing.B) {
 	}
 }
 
-// BenchmarkGet reads sessions from all processors at once.
+// BenchmarkGet reads sessions in parallel on all CPUs.
 func BenchmarkGet(b *testing.B) {
 	s, keys, _ := filled(b)
 	b.ReportAllocs()

@@ -21,7 +21,7 @@ import (
 	"klatch/store/sqlite"
 )
 
-// fill writes n records into a new file, and returns its path and the values by id.
+// fill writes n records to a new file, and returns its path and the values by ID.
 func fill(t *testing.T, n int) (path string, values map[string]string) {
 	t.Helper()
 	path, values = filepath.Join(t.TempDir(), "klatch.db"), map[string]string{}
@@ -35,7 +35,7 @@ func fill(t *testing.T, n int) (path string, values map[string]string) {
 	return path, values
 }
 
-func TestADamagedFileNeverReturnsAlteredValues(t *testing.T) {
+func TestGetDetectsCorruption(t *testing.T) {
 	path, values := fill(t, 300)
 	whole, err := os.ReadFile(path)
 	if err != nil {
@@ -45,7 +45,7 @@ func TestADamagedFileNeverReturnsAlteredValues(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		file := bytes.Clone(whole)
-		for range 40 { // the first page has the schema; damage to it stops Open
+		for range 40 { // spare the first page: a corrupt schema makes Open fail
 			file[4096+random.IntN(len(file)-4096)] ^= byte(1 + random.IntN(255))
 		}
 		if err := os.WriteFile(path, file, 0o600); err != nil {
@@ -58,18 +58,18 @@ func TestADamagedFileNeverReturnsAlteredValues(t *testing.T) {
 				t.Errorf("seed %d: %s has an altered value", seed, id)
 			case errors.Is(err, store.ErrCorrupt):
 				found++
-			case err != nil && !errors.Is(err, store.ErrNotFound): // a damaged index can hide a record
-				t.Errorf("seed %d: %v", seed, err)
+			case err != nil && !errors.Is(err, store.ErrNotFound): // a corrupt index can hide a record
+				t.Errorf("seed %d: Get = %v, want nil, ErrCorrupt or ErrNotFound", seed, err)
 			}
 		}
 		closeStore(t, s)
 	}
 	if found < 20*10 {
-		t.Errorf("only %d damaged records were found", found)
+		t.Errorf("detected %d corrupt records, want at least 200", found)
 	}
 }
 
-// ruin overwrites the page of the file that has the record with this value.
+// ruin overwrites the page that contains value.
 func ruin(t *testing.T, path, value string) {
 	t.Helper()
 	file, err := os.ReadFile(path)
@@ -89,30 +89,32 @@ func ruin(t *testing.T, path, value string) {
 	}
 }
 
-func TestADamagedPageHarmsNoOtherRecord(t *testing.T) {
+func TestCorruptPageIsIsolated(t *testing.T) {
 	path, values := fill(t, 300)
 	ruin(t, path, values["session-100"])
 	s := open(t, sqlite.Options{Path: path})
 	if _, err := s.Get(t.Context(), key("session-100")); !errors.Is(err, store.ErrCorrupt) {
-		t.Errorf("a read of a damaged page: %v", err)
+		t.Errorf("Get from a corrupt page = %v, want ErrCorrupt", err)
 	}
 	var writers sync.WaitGroup
 	for range 20 {
 		writers.Go(func() {
-			if _, err := s.Put(t.Context(), key("session-100"), []byte("new"), store.PutOptions{TTL: time.Hour}); !errors.Is(err, store.ErrCorrupt) || !errors.Is(err, store.ErrUnavailable) {
-				t.Errorf("a write to a damaged page: %v", err)
+			_, err := s.Put(t.Context(), key("session-100"), []byte("new"), store.PutOptions{TTL: time.Hour})
+			if !errors.Is(err, store.ErrCorrupt) || !errors.Is(err, store.ErrUnavailable) {
+				t.Errorf("Put to a corrupt page = %v, want ErrCorrupt and ErrUnavailable", err)
 			}
 		})
 		writers.Go(func() {
-			if _, err := s.Put(t.Context(), key("session-299"), []byte("new"), store.PutOptions{TTL: time.Hour}); err != nil {
-				t.Errorf("a write to a good page: %v", err)
+			_, err := s.Put(t.Context(), key("session-299"), []byte("new"), store.PutOptions{TTL: time.Hour})
+			if err != nil {
+				t.Errorf("Put to an intact page = %v, want nil", err)
 			}
 		})
 	}
 	writers.Wait()
 }
 
-// These are the statements of the release without checksums.
+// The SQL used by the release without checksums.
 const (
 	oldSchema = `PRAGMA journal_mode = WAL; PRAGMA application_id = 0x6b6c6174; PRAGMA user_version = 1;
 		CREATE TABLE records (key TEXT NOT NULL UNIQUE, cas INTEGER NOT NULL, expires INTEGER, value BLOB NOT NULL);
@@ -121,7 +123,7 @@ const (
 		ON CONFLICT (key) DO UPDATE SET cas = excluded.cas, expires = excluded.expires, value = excluded.value`
 )
 
-func TestAFileIsSharedWithAReleaseWithoutChecksums(t *testing.T) {
+func TestFileSharedWithPreChecksumRelease(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "klatch.db")
 	old, err := sqlite3.Open(path)
 	if err != nil {
@@ -139,23 +141,24 @@ func TestAFileIsSharedWithAReleaseWithoutChecksums(t *testing.T) {
 	var s *sqlite.Store
 	for i := range int64(4) {
 		value := fmt.Sprintf("old %d", i)
-		if err := errors.Join(oldWrite.BindInt64(1, 100+i), oldWrite.BindBlob(2, []byte(value)), oldWrite.Exec()); err != nil {
+		err := errors.Join(oldWrite.BindInt64(1, 100+i), oldWrite.BindBlob(2, []byte(value)), oldWrite.Exec())
+		if err != nil {
 			t.Fatal(err)
 		}
 		if s == nil {
 			s = open(t, sqlite.Options{Path: path})
 		}
 		if record, err := s.Get(t.Context(), key("a")); err != nil || string(record.Value) != value {
-			t.Errorf("%q, %v, want %q", record.Value, err, value)
+			t.Errorf("Get = %q, %v, want %q", record.Value, err, value)
 		}
 		put(t, s, "a", "new", store.PutOptions{})
 		if record, err := s.Get(t.Context(), key("a")); err != nil || string(record.Value) != "new" {
-			t.Errorf("%q, %v, want the new value", record.Value, err)
+			t.Errorf("Get = %q, %v, want the new value", record.Value, err)
 		}
 	}
 }
 
-func TestADamagedPageHidesNoOtherRecord(t *testing.T) {
+func TestListSkipsCorruptPage(t *testing.T) {
 	path, values := fill(t, 300)
 	ruin(t, path, values["session-100"])
 	s := open(t, sqlite.Options{Path: path})
@@ -169,16 +172,18 @@ func TestADamagedPageHidesNoOtherRecord(t *testing.T) {
 		return nil
 	})
 	if err != nil || found < 280 || found == 300 {
-		t.Errorf("%d of 300 records are listed, %v", found, err)
+		t.Errorf("List = %d intact records, %v, want 280 to 299", found, err)
 	}
 	closeStore(t, s)
 
 	late := func() time.Time { return time.Now().Add(2 * time.Hour) } // all records have expired
 	s = open(t, sqlite.Options{Path: path, Now: late, SweepInterval: 10 * time.Millisecond})
-	testkit.WaitFor(t, maxWait, "expired records on other pages are deleted", func() bool { return s.Stats().Sweeps > 0 })
+	testkit.WaitFor(t, maxWait, "expired records on other pages are deleted", func() bool {
+		return s.Stats().Sweeps > 0
+	})
 }
 
-func TestASnapshotHasAllRecordsButTheDamagedOnes(t *testing.T) {
+func TestSnapshotSkipsCorruptRecords(t *testing.T) {
 	testkit.Integration(t)
 	path, values := fill(t, 3000)
 	ruin(t, path, values["session-100"])
@@ -200,12 +205,13 @@ func TestASnapshotHasAllRecordsButTheDamagedOnes(t *testing.T) {
 		return nil
 	})
 	if !errors.Is(err, store.ErrCorrupt) || found < 2960 || found > 2997 {
-		t.Errorf("%d of 3000 records, %v", found, err)
+		t.Errorf("Snapshot = %d records, %v, want 2960 to 2997 and ErrCorrupt", found, err)
 	}
 }
 
-// SQLite deletes the log that has the name of an empty file. After an operator has replaced this file, that is the log of the new one.
-func TestAStoreWhoseFileWasEmptiedLeavesTheNextFileAlone(t *testing.T) {
+// SQLite deletes the log of an empty database by name. Once an operator has replaced the file, that name refers to the
+// new database's log.
+func TestTruncatedStoreSparesReplacementLog(t *testing.T) {
 	path, _ := fill(t, 10)
 	emptied := open(t, sqlite.Options{Path: path})
 	put(t, emptied, "before", "value", store.PutOptions{})
@@ -218,7 +224,9 @@ func TestAStoreWhoseFileWasEmptiedLeavesTheNextFileAlone(t *testing.T) {
 	go func() {
 		var last error
 		for ctx.Err() == nil {
-			if _, err := emptied.Put(context.Background(), key("during"), []byte("value"), store.PutOptions{TTL: time.Hour}); err != nil {
+			_, err := emptied.Put(context.Background(), key("during"), []byte("value"),
+				store.PutOptions{TTL: time.Hour})
+			if err != nil {
 				last = err
 			}
 		}
@@ -235,16 +243,16 @@ func TestAStoreWhoseFileWasEmptiedLeavesTheNextFileAlone(t *testing.T) {
 	for i := range 20 {
 		put(t, next, fmt.Sprint(i), "value", store.PutOptions{})
 		if _, err := os.Stat(path + "-wal"); err != nil {
-			t.Fatalf("after %d writes: %v", i+1, err)
+			t.Fatalf("Stat of the log after %d writes: %v", i+1, err)
 		}
 	}
 	stop()
 	if err := <-ended; err == nil {
-		t.Error("all writes to the emptied file have passed")
+		t.Error("all writes to the truncated file succeeded, want an error")
 	}
 	closeStore(t, next)
 	next = open(t, sqlite.Options{Path: path})
 	if record, err := next.Get(t.Context(), key("19")); err != nil || string(record.Value) != "value" {
-		t.Errorf("%q, %v", record.Value, err)
+		t.Errorf("Get after reopening = %q, %v, want value", record.Value, err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"klatch/store"
 )
 
-func TestAFullDiskRefusesWritesAndSaysWhy(t *testing.T) {
+func TestPutReportsFullDisk(t *testing.T) {
 	disktest.Run(t, func(t *testing.T, disk string) {
 		s, err := Open(t.Context(), Options{Path: filepath.Join(disk, "klatch.db")})
 		if err != nil {
@@ -27,21 +27,22 @@ func TestAFullDiskRefusesWritesAndSaysWhy(t *testing.T) {
 		for range 3 {
 			var refused *store.RefusedError
 			_, err := putInternal(s, "a", 10, cas)
-			if !errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrAmbiguous) || !errors.As(err, &refused) || !strings.Contains(refused.Reason, "disk of the store is full") {
-				t.Errorf("a write to a full disk: %v", err)
+			if !errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrAmbiguous) ||
+				!errors.As(err, &refused) || !strings.Contains(refused.Reason, "disk of the store is full") {
+				t.Errorf("Put on a full disk = %v, want a RefusedError that says so", err)
 			}
 		}
 		if _, err := s.Get(t.Context(), proto.NewKey("t", proto.KindSession, "a")); err != nil {
-			t.Errorf("a read from a full disk: %v", err)
+			t.Errorf("Get on a full disk = %v, want nil", err)
 		}
 		release()
 		if _, err := putInternal(s, "a", 10, cas); err != nil {
-			t.Errorf("the disk has room again: %v", err)
+			t.Errorf("Put after freeing space = %v, want nil", err)
 		}
 	})
 }
 
-func TestTheStartOnAFullDiskFailsWithTheReason(t *testing.T) {
+func TestOpenReportsFullDisk(t *testing.T) {
 	disktest.Run(t, func(t *testing.T, disk string) {
 		disktest.Fill(t, disk)
 		s, err := Open(t.Context(), Options{Path: filepath.Join(disk, "klatch.db")})
@@ -49,13 +50,13 @@ func TestTheStartOnAFullDiskFailsWithTheReason(t *testing.T) {
 			s.Close()
 		}
 		if err == nil || !strings.Contains(err.Error(), "disk of the store is full") {
-			t.Errorf("opened on a full disk: %v", err)
+			t.Errorf("Open on a full disk = %v, want an error that says so", err)
 		}
 	})
 }
 
-// A file system becomes read-only when the kernel finds an error in it, or when an operator mounts it so.
-func TestAReadOnlyFileRefusesWritesAndSaysWhy(t *testing.T) {
+// A file system turns read-only when the kernel detects an error or an operator remounts it.
+func TestPutReportsReadOnlyFile(t *testing.T) {
 	disktest.Run(t, func(t *testing.T, disk string) {
 		s, err := Open(t.Context(), Options{Path: filepath.Join(disk, "klatch.db")})
 		if err != nil {
@@ -67,18 +68,19 @@ func TestAReadOnlyFileRefusesWritesAndSaysWhy(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := s.writer.close(); err != nil { // the open files can still be written
+		if err := s.writer.close(); err != nil { // already open descriptors remain writable
 			t.Fatal(err)
 		}
 		s.writer.tx = nil
 		for range 2 {
 			var refused *store.RefusedError
-			if _, err := putInternal(s, "a", 10, store.Absent); !errors.As(err, &refused) || !strings.Contains(refused.Reason, "read-only") {
-				t.Errorf("a write to a read-only file: %v", err)
+			_, err := putInternal(s, "a", 10, store.Absent)
+			if !errors.As(err, &refused) || !strings.Contains(refused.Reason, "read-only") {
+				t.Errorf("Put on a read-only file = %v, want a RefusedError that says so", err)
 			}
 		}
 		if _, err := s.Get(t.Context(), proto.NewKey("t", proto.KindSession, "a")); !errors.Is(err, store.ErrNotFound) {
-			t.Errorf("a read of a read-only file: %v", err)
+			t.Errorf("Get on a read-only file = %v, want ErrNotFound", err)
 		}
 	})
 }

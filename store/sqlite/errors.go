@@ -25,7 +25,7 @@ var (
 	errNoStore = fmt.Errorf("%w: there is no store", store.ErrInvalid)
 	errInUse   = fmt.Errorf("%w: the files are in use", store.ErrUnavailable)
 
-	errNotDatabase  = fmt.Errorf("%w: the file is no SQLite database: choose another path", ErrForeignFile)
+	errNotDatabase  = fmt.Errorf("%w: the file is not an SQLite database: choose another path", ErrForeignFile)
 	errOtherProgram = fmt.Errorf("%w: the file is a database of another program: choose another path", ErrForeignFile)
 
 	// errMoved fails writes while the open database is missing from its path.
@@ -80,7 +80,7 @@ func notWritten(err error) error {
 	case errors.Is(err, sqlite3.FULL):
 		reason = "the disk of the store is full: make room on it"
 	case errors.Is(err, sqlite3.IOERR_WRITE):
-		reason = "the system cannot write to the file of the store: look at the quota of its user and at the disk"
+		reason = "cannot write to the store file: check the user's quota and the disk"
 	case errors.Is(err, sqlite3.READONLY), errors.Is(err, sqlite3.PERM), errors.Is(err, sqlite3.CANTOPEN):
 		reason = "the file of the store is read-only for this node: " +
 			"correct its permissions, and mount its disk for writing"

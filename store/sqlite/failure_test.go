@@ -30,10 +30,11 @@ func openInternal(t *testing.T) *Store {
 }
 
 func putInternal(s *Store, id string, size int, cas store.CAS) (store.CAS, error) {
-	return s.Put(context.Background(), proto.NewKey("t", proto.KindSession, id), make([]byte, size), store.PutOptions{CAS: cas, TTL: time.Hour})
+	key := proto.NewKey("t", proto.KindSession, id)
+	return s.Put(context.Background(), key, make([]byte, size), store.PutOptions{CAS: cas, TTL: time.Hour})
 }
 
-func TestWhatAFailedCommitMeans(t *testing.T) {
+func TestCommitErrorMapping(t *testing.T) {
 	for _, test := range []struct {
 		cause, want error
 	}{
@@ -49,15 +50,14 @@ func TestWhatAFailedCommitMeans(t *testing.T) {
 	} {
 		err := commitFailed(test.cause)
 		if !errors.Is(err, test.want) || !errors.Is(err, test.cause) {
-			t.Errorf("%v means %v, want %q", test.cause, err, test.want)
+			t.Errorf("commitFailed(%v) = %v, want %q", test.cause, err, test.want)
 		}
 	}
 }
 
-// These tests use the connection of the writer directly. This is safe while no write is queued, because the writer's goroutine is
-// then idle.
+// These tests use the writer's connection directly, which is safe while no write is queued and its goroutine is idle.
 
-func TestAFullFileFailsTheTransactionAndTheNextOneWorks(t *testing.T) {
+func TestWriterRecoversFromFullFile(t *testing.T) {
 	s := openInternal(t)
 	first, err := putInternal(s, "small", 10, store.Absent)
 	if err != nil {
@@ -66,40 +66,41 @@ func TestAFullFileFailsTheTransactionAndTheNextOneWorks(t *testing.T) {
 	if err := s.writer.tx.conn.Exec("PRAGMA max_page_count = 1"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := putInternal(s, "large", 1<<20, store.Absent); !errors.Is(err, store.ErrUnavailable) || !errors.Is(err, sqlite3.FULL) {
-		t.Errorf("a write into a full file: %v", err)
+	_, err = putInternal(s, "large", 1<<20, store.Absent)
+	if !errors.Is(err, store.ErrUnavailable) || !errors.Is(err, sqlite3.FULL) {
+		t.Errorf("Put into a full file = %v, want ErrUnavailable and FULL", err)
 	}
 	second, err := putInternal(s, "small", 20, first)
 	if err != nil || second == first {
-		t.Errorf("the next write: %d, %v", second, err)
+		t.Errorf("next Put = %d, %v, want a new CAS", second, err)
 	}
 	if _, err := putInternal(s, "large", 1<<20, store.Absent); err != nil {
-		t.Errorf("the failed write has changed a record: %v", err)
+		t.Errorf("retry of the failed Put = %v, want nil", err)
 	}
 }
 
-func TestAFailedCommitIsAmbiguous(t *testing.T) {
+func TestFailedCommitIsAmbiguous(t *testing.T) {
 	s := openInternal(t)
 	if _, err := putInternal(s, "there", 10, store.Absent); err != nil {
 		t.Fatal(err)
 	}
-	refusals := 0 // not atomic, because only the writer's goroutine changes it
+	refusals := 0 // only the writer goroutine modifies it
 	s.writer.tx.conn.CommitHook(func() bool { refusals++; return false })
 	if _, err := putInternal(s, "new", 10, store.Absent); !errors.Is(err, store.ErrAmbiguous) {
-		t.Errorf("a write whose commit failed: %v", err)
+		t.Errorf("Put with a failing commit = %v, want ErrAmbiguous", err)
 	}
 	if refusals != 1 {
-		t.Errorf("%d commits were refused", refusals)
+		t.Errorf("commit hook ran %d times, want 1", refusals)
 	}
 	if _, err := putInternal(s, "new", 10, store.Absent); err != nil {
-		t.Errorf("the next write, on a new connection: %v", err)
+		t.Errorf("next Put, on a new connection = %v, want nil", err)
 	}
 	if stats := s.Stats(); stats.Failed != 1 || stats.Puts != 2 {
-		t.Errorf("%+v", stats)
+		t.Errorf("Stats() = %+v, want 1 failed transaction and 2 puts", stats)
 	}
 }
 
-func TestOneConflictDoesNotFailTheOthersOfItsTransaction(t *testing.T) {
+func TestConflictDoesNotFailBatch(t *testing.T) {
 	s := openInternal(t)
 	taken, err := putInternal(s, "taken", 10, store.Absent)
 	if err != nil {
@@ -107,7 +108,7 @@ func TestOneConflictDoesNotFailTheOthersOfItsTransaction(t *testing.T) {
 	}
 	before := s.Stats().Transactions
 
-	// The test runs the transaction itself, so that all writes are certainly in the same transaction.
+	// Drive the transaction by hand to guarantee that all writes share it.
 	var batch []*write
 	for i, test := range []struct {
 		id   string
@@ -143,12 +144,14 @@ func TestOneConflictDoesNotFailTheOthersOfItsTransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := s.Stats().Transactions - before; n != 1 {
-		t.Errorf("%d transactions", n)
+		t.Errorf("got %d transactions, want 1", n)
 	}
 }
 
-func TestSuccessorIsAboveAllThatBeginWithThePrefix(t *testing.T) {
-	for prefix, want := range map[string]string{"t/s/": "t/s0", "t/s/a": "t/s/b", "t/s/\xff": "t/s0", "t/s/a\xff\xff": "t/s/b"} {
+func TestSuccessor(t *testing.T) {
+	for prefix, want := range map[string]string{
+		"t/s/": "t/s0", "t/s/a": "t/s/b", "t/s/\xff": "t/s0", "t/s/a\xff\xff": "t/s/b",
+	} {
 		if got := successor(prefix); got != want {
 			t.Errorf("successor(%q) = %q, want %q", prefix, got, want)
 		}
@@ -165,7 +168,7 @@ func TestExpiryIsNeverEarly(t *testing.T) {
 		{5_000_000, 400 * 24 * time.Hour, 5 + 400*24*3600*1000},
 	} {
 		if got := expiry(time.Unix(0, test.nanos), test.ttl); got != test.want {
-			t.Errorf("%s after %d ns: %d ms, want %d", test.ttl, test.nanos, got, test.want)
+			t.Errorf("expiry(%d ns, %s) = %d ms, want %d", test.nanos, test.ttl, got, test.want)
 		}
 	}
 }
@@ -173,12 +176,12 @@ func TestExpiryIsNeverEarly(t *testing.T) {
 func TestFirstCASIsAValidToken(t *testing.T) {
 	for _, now := range []time.Time{{}, time.Unix(0, 0), time.Now(), time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)} {
 		if cas := firstCAS(now); cas <= 0 {
-			t.Errorf("at %s: %d", now, cas)
+			t.Errorf("firstCAS(%s) = %d, want a positive value", now, cas)
 		}
 	}
 }
 
-func TestAFileThatWasRemovedOrReplacedIsNotWrittenAnyMore(t *testing.T) {
+func TestPutFailsWhileFileIsMoved(t *testing.T) {
 	s := openInternal(t)
 	cas, err := putInternal(s, "a", 10, store.Absent)
 	if err != nil {
@@ -189,27 +192,29 @@ func TestAFileThatWasRemovedOrReplacedIsNotWrittenAnyMore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := putInternal(s, "a", 10, cas); !errors.Is(err, store.ErrUnavailable) || !errors.Is(err, ErrNoAccess) {
-		t.Errorf("a removed file: %v", err)
+		t.Errorf("Put after removing the file = %v, want ErrUnavailable and ErrNoAccess", err)
 	}
 	if err := os.WriteFile(s.path, nil, fileMode); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := putInternal(s, "a", 10, cas); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("a replaced file: %v", err)
+		t.Errorf("Put after replacing the file = %v, want ErrUnavailable", err)
 	}
 	if err := os.Rename(aside, s.path); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := putInternal(s, "a", 10, cas); err != nil {
-		t.Errorf("the file is back: %v", err)
+		t.Errorf("Put after restoring the file = %v, want nil", err)
 	}
 }
 
-// A transaction may begin long before its last write is requested. The TTL of this write must count from the request.
-func TestATimeToLiveCountsFromItsWriteNotFromItsTransaction(t *testing.T) {
+// A transaction may begin long before its last write is submitted. That write's TTL must run from its submission.
+func TestTTLStartsAtWrite(t *testing.T) {
 	s := openInternal(t)
 	now := time.Now()
-	w := &writer{dialer: s.writer.dialer, file: s.writer.file, now: func() time.Time { return now }, counters: &s.counters}
+	w := &writer{
+		dialer: s.writer.dialer, file: s.writer.file, now: func() time.Time { return now }, counters: &s.counters,
+	}
 	if err := w.begin(false); err != nil {
 		t.Fatal(err)
 	}
@@ -222,12 +227,13 @@ func TestATimeToLiveCountsFromItsWriteNotFromItsTransaction(t *testing.T) {
 	}
 	s.opts.Now = func() time.Time { return now }
 	if _, err := s.Get(context.Background(), proto.NewKey("t", proto.KindSession, "late")); err != nil {
-		t.Errorf("a record of one hour is gone at once: %v", err)
+		t.Errorf("Get right after a Put with a 1h TTL = %v, want nil", err)
 	}
 }
 
-// A process still has the removed file open, with its log and its index. A new file with the same path must not use them.
-func TestANewFileDoesNotUseTheLogOfARemovedOne(t *testing.T) {
+// A process still has the removed file open, along with its log and index. A new file at the same path must not use
+// them.
+func TestOpenIgnoresLogOfRemovedFile(t *testing.T) {
 	old := openInternal(t)
 	if _, err := putInternal(old, "a", 10, store.Absent); err != nil {
 		t.Fatal(err)
@@ -240,16 +246,18 @@ func TestANewFileDoesNotUseTheLogOfARemovedOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if _, err := s.Get(context.Background(), proto.NewKey("t", proto.KindSession, "a")); !errors.Is(err, store.ErrNotFound) {
-		t.Errorf("the new file has a record of the old one: %v", err)
+	_, err = s.Get(context.Background(), proto.NewKey("t", proto.KindSession, "a"))
+	if !errors.Is(err, store.ErrNotFound) {
+		t.Errorf("Get of the old file's record from the new file = %v, want ErrNotFound", err)
 	}
 	for i := range 100 {
 		if _, err := putInternal(s, "b", 1000*i, store.Any); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if record, err := old.Get(context.Background(), proto.NewKey("t", proto.KindSession, "a")); err != nil || len(record.Value) != 10 {
-		t.Errorf("the removed file cannot be read any more: %d bytes, %v", len(record.Value), err)
+	record, err := old.Get(context.Background(), proto.NewKey("t", proto.KindSession, "a"))
+	if err != nil || len(record.Value) != 10 {
+		t.Errorf("Get from the removed file = %d bytes, %v, want 10 bytes", len(record.Value), err)
 	}
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
@@ -260,18 +268,18 @@ func TestANewFileDoesNotUseTheLogOfARemovedOne(t *testing.T) {
 	}
 	defer moved.Close()
 	if _, err := moved.Get(context.Background(), proto.NewKey("t", proto.KindSession, "a")); err != nil {
-		t.Errorf("the moved file has lost the changes of its log: %v", err)
+		t.Errorf("Get from the moved file = %v, want the record from its log", err)
 	}
 }
 
-func TestAFileThatIsStillBeingCopiedIsNotOpened(t *testing.T) {
+func TestOpenRejectsIncompleteFile(t *testing.T) {
 	s := openInternal(t)
 	for i := range 10 {
 		if _, err := putInternal(s, string(rune('a'+i)), 10_000, store.Absent); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := s.Close(); err != nil { // this empties the log
+	if err := s.Close(); err != nil { // checkpoints the log
 		t.Fatal(err)
 	}
 	whole, err := os.ReadFile(s.path)
@@ -283,7 +291,7 @@ func TestAFileThatIsStillBeingCopiedIsNotOpened(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(context.Background(), Options{Path: path}); !errors.Is(err, errIncomplete) {
-		t.Errorf("half of a file: %v", err)
+		t.Errorf("Open of a truncated file = %v, want errIncomplete", err)
 	}
 	if err := os.WriteFile(path, whole, fileMode); err != nil {
 		t.Fatal(err)
@@ -297,7 +305,7 @@ func TestAFileThatIsStillBeingCopiedIsNotOpened(t *testing.T) {
 	}
 }
 
-// A volatile write is visible at once, and the next other write waits for the disk again.
+// A volatile write is visible immediately, and the next regular write is fsynced again.
 func TestVolatileWrites(t *testing.T) {
 	for _, volatile := range []bool{true, false} {
 		s := openInternal(t)
@@ -308,14 +316,14 @@ func TestVolatileWrites(t *testing.T) {
 				t.Fatal(err)
 			}
 			if record, err := s.Get(t.Context(), key); err != nil || string(record.Value) != value {
-				t.Errorf("%q, %v", record.Value, err)
+				t.Errorf("Get = %q, %v, want %q", record.Value, err, value)
 			}
 		}
-		if err := s.Close(); err != nil { // now the writer is idle
+		if err := s.Close(); err != nil { // stops the writer, so its state is safe to read
 			t.Error(err)
 		}
 		if s.writer.tx.volatile != volatile {
-			t.Errorf("the last write: got %v, want %v", s.writer.tx.volatile, volatile)
+			t.Errorf("volatile after the last write = %v, want %v", s.writer.tx.volatile, volatile)
 		}
 	}
 }

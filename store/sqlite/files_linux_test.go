@@ -44,7 +44,8 @@ func putBatch(t *testing.T, s *Store, batch string) error {
 	for i := range 20 {
 		key := proto.NewKey("t", proto.KindSession, fmt.Sprint(batch, "-", i))
 		changes = append(changes, store.Change{
-			Verb: store.Put, Key: key, Value: bytes.Repeat([]byte(batch), 100), PutOptions: store.PutOptions{TTL: store.Forever},
+			Verb: store.Put, Key: key, Value: bytes.Repeat([]byte(batch), 100),
+			PutOptions: store.PutOptions{TTL: store.Forever},
 		})
 	}
 	_, err := s.Transact(t.Context(), changes)
@@ -77,18 +78,20 @@ func batchesAt(t *testing.T, path string) (batches string, err error) {
 	return strings.Join(names, " "), err
 }
 
-// image is the content of the files of a store, by suffix.
+// image holds the contents of a store's files, by suffix.
 type image map[string][]byte
 
 func imageOf(t *testing.T, path string) image {
-	return image{"": contentOf(t, path), logSuffix: contentOf(t, path+logSuffix), indexSuffix: contentOf(t, path+indexSuffix)}
+	return image{
+		"": contentOf(t, path), logSuffix: contentOf(t, path+logSuffix), indexSuffix: contentOf(t, path+indexSuffix),
+	}
 }
 
 // scene is a store with the batches a, b and c. Unless it is stopped, c is only in the log.
 type scene struct {
 	path    string
 	running []*Store
-	sources map[string]image // files to replace the store's with
+	sources map[string]image // replacements for the store's files
 }
 
 // sourceBatches are the batches in the database file of each source. A foreign database has none.
@@ -139,10 +142,12 @@ func sharedSources(t *testing.T) map[string]image {
 	must(t, err)
 	defer foreign.Close()
 	must(t, foreign.Exec(`CREATE TABLE t (x); PRAGMA journal_mode = WAL; INSERT INTO t VALUES (zeroblob(20000))`))
-	return map[string]image{"older": older, "fork": take(older[""], "f"), "other": take(nil, "x"), "foreign": imageOf(t, path)}
+	return map[string]image{
+		"older": older, "fork": take(older[""], "f"), "other": take(nil, "x"), "foreign": imageOf(t, path),
+	}
 }
 
-// tamper applies an action to the file with a suffix. It reports false if the combination does not exist.
+// tamper applies action to the file with the given suffix. It reports false if the combination is not applicable.
 func (c scene) tamper(t *testing.T, suffix, action, source string) bool {
 	target, content := c.path+suffix, c.sources[source][suffix]
 	if suffix == journalSuffix {
@@ -215,7 +220,8 @@ func TestFilesChangedByOperator(t *testing.T) {
 					default:
 						inPlace := action != "delete" && action != "rename over"
 						// The operator has destroyed the only copy of c, unless a process still has the log open.
-						c.checkSideFileChange(t, suffix == logSuffix && (state == "killed" || c.running != nil && inPlace))
+						logDestroyed := suffix == logSuffix && (state == "killed" || c.running != nil && inPlace)
+						c.checkSideFileChange(t, logDestroyed)
 					}
 				})
 			}
@@ -263,7 +269,7 @@ func (c scene) checkSideFileChange(t *testing.T, logDestroyed bool) {
 	}
 }
 
-// TestFilesMovedAwayAndBack moves each file and the directory away, lets other programs use the path, and moves it back.
+// TestFilesMovedAwayAndBack moves a file or the directory away, lets other programs use the path, and moves it back.
 func TestFilesMovedAwayAndBack(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -323,7 +329,8 @@ func TestCheckReportsOrphanedLog(t *testing.T) {
 			reports = append(reports, fault)
 		}
 	}))
-	if logs := strayLogs(c.path); len(logs) != 1 || len(reports) != 1 || !strings.Contains(reports[0].Error(), logs[0]) {
+	logs := strayLogs(c.path)
+	if len(logs) != 1 || len(reports) != 1 || !strings.Contains(reports[0].Error(), logs[0]) {
 		t.Errorf("Check reports %v for the stray logs %v, want one report that names the one log", reports, logs)
 	}
 }

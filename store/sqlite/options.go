@@ -44,7 +44,7 @@ func (o Options) withDefaults() (Options, error) {
 	case o.Path == "":
 		return o, fmt.Errorf("%w: sqlite: no path given: set Options.Path", store.ErrInvalid)
 	case o.BusyTimeout < 0, o.SweepInterval < 0:
-		return o, fmt.Errorf("%w: sqlite: busy time-out and sweep interval cannot be negative", store.ErrInvalid)
+		return o, fmt.Errorf("%w: sqlite: busy timeout and sweep interval cannot be negative", store.ErrInvalid)
 	}
 	return o, nil
 }

@@ -19,7 +19,7 @@ import (
 	"klatch/store/sqlite"
 )
 
-// These tests run the test binary again as child processes. Environment variables tell a child what to do.
+// These tests re-execute the test binary as child processes, configured through environment variables.
 const (
 	childRole = "KLATCH_SQLITE_TEST_ROLE"
 	childPath = "KLATCH_SQLITE_TEST_PATH"
@@ -37,13 +37,14 @@ func child(t *testing.T, role, path string) *exec.Cmd {
 }
 
 func runChild(role string) int {
-	s, err := sqlite.Open(context.Background(), sqlite.Options{Path: os.Getenv(childPath), BusyTimeout: 30 * time.Second})
+	opts := sqlite.Options{Path: os.Getenv(childPath), BusyTimeout: 30 * time.Second}
+	s, err := sqlite.Open(context.Background(), opts)
 	if err == nil {
 		switch role {
 		case "count":
 			err = errors.Join(count(s), s.Close())
 		case "write":
-			err = writeForEver(s, os.Stdout)
+			err = writeForever(s, os.Stdout)
 		}
 	}
 	if err != nil {
@@ -70,8 +71,7 @@ func count(s *sqlite.Store) error {
 	return errors.Join(errs...)
 }
 
-// increment adds one to the counter. Then it reads the counter, and returns an error if the value is older than the value that it
-// has written.
+// increment adds one to the counter, then reads it back to verify read-your-writes.
 func increment(s *sqlite.Store) error {
 	ctx := context.Background()
 	for {
@@ -87,7 +87,8 @@ func increment(s *sqlite.Store) error {
 		case !errors.Is(err, store.ErrNotFound):
 			return err
 		}
-		_, err = s.Put(ctx, key("counter"), []byte(strconv.Itoa(n+1)), store.PutOptions{CAS: condition, TTL: store.Forever})
+		opts := store.PutOptions{CAS: condition, TTL: store.Forever}
+		_, err = s.Put(ctx, key("counter"), []byte(strconv.Itoa(n+1)), opts)
 		if errors.Is(err, store.ErrConflict) {
 			continue
 		}
@@ -105,15 +106,16 @@ func increment(s *sqlite.Store) error {
 	}
 }
 
-// writeForEver starts eight goroutines that write records. After each successful write, it prints the id of the record.
-func writeForEver(s *sqlite.Store, acknowledged io.Writer) error {
+// writeForever writes records from eight goroutines and prints the ID of each acknowledged write.
+func writeForever(s *sqlite.Store, acknowledged io.Writer) error {
 	failed := make(chan error, 8)
 	var mu sync.Mutex // guards acknowledged
 	for w := range cap(failed) {
 		go func() {
 			for i := 0; ; i++ {
 				id := fmt.Sprintf("%d-%d-%d", os.Getpid(), w, i)
-				_, err := s.Put(context.Background(), key(id), []byte(strings.Repeat(id, 50)), store.PutOptions{CAS: store.Absent, TTL: time.Hour})
+				opts := store.PutOptions{CAS: store.Absent, TTL: time.Hour}
+				_, err := s.Put(context.Background(), key(id), []byte(strings.Repeat(id, 50)), opts)
 				if err == nil {
 					mu.Lock()
 					_, err = fmt.Fprintln(acknowledged, id)
@@ -147,11 +149,11 @@ func TestProcessesShareOneFile(t *testing.T) {
 	s := open(t, sqlite.Options{Path: path})
 	rec, err := s.Get(context.Background(), key("counter"))
 	if want := strconv.Itoa(processes * increments); err != nil || string(rec.Value) != want {
-		t.Errorf("the counter is %s, want %s: %v", rec.Value, want, err)
+		t.Errorf("counter = %s, %v, want %s", rec.Value, err, want)
 	}
 }
 
-func TestAcknowledgedWritesSurviveAKill(t *testing.T) {
+func TestAcknowledgedWritesSurviveKill(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "klatch.db")
 	acknowledged := map[string]bool{}
 	for range 3 {
@@ -167,7 +169,7 @@ func TestAcknowledgedWritesSurviveAKill(t *testing.T) {
 		for n := 0; ; n++ {
 			line, err := lines.ReadString('\n')
 			if err != nil {
-				break // the last line may be incomplete, so it does not count
+				break // ignore a partial last line
 			}
 			acknowledged[strings.TrimSuffix(line, "\n")] = true
 			if n == 500 {
@@ -177,7 +179,7 @@ func TestAcknowledgedWritesSurviveAKill(t *testing.T) {
 			}
 		}
 		if err := cmd.Wait(); err == nil {
-			t.Fatal("the child ended before the test killed it")
+			t.Fatal("the child exited before the test killed it")
 		}
 
 		s := open(t, sqlite.Options{Path: path})

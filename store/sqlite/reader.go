@@ -26,8 +26,8 @@ const (
 	sqlGet  = `SELECT cas, sum, value FROM records WHERE key = ?1 AND ` + live
 	sqlPage = `SELECT key, cas, sum, value FROM records WHERE key >= ?1 AND key < ?3 AND ` + live + ` ORDER BY key`
 
-	// The sweeper searches one window of rows at a time. sqlWindow finds the last row of the window, and sqlExpired finds the
-	// expired rows in the window.
+	// The sweeper scans one window of rows at a time. sqlWindow finds the window's last row, and sqlExpired its expired
+	// rows.
 	sqlWindow  = `SELECT rowid FROM records WHERE rowid > ?1 ORDER BY rowid LIMIT 1 OFFSET ?2`
 	sqlExpired = `SELECT rowid FROM records WHERE rowid > ?1 AND rowid <= ?3 AND expires <= ?2 LIMIT ?4`
 )

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// clock is a clock that only the test moves.
+// clock is a manually advanced clock.
 type clock struct{ nanos atomic.Int64 }
 
 func newClock() *clock {
@@ -89,7 +89,7 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-func TestConformanceByTheWallClock(t *testing.T) {
+func TestConformanceWithRealClock(t *testing.T) {
 	t.Parallel()
 	storetest.Run(t, storetest.Harness{
 		Open: func(t *testing.T) store.Store { return open(t, sqlite.Options{}) },
@@ -110,34 +110,35 @@ func TestRecordsAndTokensSurviveReopening(t *testing.T) {
 
 	c.Advance(time.Minute)
 	second := open(t, sqlite.Options{Path: path, Now: c.Now})
-	if rec, err := second.Get(context.Background(), key("kept")); err != nil || rec.CAS != kept || string(rec.Value) != "v" {
-		t.Errorf("after reopening: %+v, %v", rec, err)
+	rec, err := second.Get(context.Background(), key("kept"))
+	if err != nil || rec.CAS != kept || string(rec.Value) != "v" {
+		t.Errorf("Get after reopening = %+v, %v, want v with CAS %d", rec, err, kept)
 	}
 	if _, err := second.Get(context.Background(), key("short")); !errors.Is(err, store.ErrNotFound) {
-		t.Errorf("an expired record after reopening: %v", err)
+		t.Errorf("Get of an expired record after reopening = %v, want ErrNotFound", err)
 	}
 	if cas := put(t, second, "deleted", "v", store.PutOptions{CAS: store.Absent}); cas <= last {
-		t.Errorf("after reopening the CAS is %d, the last one was %d", cas, last)
+		t.Errorf("CAS after reopening = %d, want more than %d", cas, last)
 	}
 }
 
-func TestClosingLeavesNoFileBesideTheStores(t *testing.T) {
+func TestCloseRemovesLogAndIndex(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	s := open(t, sqlite.Options{Path: filepath.Join(dir, "klatch.db")})
 	put(t, s, "k", "v", store.PutOptions{})
 	for _, name := range []string{"klatch.db", "klatch.db-wal", "klatch.db-shm"} {
 		info, err := os.Stat(filepath.Join(dir, name))
 		if err != nil || info.Mode().Perm() != 0o600 {
-			t.Errorf("%s: %v, %v: only the owner may read sessions", name, info.Mode(), err)
+			t.Errorf("mode of %s = %v, %v, want 0600", name, info.Mode(), err)
 		}
 	}
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
-		t.Errorf("the directory: %v, %v", info.Mode(), err)
+		t.Errorf("mode of the directory = %v, %v, want 0700", info.Mode(), err)
 	}
 	closeStore(t, s)
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) != 2 || left[0].Name() != ".gitignore" || left[1].Name() != "klatch.db" {
-		t.Errorf("closing left %v, %v", left, err)
+		t.Errorf("files after Close = %v, %v, want .gitignore and klatch.db", left, err)
 	}
 }
 
@@ -154,7 +155,8 @@ func TestOpenRefuses(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := os.WriteFile(path("text"), []byte("this is a text of some length, and no database at all\n"), 0o600); err != nil {
+	text := []byte("this is a text of some length, and no database at all\n")
+	if err := os.WriteFile(path("text"), text, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	edit("foreign.db", "CREATE TABLE t (x)")
@@ -172,7 +174,7 @@ func TestOpenRefuses(t *testing.T) {
 		"a newer schema":                {sqlite.Options{Path: path("newer.db")}, store.ErrSchema},
 		"a directory that is a file":    {sqlite.Options{Path: path("text/klatch.db")}, sqlite.ErrNoAccess},
 		"a file that is a directory":    {sqlite.Options{Path: dir}, sqlite.ErrNoAccess},
-		"a place for no files":          {sqlite.Options{Path: "/dev/fd/klatch.db"}, sqlite.ErrNoAccess},
+		"an unwritable directory":       {sqlite.Options{Path: "/dev/fd/klatch.db"}, sqlite.ErrNoAccess},
 	} {
 		s, err := sqlite.Open(context.Background(), test.opts)
 		if !errors.Is(err, test.want) {
@@ -185,15 +187,16 @@ func TestOpenRefuses(t *testing.T) {
 		t.Log(err)
 	}
 	if _, err := os.Stat(path("text-wal")); !errors.Is(err, fs.ErrNotExist) {
-		t.Error("a refused file was given a log")
+		t.Error("Open created a log for a file that it rejected")
 	}
 }
 
 func TestOpenHonoursTheContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if s, err := sqlite.Open(ctx, sqlite.Options{Path: filepath.Join(t.TempDir(), "klatch.db")}); !errors.Is(err, context.Canceled) {
-		t.Errorf("error %v, want the error of the context", err)
+	path := filepath.Join(t.TempDir(), "klatch.db")
+	if s, err := sqlite.Open(ctx, sqlite.Options{Path: path}); !errors.Is(err, context.Canceled) {
+		t.Errorf("Open = %v, want context.Canceled", err)
 		closeStore(t, s)
 	}
 }
@@ -210,7 +213,8 @@ func TestSweeperDeletesExpiredRecords(t *testing.T) {
 				if i%4 == 0 {
 					ttl = store.Forever
 				}
-				if _, err := s.Put(context.Background(), key(fmt.Sprint(i)), []byte("v"), store.PutOptions{TTL: ttl}); err != nil {
+				_, err := s.Put(context.Background(), key(fmt.Sprint(i)), []byte("v"), store.PutOptions{TTL: ttl})
+				if err != nil {
 					t.Error(err)
 				}
 			}
@@ -226,7 +230,8 @@ func TestSweeperDeletesExpiredRecords(t *testing.T) {
 	c.Advance(time.Second)
 	testkit.WaitFor(t, maxWait, "all expired records are swept", func() bool { return s.Stats().Swept == expiring*3/4 })
 	left := 0
-	err := s.List(context.Background(), proto.Key{Tenant: "t", Kind: proto.KindSession}, func(proto.Key, store.Record) error {
+	prefix := proto.Key{Tenant: "t", Kind: proto.KindSession}
+	err := s.List(context.Background(), prefix, func(proto.Key, store.Record) error {
 		left++
 		return nil
 	})
@@ -244,7 +249,8 @@ func TestConcurrentWritesShareCommits(t *testing.T) {
 			cas := store.Absent
 			for range each {
 				var err error
-				cas, err = s.Put(context.Background(), key(fmt.Sprint(w)), []byte("v"), store.PutOptions{CAS: cas, TTL: time.Hour})
+				opts := store.PutOptions{CAS: cas, TTL: time.Hour}
+				cas, err = s.Put(context.Background(), key(fmt.Sprint(w)), []byte("v"), opts)
 				if err != nil {
 					t.Error(err)
 					return
@@ -255,25 +261,26 @@ func TestConcurrentWritesShareCommits(t *testing.T) {
 	running.Wait()
 	stats := s.Stats()
 	if stats.Puts != writers*each || stats.Transactions > stats.Puts/4 {
-		t.Errorf("%d puts took %d transactions", stats.Puts, stats.Transactions)
+		t.Errorf("%d puts took %d transactions, want at most a quarter as many", stats.Puts, stats.Transactions)
 	}
 }
 
-func TestRefusedWritesDoNotWaitForTheDisk(t *testing.T) {
+func TestRefusedWritesSkipCommit(t *testing.T) {
 	s := open(t, sqlite.Options{})
 	put(t, s, "k", "v", store.PutOptions{})
 	before := s.Stats().Transactions
 	for range 10 {
-		if _, err := s.Put(context.Background(), key("k"), nil, store.PutOptions{CAS: store.Absent, TTL: time.Hour}); !errors.Is(err, store.ErrConflict) {
+		_, err := s.Put(context.Background(), key("k"), nil, store.PutOptions{CAS: store.Absent, TTL: time.Hour})
+		if !errors.Is(err, store.ErrConflict) {
 			t.Fatal(err)
 		}
 	}
 	if stats := s.Stats(); stats.Transactions != before || stats.Refused != 10 {
-		t.Errorf("10 refused writes took %d transactions: %+v", stats.Transactions-before, stats)
+		t.Errorf("10 refused writes took %d transactions, want 0: %+v", stats.Transactions-before, stats)
 	}
 }
 
-// locked takes the write lock of a file, as another process would do. The test calls release to free the lock.
+// locked takes the file's write lock as another process would, and holds it until release is called.
 func locked(t *testing.T, path string) (release func()) {
 	t.Helper()
 	c, err := sqlite3.Open(path)
@@ -290,24 +297,25 @@ func locked(t *testing.T, path string) (release func()) {
 	})
 }
 
-func TestBusyFileIsWaitedForUpToABound(t *testing.T) {
+func TestPutTimesOutOnLockedFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "klatch.db")
 	s := open(t, sqlite.Options{Path: path, BusyTimeout: 30 * time.Millisecond})
 	cas := put(t, s, "k", "v", store.PutOptions{})
 	release := locked(t, path)
 	defer release()
 
-	if _, err := s.Put(context.Background(), key("k"), []byte("w"), store.PutOptions{TTL: time.Hour}); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("while the file was held: error %v", err)
+	_, err := s.Put(context.Background(), key("k"), []byte("w"), store.PutOptions{TTL: time.Hour})
+	if !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("Put on a locked file = %v, want ErrUnavailable", err)
 	}
 	if rec, err := s.Get(context.Background(), key("k")); err != nil || rec.CAS != cas {
-		t.Errorf("reads do not wait for writers, but got %+v, %v", rec, err)
+		t.Errorf("Get on a locked file = %+v, %v, want CAS %d", rec, err, cas)
 	}
 	release()
 	put(t, s, "k", "x", store.PutOptions{CAS: cas})
 }
 
-func TestBusyFileIsUsedOnceItIsFree(t *testing.T) {
+func TestPutWaitsForLockedFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "klatch.db")
 	s := open(t, sqlite.Options{Path: path, BusyTimeout: time.Minute})
 	release := locked(t, path)
@@ -335,15 +343,15 @@ func TestQueuedWriteIsWithdrawnWhenItsContextEnds(t *testing.T) {
 	defer cancel()
 	_, err := s.Put(ctx, key("k"), []byte("late"), store.PutOptions{TTL: time.Hour})
 	if !errors.Is(err, store.ErrUnavailable) || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("error %v", err)
+		t.Errorf("Put = %v, want ErrUnavailable and DeadlineExceeded", err)
 	}
 	release()
 	put(t, s, "other", "v", store.PutOptions{})
 	if rec, err := s.Get(context.Background(), key("k")); err != nil || string(rec.Value) != "v" {
-		t.Errorf("a withdrawn write left %q, %v", rec.Value, err)
+		t.Errorf("Get after a withdrawn write = %q, %v, want v", rec.Value, err)
 	}
 	if n := s.Stats().Withdrawn; n != 1 {
-		t.Errorf("%d writes were withdrawn", n)
+		t.Errorf("Stats().Withdrawn = %d, want 1", n)
 	}
 }
 
@@ -360,11 +368,13 @@ func TestCloseDoesNotWaitForABusyFile(t *testing.T) {
 			failed <- err
 		}()
 	}
-	testkit.WaitFor(t, maxWait, "the writer waits", func() bool { return s.Stats().BusyWaits > 3 && s.Stats().Queued == writes })
+	testkit.WaitFor(t, maxWait, "the writer waits", func() bool {
+		return s.Stats().BusyWaits > 3 && s.Stats().Queued == writes
+	})
 	closeStore(t, s)
 	for range writes {
 		if err := <-failed; !errors.Is(err, store.ErrUnavailable) {
-			t.Errorf("error %v", err)
+			t.Errorf("queued Put after Close = %v, want ErrUnavailable", err)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (s *Store) sweep(ctx context.Context) {
 			return
 		}
 		if err := s.sweepOnce(ctx); err != nil && ctx.Err() == nil {
-			s.opts.Logger.Warn("expired records were not deleted; the next sweep tries again",
+			s.opts.Logger.Warn("failed to delete expired records; retrying at the next sweep",
 				zap.String("path", s.path), zap.Error(err))
 		}
 	}

@@ -11,9 +11,9 @@ import (
 	"klatch/test/couchbase/caves"
 )
 
-// gocaves is the test server of another project, so it may show mistakes that our own test node shares with the driver.
-// It is slow under load, and it has once issued the same CAS twice.
-func TestConformanceOnTheServerOfAnotherProject(t *testing.T) {
+// gocaves is an independent mock server, so it can expose mistakes that our own mock shares with the driver. It is slow
+// under load, and has been seen to issue the same CAS twice.
+func TestConformanceOnGocaves(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	url := caves.Start(t)

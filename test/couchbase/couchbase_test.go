@@ -1,4 +1,4 @@
-// Package couchbase tests klatch's Couchbase driver with the real protocol, against the node of package cbnode.
+// Package couchbase tests the Couchbase driver over the real wire protocol, against the mock server in package cbnode.
 package couchbase
 
 import (
@@ -21,8 +21,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// gocbcore 10.8.1 leaks a goroutine for each connection that breaks during the login.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/couchbase/gocbcore/v10.(*memdClientDialerComponent).buildAuthHandler.func1.2"))
+	// gocbcore 10.8.1 leaks a goroutine for each connection that breaks during authentication.
+	const leak = "github.com/couchbase/gocbcore/v10.(*memdClientDialerComponent).buildAuthHandler.func1.2"
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(leak))
 }
 
 // maxWait is how long a test waits for an event.
@@ -38,7 +39,7 @@ func startNode(t *testing.T, options cbnode.Options) *cbnode.Node {
 	return node
 }
 
-// options returns the options for a store on node, with parameters for its URL.
+// options returns the options for a store on node, with the given URL query parameters.
 func options(t *testing.T, node *cbnode.Node, parameters string) couchbase.Options {
 	t.Helper()
 	o, err := couchbase.ParseURL(node.URL() + "?" + parameters)
@@ -70,11 +71,11 @@ func key(id string) proto.Key { return proto.NewKey("t", proto.KindSession, id) 
 
 func hourly(cas store.CAS) store.PutOptions { return store.PutOptions{CAS: cas, TTL: time.Hour} }
 
-// slowMachine sets timeouts that are long enough for a busy test machine.
+// slowMachine sets timeouts generous enough for a loaded test machine.
 const slowMachine = "kv-timeout=10s&durable-timeout=10s&start-wait=20s"
 
-// rounding is how long a record may stay in the store after its time to live has ended. The driver rounds up to whole
-// seconds and adds one second. The server compares whole seconds, which adds up to one more.
+// rounding is how long a record may outlive its TTL. The driver rounds up to whole seconds and adds one; the server's
+// one-second resolution adds up to one more.
 const rounding = 3 * time.Second
 
 func TestConformance(t *testing.T) {
@@ -88,7 +89,7 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-func TestConformanceByTheWallClock(t *testing.T) {
+func TestConformanceWithRealClock(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	node := startNode(t, cbnode.Options{})
@@ -100,7 +101,7 @@ func TestConformanceByTheWallClock(t *testing.T) {
 	})
 }
 
-func TestWhatAnOperatorMustMendIsSaidAtOpen(t *testing.T) {
+func TestOpenExplainsMisconfiguration(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, cbnode.Options{})
 	for name, c := range map[string]struct {
@@ -108,16 +109,25 @@ func TestWhatAnOperatorMustMendIsSaidAtOpen(t *testing.T) {
 		want   error
 		says   []string
 	}{
-		"password": {func(o *couchbase.Options) { o.Password = "hunter2" }, couchbase.ErrAuthentication, []string{"KLATCH_STORE_PASSWORD", `"Administrator"`}},
-		"user":     {func(o *couchbase.Options) { o.User = "nobody" }, couchbase.ErrAuthentication, []string{"KLATCH_STORE_USER", `"nobody"`}},
-		"bucket":   {func(o *couchbase.Options) { o.Bucket = "none" }, couchbase.ErrBucket, []string{"bucket-create", `"none"`}},
+		"password": {
+			func(o *couchbase.Options) { o.Password = "hunter2" },
+			couchbase.ErrAuthentication, []string{"KLATCH_STORE_PASSWORD", `"Administrator"`},
+		},
+		"user": {
+			func(o *couchbase.Options) { o.User = "nobody" },
+			couchbase.ErrAuthentication, []string{"KLATCH_STORE_USER", `"nobody"`},
+		},
+		"bucket": {
+			func(o *couchbase.Options) { o.Bucket = "none" },
+			couchbase.ErrBucket, []string{"bucket-create", `"none"`},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := options(t, node, slowMachine)
 			c.change(&o)
 			s, err := couchbase.Open(t.Context(), o)
 			if !errors.Is(err, c.want) || s != nil {
-				t.Fatalf("%v, %v", s, err)
+				t.Fatalf("Open = %v, %v, want nil, %v", s, err, c.want)
 			}
 			for _, text := range c.says {
 				if !strings.Contains(err.Error(), text) {
@@ -131,7 +141,7 @@ func TestWhatAnOperatorMustMendIsSaidAtOpen(t *testing.T) {
 	}
 }
 
-func TestScopeAndCollectionAreCreatedOnceByManyNodes(t *testing.T) {
+func TestOpenCreatesCollectionConcurrently(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	node := startNode(t, cbnode.Options{})
@@ -157,14 +167,14 @@ func TestScopeAndCollectionAreCreatedOnceByManyNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if rec, err := stores[2].Get(t.Context(), key("k")); err != nil || rec.CAS != cas {
-		t.Errorf("%+v, %v", rec, err)
+		t.Errorf("Get from another store = %+v, %v, want CAS %d", rec, err, cas)
 	}
 	for _, s := range stores {
 		closeStore(t, s)
 	}
 }
 
-func TestStoreThatAppearsLater(t *testing.T) {
+func TestOpenConnectsInBackground(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, cbnode.Options{})
 	node.Stop()
@@ -174,13 +184,13 @@ func TestStoreThatAppearsLater(t *testing.T) {
 		t.Errorf("Open took %s, want less", waited)
 	}
 	if err := s.Ready(); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("ready: %v", err)
+		t.Errorf("Ready = %v, want ErrUnavailable", err)
 	}
 	if _, err := s.Get(t.Context(), key("k")); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("get: %v", err)
+		t.Errorf("Get = %v, want ErrUnavailable", err)
 	}
 	if _, err := s.Put(t.Context(), key("k"), nil, hourly(store.Any)); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("put: %v", err)
+		t.Errorf("Put = %v, want ErrUnavailable", err)
 	}
 	if err := node.Restart(); err != nil {
 		t.Fatal(err)
@@ -193,9 +203,9 @@ func TestStoreThatAppearsLater(t *testing.T) {
 	}
 }
 
-func TestHostThatNeverAnswers(t *testing.T) {
+func TestOpenWithUnresponsiveHost(t *testing.T) {
 	t.Parallel()
-	listener, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never answers
+	listener, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections but never responds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +215,7 @@ func TestHostThatNeverAnswers(t *testing.T) {
 		StartWait: 50 * time.Millisecond, ConnectTimeout: 200 * time.Millisecond,
 	})
 	if err := s.Ready(); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("ready: %v", err)
+		t.Errorf("Ready = %v, want ErrUnavailable", err)
 	}
 }
 
@@ -214,7 +224,10 @@ func TestLineageReportsFailovers(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
 	s := open(t, options(t, node, slowMachine))
 	write := func() {
-		testkit.WaitFor(t, maxWait, "a write", func() bool { _, err := s.Put(t.Context(), key("a"), nil, hourly(store.Any)); return err == nil })
+		testkit.WaitFor(t, maxWait, "a write", func() bool {
+			_, err := s.Put(t.Context(), key("a"), nil, hourly(store.Any))
+			return err == nil
+		})
 	}
 	for lostWrites, want := range []store.Lineage{{Failovers: 1}, {Failovers: 2, Losses: 1}} {
 		write()

@@ -18,13 +18,13 @@ import (
 )
 
 const (
-	// increments is the number of acknowledged increments of each manager. pace is the time between two increments of
-	// one manager. If the answer to a write is lost, the manager looks for the write in the record. The record lists
-	// only the last 16 writes. So pace must be long enough that fewer than 16 writes follow within the time-out.
+	// increments is the number of acknowledged increments per manager, and pace is the interval between them. When a
+	// response is lost, the manager looks for its write in the record, which lists only the last 16. pace must be long
+	// enough that fewer than 16 writes follow within the timeout.
 	increments = 334
 	pace       = 15 * time.Millisecond
-	// kvTimeout is short, so that the driver notices faults quickly. late is the delay of a late write or answer. It
-	// must be longer than kvTimeout.
+	// kvTimeout is short, so that the driver detects faults quickly. late is the delay injected into a write or
+	// response, and must exceed kvTimeout.
 	kvTimeout = 100 * time.Millisecond
 	late      = 250 * time.Millisecond
 )
@@ -32,15 +32,15 @@ const (
 // faultURL makes the driver time out and reconnect quickly.
 const faultURL = "kv-timeout=100ms&durability=none&probe-interval=50ms&start-wait=20s"
 
-// TestEveryIncrementCounts runs three session managers, each with its own connection. They increment a counter in one
-// session while the store causes faults. At the end, the counter must include all acknowledged increments. It may also
-// include increments with an unknown outcome, but no other increments.
+// TestEveryIncrementCounts has three session managers, each with its own connection, increment a counter in one session
+// under fault injection. The final count must include every acknowledged increment. It may also include ambiguous ones,
+// but no others.
 func TestEveryIncrementCounts(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
-		every uint64 // the fault affects one of this many writes
+		every uint64 // inject the fault into every nth write
 		fault cbnode.Action
 	}{
 		{"NoFault", 1 << 62, cbnode.Action{}},
@@ -69,7 +69,7 @@ func TestEveryIncrementCounts(t *testing.T) {
 	}
 }
 
-func TestEveryIncrementCountsWhileTheNode(t *testing.T) {
+func TestEveryIncrementCountsDuringOutage(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	for _, c := range []struct {
@@ -102,7 +102,7 @@ func TestEveryIncrementCountsWhileTheNode(t *testing.T) {
 			const outages = 3
 			r.run(func(done <-chan struct{}) {
 				for i := range int64(outages) {
-					// Each outage begins while the managers are working, and lasts until the managers notice it.
+					// Start each outage while the managers are active, and keep it up long enough for them to notice.
 					if !r.reached(done, (i+1)*increments/(outages+1)*racers) {
 						return
 					}
@@ -121,7 +121,7 @@ func TestEveryIncrementCountsWhileTheNode(t *testing.T) {
 
 const racers = 3
 
-// race has three managers that increment the same counter.
+// race runs three managers that increment the same counter.
 type race struct {
 	*testing.T
 	node     *cbnode.Node
@@ -135,7 +135,8 @@ func newRace(t *testing.T) *race {
 	r := &race{T: t, node: startNode(t, cbnode.Options{})}
 	for i := range racers {
 		engine := record.New(record.Options{
-			Store: open(t, options(t, r.node, faultURL)), Publisher: fake.Publisher{}, Node: fmt.Sprint("n", i), Writer: uint64(i + 1),
+			Store: open(t, options(t, r.node, faultURL)), Publisher: fake.Publisher{},
+			Node: fmt.Sprint("n", i), Writer: uint64(i + 1),
 		})
 		m, err := session.New(session.Options{Records: engine})
 		if err != nil {
@@ -144,7 +145,9 @@ func newRace(t *testing.T) *race {
 		t.Cleanup(func() { _ = m.Close() })
 		r.managers = append(r.managers, m)
 	}
-	s, err := r.managers[0].Create(t.Context(), session.Draft{Attributes: map[string]session.Value{"n": session.Bytes([]byte("0"))}})
+	s, err := r.managers[0].Create(t.Context(), session.Draft{
+		Attributes: map[string]session.Value{"n": session.Bytes([]byte("0"))},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +155,7 @@ func newRace(t *testing.T) *race {
 	return r
 }
 
-// run lets each manager make its increments. At the same time it calls disturb, which causes faults.
+// run has each manager perform its increments while disturb injects faults.
 func (r *race) run(disturb func(done <-chan struct{})) {
 	r.Helper()
 	began := time.Now()
@@ -169,7 +172,8 @@ func (r *race) run(disturb func(done <-chan struct{})) {
 	counting.Wait()
 	close(done)
 	disturbing.Wait()
-	r.Logf("%d acknowledged, %d unknown, %d refused, in %s", r.acknowledged.Load(), r.unknown.Load(), r.refused.Load(), time.Since(began).Round(time.Millisecond))
+	r.Logf("%d acknowledged, %d unknown, %d refused, in %s",
+		r.acknowledged.Load(), r.unknown.Load(), r.refused.Load(), time.Since(began).Round(time.Millisecond))
 }
 
 func (r *race) count(deadline context.Context, m *session.Manager) {
@@ -207,7 +211,7 @@ func increment(s *session.Session) error {
 
 func (r *race) failures() int64 { return r.unknown.Load() + r.refused.Load() }
 
-// reached waits until n increments were acknowledged. It returns false if the managers finish first.
+// reached waits for n acknowledged increments. It returns false if the managers finish first.
 func (r *race) reached(done <-chan struct{}, n int64) bool {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -221,7 +225,7 @@ func (r *race) reached(done <-chan struct{}, n int64) bool {
 	return true
 }
 
-// check compares the counter with the acknowledged increments. No increment may still be running.
+// check compares the counter with the acknowledged increments. No increment may be in flight.
 func (r *race) check() {
 	r.Helper()
 	settle := time.NewTimer(2 * late)
@@ -243,6 +247,6 @@ func (r *race) check() {
 	most := least + r.unknown.Load()
 	r.Logf("the counter is %d, want %d to %d", value, least, most)
 	if least != racers*increments || value < least || value > most {
-		r.Errorf("the counter is %d, but %d increments were acknowledged and %d have an unknown outcome", value, least, most-least)
+		r.Errorf("counter = %d, want %d acknowledged plus up to %d ambiguous increments", value, least, most-least)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
-// TestOutageIsNoticedAndEnds stops and restarts the node, and checks the errors that callers get.
-func TestOutageIsNoticedAndEnds(t *testing.T) {
+// TestOutageDetectionAndRecovery stops and restarts the node, and checks the errors that callers get.
+func TestOutageDetectionAndRecovery(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name       string
@@ -48,7 +48,7 @@ func TestOutageIsNoticedAndEnds(t *testing.T) {
 			gone := time.Now()
 			testkit.WaitFor(t, maxWait, "not ready", func() bool {
 				if _, err := s.Get(t.Context(), key("k")); !errors.Is(err, store.ErrUnavailable) {
-					t.Fatalf("a read during the outage got %v", err)
+					t.Fatalf("Get during the outage = %v, want ErrUnavailable", err)
 				}
 				return s.Down() && driver.Ready() != nil
 			})
@@ -62,8 +62,9 @@ func TestOutageIsNoticedAndEnds(t *testing.T) {
 			// From now on no write may reach the driver.
 			before := sent()
 			for range 100 {
-				if _, err := s.Put(t.Context(), key("k"), []byte("w"), hourly(cas)); !errors.Is(err, store.ErrUnavailable) {
-					t.Fatalf("a write during the outage got %v", err)
+				_, err := s.Put(t.Context(), key("k"), []byte("w"), hourly(cas))
+				if !errors.Is(err, store.ErrUnavailable) {
+					t.Fatalf("Put during the outage = %v, want ErrUnavailable", err)
 				}
 			}
 			if got := sent() - before; got != 0 {
@@ -79,7 +80,7 @@ func TestOutageIsNoticedAndEnds(t *testing.T) {
 			})
 			t.Logf("the store was used again after %s", time.Since(back))
 			if rec, err := s.Get(t.Context(), key("k")); err != nil || string(rec.Value) != "v" || rec.CAS != cas {
-				t.Errorf("%+v, %v", rec, err)
+				t.Errorf("Get after the outage = %+v, %v, want v with CAS %d", rec, err, cas)
 			}
 		})
 	}

@@ -16,8 +16,8 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
-// TestEachTransferHappensOnce moves amounts between two accounts while the store causes faults. Each transfer also writes a record of
-// its own in the same step. So a client that does not know the outcome can repeat the transfer, and it is never made twice.
+// TestEachTransferHappensOnce moves amounts between two accounts under fault injection. Each transfer commits an
+// idempotency record atomically, so a client can retry after an ambiguous outcome without transferring twice.
 func TestEachTransferHappensOnce(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -69,14 +69,15 @@ func TestEachTransferHappensOnce(t *testing.T) {
 			<-settle.C
 			for id, want := range map[string]int{"from": opening - clients*each, "to": opening + clients*each} {
 				if record, err := first.Get(ctx, key(id)); err != nil || string(record.Value) != strconv.Itoa(want) {
-					t.Errorf("%s has %s, want %d: %v", id, record.Value, want, err)
+					t.Errorf("Get(%s) = %s, %v, want %d", id, record.Value, err, want)
 				}
 			}
 		})
 	}
 }
 
-// transfer moves 1 from one account to the other, unless the record done exists. It returns true if the transfer was certainly made.
+// transfer moves 1 from one account to the other, unless the idempotency record done exists. It reports whether the
+// transfer is known to have been applied.
 func transfer(ctx context.Context, s *couchbase.Store, done string) bool {
 	if _, err := s.Get(ctx, key(done)); !errors.Is(err, store.ErrNotFound) {
 		return err == nil
@@ -91,7 +92,9 @@ func transfer(ctx context.Context, s *couchbase.Store, done string) bool {
 		if err != nil {
 			return false
 		}
-		changes = append(changes, store.Change{Verb: store.Put, Key: key(id), Value: []byte(strconv.Itoa(n + by)), PutOptions: hourly(record.CAS)})
+		changes = append(changes, store.Change{
+			Verb: store.Put, Key: key(id), Value: []byte(strconv.Itoa(n + by)), PutOptions: hourly(record.CAS),
+		})
 	}
 	_, err := s.Transact(ctx, changes)
 	return err == nil
