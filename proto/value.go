@@ -31,8 +31,8 @@ type Value struct {
 	Changes      []MemberChange
 	ChangesAfter Version
 
-	// Joint is the version of the last write that readers must see together with writes of other values, as after MSET.
-	Joint Version
+	// MultiKey is the version of the last write that readers must see together with writes of other values, as after MSET.
+	MultiKey Version
 
 	newer newerElements
 }
@@ -99,7 +99,7 @@ func (v *Value) Encode() []byte {
 		e.uint(uint64(c.Before))
 	}
 	e.version(v.ChangesAfter)
-	e.version(v.Joint)
+	e.version(v.MultiKey)
 	e.raw(v.newer.encoded)
 	return e.finish()
 }
@@ -119,7 +119,7 @@ func DecodeValue(p []byte) (*Value, error) {
 	for range d.array(0) / 4 {
 		record.Changes = append(record.Changes, MemberChange{d.version(), uint32(d.uint()), uint32(d.uint()), uint32(d.uint())})
 	}
-	record.ChangesAfter, record.Joint = d.version(), d.version()
+	record.ChangesAfter, record.MultiKey = d.version(), d.version()
 	record.newer = d.newer()
 	return closeRecord(d, "value record", record)
 }

@@ -1,6 +1,6 @@
 // Package keyspace keeps the values of the Redis protocol: strings and hashes under keys that clients choose.
 //
-// All changes go through a [Unit], the unit of work. It has private copies of the values that it uses, and the store gets all its
+// All changes go through a [Txn], the unit of work. It has private copies of the values that it uses, and the store gets all its
 // changes in one step. If another client has changed one of the values in the meantime, the unit starts again. So a single
 // command, a pipeline, MULTI and a script are the same for the store.
 //

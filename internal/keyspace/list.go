@@ -190,7 +190,7 @@ func (m *Manager) sweep(database int) {
 const flushDatabase = -2
 
 func (m *Manager) setFlushed(ctx context.Context, database int, version proto.Version) error {
-	return m.Do(ctx, func(u *Unit) error {
+	return m.Do(ctx, func(u *Txn) error {
 		name := fmt.Append(nil, database)
 		if old, err := u.Get(flushDatabase, name); err != nil || old != nil && flushVersion(old) >= version {
 			return err

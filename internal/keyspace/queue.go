@@ -28,14 +28,14 @@ type queues struct {
 // queued is work that waits for a value.
 type queued struct {
 	batch.Request
-	work  func(*Unit) error
+	work  func(*Txn) error
 	err   error
 	leads []*queued // the batch that begins with this work, if Finish was called to make it the leader
 }
 
 // enter begins to write a value. If that makes the caller the only writer on this node, first is true, and the caller
 // must call leave. Otherwise enter queues the work and returns it, or returns nil if the queue is full.
-func (q *queues) enter(key proto.Key, work func(*Unit) error) (w *queued, first bool) {
+func (q *queues) enter(key proto.Key, work func(*Txn) error) (w *queued, first bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	queue, busy := q.all[key]
@@ -88,7 +88,7 @@ func (m *Manager) runBatch(ctx context.Context, key proto.Key, works []*queued) 
 			each.Finish(cmp.Or(each.err, err))
 		}
 	}()
-	err = m.run(ctx, key, func(u *Unit) error {
+	err = m.run(ctx, key, func(u *Txn) error {
 		for _, each := range works {
 			before := u.save()
 			if each.err = each.work(u); each.err != nil {
@@ -101,7 +101,7 @@ func (m *Manager) runBatch(ctx context.Context, key proto.Key, works []*queued) 
 }
 
 // save returns the state of the unit, for restore.
-func (u *Unit) save() []usedValue {
+func (u *Txn) save() []usedValue {
 	saved := make([]usedValue, len(u.order))
 	for i, v := range u.order {
 		saved[i] = *v
@@ -110,7 +110,7 @@ func (u *Unit) save() []usedValue {
 }
 
 // restore undoes all changes since save. Values that were read since then stay, because reading changes nothing.
-func (u *Unit) restore(saved []usedValue) {
+func (u *Txn) restore(saved []usedValue) {
 	u.bytes = 0
 	for i, v := range u.order {
 		switch {
@@ -120,7 +120,7 @@ func (u *Unit) restore(saved []usedValue) {
 			v.decides = decides
 			u.bytes += v.bytes
 		case v.assumed:
-			delete(u.used, v.unitKey)
+			delete(u.used, v.txnKey)
 		default:
 			v.now, v.written, v.touched, v.bytes = nil, false, false, 0
 			if v.base != nil {
@@ -128,5 +128,5 @@ func (u *Unit) restore(saved []usedValue) {
 			}
 		}
 	}
-	u.order = slices.DeleteFunc(u.order, func(v *usedValue) bool { return u.used[v.unitKey] != v })
+	u.order = slices.DeleteFunc(u.order, func(v *usedValue) bool { return u.used[v.txnKey] != v })
 }

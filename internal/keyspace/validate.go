@@ -11,14 +11,14 @@ import (
 // Writing says whether the calls that follow belong to a write command. A cache entry cannot prove that such a command has nothing
 // to do, or that it must fail. So each value that it uses and leaves unchanged is validated against the store before Do returns.
 // Values that only read commands use may come from memory.
-func (u *Unit) Writing(yes bool) { u.writing, u.writer = yes, u.writer || yes }
+func (u *Txn) Writing(yes bool) { u.writing, u.writer = yes, u.writer || yes }
 
 // cached reports whether a read of the record would come from memory.
 func (m *Manager) cached(id string, now time.Time) bool { return m.table.Usable(m.key(id), now) }
 
 // validate returns store.ErrConflict if a write command has relied on a stale value that the commit does not compare with the
 // store. The barrier must be from before the first read of the unit.
-func (u *Unit) validate(barrier store.Barrier) error {
+func (u *Txn) validate(barrier store.Barrier) error {
 	if !u.writer {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (u *Unit) validate(barrier store.Barrier) error {
 }
 
 // reread returns store.ErrConflict if the store has another revision of the value than the unit has used.
-func (u *Unit) reread(v *usedValue) error {
+func (u *Txn) reread(v *usedValue) error {
 	latest, err := u.manager.read(u.ctx, v.key.ID, record.Want{Level: record.Latest})
 	switch {
 	case err != nil:
@@ -63,7 +63,7 @@ func (u *Unit) reread(v *usedValue) error {
 }
 
 // rereadFlush returns store.ErrConflict if the database of the value was flushed since the unit has looked.
-func (u *Unit) rereadFlush(v *usedValue) error {
+func (u *Txn) rereadFlush(v *usedValue) error {
 	latest, err := u.manager.read(u.ctx, flushIDs[v.database], record.Want{Level: record.Latest})
 	if latest != nil && latest.Value.record.Type != 0 && flushVersion(latest.Value.record) > v.flushed {
 		return store.ErrConflict

@@ -71,7 +71,7 @@ func text(s string) *Value { return &Value{Type: proto.StringValue, Members: [][
 
 func (n *nodes) set(node int, key string, v *Value) {
 	n.t.Helper()
-	if err := n.all[node].Do(n.t.Context(), func(u *Unit) error { return u.Set(0, []byte(key), v) }); err != nil {
+	if err := n.all[node].Do(n.t.Context(), func(u *Txn) error { return u.Set(0, []byte(key), v) }); err != nil {
 		n.t.Errorf("node %d: set %s: %v", node, key, err)
 	}
 }
@@ -110,7 +110,7 @@ func TestANewKeyIsSetWithoutARead(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		put := func(node int, keys ...string) {
 			t.Helper()
-			err := n.all[node].Do(t.Context(), func(u *Unit) error {
+			err := n.all[node].Do(t.Context(), func(u *Txn) error {
 				for _, key := range keys {
 					if err := u.Put(0, []byte(key), text(fmt.Sprint(key, node))); err != nil {
 						return err
@@ -140,7 +140,7 @@ func TestAFailedPutLeavesNoTrace(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.set(0, "a", text("old"))
 		failed := errors.New("failed")
-		err := n.all[1].Do(t.Context(), func(u *Unit) error {
+		err := n.all[1].Do(t.Context(), func(u *Txn) error {
 			before := u.save()
 			if err := u.Put(0, []byte("a"), text("new")); err != nil {
 				return err
@@ -176,7 +176,7 @@ func TestOnlyTheReleaseOfALockWithADeadlineIsVolatile(t *testing.T) {
 			held.Members = [][]byte{[]byte("token")}
 			key := strconv.Itoa(i)
 			n.set(0, key, held)
-			if err := n.all[0].Do(t.Context(), func(u *Unit) error { return u.Release(0, []byte(key)) }); err != nil {
+			if err := n.all[0].Do(t.Context(), func(u *Txn) error { return u.Release(0, []byte(key)) }); err != nil {
 				t.Error(err)
 			}
 			n.expect(key, "none")
@@ -207,7 +207,7 @@ func TestUnitsAreAppliedOnceAndTogether(t *testing.T) {
 			clients.Go(func() {
 				for i := range 20 {
 					from, to := []byte(strconv.Itoa((c+i)%keys)), []byte(strconv.Itoa((c*i+1)%keys))
-					err := n.all[c%3].Do(t.Context(), func(u *Unit) error {
+					err := n.all[c%3].Do(t.Context(), func(u *Txn) error {
 						a, err := u.Get(0, from)
 						if err != nil || len(a.Members[0]) == 0 {
 							return err
@@ -263,7 +263,7 @@ func TestADeadlineThatMovesALittleIsWrittenOnlyAfterATenthOfTheTime(t *testing.T
 		const ttl = 24 * time.Hour
 		touch := func(node int) {
 			t.Helper()
-			err := n.all[node].Do(t.Context(), func(u *Unit) error {
+			err := n.all[node].Do(t.Context(), func(u *Txn) error {
 				old, err := u.Get(0, []byte("a"))
 				if err != nil || old == nil {
 					return fmt.Errorf("%v, %w", old, err)
@@ -347,7 +347,7 @@ func TestClientsOfOneNodeWriteAKeyTogether(t *testing.T) {
 		var clients sync.WaitGroup
 		for i := range 300 {
 			clients.Go(func() {
-				err := n.all[i%3].Do(t.Context(), func(u *Unit) error {
+				err := n.all[i%3].Do(t.Context(), func(u *Txn) error {
 					old, err := u.Get(0, []byte("n"))
 					if err != nil {
 						return err
@@ -376,7 +376,7 @@ func TestClientsOfOneNodeWriteAKeyTogether(t *testing.T) {
 
 func TestADeadlineOfANewValueCanMoveAtOnce(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		err := n.all[0].Do(t.Context(), func(u *Unit) error {
+		err := n.all[0].Do(t.Context(), func(u *Txn) error {
 			v := text("x")
 			v.Expires = u.Now.Add(time.Hour)
 			later := v.Clone()
@@ -394,7 +394,7 @@ func TestAnIsolatedUnitFailsIfWhatItHasReadChanges(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.set(0, "read", text("1"))
 		runs := 0
-		err := n.all[1].Do(t.Context(), func(u *Unit) error {
+		err := n.all[1].Do(t.Context(), func(u *Txn) error {
 			runs++
 			v, err := u.Get(0, []byte("read"))
 			if err != nil {
@@ -416,7 +416,7 @@ func TestAnIsolatedUnitFailsIfWhatItHasReadChanges(t *testing.T) {
 func TestWhatIsTooLargeChangesNothing(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.set(0, "a", text("x"))
-		err := n.all[0].Do(t.Context(), func(u *Unit) error {
+		err := n.all[0].Do(t.Context(), func(u *Txn) error {
 			return errors.Join(u.Set(0, []byte("a"), nil), u.Set(0, []byte("b"), text(strings.Repeat("x", 1001))))
 		})
 		if !errors.Is(err, ErrTooLarge) {
@@ -449,7 +449,7 @@ func TestAReadFromMemoryAllocatesNothing(t *testing.T) {
 	}
 	defer m.Close()
 	key := []byte("sess:abc")
-	if err := m.Do(t.Context(), func(u *Unit) error { return u.Set(0, key, text("x")) }); err != nil {
+	if err := m.Do(t.Context(), func(u *Txn) error { return u.Set(0, key, text("x")) }); err != nil {
 		t.Fatal(err)
 	}
 	if allocated := testing.AllocsPerRun(100, func() {

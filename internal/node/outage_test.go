@@ -36,7 +36,7 @@ func (r *rig) cacheEachKind() []cachedKind {
 	login, err := first.sessions.Create(ctx, session.Draft{User: "alice"})
 	id, key := r.nodes[0].create("v"), []byte("key")
 	set := func(e *chaosEngine, v *keyspace.Value) error {
-		return e.values.Do(ctx, func(u *keyspace.Unit) error { return u.Set(0, key, v) })
+		return e.values.Do(ctx, func(u *keyspace.Txn) error { return u.Set(0, key, v) })
 	}
 	load := func(id string) func(*chaosEngine) error {
 		return func(e *chaosEngine) error {

@@ -93,7 +93,7 @@ func (r *rig) setValues(values *keyspace.Manager, n int) {
 	r.t.Helper()
 	value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{make([]byte, 10<<10)}}
 	for i := range n {
-		r.must(values.Do(r.t.Context(), func(u *keyspace.Unit) error { return u.Set(0, fmt.Append(nil, i), value) }))
+		r.must(values.Do(r.t.Context(), func(u *keyspace.Txn) error { return u.Set(0, fmt.Append(nil, i), value) }))
 	}
 	synctest.Wait()
 }
@@ -160,7 +160,7 @@ func TestTombstonesOutliveStaleIfError(t *testing.T) {
 		r.start()
 		node, ctx := r.nodes[0].running(), t.Context()
 		r.setValues(node.values, 1)
-		r.must(node.values.Do(ctx, func(u *keyspace.Unit) error { return u.Set(0, []byte("0"), nil) }))
+		r.must(node.values.Do(ctx, func(u *keyspace.Txn) error { return u.Set(0, []byte("0"), nil) }))
 		_, _, err := node.documents.Delete(ctx, "a", document.Condition{})
 		r.must(err)
 		r.nodes[0].leave()

@@ -20,7 +20,7 @@ type command struct {
 	writes bool
 	// subcommands maps each subcommand to its arity, counting both names. It is nil if there are no subcommands.
 	subcommands map[string]int
-	// isolated is set if the command's writes depend on other keys that it reads. See keyspace.Unit.Isolate.
+	// isolated is set if the command's writes depend on other keys that it reads. See keyspace.Txn.Isolate.
 	isolated bool
 }
 
@@ -39,7 +39,7 @@ type connectionCommand struct {
 type call struct {
 	ctx      context.Context
 	values   *keyspace.Manager
-	unit     *keyspace.Unit // nil for a read that precedes all writes in its pipeline
+	unit     *keyspace.Txn // nil for a read that precedes all writes in its pipeline
 	database int
 	args     [][]byte // excluding the command name
 	out      *reply
@@ -70,7 +70,7 @@ func (c *call) set(key []byte, v *keyspace.Value) error {
 	return c.unit.Set(c.database, key, v)
 }
 
-// put is like set, for commands that do not need the old value. See keyspace.Unit.Put.
+// put is like set, for commands that do not need the old value. See keyspace.Txn.Put.
 func (c *call) put(key []byte, v *keyspace.Value) error {
 	if !v.Expires.IsZero() && !v.Expires.After(c.unit.Now) {
 		return c.set(key, nil)

@@ -304,7 +304,7 @@ func (c *connection) write(ctx context.Context, now time.Time, rest []request) (
 // writeTogether executes as many commands as fit in one unit of work and returns how many it ran.
 func (c *connection) writeTogether(ctx context.Context, rest []request) (done int, refused *keyspace.Value) {
 	begin := len(c.out.buf)
-	err := c.values.Do(ctx, func(u *keyspace.Unit) error {
+	err := c.values.Do(ctx, func(u *keyspace.Txn) error {
 		c.out.buf = c.out.buf[:begin]
 		for done = 0; done < len(rest) && !u.Full() && len(c.out.buf)-begin < flushBytes; done++ {
 			made, mark := c.newCall(ctx, u), len(c.out.buf)
@@ -320,7 +320,7 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 			if rest[done].command.isolated {
 				u.Isolate()
 			} else if rest[done].severalKeys() {
-				u.Join()
+				u.MultiKey()
 			}
 		}
 		return nil
@@ -349,7 +349,7 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 func (c *connection) deleteInParts(ctx context.Context, keys [][]byte) {
 	var all, deleted int64
 	for part := range slices.Chunk(keys, store.PortableChanges) {
-		err := c.values.Do(ctx, func(u *keyspace.Unit) (err error) {
+		err := c.values.Do(ctx, func(u *keyspace.Txn) (err error) {
 			u.Writing(true)
 			deleted, err = c.newCall(ctx, u).delete(part)
 			return err
@@ -364,7 +364,7 @@ func (c *connection) deleteInParts(ctx context.Context, keys [][]byte) {
 }
 
 // newCall returns a call that runs in unit.
-func (c *connection) newCall(ctx context.Context, unit *keyspace.Unit) *call {
+func (c *connection) newCall(ctx context.Context, unit *keyspace.Txn) *call {
 	return &call{
 		ctx: ctx, values: c.values, server: c.server, unit: unit, database: c.database, out: &c.out, now: unit.Now,
 	}

@@ -117,7 +117,7 @@ func exec(c *connection, ctx context.Context, _ [][]byte) error {
 		return errAborted
 	}
 	begin, database, resp3, info := len(c.out.buf), c.database, c.out.resp3, c.info.Load()
-	return c.values.Do(ctx, func(u *keyspace.Unit) error {
+	return c.values.Do(ctx, func(u *keyspace.Txn) error {
 		c.out.buf, c.database, c.out.resp3 = c.out.buf[:begin], database, resp3
 		c.info.Store(info)
 		u.Writing(len(watched) > 0) // watched keys must be validated against the store

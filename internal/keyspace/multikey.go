@@ -14,33 +14,33 @@ import (
 // a new value from the store with an old one from memory. To prevent this, each record names its last multi-key write.
 // A unit that finds a recent one runs again, on a snapshot of all its keys.
 
-// jointAge is the age of a write after which no node uses an older copy. A write takes five seconds at most, its news three, and clocks
+// multiKeyAge is the age of a write after which no node uses an older copy. A write takes five seconds at most, its news three, and clocks
 // differ by two.
-const jointAge = 10 * time.Second
+const multiKeyAge = 10 * time.Second
 
 // snapshot holds records that the store had at one moment. A key without a record may map to nil.
 type snapshot map[proto.Key]*record.Entry[*revision]
 
 // Join says that the values of the unit belong together. Units that call Join see all changes of each other or none.
-func (u *Unit) Join() { u.joint = true }
+func (u *Txn) MultiKey() { u.multiKey = true }
 
 // needsSnapshot reports whether the unit may have seen only a part of a multi-key write.
-func (u *Unit) needsSnapshot() bool {
-	if !u.joint || len(u.order) < 2 || u.checkedByStore() {
+func (u *Txn) needsSnapshot() bool {
+	if !u.multiKey || len(u.order) < 2 || u.checkedByStore() {
 		return false
 	}
 	var recent, outside bool
 	for _, v := range u.order {
 		_, inside := u.snapshot[v.key]
 		outside = outside || !inside
-		recent = recent || v.base != nil && u.Now.Sub(v.base.Value.record.Joint.Time()) < jointAge
+		recent = recent || v.base != nil && u.Now.Sub(v.base.Value.record.MultiKey.Time()) < multiKeyAge
 	}
 	return recent && outside
 }
 
 // snapshotKeys returns the keys that the unit has used, and those of its snapshot. The set only grows, so a script
 // whose keys depend on the values that it reads does not alternate between two snapshots.
-func (u *Unit) snapshotKeys() []proto.Key {
+func (u *Txn) snapshotKeys() []proto.Key {
 	keys := slices.Collect(maps.Keys(u.snapshot))
 	for _, v := range u.order {
 		if _, inside := u.snapshot[v.key]; !inside {
@@ -51,7 +51,7 @@ func (u *Unit) snapshotKeys() []proto.Key {
 }
 
 // readSnapshot makes the unit read these keys from one snapshot of the store.
-func (u *Unit) readSnapshot(keys []proto.Key) error {
+func (u *Txn) readSnapshot(keys []proto.Key) error {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (u *Unit) readSnapshot(keys []proto.Key) error {
 }
 
 // checkedByStore reports whether the commit fails if any value of the unit is old.
-func (u *Unit) checkedByStore() bool {
+func (u *Txn) checkedByStore() bool {
 	return slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written }) &&
 		!slices.ContainsFunc(u.order, func(v *usedValue) bool { return !v.written && !v.checked })
 }

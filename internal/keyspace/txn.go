@@ -12,9 +12,9 @@ import (
 	"klatch/store"
 )
 
-// Unit is a unit of work: it reads and writes values, and the store gets all changes in one step. A Unit must not be used by several
+// Txn is a unit of work: it reads and writes values, and the store gets all changes in one step. A Txn must not be used by several
 // goroutines, or after the function that got it has returned.
-type Unit struct {
+type Txn struct {
 	// Now is the time of the unit. All its commands see the same time, and it does not change when the unit runs again.
 	Now time.Time
 
@@ -22,28 +22,28 @@ type Unit struct {
 	manager  *Manager
 	level    record.Level
 	snapshot snapshot // see needsSnapshot
-	used     map[unitKey]*usedValue
+	used     map[txnKey]*usedValue
 	order    []*usedValue // in the order of their first use
 	bytes    int          // of the values that it will write
-	joint    bool         // see Join
+	multiKey bool         // see Join
 	writing  bool         // see Writing
 	writer   bool         // Writing was called with true
 }
 
-// unitKey names a value in a unit.
-type unitKey struct {
+// txnKey names a value in a unit.
+type txnKey struct {
 	database int
 	name     string
 }
 
 // usedValue is a value that a unit has read or written.
 type usedValue struct {
-	unitKey
+	txnKey
 	key     proto.Key
 	base    *record.Entry[*revision] // nil if there is no record
 	now     *Value                   // with the changes of the unit; nil if there is no value
 	written bool
-	bytes   int  // its part of Unit.bytes
+	bytes   int  // its part of Txn.bytes
 	touched bool // a client has moved the deadline
 	flushed proto.Version
 	checked bool // the changes of the unit are only right if this value has not changed
@@ -54,7 +54,7 @@ type usedValue struct {
 }
 
 // Get returns the value of a key, with the changes that the unit has made before. It returns nil if there is no value.
-func (u *Unit) Get(database int, name []byte) (*Value, error) {
+func (u *Txn) Get(database int, name []byte) (*Value, error) {
 	v, err := u.use(database, name)
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (u *Unit) Get(database int, name []byte) (*Value, error) {
 }
 
 // Set gives a key a new value. If value is nil, Set deletes the key. The unit keeps the slices of value, so do not change them later.
-func (u *Unit) Set(database int, name []byte, value *Value) error {
+func (u *Txn) Set(database int, name []byte, value *Value) error {
 	v, err := u.use(database, name)
 	switch {
 	case err != nil:
@@ -82,7 +82,7 @@ func (u *Unit) Set(database int, name []byte, value *Value) error {
 }
 
 // weigh counts a changed value. It returns an error as soon as the store would refuse the unit, so that no script fills the memory.
-func (u *Unit) weigh(v *usedValue) error {
+func (u *Txn) weigh(v *usedValue) error {
 	u.bytes, v.bytes = u.bytes-v.bytes, 0
 	if v.written && v.now != nil {
 		v.bytes = size(v.now)
@@ -94,15 +94,15 @@ func (u *Unit) weigh(v *usedValue) error {
 }
 
 // Changed reports whether the unit has changed a key. Work of several clients may share a unit.
-func (u *Unit) Changed(database int, name []byte) bool {
-	v := u.used[unitKey{database, string(name)}]
+func (u *Txn) Changed(database int, name []byte) bool {
+	v := u.used[txnKey{database, string(name)}]
 	return v != nil && v.written
 }
 
 // Put is like Set for a caller that does not need the old value. If this node has no copy of the record, Put does not read the store, but
 // expects that there is no record. If there is one, the write meets a conflict, and Do calls work again.
-func (u *Unit) Put(database int, name []byte, value *Value) error {
-	key := unitKey{database, string(name)}
+func (u *Txn) Put(database int, name []byte, value *Value) error {
+	key := txnKey{database, string(name)}
 	if u.used[key] != nil || u.level != record.Session || size(value) > u.manager.opts.MaxBytes {
 		return u.Set(database, name, value)
 	}
@@ -114,14 +114,14 @@ func (u *Unit) Put(database int, name []byte, value *Value) error {
 	if err != nil {
 		return err
 	}
-	v := &usedValue{unitKey: key, key: rec, flushed: flushed, now: value, written: true, assumed: true}
+	v := &usedValue{txnKey: key, key: rec, flushed: flushed, now: value, written: true, assumed: true}
 	u.add(v)
 	return u.weigh(v)
 }
 
 // Release deletes a lock. If it has a deadline, and the store loses power before the next write, it is there again until its deadline. So
 // the release need not wait for the disk. Release deletes other values as Set does.
-func (u *Unit) Release(database int, name []byte) error {
+func (u *Txn) Release(database int, name []byte) error {
 	v, err := u.use(database, name)
 	if err == nil && v.now != nil {
 		v.now, v.written, v.touched, v.release = nil, true, false, true
@@ -136,8 +136,8 @@ func size(v *Value) (bytes int) {
 	return bytes
 }
 
-func (u *Unit) use(database int, name []byte) (*usedValue, error) {
-	if v := u.used[unitKey{database, string(name)}]; v != nil {
+func (u *Txn) use(database int, name []byte) (*usedValue, error) {
+	if v := u.used[txnKey{database, string(name)}]; v != nil {
 		v.decides = v.decides || u.writing
 		return v, nil
 	}
@@ -156,7 +156,7 @@ func (u *Unit) use(database int, name []byte) (*usedValue, error) {
 			return nil, err
 		}
 	}
-	v := &usedValue{unitKey: unitKey{database, string(name)}, key: u.manager.key(id), base: base, flushed: flushed}
+	v := &usedValue{txnKey: txnKey{database, string(name)}, key: u.manager.key(id), base: base, flushed: flushed}
 	v.decides, v.fresh = u.writing, want.Level == record.Latest
 	if base != nil {
 		v.now = base.Value.value(u.Now, flushed)
@@ -165,19 +165,19 @@ func (u *Unit) use(database int, name []byte) (*usedValue, error) {
 	return v, nil
 }
 
-func (u *Unit) add(v *usedValue) {
-	u.used[v.unitKey] = v
+func (u *Txn) add(v *usedValue) {
+	u.used[v.txnKey] = v
 	u.order = append(u.order, v)
 }
 
 // Full reports whether the unit has used so many values that the next command should begin a new one.
-func (u *Unit) Full() bool { return len(u.order) > store.PortableChanges/2 }
+func (u *Txn) Full() bool { return len(u.order) > store.PortableChanges/2 }
 
 // Isolate makes the changes of the unit depend on all values that it has read until now. Call it after a command that has read one
 // value to write another one, and after MULTI and scripts. Without Isolate, the unit only checks the values that it writes.
 // Isolate includes Join.
-func (u *Unit) Isolate() {
-	u.Join()
+func (u *Txn) Isolate() {
+	u.MultiKey()
 	for _, v := range u.order {
 		v.checked = true
 	}
@@ -189,14 +189,14 @@ func (u *Unit) Isolate() {
 //
 // When Do returns, the other nodes have dropped their old copies, so the next request of the client finds the changes on any node. Do
 // waits for them for at most a second. A node that does not answer in this time may use an old copy for up to two seconds more.
-func (m *Manager) Do(ctx context.Context, work func(*Unit) error) error {
+func (m *Manager) Do(ctx context.Context, work func(*Txn) error) error {
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	return m.run(ctx, proto.Key{}, work)
 }
 
 // run is like Do. If the caller has entered the queue of a value, held is its key, and run leaves the queue after the write.
-func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) error) error {
+func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error) error {
 	leave := func() {
 		if held != (proto.Key{}) {
 			m.queues.leave(held)
@@ -206,13 +206,13 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) erro
 	defer leave()
 	var (
 		now           = m.records.Now()
-		u             *Unit
+		u             *Txn
 		keys          []proto.Key  // to read from a snapshot
 		wait          func() error // set if the work has been queued behind another write of its key
 		invalidations []proto.Notification
 	)
 	err := m.records.Txn(ctx, func(tx *record.Txn) error {
-		u = &Unit{Now: now, ctx: ctx, manager: m, level: tx.Level, used: map[unitKey]*usedValue{}}
+		u = &Txn{Now: now, ctx: ctx, manager: m, level: tx.Level, used: map[txnKey]*usedValue{}}
 		barrier := store.NewBarrier(m.records.Store)
 		if err := u.readSnapshot(keys); err != nil {
 			return err
@@ -261,7 +261,7 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Unit) erro
 }
 
 // onlyWrite returns the key of the value that the unit writes, if it writes one and depends on no other.
-func (u *Unit) onlyWrite() (key proto.Key, only bool) {
+func (u *Txn) onlyWrite() (key proto.Key, only bool) {
 	for _, v := range u.order {
 		switch {
 		case v.written && only, v.checked && !v.written:
@@ -274,12 +274,12 @@ func (u *Unit) onlyWrite() (key proto.Key, only bool) {
 }
 
 // confirms reports whether a changed key needs the confirmation of the other nodes.
-func (u *Unit) confirms() bool {
+func (u *Txn) confirms() bool {
 	return slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written && u.manager.mode([]byte(v.name)) != Async })
 }
 
 // Deleted reports whether a client has deleted the key, and no client has set it since. It is false for a key that has expired.
-func (u *Unit) Deleted(database int, name []byte) (bool, error) {
+func (u *Txn) Deleted(database int, name []byte) (bool, error) {
 	v, err := u.use(database, name)
 	if err != nil {
 		return false, err
@@ -288,7 +288,7 @@ func (u *Unit) Deleted(database int, name []byte) (bool, error) {
 }
 
 // keepTouches keeps the deadlines in memory that the unit has moved without a write.
-func (u *Unit) keepTouches() {
+func (u *Txn) keepTouches() {
 	for _, v := range u.order {
 		if v.touched && !v.written {
 			v.base.Value.touched.Store(v.now)
@@ -297,14 +297,14 @@ func (u *Unit) keepTouches() {
 }
 
 // stage adds the changes of the unit to a transaction, and returns their invalidations.
-func (u *Unit) stage(tx *record.Txn) (invalidations []proto.Notification) {
+func (u *Txn) stage(tx *record.Txn) (invalidations []proto.Notification) {
 	if !slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written }) {
 		return nil
 	}
 	for _, v := range u.order {
 		switch {
 		case v.written:
-			write := v.write(u.manager, u.Now, u.joint && len(u.order) > 1)
+			write := v.write(u.manager, u.Now, u.multiKey && len(u.order) > 1)
 			record.Stage(tx, u.manager.table, write)
 			invalidations = append(invalidations, write.Notifications...)
 		case v.checked:
@@ -315,7 +315,7 @@ func (u *Unit) stage(tx *record.Txn) (invalidations []proto.Notification) {
 }
 
 // write returns the write that puts the changed value, or a tombstone, in the place of the old record.
-func (v *usedValue) write(m *Manager, now time.Time, joint bool) record.Write[*revision] {
+func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write[*revision] {
 	next := &Value{}
 	if v.base != nil {
 		next = v.base.Value.record.Clone()
@@ -331,8 +331,8 @@ func (v *usedValue) write(m *Manager, now time.Time, joint bool) record.Write[*r
 	}
 	next.Name = v.name
 	next.Stamp(m.records.Clock.Next(max(next.Version, v.flushed)), m.records.Writer)
-	if joint {
-		next.Joint = next.Version
+	if multiKey {
+		next.MultiKey = next.Version
 	}
 	if next.ChangesAfter == 0 {
 		next.ChangesAfter = next.Version

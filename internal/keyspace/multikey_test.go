@@ -14,7 +14,7 @@ func withText(text string) *Value {
 	return &Value{Type: proto.StringValue, Members: [][]byte{[]byte(text)}, Expires: time.Now().Add(time.Hour)}
 }
 
-func (n *nodes) do(node int, work func(*Unit) error) {
+func (n *nodes) do(node int, work func(*Txn) error) {
 	n.t.Helper()
 	if err := n.all[node].Do(n.t.Context(), work); err != nil {
 		n.t.Fatal(err)
@@ -22,8 +22,8 @@ func (n *nodes) do(node int, work func(*Unit) error) {
 }
 
 func (n *nodes) setBoth(text string) {
-	n.do(0, func(u *Unit) error {
-		u.Join()
+	n.do(0, func(u *Txn) error {
+		u.MultiKey()
 		return errors.Join(u.Set(0, []byte("a"), withText(text)), u.Set(0, []byte("b"), withText(text)))
 	})
 }
@@ -33,8 +33,8 @@ func TestAReaderSeesAllOfAJointWriteOrNothing(t *testing.T) {
 		n.setBoth("1")
 		var got string
 		between := []string{"2", "3"}
-		read := func(u *Unit) error {
-			u.Join()
+		read := func(u *Txn) error {
+			u.MultiKey()
 			a, err1 := u.Get(0, []byte("a"))
 			if len(between) > 0 {
 				n.setBoth(between[0])
@@ -51,7 +51,7 @@ func TestAReaderSeesAllOfAJointWriteOrNothing(t *testing.T) {
 			t.Errorf("second read = %s, want 33", got)
 		}
 
-		time.Sleep(jointAge)
+		time.Sleep(multiKeyAge)
 		before := n.store.Calls(fake.Get)
 		if n.do(1, read); n.store.Calls(fake.Get) != before {
 			t.Error("old values were not read from memory")
@@ -64,8 +64,8 @@ func TestMultiKeyReadIsNotStarvedByWriters(t *testing.T) {
 		n.setBoth("0")
 		attempts, before := 0, n.store.Calls(fake.Get)
 		var got string
-		n.do(1, func(u *Unit) error {
-			u.Join()
+		n.do(1, func(u *Txn) error {
+			u.MultiKey()
 			a, err1 := u.Get(0, []byte("a"))
 			if attempts++; attempts < 100 {
 				n.setBoth(strconv.Itoa(attempts))
@@ -83,7 +83,7 @@ func TestMultiKeyReadIsNotStarvedByWriters(t *testing.T) {
 
 func TestAUnitDependsOnAValueWhoseDeadlineItHasMoved(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		touch := func(u *Unit) error {
+		touch := func(u *Txn) error {
 			a, err := u.Get(0, []byte("a"))
 			moved := *a
 			moved.Expires = a.Expires.Add(time.Second)
@@ -92,7 +92,7 @@ func TestAUnitDependsOnAValueWhoseDeadlineItHasMoved(t *testing.T) {
 		n.setBoth("1")
 		n.do(1, touch) // the next one needs no write
 		runs := 0
-		n.do(1, func(u *Unit) error {
+		n.do(1, func(u *Txn) error {
 			defer u.Isolate()
 			err := errors.Join(touch(u), u.Set(0, []byte("c"), withText("x")))
 			if runs++; runs == 1 {
