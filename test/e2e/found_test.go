@@ -67,7 +67,7 @@ func (m *machine) serve(args ...string) {
 	})
 }
 
-// TestInitBootstrapsThreeMachines runs what README.md tells a newcomer to type.
+// TestInitBootstrapsThreeMachines follows docs/how-to/embedded-store.md.
 func TestInitBootstrapsThreeMachines(t *testing.T) {
 	all := machines(t)
 	began := time.Now()
