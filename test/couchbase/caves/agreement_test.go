@@ -17,8 +17,8 @@ import (
 
 const maxWait = 20 * time.Second
 
-// TestAgreement runs the same script on our node and on gocaves, and compares the results. Our node could have the same
-// wrong assumptions as our driver. A server of another project would show them.
+// TestAgreement runs the same script against cbnode and gocaves and compares the results. cbnode might share wrong
+// assumptions with our driver, which an independent server would expose.
 func TestAgreement(t *testing.T) {
 	testkit.Integration(t)
 	node, err := cbnode.Start(cbnode.Options{})
@@ -33,7 +33,7 @@ func TestAgreement(t *testing.T) {
 	}
 }
 
-// outcome returns one word for the kind of an error.
+// outcome classifies an error for comparison.
 func outcome(err error) string {
 	if err == nil {
 		return "ok"
@@ -49,10 +49,10 @@ func outcome(err error) string {
 	return fmt.Sprintf("something else: %v", err)
 }
 
-// hasty is a strategy that never retries.
-type hasty struct{}
+// noRetry is a retry strategy that never retries.
+type noRetry struct{}
 
-func (hasty) RetryAfter(gocb.RetryRequest, gocb.RetryReason) gocb.RetryAction {
+func (noRetry) RetryAfter(gocb.RetryRequest, gocb.RetryReason) gocb.RetryAction {
 	return &gocb.NoRetryRetryAction{}
 }
 
@@ -61,7 +61,7 @@ func openBucket(t *testing.T, url string) *gocb.Bucket {
 	t.Helper()
 	slash := strings.LastIndex(url, "/")
 	cluster, err := gocb.Connect(url[:slash], gocb.ClusterOptions{
-		Username: "Administrator", Password: "password", RetryStrategy: hasty{},
+		Username: "Administrator", Password: "password", RetryStrategy: noRetry{},
 		TimeoutsConfig:    gocb.TimeoutsConfig{KVTimeout: maxWait, ManagementTimeout: maxWait},
 		CompressionConfig: gocb.CompressionConfig{Disabled: true},
 	})
@@ -79,7 +79,7 @@ func openBucket(t *testing.T, url string) *gocb.Bucket {
 	return bucket
 }
 
-// script runs some operations and returns the result of each.
+// script runs a fixed sequence of operations and returns their results.
 func script(t *testing.T, url string) (outcomes []string) {
 	t.Helper()
 	bucket := openBucket(t, url)
@@ -98,7 +98,8 @@ func script(t *testing.T, url string) (outcomes []string) {
 			return func(result *gocb.MutationResult, err error) {
 				note(what, err)
 				if err == nil {
-					note(what+", new CAS", map[bool]error{false: errors.New("the CAS was used before")}[result.Cas() != last])
+					reused := map[bool]error{false: errors.New("the CAS was used before")}[result.Cas() != last]
+					note(what+", new CAS", reused)
 					last = result.Cas()
 				}
 			}
@@ -115,7 +116,8 @@ func script(t *testing.T, url string) (outcomes []string) {
 				if at := result.ExpiryTime(); !at.IsZero() {
 					life = time.Until(at).Round(time.Minute).String()
 				}
-				outcomes = append(outcomes, fmt.Sprintf("%s: %q, %s, the CAS of the write: %t", what, value, life, result.Cas() == last))
+				outcomes = append(outcomes,
+					fmt.Sprintf("%s: %q, %s, the CAS of the write: %t", what, value, life, result.Cas() == last))
 			}
 		}
 		value := []byte("\x00binary\xff")
@@ -129,12 +131,16 @@ func script(t *testing.T, url string) (outcomes []string) {
 		read("read")(c.Get("k", &gocb.GetOptions{Transcoder: raw}))
 		read("read with expiry")(c.Get("k", &gocb.GetOptions{Transcoder: raw, WithExpiry: true}))
 		mutation("insert again")(c.Insert("k", value, &gocb.InsertOptions{Transcoder: raw}))
-		mutation("replace by CAS")(c.Replace("k", value, &gocb.ReplaceOptions{Transcoder: raw, Cas: first, Expiry: 31 * 24 * time.Hour}))
+		mutation("replace by CAS")(c.Replace("k", value, &gocb.ReplaceOptions{
+			Transcoder: raw, Cas: first, Expiry: 31 * 24 * time.Hour,
+		}))
 		mutation("replace by old CAS")(c.Replace("k", value, &gocb.ReplaceOptions{Transcoder: raw, Cas: first}))
 		read("read the long expiry")(c.Get("k", &gocb.GetOptions{Transcoder: raw, WithExpiry: true}))
 		mutation("touch")(c.Touch("k", 2*time.Hour, nil))
 		read("read and touch")(c.GetAndTouch("k", 3*time.Hour, &gocb.GetAndTouchOptions{Transcoder: raw}))
-		mutation("durable write")(c.Upsert("k", value, &gocb.UpsertOptions{Transcoder: raw, DurabilityLevel: gocb.DurabilityLevelMajority}))
+		mutation("durable write")(c.Upsert("k", value, &gocb.UpsertOptions{
+			Transcoder: raw, DurabilityLevel: gocb.DurabilityLevelMajority,
+		}))
 		mutation("write without expiry")(c.Upsert("k", value, &gocb.UpsertOptions{Transcoder: raw}))
 		read("read what has none")(c.Get("k", &gocb.GetOptions{Transcoder: raw, WithExpiry: true}))
 		before := last

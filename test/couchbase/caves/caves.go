@@ -1,4 +1,4 @@
-// Package caves starts gocaves for a test, as a separate process. See cmd/cavesserver.
+// Package caves runs gocaves in a subprocess for tests. See cmd/cavesserver.
 package caves
 
 import (
@@ -10,17 +10,18 @@ import (
 	"testing"
 )
 
-// Start builds gocaves and starts a cluster of two nodes. The cluster stops at the end of the test. Start returns the
-// URL for klatch's store setting. The user is Administrator and the password is password.
+// Start builds gocaves, starts a two-node cluster for the duration of the test, and returns its store URL. The
+// credentials are Administrator and password.
 func Start(t testing.TB) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), "cavesserver")
-	if out, err := exec.Command("go", "build", "-o", binary, "klatch/test/couchbase/cmd/cavesserver").CombinedOutput(); err != nil {
+	build := exec.Command("go", "build", "-o", binary, "klatch/test/couchbase/cmd/cavesserver")
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("caves: build: %v\n%s", err, out)
 	}
 	server := exec.Command(binary)
 	server.Stderr = os.Stderr
-	input, err := server.StdinPipe() // the server stops when its input is closed, also if the test process is killed
+	input, err := server.StdinPipe() // the server exits on EOF, even if the test process is killed
 	if err != nil {
 		t.Fatal(err)
 	}

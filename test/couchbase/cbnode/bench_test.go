@@ -9,24 +9,28 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
-// BenchmarkGet measures the node and the client together. Benchmarks of the driver cannot be faster than this one.
+// BenchmarkGet measures the node and the client together, which is an upper bound on the driver's throughput.
 func BenchmarkGet(b *testing.B) {
 	node, err := cbnode.Start(cbnode.Options{})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer node.Close()
-	cluster, err := gocb.Connect(node.ConnectionString(), gocb.ClusterOptions{Username: "Administrator", Password: "password"})
+	cluster, err := gocb.Connect(node.ConnectionString(), gocb.ClusterOptions{
+		Username: "Administrator", Password: "password",
+	})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer cluster.Close(nil)
 	bucket := cluster.Bucket("default")
-	if err := bucket.WaitUntilReady(maxWait, &gocb.WaitUntilReadyOptions{ServiceTypes: []gocb.ServiceType{gocb.ServiceTypeKeyValue}}); err != nil {
+	kv := &gocb.WaitUntilReadyOptions{ServiceTypes: []gocb.ServiceType{gocb.ServiceTypeKeyValue}}
+	if err := bucket.WaitUntilReady(maxWait, kv); err != nil {
 		b.Fatal(err)
 	}
 	c := bucket.DefaultCollection()
-	if _, err := c.Insert("k", make([]byte, 1<<10), &gocb.InsertOptions{Transcoder: raw, Timeout: time.Second}); err != nil {
+	_, err = c.Insert("k", make([]byte, 1<<10), &gocb.InsertOptions{Transcoder: raw, Timeout: time.Second})
+	if err != nil {
 		b.Fatal(err)
 	}
 	b.ReportAllocs()

@@ -12,15 +12,15 @@ import (
 	"github.com/couchbase/gocbcore/v10/memd"
 )
 
-// features are the features that the node supports in HELLO. The node does not support compression, so clients send
-// uncompressed values.
+// features are the HELLO features that the node supports. Compression is not among them, so clients send uncompressed
+// values.
 var features = []memd.HelloFeature{
 	memd.FeatureTCPNoDelay, memd.FeatureSeqNo, memd.FeatureXattr, memd.FeatureXerror, memd.FeatureSelectBucket,
 	memd.FeatureUnorderedExec, memd.FeatureAltRequests, memd.FeatureSyncReplication, memd.FeatureCollections,
 	memd.FeaturePreserveExpiry,
 }
 
-// reply is an answer that is ready to be sent.
+// reply is a response ready to be sent.
 type reply struct {
 	status memd.StatusCode
 	cas    uint64
@@ -30,7 +30,7 @@ type reply struct {
 
 func status(code memd.StatusCode) reply { return reply{status: code} }
 
-// bootstrap handles the commands that set up a connection. It reports false for all other commands.
+// bootstrap handles connection setup commands. It reports false for all others.
 func (c *connection) bootstrap(p *memd.Packet) (reply, bool) {
 	switch p.Command {
 	case memd.CmdHello:
@@ -73,7 +73,7 @@ func (c *connection) hello(p *memd.Packet) reply {
 	return reply{value: agreed}
 }
 
-// passwordOf returns the password of a user. For an unknown user it returns a random one.
+// passwordOf returns the user's password, or a random one if the user is unknown.
 func (n *Node) passwordOf(user string) string {
 	if user == n.options.User {
 		return n.options.Password
@@ -117,8 +117,8 @@ func (c *connection) saslStep(p *memd.Packet) reply {
 	return reply{value: proof}
 }
 
-// selectBucket selects the bucket for this connection. Like the real server, it returns the same status for a missing
-// bucket and for a forbidden one.
+// selectBucket selects the bucket for this connection. Like the real server, it does not distinguish a missing bucket
+// from a forbidden one.
 func (c *connection) selectBucket(p *memd.Packet) reply {
 	if !c.authenticated || string(p.Key) != c.node.options.Bucket {
 		return status(memd.StatusAccessError)
@@ -127,11 +127,11 @@ func (c *connection) selectBucket(p *memd.Packet) reply {
 	return status(memd.StatusSuccess)
 }
 
-// vbuckets is the number of partitions of the bucket. A real server has 1024. With one node, this affects only the size
-// of the configuration.
+// vbuckets is the number of partitions. A real server has 1024; with a single node, the number affects only the size of
+// the configuration.
 const vbuckets = 64
 
-// config returns the configuration of the cluster, with or without its bucket.
+// config returns the cluster configuration, optionally including the bucket.
 func (n *Node) config(withBucket bool) []byte {
 	config := map[string]any{
 		// The configuration never changes.
@@ -152,9 +152,12 @@ func (n *Node) config(withBucket bool) []byte {
 		config["uri"] = fmt.Sprintf("/pools/default/buckets/%s?bucket_uuid=%s", bucket, n.bucketUUID)
 		config["nodeLocator"] = "vbucket"
 		config["bucketCapabilitiesVer"] = ""
-		config["bucketCapabilities"] = []string{"collections", "durableWrite", "cccp", "cbhello", "touch", "nodesExt", "xattr"}
+		config["bucketCapabilities"] = []string{
+			"collections", "durableWrite", "cccp", "cbhello", "touch", "nodesExt", "xattr",
+		}
 		config["nodes"] = []any{map[string]any{
-			"hostname": fmt.Sprintf("%s:%d", loopback, n.options.MgmtPort), "ports": map[string]any{"direct": n.options.KVPort},
+			"hostname": fmt.Sprintf("%s:%d", loopback, n.options.MgmtPort),
+			"ports":    map[string]any{"direct": n.options.KVPort},
 		}}
 		config["vBucketServerMap"] = map[string]any{
 			"hashAlgorithm": "CRC", "numReplicas": 0, "vBucketMap": partitions,
@@ -164,7 +167,7 @@ func (n *Node) config(withBucket bool) []byte {
 	return mustJSON(config)
 }
 
-// errorMap describes the status codes. The client uses the map to decide which errors it may retry.
+// errorMap describes the status codes. Clients use it to decide which errors are retryable.
 func errorMap() []byte {
 	errors := map[string]any{}
 	for code, attributes := range map[memd.StatusCode]string{
@@ -180,13 +183,15 @@ func errorMap() []byte {
 		memd.StatusSyncWriteInProgress: "item-only retry-later", memd.StatusSyncWriteAmbiguous: "item-only",
 	} {
 		errors[fmt.Sprintf("%x", uint16(code))] = map[string]any{
-			"name": strings.ToUpper(strings.ReplaceAll(code.String(), " ", "_")), "desc": code.String(), "attrs": strings.Fields(attributes),
+			"name":  strings.ToUpper(strings.ReplaceAll(code.String(), " ", "_")),
+			"desc":  code.String(),
+			"attrs": strings.Fields(attributes),
 		}
 	}
 	return mustJSON(map[string]any{"version": 1, "revision": 2, "errors": errors})
 }
 
-// mustJSON encodes a value that this package has created.
+// mustJSON marshals v and panics on error.
 func mustJSON(v any) []byte {
 	text, err := json.Marshal(v)
 	if err != nil {

@@ -11,15 +11,15 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
-// ready waits for the bucket with a retry strategy.
+// ready waits for the bucket, using the given retry strategy.
 func ready(cluster *gocb.Cluster, name string, timeout time.Duration, strategy gocb.RetryStrategy) error {
 	return cluster.Bucket(name).WaitUntilReady(timeout, &gocb.WaitUntilReadyOptions{
 		ServiceTypes: []gocb.ServiceType{gocb.ServiceTypeKeyValue}, RetryStrategy: strategy,
 	})
 }
 
-// TestRefusesStrangers checks the errors that a client gets at the start, with and without retries.
-func TestRefusesStrangers(t *testing.T) {
+// TestRejectsBadCredentials checks the errors that a client gets while connecting, with and without retries.
+func TestRejectsBadCredentials(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
 	for _, c := range []struct {
 		name, user, password, bucket string
@@ -31,7 +31,7 @@ func TestRefusesStrangers(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cluster := connect(t, node, func(o *gocb.ClusterOptions) { o.Username, o.Password = c.user, c.password })
-			wantsError(t, ready(cluster, c.bucket, maxWait, hasty{}), c.want)
+			wantsError(t, ready(cluster, c.bucket, maxWait, noRetry{}), c.want)
 			wantsError(t, ready(cluster, c.bucket, 100*time.Millisecond, nil), gocb.ErrTimeout)
 		})
 	}
@@ -39,14 +39,17 @@ func TestRefusesStrangers(t *testing.T) {
 
 func TestMechanisms(t *testing.T) {
 	node := startNode(t, cbnode.Options{User: "a,b=c", Password: "pässword"})
-	for _, mechanism := range []gocb.SaslMechanism{gocb.PlainSaslMechanism, gocb.ScramSha1SaslMechanism, gocb.ScramSha256SaslMechanism, gocb.ScramSha512SaslMechanism} {
+	for _, mechanism := range []gocb.SaslMechanism{
+		gocb.PlainSaslMechanism, gocb.ScramSha1SaslMechanism,
+		gocb.ScramSha256SaslMechanism, gocb.ScramSha512SaslMechanism,
+	} {
 		t.Run(string(mechanism), func(t *testing.T) {
 			for password, want := range map[string]error{"pässword": nil, "guess": gocb.ErrAuthenticationFailure} {
 				cluster := connect(t, node, func(o *gocb.ClusterOptions) {
 					o.Username, o.Password = "a,b=c", password
 					o.SecurityConfig.AllowedSaslMechanisms = []gocb.SaslMechanism{mechanism}
 				})
-				err := ready(cluster, "default", maxWait, hasty{})
+				err := ready(cluster, "default", maxWait, noRetry{})
 				if want == nil && err == nil {
 					continue
 				}
@@ -81,14 +84,14 @@ func TestCollections(t *testing.T) {
 
 	scopes, err := manager.GetAllScopes(nil)
 	if err != nil || len(scopes) != 2 || scopes[1].Name != "klatch" || scopes[1].Collections[0].Name != "sessions" {
-		t.Fatalf("the scopes are %+v, error %v", scopes, err)
+		t.Fatalf("GetAllScopes = %+v, %v, want _default and klatch.sessions", scopes, err)
 	}
 
 	wantsError(t, manager.DropCollection("klatch", "other", nil), gocb.ErrCollectionNotFound)
 	if err := manager.DropCollection("klatch", "sessions", nil); err != nil {
 		t.Fatal(err)
 	}
-	// The client waits, because it expects that another client will create the missing collection soon.
+	// The client retries until it times out, expecting the missing collection to be created soon.
 	_, _, err = get(sessions, "k")
 	wantsError(t, err, gocb.ErrTimeout)
 	if err := manager.DropScope("klatch", nil); err != nil {
@@ -97,21 +100,23 @@ func TestCollections(t *testing.T) {
 	wantsError(t, manager.DropScope("klatch", nil), gocb.ErrScopeNotFound)
 }
 
-// TestMissingCollection checks that even a client without retries waits for a missing collection. Only the retry
-// reasons in the error show why the client waited.
+// TestMissingCollection checks that even a client without retries waits for a missing collection. Only the error's
+// retry reasons reveal the cause.
 func TestMissingCollection(t *testing.T) {
-	bucket := openBucket(t, startNode(t, cbnode.Options{}), func(o *gocb.ClusterOptions) { o.RetryStrategy = hasty{} })
-	for _, missing := range []*gocb.Collection{bucket.Scope("klatch").Collection("sessions"), bucket.Scope("_default").Collection("sessions")} {
+	bucket := openBucket(t, startNode(t, cbnode.Options{}), func(o *gocb.ClusterOptions) { o.RetryStrategy = noRetry{} })
+	for _, missing := range []*gocb.Collection{
+		bucket.Scope("klatch").Collection("sessions"), bucket.Scope("_default").Collection("sessions"),
+	} {
 		_, _, err := get(missing, "k")
 		wantsError(t, err, gocb.ErrUnambiguousTimeout)
 		var timeout *gocb.TimeoutError
 		if !errors.As(err, &timeout) || !slices.Contains(timeout.RetryReasons, gocb.KVCollectionOutdatedRetryReason) {
-			t.Errorf("the error does not contain the reason: %v", err)
+			t.Errorf("Get = %v, want a timeout with KVCollectionOutdatedRetryReason", err)
 		}
 	}
 }
 
-func TestManagementWantsThePassword(t *testing.T) {
+func TestManagementRequiresPassword(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
 	cluster := connect(t, node, func(o *gocb.ClusterOptions) { o.Password = "guess" })
 	err := cluster.Bucket("default").CollectionsV2().CreateScope("klatch", &gocb.CreateScopeOptions{Timeout: kvTimeout})

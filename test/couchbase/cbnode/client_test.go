@@ -15,10 +15,10 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const (
-	// kvTimeout limits an operation of a test client. maxWait is how long a test waits for an event.
+	// kvTimeout limits each client operation. maxWait bounds each wait for a condition.
 	kvTimeout = 500 * time.Millisecond
 	maxWait   = 20 * time.Second
-	// parameters make a client notice quickly that a node is back.
+	// parameters make a client reconnect quickly after a restart.
 	parameters = "?server_wait_backoff=100"
 )
 
@@ -33,19 +33,21 @@ func startNode(t *testing.T, options cbnode.Options) *cbnode.Node {
 	return node
 }
 
-// hasty is a retry strategy that gives up at once. The default strategy retries until the deadline.
-type hasty struct{}
+// noRetry is a retry strategy that never retries. The default strategy retries until the deadline.
+type noRetry struct{}
 
-func (hasty) RetryAfter(gocb.RetryRequest, gocb.RetryReason) gocb.RetryAction {
+func (noRetry) RetryAfter(gocb.RetryRequest, gocb.RetryReason) gocb.RetryAction {
 	return &gocb.NoRetryRetryAction{}
 }
 
-// connect connects a client. By default it logs in as the only user of the node.
+// connect connects a client, by default with the node's only account.
 func connect(t *testing.T, node *cbnode.Node, change ...func(*gocb.ClusterOptions)) *gocb.Cluster {
 	t.Helper()
 	options := gocb.ClusterOptions{
 		Username: "Administrator", Password: "password",
-		TimeoutsConfig:       gocb.TimeoutsConfig{ConnectTimeout: maxWait, KVTimeout: kvTimeout, ManagementTimeout: maxWait},
+		TimeoutsConfig: gocb.TimeoutsConfig{
+			ConnectTimeout: maxWait, KVTimeout: kvTimeout, ManagementTimeout: maxWait,
+		},
 		CompressionConfig:    gocb.CompressionConfig{Disabled: true},
 		OrphanReporterConfig: gocb.OrphanReporterConfig{Disabled: true},
 		AppTelemetryConfig:   gocb.AppTelemetryConfig{Disabled: true},
@@ -71,9 +73,11 @@ func openBucket(t *testing.T, node *cbnode.Node, change ...func(*gocb.ClusterOpt
 	bucket := connect(t, node, change...).Bucket("default")
 	ctx, cancel := context.WithTimeout(t.Context(), maxWait)
 	defer cancel()
-	err := bucket.WaitUntilReady(maxWait, &gocb.WaitUntilReadyOptions{ServiceTypes: []gocb.ServiceType{gocb.ServiceTypeKeyValue}, Context: ctx})
+	err := bucket.WaitUntilReady(maxWait, &gocb.WaitUntilReadyOptions{
+		ServiceTypes: []gocb.ServiceType{gocb.ServiceTypeKeyValue}, Context: ctx,
+	})
 	if err != nil {
-		t.Fatalf("the bucket does not become ready: %v", err)
+		t.Fatalf("WaitUntilReady: %v", err)
 	}
 	return bucket
 }
@@ -133,7 +137,7 @@ func wants(t *testing.T, c *gocb.Collection, key, value string, cas gocb.Cas) {
 	}
 }
 
-// wantsError checks the kind of an error.
+// wantsError checks that err wraps want.
 func wantsError(t *testing.T, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {

@@ -7,7 +7,7 @@ import (
 	"github.com/couchbase/gocbcore/v10/memd"
 )
 
-// admits returns StatusSuccess if the connection may run commands on documents. Otherwise it returns the reason.
+// admits returns StatusSuccess if the connection may run document commands, and the rejection status otherwise.
 func (c *connection) admits() memd.StatusCode {
 	switch {
 	case !c.authenticated:
@@ -18,7 +18,7 @@ func (c *connection) admits() memd.StatusCode {
 	return memd.StatusSuccess
 }
 
-// execute runs a command on documents or collections.
+// execute runs a document or collection command.
 func (n *Node) execute(p *memd.Packet, withTokens bool) reply {
 	switch p.Command {
 	case memd.CmdCollectionsGetID:
@@ -61,7 +61,7 @@ func (n *Node) execute(p *memd.Packet, withTokens bool) reply {
 	return status(memd.StatusUnknownCommand)
 }
 
-// documentKey checks the key of a request and its collection.
+// documentKey validates a request's key and collection.
 func (n *Node) documentKey(p *memd.Packet) (documentKey, memd.StatusCode) {
 	longest := maxKeyBytes
 	if p.CollectionID != 0 {
@@ -76,11 +76,12 @@ func (n *Node) documentKey(p *memd.Packet) (documentKey, memd.StatusCode) {
 	return documentKey{p.CollectionID, string(p.Key)}, memd.StatusSuccess
 }
 
-// durability checks the durability level of a write. There is only one node, so every write reaches the majority.
+// durability validates a write's durability level. With a single node, every write trivially reaches a majority.
 func durability(p *memd.Packet) memd.StatusCode {
 	if frame := p.DurabilityLevelFrame; frame != nil {
 		switch frame.DurabilityLevel {
-		case memd.DurabilityLevelMajority, memd.DurabilityLevelMajorityAndPersistOnMaster, memd.DurabilityLevelPersistToMajority:
+		case memd.DurabilityLevelMajority, memd.DurabilityLevelMajorityAndPersistOnMaster,
+			memd.DurabilityLevelPersistToMajority:
 		default:
 			return memd.StatusDurabilityInvalidLevel
 		}
@@ -117,7 +118,7 @@ func (n *Node) touch(key documentKey, p *memd.Packet) reply {
 	return reply{status: code, cas: doc.cas}
 }
 
-// mutation returns the answer to a write. The answer has a mutation token if the client has requested tokens.
+// mutation builds the response to a write, including a mutation token if the client negotiated them.
 func (n *Node) mutation(doc document, code memd.StatusCode, withTokens bool) reply {
 	r := reply{status: code, cas: doc.cas}
 	if withTokens && code == memd.StatusSuccess {
@@ -133,7 +134,7 @@ func withDocument(doc document, code memd.StatusCode) reply {
 	return reply{cas: doc.cas, extras: binary.BigEndian.AppendUint32(nil, doc.flags), value: doc.value}
 }
 
-// meta answers GET_META. The client uses this command to check whether a document exists.
+// meta handles GET_META, which clients use to check whether a document exists.
 func (n *Node) meta(key documentKey) reply {
 	doc, code := n.documents.get(key)
 	if code != memd.StatusSuccess {
@@ -143,11 +144,11 @@ func (n *Node) meta(key documentKey) reply {
 	extras = binary.BigEndian.AppendUint32(extras, doc.flags)
 	extras = binary.BigEndian.AppendUint32(extras, n.documents.clientDate(doc.expiry))
 	extras = binary.BigEndian.AppendUint64(extras, doc.sequence)
-	return reply{cas: doc.cas, extras: append(extras, 0)} // the data type: a binary document
+	return reply{cas: doc.cas, extras: append(extras, 0)} // data type: binary
 }
 
-// lookup answers a sub-document lookup. The client uses this command to read a document together with its expiry. lookup
-// supports only the paths of the expiry, of the flags and of the whole document.
+// lookup handles a sub-document lookup, which clients use to read a document along with its expiry. It supports only
+// the paths for the expiry, the flags and the whole document.
 func (n *Node) lookup(key documentKey, specs []byte) reply {
 	doc, code := n.documents.get(key)
 	if code != memd.StatusSuccess {

@@ -13,11 +13,10 @@ import (
 	"github.com/couchbase/gocbcore/v10/memd"
 )
 
-// maxPacketBytes is the largest request that the server accepts. If a request is larger, the server closes the
-// connection.
+// maxPacketBytes is the maximum request size. A larger request closes the connection.
 const maxPacketBytes = 30 << 20
 
-// connection is the connection of one client. Only the read loop uses its fields, except for writing and responses.
+// connection is one client connection. Its fields are owned by the read loop, except for writing and responses.
 type connection struct {
 	node   *Node
 	run    *incarnation
@@ -29,13 +28,13 @@ type connection struct {
 	authenticated bool
 	selected      bool
 
-	// writing guards responses, because several goroutines may send answers at the same time. The codec in responses has
-	// no features enabled, because answers contain no collection ids.
+	// writing guards responses, which several goroutines may write to concurrently. That codec has no features enabled,
+	// because responses carry no collection IDs.
 	writing   sync.Mutex
 	responses *memd.Conn
 }
 
-// stream connects a buffered reader and an unbuffered writer.
+// stream combines a buffered reader with an unbuffered writer.
 type stream struct {
 	*bufio.Reader
 	io.Writer
@@ -50,23 +49,22 @@ func newConnection(n *Node, run *incarnation, socket net.Conn) (*connection, *bu
 	}, reader
 }
 
-// serve reads requests until the connection ends.
+// serve reads requests until the connection is closed.
 func (c *connection) serve(reader *bufio.Reader) {
 	for {
 		p, err := c.read(reader)
 		if err != nil {
 			return
 		}
-		// A frozen node has already read the request. It runs the request after Thaw, even if the client has stopped
-		// waiting.
-		if !c.node.passGate(c.run.ctx) {
+		// A frozen node has already read the request, and runs it after Thaw even if the client has timed out.
+		if !c.node.waitThawed(c.run.ctx) {
 			return
 		}
 		c.dispatch(p)
 	}
 }
 
-// read reads a request. It recovers from panics, because the codec does not check the lengths in frames and may panic.
+// read reads a request. It recovers from panics, because the codec does not validate frame lengths.
 func (c *connection) read(reader *bufio.Reader) (p *memd.Packet, err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -80,7 +78,7 @@ func (c *connection) read(reader *bufio.Reader) (p *memd.Packet, err error) {
 	return p, err
 }
 
-// checkHeader checks the lengths in the next header before the codec uses them.
+// checkHeader validates the lengths in the next header before the codec uses them.
 func checkHeader(reader *bufio.Reader) error {
 	const headerBytes = 24
 	header, err := reader.Peek(headerBytes)
@@ -89,7 +87,7 @@ func checkHeader(reader *bufio.Reader) error {
 	}
 	parts := int(binary.BigEndian.Uint16(header[2:])) + int(header[4])
 	if memd.CmdMagic(header[0]) != memd.CmdMagicReq {
-		// A request with frames has one byte for the length of the frames and one byte for the length of the key.
+		// With framing extras, the frame length and the key length take one byte each.
 		parts = int(header[2]) + int(header[3]) + int(header[4])
 	}
 	if body := binary.BigEndian.Uint32(header[8:]); body > maxPacketBytes || int(body) < parts {
@@ -98,8 +96,7 @@ func checkHeader(reader *bufio.Reader) error {
 	return nil
 }
 
-// dispatch calls the hook for a request, and then carries out the action that the hook returned. If the action has a
-// delay, dispatch does not wait for it.
+// dispatch passes a request to the hook and carries out the resulting action. Delayed actions run asynchronously.
 func (c *connection) dispatch(p *memd.Packet) {
 	n := c.node
 	n.count(p.Command)
@@ -109,7 +106,7 @@ func (c *connection) dispatch(p *memd.Packet) {
 		Durable: p.DurabilityLevelFrame != nil,
 	})
 	if isBootstrap(p.Command) {
-		// These commands change the connection, so they run in order even if they are delayed.
+		// These commands change connection state, so they run in order even when delayed.
 		c.fulfil(p, action, func() reply { r, _ := c.bootstrap(p); return r })
 		return
 	}
@@ -136,12 +133,12 @@ func isBootstrap(command memd.CmdCode) bool {
 	return false
 }
 
-// fulfil runs a request and sends the answer, unless the fault of the action prevents this.
+// fulfil runs a request and sends the response, subject to the action's fault.
 func (c *connection) fulfil(p *memd.Packet, action Action, run func() reply) {
-	if !c.run.pause(action.Before) || !c.node.passGate(c.run.ctx) {
+	if !c.run.pause(action.Before) || !c.node.waitThawed(c.run.ctx) {
 		return
 	}
-	var answer reply
+	var response reply
 	switch action.Fault {
 	case DropRequest:
 		return
@@ -149,12 +146,12 @@ func (c *connection) fulfil(p *memd.Packet, action Action, run func() reply) {
 		c.socket.Close()
 		return
 	case Refuse:
-		answer.status = action.Status
-		if answer.status == memd.StatusSuccess {
-			answer.status = memd.StatusTmpFail
+		response.status = action.Status
+		if response.status == memd.StatusSuccess {
+			response.status = memd.StatusTmpFail
 		}
 	default:
-		answer = run()
+		response = run()
 	}
 	switch action.Fault {
 	case DropAnswer:
@@ -163,13 +160,13 @@ func (c *connection) fulfil(p *memd.Packet, action Action, run func() reply) {
 		c.socket.Close()
 		return
 	}
-	if !c.run.pause(action.After) || !c.node.passGate(c.run.ctx) {
+	if !c.run.pause(action.After) || !c.node.waitThawed(c.run.ctx) {
 		return
 	}
-	c.write(p, answer)
+	c.write(p, response)
 }
 
-// write sends the answer to p. If sending fails, write closes the connection. This also ends the read loop.
+// write sends the response to p. On error it closes the connection, which also stops the read loop.
 func (c *connection) write(p *memd.Packet, r reply) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
@@ -182,7 +179,7 @@ func (c *connection) write(p *memd.Packet, r reply) {
 	}
 }
 
-// collectionID answers COLLECTIONS_GET_CID. The value of the request is "scope.collection".
+// collectionID handles COLLECTIONS_GET_CID. The request value is "scope.collection".
 func (n *Node) collectionID(p *memd.Packet) reply {
 	path := string(p.Value)
 	if path == "" {

@@ -1,9 +1,8 @@
-// Package cbnode is a Couchbase node for tests. It has one bucket in memory and listens on loopback. Clients use the
-// real protocol.
+// Package cbnode is a mock Couchbase node for tests. It serves one in-memory bucket on loopback, over the real wire
+// protocol.
 //
-// It supports what the Couchbase client gocb needs to store documents. Tests can cause faults: they can freeze the node,
-// or stop it and restart it with the same ports and data. A [Hook] decides what happens to each request. A test starts a
-// node like this:
+// It implements what gocb needs to store documents, and supports fault injection: a test can freeze the node, or stop
+// it and restart it with the same ports and data. A [Hook] decides what happens to each request. To start a node:
 //
 //	node, err := cbnode.Start(cbnode.Options{})
 //	if err != nil {
@@ -12,15 +11,16 @@
 //	t.Cleanup(node.Close)
 //	cluster, err := gocb.Connect(node.ConnectionString(), …)
 //
-// # What it has in common with Couchbase Server 7
+// # Compatibility with Couchbase Server 7
 //
-// The status codes, the limits of keys and values, and the rules for CAS, expiry and locks are the same. If the server
-// may behave in several ways, the node does what is hardest for clients. For example, each touch changes the CAS.
+// Status codes, key and value size limits, and the semantics of CAS, expiry and locks match the real server. Where the
+// server may behave in several ways, the node picks the one that is hardest on clients. For example, every touch
+// changes the CAS.
 //
-// # What is missing
+// # Limitations
 //
-// There is only one node, so there are no replicas, no fail-over and no rebalance, and every write is durable at once.
-// There is no TLS, compression, range scan, query, counter or append. Sub-document commands support only reading a
-// document with its expiry. Clients can use a new collection at once, while a real cluster takes a moment to announce it
-// to all nodes.
+// There is only one node, so there are no replicas and no rebalancing, and every write is immediately durable;
+// [Node.Replicate] only simulates a failover. TLS, compression, range scans, queries, counters and append are not
+// supported. Sub-document commands can only read a document with its expiry. A new collection is usable immediately,
+// whereas a real cluster takes a moment to propagate it.
 package cbnode

@@ -10,21 +10,21 @@ import (
 const (
 	// maxValueBytes is the largest value that Couchbase accepts.
 	maxValueBytes = 20 << 20
-	// maxKeyBytes is the largest key in the default collection. In other collections the limit is maxKeyBytesNamed,
-	// because the id of the collection may take four bytes more.
+	// maxKeyBytes is the maximum key length in the default collection. Other collections are limited to
+	// maxKeyBytesNamed, because the collection ID can take four more bytes.
 	maxKeyBytes      = 250
 	maxKeyBytesNamed = 246
-	// relativeExpiry is the largest expiry that counts as a number of seconds. Larger values are Unix times.
+	// relativeExpiry is the largest expiry interpreted as a number of seconds. Larger values are Unix timestamps.
 	relativeExpiry = 30 * 24 * 60 * 60
-	// casOfLocked is the CAS of a locked document in answers to clients that do not have the lock.
+	// casOfLocked is the CAS reported for a locked document to clients that do not hold the lock.
 	casOfLocked = 1<<64 - 1
 
 	defaultLockSeconds, maxLockSeconds = 15, 30
-	// sweepEvery is the number of writes after which the node removes all expired documents.
+	// sweepEvery is the number of writes between sweeps of expired documents.
 	sweepEvery = 4096
 )
 
-// documentKey is a key in its collection.
+// documentKey is a key qualified by its collection.
 type documentKey struct {
 	collection uint32
 	key        string
@@ -37,12 +37,12 @@ type document struct {
 	cas   uint64
 	// expiry is a Unix time by the node's clock, or zero for never.
 	expiry int64
-	// lockedUntil is the time when the lock ends, or zero if the document was never locked.
+	// lockedUntil is when the lock expires, or zero if the document was never locked.
 	lockedUntil time.Time
 	sequence    uint64
 }
 
-// documents has the documents of the bucket.
+// documents holds the bucket's contents.
 type documents struct {
 	now func() time.Time
 
@@ -58,8 +58,8 @@ func newDocuments(now func() time.Time) *documents {
 	return &documents{now: now, byKey: map[documentKey]document{}}
 }
 
-// live returns the document unless it has expired. Expiry times are whole seconds. As on the server, a document expires
-// only when its last second is over, so it never expires too early.
+// live returns the document unless it has expired. Expiry has one-second resolution. As on the real server, a document
+// survives through its last second, so it never expires early.
 func (d *documents) live(key documentKey, now time.Time) (document, bool) {
 	doc, ok := d.byKey[key]
 	if ok && doc.expiry != 0 && doc.expiry < now.Unix() {
@@ -69,21 +69,20 @@ func (d *documents) live(key documentKey, now time.Time) (document, bool) {
 	return doc, ok
 }
 
-// locked reports whether another client has locked the document. cas is the CAS in the request. Only the client with the
-// lock knows the CAS of the document, so another value comes from another client.
+// locked reports whether another client holds the document's lock. Only the holder knows the current CAS, so a request
+// with any other cas comes from another client.
 func (doc document) locked(now time.Time, cas uint64) bool {
 	return now.Before(doc.lockedUntil) && cas != doc.cas
 }
 
-// nextCAS returns a new CAS, which is higher than all earlier ones. As on the server, it looks like a time in
-// nanoseconds.
+// nextCAS returns a monotonically increasing CAS. As on the real server, it resembles a timestamp in nanoseconds.
 func (d *documents) nextCAS(now time.Time) uint64 {
 	d.lastCAS = max(d.lastCAS+1, uint64(max(now.UnixNano(), 1)))
 	return d.lastCAS
 }
 
-// expiryDate converts the expiry of a request into a time of the node's clock. A client calculates a date with the
-// clock of the machine, but a test may have set the node's clock to another time.
+// expiryDate converts a request's expiry to the node's clock. Clients compute timestamps from the system clock, but a
+// test may have shifted the node's.
 func (d *documents) expiryDate(expiry uint32, now time.Time) int64 {
 	switch {
 	case expiry == 0:
@@ -95,7 +94,7 @@ func (d *documents) expiryDate(expiry uint32, now time.Time) int64 {
 	}
 }
 
-// clientDate converts an expiry for an answer. It is the inverse of expiryDate.
+// clientDate converts an expiry for a response. It is the inverse of expiryDate.
 func (d *documents) clientDate(expiry int64) uint32 {
 	if expiry == 0 {
 		return 0
@@ -103,7 +102,7 @@ func (d *documents) clientDate(expiry int64) uint32 {
 	return uint32(expiry - d.aheadOfClients(d.now()))
 }
 
-// aheadOfClients returns how many seconds the node's clock is ahead of the machine's clock.
+// aheadOfClients returns the offset of the node's clock from the system clock, in seconds.
 func (d *documents) aheadOfClients(now time.Time) int64 {
 	return int64(time.Until(now).Round(time.Second) / time.Second)
 }
@@ -206,7 +205,7 @@ func (d *documents) touch(key documentKey, expiry uint32) (document, memd.Status
 	return d.put(key, doc, now), memd.StatusSuccess
 }
 
-// lock runs GETL. Until the lock ends, only a client that knows the returned CAS may write.
+// lock runs GETL. Until the lock expires, only a client that knows the returned CAS may write.
 func (d *documents) lock(key documentKey, seconds uint32) (document, memd.StatusCode) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

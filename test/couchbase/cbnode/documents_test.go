@@ -44,7 +44,7 @@ func TestStoreVerbs(t *testing.T) {
 	wantsError(t, err, gocb.ErrDocumentNotFound)
 }
 
-// TestCASNeverRepeats writes, touches and removes the same document again and again.
+// TestCASNeverRepeats repeatedly writes, touches and removes one document.
 func TestCASNeverRepeats(t *testing.T) {
 	c := openCollection(t, startNode(t, cbnode.Options{}))
 	seen := map[gocb.Cas]bool{}
@@ -109,7 +109,7 @@ func TestReadingTouchesAndExpiry(t *testing.T) {
 		}
 		var value []byte
 		if err := result.Content(&value); err != nil || string(value) != "v" {
-			t.Fatalf("the document has the value %q, error %v", value, err)
+			t.Fatalf("Content = %q, %v, want v", value, err)
 		}
 		return time.Until(result.ExpiryTime()).Round(time.Minute)
 	}
@@ -125,20 +125,20 @@ func TestReadingTouchesAndExpiry(t *testing.T) {
 	for key, want := range map[string]bool{"k": true, "missing": false} {
 		result, err := c.Exists(key, nil)
 		if err != nil || result.Exists() != want {
-			t.Errorf("exists %q: %v, error %v", key, result, err)
+			t.Errorf("Exists(%q) = %v, %v, want %t", key, result, err, want)
 		}
 	}
 	_, err = c.Touch("missing", time.Hour, nil)
 	wantsError(t, err, gocb.ErrDocumentNotFound)
 }
 
-// clock is a clock that the test can move.
+// clock is the system clock plus an offset that the test controls.
 type clock struct{ ahead atomic.Int64 }
 
 func (c *clock) now() time.Time          { return time.Now().Add(time.Duration(c.ahead.Load())) }
 func (c *clock) advance(d time.Duration) { c.ahead.Add(int64(d)) }
 
-// TestExpiry tests both forms of an expiry: seconds up to 30 days, and dates.
+// TestExpiry covers both forms of expiry: relative seconds up to 30 days, and absolute timestamps.
 func TestExpiry(t *testing.T) {
 	const day = 24 * time.Hour
 	var time clock
@@ -148,7 +148,7 @@ func TestExpiry(t *testing.T) {
 		insert(t, c, "k", "v", lifetime)
 		time.advance(lifetime - seconds(1))
 		wants(t, c, "k", "v", 0)
-		// The client and the node count whole seconds, and the document still exists in the second of its expiry.
+		// Both sides round to whole seconds, and the document survives through the second in which it expires.
 		time.advance(seconds(3))
 		_, _, err := get(c, "k")
 		wantsError(t, err, gocb.ErrDocumentNotFound)
@@ -160,7 +160,7 @@ func TestExpiry(t *testing.T) {
 
 func seconds(n int64) time.Duration { return time.Duration(n) * time.Second }
 
-// TestWritesSetTheExpiry shows that a write without an expiry removes the old one.
+// TestWritesSetTheExpiry checks that a write without an expiry clears the old one.
 func TestWritesSetTheExpiry(t *testing.T) {
 	var time clock
 	c := openCollection(t, startNode(t, cbnode.Options{Now: time.now}))
@@ -168,7 +168,8 @@ func TestWritesSetTheExpiry(t *testing.T) {
 		insert(t, c, key, "v", seconds(10))
 	}
 	for key, preserve := range map[string]bool{"forgotten": false, "preserved": true} {
-		if _, err := c.Replace(key, []byte("w"), &gocb.ReplaceOptions{Transcoder: raw, PreserveExpiry: preserve}); err != nil {
+		_, err := c.Replace(key, []byte("w"), &gocb.ReplaceOptions{Transcoder: raw, PreserveExpiry: preserve})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -179,7 +180,9 @@ func TestWritesSetTheExpiry(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	bucket := openBucket(t, startNode(t, cbnode.Options{}), func(o *gocb.ClusterOptions) { o.TimeoutsConfig.KVTimeout = maxWait })
+	bucket := openBucket(t, startNode(t, cbnode.Options{}), func(o *gocb.ClusterOptions) {
+		o.TimeoutsConfig.KVTimeout = maxWait
+	})
 	manager := bucket.CollectionsV2()
 	if err := manager.CreateCollection("_default", "named", nil, nil); err != nil {
 		t.Fatal(err)
@@ -208,10 +211,12 @@ func TestDurability(t *testing.T) {
 		}
 		return cbnode.Action{}
 	}))
-	if _, err := c.Insert("k", []byte("v"), &gocb.InsertOptions{Transcoder: raw, DurabilityLevel: gocb.DurabilityLevelMajority}); err != nil {
+	majority := &gocb.InsertOptions{Transcoder: raw, DurabilityLevel: gocb.DurabilityLevelMajority}
+	if _, err := c.Insert("k", []byte("v"), majority); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Remove("k", &gocb.RemoveOptions{DurabilityLevel: gocb.DurabilityLevelPersistToMajority}); err != nil {
+	persisted := &gocb.RemoveOptions{DurabilityLevel: gocb.DurabilityLevelPersistToMajority}
+	if _, err := c.Remove("k", persisted); err != nil {
 		t.Fatal(err)
 	}
 	if durable.Load() != 2 {
@@ -222,7 +227,7 @@ func TestDurability(t *testing.T) {
 func TestLocks(t *testing.T) {
 	var time clock
 	node := startNode(t, cbnode.Options{Now: time.now})
-	c := openCollection(t, node, func(o *gocb.ClusterOptions) { o.RetryStrategy = hasty{} })
+	c := openCollection(t, node, func(o *gocb.ClusterOptions) { o.RetryStrategy = noRetry{} })
 	patient := openCollection(t, node)
 	first := insert(t, c, "k", "v", 0)
 
@@ -230,7 +235,7 @@ func TestLocks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wants(t, c, "k", "v", 1<<64-1) // a client without the lock gets this CAS, and cannot write with it
+	wants(t, c, "k", "v", 1<<64-1) // clients without the lock see this placeholder CAS
 	_, err = replace(c, "k", "w", first)
 	wantsError(t, err, gocb.ErrDocumentLocked)
 	_, err = replace(patient, "k", "w", first)

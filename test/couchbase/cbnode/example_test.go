@@ -11,7 +11,7 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
-// This example shows a lost answer: the node applies a write, but does not send the answer.
+// This example simulates a lost response: the node applies a write but never acknowledges it.
 func Example() {
 	node, err := cbnode.Start(cbnode.Options{})
 	if err != nil {
@@ -19,14 +19,17 @@ func Example() {
 		return
 	}
 	defer node.Close()
-	cluster, err := gocb.Connect(node.ConnectionString(), gocb.ClusterOptions{Username: "Administrator", Password: "password"})
+	cluster, err := gocb.Connect(node.ConnectionString(), gocb.ClusterOptions{
+		Username: "Administrator", Password: "password",
+	})
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
 	defer cluster.Close(nil)
 	bucket := cluster.Bucket("default")
-	if err := bucket.WaitUntilReady(10*time.Second, &gocb.WaitUntilReadyOptions{ServiceTypes: []gocb.ServiceType{gocb.ServiceTypeKeyValue}}); err != nil {
+	kv := &gocb.WaitUntilReadyOptions{ServiceTypes: []gocb.ServiceType{gocb.ServiceTypeKeyValue}}
+	if err := bucket.WaitUntilReady(10*time.Second, kv); err != nil {
 		fmt.Println(err)
 		return
 	}

@@ -15,7 +15,7 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
-func withHasty(o *gocb.ClusterOptions) { o.RetryStrategy = hasty{} }
+func withoutRetries(o *gocb.ClusterOptions) { o.RetryStrategy = noRetry{} }
 
 // once returns a hook that applies the action to the first write only.
 func once(action cbnode.Action) cbnode.Hook {
@@ -33,27 +33,30 @@ func TestFaultsOfWrites(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		action  cbnode.Action
-		hasty   bool
+		noRetry bool
 		want    error
 		applied bool
 	}{
-		{"answer dropped", cbnode.Action{Fault: cbnode.DropAnswer}, false, gocb.ErrAmbiguousTimeout, true},
+		{"response dropped", cbnode.Action{Fault: cbnode.DropAnswer}, false, gocb.ErrAmbiguousTimeout, true},
 		{"request dropped", cbnode.Action{Fault: cbnode.DropRequest}, false, gocb.ErrAmbiguousTimeout, false},
 		{"connection closed after applying", cbnode.Action{Fault: cbnode.CloseAfter}, false, io.EOF, true},
-		{"connection closed after applying, hasty", cbnode.Action{Fault: cbnode.CloseAfter}, true, io.EOF, true},
+		{"connection closed after applying, noRetry", cbnode.Action{Fault: cbnode.CloseAfter}, true, io.EOF, true},
 		{"connection closed before applying", cbnode.Action{Fault: cbnode.CloseBefore}, false, io.EOF, false},
-		{"temporary failure, hasty", cbnode.Action{Fault: cbnode.Refuse}, true, gocb.ErrTemporaryFailure, false},
+		{"temporary failure, noRetry", cbnode.Action{Fault: cbnode.Refuse}, true, gocb.ErrTemporaryFailure, false},
 		{"temporary failure, retried", cbnode.Action{Fault: cbnode.Refuse}, false, nil, true},
-		{"another refusal", cbnode.Action{Fault: cbnode.Refuse, Status: memd.StatusDurabilityImpossible}, false, gocb.ErrDurabilityImpossible, false},
-		{"answer after the deadline", cbnode.Action{After: 2 * kvTimeout}, false, gocb.ErrAmbiguousTimeout, true},
-		{"answer within the deadline", cbnode.Action{Before: time.Millisecond, After: time.Millisecond}, false, nil, true},
+		{
+			"another refusal", cbnode.Action{Fault: cbnode.Refuse, Status: memd.StatusDurabilityImpossible},
+			false, gocb.ErrDurabilityImpossible, false,
+		},
+		{"response after the deadline", cbnode.Action{After: 2 * kvTimeout}, false, gocb.ErrAmbiguousTimeout, true},
+		{"response in time", cbnode.Action{Before: time.Millisecond, After: time.Millisecond}, false, nil, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			node := startNode(t, cbnode.Options{})
 			var change []func(*gocb.ClusterOptions)
-			if c.hasty {
-				change = append(change, withHasty)
+			if c.noRetry {
+				change = append(change, withoutRetries)
 			}
 			writer, reader := openCollection(t, node, change...), openCollection(t, node)
 			insert(t, writer, "k", "before", 0)
@@ -81,7 +84,7 @@ func TestFaultsOfWrites(t *testing.T) {
 // TestFaultsOfReads shows that only a reader without retries gets an error for a lost connection.
 func TestFaultsOfReads(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
-	patient, impatient := openCollection(t, node), openCollection(t, node, withHasty)
+	patient, impatient := openCollection(t, node), openCollection(t, node, withoutRetries)
 	insert(t, patient, "k", "v", 0)
 	var failing atomic.Int32
 	node.SetHook(func(r cbnode.Request) cbnode.Action {
@@ -101,7 +104,7 @@ func TestFaultsOfReads(t *testing.T) {
 	wantsError(t, err, gocb.ErrUnambiguousTimeout)
 }
 
-// TestLateWrite tests the worst case of a slow node: it applies a write after the client has given up.
+// TestLateWrite covers the worst case of a slow node: it applies a write after the client has timed out.
 func TestLateWrite(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
 	c := openCollection(t, node)
@@ -122,17 +125,19 @@ func TestFrozen(t *testing.T) {
 	insert(t, c, "k", "before", 0)
 
 	node.Freeze()
-	node.Freeze() // a second call has no effect
+	node.Freeze() // Freeze is idempotent
 	began := time.Now()
 	_, _, err := get(c, "k")
 	wantsError(t, err, gocb.ErrUnambiguousTimeout)
 	if waited := time.Since(began); waited < kvTimeout {
-		t.Errorf("the read failed after %s", waited)
+		t.Errorf("Get failed after %s, want at least %s", waited, kvTimeout)
 	}
 	_, err = upsert(c, "k", "while frozen")
 	wantsError(t, err, gocb.ErrAmbiguousTimeout)
 	began = time.Now()
-	_, err = c.Upsert("other", []byte("durable"), &gocb.UpsertOptions{Transcoder: raw, DurabilityLevel: gocb.DurabilityLevelMajority})
+	_, err = c.Upsert("other", []byte("durable"), &gocb.UpsertOptions{
+		Transcoder: raw, DurabilityLevel: gocb.DurabilityLevelMajority,
+	})
 	wantsError(t, err, gocb.ErrAmbiguousTimeout)
 	if waited := time.Since(began); waited < 1500*time.Millisecond {
 		t.Errorf("the durable write failed after %s, which is less than the client's minimum", waited)
@@ -146,7 +151,7 @@ func TestFrozen(t *testing.T) {
 	wants(t, c, "other", "durable", 0)
 }
 
-// TestCancelled shows that the node may apply a write that the client has cancelled.
+// TestCancelled shows that the node may apply a write that the client has canceled.
 func TestCancelled(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
 	c := openCollection(t, node)
@@ -168,12 +173,12 @@ func TestCancelled(t *testing.T) {
 
 func TestStoppedAndBack(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
-	c := openCollection(t, node, withHasty)
+	c := openCollection(t, node, withoutRetries)
 	cas := insert(t, c, "k", "v", 0)
 	kv, mgmt := node.KVPort(), node.MgmtPort()
 
 	node.Stop()
-	node.Stop() // a second call has no effect
+	node.Stop() // Stop is idempotent
 	testkit.WaitFor(t, maxWait, "the client notices", func() bool {
 		_, _, err := get(c, "k")
 		return errors.Is(err, gocb.ErrTimeout)
@@ -215,8 +220,8 @@ func TestDisconnect(t *testing.T) {
 	wants(t, c, "k", "v", cas)
 }
 
-// TestFrozenComesBackFrozen checks that a frozen node is still frozen after a restart. It also checks that Stop works
-// while requests wait in the frozen node.
+// TestFrozenComesBackFrozen checks that a frozen node stays frozen across a restart, and that Stop works while requests
+// are blocked.
 func TestFrozenComesBackFrozen(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
 	c := openCollection(t, node)
@@ -228,10 +233,10 @@ func TestFrozenComesBackFrozen(t *testing.T) {
 	if err := node.Restart(); err != nil {
 		t.Fatal(err)
 	}
-	// The error is usually a time-out. If the client is just noticing that its old connections are closed, the error is
-	// a lost connection.
+	// This is usually a timeout, but can be a connection error if the client is only now noticing that its old
+	// connections are closed.
 	if _, _, err = get(c, "k"); err == nil {
-		t.Error("a frozen node answered")
+		t.Error("Get from a frozen node succeeded, want an error")
 	}
 	node.Thaw()
 	testkit.WaitFor(t, maxWait, "the client reads again", func() bool {

@@ -23,7 +23,7 @@ func TestGarbage(t *testing.T) {
 				packet[i] = byte(random.Uint32())
 			}
 			packet[0] = magic
-			if random.IntN(2) == 0 { // a correct total length with short parts, to reach the code after the length check
+			if random.IntN(2) == 0 { // use a valid total length and short parts to get past the length check
 				copy(packet[8:12], []byte{0, 0, 0, byte(len(packet) - 24)})
 				packet[2], packet[3], packet[4] = packet[2]%16, packet[3]%8, packet[4]%8
 			}

@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-// incarnation is one run of the node, from a start to the next stop. It has everything that must end with the stop.
+// incarnation is one run of the node, from start to stop. It owns everything that must be released on stop.
 type incarnation struct {
 	node *Node
-	// ctx ends when the node stops.
+	// ctx is canceled when the node stops.
 	ctx    context.Context
 	cancel context.CancelFunc
 	kv     net.Listener
 	mgmt   *http.Server
-	// goroutines counts all goroutines of the incarnation, including the goroutines that serve connections to mgmt.
+	// goroutines tracks all goroutines of the incarnation, including those that serve mgmt connections.
 	goroutines sync.WaitGroup
 
 	// mu guards sockets, which is nil after the stop.
@@ -43,8 +43,8 @@ func start(n *Node) (*incarnation, error) {
 		Handler:     n.mgmt(),
 		BaseContext: func(net.Listener) context.Context { return run.ctx },
 		ErrorLog:    log.New(io.Discard, "", 0),
-		// http.Server.Close does not wait for the goroutines of its connections, so count them here. The call of Add is
-		// safe, because the counter is not zero: it also counts the goroutine of Serve, which reports StateNew.
+		// http.Server.Close does not wait for connection goroutines, so track them here. Add is safe because the
+		// counter is nonzero: it includes the Serve goroutine, which reports StateNew.
 		ConnState: func(_ net.Conn, state http.ConnState) {
 			switch state {
 			case http.StateNew:
@@ -96,7 +96,7 @@ func (run *incarnation) forget(socket net.Conn) {
 	delete(run.sockets, socket)
 }
 
-// disconnect closes all connections to the document port.
+// disconnect closes all connections to the KV port.
 func (run *incarnation) disconnect() {
 	run.mu.Lock()
 	defer run.mu.Unlock()
@@ -105,7 +105,7 @@ func (run *incarnation) disconnect() {
 	}
 }
 
-// stop ends everything, and waits until all goroutines have ended.
+// stop shuts the incarnation down and waits for its goroutines to exit.
 func (run *incarnation) stop() {
 	run.cancel()
 	run.kv.Close()

@@ -8,13 +8,13 @@ import (
 	"github.com/couchbase/gocbcore/v10/memd"
 )
 
-// firstCollectionID is the id of the first collection that a client creates. As on the server, lower ids are reserved.
+// firstCollectionID is the ID of the first user-created collection. As on the real server, lower IDs are reserved.
 const firstCollectionID = 8
 
 // defaultName is the name of the default scope and of its default collection.
 const defaultName = "_default"
 
-// manifest is the list of scopes and collections of the bucket.
+// manifest lists the bucket's scopes and collections.
 type manifest struct {
 	// mu guards the fields below.
 	mu sync.Mutex
@@ -37,10 +37,13 @@ type collection struct {
 }
 
 func newManifest() *manifest {
-	return &manifest{nextID: firstCollectionID, scopes: []*scope{{name: defaultName, collections: []collection{{name: defaultName}}}}}
+	return &manifest{
+		nextID: firstCollectionID,
+		scopes: []*scope{{name: defaultName, collections: []collection{{name: defaultName}}}},
+	}
 }
 
-// manifestError is an error with the same text and HTTP status as on the server. Clients compare the text.
+// manifestError carries the same message and HTTP status as the real server's, because clients match on the message.
 type manifestError struct {
 	status int
 	text   string
@@ -74,8 +77,8 @@ func noScope(name string) error {
 	return refused(http.StatusNotFound, "Scope with name %q is not found", name)
 }
 
-// id returns the id of a collection and the uid of the manifest. The status is StatusScopeUnknown or
-// StatusCollectionUnknown if the scope or the collection does not exist.
+// id returns a collection's ID and the manifest's uid. The status is StatusScopeUnknown or StatusCollectionUnknown if
+// the scope or the collection does not exist.
 func (m *manifest) id(scopeName, name string) (uint32, uint64, memd.StatusCode) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -90,7 +93,7 @@ func (m *manifest) id(scopeName, name string) (uint32, uint64, memd.StatusCode) 
 	return s.collections[i].id, m.uid, memd.StatusSuccess
 }
 
-// has reports whether there is a collection with this id.
+// has reports whether a collection with this ID exists.
 func (m *manifest) has(id uint32) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -132,8 +135,8 @@ func (m *manifest) createCollection(scopeName, name string) (uint64, error) {
 	return m.uid, nil
 }
 
-// dropCollection removes a collection. It returns the new uid of the manifest, and the id of the collection, so that
-// the caller can remove the documents.
+// dropCollection removes a collection. It returns the new manifest uid and the collection's ID, so that the caller can
+// remove its documents.
 func (m *manifest) dropCollection(scopeName, name string) (uint64, uint32, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -151,7 +154,7 @@ func (m *manifest) dropCollection(scopeName, name string) (uint64, uint32, error
 	return m.uid, id, nil
 }
 
-// dropScope removes a scope. It returns the new uid of the manifest, and the ids of the collections in the scope.
+// dropScope removes a scope. It returns the new manifest uid and the IDs of the scope's collections.
 func (m *manifest) dropScope(name string) (uint64, []uint32, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -22,7 +22,9 @@ func (n *Node) mgmt() http.Handler {
 		n.create(w, r, n.manifest.createScope)
 	})
 	mux.HandleFunc("POST "+scopes+"/{scope}/collections", func(w http.ResponseWriter, r *http.Request) {
-		n.create(w, r, func(name string) (uint64, error) { return n.manifest.createCollection(r.PathValue("scope"), name) })
+		n.create(w, r, func(name string) (uint64, error) {
+			return n.manifest.createCollection(r.PathValue("scope"), name)
+		})
 	})
 	mux.HandleFunc("DELETE "+scopes+"/{scope}/collections/{collection}", func(w http.ResponseWriter, r *http.Request) {
 		uid, id, err := n.manifest.dropCollection(r.PathValue("scope"), r.PathValue("collection"))
@@ -41,13 +43,14 @@ func (n *Node) mgmt() http.Handler {
 	mux.HandleFunc("GET /pools/default/buckets/{bucket}", func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, http.StatusOK, map[string]any{
 			"name": n.options.Bucket, "uuid": n.bucketUUID, "bucketType": "membase", "nodeLocator": "vbucket",
-			"replicaNumber": 0, "quota": map[string]int{"ram": 256 << 20, "rawRAM": 256 << 20}, "durabilityMinLevel": "none",
+			"replicaNumber": 0, "quota": map[string]int{"ram": 256 << 20, "rawRAM": 256 << 20},
+			"durabilityMinLevel": "none",
 		})
 	})
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) })
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !n.passGate(r.Context()) {
+		if !n.waitThawed(r.Context()) {
 			return
 		}
 		user, password, _ := r.BasicAuth()
@@ -66,18 +69,20 @@ func (n *Node) mgmt() http.Handler {
 	})
 }
 
-// create creates a scope or a collection. It reads the name from the form of r.
+// create creates the scope or collection named in r's form.
 func (n *Node) create(w http.ResponseWriter, r *http.Request, create func(name string) (uint64, error)) {
 	name := r.FormValue("name")
 	if !collectionName.MatchString(name) {
-		writeJSON(w, http.StatusBadRequest, map[string]any{"errors": map[string]string{"name": "First character must not be _ or %, and the rest letters, digits, _, - or %"}})
+		writeJSON(w, http.StatusBadRequest, map[string]any{"errors": map[string]string{
+			"name": "First character must not be _ or %, and the rest letters, digits, _, - or %",
+		}})
 		return
 	}
 	uid, err := create(name)
 	writeOutcome(w, uid, err)
 }
 
-// writeOutcome writes the answer to a change of the manifest.
+// writeOutcome writes the response to a manifest change.
 func writeOutcome(w http.ResponseWriter, uid uint64, err error) {
 	var refusal manifestError
 	if errors.As(err, &refusal) {

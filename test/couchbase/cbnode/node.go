@@ -24,17 +24,17 @@ const loopback = "127.0.0.1"
 // Options configure a node. The zero value uses free ports, the bucket "default", and the user Administrator with the
 // password "password".
 type Options struct {
-	// KVPort is the port for documents, and MgmtPort the port for the REST API. Zero means a free port. The node keeps
-	// its ports when it restarts.
+	// KVPort is the key/value port and MgmtPort the REST API port. Zero picks a free port. The node keeps its ports
+	// across restarts.
 	KVPort, MgmtPort int
 
-	// Bucket is the name of the only bucket. Default "default".
+	// Bucket is the name of the only bucket. The default is "default".
 	Bucket string
-	// User and Password are the only account. Default Administrator and password.
+	// User and Password are the credentials of the only account. The defaults are Administrator and password.
 	User, Password string
 
-	// Now is the clock for the expiry of documents and locks. Default time.Now. It may be ahead of the machine's clock.
-	// Clients calculate expiry dates with the machine's clock, and the node converts these dates.
+	// Now is the clock used for document and lock expiry. The default is time.Now. It may run ahead of the system
+	// clock, in which case the node translates the timestamps that clients send.
 	Now func() time.Time
 
 	// Hook decides what happens to each request. SetHook replaces it.
@@ -55,10 +55,9 @@ type Node struct {
 	perCommand  [256]atomic.Uint64
 	hook        atomic.Pointer[Hook]
 
-	// freezing guards gate. While the node is frozen, gate is an open channel. Thaw closes the channel and sets gate to
-	// nil.
+	// freezing guards frozen, which is non-nil while the node is frozen. Thaw closes it and sets it to nil.
 	freezing sync.Mutex
-	gate     chan struct{}
+	frozen   chan struct{}
 
 	// lifecycle guards running and closed. It is held while the node starts or stops.
 	lifecycle sync.Mutex
@@ -112,8 +111,8 @@ func (n *Node) Restart() error {
 	return nil
 }
 
-// Stop closes the ports and all connections, and waits until the last request has ended. Requests that wait for a delay
-// or for Thaw are lost. The node keeps its documents for Restart. It is safe to call Stop twice.
+// Stop closes the listeners and all connections, and waits for in-flight requests. Delayed and frozen requests are
+// dropped. The documents are kept for Restart. Stop is idempotent.
 func (n *Node) Stop() {
 	n.lifecycle.Lock()
 	defer n.lifecycle.Unlock()
@@ -123,7 +122,7 @@ func (n *Node) Stop() {
 	}
 }
 
-// Close stops the node. It cannot be restarted.
+// Close stops the node permanently.
 func (n *Node) Close() {
 	n.Stop()
 	n.lifecycle.Lock()
@@ -132,7 +131,7 @@ func (n *Node) Close() {
 	n.ports.Release()
 }
 
-// Disconnect closes all connections to the document port. Clients may connect again at once.
+// Disconnect closes all connections to the KV port. Clients may reconnect immediately.
 func (n *Node) Disconnect() {
 	n.lifecycle.Lock()
 	defer n.lifecycle.Unlock()
@@ -146,42 +145,41 @@ func (n *Node) Disconnect() {
 func (n *Node) Freeze() {
 	n.freezing.Lock()
 	defer n.freezing.Unlock()
-	if n.gate == nil {
-		n.gate = make(chan struct{})
+	if n.frozen == nil {
+		n.frozen = make(chan struct{})
 	}
 }
 
-// Thaw ends Freeze. The node then runs the waiting requests.
+// Thaw undoes Freeze and runs the blocked requests.
 func (n *Node) Thaw() {
 	n.freezing.Lock()
 	defer n.freezing.Unlock()
-	if n.gate != nil {
-		close(n.gate)
-		n.gate = nil
+	if n.frozen != nil {
+		close(n.frozen)
+		n.frozen = nil
 	}
 }
 
-// passGate waits while the node is frozen. It reports false if ctx ends first.
-func (n *Node) passGate(ctx context.Context) bool {
+// waitThawed blocks while the node is frozen. It reports false if ctx is done first.
+func (n *Node) waitThawed(ctx context.Context) bool {
 	for {
 		n.freezing.Lock()
-		gate := n.gate
+		frozen := n.frozen
 		n.freezing.Unlock()
-		if gate == nil {
+		if frozen == nil {
 			return ctx.Err() == nil
 		}
 		select {
-		case <-gate:
+		case <-frozen:
 		case <-ctx.Done():
 			return false
 		}
 	}
 }
 
-// SetHook replaces the hook for all requests that arrive from now on. Nil means no faults.
+// SetHook replaces the hook for subsequent requests. A nil hook injects no faults.
 func (n *Node) SetHook(hook Hook) { n.hook.Store(&hook) }
 
-// decide calls the hook.
 func (n *Node) decide(r Request) Action {
 	if hook := *n.hook.Load(); hook != nil {
 		return hook(r)
@@ -189,16 +187,15 @@ func (n *Node) decide(r Request) Action {
 	return Action{}
 }
 
-// count counts a request.
 func (n *Node) count(command memd.CmdCode) { n.perCommand[command].Add(1) }
 
-// Requests returns how many requests with this command have arrived since Start, with any result.
+// Requests returns the number of requests with this command received since Start, whatever their result.
 func (n *Node) Requests(command memd.CmdCode) uint64 { return n.perCommand[command].Load() }
 
-// Documents returns the number of documents in all collections, without expired ones.
+// Documents returns the number of unexpired documents in all collections.
 func (n *Node) Documents() int { return n.documents.count() }
 
-// Flush removes all documents, as a flush of the bucket does.
+// Flush removes all documents, like a bucket flush.
 func (n *Node) Flush() {
 	d := n.documents
 	d.mu.Lock()
@@ -206,7 +203,7 @@ func (n *Node) Flush() {
 	d.flushed, d.byKey = d.byKey, map[documentKey]document{}
 }
 
-// Unflush puts back the documents that the last Flush removed, as a restore by Couchbase's own tools does.
+// Unflush brings back the documents removed by the last Flush, like a restore with Couchbase's own tools.
 func (n *Node) Unflush() {
 	d := n.documents
 	d.mu.Lock()
@@ -214,7 +211,7 @@ func (n *Node) Unflush() {
 	maps.Copy(d.byKey, d.flushed)
 }
 
-// KVPort returns the port for documents.
+// KVPort returns the key/value port.
 func (n *Node) KVPort() int { return n.options.KVPort }
 
 // MgmtPort returns the port of the REST API.

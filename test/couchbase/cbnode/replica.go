@@ -2,8 +2,8 @@ package cbnode
 
 import "maps"
 
-// Replicate takes a snapshot of the documents, as a replica that then stops following. The returned function promotes it: later
-// writes are lost, the vBuckets get a new UUID, and all connections are closed.
+// Replicate snapshots the documents, like a replica that then stops replicating. The returned function promotes it:
+// later writes are lost, the vBuckets get a new UUID, and all connections are closed.
 func (n *Node) Replicate() (failOver func()) {
 	d := n.documents
 	d.mu.Lock()

@@ -22,7 +22,7 @@ var scramHashes = map[string]func() hash.Hash{
 // connect often.
 const scramIterations = 64
 
-// scramConversation is the server's side of an authentication by RFC 5802.
+// scramConversation is the server side of a SCRAM exchange (RFC 5802).
 type scramConversation struct {
 	newHash     func() hash.Hash
 	user        string
@@ -33,9 +33,11 @@ type scramConversation struct {
 	salt        []byte
 }
 
-// startScram answers the first message of a client with a challenge. passwordOf returns the password of a user. For an
-// unknown user it returns a random password, so that the client gets the same error as for a wrong password.
-func startScram(newHash func() hash.Hash, message []byte, passwordOf func(user string) string) (*scramConversation, error) {
+// startScram handles the client-first message and prepares the challenge. passwordOf must return a random password for
+// an unknown user, so that the client gets the same error as for a wrong password.
+func startScram(
+	newHash func() hash.Hash, message []byte, passwordOf func(user string) string,
+) (*scramConversation, error) {
 	bare, ok := strings.CutPrefix(string(message), "n,,")
 	if !ok {
 		return nil, fmt.Errorf("the first message %q has no header n,,", message)
@@ -52,7 +54,7 @@ func startScram(newHash func() hash.Hash, message []byte, passwordOf func(user s
 	return c, nil
 }
 
-// finish checks the proof of the client and returns the proof of the server.
+// finish verifies the client proof and returns the server signature.
 func (c *scramConversation) finish(message []byte) ([]byte, error) {
 	withoutProof, proof, ok := strings.Cut(string(message), ",p=")
 	if !ok || withoutProof != "c=biws,r="+c.nonce {

@@ -14,8 +14,8 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
-// TestStorm increments a number by CAS while the node causes all kinds of faults. At the end, the number must not be
-// lower than the count of acknowledged increments, and not higher than the count of attempted increments.
+// TestStorm increments a counter by CAS under all kinds of faults. The final value must lie between the numbers of
+// acknowledged and attempted increments.
 func TestStorm(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
 	var tried, acknowledged, failed atomic.Int64
@@ -23,18 +23,24 @@ func TestStorm(t *testing.T) {
 	if _, err := c.Insert("n", make([]byte, 8), &gocb.InsertOptions{Transcoder: raw}); err != nil {
 		t.Fatal(err)
 	}
-	faults := []cbnode.Fault{cbnode.DropAnswer, cbnode.DropRequest, cbnode.CloseAfter, cbnode.CloseBefore, cbnode.Refuse}
+	faults := []cbnode.Fault{
+		cbnode.DropAnswer, cbnode.DropRequest, cbnode.CloseAfter, cbnode.CloseBefore, cbnode.Refuse,
+	}
 	node.SetHook(cbnode.OnWrites(func(cbnode.Request) cbnode.Action {
 		if rand.IntN(4) > 0 {
 			return cbnode.Action{}
 		}
-		return cbnode.Action{Fault: faults[rand.IntN(len(faults))], After: time.Duration(rand.IntN(3)) * time.Millisecond}
+		return cbnode.Action{
+			Fault: faults[rand.IntN(len(faults))], After: time.Duration(rand.IntN(3)) * time.Millisecond,
+		}
 	}))
 
 	calm := make(chan struct{})
 	var running sync.WaitGroup
 	for range 4 {
-		collection := openCollection(t, node, func(o *gocb.ClusterOptions) { o.TimeoutsConfig.KVTimeout = 50 * time.Millisecond })
+		collection := openCollection(t, node, func(o *gocb.ClusterOptions) {
+			o.TimeoutsConfig.KVTimeout = 50 * time.Millisecond
+		})
 		running.Go(func() {
 			for {
 				select {
@@ -86,6 +92,6 @@ func TestStorm(t *testing.T) {
 	n := int64(binary.BigEndian.Uint64([]byte(value)))
 	t.Logf("%d increments attempted, %d acknowledged, %d applied", tried.Load(), acknowledged.Load(), n)
 	if n < acknowledged.Load() || n > tried.Load() {
-		t.Errorf("the number is %d after %d acknowledged and %d attempted increments", n, acknowledged.Load(), tried.Load())
+		t.Errorf("counter = %d, want from %d (acknowledged) to %d (attempted)", n, acknowledged.Load(), tried.Load())
 	}
 }

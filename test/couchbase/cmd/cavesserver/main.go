@@ -1,10 +1,10 @@
-// Command cavesserver runs gocaves, the Couchbase test server of another project. Tests compare our own node with it.
+// Command cavesserver runs gocaves, a third-party mock Couchbase server that tests compare cbnode against.
 //
-// The server is a separate process because gocaves has data races. gocaves chooses its ports, listens on all
-// interfaces, and records everything that happens. So use it for short tests only.
+// It is a separate process because gocaves has data races. gocaves picks its own ports, listens on all interfaces and
+// records everything that happens, so use it only for short tests.
 //
-// The first line of output is the URL for klatch's store setting. The user is Administrator and the password is
-// password. The process runs until SIGTERM, SIGINT or the end of its standard input.
+// The first line of output is the store URL. The credentials are Administrator and password. The process runs until
+// SIGTERM, SIGINT or EOF on standard input.
 package main
 
 import (

@@ -25,15 +25,15 @@ unflush                put back the documents of before the last flush
 documents              how many documents there are
 help                   this`
 
-// console runs commands, one at a time.
+// console runs commands one at a time.
 type console struct {
 	node *cbnode.Node
 	// mu is held while a command runs.
 	mu sync.Mutex
 }
 
-// answer runs a command. It returns "ok", the result, or "error: " with the reason.
-func (c *console) answer(line string) string {
+// execute runs a command and returns "ok", its result, or "error: " followed by the reason.
+func (c *console) execute(line string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	words := strings.Fields(line)

@@ -1,13 +1,12 @@
-// Command cbserver runs a Couchbase node for tests as a process, so that several klatch nodes can share it.
+// Command cbserver runs a mock Couchbase node as a standalone process, so that several klatch nodes can share it.
 //
-// The first line of output is the URL for klatch's store setting. The user is Administrator and the password is
-// password. The process runs until SIGTERM or SIGINT. It keeps the documents in memory.
+// The first line of output is the store URL. The credentials are Administrator and password. Documents are kept in
+// memory. The process runs until SIGTERM or SIGINT.
 //
-// The process accepts commands that cause faults, such as a frozen node. Write them to the standard input, one on each
-// line, or send them by HTTP to the port of -admin. The command help lists them. The process continues when its input
-// ends.
+// It accepts fault injection commands, such as freeze, one per line on standard input or by HTTP on the -admin port.
+// The help command lists them. EOF on standard input does not stop the process.
 //
-// If a script must stop the process, start the built binary. The command go run does not forward SIGTERM.
+// Scripts that need to stop the process should run the built binary, because go run does not forward SIGTERM.
 package main
 
 import (
@@ -36,7 +35,7 @@ func main() {
 	}
 }
 
-// run serves until ctx ends.
+// run serves until ctx is done.
 func run(ctx context.Context, arguments []string, in io.Reader, out io.Writer) error {
 	flags := flag.NewFlagSet("cbserver", flag.ContinueOnError)
 	kv := flags.Int("kv", 11210, "`port` of the documents; 0 means a free one")
@@ -62,11 +61,11 @@ func run(ctx context.Context, arguments []string, in io.Reader, out io.Writer) e
 		defer server.Close()
 		fmt.Fprintf(out, "admin http://%s\n", address)
 	}
-	// Reading the input cannot be interrupted, so this goroutine ends only with the process.
+	// Reads from the input cannot be interrupted, so this goroutine may live until the process exits.
 	go func() {
 		for lines := bufio.NewScanner(in); lines.Scan(); {
 			if line := strings.TrimSpace(lines.Text()); line != "" {
-				fmt.Fprintln(out, c.answer(line))
+				fmt.Fprintln(out, c.execute(line))
 			}
 		}
 	}()
@@ -80,18 +79,19 @@ func (c *console) listen(port int) (*http.Server, net.Addr, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		line, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 4<<10))
 		if err != nil || r.Method != http.MethodPost {
 			http.Error(w, "POST a command, for example help", http.StatusBadRequest)
 			return
 		}
-		answer := c.answer(strings.TrimSpace(string(line)))
-		if strings.HasPrefix(answer, "error:") {
+		reply := c.execute(strings.TrimSpace(string(line)))
+		if strings.HasPrefix(reply, "error:") {
 			w.WriteHeader(http.StatusBadRequest)
 		}
-		fmt.Fprintln(w, answer)
-	})}
+		fmt.Fprintln(w, reply)
+	})
+	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: handler}
 	go func() { _ = server.Serve(listener) }() // returns after server.Close
 	return server, listener.Addr(), nil
 }

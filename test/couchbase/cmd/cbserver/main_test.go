@@ -13,14 +13,14 @@ import (
 	"github.com/couchbase/gocb/v2"
 )
 
-// served is a cbserver that runs in the test process.
+// served is an in-process cbserver.
 type served struct {
 	url, admin string
 	input      io.Writer
 	output     *bufio.Reader
 }
 
-// serve starts a cbserver on free ports. It stops at the end of the test.
+// serve runs a cbserver on free ports for the duration of the test.
 func serve(t *testing.T) served {
 	t.Helper()
 	in, input := io.Pipe()
@@ -71,7 +71,7 @@ func (s served) post(t *testing.T, command string) (int, string) {
 func TestFirstLineIsTheStore(t *testing.T) {
 	s := serve(t)
 	if !strings.HasPrefix(s.url, "couchbase://127.0.0.1:") || !strings.HasSuffix(s.url, "/sessions") {
-		t.Fatalf("the first line of output is %q", s.url)
+		t.Fatalf("first line of output = %q, want the store URL", s.url)
 	}
 	address, bucketName := s.url[:strings.LastIndex(s.url, "/")], "sessions"
 	cluster, err := gocb.Connect(address, gocb.ClusterOptions{Username: "Administrator", Password: "password"})
@@ -80,38 +80,41 @@ func TestFirstLineIsTheStore(t *testing.T) {
 	}
 	defer cluster.Close(nil)
 	bucket := cluster.Bucket(bucketName)
-	if err := bucket.WaitUntilReady(20*time.Second, &gocb.WaitUntilReadyOptions{ServiceTypes: []gocb.ServiceType{gocb.ServiceTypeKeyValue}}); err != nil {
+	kv := &gocb.WaitUntilReadyOptions{ServiceTypes: []gocb.ServiceType{gocb.ServiceTypeKeyValue}}
+	if err := bucket.WaitUntilReady(20*time.Second, kv); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := bucket.DefaultCollection().Insert("k", "v", nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, answer := s.post(t, "documents"); answer != "1" {
-		t.Fatalf("the server has %q documents, want 1", answer)
+	if _, reply := s.post(t, "documents"); reply != "1" {
+		t.Fatalf("the server has %q documents, want 1", reply)
 	}
 
 	s.post(t, "fault close-after")
 	if _, err := bucket.DefaultCollection().Upsert("k", "w", nil); err == nil {
-		t.Fatal("a write without an answer succeeded")
+		t.Fatal("Upsert succeeded despite the fault, want an error")
 	}
 }
 
 func TestCommands(t *testing.T) {
 	s := serve(t)
-	for _, command := range []string{"freeze", "thaw", "stop", "start", "disconnect", "fault drop-answer 10 1ms 2ms", "fault none"} {
+	for _, command := range []string{
+		"freeze", "thaw", "stop", "start", "disconnect", "fault drop-answer 10 1ms 2ms", "fault none",
+	} {
 		if _, err := fmt.Fprintln(s.input, command); err != nil {
 			t.Fatal(err)
 		}
-		if answer := s.line(t); answer != "ok" {
-			t.Errorf("%s: %q", command, answer)
+		if reply := s.line(t); reply != "ok" {
+			t.Errorf("%s = %q, want ok", command, reply)
 		}
-		if code, answer := s.post(t, command); answer != "ok" && command != "start" {
-			t.Errorf("%s by HTTP: %d %q", command, code, answer)
+		if code, reply := s.post(t, command); reply != "ok" && command != "start" {
+			t.Errorf("%s by HTTP = %d %q, want ok", command, code, reply)
 		}
 	}
 	for _, command := range []string{"nonsense", "", "fault", "fault nonsense", "fault refuse many", "start"} {
-		if code, answer := s.post(t, command); code != http.StatusBadRequest || !strings.HasPrefix(answer, "error: ") {
-			t.Errorf("%q: %d %q, want an error", command, code, answer)
+		if code, reply := s.post(t, command); code != http.StatusBadRequest || !strings.HasPrefix(reply, "error: ") {
+			t.Errorf("%q: %d %q, want an error", command, code, reply)
 		}
 	}
 }
