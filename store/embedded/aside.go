@@ -11,12 +11,13 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// oldDir returns where the data is that the node with this directory has moved aside last.
+// oldDir returns the path of the member data that was most recently moved aside in dir.
 func oldDir(dir string) string { return memberDir(dir) + ".old" }
 
-// moveAside renames the member directory data to oldDir(dir). What was there gets the time as a suffix. Such an earlier
-// copy is deleted only if another copy is of the same store, readable and at least as new. So the best copy of each
-// store stays, and their number grows only when an operator creates or recovers a store.
+// moveAside renames the member directory data to oldDir(dir). An existing directory of that name gets a timestamp
+// suffix. An archived directory is deleted only if another one belongs to the same store, is readable, and is at least
+// as recent. The best archive of each store is thus retained, and their number grows only when an operator creates or
+// recovers a store.
 func moveAside(dir, data string) error {
 	old := oldDir(dir)
 	err := os.Rename(old, old+"-"+time.Now().UTC().Format("20060102T150405.000000000"))
@@ -30,7 +31,7 @@ func moveAside(dir, data string) error {
 	if err != nil {
 		return err
 	}
-	var copies []oldCopy // the oldest first
+	var copies []oldCopy // oldest first
 	for _, entry := range entries {
 		if path := filepath.Join(dir, entry.Name()); strings.HasPrefix(entry.Name(), filepath.Base(old)+"-2") {
 			if c, ok := readCopy(path); ok {
@@ -60,14 +61,15 @@ type oldCopy struct {
 	intact   bool
 }
 
-// readCopy reports false if the machine fails to read the copy, which may then be the best one.
+// readCopy inspects the archived data at path. It reports false on a system error, since that archive may be the best
+// one.
 func readCopy(path string) (oldCopy, bool) {
 	found, _, err := inspect(path)
-	identity, _ := readIdentity(path) // inspect has reported the error
+	identity, _ := readIdentity(path) // inspect already reported the error
 	return oldCopy{path, identity.GetClusterID(), found.revision, err == nil}, err == nil || errors.Is(err, errCorrupt)
 }
 
-// superseded returns the paths of the copies that another one makes redundant. Of equal copies, the last one stays.
+// superseded returns the paths of the redundant archives. Among equal archives, the last one is kept.
 func superseded(copies []oldCopy) (paths []string) {
 	for i, c := range copies {
 		for j, other := range copies {

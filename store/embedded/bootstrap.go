@@ -15,11 +15,11 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// Bootstrap prepares a directory for the first node of a new cluster. It reports false if there is a cluster already: if dir, or one of
-// others, belongs to a node of it. others are directories of other nodes on this machine.
+// Bootstrap prepares dir for the first node of a new cluster. It reports false if a cluster already exists, that is, if
+// dir or one of others belongs to a node. others lists the directories of other nodes on this machine.
 //
-// given is the file with the secret of the cluster, and Bootstrap makes it if it does not exist. If given is empty, it makes the secret
-// in dir.
+// given is the cluster secret file, which Bootstrap creates if it does not exist. If given is empty, the secret is
+// created in dir.
 func Bootstrap(dir string, given secret.File, others ...string) (created bool, err error) {
 	file := secretFile(dir, given)
 	_, err = os.Stat(string(file))
@@ -41,7 +41,7 @@ func Bootstrap(dir string, given secret.File, others ...string) (created bool, e
 	case isMarked(dir) && !missing:
 		return false, nil
 	case !missing && given == "":
-		return false, fmt.Errorf("%w: %s is the secret of another cluster. To join that one, start the node with --join; to found a new one, remove the file first", store.ErrInvalid, file)
+		return false, fmt.Errorf("%w: %s is the secret of another cluster. To join that one, start the node with --join; to bootstrap a new one, remove the file first", store.ErrInvalid, file)
 	case missing:
 		if made, err := file.Make(); err != nil || !made {
 			return false, err
@@ -56,17 +56,17 @@ func Bootstrap(dir string, given secret.File, others ...string) (created bool, e
 	return true, nil
 }
 
-// secretFile returns the file with the secret of the cluster for a node with this directory.
+// secretFile returns the cluster secret file for the node in dir.
 func secretFile(dir string, given secret.File) secret.File {
 	return cmp.Or(given, secret.File(filepath.Join(dir, secret.FileName)))
 }
 
-// isUsed reports whether a node with this directory has been in a cluster.
+// isUsed reports whether the node in dir has ever been part of a cluster.
 func isUsed(dir string) (bool, error) {
 	if hasMember(dir) {
 		return true, nil
 	}
-	_, err := os.Stat(filepath.Join(dir, remote.MembersFile)) // it stays if the data is lost or moved away
+	_, err := os.Stat(filepath.Join(dir, remote.MembersFile)) // survives if the data is lost or moved aside
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -91,7 +91,7 @@ func mark(dir string) error {
 	return errors.Join(err, file.Close())
 }
 
-// isMarked reports whether the first node in a directory founds a cluster.
+// isMarked reports whether dir is marked to bootstrap a cluster.
 func isMarked(dir string) bool {
 	path := filepath.Join(dir, remote.MarkName)
 	number, err := platform.FileID(path)
@@ -102,7 +102,7 @@ func isMarked(dir string) bool {
 	return err == nil && strings.TrimSpace(string(text)) == number
 }
 
-// unmark removes the mark. Call it once the directory has the data of the store.
+// unmark removes the bootstrap marker. Call it once dir holds member data.
 func unmark(dir string) error {
 	if err := os.Remove(filepath.Join(dir, remote.MarkName)); !errors.Is(err, fs.ErrNotExist) {
 		return err

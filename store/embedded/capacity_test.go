@@ -20,7 +20,7 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 	remote.Capacity = 4 << 20
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	u := maintenance{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
+	u := maintenance{member: s.member.Load(), storage: &s.storage, minGrowth: 1 << 20}
 	settle := func() {
 		t.Helper()
 		for range 2 * max(keptIntervals, measureIntervals) {
@@ -36,7 +36,7 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 				break
 			}
 			if time.Since(began) > 20*time.Second {
-				t.Fatalf("%+v, used: %d", s.peering.Problems.Now(), s.room.used.Load())
+				t.Fatalf("%+v, used: %d", s.peering.Problems.Now(), s.storage.used.Load())
 			}
 		}
 	}

@@ -17,19 +17,19 @@ import (
 )
 
 const (
-	// changeLock is the prefix of the lock that a node holds while it changes the members. If two nodes joined at once, each would wait
-	// for the other.
+	// changeLock is the key prefix of the lock that serializes membership changes. Two nodes joining concurrently would
+	// deadlock.
 	changeLock = "klatch/members"
-	// changeLockSeconds is how long the lock stays if its holder dies.
+	// changeLockSeconds is the TTL of the lock's lease.
 	changeLockSeconds = 5
-	// changeTimeout limits the wait for the lock, and one change. The members that a client uses may leave meanwhile,
-	// and Raft silently drops a proposal during a leader change. The caller then looks at the members again.
+	// changeTimeout bounds both lock acquisition and a single change. A client's endpoints may leave in the meantime,
+	// and Raft silently drops proposals during a leader change. After a timeout, the caller rereads the membership.
 	changeTimeout = 3 * time.Second
-	// departedPrefix is followed by the ID of a member that has stopped gracefully and kept its seat.
+	// departedPrefix, followed by a member ID, records that the member shut down gracefully and kept its seat.
 	departedPrefix = "klatch/departed/"
 )
 
-// exclusively calls change while no other node changes the members. It fails if it does not get the lock within
+// exclusively calls change while holding the membership lock. It fails if the lock is not acquired within
 // changeTimeout.
 func exclusively(ctx context.Context, client *clientv3.Client, change func(context.Context) error) error {
 	locking, cancel := context.WithTimeout(ctx, changeTimeout)
@@ -47,7 +47,7 @@ func exclusively(ctx context.Context, client *clientv3.Client, change func(conte
 	if err := lock(locking, client, lease.ID); err != nil {
 		return fmt.Errorf("lock the members of the store: %w", err)
 	}
-	return change(session.Ctx()) // it ends if the lock is lost
+	return change(session.Ctx()) // canceled if the lock is lost
 }
 
 // lock waits until the key of this lease is the oldest one under changeLock. It interoperates with concurrency.Mutex,
@@ -68,15 +68,15 @@ func lock(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) 
 	}
 }
 
-// unlock releases the lock, or leaves its queue, also after ctx has ended. If that fails, the lease expires.
+// unlock releases the lock or leaves its queue, even if ctx is done. On failure, the lease is left to expire.
 func unlock(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	_, _ = client.Revoke(ctx, lease)
 }
 
-// apply makes one change of the members. It may be repeated. The caller holds the lock. For a transfer, client must be
-// connected to the leader.
+// apply performs one membership change. It is idempotent. The caller must hold the lock. For a leadership transfer,
+// client must be connected to the leader.
 func apply(ctx context.Context, client *clientv3.Client, next step) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -100,7 +100,7 @@ func apply(ctx context.Context, client *clientv3.Client, next step) (err error) 
 
 func departedKey(id uint64) string { return departedPrefix + strconv.FormatUint(id, 16) }
 
-// readDepartures returns the revision of each departure record by the ID of its member.
+// readDepartures returns the revision of each departure record, keyed by member ID.
 func readDepartures(ctx context.Context, client *clientv3.Client, opts ...clientv3.OpOption) (map[uint64]int64, error) {
 	found, err := client.Get(ctx, departedPrefix, append(opts, clientv3.WithPrefix())...)
 	if err != nil {

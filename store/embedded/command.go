@@ -14,10 +14,10 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// commandTimeout limits how long a command looks for the running nodes.
+// commandTimeout bounds a CLI command's search for running nodes.
 const commandTimeout = 10 * time.Second
 
-// openForCommand connects to the members on the running nodes. It uses the addresses in the directory of a node.
+// openForCommand connects a CLI command to the running members, using the addresses saved in dir.
 func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*Store, error) {
 	file := secretFile(dir, secret.File(opts.SecretFile))
 	secrets, err := file.Load()

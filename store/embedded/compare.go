@@ -24,18 +24,18 @@ const (
 	digestPath = "/klatch/digest"
 	// digestBatch is how many revisions a digest reads at a time.
 	digestBatch = 1000
-	// digestTimeout is how long another member may take for a digest, beyond three times the duration of the own one.
+	// digestTimeout is how long a peer may take to compute a digest, on top of three times the local duration.
 	digestTimeout = 2 * time.Second
-	// compareInterval is the time between two comparisons while a member runs. Each reads all records.
+	// compareInterval is the interval between consistency checks on a running member. Each check reads all records.
 	compareInterval = 6 * time.Hour
-	// recompareInterval is the same after a comparison without a result.
+	// recompareInterval is the delay before an inconclusive check is retried.
 	recompareInterval = time.Minute
 )
 
 // digest is the checksum of a member's records at some revision.
 type digest struct {
 	Sum      uint64
-	Revision int64 // the current revision of the member
+	Revision int64 // the member's current revision
 }
 
 // digest returns the digest at a revision. Unlike etcd's HashKV, it does not block writes while it reads, and members
@@ -61,7 +61,7 @@ func (m *member) digest(ctx context.Context, revision int64) (digest, error) {
 				return digest{records.digest(), current}, nil
 			}
 			for i, key := range keys {
-				if i > 0 && bytes.Compare(key, from) < 0 { // it is both in the file and in the buffer
+				if i > 0 && bytes.Compare(key, from) < 0 { // present in both the file and the write buffer
 					continue
 				}
 				if err := records.add(key, values[i]); err != nil {
@@ -79,7 +79,8 @@ func (m *member) digest(ctx context.Context, revision int64) (digest, error) {
 // etcd counts its write buffer, which has the newest entries, toward the limit of a range before it reads the file. So
 // one range with a limit can skip entries. ForceCommit does not help: readers keep a cached copy of the old buffer.
 func nextRevisions(tx backend.UnsafeReader, from, end []byte) (keys, values [][]byte) {
-	if buffered, _ := tx.UnsafeRange(schema.Key, from, end, 1); len(buffered) > 0 { // or the first entry, if none is
+	// Or the first entry, if none is buffered.
+	if buffered, _ := tx.UnsafeRange(schema.Key, from, end, 1); len(buffered) > 0 {
 		if keys, values = tx.UnsafeRange(schema.Key, from, buffered[0], digestBatch); len(keys) > 0 {
 			return keys, values
 		}
@@ -87,7 +88,7 @@ func nextRevisions(tx backend.UnsafeReader, from, end []byte) (keys, values [][]
 	return tx.UnsafeRange(schema.Key, from, end, digestBatch)
 }
 
-// withDigest adds digestPath to the handler for other members.
+// withDigest adds digestPath to the peer handler.
 func (m *member) withDigest(peers http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != digestPath {
@@ -103,7 +104,7 @@ func (m *member) withDigest(peers http.Handler) http.Handler {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		_ = json.NewEncoder(w).Encode(result) // fails only if the other node is gone
+		_ = json.NewEncoder(w).Encode(result) // fails only if the peer has disconnected
 	})
 }
 
@@ -114,7 +115,7 @@ const (
 	uncompared comparison = iota // no other member has replied
 	agreed                       // another member has the same records
 	disputed                     // the members differ, and no two of them agree
-	outvoted                     // the records of this member are corrupt
+	outvoted                     // the local records are corrupt
 )
 
 // compare compares the records of m with those of the other members. If they are corrupt, it calls setCorrupt.
@@ -167,7 +168,7 @@ func (s *Store) compare(ctx context.Context, m *member) comparison {
 	return result
 }
 
-// compareAtStart is compare for a member that does not serve yet. It gives a third member time to settle a dispute.
+// compareAtStart runs compare before the member starts serving. It gives a third member time to break a tie.
 func (s *Store) compareAtStart(ctx context.Context, m *member) comparison {
 	for began := time.Now(); ; {
 		result := s.compare(ctx, m)
@@ -178,12 +179,12 @@ func (s *Store) compareAtStart(ctx context.Context, m *member) comparison {
 	}
 }
 
-// keepComparing repeats the comparison until ctx ends or the records of m are corrupt. last is the previous result.
+// keepComparing repeats the comparison until ctx is done or m turns out to be corrupt. last is the previous result.
 func (s *Store) keepComparing(ctx context.Context, m *member, last comparison) {
 	for ; last != outvoted; last = s.compare(ctx, m) {
 		interval := recompareInterval
 		switch {
-		case s.room.lost.Load():
+		case s.storage.lost.Load():
 			return
 		case last == agreed:
 			interval = compareInterval

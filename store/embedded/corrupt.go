@@ -19,19 +19,19 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// A member must not vote or serve with corrupt data. Four checks find it:
+// A member must not vote or serve with corrupt data. Four checks detect corruption:
 //
-//   - inspect reads the files before each start.
+//   - inspect validates the files before each start.
 //   - findRollback compares the end of the log with what other nodes have seen, before the member can vote.
-//   - compare compares the records with those of other members, before the member serves and then periodically.
-//   - memberFailed takes any invariant violation that etcd reports itself.
+//   - compare checks the records against other members, before the member serves and then periodically.
+//   - memberFailed handles invariant violations that etcd itself reports.
 //
-// Each calls setCorrupt. The node is then a client, and leaves its files alone until replaceCorrupt has seen a quorum
-// of other members.
+// Each leads to setCorrupt. The node then acts as a client, and leaves its files untouched until replaceCorrupt has
+// seen a quorum of other members.
 
 var errCorrupt = errors.New("the data of this node is corrupt")
 
-// systemErrors are failures of the machine, which say nothing about the data.
+// systemErrors are environmental failures that do not indicate corruption.
 var systemErrors = []syscall.Errno{
 	syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG, syscall.EROFS, syscall.EACCES, syscall.EPERM,
 	syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM,
@@ -42,7 +42,7 @@ func mentions(text string, causes ...syscall.Errno) bool {
 	return slices.ContainsFunc(causes, func(cause syscall.Errno) bool { return strings.Contains(text, cause.Error()) })
 }
 
-// corrupt wraps an error from reading member data in errCorrupt, unless the machine or a lock has caused it.
+// corrupt wraps an error from reading member data in errCorrupt, unless it is a system error or a lock timeout.
 func corrupt(err error) error {
 	if err == nil || errors.Is(err, errCorrupt) || errors.Is(err, bbolt.ErrTimeout) ||
 		mentions(err.Error(), systemErrors...) {
@@ -65,8 +65,8 @@ func parseSafely(path string, parse func() error) (err error) {
 	return parse()
 }
 
-// inspect reads the files of a stopped member, and changes nothing. It returns errCorrupt if etcd must not start
-// with them.
+// inspect validates the files of a stopped member without modifying them. It returns errCorrupt if etcd must not start
+// from them.
 func inspect(memberDir string) (found saved, log *raftLog, err error) {
 	if found, err = readMember(memberDir); err != nil {
 		return saved{}, nil, err
@@ -78,7 +78,7 @@ func inspect(memberDir string) (found saved, log *raftLog, err error) {
 	if err != nil {
 		return found, nil, err
 	}
-	if found.applied < log.snapshot { // after a crash while it installs a snapshot, etcd continues with that file
+	if found.applied < log.snapshot { // after a crash during snapshot installation, etcd resumes from this file
 		received, err := readRecords(fmt.Sprintf("%s/member/snap/%016x.snap.db", memberDir, log.snapshot))
 		if err != nil {
 			return found, nil, err
@@ -99,8 +99,8 @@ func inspect(memberDir string) (found saved, log *raftLog, err error) {
 	return found, log, corrupt(err)
 }
 
-// lostWAL reports whether dir has the database of a member without its WAL. A first start that was interrupted leaves
-// a database too, but an empty one.
+// lostWAL reports whether dir has a member database but no WAL. An interrupted first start also leaves a database, but
+// an empty one.
 func lostWAL(dir string) bool {
 	if hasMember(dir) || isMarked(dir) {
 		return false
@@ -114,7 +114,7 @@ func (s *Store) setCorrupt(cause error) {
 	text := fmt.Sprintf("%v. The node moves the data aside and rejoins as soon as the other nodes have a quorum: "+
 		"start them. If they cannot, stop all nodes and run klatch store recover %s on a node with intact data, "+
 		"or else here. If no data is intact, that command explains how to restore a backup", cause, s.dir)
-	s.room.corrupt.Store(&text)
+	s.storage.corrupt.Store(&text)
 	s.discardData()
 	s.peering.Problems.Set(health.MemberFailed, text)
 }
@@ -130,8 +130,8 @@ func (s *Store) discardData() {
 // memberFailed handles a fatal error of etcd. The goroutines of that member stay blocked until the process exits, so
 // only one such member is replaced.
 func (s *Store) memberFailed(reason string) {
-	defer s.room.lost.Store(true)
-	if mentions(reason, systemErrors...) || mentions(reason, syscall.EIO, syscall.ENOENT) || s.room.abandoned.Swap(true) {
+	defer s.storage.lost.Store(true)
+	if mentions(reason, systemErrors...) || mentions(reason, syscall.EIO, syscall.ENOENT) || s.storage.abandoned.Swap(true) {
 		s.peering.Problems.Set(health.MemberFailed,
 			"the part of this node in the store has failed: start the node again when its disk works and has room ("+reason+")")
 		return
@@ -139,7 +139,8 @@ func (s *Store) memberFailed(reason string) {
 	s.setCorrupt(corrupt(errors.New("etcd has failed: " + reason)))
 }
 
-// replaceCorrupt moves the corrupt data aside if the other members have a quorum. The node then joins like a new one.
+// replaceCorrupt moves the corrupt data aside if the other members have a quorum. The node then rejoins as a new
+// member.
 func (s *Store) replaceCorrupt(ctx context.Context) {
 	if s.Remote() == nil {
 		return
@@ -155,8 +156,8 @@ func (s *Store) replaceCorrupt(ctx context.Context) {
 			return
 		}
 	}
-	s.room.lost.Store(false) // a failed member locks only the files that were moved
-	s.room.suspended.Store(false)
-	s.room.corrupt.Store(nil)
+	s.storage.lost.Store(false) // a failed member locks only the files that were moved
+	s.storage.suspended.Store(false)
+	s.storage.corrupt.Store(nil)
 	s.peering.Problems.Set(health.MemberFailed, "")
 }

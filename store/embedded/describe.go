@@ -22,9 +22,9 @@ func (s *Store) Describe(context.Context) string {
 	return describe(s.KnownPeers(), s.peering.Voters)
 }
 
-// waitsFor says what this node needs before it can use the store.
+// waitsFor describes what this node is waiting for before it can use the store.
 func (s *Store) waitsFor() string {
-	if text := s.room.corrupt.Load(); text != nil {
+	if text := s.storage.corrupt.Load(); text != nil {
 		return *text
 	}
 	if voters := names(s.KnownPeers(), isVoter); len(voters) > 0 {
@@ -40,13 +40,14 @@ func (s *Store) waitsFor() string {
 	return fmt.Sprintf("this node has no data yet and waits for its cluster: %s; %s", strings.Join(s.peering.Seeds, ", "), advice)
 }
 
-// adviseEmpty says how to go on from a directory that has been in a cluster and has no data. klatch init refuses it.
+// adviseEmpty returns recovery advice for a directory that was part of a cluster but has no data. klatch init rejects
+// such a directory.
 func adviseEmpty(dir string) string {
 	return fmt.Sprintf("only if no node has the data any more, run klatch store recover --empty %s on one machine, "+
 		"and restore a backup", dir)
 }
 
-// describe says where the data is, and which failures the store survives. At most limit nodes may have the data.
+// describe summarizes which nodes hold the data and which failures the store tolerates. limit is store.voters.
 func describe(peers []peer, limit int) string {
 	if len(peers) == 0 {
 		return "The data is on other nodes."
@@ -84,12 +85,12 @@ func describe(peers []peer, limit int) string {
 	}
 }
 
-// electionGrace is how long a member may be silent, or the store without a leader, before it counts as a failure.
+// electionGrace is how long a member may be unreachable, or the store leaderless, before it counts as a failure.
 const electionGrace = 2 * time.Second
 
 func isMissing(p peer) bool { return p.Departed || p.Away > electionGrace }
 
-// missing says which members are away, if the store has a quorum but does not survive a further failure because of them.
+// missing describes the unreachable members if the store still has a quorum but, because of them, no fault tolerance.
 func missing(peers []peer) string {
 	voters, absent := len(ids(peers, isVoter)), len(ids(peers, isVoter, isMissing))
 	away := names(peers, func(p peer) bool { return isMissing(p) && (!p.Learner || voters == 1 && !p.Departed) })
@@ -100,7 +101,7 @@ func missing(peers []peer) string {
 		"If the cluster is meant to stay smaller, run klatch members remove %s", silent(away), away[0])
 }
 
-// lostQuorum returns the names of the missing voters if the others are no quorum.
+// lostQuorum returns the names of the missing voters if the remaining ones do not form a quorum.
 func lostQuorum(peers []peer) []string {
 	absent := names(peers, func(p peer) bool { return !p.Learner && isMissing(p) })
 	if len(absent) <= (len(ids(peers, isVoter))-1)/2 {
@@ -109,14 +110,14 @@ func lostQuorum(peers []peer) []string {
 	return absent
 }
 
-// explainNoQuorum explains the loss of the quorum. The part before the colon is the headline of klatch status.
+// explainNoQuorum describes a loss of quorum. klatch status uses the part before the colon as its headline.
 func explainNoQuorum(absent []string, dir string) string {
 	return fmt.Sprintf("the store has no quorum, so writes fail until enough voters are back or you run klatch store recover: "+
 		"start %s, or repair the network. Only if the data there is lost, stop all remaining nodes and run "+
 		"klatch store recover %s", list(absent), dir)
 }
 
-// reportNoQuorum reports that the quorum is lost without these voters. If there are none, the problem is over.
+// reportNoQuorum reports a loss of quorum caused by the absent voters, or clears the problem if there are none.
 func (s *Store) reportNoQuorum(absent []string) {
 	text := ""
 	if len(absent) > 0 {
@@ -125,15 +126,15 @@ func (s *Store) reportNoQuorum(absent []string) {
 	s.peering.Problems.Set(health.NoQuorum, text)
 }
 
-// silent says that these nodes do not answer.
+// silent formats a message that the named nodes are unresponsive.
 func silent(names []string) string {
 	if len(names) == 1 {
-		return names[0] + " does not answer"
+		return names[0] + " does not respond"
 	}
-	return list(names) + " do not answer"
+	return list(names) + " do not respond"
 }
 
-// names returns the names of those peers that meet the condition.
+// names returns the sorted names of the peers that satisfy condition.
 func names(peers []peer, condition func(peer) bool) []string {
 	var found []string
 	for _, p := range peers {

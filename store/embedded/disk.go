@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// slowDisk is the latency of a synchronous write that is reported as a problem, if it persists.
+	// slowDisk is the sustained synchronous write latency that is reported as a problem.
 	slowDisk = 300 * time.Millisecond
 	// hungDisk is how long a write may wait before the member counts as absent.
 	hungDisk = 3 * time.Second
@@ -26,7 +26,7 @@ const (
 // diskWatch measures the latency of synchronous writes. It is safe for concurrent use.
 type diskWatch struct {
 	meter   outlier.Meter
-	writing atomic.Pointer[time.Time]       // start of the write in flight; nil: there is none
+	writing atomic.Pointer[time.Time]       // start of the write in flight, or nil
 	history atomic.Pointer[outlier.History] // nil before the first interval
 }
 
@@ -38,10 +38,10 @@ func (d *diskWatch) waited() time.Duration {
 	return 0
 }
 
-// hung reports whether the disk completes no write now.
+// hung reports whether the write in flight has been blocked for at least hungDisk.
 func (d *diskWatch) hung() bool { return d.waited() >= hungDisk }
 
-// latency returns the median and the highest latency of the last 1.5 s.
+// latency returns the median and maximum latency over the last 1.5 s.
 func (d *diskWatch) latency() (median, worst time.Duration) {
 	if history := d.history.Load(); history != nil {
 		return history.Recent()
@@ -49,7 +49,7 @@ func (d *diskWatch) latency() (median, worst time.Duration) {
 	return outlier.Failure, outlier.Failure
 }
 
-// watchDisk probes the disk of the node's directory and maintains health.DiskSlow, until ctx ends.
+// watchDisk probes the node's disk and maintains health.DiskSlow until ctx is done.
 func (s *Store) watchDisk(ctx context.Context) {
 	s.running.Go(func() { s.disk.probe(ctx, s.dir) })
 	var history outlier.History
@@ -65,7 +65,8 @@ func (s *Store) watchDisk(ctx context.Context) {
 	}
 }
 
-// probe overwrites a file without a name in dir, until ctx ends. It ignores errors: etcd reports those of its own files.
+// probe repeatedly overwrites an unlinked file in dir until ctx is done. It ignores errors, since etcd reports them for
+// its own files.
 func (d *diskWatch) probe(ctx context.Context, dir string) {
 	var file *os.File
 	defer func() { _ = file.Close() }()
@@ -86,8 +87,8 @@ func (d *diskWatch) probe(ctx context.Context, dir string) {
 	}
 }
 
-// unlessHung calls wait, which may need the disk. It returns an error without waiting further if the disk hangs. A
-// system call on such a disk cannot be interrupted, so wait then ends by itself when the disk works again.
+// unlessHung calls wait, which may block on the disk, and returns early with an error if the disk hangs. A system call
+// on a hung disk cannot be interrupted, so wait keeps running until the disk recovers.
 func (s *Store) unlessHung(wait func()) error {
 	done := make(chan struct{})
 	go func() {

@@ -103,7 +103,7 @@ func TestANodeWithAFullDiskUsesTheOthers(t *testing.T) {
 			}
 		}()
 		release := leave(t, n1.dir, 100<<20)
-		n2.awaitText("n1 does not answer")
+		n2.awaitText("n1 does not respond")
 		close(filled)
 		t.Logf("the slowest write through the node with the full disk took %s", <-longest)
 		for i, n := range all {
@@ -176,7 +176,7 @@ func TestCallsThatWaitForAMemberEndWhenItFails(t *testing.T) {
 		var calls sync.WaitGroup
 		calls.Go(func() { n1.want("a", "before") })
 		calls.Go(func() { n1.awaitPut("b", "meanwhile") })
-		n2.awaitText("n1 does not answer")
+		n2.awaitText("n1 does not respond")
 		fail()
 		calls.Wait()
 

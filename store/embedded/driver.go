@@ -11,7 +11,7 @@ func init() {
 	remote.RegisterOpener(func(ctx context.Context, dir string, opts store.OpenOptions) (store.Conn, error) {
 		opened, err := open(ctx, dir, opts)
 		if err != nil {
-			return nil, err // do not return opened: a nil *Store would become a Conn that is not nil
+			return nil, err // avoid wrapping a nil *Store in a non-nil Conn
 		}
 		return opened, nil
 	})

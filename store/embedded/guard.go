@@ -16,24 +16,24 @@ import (
 	"klatch/store"
 )
 
-// guard makes a call to the member in a goroutine of its own. It returns errMemberFailed if the member fails first.
+// guard runs call in a separate goroutine. It returns errMemberFailed if the member fails first.
 //
-// Every call that takes a lock of etcd needs this. A member that fails never frees its locks, see survive. The caller would wait for
-// ever, and could not go on with the members of other nodes.
+// Every call that takes an etcd lock must be guarded. A failed member never releases its locks (see survive), so the
+// caller would block forever instead of failing over to other members.
 func guard[T any](m *member, call func() (T, error)) (T, error) {
 	return guardContext(context.Background(), m, call)
 }
 
-// callTimeout limits calls that only read the state of the member, and need no other node.
+// callTimeout bounds calls that only read local member state.
 const callTimeout = time.Second
 
-// maxAbandoned limits the calls that still wait in a member although their callers have returned.
+// maxAbandoned limits the calls that remain blocked in a member after their callers have returned.
 const maxAbandoned = 4096
 
 var errMemberHangs = fmt.Errorf("%w: the member of this node hangs: check its disk", store.ErrUnavailable)
 
-// guardContext is like guard, and also returns when ctx ends. etcd holds its locks while it writes to the disk, and
-// calls that wait for them ignore their context. Such a call may still take effect later.
+// guardContext is like guard but also returns when ctx is done. etcd holds its locks during disk writes, and calls
+// waiting for them ignore their context. An abandoned call may still take effect later.
 func guardContext[T any](ctx context.Context, m *member, call func() (T, error)) (T, error) {
 	var result, zero T
 	if ctx.Done() != nil && m.abandoned.Load() >= maxAbandoned {
@@ -77,7 +77,7 @@ func (m *member) do(call func() error) error {
 	return err
 }
 
-// newClient returns a client that calls the member without a network. It guards all calls that package etcd makes.
+// newClient returns an in-process client of the member. All calls that package etcd makes are guarded.
 func (m *member) newClient() *clientv3.Client {
 	client := v3client.New(m.etcd.Server)
 	client.KV = clientv3.NewKVFromKVClient(guardedKV{adapter.KvServerToKvClient(v3rpc.NewQuotaKVServer(m.etcd.Server)), m}, client)
@@ -115,7 +115,7 @@ func (g guardedKV) Compact(ctx context.Context, r *pb.CompactionRequest, _ ...gr
 	return guardContext(ctx, g.member, func() (*pb.CompactionResponse, error) { return g.KVClient.Compact(ctx, r) })
 }
 
-// guardedLease need not guard renewals: they use a stream, which has a goroutine of its own.
+// guardedLease guards Grant and Revoke. Renewals need no guard: they use a stream with its own goroutine.
 type guardedLease struct {
 	clientv3.Lease
 	member *member

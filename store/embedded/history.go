@@ -10,19 +10,19 @@ import (
 	pb "google.golang.org/protobuf/proto"
 )
 
-// revisionBytes is the length of a key in etcd's bucket of revisions: main, '_', sub. A tombstone appends 't'.
+// revisionBytes is the key length in etcd's revision bucket: main, '_', sub. A tombstone appends 't'.
 const revisionBytes = 8 + 1 + 8
 
-// history replays etcd's bucket of revisions. bbolt has no checksums, and the checksum of a record covers neither its
-// key nor its revision. So a flipped bit can hide a record or resurrect its previous version.
+// history replays etcd's revision bucket. bbolt has no checksums, and a record's checksum covers neither its key nor
+// its revision, so a flipped bit can hide a record or resurrect its previous version.
 type history struct {
 	compacted int64 // revisions up to this one may be missing
-	revision  int64 // the last one that was added
+	revision  int64 // the latest revision added
 	// broken is the first contradiction between revisions. etcd can load such data, but would serve wrong records.
 	broken error
 
 	seed maphash.Seed
-	live map[uint64]liveRecord // by the hash of the key
+	live map[uint64]liveRecord // by key hash
 }
 
 type liveRecord struct {
@@ -36,7 +36,7 @@ func newHistory(compacted int64) *history {
 	}
 }
 
-// add takes the next entry of the bucket. It returns an error if etcd could not load the entry.
+// add processes the next bucket entry. It returns an error if etcd would fail to load the entry.
 func (h *history) add(key, value []byte) error {
 	tombstone := len(key) == revisionBytes+1 && key[revisionBytes] == 't'
 	if len(key) != revisionBytes && !tombstone || key[8] != '_' || key[0] > 0x7f || key[9] > 0x7f {

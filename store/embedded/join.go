@@ -15,14 +15,14 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// join makes this node a learner, and waits until its member is in step. It returns nil if the store has members enough.
+// join adds this node as a learner and waits until it has caught up. It returns nil if the store has enough members.
 func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *member, err error) {
 	err = exclusively(ctx, client, func(ctx context.Context) error {
 		if err := s.removeOldSelf(ctx, client); err != nil {
 			return err
 		}
 		if _, vacant := s.find(ctx); !vacant {
-			return nil // another node was faster
+			return nil // another node took the seat
 		}
 		if _, _, removed := readRemoved(memberDir(s.dir)); removed {
 			if err := s.dropMember("the store has removed its member"); err != nil {
@@ -35,7 +35,7 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 		if err != nil {
 			return fmt.Errorf("add this node: %w", err)
 		}
-		if err := os.RemoveAll(memberDir(s.dir)); err != nil { // what is left of a start that was broken off
+		if err := os.RemoveAll(memberDir(s.dir)); err != nil { // leftovers of an interrupted start
 			return err
 		}
 		var names []string
@@ -44,17 +44,17 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 			if m.ID == added.Member.ID {
 				name = s.peering.Node
 			} else if name == "" || name == s.peering.Node {
-				name = fmt.Sprint(m.ID) // only the own name must be right
+				name = fmt.Sprint(m.ID) // only the local name has to be correct
 			}
 			names = append(names, name+"="+m.PeerURLs[0])
 		}
 		if joined, err = s.startMember(strings.Join(names, ","), "", embed.ClusterStateFlagExisting); err != nil {
 			return err
 		}
-		// The next node that joins may get the members from this one. A long copy must not block departures, though.
+		// The next node to join may fetch the membership from this one, but a long transfer must not block departures.
 		ctx, cancel = context.WithTimeout(ctx, changeTimeout/2)
 		defer cancel()
-		_ = joined.await(ctx, func() {}) // catchUp goes on
+		_ = joined.await(ctx, func() {}) // catchUp keeps waiting
 		return nil
 	})
 	if err == nil && joined != nil {
@@ -68,7 +68,7 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 	return joined, err
 }
 
-// catchUp waits until a new member has the data. Meanwhile this node uses the voters, and follows them as they change.
+// catchUp waits until a new member has replicated the data. Meanwhile the node acts as a client of the current voters.
 func (s *Store) catchUp(ctx context.Context, m *member) error {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, s.FindInterval()+checkInterval/2)
@@ -90,7 +90,7 @@ func (s *Store) catchUp(ctx context.Context, m *member) error {
 	}
 }
 
-// removeOldSelf removes the member that this node was before it lost its directory.
+// removeOldSelf removes the stale member left over from before this node lost its directory.
 func (s *Store) removeOldSelf(ctx context.Context, client *clientv3.Client) error {
 	listed, err := client.MemberList(ctx)
 	if err != nil {
@@ -112,7 +112,7 @@ func (s *Store) removeOldSelf(ctx context.Context, client *clientv3.Client) erro
 
 func memberDir(dir string) string { return filepath.Join(dir, remote.MemberName) }
 
-// hasMember reports whether the directory has the data of a member. The log is written last when a member starts for the first time.
+// hasMember reports whether dir contains member data. It checks for the WAL, which a first start creates last.
 func hasMember(dir string) bool { return hasData(memberDir(dir)) }
 
 func hasData(memberDir string) bool { return wal.Exist(filepath.Join(memberDir, "member", "wal")) }

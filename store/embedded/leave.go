@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	// handoverInterval is how often a stopping member looks at the others while it waits.
+	// handoverInterval is how often a stopping member polls its peers.
 	handoverInterval = 50 * time.Millisecond
-	// signalSkew is how far apart the signals may be that stop all nodes together. A stopping member changes nothing
-	// during this time, so that a full stop keeps all voters even without a drain-grace.
+	// signalSkew is the tolerated skew between the signals of a full-cluster shutdown. A stopping member makes no
+	// changes during this window, so that a full shutdown keeps all voters even without a drain-grace.
 	signalSkew = 300 * time.Millisecond
 	// successorTimeout is how long a voter waits for more successors once the data is safe on one.
 	successorTimeout = 5 * time.Second
@@ -54,9 +54,9 @@ type handover struct {
 	*Store
 	departure
 	began  time.Time
-	nodes  map[string]bool  // by address, all nodes that were queried; true: it has finished its requests
+	nodes  map[string]bool  // every node polled so far, by address; true once it has drained
 	states map[string]state // the latest responses, by address
-	failed error            // of the last step
+	failed error            // error of the last step
 }
 
 // awaitStart sets h.self to the member of this node. If the member is still starting and the others have no quorum
@@ -85,7 +85,7 @@ func (h *handover) run(ctx context.Context) error {
 	var blocked obstacle
 	var unknown []string
 	for since := h.began; ctx.Err() == nil; {
-		if h.served.Load() != h.self { // the other members have removed this one
+		if h.served.Load() != h.self { // removed by the other members
 			return h.finish(ctx, step{remove: h.self})
 		}
 		h.observe(ctx, nil)
@@ -102,7 +102,7 @@ func (h *handover) run(ctx context.Context) error {
 		switch {
 		case len(h.states) > 1 && time.Since(*h.leaving.Load()) < signalSkew:
 		case blocked == noSurvivor && !h.othersDrain():
-			// Silent members may only be busy copying the data, so they get all the time that the handover has.
+			// Unresponsive members may just be busy replicating, so wait for them until the handover deadline.
 			if unknown = h.unaccounted(ctx); len(unknown) == 0 {
 				h.logFullStop()
 				return nil
@@ -110,7 +110,7 @@ func (h *handover) run(ctx context.Context) error {
 		case blocked == noQuorum && late && !learner:
 			return h.atRisk("the store has no quorum")
 		case learner && blocked != noSurvivor && time.Since(h.began) > absenceTimeout:
-			return nil // it has no vote; without the record it is replaced like a crashed member
+			return nil // a non-voter without a departure record is replaced like a crashed member
 		case blocked == noObstacle:
 			var taken step
 			if taken, h.failed = h.step(ctx); taken.depart == h.self || taken.remove == h.self {
@@ -127,8 +127,8 @@ func (h *handover) run(ctx context.Context) error {
 	return h.timedOut(blocked)
 }
 
-// observe refreshes the departure from the states of the other nodes. listed are the members as the store has them
-// now. If it is nil, observe takes them from the most up-to-date state.
+// observe refreshes h.departure from the states of the other nodes. listed is the store's current membership; if it is
+// nil, observe uses the membership from the most up-to-date state.
 func (h *handover) observe(ctx context.Context, listed []peer) {
 	states := h.poll(ctx, listed)
 	if ctx.Err() != nil {
@@ -154,12 +154,12 @@ func (h *handover) observe(ctx context.Context, listed []peer) {
 	for _, other := range states {
 		h.joining = h.joining || other.Eligible && !isSuccessor(find(listed, other.Member))
 	}
-	// If a successor refuses its promotion or the leadership, the next attempt takes another one.
+	// Shuffle, so that a retry picks another successor if one refuses promotion or leadership.
 	rand.Shuffle(len(listed), func(i, j int) { listed[i], listed[j] = listed[j], listed[i] })
 	h.peers, h.states, h.overdue = listed, states, time.Since(h.began) > successorTimeout
 }
 
-// poll returns the states of all nodes that are known to this node or to those that respond.
+// poll returns the states of all nodes known to this node or to any node that responds.
 func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
 	own, members := h.state(), slices.Concat(h.peers, listed)
 	states, asked := map[string]state{own.Address: own}, map[string]bool{own.Address: true}
@@ -193,8 +193,8 @@ func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
 	return states
 }
 
-// step takes the lock, decides again on what is true then, and makes one change. It works through the leader, because
-// the member of this node cannot confirm its own removal. It returns the zero step if it has changed nothing.
+// step takes the lock, replans from the current membership, and makes one change. It goes through the leader, because
+// the local member cannot confirm its own removal. It returns the zero step if nothing changed.
 func (h *handover) step(ctx context.Context) (taken step, err error) {
 	leader := h.leader
 	client, err := h.network.Connect([]string{cmp.Or(find(h.peers, leader).Address, h.peering.Address)}, zap.NewNop())
@@ -235,7 +235,7 @@ func (h *handover) step(ctx context.Context) (taken step, err error) {
 	return taken, err
 }
 
-// finish ends a handover after its last step.
+// finish completes a handover after its last step.
 func (h *handover) finish(ctx context.Context, last step) error {
 	if last.remove == 0 {
 		return nil
@@ -246,12 +246,12 @@ func (h *handover) finish(ctx context.Context, last step) error {
 		})
 	}
 	h.logger.Info("this node has handed over its part of the store, and its disk is no longer needed")
-	// A client that knows only members that leave learns the new ones from this node, at its next poll.
+	// Linger, so that a client that knows only departing members can discover the new ones at its next poll.
 	_ = clock.Sleep(ctx, max(checkInterval+signalSkew-time.Since(*h.leaving.Load()), signalSkew))
 	return nil
 }
 
-// othersDrain reports whether another node still serves requests before it stops. It needs the quorum until then.
+// othersDrain reports whether another node is still draining requests, and therefore still needs the quorum.
 func (h *handover) othersDrain() bool {
 	for _, other := range h.states {
 		if other.Leaving && !other.Stopping {
@@ -318,7 +318,7 @@ func (h *handover) atRisk(reason string) error {
 		"stop all nodes and run klatch store recover %[2]s", reason, h.dir)
 }
 
-// logStep logs a change that was made to these members.
+// logStep logs a completed membership change.
 func (s *Store) logStep(peers []peer, taken step) {
 	for text, id := range map[string]uint64{
 		"promoted a learner to a voter":                          taken.promote,

@@ -5,13 +5,13 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// survive returns a logger for a member of etcd in this process. Where etcd would end the process, for example because the disk is
-// full, the logger calls failed and blocks the goroutine for ever. The member is then lost until the process starts again.
+// survive returns a logger for an in-process etcd member. Where etcd would exit or panic, for example on a full disk,
+// the logger calls failed and blocks the goroutine forever. The member is then unusable until the process restarts.
 func survive(logger *zap.Logger, failed func(reason string)) *zap.Logger {
 	return logger.WithOptions(zap.WithFatalHook(fatalHook(failed)), zap.WithPanicHook(fatalHook(failed)))
 }
 
-// fatalHook is what follows a log line of the level Fatal or Panic.
+// fatalHook runs after a log entry at level Fatal or Panic.
 type fatalHook func(reason string)
 
 // OnWrite implements zapcore.CheckWriteHook.
@@ -25,5 +25,5 @@ func (failed fatalHook) OnWrite(entry *zapcore.CheckedEntry, fields []zapcore.Fi
 		reason += ": " + cause
 	}
 	failed(reason)
-	select {} // runtime.Goexit would run the deferred calls of etcd, and its other goroutines would then panic
+	select {} // runtime.Goexit would run etcd's deferred calls, making its other goroutines panic
 }

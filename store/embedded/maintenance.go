@@ -16,50 +16,51 @@ import (
 )
 
 const (
-	// diskInterval is how often a member looks at the free space of its disk. Another program may fill a disk within a second.
+	// diskInterval is how often a member checks free disk space. Another program can fill a disk within a second.
 	diskInterval = 100 * time.Millisecond
-	// keptIntervals is how many intervals old revisions stay at least.
+	// keptIntervals is the minimum retention of old revisions, in maintenance intervals.
 	keptIntervals = 6
-	// measureIntervals is how many intervals pass between two removals while the store is nearly full.
+	// measureIntervals is the number of intervals between compactions while the store is nearly full.
 	measureIntervals = 6
-	// gapIntervals is how many intervals a file must be worth defragmenting before its member stops for that. The leader waits longer: it
-	// then hands over only once, after all others.
+	// gapIntervals is how many intervals a file must stay fragmented before its member stops to defragment it. The
+	// leader waits longer, so that it goes last and leadership moves only once.
 	gapIntervals       = 2
 	leaderGapIntervals = 60
 )
 
-// Tests change these.
+// These are variables so that tests can override them.
 var (
 	// snapshotEntries is the number of Raft log entries between two snapshots.
 	snapshotEntries uint64 = 1000
-	// maintenanceInterval is how often a member looks at the size of its data.
+	// maintenanceInterval is how often a member checks its database size.
 	maintenanceInterval = 5 * time.Second
-	// minGrowth is how much the data must grow before old revisions are removed. Their removal reads all data.
+	// minGrowth is how much the database must grow to trigger a compaction, which reads all data.
 	minGrowth int64 = 64 << 20
-	// worthwhile is how many bytes of the file must be unused before the member stops to make it smaller. This takes about 6 s if 1 GiB
-	// is in use. A member that the others need does it at its next start.
+	// worthwhile is how many bytes of the file must be free before the member stops to defragment it. Defragmentation
+	// takes about 6 s with 1 GiB in use. A member needed for quorum defers it to its next start.
 	worthwhile int64 = 1 << 30
-	// quota is the size of the file at which etcd refuses all writes. While half of it is in use, no backup keeps old revisions.
+	// quota is the file size at which etcd rejects all writes. Once half of it is in use, backups no longer hold back
+	// compaction.
 	quota int64 = 8 << 30
 )
 
-// maintenance keeps the data of the store small. etcd keeps all old revisions of a record until they are removed.
+// maintenance bounds the database size. etcd retains every revision of a record until it is compacted.
 type maintenance struct {
 	member    *member
-	room      *room
+	storage   *storageState
 	minGrowth int64
-	revisions []int64 // of the store at the last intervals, the oldest first
-	compacted int64   // bytes in use after old revisions were removed; 0: not known
-	rested    int     // intervals since then
-	gaps      int     // intervals for which much of the file was unused
-	sparse    bool    // the member should make its file smaller
+	revisions []int64 // store revision at each recent interval, oldest first
+	compacted int64   // bytes in use after the last compaction; 0 if unknown
+	rested    int     // intervals since the last compaction
+	gaps      int     // consecutive intervals with a fragmented file
+	sparse    bool    // the member should defragment
 }
 
-// keepSmall looks after the data of this member until ctx ends, or until the member must stop for a while.
+// keepSmall runs maintenance on m until ctx is done or the member must be suspended.
 func (s *Store) keepSmall(ctx context.Context, m *member) {
-	u := maintenance{member: m, room: &s.room, minGrowth: minGrowth}
-	defer s.room.used.Store(0)
-	defer s.room.noDisk.Store(false)
+	u := maintenance{member: m, storage: &s.storage, minGrowth: minGrowth}
+	defer s.storage.used.Store(0)
+	defer s.storage.noDisk.Store(false)
 	for looked := time.Now(); clock.Sleep(ctx, diskInterval) == nil; {
 		if s.lacksDisk(ctx, m) {
 			return
@@ -73,7 +74,7 @@ func (s *Store) keepSmall(ctx context.Context, m *member) {
 			return
 		}
 		if err != nil && ctx.Err() == nil {
-			s.logger.Warn("old data was not removed; the next attempt follows soon", zap.Error(err))
+			s.logger.Warn("compaction failed; will retry", zap.Error(err))
 		}
 		if u.sparse && s.rest(ctx, m, true, "its file has become much larger than its data") {
 			return
@@ -81,7 +82,7 @@ func (s *Store) keepSmall(ctx context.Context, m *member) {
 	}
 }
 
-// work is called at each interval. Only the leader removes old revisions; etcd then does it on all members.
+// work runs once per interval. Only the leader requests compaction; etcd replicates it to all members.
 func (u *maintenance) work(ctx context.Context) error {
 	status, err := u.member.status(ctx)
 	if err != nil {
@@ -107,15 +108,15 @@ func (u *maintenance) work(ctx context.Context) error {
 	u.revisions = u.revisions[1:]
 	if !leads {
 		u.compacted = 0
-		u.room.used.Store(0)
+		u.storage.used.Store(0)
 		return nil
 	}
 	u.rested++
-	// If the store is nearly full, old revisions must not count as records.
+	// When the store is nearly full, compact often so that old revisions do not count toward its capacity.
 	nearlyFull := status.DbSizeInUse >= remote.Capacity*3/4
 	if status.DbSizeInUse < u.compacted+max(u.minGrowth, u.compacted/2) && !(nearlyFull && u.rested >= measureIntervals) {
 		if !nearlyFull {
-			u.room.used.Store(status.DbSizeInUse)
+			u.storage.used.Store(status.DbSizeInUse)
 		}
 		return nil
 	}
@@ -130,17 +131,17 @@ func (u *maintenance) work(ctx context.Context) error {
 		return err
 	}
 	if revision < u.revisions[0] {
-		return nil // what stays for a backup must not count as records
+		return nil // revisions retained for a backup must not count toward capacity
 	}
 	if status, err = u.member.status(ctx); err != nil {
 		return err
 	}
 	u.compacted, u.rested = status.DbSizeInUse, 0
-	u.room.used.Store(u.compacted)
+	u.storage.used.Store(u.compacted)
 	return nil
 }
 
-// status returns the state of this member.
+// status returns the member's etcd status.
 func (m *member) status(ctx context.Context) (*clientv3.StatusResponse, error) {
 	return m.client.Status(ctx, "")
 }
@@ -151,7 +152,7 @@ func (s *Store) Measure() (store.Measures, bool) {
 	if m == nil {
 		return store.Measures{}, false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), callTimeout) // /metrics waits for this
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout) // blocks /metrics
 	defer cancel()
 	measures, err := guardContext(ctx, m, func() (store.Measures, error) {
 		server := m.etcd.Server

@@ -45,7 +45,7 @@ func TestManySavesOfTheSameSessionsStaySmall(t *testing.T) {
 	testkit.Integration(t)
 	dir := t.TempDir()
 	s := openAlone(t, dir, zap.NewNop())
-	u := maintenance{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
+	u := maintenance{member: s.member.Load(), storage: &s.storage, minGrowth: 1 << 20}
 	var sizes []int64
 	for range 50 {
 		saveEach(t, s, 100, 10<<10)
@@ -105,7 +105,7 @@ func TestABackupEndsWhileManySessionsAreSaved(t *testing.T) {
 	testkit.Integration(t)
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	u := maintenance{member: s.member.Load(), room: &s.room, minGrowth: 1 << 20}
+	u := maintenance{member: s.member.Load(), storage: &s.storage, minGrowth: 1 << 20}
 	const sessions = 100
 	work := func() {
 		for range 3 * keptIntervals {
@@ -116,7 +116,7 @@ func TestABackupEndsWhileManySessionsAreSaved(t *testing.T) {
 		}
 	}
 	work()
-	before, found := s.room.used.Load(), 0
+	before, found := s.storage.used.Load(), 0
 	err := store.Snapshot(t.Context(), s, func(proto.Key, []byte, time.Time) error {
 		if found++; found == 1 {
 			work()
@@ -126,7 +126,7 @@ func TestABackupEndsWhileManySessionsAreSaved(t *testing.T) {
 	if err != nil || found != sessions {
 		t.Errorf("%d records, %v", found, err)
 	}
-	if used := s.room.used.Load(); used > 3*before {
+	if used := s.storage.used.Load(); used > 3*before {
 		t.Errorf("the store counts %d bytes of records, after %d", used, before)
 	}
 }

@@ -21,26 +21,27 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// maxLearners must be the same on all nodes, for ever: each member checks it when it applies a change.
+// maxLearners must be identical on all nodes and across releases: each member checks it when applying a change.
 const maxLearners = 8
 
-// member is a member of the etcd cluster that runs in this process.
+// member is an in-process etcd member.
 type member struct {
 	etcd   *embed.Etcd
-	client *clientv3.Client // works in the process, also on a learner
-	failed <-chan struct{}  // closed if etcd has given up; then it can neither be stopped nor started again in this process
+	client *clientv3.Client // in-process, so it also works on a learner
+	// Closed on a fatal etcd error, after which the member can be neither stopped nor restarted in this process.
+	failed <-chan struct{}
 
 	abandoned atomic.Int32 // see maxAbandoned
 
-	trusted []string // the secrets that it accepts from other members
-	shown   string   // the secret of its certificate
+	trusted []string // fingerprints of the secrets accepted from peers
+	shown   string   // fingerprint of the secret behind its own certificate
 }
 
-// startMember starts the member of this node, and lets other nodes reach it. peers has the URL of each member by its name, as etcd's
-// InitialCluster has it. It is only used if there is no data yet. state is embed.ClusterStateFlagNew for the first member, else
-// ClusterStateFlagExisting.
+// startMember starts the local member and exposes it to other nodes. peers is in the format of etcd's InitialCluster,
+// and is used only if there is no data yet. state is embed.ClusterStateFlagNew for the first member and
+// ClusterStateFlagExisting otherwise.
 func (s *Store) startMember(peers, token, state string) (*member, error) {
-	if s.room.lost.Load() { // the failed member still locks the files
+	if s.storage.lost.Load() { // the failed member still locks the files
 		return nil, errMemberFailed
 	}
 	trusted := s.trusted()
@@ -50,21 +51,21 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	}
 	config := embed.NewConfig()
 	config.Name, config.Dir = s.peering.Node, memberDir(s.dir)
-	config.ListenPeerUrls, config.ListenClientUrls = nil, nil // the listener of the node serves both
+	config.ListenPeerUrls, config.ListenClientUrls = nil, nil // the node's listener serves both
 	self := url.URL{Scheme: "https", Host: s.peering.Address}
 	config.AdvertisePeerUrls, config.AdvertiseClientUrls = []url.URL{self}, []url.URL{self}
 	config.InitialCluster, config.InitialClusterToken, config.ClusterState = peers, token, state
 	config.StrictReconfigCheck = false // plan is safe, and can replace a dead member sooner
 	config.MaxLearners = maxLearners
 	config.MaxRequestBytes = remote.MaxRequestBytes
-	config.MaxTxnOps += 2 * store.MaxChanges // the driver needs two operations for a change
+	config.MaxTxnOps += 2 * store.MaxChanges // the driver uses two operations per change
 	// etcd keeps this many proposals in memory, even if they are large.
 	config.SnapshotCount, config.SnapshotCatchUpEntries = snapshotEntries, snapshotEntries/5
 	config.PeerTLSInfo = certificates
 	config.MaxWalFiles, config.MaxSnapFiles = 2, 2
 	config.QuotaBackendBytes = quota
 	config.BootstrapDefragThresholdMegabytes = uint(worthwhile >> 20)
-	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that quiet drops
+	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that remote.Quiet drops
 	failed := make(chan struct{})
 	var failing sync.Once
 	logger := survive(remote.Quiet(s.logger), func(reason string) {
@@ -97,7 +98,7 @@ var errMemberFailed = fmt.Errorf("%w: look at the disk, then start the node agai
 
 func peerURL(address string) string { return "https://" + address }
 
-// await waits until the member has a leader and all that was written before. It calls waiting every second.
+// await blocks until the member has a leader and has applied all earlier writes. It calls waiting every second.
 func (m *member) await(ctx context.Context, waiting func()) error {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, time.Second)
@@ -113,7 +114,7 @@ func (m *member) await(ctx context.Context, waiting func()) error {
 	}
 }
 
-// revision returns the revision of the data of the member. If the member fails, it returns known.
+// revision returns the member's current revision, or known if the member fails.
 func (m *member) revision(known int64) int64 {
 	revision, err := guard(m, func() (int64, error) { return m.etcd.Server.KV().Rev(), nil })
 	if err != nil {
@@ -122,7 +123,8 @@ func (m *member) revision(known int64) int64 {
 	return revision
 }
 
-// peers returns the members of the store. It takes what is not in the list of members from known. If the member fails, it returns known.
+// peers returns the store's members, taking the fields that etcd does not track from known. If the member fails, it
+// returns known.
 func (m *member) peers(known []peer) []peer {
 	members, err := guard(m, func() ([]*membership.Member, error) { return m.etcd.Server.Cluster().Members(), nil })
 	if err != nil {
@@ -143,7 +145,7 @@ func (m *member) peers(known []peer) []peer {
 	return peers
 }
 
-// close hands the leadership over, if the member has it, and stops the member. A member that has failed is only silenced.
+// close transfers leadership, if held, and stops the member. A failed member cannot stop, so it is only muted.
 func (m *member) close() {
 	closed := make(chan struct{})
 	go func() {
@@ -154,6 +156,6 @@ func (m *member) close() {
 	select {
 	case <-closed:
 	case <-m.failed:
-		m.etcd.Server.PauseSending() // else the other members would still take it for the leader
+		m.etcd.Server.PauseSending() // otherwise its peers would still consider it the leader
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// moved returns the new addresses of members whose nodes have other ones now. The list of members cannot say them before the store
-// has a leader, and it gets no leader if the members do not find each other.
+// moved returns the new addresses of members whose nodes have moved. The membership cannot be updated without a leader,
+// and no leader can be elected until the members find each other.
 func (s *Store) moved(ctx context.Context, m *member) map[uint64]string {
 	current := map[string]string{s.peering.Node: s.peering.Address}
 	for _, reply := range s.network.States(ctx, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)) {
@@ -31,8 +31,8 @@ func (s *Store) moved(ctx context.Context, m *member) map[uint64]string {
 	return moved
 }
 
-// readdress writes new addresses into the data of the member of this node, which must not run. Each member that then finds the
-// others tells the store its new address, see announce.
+// readdress rewrites peer addresses in the database of the local member, which must be stopped. Once the members have
+// reconnected, each one registers its own new address; see announce.
 func readdress(dir string, moved map[uint64]string, logger *zap.Logger) error {
 	data := backend.NewDefaultBackend(logger, filepath.Join(memberDir(dir), "member", "snap", "db"))
 	members := schema.NewMembershipBackend(logger, data)
@@ -46,7 +46,7 @@ func readdress(dir string, moved map[uint64]string, logger *zap.Logger) error {
 	return data.Close()
 }
 
-// announce tells the store the address of this node, if a member has another one in its list.
+// announce registers this node's address if any member still lists a different one.
 func (s *Store) announce(ctx context.Context, m *member, client *clientv3.Client, replies map[string]state) {
 	self := uint64(m.etcd.Server.MemberID())
 	for _, reply := range replies {

@@ -14,20 +14,20 @@ import (
 
 const (
 	pollInterval = 250 * time.Millisecond
-	// aloneAfter is how long a node that starts with data waits for the first answer of another node.
+	// aloneAfter is how long a node that starts with data waits for the first response from another node.
 	aloneAfter = 10 * time.Second
-	// restAfter is how long it waits for the others after the first answer from the same store.
+	// restAfter is how long it waits for the remaining nodes after the first response from the same store.
 	restAfter = time.Second
 )
 
-// awaitOthers waits until this node may use the data that it has from before. If the others have a newer store, awaitOthers moves the data
-// away.
+// awaitOthers blocks until this node may use its existing data. If another node has a newer store, it moves the data
+// aside.
 //
-// After the loss of the majority an operator can go on from the data of one node, see [Recovery]. A lost voter may come back later
-// with its old data. Alone it would be a majority of one, and would accept writes as a second cluster. So the node first asks the others.
-// If none answers, it goes on alone: a machine must work while the other one is down.
+// After a permanent loss of quorum, an operator can recover the store from a single node; see [Recovery]. A lost voter
+// may later return with its old data. As a majority of one it would accept writes and cause a split brain, so a node
+// polls the others first. If none responds, it proceeds alone: one machine must work while the other is down.
 //
-// awaitOthers returns errCorrupt if the others know that the data was rolled back.
+// awaitOthers returns errCorrupt if another node can prove that the data was rolled back.
 func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) error {
 	end := remote.Log{Term: log.term, Index: log.last, Committed: max(found.applied, log.state.GetCommit())}
 	waiting := end
@@ -71,7 +71,7 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 	return nil
 }
 
-// findNewer returns a text that names a node with a newer store, or "".
+// findNewer returns a message naming a node with a newer store, or "" if there is none.
 func (s *Store) findNewer(replies map[string]state) string {
 	own := s.state()
 	for address, other := range replies {
@@ -82,8 +82,9 @@ func (s *Store) findNewer(replies map[string]state) string {
 	return ""
 }
 
-// findOriginal returns a text that names the node whose data this node has a copy of, or "". An operator may copy the whole directory to
-// another machine. If both nodes used it, each would be the same voter, and acknowledged changes could be lost.
+// findOriginal returns a message naming the node that this node's data was cloned from, or "". An operator may copy the
+// whole directory to another machine. Both nodes would then act as the same voter, and acknowledged writes could be
+// lost.
 func (s *Store) findOriginal(self *membership.Member, replies map[string]state) string {
 	if self == nil {
 		return ""
@@ -93,7 +94,7 @@ func (s *Store) findOriginal(self *membership.Member, replies map[string]state) 
 		if other.Saved != uint64(self.ID) || other.Node == own {
 			continue
 		}
-		// If neither serves yet, the node that the data names keeps it.
+		// If neither is serving yet, the node named in the data wins.
 		if other.Member != 0 || own != self.Name && (other.Node == self.Name || other.Node < own) {
 			return fmt.Sprintf("it is a copy of the data of %s at %s; copy only the file secret to another machine", other.Node, address)
 		}
@@ -101,7 +102,7 @@ func (s *Store) findOriginal(self *membership.Member, replies map[string]state) 
 	return ""
 }
 
-// findSame reports whether another node has data of the same store, and whether such a node serves.
+// findSame reports whether another node has data of the same store, and whether any such node is serving.
 func (s *Store) findSame(replies map[string]state) (same, serving bool) {
 	own := s.state()
 	for _, other := range replies {
@@ -112,14 +113,14 @@ func (s *Store) findSame(replies map[string]state) (same, serving bool) {
 	return same, serving
 }
 
-// reportAlone tells operators whether this node serves without knowing that its data is the newest.
+// reportAlone maintains health.StoreUnconfirmed, which warns that this node may be serving stale data.
 func (s *Store) reportAlone(replies map[string]state) {
 	if same, _ := s.findSame(replies); same {
 		s.alone = false
 	}
 	text := ""
 	if s.alone {
-		text = "no other node with data has answered since the start of this one, so it is not sure that its data is the newest. If another machine was recovered, stop this node until the two can reach each other"
+		text = "no other node with data has responded since this node started, so its data may be stale. If another machine was recovered, stop this node until the two can reach each other"
 	}
 	s.peering.Problems.Set(health.StoreUnconfirmed, text)
 }

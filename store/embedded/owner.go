@@ -14,8 +14,8 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// checkOwner returns an error if a command runs as another user than the node of dir, usually as root. The node could
-// not read the files that the command creates.
+// checkOwner returns an error if a command runs as a different user (usually root) than the node that owns dir. The
+// node would be unable to read the files that the command creates.
 func checkOwner(dir string, uid int) error {
 	info, err := os.Stat(filepath.Join(dir, remote.MembersFile)) // only a node writes this file
 	if err != nil {
@@ -33,7 +33,8 @@ func checkOwner(dir string, uid int) error {
 		"run this command again with sudo -u %s", dir, name)
 }
 
-// checkReadable returns an error if this process may not read the data in dir. The node would take it for no data.
+// checkReadable returns an error if this process lacks permission to read the data in dir, which would otherwise look
+// like an empty directory.
 func checkReadable(dir string) error {
 	if _, err := os.ReadDir(filepath.Join(memberDir(dir), "member", "wal")); errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w: %w: give the data to the user of the node with chown -R %d %s",

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// pairGrace is how long two voters wait for a third one. Two are worse than one: if either fails, no write succeeds.
+	// pairGrace is how long two voters wait for a third. Two voters are worse than one: losing either loses the quorum.
 	pairGrace = 10 * time.Second
 	// restartGrace is how long a member keeps its seat after a graceful stop. A restart within it moves no data. It is
 	// much shorter than store.replace-after, because a node that was stopped on purpose often never returns.
@@ -17,16 +17,16 @@ const (
 	maxSpares = 3
 )
 
-// step is one change of the members. At most one field is set, and the zero value changes nothing.
+// step is a single membership change. At most one field is set; the zero value is a no-op.
 type step struct {
-	promote  uint64 // a learner that becomes a voter
-	remove   uint64 // a member that must join anew
-	transfer uint64 // a voter that becomes the leader
+	promote  uint64 // learner to promote to voter
+	remove   uint64 // member to remove; its node must rejoin
+	transfer uint64 // voter to transfer leadership to
 	depart   uint64 // a member that records its departure and keeps its seat
 }
 
-// plan returns the next change that the leader must make. Each change leaves a store that works, so a leader may die after any of
-// them. even is how long the number of voters has been even.
+// plan returns the leader's next membership change. Every step leaves the store operational, so the leader may crash
+// after any of them. even is how long the voter count has been even.
 func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) step {
 	gone := func(p peer) bool { return isGone(p, want) }
 	voters, learners := ids(peers, isVoter), ids(peers, isLearner)
@@ -36,12 +36,12 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 	if len(ids(peers, isLearner, stays)) > len(ready) { // one will soon be the third voter
 		timeout = joinGrace
 	}
-	// While a voter leaves, the voters do not shrink: the one that is removed might be its successor.
+	// Do not shrink the voter set while a voter is leaving: the removed one might be its successor.
 	settled := len(ids(peers, isVoter, isUp, not(stays))) == 0
 	switch odd := len(voters)%2 == 1; {
 	case len(learners) >= maxLearners && len(absentLearners) > 0:
 		return step{remove: absentLearners[0]}
-	case !odd && len(ready) > 0 && len(voters) < want.Voters: // the second half of the steps below
+	case !odd && len(ready) > 0 && len(voters) < want.Voters: // completes the two-step changes below
 		return step{promote: ready[0]}
 	case len(goneVoters) > 0 && (!odd || len(ready) > 0 || len(goneVoters) > 1):
 		return step{remove: goneVoters[0]}
@@ -51,7 +51,7 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 		return step{promote: ready[0]}
 	case len(goneLearners) > 0 && (len(peers) > want.Voters || find(peers, goneLearners[0]).Departed):
 		return step{remove: goneLearners[0]}
-	case len(ready) > 0 && len(ids(peers, stays)) > seats(want): // a lost member came back after another one had joined
+	case len(ready) > 0 && len(ids(peers, stays)) > seats(want): // a lost member returned after its replacement joined
 		return step{remove: ready[0]}
 	case settled && len(voters) == 2 && even > timeout:
 		return step{remove: leastNeeded(peers, leader)}
@@ -59,7 +59,7 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 	return step{}
 }
 
-// leastNeeded returns the voter whose loss costs least: the one that has been away for longest, and never the leader.
+// leastNeeded returns the best voter to remove: the one that has been unreachable longest, and never the leader.
 func leastNeeded(peers []peer, leader uint64) uint64 {
 	var least peer
 	for _, p := range peers {
@@ -73,7 +73,7 @@ func leastNeeded(peers []peer, leader uint64) uint64 {
 // seats returns how many nodes hold the data: the voters, and spare learners that can replace them at once.
 func seats(want *store.Peering) int { return want.Voters + min(want.Voters, maxSpares) }
 
-// vacant reports whether the store needs one more member.
+// vacant reports whether the store needs another member.
 func vacant(peers []peer, want *store.Peering) bool {
 	if len(ids(peers, isLearner)) >= maxLearners {
 		return false
@@ -87,11 +87,11 @@ func vacant(peers []peer, want *store.Peering) bool {
 type departure struct {
 	peers   []peer
 	self    uint64
-	leader  uint64 // 0: none responds
-	voters  int    // the setting store.voters
+	leader  uint64 // 0 if no leader responds
+	voters  int    // the store.voters setting
 	joining bool   // a node that stays and may hold data has no up-to-date replica yet
-	begun   bool   // this member has changed the members, so it gives up its seat
-	overdue bool   // it no longer waits for successors that it can do without
+	begun   bool   // this member has changed the membership, so it gives up its seat
+	overdue bool   // stop waiting for optional successors
 }
 
 // obstacle is the reason why a stopping member has no step to take.
@@ -105,11 +105,12 @@ const (
 	noSuccessor          // the nodes that stay have too few replicas yet
 )
 
-// next returns the next step of a stopping member. It may exit after the step that departs or removes it. The caller
-// holds the lock on the members, which serializes concurrent departures.
+// next returns the next step for a stopping member, which may exit once it has departed or been removed. The caller
+// holds the membership lock, which serializes concurrent departures.
 //
-// etcd cannot demote a voter, and a removed member must copy all data again. So the only absent voter keeps its seat,
-// as in a rolling restart. Any other voter promotes successors, transfers the leadership and removes itself.
+// etcd cannot demote a voter, and a removed member must replicate all data again. A voter therefore keeps its seat if
+// it is the only absent one, as in a rolling restart. Otherwise it promotes successors, transfers leadership and
+// removes itself.
 func (d departure) next() (step, obstacle) {
 	self := find(d.peers, d.self)
 	others := slices.DeleteFunc(slices.Clone(d.peers), func(p peer) bool { return p.ID == d.self })
@@ -167,10 +168,10 @@ func isUp(p peer) bool { return p.Away == 0 && !p.Departed }
 // stays reports whether a member is up and has not begun to stop.
 func stays(p peer) bool { return isUp(p) && !p.Leaving }
 
-// isSuccessor reports whether a member can take over a vote or the leadership.
+// isSuccessor reports whether a member can take over a vote or leadership.
 func isSuccessor(p peer) bool { return stays(p) && p.InStep }
 
-// isGone reports whether a member has been away for so long that another node takes its seat.
+// isGone reports whether a member has been unreachable long enough to be replaced.
 func isGone(p peer, want *store.Peering) bool {
 	return p.Away > 0 && (p.Away >= want.ReplaceAfter || p.Departed && p.Away >= restartGrace)
 }
@@ -179,7 +180,7 @@ func not(condition func(peer) bool) func(peer) bool {
 	return func(p peer) bool { return !condition(p) }
 }
 
-// ids returns the IDs of those peers that meet all conditions.
+// ids returns the IDs of the peers that satisfy all conditions.
 func ids(peers []peer, conditions ...func(peer) bool) (found []uint64) {
 	for _, p := range peers {
 		if !slices.ContainsFunc(conditions, func(meets func(peer) bool) bool { return !meets(p) }) {

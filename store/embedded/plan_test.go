@@ -78,19 +78,19 @@ func TestDescribe(t *testing.T) {
 		{[]peer{voter("a", 0), voter("b", 0)}, "The data is on a and b. If a or b fails, no session can be saved until it is back.", ""},
 		{[]peer{voter("a", 0), voter("b", 0), voter("c", 0)}, "The data is on a, b and c; any one of them may fail.", ""},
 		{[]peer{voter("a", 0), voter("b", 0), voter("c", time.Minute)},
-			"The data is on a, b and c. c does not answer. If another one fails too, no session can be saved until one is back.",
-			"the store survives no further failure, because c does not answer: start it again, or another node in its place. " +
+			"The data is on a, b and c. c does not respond. If another one fails too, no session can be saved until one is back.",
+			"the store survives no further failure, because c does not respond: start it again, or another node in its place. " +
 				"If the cluster is meant to stay smaller, run klatch members remove c"},
 		{[]peer{voter("a", 0), voter("b", 0), {Name: "c", Departed: true}, {Name: "d", Learner: true, Away: 1}},
-			"The data is on a, b and c. c does not answer. If another one fails too, no session can be saved until one is back.",
-			"the store survives no further failure, because c does not answer: start it again, or another node in its place. " +
+			"The data is on a, b and c. c does not respond. If another one fails too, no session can be saved until one is back.",
+			"the store survives no further failure, because c does not respond: start it again, or another node in its place. " +
 				"If the cluster is meant to stay smaller, run klatch members remove c"},
 		{[]peer{voter("a", 0), voter("b", time.Minute), voter("c", time.Minute)},
-			"The data is on a, b and c. b and c do not answer, so no session can be saved until one of them is back.", ""},
-		{[]peer{voter("a", time.Second), {Name: "b", Learner: true}}, "The data is on a and b. a does not answer, so no session can be saved until it is back.", ""},
+			"The data is on a, b and c. b and c do not respond, so no session can be saved until one of them is back.", ""},
+		{[]peer{voter("a", time.Second), {Name: "b", Learner: true}}, "The data is on a and b. a does not respond, so no session can be saved until it is back.", ""},
 		{[]peer{voter("a", 0), voter("b", time.Second), voter("c", time.Second)},
-			"The data is on a, b and c. b and c do not answer, so no session can be saved until one of them is back.", ""},
-		{[]peer{voter("a", 0), voter("b", 0), voter("c", 0), voter("d", 0), voter("e", time.Minute)}, "The data is on a, b, c, d and e. e does not answer; any one of the others may fail.", ""},
+			"The data is on a, b and c. b and c do not respond, so no session can be saved until one of them is back.", ""},
+		{[]peer{voter("a", 0), voter("b", 0), voter("c", 0), voter("d", 0), voter("e", time.Minute)}, "The data is on a, b, c, d and e. e does not respond; any one of the others may fail.", ""},
 		{[]peer{voter("a", 0), voter("b", 0), voter("c", 0), voter("d", 0), voter("e", 0)}, "The data is on a, b, c, d and e; any 2 of them may fail.", ""},
 	} {
 		if got := describe(test.peers, 3); got != test.want {

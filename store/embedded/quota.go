@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// alarms returns the alarms of members whose files have reached the quota. While there is one, etcd takes only deletes.
+// alarms returns the active NOSPACE alarms. While any is raised, etcd accepts only deletes.
 func (m *member) alarms() []*etcdserverpb.AlarmMember {
 	var full []*etcdserverpb.AlarmMember
 	for _, alarm := range m.etcd.Server.Alarms() {
@@ -20,9 +20,10 @@ func (m *member) alarms() []*etcdserverpb.AlarmMember {
 	return full
 }
 
-// reclaimSpace does the next step so that etcd takes writes again. It is called at each interval while there are alarms. First the leader
-// removes all old revisions. Then each member makes its file smaller. It does not wait for the others, because no save succeeds until all
-// have done it. Last, the leader ends the alarms. If the records themselves are too large, this happens after enough have expired.
+// reclaimSpace takes the next step toward clearing a NOSPACE alarm, and runs once per interval while one is raised.
+// First the leader compacts all old revisions. Then each member defragments, without waiting for the others, because no
+// write succeeds until all have finished. Finally the leader disarms the alarms. If the live records alone are too
+// large, that happens once enough of them have expired.
 func (u *maintenance) reclaimSpace(ctx context.Context, alarms []*etcdserverpb.AlarmMember, status *clientv3.StatusResponse, leads bool) error {
 	if leads {
 		_, err := u.member.client.Compact(ctx, status.Header.Revision, clientv3.WithCompactPhysical())
@@ -37,7 +38,7 @@ func (u *maintenance) reclaimSpace(ctx context.Context, alarms []*etcdserverpb.A
 	if !leads {
 		return nil
 	}
-	u.room.used.Store(data.SizeInUse())
+	u.storage.used.Store(data.SizeInUse())
 	if data.Size() > quota-worthwhile {
 		return nil
 	}

@@ -19,24 +19,25 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// Recovery goes on from the data of one node after most of the voters were lost. Create it with [PlanRecovery].
+// Recovery rebuilds the store from one node's data after a permanent loss of quorum. Create one with [PlanRecovery].
 type Recovery struct {
-	// Changes is the number of changes that the data has. The node with the highest number has lost least.
+	// Changes is the number of changes in the data. The node with the highest count has lost the fewest writes.
 	Changes uint64
-	// Lost are the names of the other members that the store had. They do not answer.
+	// Lost lists the names of the store's other members, which are unreachable.
 	Lost []string
-	// Corruption says what is wrong with the data, or is nil. If it is set, the recovery uses only the database,
-	// without the WAL.
+	// Corruption describes what is wrong with the data, or is nil. If it is set, recovery uses only the database and
+	// ignores the WAL.
 	Corruption error
 
 	dir string
 }
 
-// A recovery renames the data first. So a node cannot serve it until the recovery has ended, and the recovery can be repeated.
+// recoveringDir is where a recovery moves the data first, so that no node serves it midway and the recovery can be
+// retried.
 func recoveringDir(dir string) string { return memberDir(dir) + ".recovering" }
 
-// PlanRecovery reads the data of a node that does not run, and changes nothing. It returns an error if this data must not be recovered,
-// for example because another voter still runs. given is the file with the secret of the cluster, if it is not in dir.
+// PlanRecovery inspects the data of a stopped node without modifying it. It returns an error if recovery is unsafe, for
+// example because another voter is still running. given is the cluster secret file, if it is not in dir.
 func PlanRecovery(ctx context.Context, dir string, given secret.File) (*Recovery, error) {
 	if err := checkOwner(dir, os.Geteuid()); err != nil {
 		return nil, err
@@ -77,8 +78,8 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// RecoverEmpty moves the corrupt data of a node aside, and makes the node bootstrap an empty store at its next start.
-// It returns where the data is now. It refuses if the data is intact, or if another node that holds data replies.
+// RecoverEmpty moves a node's corrupt data aside, and makes the node bootstrap an empty store at its next start. It
+// returns the data's new path. It fails if the data is intact, or if another node that holds data responds.
 func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old string, err error) {
 	if err := checkOwner(dir, os.Geteuid()); err != nil {
 		return "", err
@@ -102,7 +103,7 @@ func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old strin
 			return "", fmt.Errorf("%s still has data: stop it, and run klatch store recover there", other.Node)
 		}
 	}
-	if exists(memberDir(dir)) { // else an earlier run was interrupted
+	if exists(memberDir(dir)) { // otherwise an earlier run was interrupted
 		if err := moveAside(dir, memberDir(dir)); err != nil {
 			return "", err
 		}
@@ -110,10 +111,11 @@ func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old strin
 	return oldDir(dir), mark(dir)
 }
 
-// lostAfter is how long a voter must be silent to count as lost. A recovery beside a voter that is only slow would make two stores.
+// lostAfter is how long a voter must be unresponsive to count as lost. Recovering while a voter is merely slow would
+// cause a split brain.
 const lostAfter = 5 * time.Second
 
-// checkLost returns an error if another voter answers.
+// checkLost returns an error if another voter responds.
 func checkLost(ctx context.Context, file secret.File, found saved, self types.ID) error {
 	secrets, err := file.Load()
 	if err != nil {
@@ -135,13 +137,13 @@ func checkLost(ctx context.Context, file secret.File, found saved, self types.ID
 	return nil
 }
 
-// Run makes the data of this node a store of its own. id is the record with the random id of the store. Run replaces it, so
-// that the nodes notice that they have another store. If Run fails or is broken off, it can be repeated.
-// The previous data is then in the directory etcd.old.
+// Run turns this node's data into a new single-member store. id is the key of the random store ID, which Run replaces
+// so that nodes detect the change. Run can be retried after a failure or interruption. The previous data ends up in the
+// directory etcd.old.
 func (r *Recovery) Run(ctx context.Context, id proto.Key, logger *zap.Logger) error {
 	data, old, fresh := memberDir(r.dir), recoveringDir(r.dir), filepath.Join(r.dir, "etcd.new")
 	if hasData(data) || !exists(old) {
-		if exists(old) { // a recovery has ended but for this step
+		if exists(old) { // an earlier recovery completed all but this step
 			if err := moveAside(r.dir, old); err != nil {
 				return err
 			}

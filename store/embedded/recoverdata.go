@@ -30,18 +30,18 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// maxRecoverySteps limits one recovery, so that more than a thousand of them are possible. Two nodes that are recovered separately
-// almost never take the same number of steps.
+// maxRecoverySteps caps the revision bump of one recovery, leaving room for more than a thousand recoveries. Two nodes
+// that are recovered independently almost never pick the same bump.
 const maxRecoverySteps = 1 << 12
 
-// recoverData makes a store of one member from the files of a member in from, and puts it into the directory to. The records keep
-// their revisions, and the next write gets a much higher one. So no revision comes twice, although the last writes may be missing.
+// recoverData builds a single-member store in the directory to from the member files in from. Records keep their
+// revisions, and the next write gets a much higher one, so no revision is reused even if the latest writes were lost.
 func recoverData(ctx context.Context, from, to string, logger *zap.Logger) error {
 	name, address, err := finishLog(ctx, from, logger)
 	if err != nil {
 		return err
 	}
-	if err := os.RemoveAll(to); err != nil { // what is left of a recovery that was broken off
+	if err := os.RemoveAll(to); err != nil { // leftovers of an interrupted recovery
 		return err
 	}
 	return snapshot.NewV3(logger).Restore(snapshot.RestoreConfig{
@@ -51,8 +51,8 @@ func recoverData(ctx context.Context, from, to string, logger *zap.Logger) error
 	})
 }
 
-// finishLog applies the whole log of a member to its database, and returns the name and address of the member. If only
-// the database is usable, it changes nothing.
+// finishLog applies a member's entire log to its database, and returns the member's name and address. If only the
+// database is usable, it changes nothing.
 func finishLog(ctx context.Context, data string, logger *zap.Logger) (name, address string, err error) {
 	found, _, err := inspect(data)
 	salvage := errors.Is(err, errCorrupt) && found.applied > 0
@@ -84,20 +84,20 @@ func finishLog(ctx context.Context, data string, logger *zap.Logger) (name, addr
 	return "", "", errors.New("this node was removed from the store, so its data is old: recover another node")
 }
 
-// raftLog is the open log of a member that does not run.
+// raftLog is the open WAL of a stopped member.
 type raftLog struct {
 	*wal.WAL
 	member  types.ID
 	cluster uint64
 	last    uint64 // the index of the last entry
-	term    uint64 // of that entry
+	term    uint64 // the term of the last entry
 	state   *raftpb.HardState
 
 	snapshot     uint64 // the index of the last snapshot; the entries follow it
-	reconfigured uint64 // the index of the last change of the members after the snapshot, or 0
+	reconfigured uint64 // the index of the last membership change after the snapshot, or 0
 }
 
-// openLog opens the log in the data of a member. open is wal.Open, or wal.OpenForRead to change nothing.
+// openLog opens a member's WAL. open is wal.Open, or wal.OpenForRead for read-only access.
 func openLog(open func(*zap.Logger, string, *walpb.Snapshot) (*wal.WAL, error), data string, logger *zap.Logger) (*raftLog, error) {
 	dir, begin := filepath.Join(data, "member", "wal"), &walpb.Snapshot{}
 	snapshots, err := wal.ValidSnapshotEntries(logger, dir)
@@ -113,7 +113,7 @@ func openLog(open func(*zap.Logger, string, *walpb.Snapshot) (*wal.WAL, error), 
 	}
 	metadata, state, entries, err := opened.ReadAll()
 	if err != nil {
-		_ = opened.Close() // always fails for a log that is open for reading
+		_ = opened.Close() // always fails for a read-only log
 		return nil, fmt.Errorf("read %s: %w", dir, err)
 	}
 	log := &raftLog{WAL: opened, last: begin.GetIndex(), term: begin.GetTerm(), state: state, snapshot: begin.GetIndex()}
@@ -131,11 +131,12 @@ func openLog(open func(*zap.Logger, string, *walpb.Snapshot) (*wal.WAL, error), 
 	return log, nil
 }
 
-// commitLog marks all entries in the log of a member as committed. The lost voters may have committed them, and answered clients,
-// before this member heard of it.
+// commitLog marks every entry in a member's log as committed. The lost voters may have committed and acknowledged those
+// entries before this member learned of it.
 func commitLog(data string, logger *zap.Logger) (member types.ID, last uint64, err error) {
 	log, err := openLog(wal.Open, data, logger)
-	if errors.Is(err, io.ErrUnexpectedEOF) && wal.Repair(logger, filepath.Join(data, "member", "wal")) { // the machine has lost its power
+	// Torn write after a power failure.
+	if errors.Is(err, io.ErrUnexpectedEOF) && wal.Repair(logger, filepath.Join(data, "member", "wal")) {
 		log, err = openLog(wal.Open, data, logger)
 	}
 	if err != nil {
@@ -145,7 +146,7 @@ func commitLog(data string, logger *zap.Logger) (member types.ID, last uint64, e
 	return log.member, log.last, errors.Join(log.Save(log.state, nil), log.Close())
 }
 
-// applyLog starts a member by itself until it has applied its log up to the entry last.
+// applyLog runs a member in isolation until it has applied its log up to index last.
 func applyLog(ctx context.Context, dir string, last uint64, logger *zap.Logger) error {
 	return runAlone(dir, logger, func(server *etcdserver.EtcdServer) error {
 		for server.AppliedIndex() < last {
@@ -157,7 +158,7 @@ func applyLog(ctx context.Context, dir string, last uint64, logger *zap.Logger) 
 	})
 }
 
-// runAlone runs a member while use runs. It cannot reach other members.
+// runAlone runs a member, isolated from its peers, for the duration of use.
 func runAlone(dir string, logger *zap.Logger, use func(*etcdserver.EtcdServer) error) error {
 	certificates, err := writeCertificates(dir, []secret.Secret{secret.New()}) // no other node accepts them
 	if err != nil {
@@ -174,7 +175,7 @@ func runAlone(dir string, logger *zap.Logger, use func(*etcdserver.EtcdServer) e
 	config := embed.NewConfig()
 	config.Dir = dir
 	if self := found.member(types.ID(id)); self != nil {
-		config.Name = self.Name // etcd writes it into the data
+		config.Name = self.Name // etcd persists the name
 	}
 	config.ListenPeerUrls, config.ListenClientUrls = nil, nil
 	config.MaxLearners, config.MaxRequestBytes = maxLearners, 24<<20
@@ -188,7 +189,7 @@ func runAlone(dir string, logger *zap.Logger, use func(*etcdserver.EtcdServer) e
 	return use(member.Server)
 }
 
-// renewID writes a new random ID into the data of a store with one member.
+// renewID writes a new random store ID into the data of a single-member store.
 func renewID(ctx context.Context, dir string, key proto.Key, logger *zap.Logger) error {
 	return runAlone(dir, logger, func(server *etcdserver.EtcdServer) error {
 		records := etcd.New(etcd.Options{})

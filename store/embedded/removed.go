@@ -8,13 +8,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// removedName is the file in the data of a member that the store has removed. It contains the node's name and address.
-// Such data never serves again. It stays in place until the node has reached the live store, because it is all that
-// klatch store recover has if the disks of the remaining voters are lost.
+// removedName is the marker file in the data of a removed member. It contains the node's name and address. Such data is
+// never served again. It is kept until the node reaches the live store, because it is all that klatch store recover has
+// to work with if the remaining voters lose their disks.
 const removedName = "removed"
 
-// markRemoved notes that the store has removed the member of this node. If the note is lost in a crash, the member
-// finds no quorum at its next start, and the other nodes notify it again.
+// markRemoved records that the local member was removed from the store. If a crash loses the marker, the member finds
+// no quorum at its next start, and the other nodes notify it again.
 func (s *Store) markRemoved() error {
 	s.discardData()
 	s.logger.Info("the store has removed the member of this node; its data stays until the node joins again",
@@ -37,19 +37,20 @@ func hasSeat(dir string) bool {
 	return hasMember(dir) && !removed
 }
 
-// removedFrom reports whether the state of another node shows that the store has removed m. etcd finds that out only
-// from a member that m knows, and all of them may have been replaced while this node was down.
+// removedFrom reports whether another node's state shows that m was removed. etcd learns of a removal only from a
+// member that m knows, and all of those may have been replaced while this node was down.
 func (m *member) removedFrom(other state) bool {
 	server := m.etcd.Server
 	return other.Member != 0 && other.Cluster == uint64(server.Cluster().ID()) &&
 		other.Applied >= server.CommittedIndex() && find(other.Peers, uint64(server.MemberID())).ID == 0
 }
 
-// recallPeers lets a node that starts with removed data look for the members that it knew last, and name them while it
-// waits.
+// recallPeers loads the last known membership from the data of a removed member, so that the node can contact those
+// peers and name them while it waits.
 func (s *Store) recallPeers() {
 	if _, _, removed := readRemoved(memberDir(s.dir)); removed && s.listener != nil {
-		if found, err := readMember(memberDir(s.dir)); err == nil { // else the seeds and the notes remain
+		// Otherwise fall back to the seeds and the saved addresses.
+		if found, err := readMember(memberDir(s.dir)); err == nil {
 			s.SetPeers(found.peers(s.peering.Node))
 		}
 	}

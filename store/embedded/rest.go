@@ -9,20 +9,20 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// rest stops the member of this node for a while if the other members can go on without it. The node then uses these. If all is set,
-// the member stops only while all other voters are healthy. rest reports whether the member must stop.
+// rest suspends the local member if the others have a quorum without it, in which case the node becomes their client.
+// If all is set, every other voter must also be healthy. rest reports whether the member must stop.
 func (s *Store) rest(ctx context.Context, m *member, all bool, why string) bool {
 	if !s.spared(ctx, m, all) {
 		return false
 	}
 	err := exclusively(ctx, m.client, func(ctx context.Context) error {
-		s.room.suspended.Store(s.spared(ctx, m, all)) // the other nodes see it before the lock is free
+		s.storage.suspended.Store(s.spared(ctx, m, all)) // visible to other nodes before the lock is released
 		return nil
 	})
 	if err != nil {
-		s.room.suspended.Store(false)
+		s.storage.suspended.Store(false)
 	}
-	if !s.room.suspended.Load() {
+	if !s.storage.suspended.Load() {
 		return false
 	}
 	s.logger.Warn("this node stops its part of the store for a while and uses the other nodes, because " + why)
@@ -58,13 +58,13 @@ func spared(peers []peer, own state, replies map[string]state, all bool) bool {
 	return others > voters/2 && (healthy || !all)
 }
 
-// wake starts the member of this node again as soon as its disk has room. The start also removes the gaps from its file.
+// wake restarts a suspended member once its disk has free space. The restart also defragments its file.
 func (s *Store) wake(ctx context.Context) *member {
-	if s.room.corrupt.Load() != nil {
+	if s.storage.corrupt.Load() != nil {
 		s.replaceCorrupt(ctx)
 		return nil
 	}
-	if s.room.lost.Load() {
+	if s.storage.lost.Load() {
 		return nil
 	}
 	if space, err := disk.SpaceAt(s.dir); err != nil || space.Free < 2*remote.DiskReserve {
@@ -72,30 +72,30 @@ func (s *Store) wake(ctx context.Context) *member {
 	}
 	m := s.resume(ctx)
 	if m == nil {
-		if !hasMember(s.dir) { // the data was moved aside, so the node joins like a new one
-			s.room.suspended.Store(false)
+		if !hasMember(s.dir) { // the data was moved aside, so rejoin as a new member
+			s.storage.suspended.Store(false)
 		}
 		return nil
 	}
-	s.room.suspended.Store(false)
+	s.storage.suspended.Store(false)
 	s.logger.Info("the part of this node in the store works again")
 	return m
 }
 
-// lacksDisk reports whether the member must stop, because its disk is nearly full. If the others need it, it goes on, and all nodes
-// refuse writes.
+// lacksDisk reports whether the member must stop because its disk is nearly full. If it is needed for quorum, it keeps
+// running and all nodes reject writes.
 func (s *Store) lacksDisk(ctx context.Context, m *member) bool {
 	space, err := disk.SpaceAt(s.dir)
 	if err != nil {
 		return false
 	}
-	short := space.Free < remote.DiskReserve || s.room.noDisk.Load() && space.Free < 2*remote.DiskReserve
+	short := space.Free < remote.DiskReserve || s.storage.noDisk.Load() && space.Free < 2*remote.DiskReserve
 	if short && s.rest(ctx, m, false, fmt.Sprintf("the disk of %s is full: make room on it", s.dir)) {
 		return true
 	}
 	if short {
 		s.RefuseWrites() // the other nodes follow within a second
 	}
-	s.room.noDisk.Store(short)
+	s.storage.noDisk.Store(short)
 	return false
 }

@@ -18,32 +18,34 @@ import (
 )
 
 const (
-	// checkInterval is how often a node asks the members how they are.
+	// checkInterval is how often a node polls the members.
 	checkInterval = time.Second
-	// nearLog is how many entries of the log a learner may be behind when it becomes a voter.
+	// nearLog is the maximum replication lag, in log entries, at which a learner can be promoted.
 	nearLog = 1000
-	// joinGrace is how much longer a learner may be silent before its first answer. A start on a busy machine takes some seconds.
+	// joinGrace is the extra time that a learner gets for its first response. Startup takes several seconds on a busy
+	// machine.
 	joinGrace = 30 * time.Second
 )
 
-// run plays the roles of this node, one after the other, until ctx ends. m is its member, if it has one. there is called when the
-// store can be used.
-func (s *Store) run(ctx context.Context, m *member, there func()) {
+// run alternates between the member and client roles until ctx is done. m is the local member, if any. ready is called
+// when the store becomes usable.
+func (s *Store) run(ctx context.Context, m *member, ready func()) {
 	defer s.Disconnect()
 	s.recallPeers()
 	for ctx.Err() == nil {
-		if m == nil && s.listener != nil && hasSeat(s.dir) && !s.room.memberOff() { // a command must not touch the data of the node
+		// A CLI command must not touch the node's data.
+		if m == nil && s.listener != nil && hasSeat(s.dir) && !s.storage.memberOff() {
 			m = s.resume(ctx)
 		} else if m == nil {
-			m = s.beClient(ctx, there)
+			m = s.beClient(ctx, ready)
 		}
 		if m == nil {
 			_ = clock.Sleep(ctx, checkInterval)
 			continue
 		}
-		repair := s.beMember(ctx, m, there)
+		repair := s.beMember(ctx, m, ready)
 		m = nil
-		if s.room.lost.Load() || s.room.corrupt.Load() != nil { // a failed member still has its files open
+		if s.storage.lost.Load() || s.storage.corrupt.Load() != nil { // a failed member still has its files open
 			continue
 		}
 		if err := repair(); err != nil {
@@ -53,10 +55,10 @@ func (s *Store) run(ctx context.Context, m *member, there func()) {
 	}
 }
 
-// resume starts the member of this node again. It returns nil if that fails, or if the other nodes have a newer store.
+// resume restarts the local member. It returns nil on failure, or if another node has a newer store.
 func (s *Store) resume(ctx context.Context) *member {
 	found, log, err := inspect(memberDir(s.dir))
-	if err == nil && s.revision.Load() == 0 { // else it has queried them since its start
+	if err == nil && s.revision.Load() == 0 { // otherwise the peers were already polled since startup
 		err = s.awaitOthers(ctx, found, log)
 	}
 	if errors.Is(err, errCorrupt) {
@@ -72,7 +74,7 @@ func (s *Store) resume(ctx context.Context) *member {
 	}
 	m, err := s.startMember(s.peering.Node+"="+peerURL(s.peering.Address), "", embed.ClusterStateFlagExisting)
 	if errors.Is(err, platform.ErrDiskFull) {
-		s.room.suspended.Store(true) // use the other nodes until the disk has room
+		s.storage.suspended.Store(true) // act as a client until disk space is freed
 	}
 	if err != nil {
 		s.logger.Error("this node cannot use its data", zap.Error(err))
@@ -81,16 +83,16 @@ func (s *Store) resume(ctx context.Context) *member {
 	return m
 }
 
-// dropMember moves the data of this node aside, so that it joins the store anew.
+// dropMember moves the local data aside, so that the node rejoins as a new member.
 func (s *Store) dropMember(reason string) error {
 	s.logger.Warn("this node moves its old data away and joins the store anew: "+reason, zap.String("old_data", oldDir(s.dir)))
 	s.discardData()
 	return moveAside(s.dir, memberDir(s.dir))
 }
 
-// beMember serves with the member of this node until ctx ends, the store has removed the member, or there is a newer store. It returns
-// what must be done with the data before the node goes on.
-func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair func() error) {
+// beMember serves from the local member until ctx is done, the member is removed, or a newer store appears. It returns
+// a function that must be run on the stopped member's data before the node continues.
+func (s *Store) beMember(ctx context.Context, m *member, ready func()) (repair func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stopped := m.etcd.Server.StopNotify()
@@ -106,7 +108,7 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 	defer s.listener.Unserve()
 	defer m.close()
 	var moved map[uint64]string
-	var newer string // says which node has a newer store
+	var newer string // names a node with a newer store
 	var removed bool
 	began := time.Now()
 	err := m.await(ctx, func() {
@@ -136,7 +138,7 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		s.restarting.Store(false)
 		s.peering.Problems.Set(health.NoQuorum, "")
 		s.Disconnect()
-		there()
+		ready()
 		var maintenance sync.WaitGroup
 		maintenance.Go(func() {
 			defer cancel()
@@ -149,7 +151,7 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 		maintenance.Go(func() { s.watchLeader(ctx, m) })
 		newer = s.lead(ctx, m)
 		s.Use(nil, nil)
-		if newer == "" && (s.restarting.Load() || s.room.suspended.Load()) {
+		if newer == "" && (s.restarting.Load() || s.storage.suspended.Load()) {
 			s.useOtherVoters()
 		}
 		cancel()
@@ -174,7 +176,7 @@ func (s *Store) beMember(ctx context.Context, m *member, there func()) (repair f
 	}
 }
 
-// useOtherVoters keeps the store available on this node while its member stops and starts, which takes seconds.
+// useOtherVoters keeps the store available on this node while its member restarts, which takes seconds.
 func (s *Store) useOtherVoters() {
 	voters := s.Others(slices.DeleteFunc(slices.Clone(s.KnownPeers()), func(p peer) bool { return p.Learner || p.Away > 0 }))
 	if len(voters) == 0 {
@@ -185,16 +187,16 @@ func (s *Store) useOtherVoters() {
 	}
 }
 
-// reportWaiting tells operators what this node waits for.
+// reportWaiting reports what this node is waiting for as a health problem.
 func (s *Store) reportWaiting() { s.peering.Problems.Set(health.StoreWaiting, s.waitsFor()) }
 
-// lead watches the other members until ctx ends or this member must restart. While this member is the leader, it also promotes and
-// replaces members. If another node has a newer store, lead says which one.
+// lead monitors the other members until ctx is done or the local member must restart. On the leader, it also promotes
+// and replaces members. If another node has a newer store, lead returns a message naming it.
 func (s *Store) lead(ctx context.Context, m *member) (newer string) {
 	lastContact, odd := map[uint64]time.Time{}, time.Now()
 	for ctx.Err() == nil && !s.mustRestart(ctx, m) {
 		peers, newer := s.look(ctx, m, lastContact)
-		if newer != "" || s.room.lost.Load() {
+		if newer != "" || s.storage.lost.Load() {
 			return newer
 		}
 		if len(addresses(peers, isVoter))%2 == 1 {
@@ -212,7 +214,8 @@ func (s *Store) lead(ctx context.Context, m *member) (newer string) {
 	return ""
 }
 
-// look asks all other members how they are. heard has the time of the last answer of each. If one has a newer store, newer says which.
+// look polls all other members. lastContact holds the time of each member's last response. If one of them has a newer
+// store, newer names it.
 func (s *Store) look(ctx context.Context, m *member, lastContact map[uint64]time.Time) (peers []peer, newer string) {
 	self := uint64(m.etcd.Server.MemberID())
 	peers = m.peers(nil)
@@ -231,7 +234,7 @@ func (s *Store) look(ctx context.Context, m *member, lastContact map[uint64]time
 	defer cancel()
 	departures, err := readDepartures(reading, m.client, clientv3.WithSerializable()) // fails if the member stops or hangs
 	if revision := departures[self]; revision != 0 && s.leaving.Load() == nil {
-		_ = revokeDeparture(ctx, m.client, self, revision) // the next call tries again
+		_ = revokeDeparture(ctx, m.client, self, revision) // retried on the next call
 	}
 	for i := range peers {
 		p := &peers[i]
@@ -254,7 +257,7 @@ func (s *Store) look(ctx context.Context, m *member, lastContact map[uint64]time
 			p.Away = max(now.Sub(lastContact[p.ID]), 1)
 		}
 	}
-	if ctx.Err() == nil && newer == "" { // else the responses are incomplete
+	if ctx.Err() == nil && newer == "" { // otherwise the responses are incomplete
 		_, led := remote.Best(replies)
 		s.Learn(peers)
 		s.report(peers, led)
@@ -270,8 +273,8 @@ func (s *Store) plan(peers []peer, odd time.Time) step {
 	return step{}
 }
 
-// change makes the next change of the members. It plans under the lock, because the previous holder may have changed
-// them, or departed.
+// change makes the next membership change. It replans under the lock, because the previous holder may have changed the
+// membership or departed.
 func (s *Store) change(ctx context.Context, m *member, lastContact map[uint64]time.Time, odd time.Time) error {
 	return exclusively(ctx, m.client, func(ctx context.Context) error {
 		peers, _ := s.look(ctx, m, lastContact)
@@ -284,9 +287,9 @@ func (s *Store) change(ctx context.Context, m *member, lastContact map[uint64]ti
 	})
 }
 
-// beClient uses the members on other nodes, and joins them as soon as they need one more. It returns the new member of this node, or
-// nil if ctx has ended.
-func (s *Store) beClient(ctx context.Context, there func()) *member {
+// beClient uses the members on other nodes, and joins them as soon as a seat is vacant. It returns the new local
+// member, or nil once ctx is done.
+func (s *Store) beClient(ctx context.Context, ready func()) *member {
 	began := time.Now()
 	s.restarting.Store(false)
 	for ctx.Err() == nil {
@@ -295,10 +298,10 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 			if err := s.Connect(voters); err != nil {
 				s.logger.Error("cannot connect to the store", zap.Error(err))
 			} else {
-				there()
+				ready()
 			}
 		}
-		if s.room.memberOff() {
+		if s.storage.memberOff() {
 			if m := s.wake(ctx); m != nil {
 				return m
 			}
@@ -311,13 +314,13 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 				s.logger.Info("cannot join the store yet", zap.Error(err))
 			}
 		}
-		if s.Remote() == nil && s.listener != nil { // klatch init may come after the start
-			first, err := s.found(ctx)
+		if s.Remote() == nil && s.listener != nil { // klatch init may run after startup
+			first, err := s.bootstrap(ctx)
 			if first != nil {
 				return first
 			}
 			if err != nil {
-				s.logger.Error("cannot found the store", zap.Error(err))
+				s.logger.Error("cannot bootstrap the store", zap.Error(err))
 			}
 		}
 		if s.Remote() == nil && time.Since(began) > remote.FindTimeout {
@@ -328,7 +331,7 @@ func (s *Store) beClient(ctx context.Context, there func()) *member {
 	return nil
 }
 
-// find looks for the members. It returns the voters that answer, and whether this node must become a member.
+// find discovers the members. It returns the reachable voters, and whether this node should join.
 func (s *Store) find(ctx context.Context) (voters []string, wanted bool) {
 	voters, newest := s.Find(ctx)
 	if newest.Member == 0 {
@@ -345,7 +348,7 @@ func (s *Store) find(ctx context.Context) (voters []string, wanted bool) {
 	return voters, s.eligible() && newest.Leads() && (newest.Vacant || slices.ContainsFunc(newest.Peers, s.wasSelf))
 }
 
-// report lists the missing members as a problem. led is whether a leader has responded.
+// report publishes health problems for missing members. led indicates whether a leader has responded.
 func (s *Store) report(peers []peer, led bool) {
 	var lost []string
 	if !led {
@@ -355,7 +358,7 @@ func (s *Store) report(peers []peer, led bool) {
 	s.peering.Problems.Set(health.MemberAway, missing(peers))
 }
 
-// wasSelf reports whether the member is what this node was before it lost its directory.
+// wasSelf reports whether p is this node's stale member from before it lost its directory.
 func (s *Store) wasSelf(p peer) bool {
 	return p.Address == s.peering.Address || p.Name == s.peering.Node && p.Away > 0
 }

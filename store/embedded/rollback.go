@@ -12,11 +12,11 @@ import (
 // A disk that was rolled back is consistent in itself, but the member has lost entries that it acknowledged.
 // Raft assumes that this never happens: the member could elect a leader that lacks committed entries.
 
-// findRollback returns errCorrupt if the state of another node proves that the log has lost its end.
+// findRollback returns errCorrupt if another node's state proves that the tail of the log was lost.
 func findRollback(found saved, log *raftLog, states map[string]state) error {
 	self := uint64(log.member)
 	voters := addresses(found.peers(""), isVoter)
-	// No entry is committed without the only voter.
+	// No entry can be committed without the sole voter.
 	sole := len(voters) == 1 && isVoting(found.member(log.member)) && log.reconfigured <= found.applied
 	for _, other := range states {
 		known := other.Seen[self]

@@ -10,7 +10,7 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// trusted returns the fingerprints of the secrets that nodes accept now, in a fixed order.
+// trusted returns the sorted fingerprints of the currently accepted secrets.
 func (s *Store) trusted() []string {
 	return slices.Sorted(slices.Values(secret.Fingerprints(s.peering.Secrets())))
 }
@@ -21,10 +21,11 @@ func (s *Store) Restarting() bool {
 	return s.restarting.Load() || m != nil && !slices.Equal(m.trusted, s.trusted())
 }
 
-// mustRestart reports whether the member must start again, because the cluster has other secrets now. etcd reads the authorities of
-// other members only when it starts. One member restarts at a time: the lock that this function takes expires by itself.
+// mustRestart reports whether the member must restart because the cluster secrets have changed. etcd reads its peer CAs
+// only at startup. Members restart one at a time: mustRestart takes the membership lock and lets it expire.
 func (s *Store) mustRestart(ctx context.Context, m *member) bool {
-	if first := s.peering.Secrets()[0].Fingerprint(); first != m.shown { // etcd reads its own certificate for each connection
+	// Etcd reloads its own certificate for each connection.
+	if first := s.peering.Secrets()[0].Fingerprint(); first != m.shown {
 		if _, err := writeCertificate(s.dir, s.peering.Secrets()); err != nil {
 			s.logger.Error("cannot write the new certificate for other members", zap.Error(err))
 		} else {
@@ -40,9 +41,9 @@ func (s *Store) mustRestart(ctx context.Context, m *member) bool {
 	// Without a leader there is no lock, and nothing to protect. If the secrets changed faster than the members
 	// restarted, they reject each other's certificates, and only this restart brings the quorum back.
 	if lockUntilExpiry(ctx, m.client) != nil && (ctx.Err() != nil || m.etcd.Server.Leader() != 0) {
-		return false // the caller tries again
+		return false // the caller retries
 	}
-	if m.etcd.Server.Leader() != 0 && s.awaitsAbsentVoter(ctx, m) { // the previous holder of the lock is still restarting
+	if m.etcd.Server.Leader() != 0 && s.awaitsAbsentVoter(ctx, m) { // the previous lock holder is still restarting
 		return false
 	}
 	s.logger.Info("the secret of the cluster has changed: this node's part in the store starts again", zap.Strings("secrets", s.trusted()))
@@ -58,7 +59,8 @@ func (s *Store) awaitsAbsentVoter(ctx context.Context, m *member) bool {
 	return votes && len(ids(peers, isVoter)) >= 3 && !s.spared(ctx, m, false)
 }
 
-// lockUntilExpiry takes the lock on the members for changeLockSeconds. It fails if that takes longer than changeTimeout.
+// lockUntilExpiry holds the membership lock for changeLockSeconds. It fails if acquisition takes longer than
+// changeTimeout.
 func lockUntilExpiry(ctx context.Context, client *clientv3.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -67,7 +69,7 @@ func lockUntilExpiry(ctx context.Context, client *clientv3.Client) error {
 		return err
 	}
 	if err := lock(ctx, client, lease.ID); err != nil {
-		unlock(ctx, client, lease.ID) // else the keys of failed attempts keep three or more members waiting for each other
+		unlock(ctx, client, lease.ID) // stale keys from failed attempts would livelock three or more members
 		return err
 	}
 	_, err = client.KeepAliveOnce(ctx, lease.ID)

@@ -24,21 +24,21 @@ import (
 	pb "google.golang.org/protobuf/proto"
 )
 
-// saved is what the files of a member say while it does not run.
+// saved is the on-disk state of a stopped member.
 type saved struct {
-	revision int64  // 0: there are no files
+	revision int64  // 0 if there are no files
 	applied  uint64 // the last log entry that the database contains
 	broken   error  // see history
 	members  []membership.Member
 }
 
-// lockTimeout limits the wait for the file of the records. A running member keeps it locked.
+// lockTimeout bounds the wait for the database file lock, which a running member holds.
 const lockTimeout = time.Second
 
 // readMember reads and validates the database of a member. It returns errCorrupt if etcd could not load it.
 func readMember(memberDir string) (saved, error) { return readRecords(recordsFile(memberDir)) }
 
-// readRecords is readMember for any file. If there is none, the result is zero.
+// readRecords is like readMember for an arbitrary file. It returns the zero value if the file does not exist.
 func readRecords(path string) (saved, error) {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -59,7 +59,7 @@ func readRecords(path string) (saved, error) {
 		}
 		defer db.Close()
 		return db.View(func(tx *bbolt.Tx) error {
-			if info, err = file.Stat(); err != nil { // again, because the file is locked only now
+			if info, err = file.Stat(); err != nil { // stat again now that the file is locked
 				return err
 			}
 			if info.Size() < tx.Size() {
@@ -112,7 +112,7 @@ func (s *saved) read(tx *bbolt.Tx) error {
 	})
 }
 
-// readID returns the id of the member that has written the files in memberDir.
+// readID returns the ID of the member that wrote the files in memberDir.
 func readID(memberDir string) (uint64, error) {
 	identity, err := readIdentity(memberDir)
 	return identity.GetNodeID(), err
@@ -129,7 +129,7 @@ func readIdentity(memberDir string) (*etcdserverpb.Metadata, error) {
 		return nil, err
 	}
 	defer file.Close()
-	var record walpb.Record // each file has the id near its beginning
+	var record walpb.Record // every segment has the IDs near its start
 	for decoder := wal.NewDecoder(fileutil.NewFileReader(file)); record.GetType() != wal.MetadataType; {
 		if err := decoder.Decode(&record); err != nil {
 			return nil, fmt.Errorf("read %s: %w", file.Name(), err)
@@ -147,7 +147,7 @@ func readIdentity(memberDir string) (*etcdserverpb.Metadata, error) {
 	return &self, nil
 }
 
-// peers returns all members except the one of the node self.
+// peers returns all members except the one named self.
 func (s saved) peers(self string) []peer {
 	var peers []peer
 	for _, m := range s.members {
@@ -162,7 +162,7 @@ func addressOf(m membership.Member) string { return strings.TrimPrefix(m.PeerURL
 
 func recordsFile(memberDir string) string { return filepath.Join(memberDir, "member", "snap", "db") }
 
-// member returns the member with this id, or nil.
+// member returns the member with the given ID, or nil.
 func (s saved) member(id types.ID) *membership.Member {
 	for i := range s.members {
 		if s.members[i].ID == id {

@@ -23,19 +23,19 @@ func (s *Store) state() state {
 	if log := s.log.Load(); log != nil {
 		now.Log = *log
 	}
-	if m := s.member.Load(); m != nil && !s.room.memberOff() && !s.disk.hung() {
+	if m := s.member.Load(); m != nil && !s.storage.memberOff() && !s.disk.hung() {
 		server := m.etcd.Server
 		ctx, cancel := context.WithTimeout(context.Background(), 2*remote.StateTimeout)
 		defer cancel()
 		revision, err := guardContext(ctx, m, func() (int64, error) { return server.KV().Rev(), nil })
-		if err != nil { // a member that hangs does not serve
+		if err != nil { // a hung member is not serving
 			return now
 		}
 		now.Member, now.Leader, now.Applied = uint64(server.MemberID()), server.Lead(), server.AppliedIndex()
 		now.Revision, now.Saved = revision, now.Member
 		now.Cluster = uint64(server.Cluster().ID())
 		now.Peers = m.peers(now.Peers)
-		now.Used, now.NoDisk = s.room.used.Load(), s.room.noDisk.Load()
+		now.Used, now.NoDisk = s.storage.used.Load(), s.storage.noDisk.Load()
 		now.DiskLatency, _ = s.disk.latency()
 		now.Bypassed, now.Distrusts = s.Bypassed(), s.distrusts.Load()
 		now.Vacant = now.Leads() && vacant(now.Peers, s.peering)
@@ -43,7 +43,7 @@ func (s *Store) state() state {
 	return now
 }
 
-// addresses returns the addresses of those peers that meet the condition.
+// addresses returns the sorted addresses of the peers that satisfy condition.
 func addresses(peers []peer, condition func(peer) bool) []string {
 	var found []string
 	for _, p := range peers {
@@ -57,11 +57,11 @@ func addresses(peers []peer, condition func(peer) bool) []string {
 
 // eligible reports whether this node may take a seat in the store.
 func (s *Store) eligible() bool {
-	return s.peering.Listener != nil && s.peering.Voters > 0 && !s.room.memberOff() && s.leaving.Load() == nil
+	return s.peering.Listener != nil && s.peering.Voters > 0 && !s.storage.memberOff() && s.leaving.Load() == nil
 }
 
-// update completes p from the state of its node, and reports whether the member has responded. applied is the log index
-// that an up-to-date member has.
+// update fills in p from its node's state, and reports whether the member responded. applied is the log index of an
+// up-to-date member.
 func update(p *peer, states map[string]state, applied uint64) bool {
 	own, responds := states[p.Address]
 	if responds {
@@ -69,7 +69,7 @@ func update(p *peer, states map[string]state, applied uint64) bool {
 	}
 	serves := own.Member == p.ID
 	p.InStep = serves && own.Applied+nearLog >= applied
-	if serves && !own.Leaving { // it has returned, and is about to delete its record
+	if serves && !own.Leaving { // it is back and about to delete its departure record
 		p.Departed = false
 	}
 	return serves

@@ -22,30 +22,30 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// Store is the store of one node.
+// Store is one node's handle on the embedded store.
 type Store struct {
 	*remote.Client
 	dir      string
-	used     bool // dir had been in a cluster before Open
+	used     bool // dir was part of a cluster before Open
 	peering  *store.Peering
 	logger   *zap.Logger
-	listener *remote.Listener // nil if a command has opened the store
+	listener *remote.Listener // nil if opened by a CLI command
 	network  *remote.Network
-	member   atomic.Pointer[member] // nil while this node has none that is in step
-	room     room
-	saved    atomic.Uint64             // the id of the member that has written the data of this node; 0: it has none
-	revision atomic.Int64              // of the data of this node while its member does not serve; 0: it has none
-	alone    bool                      // no other node has the same store since the start; only the goroutine of run uses it
-	served   atomic.Uint64             // the id of the member that has served since Open and has not been removed; 0: none
-	leaving  atomic.Pointer[time.Time] // when BeginLeave was called; nil: it was not
+	member   atomic.Pointer[member] // nil unless the local member has caught up
+	storage  storageState
+	saved    atomic.Uint64             // ID of the member that wrote the local data; 0 if there is none
+	revision atomic.Int64              // revision of the local data while the member is not serving; 0 if none
+	alone    bool                      // no peer of the same store seen since startup; owned by run
+	served   atomic.Uint64             // ID of the member that has served since Open; 0 if none or removed
+	leaving  atomic.Pointer[time.Time] // when BeginLeave was called, or nil
 	stopping atomic.Bool               // Leave was called
 
-	log atomic.Pointer[remote.Log] // nil if the node had no data at its start
+	log atomic.Pointer[remote.Log] // nil if the node started without data
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	restarting atomic.Bool // the member has stopped because of new secrets, and does not serve yet
+	restarting atomic.Bool // the member is restarting to load new secrets
 	disk       diskWatch
 	distrusts  atomic.Uint64 // see remote.State
 }
@@ -90,7 +90,7 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		s.log.Store(&remote.Log{Waiting: true})
 	}
 	s.listener = remote.Listen(p.Listener, p.Secrets, s.state)
-	first, err := s.found(ctx)
+	first, err := s.bootstrap(ctx)
 	if err != nil {
 		s.listener.Close()
 		return nil, err
@@ -99,22 +99,22 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 	return s, nil
 }
 
-// knowsOthers reports whether the node at the address self has saved the address of another member.
+// knowsOthers reports whether dir lists a member address other than self.
 func knowsOthers(dir, self string) bool {
 	return slices.ContainsFunc(remote.ReadMembers(dir), func(address string) bool { return address != self })
 }
 
-// start begins to play the roles of this node, and waits until the store can be used, at most for patience. It reports whether it can.
+// start launches the node's background goroutines, and reports whether the store became usable within timeout.
 func (s *Store) start(ctx context.Context, first *member, timeout time.Duration) bool {
 	running, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	if s.listener != nil && s.peering.Voters > 0 {
 		s.running.Go(func() { s.watchDisk(running) })
 	}
-	there := make(chan struct{})
-	s.running.Go(func() { s.run(running, first, sync.OnceFunc(func() { close(there) })) })
+	ready := make(chan struct{})
+	s.running.Go(func() { s.run(running, first, sync.OnceFunc(func() { close(ready) })) })
 	select {
-	case <-there:
+	case <-ready:
 		return true
 	case <-time.After(timeout):
 	case <-ctx.Done():
@@ -122,9 +122,9 @@ func (s *Store) start(ctx context.Context, first *member, timeout time.Duration)
 	return false
 }
 
-// found starts the first member of a new store if klatch init has marked the directory. It returns nil if there is no mark, or if the store
-// exists: this node or another one has a member.
-func (s *Store) found(ctx context.Context) (first *member, err error) {
+// bootstrap starts the first member of a new store if klatch init has marked the directory. It returns nil if there is
+// no marker, or if this or another node already has a member.
+func (s *Store) bootstrap(ctx context.Context) (first *member, err error) {
 	if !isMarked(s.dir) || s.peering.Voters == 0 {
 		return nil, nil
 	}
@@ -134,12 +134,12 @@ func (s *Store) found(ctx context.Context) (first *member, err error) {
 		}
 	}
 	if err := unmark(s.dir); err != nil {
-		s.logger.Error("remove this file, else the node founds a second cluster if it loses its data", zap.Error(err))
+		s.logger.Error("remove this file, or the node will bootstrap a second cluster if it loses its data", zap.Error(err))
 	}
 	return first, nil
 }
 
-// writeCertificates writes the files that etcd reads when it connects to other members.
+// writeCertificates writes the files for etcd's peer TLS.
 func writeCertificates(dir string, secrets []secret.Secret) (files transport.TLSInfo, err error) {
 	authorities, err := writeCertificate(dir, secrets)
 	if err != nil {
@@ -155,7 +155,7 @@ func writeCertificates(dir string, secrets []secret.Secret) (files transport.TLS
 
 const certificateName, keyName = "node.pem", "node.key"
 
-// writeCertificate writes the certificate that this node shows to other members. It returns the authorities that the node accepts.
+// writeCertificate writes the certificate that this node presents to its peers. It returns the trusted CA certificates.
 func writeCertificate(dir string, secrets []secret.Secret) (authorities []byte, err error) {
 	certificate, key, authorities, err := secret.PEM(secrets)
 	if err != nil {

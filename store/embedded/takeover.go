@@ -15,26 +15,26 @@ import (
 )
 
 const (
-	// slowLeader is the latency of the leader's network or disk from which it can be replaced. It is TCP's shortest
-	// retransmission timeout, so every lost packet counts.
+	// slowLeader is the network or disk latency at which a leader becomes eligible for replacement. It equals TCP's
+	// minimum retransmission timeout, so every lost packet counts.
 	slowLeader = 200 * time.Millisecond
-	// pingTimeout limits a request for the state of a voter.
+	// pingTimeout bounds a state request to a voter.
 	pingTimeout = 2 * time.Second
 	// distrustFor is how long a follower reports a slow leader after the last evidence, so that the reports overlap.
 	distrustFor = time.Second
-	// takeoverGap is the delay between the takeovers of two followers. At the same time they would split the vote.
+	// takeoverGap staggers the followers' takeovers. Simultaneous attempts would split the vote.
 	takeoverGap = 500 * time.Millisecond
-	// takeoverRetry is the time between two attempts of one follower.
+	// takeoverRetry is the minimum interval between one follower's attempts.
 	takeoverRetry = 2 * time.Second
-	// takeoverPause is how long a member makes no attempt after a successful one. If each leader is slow because of its work,
-	// the leadership then does not go round in circles.
+	// takeoverPause is the cooldown after a successful takeover. It keeps leadership from flapping when every leader is
+	// slow because of its load.
 	takeoverPause = 30 * time.Second
 )
 
-// voterLink is what a follower measures of another voter: the round trip, or its disk if that is slower.
+// voterLink is a follower's latency measurement of another voter: the round-trip time, or its disk latency if higher.
 type voterLink struct {
 	meter   outlier.Meter
-	state   atomic.Pointer[state] // of the last reply; nil: there was none
+	state   atomic.Pointer[state] // from the last reply, or nil
 	history outlier.History
 }
 
@@ -43,14 +43,14 @@ type leaderWatch struct {
 	leader     uint64
 	links      map[uint64]*voterLink // by member ID
 	distrusted time.Time             // when the leader was last an outlier
-	agreed     time.Time             // since when a quorum distrusts it; zero: it does not
+	agreed     time.Time             // since when a quorum has distrusted it, or zero
 }
 
-// watchLeader makes this member the leader if a quorum finds the present one much slower than each other. It returns
-// when ctx ends.
+// watchLeader takes over leadership if a quorum finds the current leader much slower than the other voters. It returns
+// when ctx is done.
 //
-// Raft replaces only a leader that is silent. One with a slow disk or a lossy link keeps sending heartbeats and delays
-// every write. The followers decide, because such a leader may be unable to.
+// Raft replaces only an unresponsive leader. One with a slow disk or a lossy link keeps sending heartbeats while
+// delaying every write. The followers decide, because such a leader may be unable to.
 func (s *Store) watchLeader(ctx context.Context, m *member) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
@@ -63,7 +63,7 @@ func (s *Store) watchLeader(ctx context.Context, m *member) {
 	for slept := time.Now(); clock.Sleep(ctx, outlier.Interval) == nil; slept = time.Now() {
 		late := time.Since(slept) > outlier.Interval+outlier.MaxLate
 		voters := slices.DeleteFunc(slices.Clone(s.KnownPeers()), func(p peer) bool { return p.Learner })
-		if leader := m.etcd.Server.Lead(); leader != w.leader && leader != 0 { // a slow leader is lost and found again
+		if leader := m.etcd.Server.Lead(); leader != w.leader && leader != 0 { // a slow leader comes and goes
 			w = leaderWatch{leader: leader, links: map[uint64]*voterLink{}}
 			s.distrusts.Store(0)
 		}
@@ -108,7 +108,7 @@ func (s *Store) ping(ctx context.Context, p peer, link *voterLink) {
 	end(reply.Member != p.ID)
 }
 
-// measure ends an interval. If late is set, the time of this process explains a slow round trip.
+// measure closes a sampling interval. late means that this process was stalled, which explains a slow round trip.
 func (w *leaderWatch) measure(late bool) {
 	for id, link := range w.links {
 		cost := link.meter.Read()
@@ -122,8 +122,8 @@ func (w *leaderWatch) measure(late bool) {
 	}
 }
 
-// judge returns the ID of the leader if this follower distrusts it, and whether the follower should take over. disk is
-// the latency of its own disk.
+// judge returns the leader's ID if this follower distrusts it, and whether the follower should take over. disk is the
+// local disk latency.
 func (w *leaderWatch) judge(now time.Time, self uint64, voters int, disk time.Duration) (distrusts uint64, due bool) {
 	leader, limit := &w.link(w.leader).history, max(slowLeader, outlier.Ratio*disk)
 	if leader.Peak() < slowLeader {

@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	// ReportMethod takes the number of the last sample that the caller has.
+	// ReportMethod takes the number of the caller's latest sample.
 	ReportMethod   = cluster.Method[int64, Report]{Name: "console.report"}
 	DrainMethod    = cluster.Method[struct{}, struct{}]{Name: "console.drain"}
 	LogLevelMethod = cluster.Method[string, struct{}]{Name: "console.log-level"}
@@ -24,35 +24,35 @@ var (
 	UseMethod    = cluster.Method[Subject, Use]{Name: "console.use"}
 )
 
-// Report is what a node says about itself.
+// Report is a node's self-reported status.
 type Report struct {
 	Ready    bool                     `json:"ready"`
 	State    string                   `json:"state"` // see api.Node.Ready
 	Problems []Problem                `json:"problems"`
 	Store    string                   `json:"store"`    // see api.Node.DescribeStore
-	Ahead    time.Duration            `json:"ahead"`    // how far the node's clock is ahead of the median of all clocks
-	Delays   map[string]time.Duration `json:"delays"`   // how long a message takes to each other node
-	LogLevel string                   `json:"logLevel"` // empty: it cannot be changed
+	Ahead    time.Duration            `json:"ahead"`    // clock offset from the cluster median
+	Delays   map[string]time.Duration `json:"delays"`   // message latency to each peer
+	LogLevel string                   `json:"logLevel"` // empty if it cannot be changed
 	Samples  []vitals.Sample          `json:"samples"`
 }
 
-// Problem is a problem that a node has now.
+// Problem is an active health problem on a node.
 type Problem struct {
 	Name  string    `json:"name"`
 	Text  string    `json:"text"` // what is wrong, and what to do about it
 	Since time.Time `json:"since"`
 }
 
-// Responder answers the consoles of other nodes, and the one of this node.
+// Responder serves requests from local and remote consoles.
 type Responder struct {
-	Report      func(after int64) Report // the report has the samples with numbers above after
+	Report      func(after int64) Report // includes the samples numbered above after
 	Drain       func()
 	SetLogLevel func(level string) error
 
-	Queue  func(context.Context, Subject) (Queue, error)                 // of a session
-	Copies func(context.Context, Subject) ([]Copy, error)                // of a URL
-	Slow   func(context.Context, Subject) ([]traffic.SlowRequest, error) // of a tenant, or of all if the subject names none
-	Use    func(context.Context, Subject) (Use, error)                   // of a tenant
+	Queue  func(context.Context, Subject) (Queue, error)                 // for a session
+	Copies func(context.Context, Subject) ([]Copy, error)                // for a URL
+	Slow   func(context.Context, Subject) ([]traffic.SlowRequest, error) // for a tenant, or all if none is named
+	Use    func(context.Context, Subject) (Use, error)                   // for a tenant
 }
 
 // Register adds the RPC handlers of r to mux.
@@ -77,42 +77,42 @@ func (r Responder) Register(mux *cluster.Mux) {
 	})
 }
 
-// Subject says what a console wants to know about.
+// Subject identifies the tenant, session or URL that a console request is about.
 type Subject struct {
 	Tenant  string `json:"tenant"`
-	Session string `json:"session,omitempty"` // the id
+	Session string `json:"session,omitempty"` // session ID
 	URL     string `json:"url,omitempty"`
 }
 
-// Timeout limits the RPCs that take a [Subject].
+// Timeout bounds the RPCs that take a [Subject].
 const Timeout = 3 * time.Second
 
-// Queue says how many requests of one node have the lock of a session or wait for it.
+// Queue counts one node's requests that hold or await a session lock.
 type Queue struct {
-	Incarnation uint64 `json:"boot"` // leases and events name the node by this number
+	Incarnation uint64 `json:"boot"` // identifies the node in leases and events
 	Requests    int    `json:"requests"`
 }
 
-// Use says how much a tenant uses one node.
+// Use is a tenant's resource usage on one node.
 type Use struct {
 	Limits    tenant.Limits `json:"limits"`
-	Running   int           `json:"running"`   // requests, now
-	BurstUsed int           `json:"burstUsed"` // at Limits.Burst, the node refuses requests
+	Running   int           `json:"running"`   // requests in flight
+	BurstUsed int           `json:"burstUsed"` // requests are rejected at Limits.Burst
 
-	// The requests since the start of the node. A node counts them only for its first tenants.
+	// Request counters since the node started. A node keeps them only for its first tenants.
 	Counted  bool   `json:"counted"`
 	Requests uint64 `json:"requests"`
-	Errors   uint64 `json:"errors"`  // status 5xx, and failed commands of Redis clients
-	Limited  uint64 `json:"limited"` // over a limit
+	Errors   uint64 `json:"errors"`  // 5xx responses and failed Redis commands
+	Limited  uint64 `json:"limited"` // rejected by a limit
 }
 
-// Copy describes a stored response, for operators.
+// Copy describes a cached response for operators.
 type Copy struct {
-	Variant  string        `json:"variant"` // the requests that get it, in words; empty: the response has no Vary
+	Variant  string        `json:"variant"` // describes the matching requests; empty without Vary
 	Memory   bool          `json:"memory"`
 	Disk     bool          `json:"disk"`
 	Status   int           `json:"status"`
-	Bytes    uint64        `json:"bytes"`    // of the body
+	Bytes    uint64        `json:"bytes"`    // body size
 	Received time.Time     `json:"received"` // from the origin
-	Fresh    time.Duration `json:"fresh"`    // how much longer; 0: the response is stale
+	Fresh    time.Duration `json:"fresh"`    // remaining freshness; 0 if stale
 }

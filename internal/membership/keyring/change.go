@@ -8,31 +8,31 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// Step is one step of replacing a secret.
+// Step is one phase of a secret rotation.
 type Step string
 
-// These are the steps, in their order.
+// The rotation steps, in order.
 const (
 	Install Step = "install" // accept the new secret
 	Use     Step = "use"     // encrypt all messages with the new secret
-	Remove  Step = "remove"  // no longer accept the old secret
+	Remove  Step = "remove"  // stop accepting the old secret
 )
 
-// Change is a step that all nodes take.
+// Change is a step to apply on all nodes.
 type Change struct {
 	Step        Step   `json:"step"`
-	Secret      string `json:"secret,omitempty"`      // for Install: the secret, in the form of the secret file
-	Fingerprint string `json:"fingerprint,omitempty"` // for Use and Remove: the fingerprint, or a unique beginning of it
+	Secret      string `json:"secret,omitempty"`      // Install: the secret, encoded as in the secret file
+	Fingerprint string `json:"fingerprint,omitempty"` // Use, Remove: a fingerprint or unique prefix
 }
 
 const (
-	// minFingerprintLen is the minimum length of the part of a fingerprint that an operator gives.
+	// minFingerprintLen is the shortest fingerprint prefix that an operator may give.
 	minFingerprintLen = 6
-	// maxSecrets limits the secrets of a node. To decrypt a message, a node may have to try all of them.
+	// maxSecrets limits the number of secrets per node, since decryption may have to try them all.
 	maxSecrets = 8
 )
 
-// check returns an error if the change is not valid.
+// check validates the change.
 func (c Change) check() error {
 	switch {
 	case c.Step == Install:
@@ -48,7 +48,7 @@ func (c Change) check() error {
 	return nil
 }
 
-// apply returns the secrets of a node after the change.
+// apply returns the result of applying the change to a node's secrets.
 func (c Change) apply(secrets []secret.Secret) ([]secret.Secret, error) {
 	if err := c.check(); err != nil {
 		return nil, err
@@ -79,8 +79,7 @@ func (c Change) apply(secrets []secret.Secret) ([]secret.Secret, error) {
 	return others, nil
 }
 
-// resolveFingerprint returns the full fingerprint of the secret whose fingerprint begins with part. It returns
-// ErrRefused if no secret matches, or more than one.
+// resolveFingerprint expands a fingerprint prefix. It returns ErrRefused unless exactly one secret matches.
 func resolveFingerprint(part string, nodes []Node) (string, error) {
 	var found []string
 	for _, n := range nodes {
@@ -103,7 +102,7 @@ func resolveFingerprint(part string, nodes []Node) (string, error) {
 // guard returns an error if the change would lock a node out of the cluster.
 func (c Change) guard(nodes []Node, unseen []string) error {
 	if c.Step == Install {
-		return nil // Install cannot lock a node out; if a node did not get the secret, the step Use is refused
+		return nil // Install cannot lock a node out; Use is refused if a node missed it
 	}
 	if len(unseen) > 0 {
 		return fmt.Errorf("%w: %s is not heard, and could not join again after this change: wait until it is back, or remove it for good with: klatch members remove %s", ErrRefused, strings.Join(unseen, ", "), unseen[0])

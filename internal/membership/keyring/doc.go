@@ -1,7 +1,6 @@
-// Package keyring replaces the secret of a whole cluster while it runs.
+// Package keyring rotates the cluster secret without downtime.
 //
-// The change has three steps. First, all nodes install the new secret. Then all nodes use it. At the end, all nodes
-// remove the old secret. A step is refused if it would lock a node out, now or after a restart. The error names that
-// node. All changes go through the node whose name comes first in the alphabet, so that two operators cannot make
-// changes at the same time.
+// A rotation has three steps: all nodes install the new secret, switch to it, and then remove the old one. A step is
+// refused if it would lock a node out, immediately or after a restart, and the error names that node. The node whose
+// name sorts first coordinates all changes, which serializes concurrent operators.
 package keyring

@@ -3,10 +3,10 @@ package keyring
 import "errors"
 
 var (
-	// ErrInvalid is returned for a change that is not valid.
+	// ErrInvalid is returned for an invalid change.
 	ErrInvalid = errors.New("keyring")
 
-	// ErrRefused is returned for a change that would lock a node out, or that is not possible now. The message says why,
-	// and what to do first.
+	// ErrRefused is returned for a change that would lock a node out or is not currently possible. The message gives
+	// the reason and the remedy.
 	ErrRefused = errors.New("refused")
 )

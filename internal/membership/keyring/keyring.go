@@ -11,7 +11,7 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// Peers sends requests to the members of the cluster.
+// Peers sends RPCs to cluster members.
 type Peers interface {
 	cluster.Peers
 	Unseen() []string
@@ -19,15 +19,15 @@ type Peers interface {
 
 var _ Peers = (*cluster.Cluster)(nil)
 
-// Ring has the keys that encrypt this node's traffic.
+// Ring holds the keys that encrypt this node's traffic.
 type Ring interface {
-	// SetKeys replaces the keys. The node encrypts with the first key, and can decrypt with each of them.
+	// SetKeys replaces the keys. The first key encrypts, and any of them can decrypt.
 	SetKeys(keys [][]byte) error
 }
 
 var _ Ring = (*cluster.Cluster)(nil)
 
-// Keeper stores the secrets for the next start of the node. The node uses the first secret.
+// Keeper persists the secrets across restarts. The first secret is the primary.
 type Keeper interface {
 	Load() ([]secret.Secret, error)
 	Save([]secret.Secret) error
@@ -35,32 +35,32 @@ type Keeper interface {
 
 var _ Keeper = secret.File("")
 
-// Options configure a [Rotation]. All but Keeper and Restarting are required.
+// Options configure a [Rotation]. All fields except Keeper and Restarting are required.
 type Options struct {
-	Secrets []secret.Secret // the secrets at the start of the node
+	Secrets []secret.Secret // initial secrets
 	Ring    Ring
 	Peers   Peers
-	Keeper  Keeper // nil: the secrets are lost when the process ends
-	// Restarting reports whether a part of the node has yet to restart with the current secrets. nil: none needs to.
+	Keeper  Keeper // if nil, the secrets are not persisted
+	// Restarting reports whether a component has yet to restart with the current secrets. It may be nil.
 	Restarting func() bool
 }
 
-// Rotation changes the secrets of the cluster. It also changes this node's secrets when another node requests it. It is
-// safe for concurrent use.
+// Rotation coordinates cluster-wide secret changes, and applies those that other nodes request. It is safe for
+// concurrent use.
 type Rotation struct {
 	opts Options
 
-	changing sync.Mutex // held while this node makes a change on all nodes
-	saving   sync.Mutex // held while the secrets and their file change
+	changing sync.Mutex // held while this node coordinates a change
+	saving   sync.Mutex // held while updating the secrets and their file
 
-	mu      sync.Mutex // guards secrets; also held while the ring gets its keys, so that both always match
+	mu      sync.Mutex // guards secrets; held across Ring.SetKeys to keep the two consistent
 	secrets []secret.Secret
 }
 
 // New returns the Rotation of a node.
 func New(opts Options) *Rotation { return &Rotation{opts: opts, secrets: opts.Secrets} }
 
-// Secrets returns the secrets of this node. The node uses the first secret. Do not change the slice.
+// Secrets returns this node's secrets, primary first. The caller must not modify the slice.
 func (r *Rotation) Secrets() []secret.Secret {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -70,10 +70,10 @@ func (r *Rotation) Secrets() []secret.Secret {
 // Node lists the secrets of one node, by fingerprint.
 type Node struct {
 	Name    string   `json:"name"`
-	Secrets []string `json:"secrets"`           // the secret in use comes first, then the others; null if not known
-	Saved   []string `json:"saved"`             // the secrets that the node will have after a restart
-	Problem string   `json:"problem,omitempty"` // an error or a warning about the secrets; empty if all is well
-	// Restarting is set until the node's member of a cluster: store has restarted with these secrets.
+	Secrets []string `json:"secrets"`           // primary first; null if unknown
+	Saved   []string `json:"saved"`             // the secrets that a restart would load
+	Problem string   `json:"problem,omitempty"` // error or warning, if any
+	// Restarting is set until the node's embedded store member has restarted with these secrets.
 	Restarting bool `json:"restarting,omitempty"`
 }
 
@@ -84,20 +84,19 @@ var (
 )
 
 const (
-	// roundTimeout limits one round of requests to all nodes.
+	// roundTimeout bounds one round of RPCs to all nodes.
 	roundTimeout = 3 * time.Second
-	// changeTimeout limits a change, which takes two rounds.
+	// changeTimeout bounds a change, which takes two rounds.
 	changeTimeout = 8 * time.Second
 )
 
-// List returns the secrets of all nodes of the cluster, sorted by name.
+// List returns every node's secrets, sorted by node name.
 func (r *Rotation) List(ctx context.Context) []Node {
 	return collect(ctx, r.opts.Peers, listMethod, struct{}{}).all()
 }
 
-// Change carries out one step on all nodes. It returns the secrets that the nodes have after the step. If a node failed
-// to change or to save its secrets, the field Problem of this node has the error. If Change returns ErrInvalid or
-// ErrRefused, no node has changed.
+// Change applies one step on all nodes and returns their resulting secrets. A node that fails to apply or save the
+// change reports the error in its Problem field. If Change returns ErrInvalid or ErrRefused, no node was changed.
 func (r *Rotation) Change(ctx context.Context, c Change) ([]Node, error) {
 	if err := c.check(); err != nil {
 		return nil, err
@@ -114,22 +113,22 @@ func (r *Rotation) Change(ctx context.Context, c Change) ([]Node, error) {
 	return reply.Nodes, nil
 }
 
-// changeReply is the result of a change, as nodes send it to each other.
+// changeReply is the reply to changeMethod.
 type changeReply struct {
 	Nodes   []Node `json:"nodes,omitempty"`
 	Refused string `json:"refused,omitempty"`
 }
 
-// refusal is the text of an ErrRefused from another node.
+// refusal is an ErrRefused received from another node.
 type refusal string
 
 // Error implements error.
 func (r refusal) Error() string { return string(r) }
 
-// Is makes errors.Is find ErrRefused.
+// Is reports whether target is ErrRefused.
 func (r refusal) Is(target error) bool { return target == ErrRefused }
 
-// coordinator returns the name of the node that all changes go through.
+// coordinator returns the name of the node that serializes all changes.
 func (r *Rotation) coordinator() string {
 	members := r.opts.Peers.Members() // sorted by name
 	return members[slices.IndexFunc(members, func(m cluster.Member) bool { return m.Alive })].Name
@@ -146,7 +145,7 @@ func (r *Rotation) Register(mux *cluster.Mux) {
 	})
 }
 
-// change carries out a step on all nodes, unless guard refuses it.
+// change applies a step on all nodes, unless guard refuses it.
 func (r *Rotation) change(ctx context.Context, c Change) changeReply {
 	r.changing.Lock()
 	defer r.changing.Unlock()
@@ -164,7 +163,7 @@ func (r *Rotation) change(ctx context.Context, c Change) changeReply {
 	return changeReply{Nodes: collect(ctx, r.opts.Peers, applyMethod, c).all()}
 }
 
-// apply carries out a step on this node, and saves the secrets.
+// apply applies a step locally and persists the secrets.
 func (r *Rotation) apply(c Change) error {
 	r.saving.Lock()
 	defer r.saving.Unlock()
@@ -173,7 +172,7 @@ func (r *Rotation) apply(c Change) error {
 		return err
 	}
 	if saved, err := r.saved(); err == nil && slices.Equal(saved, secrets) {
-		return nil // the operator, or another node with the same file, has already saved them
+		return nil // already saved by the operator, or by a node that shares the file
 	}
 	if err := r.opts.Keeper.Save(secrets); err != nil {
 		return fmt.Errorf("in use, but not saved: %w", err)
@@ -181,7 +180,7 @@ func (r *Rotation) apply(c Change) error {
 	return nil
 }
 
-// applyInMemory changes the secrets in memory and the keys of the ring. It returns the new secrets.
+// applyInMemory updates the in-memory secrets and the ring, and returns the new secrets.
 func (r *Rotation) applyInMemory(c Change) ([]secret.Secret, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -192,7 +191,7 @@ func (r *Rotation) applyInMemory(c Change) ([]secret.Secret, error) {
 	return secrets, r.set(secrets)
 }
 
-// set replaces the secrets in memory and the keys of the ring. The caller holds mu.
+// set replaces the in-memory secrets and the ring's keys. The caller must hold mu.
 func (r *Rotation) set(secrets []secret.Secret) error {
 	if err := r.opts.Ring.SetKeys(secret.GossipKeys(secrets)); err != nil {
 		return err
@@ -201,8 +200,8 @@ func (r *Rotation) set(secrets []secret.Secret) error {
 	return nil
 }
 
-// Reload uses the secrets that an operator has written into the file of this node. It returns ErrRefused if the file lacks the
-// secret that this node uses now, because the other nodes still use that one.
+// Reload rereads this node's secret file after an operator has edited it. It returns ErrRefused if the file lacks the
+// current primary secret, which the other nodes still use.
 func (r *Rotation) Reload() error {
 	r.saving.Lock()
 	defer r.saving.Unlock()
@@ -221,7 +220,7 @@ func (r *Rotation) Reload() error {
 	return r.set(saved)
 }
 
-// saved returns the secrets that the node will have after a restart.
+// saved returns the secrets that a restart would load.
 func (r *Rotation) saved() ([]secret.Secret, error) {
 	if r.opts.Keeper == nil {
 		return r.Secrets(), nil
@@ -232,8 +231,8 @@ func (r *Rotation) saved() ([]secret.Secret, error) {
 // report is the reply to listMethod and applyMethod.
 type report struct {
 	Node
-	// Unseen are the members that this node no longer hears. After a restart, a node does not know which members were
-	// missing before, so all nodes report their lists.
+	// Unseen lists the members that this node cannot reach. Every node reports its own list, because a restarted node
+	// does not know which members were already missing.
 	Unseen []string `json:"unseen,omitempty"`
 }
 
@@ -258,8 +257,8 @@ func (r *Rotation) localReport(failed error) report {
 
 // view combines the reports of all live nodes.
 type view struct {
-	nodes  []Node   // the nodes that were asked
-	unseen []string // the members that some node does not hear; they were not asked
+	nodes  []Node   // the nodes that were queried
+	unseen []string // members unreachable from some node; not queried
 }
 
 // collect calls a method on all live nodes, and combines their reports.
@@ -283,7 +282,7 @@ func collect[Req any](ctx context.Context, peers Peers, method cluster.Method[Re
 	return v
 }
 
-// all returns all nodes of the cluster. Nodes that could not be asked come last.
+// all returns every node in the cluster, with the unreachable ones last.
 func (v view) all() []Node {
 	nodes := v.nodes
 	for _, name := range v.unseen {

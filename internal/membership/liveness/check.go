@@ -14,8 +14,8 @@ import (
 	"klatch/store"
 )
 
-// check finds out which nodes are alive, and passes them to Options.Report. A node is alive if gossip hears it. For all other
-// nodes, check reads their records in the store.
+// check determines the live nodes and passes them to Options.Report. A node that gossip can reach is alive; for the
+// others, check reads their liveness records from the store.
 func (m *Monitor) check(began time.Time) error {
 	index, err := m.readIndex()
 	if err != nil {
@@ -39,7 +39,7 @@ func (m *Monitor) check(began time.Time) error {
 		case err != nil:
 			return err
 		case record.CAS != 0 && age <= recordTTL:
-			decoded, _ := proto.DecodeNodeRecord(record.Value) // if this fails, only the boot is unknown
+			decoded, _ := proto.DecodeNodeRecord(record.Value) // on failure, only the incarnation is unknown
 			alive = append(alive, proto.Sender{Node: name, Incarnation: decoded.Incarnation})
 			unreachable = append(unreachable, Node{name, decoded.Address, m.seen[name].renewals >= minRenewals})
 		case age > pruneAfter:
@@ -63,7 +63,7 @@ func (m *Monitor) missed(index proto.NodeIndex, alive []proto.Sender) bool {
 	before, first := m.registrations, !m.checked
 	m.registrations, m.checked = index.Registrations, true
 	if first {
-		return false // the caller has used nothing from memory yet
+		return false // the caller has not served anything from its cache yet
 	}
 	if index.Registrations < before || index.Registrations-before > uint64(len(index.Recent)) {
 		return true
@@ -72,25 +72,25 @@ func (m *Monitor) missed(index proto.NodeIndex, alive []proto.Sender) bool {
 	return slices.ContainsFunc(added, func(node proto.Sender) bool { return !slices.Contains(alive, node) })
 }
 
-// observed is the record of a node that gossip does not hear.
+// observed tracks the liveness record of a node that gossip cannot reach.
 type observed struct {
 	clock.Observed[store.CAS]
 	cas      store.CAS
-	renewals int // how often the record has changed
+	renewals int // number of changes seen
 }
 
-// minRenewals is how often a node that gossip does not hear must renew its record before the node counts as certainly
-// alive. The first change may come from a node that has just started, and that gossip will hear in a moment.
+// minRenewals is how many renewals prove that an unreachable node is alive. The first change may come from a node that
+// has just started and is about to appear in gossip.
 const minRenewals = 2
 
-// read returns the record of a node. age is how long the record has not changed. If the store has no record, CAS is 0, and age is
-// how long the record has been missing.
+// read returns a node's liveness record and how long it has been unchanged. If there is no record, CAS is 0 and age is
+// how long it has been missing.
 func (m *Monitor) read(name string) (record store.Record, age time.Duration, err error) {
 	now := m.opts.Now()
 	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
 	defer cancel()
 	record, err = m.opts.Store.Get(ctx, proto.NodeKey(m.opts.Tenant, name))
-	// The node itself soon replaces a damaged record.
+	// A corrupt record is soon overwritten by its owner.
 	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {
 		return record, 0, fmt.Errorf("read the record of node %s: %w", name, err)
 	}
@@ -105,7 +105,7 @@ func (m *Monitor) read(name string) (record store.Record, age time.Duration, err
 	return record, seen.Age(record.CAS, now), nil
 }
 
-// list registers this node in the index of all nodes if necessary, and removes the stale names from the index.
+// list registers this node in the node index if necessary, and prunes stale names.
 func (m *Monitor) list() error {
 	defer m.lockWrites()()
 	var stale []string
@@ -128,15 +128,15 @@ func (m *Monitor) list() error {
 	return err
 }
 
-// index reads and writes the list of all nodes.
+// index returns an accessor for the node index.
 func (m *Monitor) index() record.Uncached[proto.NodeIndex] {
 	return record.Uncached[proto.NodeIndex]{
 		Store: m.opts.Store, Decode: proto.DecodeNodeIndex,
-		Corrupt: func() (empty proto.NodeIndex) { return empty }, // all live nodes soon add themselves again
+		Corrupt: func() (empty proto.NodeIndex) { return empty }, // live nodes soon re-register
 	}
 }
 
-// readIndex returns the index of all nodes. It is empty if the store has none.
+// readIndex returns the node index, or an empty one if it does not exist.
 func (m *Monitor) readIndex() (none proto.NodeIndex, err error) {
 	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
 	defer cancel()
@@ -150,8 +150,8 @@ func (m *Monitor) readIndex() (none proto.NodeIndex, err error) {
 	return index.Value, nil
 }
 
-// edit replaces the names in the index by the names that change returns. It also adds a registration of this node if there
-// is no current one. The caller holds writing.
+// edit applies change to the names in the index, and registers this node unless its registration is current. The caller
+// must hold writing.
 func (m *Monitor) edit(ctx context.Context, change func(names []string) []string) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()

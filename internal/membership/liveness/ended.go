@@ -8,8 +8,8 @@ import (
 	"klatch/store"
 )
 
-// Ended reports whether a boot of a node has certainly ended. Ended returns true if the store has no record of the node, or
-// if the record is from another boot. If the store does not answer, Ended returns false.
+// Ended reports whether an incarnation has definitely exited, meaning that its node's liveness record is missing or
+// belongs to another incarnation. It returns false if the store is unavailable.
 func Ended(records store.Store, tenant string, incarnation proto.Sender) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
 	defer cancel()

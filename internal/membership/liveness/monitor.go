@@ -1,11 +1,11 @@
-// Package liveness finds out from the store which nodes are alive.
+// Package liveness uses the store to determine which nodes are alive.
 //
-// If gossip does not hear a node, the node may be dead. But the node may also be alive behind a network split, and still
-// write to the same store. Only the store can show whether the node is alive. Every live node renews its record in the
-// store, and the record of a dead node expires. An index in the store has the names of all nodes, so a node also finds
-// nodes that it has never heard. While all nodes hear each other by gossip, this costs one read a second.
+// A node that gossip cannot reach may be dead, or it may be partitioned and still writing to the same store. Only the
+// store can tell the two apart: every live node renews a liveness record there, and a dead node's record expires. An
+// index lists all node names, so a node also discovers peers that it has never seen in gossip. While gossip is healthy,
+// this costs one read per second.
 //
-// A short-lived program may register, write and leave between two of these reads. So the index also counts registrations.
+// A short-lived program may register, write and leave between two reads, so the index also counts registrations.
 package liveness
 
 import (
@@ -26,89 +26,89 @@ import (
 )
 
 const (
-	// renewInterval is how often a node renews its record. If the record was not renewed for recordTTL, the node counts
-	// as dead.
+	// renewInterval is how often a node renews its record. A node that has not done so for recordTTL is considered
+	// dead.
 	renewInterval = 3 * time.Second
 	recordTTL     = 10 * time.Second
 	// checkInterval is how often a node checks which other nodes are alive.
 	checkInterval = time.Second
-	// pruneAfter is how long the index keeps the name of a node after its record has expired.
+	// pruneAfter is how long a name stays in the index after its record has expired.
 	pruneAfter = time.Minute
-	// maxRecent is how many registrations the index lists.
+	// maxRecent is the number of recent registrations kept in the index.
 	maxRecent = 32
 	// stallTimeout is how long a check may take before the store counts as down. It is short enough that the nodes have
 	// confirmed an outage to each other before their last successful checks are three seconds old.
 	stallTimeout = 500 * time.Millisecond
-	// storeTimeout is the time limit for one operation on the store.
+	// storeTimeout bounds a single store operation.
 	storeTimeout = 2 * time.Second
 )
 
-// Options configure a [Monitor]. All but Logger and Now are required.
+// Options configure a [Monitor]. Store, Tenant, Self, Incarnation and Report are required.
 type Options struct {
 	Store   store.Store
-	Tenant  string       // the first part of the records' keys
+	Tenant  string       // key prefix of the records
 	Self    proto.Sender // this node
-	Address string       // where this node receives messages from other nodes
-	// Incarnation returns the boot of a node that gossip hears. For any other node, ok is false, and the monitor reads the node's
-	// record in the store.
+	Address string       // this node's cluster address
+	// Incarnation returns the incarnation of a node that gossip can reach. For any other node ok is false, and the
+	// monitor falls back to its liveness record.
 	Incarnation func(name string) (incarnation uint64, ok bool)
-	// Report is called after each successful check. It gets the time when the check began, and the nodes that are alive.
+	// Report is called after each successful check with the check's start time and the live nodes.
 	Report func(at time.Time, alive []proto.Sender)
-	// Missed is called before Report if a node has come and gone since the previous check. It may have written to the store
-	// without sending invalidations. Default: not called.
+	// Missed is called before Report if a node has come and gone since the previous check. That node may have written
+	// to the store without sending invalidations. Optional.
 	Missed func()
-	// Down is called for each check that fails or stalls, with the time when the check began. A stalled check may still
-	// succeed. Default: not called.
+	// Down is called with the start time of each check that fails or stalls. A stalled check may still succeed.
+	// Optional.
 	Down func(at time.Time)
-	// Unreachable is called after each successful check. It gets the nodes that have a live record but that gossip does not hear.
-	// Default: not called.
+	// Unreachable is called after each successful check with the nodes that have a live record but that gossip cannot
+	// reach. Optional.
 	Unreachable func([]Node)
-	// Paused reports whether this node does not use the store now. Its record is then not renewed. Default: never.
+	// Paused reports whether this node has stopped using the store, in which case its record is not renewed. Optional.
 	Paused func() bool
-	// Taken is called if another live node has the name of this node. This node must then end. Default: not called.
+	// Taken is called if another live node has this node's name. This node must then exit. Optional.
 	Taken func(by proto.NodeRecord)
 
-	Logger *zap.Logger      // default: no log
+	Logger *zap.Logger      // default: no logging
 	Now    func() time.Time // default time.Now
 }
 
-// Node is a node that gossip does not hear.
+// Node is a node that gossip cannot reach.
 type Node struct {
 	Name    string
-	Address string // where the node receives messages from other nodes
-	Renews  bool   // the node is certainly alive: it has renewed its record while gossip did not hear it
+	Address string // its cluster address
+	Renews  bool   // it has renewed its record while unreachable, so it is definitely alive
 }
 
-// Monitor renews the record of this node and checks which other nodes are alive. It is safe for concurrent use.
+// Monitor renews this node's liveness record and tracks which other nodes are alive. It is safe for concurrent use.
 type Monitor struct {
 	opts Options
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	tasks  task.Group
 	ready  chan struct{} // closed after the first successful check
 
-	// writing has a value while this node writes its record, so that no write follows Leave. It also guards gone. A mutex would stop
-	// the clock of synctest while the store is slow.
+	// writing is a lock held while this node writes its record, so that no write follows Leave. It also guards gone. It
+	// is a channel because a blocked mutex would stop the synctest clock while the store is slow.
 	writing chan struct{}
 	gone    bool
 
-	// writing guards these too.
+	// Also guarded by writing.
 	renewed  time.Time // when this node last wrote its record
-	cas      store.CAS // of the record that this node wrote last
-	replaced uint64    // the incarnation whose record this node has replaced at its start
+	cas      store.CAS // CAS of that write
+	replaced uint64    // the incarnation whose record this node replaced at startup
 	listed   bool      // this node has registered in the index, and its record has not expired since
 
-	unlisted atomic.Bool              // a check has not found this node in the index
-	stale    atomic.Pointer[[]string] // names that a check wants removed from the index
+	unlisted atomic.Bool              // a check found this node missing from the index
+	stale    atomic.Pointer[[]string] // names to prune from the index
 
-	// Only the goroutine of watch uses these.
+	// Owned by the watch goroutine.
 	seen          map[string]*observed // nodes that are unreachable by gossip
 	checked       bool                 // a check has succeeded
-	registrations uint64               // of the index at the last successful check
+	registrations uint64               // the index's counter at the last successful check
 }
 
-// Start starts to renew the record of this node and to check the other nodes. It does not wait for the store.
+// Start begins renewing this node's record and checking the other nodes. It does not wait for the store.
 func Start(opts Options) (*Monitor, error) {
 	if opts.Store == nil || opts.Tenant == "" || opts.Self.Node == "" || opts.Self.Incarnation == 0 || opts.Incarnation == nil || opts.Report == nil {
 		return nil, errors.New("liveness: Store, Tenant, Self, Incarnation and Report are required")
@@ -145,18 +145,18 @@ func Start(opts Options) (*Monitor, error) {
 	return m, nil
 }
 
-// lockWrites waits until no other goroutine writes the record of this node. Call the result at the end.
+// lockWrites acquires the writing lock and returns a function that releases it.
 func (m *Monitor) lockWrites() (end func()) {
 	m.writing <- struct{}{}
 	return func() { <-m.writing }
 }
 
-// Ready returns a channel that is closed after the first successful check. By then, the store has the record of this node, unless
-// it refuses writes: a node that starts while the disk is full must still answer reads.
+// Ready returns a channel that is closed after the first successful check. By then this node's record is in the store,
+// unless the store rejects writes: a node that starts while the disk is full must still serve reads.
 func (m *Monitor) Ready() <-chan struct{} { return m.ready }
 
-// Leave removes this node from the store. Call it while the other nodes still hear this node by gossip. If Leave fails, the other
-// nodes believe that this node is alive until its record expires.
+// Leave deregisters this node from the store. Call it before leaving gossip. If it fails, the other nodes consider this
+// node alive until its record expires.
 func (m *Monitor) Leave(ctx context.Context) error {
 	defer m.lockWrites()()
 	if m.gone {
@@ -177,11 +177,11 @@ func (m *Monitor) Leave(ctx context.Context) error {
 	return nil
 }
 
-// awaitInterval is the pause between two looks at the nodes that leave.
+// awaitInterval is the polling interval of AwaitLeaving.
 const awaitInterval = 20 * time.Millisecond
 
-// AwaitLeaving waits until all other nodes that are leaving have removed themselves from the store, or until ctx ends. If the nodes
-// hold the data of the store together, the others need this node until then. Call it after Leave.
+// AwaitLeaving blocks until all other departing nodes have deregistered, or ctx is done. With embedded storage, they
+// need this node until then. Call it after Leave.
 func (m *Monitor) AwaitLeaving(ctx context.Context, isLeaving func(node string) bool) {
 	for {
 		index, err := m.readIndex()
@@ -197,14 +197,14 @@ func (m *Monitor) Close() {
 	m.tasks.Close()
 }
 
-// run writes the record of this node and the index. The checks have their own goroutine, so that slow writes do not delay
-// them. They begin when this node is registered.
+// run writes this node's record and the index. Checks start once the node is registered, and run in their own goroutine
+// so that slow writes do not delay them.
 func (m *Monitor) run() {
 	watching, failing := false, false
 	for {
 		began := m.opts.Now()
 		err := m.renew()
-		if err == nil || refused(err) { // a full store may still accept a change of the index
+		if err == nil || refused(err) { // a full store may still accept an index update
 			err = cmp.Or(m.list(), err)
 		}
 		m.report(&failing, "write", err)
@@ -222,7 +222,7 @@ func (m *Monitor) run() {
 	}
 }
 
-// watch begins a check every checkInterval.
+// watch starts a check every checkInterval.
 func (m *Monitor) watch() {
 	first, failing := true, false
 	for {
@@ -243,13 +243,13 @@ func (m *Monitor) watch() {
 	}
 }
 
-// refused reports whether the store can be read but refuses writes.
+// refused reports whether err means that the store is readable but rejects writes.
 func refused(err error) bool {
 	var refusal *store.RefusedError
 	return errors.As(err, &refusal)
 }
 
-// report logs the first of several failures, and the next success. failing is whether the previous attempt failed.
+// report logs transitions between failure and success. failing tracks whether the previous attempt failed.
 func (m *Monitor) report(failing *bool, verb string, err error) {
 	if m.ctx.Err() != nil {
 		return
@@ -266,7 +266,7 @@ func (m *Monitor) report(failing *bool, verb string, err error) {
 // checkExpiry makes this node register again if its record may have expired: the others then count it as dead, and
 // would miss its next writes if it left before their next check. The caller holds writing.
 func (m *Monitor) checkExpiry(now time.Time) {
-	if clock.Elapsed(m.renewed, now) > recordTTL-time.Second { // some stores round a deadline to seconds
+	if clock.Elapsed(m.renewed, now) > recordTTL-time.Second { // some stores round expiry to whole seconds
 		m.listed = false
 	}
 }

@@ -10,11 +10,11 @@ import (
 	"klatch/store"
 )
 
-// write writes this node's record. If the record is from another start of a node with this name, write decides who keeps the name:
+// write writes this node's liveness record, and resolves name conflicts with other incarnations:
 //
-//   - At its start, a node replaces the record that it finds. Usually the process that wrote it is dead.
-//   - If this process is alive, it finds its record replaced, and writes it again. The new node then gives way.
-//   - A node that has not renewed its record for recordTTL has lost its name to the one that has replaced it.
+//   - At startup, a node overwrites any existing record, whose writer is usually dead.
+//   - If that writer is alive, it notices and rewrites its record. The new node then yields.
+//   - A node that has not renewed its record for recordTTL loses its name to its replacement.
 func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 	key := proto.NodeKey(m.opts.Tenant, m.opts.Self.Node)
 	put := func(cas store.CAS) (store.CAS, error) {
@@ -45,7 +45,7 @@ func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 	return put(store.Any)
 }
 
-// Find returns the record of a node. It reports false if the store has none, or does not answer.
+// Find returns a node's liveness record. It reports false if there is none or the store is unavailable.
 func Find(ctx context.Context, records store.Store, tenant, name string) (proto.NodeRecord, bool) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()

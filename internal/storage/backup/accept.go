@@ -7,8 +7,8 @@ import (
 	"klatch/store"
 )
 
-// Accept makes nodes use a store as it is, even if it is empty or not the one that they have known. It gives the store
-// a new ID, as a restore does, and deletes nothing. It fails for a store that is being restored or was moved.
+// Accept makes nodes adopt a store as is, even if it is empty or not the one they used before. Like a restore, it
+// assigns a new store ID, but it deletes nothing. It fails if the store is being restored or has been moved.
 func Accept(ctx context.Context, s store.Store) error {
 	t, err := newTarget(ctx, s)
 	switch {

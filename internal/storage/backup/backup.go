@@ -1,9 +1,9 @@
-// Package backup copies all records of a store: into a file, from a file into a store, or from one store into
-// another. The stores may be of different kinds.
+// Package backup backs up a store to a file, restores it from one, and copies one store into another. The stores may
+// use different drivers.
 //
-// Each line of the file is a JSON object: first a header, then the records, and at the end their number and a checksum.
+// A backup file is in JSON Lines format: a header, the records, and a trailer with the record count and a checksum.
 //
-// The records that nodes keep about themselves are not copied.
+// Node bookkeeping records are not copied.
 package backup
 
 import (
@@ -23,10 +23,10 @@ import (
 	"klatch/store"
 )
 
-// ErrMalformed is returned for a file that is no backup, is incomplete, or was changed.
+// ErrMalformed is returned for a file that is not a backup, is truncated, or has been modified.
 var ErrMalformed = errors.New("the file is no complete backup")
 
-// format is the version of the file's format. Increase it with each change that older releases cannot read.
+// format is the file format version. Increment it for any change that older releases cannot read.
 const format = 1
 
 // header is the first line.
@@ -35,26 +35,26 @@ type header struct {
 	Taken  time.Time `json:"taken"`
 }
 
-// line is a record, or the last line.
+// line is a record or the trailer.
 type line struct {
 	Key     string `json:"key,omitempty"`
 	Expires int64  `json:"expires,omitempty"` // in Unix milliseconds; 0 means never
 	Value   []byte `json:"value,omitempty"`
 
-	Records *int   `json:"records,omitempty"` // only in the last line
-	SHA256  string `json:"sha256,omitempty"`  // only in the last line: of all lines before it
-	Damage  string `json:"damage,omitempty"`  // only in the last line: why records of the store are missing
-	Warning string `json:"warning,omitempty"` // only in the last line: see Summary
+	Records *int   `json:"records,omitempty"` // trailer only
+	SHA256  string `json:"sha256,omitempty"`  // trailer only: checksum of all preceding lines
+	Damage  string `json:"damage,omitempty"`  // trailer only: why records are missing
+	Warning string `json:"warning,omitempty"` // trailer only: see Summary
 }
 
 // Summary describes a backup.
 type Summary struct {
 	Records int
-	Damage  string // which records of the store were corrupt and are missing; empty if none
-	Warning string // why the file is a secret; empty if it has nothing to log in with
+	Damage  string // describes the corrupt records that were omitted, if any
+	Warning string // why the file is sensitive; empty if it contains no credentials
 }
 
-// RedisWarning is the warning for a backup that has Redis keys without encryption.
+// RedisWarning is the warning for a backup that contains unencrypted Redis keys.
 const RedisWarning = "the backup is not encrypted and contains Redis keys, which may contain session cookies " +
 	"(such as PHPREDIS_SESSION:<cookie>): protect it like a password, or start the nodes with --store-key-file"
 
@@ -71,8 +71,8 @@ var errPartial error = &store.RefusedError{
 	Cause:  errors.New("no backup was made"),
 }
 
-// Write writes all records of a store as they are at one moment. The store must be a [store.Snapshotter]. If records of
-// the store are corrupt, the backup has all others and says so. Write fails while records are restored into the store.
+// Write writes a point-in-time backup of s, which must be a [store.Snapshotter]. Corrupt records are omitted and noted
+// in the backup. Write fails while the store is being restored.
 func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (summary Summary, err error) {
 	sum := sha256.New()
 	buffered := bufio.NewWriterSize(out, 64<<10)
@@ -108,19 +108,19 @@ func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (su
 	return summary, buffered.Flush()
 }
 
-// record is a record of a backup.
+// record is a decoded backup record.
 type record struct {
 	key     proto.Key
 	value   []byte
 	expires time.Time // zero means never
 }
 
-// Check reads a whole backup. It returns an error if the backup is truncated or was changed.
+// Check verifies a backup. It returns an error if the backup is truncated or has been modified.
 func Check(in io.Reader) (Summary, error) {
 	return read(in, func(record) error { return nil })
 }
 
-// read calls visit for each record of a backup. At the end it returns an error if the backup is incomplete or was changed.
+// read calls visit for each record in a backup. Truncation or modification is reported only at the end.
 func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 	sum := sha256.New()
 	lines := bufio.NewReaderSize(in, 64<<10)

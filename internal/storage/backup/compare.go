@@ -10,18 +10,18 @@ import (
 	"klatch/store"
 )
 
-// sameDeadline is how much two deadlines of equal records may differ: stores may round a time to live up to whole seconds, and each
-// counts by its own clock.
+// sameDeadline is the tolerance for comparing expiry times. Stores may round a TTL up to whole seconds, and each uses
+// its own clock.
 const sameDeadline = 5 * time.Second
 
-// Difference is a record that two stores do not have alike.
+// Difference is a record that differs between two stores.
 type Difference struct {
 	Key  proto.Key
 	Kind DifferenceKind
-	// Expiring means that the record expires so soon that the difference may come from the clocks of the stores.
+	// Expiring is set if the record expires so soon that clock skew may explain the difference.
 	Expiring bool
 
-	from record // the record of the first store, unless it is Extra
+	from record // the first store's record; unset for Extra
 }
 
 // DifferenceKind says how a record differs.
@@ -30,13 +30,13 @@ type DifferenceKind string
 // The kinds of differences.
 const (
 	Missing DifferenceKind = "missing" // only the first store has the record
-	Changed DifferenceKind = "changed" // the records have different values or deadlines
+	Changed DifferenceKind = "changed" // the values or expiry times differ
 	Extra   DifferenceKind = "extra"   // only the second store has the record
 )
 
-// Compare calls visit for each record that two stores do not have alike, and returns the number of records in the first store. Both
-// must be a [store.Snapshotter]. It calls read for each record that it reads. It needs about 150 bytes of memory for each record of
-// the second store. If records of a store are damaged, it compares all others, and then returns store.ErrCorrupt.
+// Compare calls visit for each record that differs between two stores, and returns the number of records in from. Both
+// stores must implement [store.Snapshotter]. read is called once per record read. Compare uses about 150 bytes of
+// memory per record in to. If either store has corrupt records, it compares the rest and then returns store.ErrCorrupt.
 func Compare(ctx context.Context, from, to store.Store, read func(), visit func(Difference) error) (records int, err error) {
 	seed := maphash.MakeSeed()
 	known := map[string]digest{}
@@ -85,7 +85,7 @@ func Compare(ctx context.Context, from, to store.Store, read func(), visit func(
 	return records, errors.Join(damaged, alsoDamaged)
 }
 
-// split tells damage, after which a snapshot has all other records, from other errors.
+// split separates corruption, after which a snapshot still covers all other records, from fatal errors.
 func split(failure error) (damage, err error) {
 	if errors.Is(failure, store.ErrCorrupt) && !errors.Is(failure, store.ErrUnavailable) {
 		return failure, nil
@@ -93,7 +93,7 @@ func split(failure error) (damage, err error) {
 	return nil, failure
 }
 
-// digest is what Compare remembers of a record.
+// digest is the summary of a record that Compare keeps in memory.
 type digest struct {
 	sum     uint64
 	expires time.Time

@@ -14,25 +14,25 @@ import (
 	"klatch/store"
 )
 
-// Copier copies all records of one store into another one, with their versions and deadlines. Both stores must be a
+// Copier copies all records from one store to another, preserving versions and expiry times. Both stores must implement
 // [store.Snapshotter]. From, To, Now, Read and Say are required.
 type Copier struct {
 	From, To store.Store
 	Now      func() time.Time
-	Read     func()            // called for each record that is read
-	Say      func(text string) // called with each step, for the operator
+	Read     func()            // called for each record read
+	Say      func(text string) // reports progress to the operator
 
 	// Keys authenticate the records before they are copied. Without keys, encrypted records are copied unchecked.
 	Keys encryption.Keys
-	// SkipCorrupt leaves out records that fail authentication. Otherwise they make the copy fail.
+	// SkipCorrupt skips records that fail authentication instead of failing the copy.
 	SkipCorrupt bool
 
 	from, to  *target
 	unchecked bool // an encrypted record was copied without keys
 }
 
-// Copy copies the records while nodes use From. It repeats until few records change during a pass. No node uses To until Finish has
-// ended. If Copy fails, call it again: it copies only what differs.
+// Copy copies the records while From is live, repeating until a pass finds few changes. No node uses To until Finish
+// completes. A failed Copy can be retried; it transfers only the differences.
 func (c *Copier) Copy(ctx context.Context) error {
 	if err := c.begin(ctx); err != nil {
 		return err
@@ -46,10 +46,10 @@ func (c *Copier) Copy(ctx context.Context) error {
 	}
 }
 
-// Finish copies the records, and makes the nodes change from one store to the other. First it copies them while nodes
-// use From. Then it signals the nodes to leave From, waits for them, and stops all further writes, also those of paused
-// nodes. It copies what has changed until then, and compares the stores. Last it gives To a new ID, with which nodes
-// become ready. If Finish fails before this last step, From can be used again.
+// Finish copies the records and cuts the nodes over to the new store. After an online copy, it signals the nodes to
+// leave From, waits for them, and fences off all further writes, including those of paused nodes. It then copies the
+// remaining changes and compares the stores. Finally it gives To a new ID, with which the nodes become ready. If Finish
+// fails before that step, From can be used again.
 func (c *Copier) Finish(ctx context.Context) error {
 	if err := c.Copy(ctx); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (c *Copier) Finish(ctx context.Context) error {
 	return err
 }
 
-// move closes From, and makes To equal to it.
+// move closes From to writes and brings To up to date.
 func (c *Copier) move(ctx context.Context) error {
 	if !Moved(c.from.id) {
 		if err := c.from.mark(ctx, leaving); err != nil {
@@ -94,7 +94,7 @@ func (c *Copier) move(ctx context.Context) error {
 	return retry(ctx, func() error { return encryption.CopyInUse(c.to.pinned(ctx), c.From, c.To) })
 }
 
-// begin makes sure that the stores can be copied, and marks To as incomplete.
+// begin checks that the copy is possible, and marks To as incomplete.
 func (c *Copier) begin(ctx context.Context) (err error) {
 	if c.from, err = newTarget(ctx, c.From); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (c *Copier) begin(ctx context.Context) (err error) {
 	}
 	for _, s := range []store.Store{c.From, c.To} {
 		if _, ok := s.(store.Snapshotter); !ok {
-			return store.Snapshot(ctx, s, nil) // explains it, before To is marked
+			return store.Snapshot(ctx, s, nil) // returns the explanatory error before To is marked
 		}
 	}
 	if Moved(c.to.id) {
@@ -130,7 +130,7 @@ func (c *Copier) begin(ctx context.Context) (err error) {
 	return err
 }
 
-// pass makes To equal to From, and returns how many records were different.
+// pass synchronizes To with From, and returns the number of records that differed.
 func (c *Copier) pass(ctx context.Context) (changed int, err error) {
 	var records int
 	var damage error
@@ -143,11 +143,11 @@ func (c *Copier) pass(ctx context.Context) (changed int, err error) {
 				if corrupt.add(d.Key); d.Kind == Missing {
 					return nil
 				}
-				d.Kind = Extra // an older version must not stay
+				d.Kind = Extra // delete any older version
 			} else if err != nil {
 				return fmt.Errorf("%s: %w", d.Key, err)
 			}
-			if !d.Expiring { // else a store in which records expire all the time would never count as copied
+			if !d.Expiring { // otherwise a store with constant expirations would never converge
 				changed++
 			}
 			return w.run(func(ctx context.Context) error { return d.resolve(ctx, c.To, c.Now()) })
@@ -184,7 +184,7 @@ func (c *Copier) authenticate(d Difference) error {
 	return err
 }
 
-// resolve makes the record of the second store equal to the one of the first store.
+// resolve applies the difference to the target store.
 func (d Difference) resolve(ctx context.Context, to store.Store, now time.Time) error {
 	if d.Kind == Extra {
 		return remove(ctx, to, d.Key, store.Any)
@@ -192,7 +192,8 @@ func (d Difference) resolve(ctx context.Context, to store.Store, now time.Time) 
 	return put(ctx, to, d.from, store.Any, now)
 }
 
-// awaitNodes waits until no node uses From. Each node that may write has a record there, and deletes it after its last write.
+// awaitNodes waits until no node uses From. Every node that may write keeps a liveness record there, and deletes it
+// after its last write.
 func (c *Copier) awaitNodes(ctx context.Context) error {
 	for said := ""; ; {
 		names, err := liveNodes(ctx, c.From)

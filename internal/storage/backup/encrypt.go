@@ -13,13 +13,13 @@ import (
 	"klatch/store"
 )
 
-// encryptPasses limits how often Encrypt reads the store. The second pass finds nothing to do, unless a node uses an older key.
+// encryptPasses limits how many times Encrypt scans the store. The second pass finds nothing unless a node still uses
+// an older key.
 const encryptPasses = 3
 
-// Encrypt writes all records again that do not have the first key, while nodes use the store. Afterwards nodes need no other key.
-// Encrypt calls read for each record, and returns how many it has written. Corrupt records stay as they
-// are. If one of them has another key, Encrypt returns [ErrCorrupt], because nodes still need that key to see that it is
-// corrupt.
+// Encrypt re-encrypts every record with the primary key while the store is live, after which the other keys can be
+// dropped. It calls read for each record, and returns the number rewritten. Corrupt records are left as is. If one of
+// them uses another key, Encrypt returns [ErrCorrupt], because nodes still need that key to recognize the corruption.
 func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func() time.Time, read func()) (written int, err error) {
 	if err := keys.CheckNodes(ctx, s); err != nil {
 		return 0, err
@@ -47,7 +47,7 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func(
 			return w.run(func(ctx context.Context) error {
 				err := replace(ctx, s, stored, record{key: key, value: keys.Encrypt(key, value), expires: expires}, now())
 				if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrNotFound) {
-					return nil // a node has changed the record, and the next pass sees with which key
+					return nil // modified concurrently; the next pass checks its key
 				}
 				count.Add(1)
 				return err
@@ -68,7 +68,8 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func(
 	return 0, errors.New("a node still writes with another key: give all nodes the same key file, and run this command again")
 }
 
-// replace writes a record if the store still has the old value. Otherwise it returns store.ErrConflict or store.ErrNotFound.
+// replace writes next if the stored value still equals old. Otherwise it returns store.ErrConflict or
+// store.ErrNotFound.
 func replace(ctx context.Context, s store.Store, old []byte, next record, now time.Time) error {
 	current, err := s.Get(ctx, next.key)
 	if err != nil {

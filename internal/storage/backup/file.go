@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// incompleteSuffix ends the name of a backup that lacks corrupt records of its store.
+	// incompleteSuffix marks a backup that omits corrupt records.
 	incompleteSuffix = ".incomplete"
-	// temporarySuffix ends the name of a backup that is still being written.
+	// temporarySuffix marks a backup that is still being written.
 	temporarySuffix = ".tmp"
 )
 
-// Save atomically creates or replaces a backup file that only its owner can read. The file gets its name after write
-// has filled it, and it has been synced and verified. If the store was corrupt, the name is path + ".incomplete",
-// because an older backup may have the records that are missing now. Save returns the name. It refuses to replace a
-// file that is not a backup.
+// Save atomically creates or replaces a backup file, readable only by its owner, and returns its name. The file is
+// renamed into place once it has been written, synced and verified. If the store was corrupt, the name is path +
+// ".incomplete", because an older backup at path may contain the missing records. Save refuses to replace a file that
+// is not a backup.
 func Save(path string, write func(io.Writer) error) (saved string, summary Summary, err error) {
 	if isOtherFile(path) {
 		return "", summary, fmt.Errorf("%s exists and is not a backup, so it is not replaced: choose another name", path)
@@ -55,7 +55,7 @@ func isOtherFile(path string) bool {
 	}
 	file, err := os.Open(path)
 	if err != nil {
-		return false // for example, the backup of another user
+		return false // for example, another user's backup
 	}
 	defer file.Close()
 	const magic = `{"klatchBackup":` // see header

@@ -16,40 +16,40 @@ import (
 // ErrInUse is returned for a target that is not empty.
 var ErrInUse = errors.New("the store is not empty")
 
-// These prefixes of a store's ID signal a restore or a move to the nodes. Nodes watch the ID and pin their writes to it
-// (see [store.Pin]), so a new ID stops their writes at once.
+// These store ID prefixes signal a restore or move to the nodes. Nodes watch the ID and pin their writes to it (see
+// [store.Pin]), so a new ID fences their writes immediately.
 const (
 	restoring = "restoring-"          // nodes must not use the store; it may be incomplete
-	frozen    = restoring + "frozen-" // the same, but it still has all its own records
+	frozen    = restoring + "frozen-" // like restoring, but the original records are intact
 	restored  = "restored-"           // a restore or a copy has finished
-	copied    = restored + "copy-"    // the same after a copy, which loses no write
-	moved     = "moved-"              // the records are in another store now
-	leaving   = moved + "leaving-"    // the same, but the last writes of the nodes will still be copied
+	copied    = restored + "copy-"    // like restored, after a copy, which loses no writes
+	moved     = "moved-"              // the records have moved to another store
+	leaving   = moved + "leaving-"    // like moved, but final writes will still be copied
 )
 
 // Restoring reports whether records are being restored or copied into a store with this ID.
 func Restoring(storeID string) bool { return strings.HasPrefix(storeID, restoring) }
 
-// Restored reports whether a store has got this ID from a restore or a copy that has finished.
+// Restored reports whether the ID was assigned by a completed restore or copy.
 func Restored(storeID string) bool { return strings.HasPrefix(storeID, restored) }
 
-// Copied reports whether a store has got this ID from a copy that has finished.
+// Copied reports whether the ID was assigned by a completed copy.
 func Copied(storeID string) bool { return strings.HasPrefix(storeID, copied) }
 
-// Moved reports whether the records of a store with this ID are in another store now.
+// Moved reports whether the ID marks a store whose records have moved elsewhere.
 func Moved(storeID string) bool { return strings.HasPrefix(storeID, moved) }
 
-// Leaving reports whether a store with this ID is [Moved], but nodes may still save their last changes in it.
+// Leaving reports whether the ID marks a [Moved] store to which nodes may still flush their last writes.
 func Leaving(storeID string) bool { return strings.HasPrefix(storeID, leaving) }
 
-// partial reports whether a store with this ID has only a part of the records of a restore or a copy.
+// partial reports whether the ID marks a partially restored or copied store.
 func partial(storeID string) bool { return Restoring(storeID) && !strings.HasPrefix(storeID, frozen) }
 
 var idKey = proto.StoreIDKey(proto.DefaultTenant)
 
 const (
-	// maxFailing is how long a store may be unavailable before a restore or a copy gives up. Nodes that hold the data
-	// can restart in this time.
+	// maxFailing is how long a restore or copy tolerates an unavailable store. It is long enough for nodes that hold
+	// data to restart.
 	maxFailing = time.Minute
 	retryEvery = 500 * time.Millisecond
 )
@@ -66,7 +66,7 @@ func retry(ctx context.Context, step func() error) error {
 	}
 }
 
-// readID returns the ID of a store. The ID is empty if no node has used the store yet.
+// readID returns the store ID, or "" if no node has used the store yet.
 func readID(ctx context.Context, s store.Store) (string, error) {
 	known, err := s.Get(ctx, idKey)
 	if errors.Is(err, store.ErrNotFound) {
@@ -78,8 +78,8 @@ func readID(ctx context.Context, s store.Store) (string, error) {
 	return string(known.Value), nil
 }
 
-// target is a store with the ID that this command has read or set last. All writes are pinned to this ID, so of two
-// commands that work on one store, only the later one succeeds.
+// target is a store together with the ID that this command last read or set. All writes are pinned to that ID, so if
+// two commands race on one store, only the later one succeeds.
 type target struct {
 	store.Store
 	id string
@@ -97,12 +97,12 @@ func (t *target) pinned(ctx context.Context) context.Context {
 	return store.WithPin(ctx, store.Pin{Tenant: idKey.Tenant, ID: t.id})
 }
 
-// mark gives the store a random ID with a prefix.
+// mark assigns a random store ID with the given prefix.
 func (t *target) mark(ctx context.Context, prefix string) error {
 	return t.setID(ctx, prefix+rand.Text())
 }
 
-// setID ignores the end of ctx, so that an interrupted command knows in which state it leaves the store.
+// setID ignores cancellation, so that an interrupted command knows what state it leaves the store in.
 func (t *target) setID(ctx context.Context, id string) error {
 	ctx = context.WithoutCancel(ctx)
 	pinned := t.pinned(ctx)
@@ -124,7 +124,7 @@ func (t *target) setID(ctx context.Context, id string) error {
 // calls release, which sees the final records. If release fails, nodes use the store again.
 func (t *target) claim(ctx context.Context, release func() error) error {
 	if partial(t.id) {
-		return t.mark(ctx, restoring) // the records are those of an interrupted command
+		return t.mark(ctx, restoring) // the records come from an interrupted command
 	}
 	before := t.id
 	if err := t.mark(ctx, frozen); err != nil {
@@ -142,7 +142,7 @@ func (t *target) claim(ctx context.Context, release func() error) error {
 		return errors.Join(err, failed)
 	}
 	if Restoring(before) {
-		before = restored + rand.Text() // the earlier ID is not known
+		before = restored + rand.Text() // the original ID is unknown
 	}
 	return errors.Join(err, t.setID(ctx, before))
 }
@@ -166,7 +166,7 @@ func (t *target) claimEmpty(ctx context.Context) error {
 		return nil
 	}
 	if !partial(t.id) {
-		if err := check(); err != nil { // before the nodes of a store in use are disturbed
+		if err := check(); err != nil { // check first, to avoid disrupting a live store's nodes
 			return err
 		}
 	}

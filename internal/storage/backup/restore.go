@@ -19,20 +19,20 @@ import (
 // restore has succeeded.
 var ErrUnfinished = errors.New("the restore is not finished, so no node uses the store")
 
-// NoticeTime is how long a node may serve from memory without checking the ID of its store. A restore lasts at least
-// this long, so that no node serves replaced data afterwards.
+// NoticeTime is how long a node may serve from its cache without checking the store ID. A restore takes at least this
+// long, so that no node serves replaced data afterwards.
 const NoticeTime = 4 * time.Second
 
-// Restorer writes the records of a backup into a store, while nodes may use the store. Open and Keys are required.
+// Restorer restores a backup into a store, which may be live. Open and Keys are required.
 type Restorer struct {
 	// Open is called after the backup has been validated, because opening a store can create it.
 	Open func(context.Context) (store.Conn, error)
 	// Keys must include the keys of the backup. All records are written with the first one.
 	Keys encryption.Keys
-	// Replace allows a store that is not empty. Its records are saved first, as a backup in the new file SaveTo.
+	// Replace allows a non-empty store. Its records are first backed up to SaveTo, which must not exist.
 	Replace bool
 	SaveTo  string
-	// SkipCorrupt leaves out records that fail authentication. Otherwise they make the restore fail.
+	// SkipCorrupt skips records that fail authentication instead of failing the restore.
 	SkipCorrupt bool
 
 	Written func()            // called for each record; may be nil
@@ -78,7 +78,7 @@ func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (records int, e
 	return len(content.keys), nil
 }
 
-// replace does all steps that change the store.
+// replace performs all the steps that modify the store.
 func (r Restorer) replace(ctx context.Context, to *target, content contents, in io.ReadSeeker) error {
 	watched := Restoring(to.id) // nodes do not renew their liveness records while the store is marked
 	if nodes, _ := liveNodes(ctx, to.Store); len(nodes) > 0 {
@@ -106,11 +106,11 @@ func (r Restorer) replace(ctx context.Context, to *target, content contents, in 
 	return to.mark(ctx, restored)
 }
 
-// savedKey names the record in which a restore notes where it has saved the replaced records.
+// savedKey is the record in which a restore notes where it saved the replaced records.
 var savedKey = proto.NodeKey(idKey.Tenant, "#replaced")
 
-// claim stops the writes of all nodes, and saves the records that will be replaced. It returns a time after the writes
-// were stopped.
+// claim fences all node writes and saves the records about to be replaced. It returns a time by which writes had
+// stopped.
 func (r Restorer) claim(ctx context.Context, to *target, content contents) (marked time.Time, err error) {
 	if partial(to.id) {
 		if saved, err := to.Get(ctx, savedKey); err == nil {
@@ -126,7 +126,7 @@ func (r Restorer) claim(ctx context.Context, to *target, content contents) (mark
 		if err := r.save(ctx, to); err != nil {
 			return fmt.Errorf("save the records of the store before they are replaced: %w; --save-to names another file", err)
 		}
-		return checkSpace(ctx, to.Store, content) // the saved records may be on the disk of the store
+		return checkSpace(ctx, to.Store, content) // the saved file may share the store's disk
 	})
 	return cmp.Or(marked, time.Now()), err
 }
@@ -153,8 +153,8 @@ func (r Restorer) save(ctx context.Context, to *target) error {
 	return retry(ctx, func() error { return put(to.pinned(ctx), to, note, store.Any, time.Now()) })
 }
 
-// deleteOthers deletes the records that the backup does not have, which makes room for the backup. It passes all records
-// of the store to versions.
+// deleteOthers frees space by deleting the records that are not in the backup. It passes every stored record to
+// versions.
 func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents, versions *versions) error {
 	var others []proto.Key
 	err := retry(ctx, func() error {
@@ -176,7 +176,7 @@ func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents
 	w := newWriters(to.pinned(ctx))
 	for _, key := range others {
 		write := func(ctx context.Context) error { return remove(ctx, to, key, store.Any) }
-		if stamps, ok := versions.purgeAll(key); ok { // a purge generation never goes back
+		if stamps, ok := versions.purgeAll(key); ok { // purge generations must be monotonic
 			one := record{key: key, value: r.Keys.Encrypt(key, stamps)}
 			write = func(ctx context.Context) error { return put(ctx, to, one, store.Any, time.Now()) }
 		}
@@ -187,7 +187,7 @@ func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents
 	return w.wait()
 }
 
-// putAll writes all records of a backup. After a failure it stops.
+// putAll writes all records of a backup, stopping at the first failure.
 func (r Restorer) putAll(ctx context.Context, to *target, in io.ReadSeeker, versions *versions) error {
 	if _, err := in.Seek(0, io.SeekStart); err != nil {
 		return err

@@ -21,13 +21,13 @@ import (
 )
 
 const (
-	// pollEvery is the longest time between two looks at the directory, which other nodes and operators change too.
+	// pollEvery is the maximum interval between directory scans. Other nodes and operators also modify the directory.
 	pollEvery = time.Minute
-	// waitEvery is the time between two attempts while the node is not ready, or another node writes the backup.
+	// waitEvery is the retry interval while the node is not ready or another node is writing the backup.
 	waitEvery = time.Second
-	// stopTimeout is how long a stop waits for a backup to be abandoned.
+	// stopTimeout is how long shutdown waits for a backup to abort.
 	stopTimeout = 2 * time.Second
-	// maxDuration limits one scheduled backup.
+	// maxDuration bounds one scheduled backup.
 	maxDuration = 6 * time.Hour
 	// maxReserve and reserveShare set how much of a disk backups leave free: a tenth, but at most 2 GiB. The store may
 	// be on the same disk.
@@ -35,9 +35,9 @@ const (
 	reserveShare = 10
 )
 
-// Schedule writes backups into a directory at intervals, and deletes the oldest ones. The names of the files are its
-// only state, so a restart neither skips nor repeats a backup, and nodes that share the directory write one backup
-// together. All exported fields but Space are required.
+// Schedule writes periodic backups to a directory and prunes the oldest. The file names are its only state, so a
+// restart neither skips nor repeats a backup, and nodes that share the directory write only one backup per interval.
+// All exported fields except Space are required.
 type Schedule struct {
 	Dir     string
 	Cluster string // part of the file names, so that clusters can share a directory
@@ -46,7 +46,7 @@ type Schedule struct {
 
 	Write    func(context.Context, io.Writer) error // writes one backup
 	Ready    func() bool                            // reports whether the node can use its store
-	Problems *health.Problems                       // gets health.BackupFailed
+	Problems *health.Problems                       // receives health.BackupFailed
 	Logger   *zap.Logger
 	Space    func(dir string) (disk.Space, error) // default disk.SpaceAt
 
@@ -56,10 +56,10 @@ type Schedule struct {
 // Newest returns the Unix time of the newest complete backup in the directory, or 0. It is safe for concurrent use.
 func (s *Schedule) Newest() int64 { return s.newest.Load() }
 
-// Run writes backups until ctx ends. After a failure it tries again, with pauses that double up to Every.
+// Run writes backups until ctx is done. Failures are retried with exponential backoff, capped at Every.
 //
-// If the disk of Dir hangs, Run returns stopTimeout after the end of ctx and leaves the blocked call behind, because the
-// node must still hand over its store.
+// If Dir's disk hangs, Run abandons the blocked call and returns stopTimeout after ctx is done, because the node must
+// still hand over its store.
 func (s *Schedule) Run(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {
@@ -165,7 +165,7 @@ func (s *Schedule) untilDue() (time.Duration, error) {
 	return time.Until(newest.Add(s.Every)), nil
 }
 
-// backUp writes one backup, and then deletes the oldest ones. The caller holds the lock of the directory.
+// backUp writes one backup and then prunes the oldest. The caller must hold the directory lock.
 func (s *Schedule) backUp(ctx context.Context) error {
 	older, temporary, err := s.list()
 	if err != nil {
@@ -188,7 +188,7 @@ func (s *Schedule) backUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if summary.Damage != "" { // one name for all attempts, so that they do not fill the disk
+	if summary.Damage != "" { // reuse one name, so that retries do not fill the disk
 		last := filepath.Join(s.Dir, s.prefix()+"last.backup"+incompleteSuffix)
 		return errors.Join(fmt.Errorf("%s: klatch store check lists them; the other records are in %s", summary.Damage, last),
 			os.Rename(path, last))
@@ -202,7 +202,7 @@ func (s *Schedule) backUp(ctx context.Context) error {
 	return nil
 }
 
-// room returns how many bytes a backup may have.
+// room returns the maximum size of a backup in bytes.
 func (s *Schedule) room() (int64, error) {
 	spaceAt := s.Space
 	if spaceAt == nil {
@@ -214,7 +214,7 @@ func (s *Schedule) room() (int64, error) {
 
 var errNoSpace = errors.New("it would fill the disk: enlarge the disk, or delete old backups and lower backup.keep")
 
-// boundedWriter fails before it has written more than room bytes.
+// boundedWriter rejects a write that would exceed room bytes in total.
 type boundedWriter struct {
 	io.Writer
 	room int64

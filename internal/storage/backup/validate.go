@@ -39,19 +39,19 @@ func (c *corruption) err() error {
 // contents describes the records that a restore writes.
 type contents struct {
 	keys    map[proto.Key]struct{}
-	bytes   int64 // of all keys and values
-	largest int   // bytes of the largest key and value
+	bytes   int64 // total size of keys and values
+	largest int   // size of the largest record
 }
 
-// growth is how much a new version and encryption add to a record at most, in bytes.
+// growth is the most that a new version and encryption can add to a record, in bytes.
 const growth = 128
 
 // validate reads a whole backup, and returns an error unless all of its records can be restored.
 func (r Restorer) validate(in io.Reader) (contents, error) {
 	content := contents{keys: map[proto.Key]struct{}{}}
 	var corrupt corruption
-	var plain int     // records without encryption, which the keys do not allow
-	var invalid error // counts only if the checksum is right
+	var plain int     // unencrypted records that the keys do not allow
+	var invalid error // reported only if the checksum matches
 	summary, err := read(in, func(one record) error {
 		_, err := r.Keys.Decrypt(one.key, one.value)
 		switch {
@@ -130,8 +130,8 @@ func checkSpace(ctx context.Context, s store.Store, content contents) error {
 // smallRecord is a size in bytes that every store accepts.
 const smallRecord = 64 << 10
 
-// checkRecordSize writes and deletes an internal record of this size, because the server of a store may have a limit
-// that it does not report.
+// checkRecordSize writes and deletes an internal record of the given size, because the database may have a limit that
+// it does not report.
 func checkRecordSize(ctx context.Context, s store.Store, size int) error {
 	if size <= smallRecord {
 		return nil

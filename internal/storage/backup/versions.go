@@ -10,17 +10,17 @@ import (
 	"klatch/proto"
 )
 
-// versions gives restored records versions above all that clients have seen. Clients use them as fencing tokens and in
-// conditions, and a node searches the store for the version in a cookie. After the last call of observe, it is safe
-// for concurrent use.
+// versions assigns restored records higher versions than any client has seen. Clients use versions as fencing tokens
+// and in preconditions, and a node looks for a cookie's version in the store. It is safe for concurrent use after the
+// last call to observe.
 type versions struct {
 	keys   encryption.Keys
 	clock  *proto.Clock
 	writer uint64
-	// replaced has the version, epoch or term of each replaced record. The clock alone is not enough, because the
-	// clock of a node may be ahead of this machine's.
+	// replaced holds the version, epoch or term of each replaced record. The clock alone is not enough, because a
+	// node's clock may be ahead of this machine's.
 	replaced map[proto.Key]uint64
-	// tenants returns one version for all records that define tenants, whose versions depend on each other.
+	// tenants returns the single version shared by all tenant records, whose versions are interdependent.
 	tenants func() proto.Version
 }
 
@@ -31,7 +31,7 @@ func newVersions(keys encryption.Keys) *versions {
 	return v
 }
 
-// observe notes a record that will be replaced. It ignores records that it cannot read.
+// observe records the version of a record about to be replaced. It ignores unreadable records.
 func (v *versions) observe(key proto.Key, stored []byte) {
 	value, err := v.keys.Decrypt(key, stored)
 	if err != nil {
@@ -66,7 +66,7 @@ func (v *versions) observe(key proto.Key, stored []byte) {
 	}
 }
 
-// decoded returns an empty record after an error.
+// decoded returns record, or an empty one if err is set.
 func decoded[T any](record *T, err error) *T {
 	if err != nil {
 		return new(T)
@@ -78,7 +78,7 @@ func (v *versions) next(key proto.Key, restored proto.Version) proto.Version {
 	return v.clock.Next(max(restored, proto.Version(v.replaced[key])))
 }
 
-// purgeAll returns a record that purges all cached responses of a tenant, if key names a replaced record of purges.
+// purgeAll returns a record that purges all of a tenant's cached responses, if key names a replaced purge record.
 func (v *versions) purgeAll(key proto.Key) (value []byte, ok bool) {
 	epoch, ok := v.replaced[key]
 	if !ok || key.Kind != proto.KindPurges {
@@ -87,8 +87,8 @@ func (v *versions) purgeAll(key proto.Key) (value []byte, ok bool) {
 	return proto.PurgeRecord{Epoch: epoch + 1, Floor: epoch + 1}.Encode(), true
 }
 
-// renew returns a record with a new version. Leases are not restored, because their holders have lost them. A record
-// that cannot be decoded stays as it is; nodes set it aside when they read it.
+// renew returns the record with a new version. Leases are dropped, because their holders have lost them. An undecodable
+// record is left unchanged; nodes quarantine it when they read it.
 func (v *versions) renew(key proto.Key, value []byte) []byte {
 	switch key.Kind {
 	case proto.KindSession:
@@ -129,8 +129,8 @@ func (v *versions) renew(key proto.Key, value []byte) []byte {
 	return value
 }
 
-// renewTenants moves the shards and the log of tenants forward together, as if the log had just been compacted and
-// then changed. A node that knows an older log therefore reloads all tenants.
+// renewTenants advances the tenant shards and the tenant log together, as if the log had just been compacted and then
+// modified. A node with an older log therefore reloads all tenants.
 func (v *versions) renewTenants(key proto.Key, value []byte) []byte {
 	compacted := v.tenants()
 	if key != proto.TenantLogKey(key.Tenant) {

@@ -10,10 +10,10 @@ import (
 	"klatch/store"
 )
 
-// maxWriters is how many records are written at the same time. Stores write many records faster together than one after another.
+// maxWriters is the write concurrency. Stores have much higher throughput with concurrent writes.
 const maxWriters = 512
 
-// writers run many writes at the same time. After a failure they run no more.
+// writers runs writes concurrently, and starts no more after the first failure.
 type writers struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
@@ -27,7 +27,7 @@ func newWriters(ctx context.Context) *writers {
 	return w
 }
 
-// run begins a write. It returns the error of an earlier write.
+// run starts a write. If an earlier write has failed, it returns that error.
 func (w *writers) run(write func(context.Context) error) error {
 	select {
 	case w.free <- struct{}{}:
@@ -50,7 +50,7 @@ func (w *writers) wait() error {
 	return context.Cause(w.ctx)
 }
 
-// put writes one record with its deadline. If it has expired, put deletes the record that the store has.
+// put writes a record with its expiry time. If it has already expired, put deletes the stored record instead.
 func put(ctx context.Context, s store.Store, one record, cas store.CAS, now time.Time) error {
 	ttl := store.Forever
 	if !one.expires.IsZero() {
@@ -62,7 +62,7 @@ func put(ctx context.Context, s store.Store, one record, cas store.CAS, now time
 	return err
 }
 
-// remove deletes a record, if there is one.
+// remove deletes a record if it exists.
 func remove(ctx context.Context, s store.Store, key proto.Key, cas store.CAS) error {
 	if err := s.Delete(ctx, key, cas); !errors.Is(err, store.ErrNotFound) {
 		return err

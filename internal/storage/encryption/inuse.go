@@ -12,8 +12,8 @@ import (
 	"klatch/store"
 )
 
-// The store has lists with ids of keys: one of the keys that records may have, and one of the key file of each node. With them, a step
-// of a key change in the wrong order is refused before a user notices it.
+// The store keeps lists of key IDs: one of the keys that records may be encrypted with, and one per node of the keys in
+// its key file. They allow an out-of-order rotation step to be refused before it affects users.
 
 // ErrPeerKey is an [ErrNoKey] for a key that another live node lacks.
 var ErrPeerKey = fmt.Errorf("%w", ErrNoKey)
@@ -22,7 +22,7 @@ var inUse = proto.NodeKey(proto.DefaultTenant, "#keys")
 
 func keysOf(node string) proto.Key { return proto.NodeKey(proto.DefaultTenant, "#keys-"+node) }
 
-// Announce notes in the store that a node uses these keys now.
+// Announce records a node's current keys in the store.
 func (k Keys) Announce(ctx context.Context, s store.Store, node string) error {
 	return updateList(ctx, s, keysOf(node), func([]string) (ids []string, err error) {
 		for _, known := range k {
@@ -32,8 +32,8 @@ func (k Keys) Announce(ctx context.Context, s store.Store, node string) error {
 	})
 }
 
-// Register notes in the store that the first key is in use. A node calls it before it encrypts. Register returns [ErrNoKey] if k lacks a
-// key that is in use, and [ErrPeerKey] if another live node lacks the first key.
+// Register records that the primary key is in use. A node must call it before encrypting. It returns [ErrNoKey] if k
+// lacks a key that is in use, and [ErrPeerKey] if another live node lacks the primary key.
 func (k Keys) Register(ctx context.Context, s store.Store, node string) error {
 	return updateList(ctx, s, inUse, func(ids []string) ([]string, error) {
 		for _, id := range ids {
@@ -53,7 +53,7 @@ func (k Keys) Register(ctx context.Context, s store.Store, node string) error {
 	})
 }
 
-// CheckNodes returns an error unless all live nodes encrypt with the first key.
+// CheckNodes returns an error unless all live nodes encrypt with the primary key.
 func (k Keys) CheckNodes(ctx context.Context, s store.Store) error { return k.checkNodes(ctx, s, true) }
 
 // CheckAnnounced is like CheckNodes, but ignores nodes that have announced no keys. Nodes announce none in a store that
@@ -71,12 +71,12 @@ func (k Keys) checkNodes(ctx context.Context, s store.Store, all bool) error {
 	})
 }
 
-// RetireOthers notes in the store that all records have the first key.
+// RetireOthers records that every record is encrypted with the primary key.
 func (k Keys) RetireOthers(ctx context.Context, s store.Store) error {
 	return updateList(ctx, s, inUse, func([]string) ([]string, error) { return []string{k[0].id}, nil })
 }
 
-// CopyInUse notes in the copy of a store which keys its records may have.
+// CopyInUse copies the list of keys in use from one store to another.
 func CopyInUse(ctx context.Context, from, to store.Store) error {
 	return updateList(ctx, to, inUse, func([]string) ([]string, error) { return readList(ctx, from, inUse) })
 }

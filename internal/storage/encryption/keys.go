@@ -1,10 +1,10 @@
-// Package encryption encrypts the values of records before the store gets them.
+// Package encryption encrypts record values at rest.
 //
-// An encrypted value has a marker, the id of its key, a random nonce, and the ciphertext of XChaCha20-Poly1305
-// (draft-irtf-cfrg-xchacha). AES-GCM allows only 2³² random nonces for a key, which a busy cluster uses within days. The name of the record
-// is authenticated too, so a value cannot be moved to another record.
+// An encrypted value consists of a marker, a key ID, a random nonce, and the XChaCha20-Poly1305 ciphertext
+// (draft-irtf-cfrg-xchacha). AES-GCM allows only 2³² random nonces per key, which a busy cluster would exhaust within
+// days. The record key is authenticated as associated data, so a value cannot be moved to another record.
 //
-// The key "none" stands for values without encryption. So turning encryption on or off is the same as changing the key.
+// The key "none" stands for plaintext, which makes enabling or disabling encryption an ordinary key rotation.
 package encryption
 
 import (
@@ -23,19 +23,21 @@ import (
 	"klatch/store"
 )
 
-// ErrNoKey is returned if a record needs a key that the key file does not have.
+// ErrNoKey is returned if a record needs a key that is not in the key file.
 var ErrNoKey = errors.New("a key of the store is missing")
 
 const (
 	none = "none"
-	// marker is the beginning of a record with a very high schema number. So older releases do not replace the record as damaged.
+	// marker looks like the start of a record with a very high schema number, so that older releases do not replace the
+	// record as corrupt.
 	marker      = "\x91\xceenc1"
 	idBytes     = 8
 	nonceAt     = len(marker) + idBytes
 	headerBytes = nonceAt + chacha20poly1305.NonceSizeX
 )
 
-// Keys are the keys of a key file. The first one encrypts, and all decrypt. Keys are safe for concurrent use.
+// Keys holds the keys from a key file. The first is the primary key, which encrypts; any of them can decrypt. Keys is
+// safe for concurrent use.
 type Keys []key
 
 type key struct {
@@ -46,7 +48,7 @@ type key struct {
 // Off returns the keys of a node without a key file.
 func Off() Keys { return Keys{{id: none}} }
 
-// Parse reads a key file. Each line has base64 of 32 bytes, the word none, or a comment after #.
+// Parse parses a key file. Each line holds 32 base64-encoded bytes or the word none. # starts a comment.
 func Parse(text []byte) (Keys, error) {
 	var keys Keys
 	for i, line := range strings.Split(string(text), "\n") {
@@ -73,7 +75,7 @@ func Parse(text []byte) (Keys, error) {
 	return keys, nil
 }
 
-// Encrypt returns the value in the form in which the store keeps it.
+// Encrypt returns the stored form of a value.
 func (k Keys) Encrypt(record proto.Key, value []byte) []byte {
 	first := k[0]
 	if first.aead == nil || exempt(record) {
@@ -85,7 +87,8 @@ func (k Keys) Encrypt(record proto.Key, value []byte) []byte {
 	return first.aead.Seal(header, header[nonceAt:], value, []byte(record.Wire()))
 }
 
-// Decrypt undoes Encrypt. It returns [ErrNoKey], or store.ErrCorrupt for a value that was changed or belongs to another record.
+// Decrypt is the inverse of Encrypt. It returns [ErrNoKey] for an unknown key, and store.ErrCorrupt for a value that
+// was modified or belongs to another record.
 func (k Keys) Decrypt(record proto.Key, stored []byte) ([]byte, error) {
 	if exempt(record) {
 		return stored, nil
@@ -107,7 +110,7 @@ func (k Keys) Decrypt(record proto.Key, stored []byte) ([]byte, error) {
 	return value, nil
 }
 
-// Current reports whether a stored value has the first key.
+// Current reports whether a stored value uses the primary key.
 func (k Keys) Current(record proto.Key, stored []byte) bool {
 	return exempt(record) || keyID(stored) == k[0].id
 }
@@ -123,7 +126,7 @@ func (k Keys) find(id string) (key, error) {
 	}
 }
 
-// Encrypted reports whether a stored value has the marker of encrypted values.
+// Encrypted reports whether a stored value begins with the encryption marker.
 func Encrypted(stored []byte) bool { return bytes.HasPrefix(stored, []byte(marker)) }
 
 func keyID(stored []byte) string {
@@ -133,5 +136,6 @@ func keyID(stored []byte) string {
 	return string(stored[len(marker):nonceAt])
 }
 
-// exempt reports whether a record is never encrypted. The records about nodes have no data of users, and commands read them without keys.
+// exempt reports whether a record is never encrypted. Node records contain no user data, and CLI commands read them
+// without keys.
 func exempt(record proto.Key) bool { return record.Kind == proto.KindNode }

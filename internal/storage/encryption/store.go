@@ -9,7 +9,7 @@ import (
 	"klatch/store"
 )
 
-// Store encrypts the values of another store. It is safe for concurrent use.
+// Store wraps a store with encryption at rest. It is safe for concurrent use.
 type Store struct {
 	store.Store
 	Keys func() Keys // the keys may change while the store is in use
@@ -17,7 +17,8 @@ type Store struct {
 
 var _ store.Lister = Store{}
 
-// Get implements store.Store. A record without a known key is unavailable and not damaged, so that no caller replaces it.
+// Get implements store.Store. A record with an unknown key is reported as unavailable rather than corrupt, so that no
+// caller overwrites it.
 func (s Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	record, err := s.Store.Get(ctx, key)
 	if err != nil {
@@ -52,7 +53,7 @@ func (s Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, e
 	return records, err
 }
 
-// Refusal turns an [ErrNoKey] into an error that clients may see.
+// Refusal converts an [ErrNoKey] to an error that is safe to show to clients.
 func Refusal(err error) *store.RefusedError {
 	return &store.RefusedError{Reason: "this node lacks a key of the store: give all nodes the same store-key-file", Cause: err}
 }
@@ -77,7 +78,7 @@ func (s Store) Transact(ctx context.Context, changes []store.Change) ([]store.CA
 func (s Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
 	return store.List(ctx, s.Store, prefix, func(key proto.Key, record store.Record) error {
 		value, err := s.Keys().Decrypt(key, record.Value)
-		if errors.Is(err, ErrNoKey) && len(record.Value) > 0 { // damaged records are listed without a value
+		if errors.Is(err, ErrNoKey) && len(record.Value) > 0 { // corrupt records are listed without a value
 			return err
 		}
 		return visit(key, store.Record{Value: value, CAS: record.CAS})

@@ -15,7 +15,7 @@ import (
 const (
 	// checkInterval is how often a closed breaker checks that the store is responding.
 	checkInterval = time.Second
-	// retryInterval is the time between two probes of a failing store, and so the delay before it is used again.
+	// retryInterval is the probe interval for a failing store, and thus the recovery delay.
 	retryInterval = 250 * time.Millisecond
 	// probeTimeout is how long a probe may take. A slower store counts as unavailable.
 	probeTimeout = 2 * time.Second
@@ -23,7 +23,7 @@ const (
 	maxInFlight = 4096
 )
 
-// errBusy is the error of operations beyond maxInFlight.
+// errBusy is returned for operations beyond maxInFlight.
 var errBusy = &store.RefusedError{Reason: "too many requests wait for the store", Cause: errors.New("the store is slow")}
 
 // breaker is a circuit breaker. While it is closed, operations reach the store. While it is open, they fail at once
@@ -35,22 +35,22 @@ type breaker struct {
 	now    func() time.Time
 	report func() // called when fault has changed
 
-	refusal  atomic.Pointer[store.RefusedError] // if set, the error of all operations; see Store.Refuse
+	refusal  atomic.Pointer[store.RefusedError] // if set, fails all operations; see Store.Refuse
 	fault    atomic.Pointer[fault]              // nil while the store is healthy
 	inFlight atomic.Int32
-	// lastSuccess is when the last operation that got a response began, in Unix nanoseconds. The time of the response
-	// would not do: a store with a latency of 5 s may still respond all the time.
+	// lastSuccess is the start time of the last operation that got a response, in Unix nanoseconds. The response time
+	// would be misleading: a store with 5 s of latency may still respond continuously.
 	lastSuccess atomic.Int64
 	failed      chan error // receives the error of an operation; watch then probes the store
 
-	up     chan struct{} // closed when the store has responded for the first time
+	up     chan struct{} // closed on the store's first response
 	markUp func()        // closes up, once
 }
 
-// fault says why some or all operations fail.
+// fault describes why some or all operations fail.
 type fault struct {
 	cause error
-	open  error // the error of all operations; nil if the breaker stays closed, because probes succeed
+	open  error // returned by all operations; nil if probes succeed and the breaker stays closed
 }
 
 func newBreaker(idle time.Duration, probe func(context.Context) error, now func() time.Time, report func()) *breaker {
@@ -77,7 +77,7 @@ func (b *breaker) allow() (began time.Time, err error) {
 	return b.now(), nil
 }
 
-// record takes the outcome of an operation. A failure says nothing about the store if the caller had given up.
+// record records the outcome of an operation. Failures are ignored if the caller had already given up.
 func (b *breaker) record(ctx context.Context, began time.Time, o outcome, err error) {
 	b.inFlight.Add(-1)
 	switch {
@@ -89,7 +89,7 @@ func (b *breaker) record(ctx context.Context, began time.Time, o outcome, err er
 	}
 }
 
-// suspect makes watch probe the store, because an operation has failed.
+// suspect triggers a probe after a failed operation.
 func (b *breaker) suspect(err error) {
 	select {
 	case b.failed <- err:
@@ -109,14 +109,14 @@ func (b *breaker) watch(ctx context.Context) {
 				continue
 			}
 		}
-		// Probes may succeed while operations are refused: a nearly full disk has room for a small record only.
+		// Probes may succeed while operations are refused: a nearly full disk may still fit a small record.
 		if refused, ok := errors.AsType[*store.RefusedError](failure); ok {
 			b.setFault(&fault{cause: refused})
 		} else {
 			b.setFault(nil)
 		}
 		if failure != nil {
-			_ = clock.Sleep(ctx, retryInterval) // the loop sees the end of ctx
+			_ = clock.Sleep(ctx, retryInterval) // the loop checks ctx
 		}
 	}
 }
@@ -127,7 +127,7 @@ func (b *breaker) probeDue(now time.Time) bool {
 	return since >= int64(b.idle) || since >= int64(checkInterval) && b.inFlight.Load() > 0
 }
 
-// await waits for checkInterval, or until an operation fails. It returns the error of this operation.
+// await waits for checkInterval or for a failed operation, whose error it returns.
 func (b *breaker) await(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -171,7 +171,7 @@ func (b *breaker) trip(ctx context.Context, cause error) {
 	}
 }
 
-// open makes all operations fail with an error that gives the cause.
+// open opens the breaker, failing all operations with an error that names the cause.
 func (b *breaker) open(cause error) {
 	f := &fault{cause: cause}
 	if refused, ok := errors.AsType[*store.RefusedError](cause); ok {
@@ -182,7 +182,7 @@ func (b *breaker) open(cause error) {
 	b.setFault(f)
 }
 
-// setFault replaces the fault. nil closes the breaker. Only the goroutine of watch may call it.
+// setFault replaces the fault; nil closes the breaker. Only the watch goroutine may call it.
 func (b *breaker) setFault(f *fault) {
 	if old := b.fault.Swap(f); old != nil || f != nil {
 		b.report()

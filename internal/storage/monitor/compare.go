@@ -18,18 +18,18 @@ import (
 )
 
 const (
-	// slow is the latency from which an operation starts a trial, and from which a probe can count against this node.
+	// slow is the latency at which an operation triggers a trial, and at which a probe can count against this node.
 	slow = 500 * time.Millisecond
-	// maxUnproven is how long a node may go without a fast write before it probes. It exceeds checkInterval, so the probes of
-	// the circuit breaker are enough for an idle node.
+	// maxUnproven is how long a node may go without a fast write before it probes. It exceeds checkInterval, so the
+	// circuit breaker's probes suffice on an idle node.
 	maxUnproven = checkInterval + outlier.Interval
 	// trialTime is how long a node keeps probing after a slow or failed operation, or after a peer's request.
 	trialTime = 3 * time.Second
-	// trialBytes is the size of the records of a trial. They need several packets, so they find a path that drops large ones.
+	// trialBytes is the size of a trial record. It spans several packets, which exposes a path that drops large ones.
 	trialBytes = 4 << 10
 	// maxPeers is how many peers a node queries at a time.
 	maxPeers = 3
-	// reportAge is how long a peer's report is valid, from the request.
+	// reportAge is how long a peer's report stays valid, measured from the request.
 	reportAge = time.Second
 	// A degraded node is ready again after its probes have been fast for minRecovery. If the fault was intermittent, a short
 	// good period proves little, and it waits for up to maxRecovery.
@@ -37,16 +37,16 @@ const (
 	// A degraded node is also ready again if no peer has been better: for maxRefuted if its peers report so, and for
 	// maxUnconfirmed if they do not reply.
 	maxRefuted, maxUnconfirmed = time.Second, 5 * time.Second
-	// busyRate is the number of operations per second from which a node's own load may explain its latency.
+	// busyRate is the rate, in operations per second, above which a node's own load may explain its latency.
 	busyRate = 50
 )
 
-// Report says what the probes of a node have achieved in the last 1.5 s. Nodes exchange it as JSON.
+// Report summarizes a node's probe results over the last 1.5 s. Nodes exchange it over RPC.
 type Report struct {
 	Ready  bool          // load balancers may send requests to the node
 	Median time.Duration // cost of a write and a read; outlier.Failure if they failed or were not measured
 	Worst  time.Duration
-	Rate   int64 // successful operations of clients in the last second
+	Rate   int64 // successful client operations in the last second
 }
 
 // Peers are the other nodes that use the store.
@@ -63,7 +63,7 @@ type trial struct {
 	proven atomic.Int64 // start of the last fast write, in Unix nanoseconds
 	report atomic.Pointer[Report]
 
-	reads, writes, failures atomic.Int64 // operations of clients so far
+	reads, writes, failures atomic.Int64 // cumulative client operations
 }
 
 // extend makes the node probe its store for trialTime from now.
@@ -78,7 +78,7 @@ func (t *trial) observe(write bool, began, now time.Time, failed bool) {
 	}
 }
 
-// count counts an operation of a client.
+// count counts a client operation.
 func (t *trial) count(write, failed bool) {
 	switch {
 	case failed:
@@ -100,11 +100,11 @@ func (s *Store) Report() Report {
 	return Report{Median: outlier.Failure, Worst: outlier.Failure}
 }
 
-// Compare sets health.StoreDegraded while the store works much worse for this node than for a ready peer. It returns
-// when ctx ends. Call it once.
+// Compare sets health.StoreDegraded while the store performs much worse for this node than for a ready peer. It returns
+// when ctx is done. Call it once.
 //
-// Operations of clients only start a trial: their keys, sizes and number differ between nodes. In a trial, this node and
-// some peers run the same probes at the same time. A node is degraded only by comparison with one that is not, so
+// Client operations only trigger a trial, because their keys, sizes and rate differ between nodes. During a trial, this
+// node and some peers run identical probes concurrently. A node is degraded only relative to one that is not, so
 // comparisons never leave a cluster without a ready node.
 func (s *Store) Compare(ctx context.Context, peers Peers) {
 	c := &comparison{Store: s, peers: peers, reports: map[string]received{}}
@@ -129,23 +129,23 @@ type comparison struct {
 	peers   Peers
 	running sync.WaitGroup // probes and requests to peers
 	meter   outlier.Meter
-	passed  atomic.Pointer[time.Time] // when a probe has last ended that was fast
-	cause   atomic.Pointer[error]     // of the last failed probe
+	passed  atomic.Pointer[time.Time] // when the last fast probe finished
+	cause   atomic.Pointer[error]     // error of the last failed probe
 	keys    int                       // number of probes so far
 
-	measured outlier.History // for peers
-	own      outlier.History // the same without latency that a lack of CPU time explains
+	measured outlier.History // reported to peers
+	own      outlier.History // measured, minus latency caused by CPU starvation
 	loads    [time.Second/outlier.Interval + 1]load
 	first    int       // index of the first peer to query
-	rotated  time.Time // when first has changed
-	withheld time.Time // since when this node reports not ready, before an episode; zero: it does not
-	episode  *episode  // nil: this node is not degraded
+	rotated  time.Time // when first last changed
+	withheld time.Time // since when readiness is withheld ahead of an episode, or zero
+	episode  *episode  // nil unless this node is degraded
 
 	mu      sync.Mutex // guards reports
 	reports map[string]received
 }
 
-// load counts operations of clients.
+// load counts client operations.
 type load struct{ reads, writes, failures int64 }
 
 type received struct {
@@ -159,7 +159,7 @@ type episode struct {
 	bad       time.Time     // when a probe was last slow
 	level     time.Duration // the highest cost at that time
 	passes    int           // intervals with a fast probe
-	recovery  time.Duration // for how long the probes must be fast
+	recovery  time.Duration // how long the probes must stay fast
 }
 
 // step runs once per interval. late means that the process was paused or short of CPU time.
@@ -169,7 +169,7 @@ func (c *comparison) step(ctx context.Context, late bool) {
 	if outage != nil {
 		cost = outlier.Failure
 		c.cause.Store(&outage)
-		c.meter.Reset() // the circuit breaker probes now, and knows first when the store is back
+		c.meter.Reset() // the circuit breaker probes from here on, and detects recovery first
 	}
 	c.measured.Add(cost)
 	own := cost
@@ -202,7 +202,7 @@ func (c *comparison) step(ctx context.Context, late bool) {
 	}
 }
 
-// due reports whether there is a reason to probe: a trial, no recent proof that writes work, or writes that wait.
+// due reports whether to probe: a trial is running, no write has recently been fast, or writes are stalled.
 func (c *comparison) due() bool {
 	now := c.opts.Now().UnixNano()
 	return now < c.trial.until.Load() || now-c.trial.proven.Load() >= int64(maxUnproven) ||
@@ -249,7 +249,7 @@ func (c *comparison) runProbes(ctx context.Context) {
 	}
 }
 
-// selectPeers returns the peers to query. They change from time to time until one of them is better than this node.
+// selectPeers returns the peers to query. The selection rotates until it includes a peer that is faster than this node.
 func (c *comparison) selectPeers(names []string, now time.Time) []string {
 	if len(names) <= maxPeers {
 		return names
@@ -294,8 +294,8 @@ func (c *comparison) better(now time.Time, condition func(received) bool) (name 
 	return name, len(c.reports)
 }
 
-// detect begins an episode if this node is an outlier. The node first reports not ready to its peers, and then needs a
-// newer report of a ready peer. So two nodes cannot each become degraded by comparison with the other.
+// detect starts an episode if this node is an outlier. The node first reports not ready to its peers, and then requires
+// a newer report from a ready peer. This keeps two nodes from each becoming degraded relative to the other.
 func (c *comparison) detect(now time.Time) {
 	done := c.load()
 	rate := done.reads + done.writes
@@ -352,7 +352,7 @@ func (c *comparison) review(now time.Time, cost time.Duration, peers []string) {
 	}
 }
 
-// passedWithin reports whether a probe has been fast in this time before now.
+// passedWithin reports whether a fast probe finished within d before now.
 func (c *comparison) passedWithin(now time.Time, d time.Duration) bool {
 	passed := c.passed.Load()
 	return passed != nil && now.Sub(*passed) <= d

@@ -24,7 +24,7 @@ const (
 type outcome int
 
 const (
-	outcomeOK outcome = iota // this one and the next two are usual; those after them are failures
+	outcomeOK outcome = iota // the first three outcomes are normal; the rest are failures
 	outcomeNotFound
 	outcomeConflict
 	outcomeRefused
@@ -40,7 +40,7 @@ var (
 	outcomeNames = [outcomes]string{"ok", "not_found", "conflict", "refused", "unavailable", "ambiguous", "damaged", "full"}
 )
 
-// outcomeOf returns the outcome for the error of an operation. outcomeRefused means that the arguments were not valid.
+// outcomeOf classifies an operation's error. outcomeRefused means invalid arguments.
 func outcomeOf(err error) outcome {
 	switch {
 	case err == nil:
@@ -62,9 +62,9 @@ func outcomeOf(err error) outcome {
 	}
 }
 
-// operation identifies one count.
+// operation is the key of one counter.
 type operation struct {
-	kind    proto.Kind // kind of the record
+	kind    proto.Kind
 	verb    verb
 	outcome outcome
 }
@@ -77,15 +77,15 @@ func (s *Store) count(o operation) {
 	count.(*atomic.Uint64).Add(1)
 }
 
-// Count is the number of operations with the same kind of record, verb and outcome.
+// Count is the number of operations with a given record kind, verb and outcome.
 type Count struct {
-	Kind    string // kind of the records: see proto.Kind
+	Kind    string // see proto.Kind
 	Verb    string // get, get_many, put, delete, transact or list
 	Outcome string // ok, not_found, conflict, refused, unavailable, ambiguous, damaged or full
 	N       uint64
 }
 
-// Counts returns the counts so far, without the probes.
+// Counts returns the cumulative operation counts, excluding probes.
 func (s *Store) Counts() (counts []Count) {
 	s.counts.Range(func(key, count any) bool {
 		o := key.(operation)
@@ -95,8 +95,8 @@ func (s *Store) Counts() (counts []Count) {
 	return counts
 }
 
-// Times returns how long the operations took that have reached the store, by verb. It does not have list, whose time depends on how
-// much is listed.
+// Times returns the latency of the operations that reached the store, by verb. It omits list, whose duration depends on
+// the result size.
 func (s *Store) Times() map[string]metrics.Distribution {
 	times := map[string]metrics.Distribution{}
 	for v := range verbList {

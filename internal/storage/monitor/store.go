@@ -23,40 +23,42 @@ import (
 // Options configure a [Store]. Store and Probe are required.
 type Options struct {
 	Store store.Store
-	// Probe is the key of the records that are written to find out whether the store works. A changing number is added to the id
-	// of the key, so that the probes reach all servers of the store.
+	// Probe is the base key of the health probe records. A rotating number is appended to its ID, so that probes reach
+	// every server of the store.
 	Probe proto.Key
 	// Pin returns the pin for a write, or an error that refuses it. Probes are not pinned. Default: no pin.
 	Pin func(context.Context) (store.Pin, error)
 	// Now is the clock. Default time.Now.
 	Now func() time.Time
-	// Problems gets health.StoreDown while the store does not answer, and health.StoreReadOnly while it only answers reads.
+	// Problems receives health.StoreDown while the store is unavailable, and health.StoreReadOnly while it serves only
+	// reads.
 	Problems *health.Problems
 }
 
 const (
-	// readIdle and writeIdle are how long the store may be unused before it is probed. Writes are rarer, because they cost more.
+	// readIdle and writeIdle are how long the store may be idle before it is probed. Write probes cost more, so they
+	// are less frequent.
 	readIdle  = time.Second
 	writeIdle = 3 * time.Second
-	// probeKeys is the number of different keys that the probes use.
+	// probeKeys is the number of distinct probe keys.
 	probeKeys = 64
-	// probeWidth is the number of keys that one probe uses. A store that lacks one of its servers still answers for most keys.
+	// probeWidth is the number of keys per probe. A store with one server down still responds for most keys.
 	probeWidth = 3
-	// probeTTL is the time to live of the records that probes write.
+	// probeTTL is the TTL of probe records.
 	probeTTL = time.Minute
 )
 
-// Store passes all operations to another store and observes them. It is safe for concurrent use.
+// Store wraps a store and monitors its operations. It is safe for concurrent use.
 type Store struct {
 	opts   Options
-	counts sync.Map // number of each operation, as *atomic.Uint64
+	counts sync.Map // operation → *atomic.Uint64
 	times  [verbs]metrics.Histogram
 	reads  *breaker
 	writes *breaker
-	probed atomic.Uint64 // number of keys that the probes have used
+	probed atomic.Uint64 // number of keys probed so far
 	trial  trial
 
-	reporting sync.Mutex // held while the problems change
+	reporting sync.Mutex // serializes report
 	stop      context.CancelFunc
 	watching  sync.WaitGroup
 }
@@ -66,7 +68,7 @@ var (
 	_ store.Lister = (*Store)(nil)
 )
 
-// New wraps a store and starts to probe it. Call Close at the end; Close does not close the wrapped store.
+// New wraps a store and starts probing it. The caller must call Close, which does not close the wrapped store.
 func New(opts Options) *Store {
 	if opts.Now == nil {
 		opts.Now = time.Now
@@ -80,13 +82,13 @@ func New(opts Options) *Store {
 	return s
 }
 
-// Close ends the probes.
+// Close stops the probes.
 func (s *Store) Close() {
 	s.stop()
 	s.watching.Wait()
 }
 
-// Down reports whether the store does not answer, or has not answered yet.
+// Down reports whether the store is unavailable or has not responded yet.
 func (s *Store) Down() bool {
 	select {
 	case <-s.reads.up:
@@ -96,10 +98,10 @@ func (s *Store) Down() bool {
 	}
 }
 
-// Up returns a channel that is closed when the store answers for the first time.
+// Up returns a channel that is closed on the store's first response.
 func (s *Store) Up() <-chan struct{} { return s.reads.up }
 
-// Refuse makes all operations fail with this error, although the store answers. A nil error ends this.
+// Refuse makes all operations fail with the given error, even if the store is healthy. Pass nil to resume.
 func (s *Store) Refuse(all *store.RefusedError) {
 	s.reads.refusal.Store(all)
 	s.writes.refusal.Store(all)
@@ -184,7 +186,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) (written [
 	return written, err
 }
 
-// Barrier implements store.Confirmer. The barrier fails at once while writes do.
+// Barrier implements store.Confirmer. The barrier fails fast while the write breaker is open.
 func (s *Store) Barrier() store.Barrier {
 	barrier := store.NewBarrier(s.opts.Store)
 	if barrier == nil {
@@ -201,12 +203,12 @@ func (s *Store) Barrier() store.Barrier {
 	}
 }
 
-// List implements store.Lister. It returns errors.ErrUnsupported if the other store has no List.
+// List implements store.Lister. It returns errors.ErrUnsupported if the wrapped store cannot list.
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
 	if refusal := s.reads.refusal.Load(); refusal != nil {
 		return refusal
 	}
-	var refused error // the error of visit, which says nothing about the store
+	var refused error // from visit, so not a store failure
 	err := store.List(ctx, s.opts.Store, prefix, func(key proto.Key, record store.Record) error {
 		refused = visit(key, record)
 		return refused
@@ -247,8 +249,8 @@ func (s *Store) finish(
 	}
 }
 
-// probe returns a function that probes several keys at the same time. The function returns nil as soon as the store has answered
-// for one of them, and otherwise one of the errors.
+// probe returns a function that probes several keys concurrently. That function returns nil as soon as one probe
+// succeeds, and otherwise one of the errors.
 func (s *Store) probe(write bool, one func(context.Context, proto.Key) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -297,7 +299,7 @@ func (s *Store) writeAndRead(ctx context.Context, key proto.Key, value []byte) e
 	return err
 }
 
-// report sets or clears the problems of the store.
+// report sets or clears the store's health problems.
 func (s *Store) report() {
 	s.reporting.Lock()
 	defer s.reporting.Unlock()
@@ -323,7 +325,7 @@ func (s *Store) report() {
 	s.opts.Problems.Set(health.StoreReadOnly, readOnly)
 }
 
-// withoutKey removes the outermost part of an error, in which drivers name the record.
+// withoutKey strips the outermost wrapper of an error, in which drivers name the record.
 func withoutKey(err error) error {
 	if inner := errors.Unwrap(err); inner != nil {
 		return inner

@@ -1,11 +1,11 @@
-// Package rollback detects that a store has gone back in time, and notifies all nodes that use it.
+// Package rollback detects that a store has lost acknowledged writes, and notifies all nodes that use it.
 //
-// Each node increments a marker record of its own every second. If the marker is later older than an acknowledged write, the store has
-// lost writes. This works with every driver, but misses a loss of less than a second, or of a shard that holds no marker. So drivers
-// also report failovers, and the losses that they can prove: see [store.Lineage].
+// Each node increments its own marker record every second. If it later reads a marker older than an acknowledged write,
+// the store has rolled back. This works with every driver, but misses a loss of less than a second, or on a shard that
+// holds no marker. Drivers therefore also report failovers and provable losses; see [store.Lineage].
 //
-// A node that finds either writes the time to a shared record, the notice, which all nodes read with their marker. The notice travels
-// through the store because the nodes that need it most may be partitioned from the others.
+// A node that detects either writes the time to a shared record, the notice, which all nodes read along with their
+// marker. The notice goes through the store because the nodes that need it most may be partitioned from the others.
 package rollback
 
 import (
@@ -22,17 +22,17 @@ import (
 )
 
 const (
-	// interval is the time between two checks. Detection takes one interval, and the notice another.
+	// interval is the check interval. Detection takes one interval, and notification another.
 	interval = time.Second
-	// markerTTL is how long the marker of a node outlives it. A rollback is not proven after a longer outage.
+	// markerTTL is how long a marker outlives its node. After a longer outage, a rollback cannot be proven.
 	markerTTL = 24 * time.Hour
 )
 
 // Options configure a [Monitor]. All are required.
 type Options struct {
-	Store       store.Store // the driver itself, because wrappers hide its lineage
-	Tenant      string      // the first part of the keys
-	Incarnation uint64      // identifies this start of the node
+	Store       store.Store // the unwrapped driver, because wrappers hide its lineage
+	Tenant      string      // key prefix of the records
+	Incarnation uint64      // identifies this run of the node
 	Now         func() time.Time
 	// Paused reports whether the node must not use the store now.
 	Paused func() bool
@@ -45,11 +45,11 @@ type Event struct {
 	// Lost is when a loss of acknowledged writes was detected. It is zero for a failover without a known loss. The time is the same
 	// on all nodes, and later for each event.
 	Lost time.Time
-	// Past is true for a loss from before the first check of this node.
+	// Past is true for a loss that predates this node's first check.
 	Past bool
 }
 
-// notice has the times of the last events in Unix milliseconds. Two notices merge by the maximum of each field.
+// notice holds the times of the latest events in Unix milliseconds. Notices merge by field-wise maximum.
 type notice struct{ failover, loss int64 }
 
 const noticeFormat = "%d %d"
@@ -59,11 +59,11 @@ type Monitor struct {
 	opts                 Options
 	markerKey, noticeKey proto.Key
 
-	mu      sync.Mutex // guards known and checked, and serializes the calls of Handle
+	mu      sync.Mutex // guards known and checked, and serializes calls to Handle
 	known   notice
 	checked bool // the notice has been read at least once
 
-	// Only Run uses these.
+	// Owned by Run.
 	acknowledged uint64    // value of the last acknowledged marker
 	written      time.Time // when its write began
 	lineage      store.Lineage
@@ -94,15 +94,15 @@ func (m *Monitor) Run(ctx context.Context) {
 	}
 }
 
-// Report handles a loss that the caller has found, before it returns. The next check notifies the other nodes.
+// Report synchronously handles a loss that the caller has detected. The next check notifies the other nodes.
 func (m *Monitor) Report() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(notice{loss: m.after(m.known.loss)}, false)
 }
 
-// check reads before it writes, because a store may refuse writes after a failover. After an error of the store, the next check tries
-// again; the probes of the node report such errors.
+// check reads before it writes, because a store may reject writes after a failover. Store errors are left to the next
+// check; the node's health probes report them.
 func (m *Monitor) check(ctx context.Context) {
 	marker, markerErr := m.read(ctx, m.markerKey)
 	if markerErr != nil && !errors.Is(markerErr, store.ErrCorrupt) {
@@ -131,14 +131,14 @@ func (m *Monitor) check(ctx context.Context) {
 		value := fmt.Appendf(nil, noticeFormat, known.failover, known.loss)
 		_, _ = m.opts.Store.Put(ctx, m.noticeKey, value, store.PutOptions{CAS: shared.CAS, TTL: store.Forever})
 	}
-	// The condition keeps a delayed write from lowering the marker. The marker is as durable as the least durable write.
+	// The CAS keeps a delayed write from lowering the marker. The marker is only as durable as the least durable write.
 	began, opts := m.opts.Now(), store.PutOptions{CAS: marker.CAS, TTL: markerTTL, Volatile: true}
 	if _, err := m.opts.Store.Put(ctx, m.markerKey, strconv.AppendUint(nil, count+1, 10), opts); err == nil {
 		m.acknowledged, m.written = count+1, began
 	}
 }
 
-// read returns a record. A missing one is empty and has the CAS store.Absent, and a corrupt one is empty.
+// read returns a record. Missing and corrupt records are empty, and a missing one has the CAS store.Absent.
 func (m *Monitor) read(ctx context.Context, key proto.Key) (store.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, interval)
 	defer cancel()
@@ -151,8 +151,8 @@ func (m *Monitor) read(ctx context.Context, key proto.Key) (store.Record, error)
 	return record, err
 }
 
-// merge combines the stored notice with the findings of this node, and returns the notice that the store should have. A finding that
-// another node has just published is not a second event.
+// merge combines the stored notice with this node's findings, and returns the notice to store. A finding that another
+// node has just published does not count as a second event.
 func (m *Monitor) merge(stored notice, failedOver, lost bool) notice {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -172,7 +172,7 @@ func (m *Monitor) merge(stored notice, failedOver, lost bool) notice {
 	return m.known
 }
 
-// advance merges a notice into the known one, and handles the event that is new in it. The caller holds the lock.
+// advance merges next into the known notice, and handles any new event. The caller must hold mu.
 func (m *Monitor) advance(next notice, past bool) {
 	old := m.known
 	m.known = notice{max(old.failover, next.failover), max(old.loss, next.loss)}

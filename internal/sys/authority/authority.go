@@ -1,5 +1,5 @@
-// Package authority parses the host and port that a request is for. All listeners use it, so that one host has the same
-// text everywhere: in the lookup of tenants, in the keys of cached responses and in requests to origins.
+// Package authority parses and normalizes the host and port of a request. All listeners use it, so that a host has one
+// canonical form in tenant lookups, cache keys and origin requests.
 package authority
 
 import (
@@ -9,16 +9,15 @@ import (
 	"strings"
 )
 
-// maxNameBytes is the longest name that DNS knows, without the final dot.
+// maxNameBytes is the maximum length of a DNS name, excluding the trailing dot.
 const maxNameBytes = 253
 
-// ErrInvalid is returned for a text that is not a host with an optional port.
+// ErrInvalid is returned for input that is not a host with an optional port.
 var ErrInvalid = errors.New("use a host such as shop.example or [2001:db8::1], with or without a port")
 
-// Parse checks the Host field or the :authority of a request, which is a host with an optional port. It returns the
-// text in lower case and without the final dot of a name, so that equal hosts give equal strings. An empty text stays
-// empty, because HTTP/1.0 allows requests without a host. Parse allocates memory only if it has to change the text.
-// Browsers already send the right form.
+// Parse validates a Host header or :authority pseudo-header, and normalizes it to lower case without a trailing dot.
+// Empty input is valid, because HTTP/1.0 allows requests without a host. Parse allocates only if the input is not
+// already canonical, as it is from browsers.
 func Parse(text string) (string, error) {
 	if text == "" {
 		return "", nil
@@ -56,20 +55,20 @@ func Parse(text string) (string, error) {
 	}
 }
 
-// signs has the kind of each byte in a host name: '.' for a dot, 'A' for a capital letter, 'a' for all other allowed
-// characters. Zero means that the byte is not allowed.
+// signs classifies the bytes of a host name: '.' for a dot, 'A' for an upper-case letter, 'a' for any other valid
+// character, and zero for an invalid one.
 var signs = func() (kinds [256]byte) {
 	kinds['.'] = '.'
 	for _, c := range "ABCDEFGHIJKLMNOPQRSTUVWXYZ" {
 		kinds[c], kinds[c-'A'+'a'] = 'A', 'a'
 	}
-	for _, c := range "0123456789-_" { // DNS host names have no underscore, but names of machines often do
+	for _, c := range "0123456789-_" { // underscores are invalid in DNS host names, but common in machine names
 		kinds[c] = 'a'
 	}
 	return kinds
 }()
 
-// parseIPv6 reads an address in brackets, and a port.
+// parseIPv6 parses a bracketed address with an optional port.
 func parseIPv6(text string) (string, error) {
 	inside, port, closed := strings.Cut(text[1:], "]")
 	ip, err := netip.ParseAddr(inside)
@@ -83,8 +82,8 @@ func parseIPv6(text string) (string, error) {
 	return text, nil
 }
 
-// isPort reports whether the text is empty, or a colon and a port number. Leading zeros are not allowed, so that each
-// port has only one text.
+// isPort reports whether text is empty, or a colon followed by a port number. Leading zeros are rejected, so that each
+// port has a single spelling.
 func isPort(text string) bool {
 	if text == "" {
 		return true
@@ -93,7 +92,7 @@ func isPort(text string) bool {
 	return err == nil && text[0] == ':' && text[1] != '0'
 }
 
-// Name returns only the host from a result of [Parse]. It removes the port and the brackets of an IPv6 address.
+// Name returns the host of a [Parse] result, without the port or IPv6 brackets.
 func Name(parsed string) string {
 	if inside, ok := strings.CutPrefix(parsed, "["); ok {
 		name, _, _ := strings.Cut(inside, "]")

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// WithoutDefaultPort parses the host of a request with [Parse]. It removes the port if this is the default port of the
-// scheme. If the host is not valid, it returns the host escaped, so that no part of it can look like a path.
+// WithoutDefaultPort is like [Parse] but also strips the scheme's default port. An invalid host is returned escaped, so
+// that no part of it can be mistaken for a path.
 func WithoutDefaultPort(scheme, host string) string {
 	parsed, err := Parse(host)
 	if err != nil {

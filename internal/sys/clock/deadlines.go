@@ -8,13 +8,13 @@ import (
 // maxDeadlines is the maximum number of keys in one Deadlines. Set ignores further keys.
 const maxDeadlines = 1 << 18
 
-// Deadlines calls a function for each key at a set time. If Set is called several times for a key, the earliest time
-// counts. So a deadline cannot be moved to a later time. Instead, the function must check whether the key has really
-// expired, and call Set again if it has not. The zero value is ready to use. Deadlines is safe for concurrent use.
+// Deadlines calls a function for each key at its deadline. The earliest deadline set for a key wins, so a deadline
+// cannot be extended. Instead, the function must check whether the key has really expired, and call Set again if not.
+// The zero value is ready to use. Deadlines is safe for concurrent use.
 type Deadlines[K comparable] struct {
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	set     map[K]deadline
-	yielded int // how many of them Yield has marked
+	yielded int // number of entries marked by Yield
 	closed  bool
 }
 
@@ -24,8 +24,8 @@ type deadline struct {
 	yielded bool
 }
 
-// Set calls expired with the key at the time at. It does nothing if an earlier time is already set for the key. expired runs in
-// its own goroutine and must return quickly.
+// Set schedules expired(key) for the time at, unless the key already has an earlier deadline. expired runs in its own
+// goroutine and must return quickly.
 func (d *Deadlines[K]) Set(key K, now, at time.Time, expired func(K)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -50,8 +50,8 @@ func (d *Deadlines[K]) Set(key K, now, at time.Time, expired func(K)) {
 	})}
 }
 
-// Yield says that the key has ended, or that another node has its deadline now. Len no longer counts it. The deadline stays, in case
-// that other node fails.
+// Yield marks a key as gone or owned by another node, which excludes it from Len. The timer stays armed in case that
+// node fails.
 func (d *Deadlines[K]) Yield(key K) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -62,7 +62,7 @@ func (d *Deadlines[K]) Yield(key K) {
 	}
 }
 
-// Len returns how many keys have a deadline, without those after Yield.
+// Len returns the number of keys with a deadline, excluding yielded ones.
 func (d *Deadlines[K]) Len() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()

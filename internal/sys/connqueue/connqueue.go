@@ -1,4 +1,5 @@
-// Package connqueue has a [net.Listener] whose connections come from another listener. So several servers can share one port.
+// Package connqueue provides a [net.Listener] that is fed connections accepted elsewhere, so that several servers can
+// share one port.
 package connqueue
 
 import (
@@ -6,7 +7,7 @@ import (
 	"net"
 )
 
-// Listener is a [net.Listener] for the connections that Give passes to it. Create it with [New].
+// Listener is a [net.Listener] that accepts the connections passed to Give. Create one with [New].
 type Listener struct {
 	address net.Addr
 	conns   chan net.Conn
@@ -16,14 +17,14 @@ type Listener struct {
 
 var _ net.Listener = (*Listener)(nil)
 
-// New returns a listener. The address is the one of the listener that accepts the connections.
+// New returns a Listener that reports address, which should be that of the underlying listener.
 func New(address net.Addr) *Listener {
 	l := &Listener{address: address, conns: make(chan net.Conn)}
 	l.closed, l.close = context.WithCancel(context.Background())
 	return l
 }
 
-// Give waits until Accept takes the connection. If ctx ends or the listener is closed before that, Give closes the connection.
+// Give blocks until Accept takes conn. It closes conn if ctx is done or the listener is closed first.
 func (l *Listener) Give(ctx context.Context, conn net.Conn) {
 	select {
 	case l.conns <- conn:

@@ -1,8 +1,8 @@
-// Package disk returns the free space of the disk that holds a file.
+// Package disk reports free space and file system types.
 package disk
 
-// Space is the size of one disk and its free part, in bytes.
+// Space is a disk's free and total size in bytes.
 type Space struct {
-	Free  int64 // for normal users; the file system reserves a part for root
+	Free  int64 // available to unprivileged users
 	Total int64
 }

@@ -1,5 +1,6 @@
-// Package outlier detects gray failures by comparison: a part is degraded if its probes are slow for some time while the
-// same probes of a peer are fast. See Huang et al., "Gray Failure: The Achilles' Heel of Cloud-Scale Systems", HotOS 2017.
+// Package outlier detects gray failures by comparison: a component is degraded if its probes are persistently slow
+// while the same probes of a peer are fast. See Huang et al., "Gray Failure: The Achilles' Heel of Cloud-Scale
+// Systems", HotOS 2017.
 //
 // A [Meter] turns concurrent probes into one cost per [Interval], and a [History] holds the recent costs.
 package outlier
@@ -11,28 +12,28 @@ import (
 )
 
 const (
-	// Interval is the time between two entries of a History.
+	// Interval is the sampling interval of a History.
 	Interval = 250 * time.Millisecond
-	// Failure is the cost of a probe that has failed, and the highest cost.
+	// Failure is the cost of a failed probe, and the maximum cost.
 	Failure = 4 * time.Second
-	// Ratio is how many times higher than a peer's cost a cost must be to count against it. The margin keeps parts
-	// that are about equally slow from counting as outliers.
+	// Ratio is the factor by which a cost must exceed a peer's to count as an outlier. The margin keeps similarly slow
+	// components from being flagged.
 	Ratio = 4
-	// MaxLate is how late a timer may fire before the process counts as short of CPU time, which makes any probe slow.
+	// MaxLate is how late a timer may fire before the process counts as CPU-starved, which makes every probe slow.
 	MaxLate = 100 * time.Millisecond
 
-	length  = 16 // entries of a History
-	recent  = 6  // entries that describe the present
-	minHigh = 5  // high entries that make a pattern
-	minSpan = 8  // entries from the first high one to the last, so that a single stall is no pattern
+	length  = 16 // entries in a History
+	recent  = 6  // entries that Recent considers
+	minHigh = 5  // high entries needed for a pattern
+	minSpan = 8  // entries that the high ones must span, to rule out a single stall
 	current = 2  // one of this many newest entries must be high
 )
 
 // Meter measures probes that may overlap. The zero value is ready to use. It is safe for concurrent use.
 type Meter struct {
 	mu       sync.Mutex
-	inFlight []*time.Time  // start times, the oldest first
-	worst    time.Duration // of the probes that have ended since the last Read
+	inFlight []*time.Time  // start times, oldest first
+	worst    time.Duration // of the probes finished since the last Read
 }
 
 // Begin records the start of a probe. Call end exactly once with its result.
@@ -69,7 +70,7 @@ func (m *Meter) Read() time.Duration {
 	return min(cost, Failure)
 }
 
-// InFlight returns the number of probes that have begun and not ended.
+// InFlight returns the number of unfinished probes.
 func (m *Meter) InFlight() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -85,7 +86,7 @@ func (m *Meter) Reset() {
 
 // History holds the costs of the last 4 s, one per Interval. A cost of 0 means "not measured". The zero value is empty.
 type History struct {
-	costs [length]time.Duration // the newest last
+	costs [length]time.Duration // newest last
 }
 
 // Add appends a cost and drops the oldest.
@@ -97,8 +98,8 @@ func (h *History) Add(cost time.Duration) {
 // Peak returns the highest cost of the whole history.
 func (h *History) Peak() time.Duration { return slices.Max(h.costs[:]) }
 
-// Recent returns the median and the highest cost of the last 1.5 s. What was not measured counts as Failure: only a
-// part that is known to work can be better than another.
+// Recent returns the median and maximum cost over the last 1.5 s. Unmeasured intervals count as Failure: only a
+// component known to work can be better than another.
 func (h *History) Recent() (median, worst time.Duration) {
 	costs := [recent]time.Duration(h.costs[length-recent:])
 	for i, cost := range costs {

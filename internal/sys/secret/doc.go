@@ -1,8 +1,7 @@
-// Package secret manages the secret that all nodes of a cluster share: its file, and the keys and certificates that are
-// derived from it.
+// Package secret manages the shared cluster secret: its file, and the keys and certificates derived from it.
 //
-// From the secret, each node derives the key for gossip and the certificate for TLS with other nodes. HKDF derives each
-// key with its own label. If one key leaks, the secret and the other keys stay safe.
+// Each node derives the gossip key and its peer TLS certificate from the secret. Every key is derived with HKDF under
+// its own label, so a leaked key compromises neither the secret nor the other keys.
 //
-// A node also reads its other secrets with [ReadFile]: tokens, passwords and the keys of certificates.
+// [ReadFile] also reads a node's other credentials: tokens, passwords and private keys.
 package secret

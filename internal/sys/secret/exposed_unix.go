@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// exposed reports whether users other than the owner can read or change a file. The group may read a file that root
-// owns: packages, systemd and Kubernetes use this to give a secret to a service that runs as another user.
+// exposed reports whether anyone but the owner can read or modify a file. A root-owned file may be group-readable,
+// which is how packages, systemd and Kubernetes pass a secret to an unprivileged service.
 func exposed(info fs.FileInfo) bool {
 	others := info.Mode().Perm() & 0o077
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid == 0 && os.Geteuid() != 0 {

@@ -16,11 +16,11 @@ import (
 // FileName is the default name of the secret file.
 const FileName = "secret"
 
-// File is the path of the secret file. It has one secret on each line. Nodes use the first secret, and accept all of
+// File is the path of a secret file, which holds one secret per line. Nodes use the first secret and accept all of
 // them.
 type File string
 
-// Load reads the secrets. Without an error, it returns at least one secret.
+// Load reads the secrets. On success, it returns at least one.
 func (f File) Load() ([]Secret, error) {
 	lines, err := ReadLines(string(f))
 	if err != nil {
@@ -37,8 +37,8 @@ func (f File) Load() ([]Secret, error) {
 	return secrets, nil
 }
 
-// Make creates the file with a new secret, and its directory if needed. It reports false if the file exists. If several
-// processes call it at once, one creates the file, and all find the same secret in it.
+// Make creates the file with a new secret, creating its directory if needed. It reports false if the file exists.
+// Creation is atomic, so concurrent callers all end up with the same secret.
 func (f File) Make() (made bool, err error) {
 	if err := f.prepareDir(); err != nil {
 		return false, err
@@ -58,7 +58,7 @@ func (f File) Replace(secrets []Secret) error {
 	return atomicfile.WriteFile(string(f), encodeFile(secrets), 0o600)
 }
 
-// prepareDir creates the directory of the file, and makes Git ignore the file.
+// prepareDir creates the file's directory and adds the file to .gitignore.
 func (f File) prepareDir() error {
 	dir, name := filepath.Split(string(f))
 	if dir == "" {
@@ -66,7 +66,7 @@ func (f File) prepareDir() error {
 	}
 	ignored := "/" + name
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		ignored = "*" // the directory is for a node, whose sessions are secrets too
+		ignored = "*" // a node's directory also holds sessions, which are secret too
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -74,9 +74,9 @@ func (f File) prepareDir() error {
 	return ignoreInGit(dir, ignored)
 }
 
-// Save replaces the secrets. A process that reads the file at the same time gets either the old secrets or the new ones.
+// Save atomically replaces the secrets.
 func (f File) Save(secrets []Secret) error {
-	path, err := filepath.EvalSymlinks(string(f)) // if the path is a link, replace the file that it points to
+	path, err := filepath.EvalSymlinks(string(f)) // replace a symlink's target, not the link
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func encodeFile(secrets []Secret) []byte {
 	return text.Bytes()
 }
 
-// ignoreInGit adds a line to the .gitignore of a directory.
+// ignoreInGit adds a line to dir's .gitignore.
 func ignoreInGit(dir, line string) error {
 	path := filepath.Join(dir, ".gitignore")
 	text, err := os.ReadFile(path)

@@ -9,15 +9,15 @@ import (
 	"strings"
 )
 
-// ErrExposed is returned for a secret file that other users of the machine can read.
+// ErrExposed is returned for a secret file that other users can read.
 var ErrExposed = errors.New("others can read it")
 
-// mountedSecrets is the directory where Docker and Podman mount the secrets of a container. ReadFile does not check the
-// modes there: they are 0444 or come from the host, and no other user works in the container.
+// mountedSecrets is where Docker and Podman mount a container's secrets. ReadFile skips the permission check there: the
+// modes are 0444 or inherited from the host, and the container has no other users.
 const mountedSecrets = "/run/secrets/"
 
-// ReadFile reads a file with a secret, such as a token, a password or the key of a certificate. It returns ErrExposed
-// if other users can read the file. The message of the error has the command that fixes the mode.
+// ReadFile reads a file that holds a credential, such as a token, password or private key. It returns ErrExposed if
+// other users can read the file; the error includes the command that fixes the mode.
 func ReadFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -39,8 +39,7 @@ func mounted(path string) bool {
 	return err == nil && strings.HasPrefix(path, mountedSecrets)
 }
 
-// ReadLines reads a secret file like ReadFile. It returns the lines without blank lines and comments. If no line is
-// left, it returns an error.
+// ReadLines is like ReadFile but returns the file's lines, skipping blank lines and comments. It fails if none remain.
 func ReadLines(path string) ([]string, error) {
 	text, err := ReadFile(path)
 	if err != nil {

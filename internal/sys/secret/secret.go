@@ -10,12 +10,12 @@ import (
 	"fmt"
 )
 
-// Secret is one secret of a cluster. It is safe to print, because only Encode returns its content.
+// Secret is a cluster secret. It is safe to print: only Encode reveals its value.
 type Secret struct{ bytes [size]byte }
 
 const size = 32
 
-// ErrInvalid is returned for a text that is not a cluster secret.
+// ErrInvalid is returned for a malformed secret.
 var ErrInvalid = errors.New("it is not base64 of 32 bytes (make a secret with: head -c 32 /dev/urandom | base64)")
 
 // New returns a new random secret.
@@ -24,7 +24,7 @@ func New() (s Secret) {
 	return s
 }
 
-// Parse reads the form that Encode returns. If it returns ErrInvalid, the message does not contain the text.
+// Parse is the inverse of Encode. Its error, ErrInvalid, does not include the input.
 func Parse(text string) (s Secret, err error) {
 	bytes, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || len(bytes) != size {
@@ -34,16 +34,16 @@ func Parse(text string) (s Secret, err error) {
 	return s, nil
 }
 
-// Encode returns the secret in the form of the secret file.
+// Encode returns the secret as it is written in the secret file.
 func (s Secret) Encode() string { return base64.StdEncoding.EncodeToString(s.bytes[:]) }
 
-// Fingerprint returns a name for the secret that does not reveal it.
+// Fingerprint identifies the secret without revealing it.
 func (s Secret) Fingerprint() string { return hex.EncodeToString(s.derive("fingerprint", 8)) }
 
 // GossipKey returns the AES-256 key for gossip.
 func (s Secret) GossipKey() []byte { return s.derive("gossip", 32) }
 
-// StoreKey returns the key of 256 bits for the records of the store.
+// StoreKey returns the 256-bit key for encryption at rest.
 func (s Secret) StoreKey() []byte { return s.derive("store", 32) }
 
 func (s Secret) derive(label string, length int) []byte {

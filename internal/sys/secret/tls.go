@@ -12,17 +12,16 @@ import (
 	"time"
 )
 
-// ServerName is the only name in every node's certificate. A certificate does not say which node has it.
+// ServerName is the only name in every node's certificate. Certificates do not identify individual nodes.
 const ServerName = "klatch"
 
-// Nodes accept a certificate until its secret is removed, so the certificate must never expire. The last date is the latest
-// one that X.509 allows.
+// A certificate is valid until its secret is removed, so it must never expire. validUntil is the latest date that X.509
+// allows.
 var validFrom, validUntil = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 
-// TLS returns the TLS 1.3 configuration for connections between nodes, for servers and clients. The node presents a
-// certificate from the first secret and accepts certificates from all secrets. The configuration keeps the secrets of
-// this call. To use new secrets, make a new configuration for each connection. A server can do this in
-// GetConfigForClient.
+// TLS returns the mutual TLS 1.3 configuration for peer connections, usable by both servers and clients. It presents a
+// certificate derived from the first secret and trusts those derived from any of them. The result does not follow
+// rotations. To pick up new secrets, build a configuration per connection, for example in GetConfigForClient.
 func TLS(secrets []Secret) (*tls.Config, error) {
 	authorities := x509.NewCertPool()
 	for _, s := range secrets {
@@ -46,7 +45,7 @@ func TLS(secrets []Secret) (*tls.Config, error) {
 	}, nil
 }
 
-// authority returns the certificate authority of the secret. Its key is the same on every node.
+// authority returns the CA derived from the secret. Its key is the same on every node.
 func (s Secret) authority() (*x509.Certificate, ed25519.PrivateKey, error) {
 	key := ed25519.NewKeyFromSeed(s.derive("certificate authority", ed25519.SeedSize))
 	template := &x509.Certificate{
@@ -62,7 +61,7 @@ func (s Secret) authority() (*x509.Certificate, ed25519.PrivateKey, error) {
 	return certificate, key, err
 }
 
-// issue makes a certificate for this node. Its key stays in memory.
+// issue creates a certificate for this node. Its private key exists only in memory.
 func (s Secret) issue() (tls.Certificate, error) {
 	authority, authorityKey, err := s.authority()
 	if err != nil {
@@ -84,8 +83,8 @@ func (s Secret) issue() (tls.Certificate, error) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }
 
-// PEM returns what [TLS] uses in the form of PEM files, for libraries that take only files: a new certificate of this node from the
-// first secret, its key, and the authorities of all secrets.
+// PEM returns the material of [TLS] in PEM encoding, for libraries that accept only files: a new node certificate
+// issued from the first secret, its private key, and the CAs of all secrets.
 func PEM(secrets []Secret) (certificate, key, authorities []byte, err error) {
 	for _, s := range secrets {
 		authority, _, err := s.authority()

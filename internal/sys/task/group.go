@@ -1,4 +1,4 @@
-// Package task runs goroutines. Their owner can wait until all of them have ended.
+// Package task runs goroutines whose owner can wait for them.
 package task
 
 import (
@@ -25,8 +25,8 @@ func (g *Group) Go(f func()) bool {
 	return true
 }
 
-// Try runs do in a new goroutine, with a context that ends after within. The capacity of places limits how many such goroutines
-// run at the same time. Try returns false if the limit is reached, or after Close.
+// Try runs do in a new goroutine, with a context that times out after within. places is a semaphore that limits
+// concurrency. Try returns false if the limit is reached or the group is closed.
 func (g *Group) Try(places chan struct{}, within time.Duration, do func(context.Context)) bool {
 	select {
 	case places <- struct{}{}:
@@ -45,7 +45,7 @@ func (g *Group) Try(places chan struct{}, within time.Duration, do func(context.
 	return started
 }
 
-// Close waits until all goroutines have ended. Go and Try start no new ones after this call.
+// Close waits for all goroutines to finish, and prevents Go and Try from starting new ones.
 func (g *Group) Close() {
 	g.mu.Lock()
 	g.closed = true

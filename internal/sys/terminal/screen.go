@@ -9,10 +9,10 @@ import (
 	"golang.org/x/term"
 )
 
-// IsScreen reports whether the output is a terminal. Only then may you call FullScreen and Draw.
+// IsScreen reports whether the output is a terminal, which FullScreen and Draw require.
 func (o Output) IsScreen() bool { return o.screen != nil }
 
-// Size returns the columns and rows that the terminal has now. If they are unknown, it returns 80 and 24.
+// Size returns the terminal's current columns and rows, or 80 and 24 if they are unknown.
 func (o Output) Size() (width, height int) {
 	if o.IsScreen() {
 		if width, height, err := term.GetSize(int(o.screen.Fd())); err == nil && width > 0 && height > 0 {
@@ -22,8 +22,8 @@ func (o Output) Size() (width, height int) {
 	return 80, 24
 }
 
-// FullScreen gives the whole terminal to Draw, until you call restore. It calls quit when the user types q or Ctrl-C. Use it once in a
-// process: a read of the keyboard cannot be interrupted, so it may outlast restore.
+// FullScreen switches to the alternate screen until restore is called. It calls quit when the user types q or Ctrl-C.
+// Call it once per process: a keyboard read cannot be interrupted, so it may outlive restore.
 func (o Output) FullScreen(keyboard *os.File, quit func()) (restore func()) {
 	fd := int(keyboard.Fd())
 	// Raw mode also disables Ctrl-Z, which would leave the shell without a cursor. If it fails, Ctrl-C still sends its
@@ -41,21 +41,21 @@ func (o Output) FullScreen(keyboard *os.File, quit func()) (restore func()) {
 			}
 		}()
 	}
-	fmt.Fprint(o.w, "\x1b[?1049h\x1b[?25l\x1b[?7l") // the alternate screen, no cursor, long lines do not wrap
+	fmt.Fprint(o.w, "\x1b[?1049h\x1b[?25l\x1b[?7l") // alternate screen, hide cursor, disable line wrap
 	return func() {
 		fmt.Fprint(o.w, "\x1b[?7h\x1b[?25h\x1b[?1049l")
 		if hasKeys {
-			_ = term.Restore(fd, before) // it fails only if the terminal is gone
+			_ = term.Restore(fd, before) // fails only if the terminal is gone
 		}
 	}
 }
 
-// Draw replaces what the screen shows. It cuts off what does not fit.
+// Draw redraws the screen, clipping whatever does not fit.
 func (o Output) Draw(lines []Line) error {
 	width, height := o.Size()
 	var text strings.Builder
 	for row := range height {
-		fmt.Fprintf(&text, "\x1b[%dH\x1b[K", row+1) // go to the row, and erase it
+		fmt.Fprintf(&text, "\x1b[%dH\x1b[K", row+1) // move to the row and erase it
 		if row < len(lines) {
 			text.WriteString(o.paint(lines[row].Style, fmt.Sprintf("%.*s", width, Escape(lines[row].Text))))
 		}

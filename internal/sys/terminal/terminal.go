@@ -1,4 +1,4 @@
-// Package terminal writes text for people: with colours only on a terminal, and without the control characters of other programs.
+// Package terminal writes human-readable output. It uses color only on a terminal, and escapes control characters.
 package terminal
 
 import (
@@ -13,7 +13,7 @@ import (
 	"golang.org/x/term"
 )
 
-// Style is how a line looks. Its value is the parameter of the escape sequence SGR (ECMA-48).
+// Style is a line's text attribute, as an SGR parameter (ECMA-48).
 type Style string
 
 // The styles.
@@ -25,7 +25,7 @@ const (
 	Yellow Style = "33"
 )
 
-// Line is one line of output. Text may come from anyone: it is escaped when it is written.
+// Line is one line of output. Text may be untrusted: it is escaped on output.
 type Line struct {
 	Style Style
 	Text  string
@@ -34,11 +34,11 @@ type Line struct {
 // Output is a terminal, a pipe or a file.
 type Output struct {
 	w       io.Writer
-	screen  *os.File // nil unless w is a terminal that knows escape sequences
+	screen  *os.File // nil unless w is a terminal that supports escape sequences
 	colours bool
 }
 
-// New returns the output that writes to w. It has colours if w is a terminal, unless NO_COLOR is set (no-color.org).
+// New returns an Output that writes to w. Color is enabled if w is a terminal and NO_COLOR is not set (no-color.org).
 func New(w io.Writer) Output {
 	o := Output{w: w}
 	if file, ok := w.(*os.File); ok && os.Getenv("TERM") != "dumb" && term.IsTerminal(int(file.Fd())) {
@@ -64,11 +64,11 @@ func (o Output) paint(style Style, text string) string {
 	return "\x1b[" + string(style) + "m" + text + "\x1b[m"
 }
 
-// Escape writes invisible characters as JSON does, such as \u001b. So the text cannot control a terminal, forge another line, or reverse
-// the direction of writing. A line of JSON keeps its meaning.
+// Escape replaces non-graphic characters with JSON escapes such as \u001b, so that text cannot control the terminal,
+// forge a line or reverse the text direction. A line of JSON keeps its meaning.
 func Escape(text string) string {
 	var safe strings.Builder
-	for _, r := range text { // a byte that is not UTF-8 becomes U+FFFD
+	for _, r := range text { // invalid UTF-8 becomes U+FFFD
 		if unicode.IsGraphic(r) {
 			safe.WriteRune(r)
 			continue
@@ -80,7 +80,7 @@ func Escape(text string) string {
 	return safe.String()
 }
 
-// Wrap breaks a text between its words into lines of at most width characters. A longer word gets a line of its own.
+// Wrap word-wraps text to at most width characters per line. A longer word gets its own line.
 func Wrap(style Style, text string, width int) (lines []Line) {
 	for word := range strings.FieldsSeq(text) {
 		if last := len(lines) - 1; last >= 0 && utf8.RuneCountInString(lines[last].Text+word) < width {

@@ -1,4 +1,4 @@
-// Package health keeps the list of problems that a node has now. /readyz, klatch status, the metrics and the log all show this
+// Package health tracks a node's active problems. /readyz, klatch status, the metrics and the log all report this one
 // list, so they never disagree.
 package health
 
@@ -15,78 +15,84 @@ import (
 type Kind struct {
 	// Name identifies the kind in /readyz and in the metrics. It never changes, because alerts depend on it.
 	Name string
-	// NotReady means that load balancers must not send requests to a node with such a problem. Use it only if other nodes can
-	// answer better: if every node has the same problem, no node would be left.
+	// NotReady takes a node with this problem out of load balancing. Use it only if other nodes can do better: a
+	// problem that affects every node would leave none.
 	NotReady bool
 }
 
 // The kinds of problems. docs/how-to/troubleshooting.md says what an operator should do about each.
 var (
-	ClockOff        = Kind{"clock-off", true}         // the clock of this node differs from the clocks of the other nodes
+	ClockOff        = Kind{"clock-off", true}         // this node's clock is skewed relative to the others
 	NameTaken       = Kind{"name-taken", true}        // another live node has the same name
 	OtherStore      = Kind{"other-store", true}       // the other nodes use another store
-	StoreReplaced   = Kind{"store-replaced", true}    // another store has taken the place of the one that the node began with
-	ClocksDiffer    = Kind{"clocks-differ", false}    // the clocks of two nodes differ, and it is not clear which one is wrong
-	PeerUnreachable = Kind{"peer-unreachable", false} // another node uses the store, but does not answer this node
-	Unreachable     = Kind{"unreachable", true}       // the other nodes cannot connect to the address that this node announces
-	Isolated        = Kind{"isolated", true}          // the store is unavailable here, and other nodes may still write to it
-	StoreDown       = Kind{"store-down", false}       // the store does not answer
-	DiskLow         = Kind{"disk-low", false}         // the disk of the store is nearly full
-	MemberFailed    = Kind{"member-failed", false}    // the member of this node in the nodes' own store has failed, or its data is corrupt
-	StoreFull       = Kind{"store-full", false}       // the store takes no new records, or soon takes none
-	FilesLow        = Kind{"files-low", false}        // the process can open few more files and connections
-	StoreReadOnly   = Kind{"store-read-only", false}  // the store answers reads and refuses writes
-	StoreCorrupt    = Kind{"store-corrupt", false}    // some records of the store cannot be read
-	NetworkFile     = Kind{"network-file", false}     // the file of the store is on a network file system
+	StoreReplaced   = Kind{"store-replaced", true}    // the store is no longer the one the node started with
+	ClocksDiffer    = Kind{"clocks-differ", false}    // two clocks disagree, and either may be wrong
+	PeerUnreachable = Kind{"peer-unreachable", false} // a node uses the store but does not respond to this one
+	Unreachable     = Kind{"unreachable", true}       // peers cannot connect to this node's advertised address
+	Isolated        = Kind{"isolated", true}          // the store is unavailable here, but peers may still write
+	StoreDown       = Kind{"store-down", false}       // the store is unavailable
+	DiskLow         = Kind{"disk-low", false}         // the store's disk is nearly full
+	MemberFailed    = Kind{"member-failed", false}    // the embedded store member has failed or is corrupt
+	StoreFull       = Kind{"store-full", false}       // the store is full or nearly full
+	FilesLow        = Kind{"files-low", false}        // the process is running out of file descriptors
+	StoreReadOnly   = Kind{"store-read-only", false}  // the store serves reads but rejects writes
+	StoreCorrupt    = Kind{"store-corrupt", false}    // some records are unreadable
+	NetworkFile     = Kind{"network-file", false}     // the store file is on a network file system
 
-	StoreWaiting     = Kind{"store-waiting", true}      // the nodes hold the data, and this one waits for the others
-	MemberAway       = Kind{"member-away", false}       // the nodes hold the data, and too few of them have it now
-	NoQuorum         = Kind{"no-quorum", false}         // the nodes hold the data, and too few voters respond for any write
-	StoreUnconfirmed = Kind{"store-unconfirmed", false} // no other node has confirmed that the data of this node is the newest
+	StoreWaiting     = Kind{"store-waiting", true}      // embedded store: waiting for the other nodes
+	MemberAway       = Kind{"member-away", false}       // embedded store: too few replicas are reachable
+	NoQuorum         = Kind{"no-quorum", false}         // embedded store: too few voters respond to commit writes
+	StoreUnconfirmed = Kind{"store-unconfirmed", false} // no peer has confirmed that the local data is current
 
-	StoreRolledBack = Kind{"store-rolled-back", false} // the store has lost acknowledged writes a short time ago
-	StandbyMissing  = Kind{"standby-missing", false}   // no synchronous standby of the store confirms writes
+	StoreRolledBack = Kind{"store-rolled-back", false} // the store recently lost acknowledged writes
+	StandbyMissing  = Kind{"standby-missing", false}   // no synchronous standby is confirming writes
 
-	StoreDegraded = Kind{"store-degraded", true} // the store fails or is slow for this node, and works for a ready peer
-	DiskSlow      = Kind{"disk-slow", false}     // the disk with this node's part of the store hangs or is very slow
+	StoreDegraded = Kind{"store-degraded", true} // the store is failing or slow here, but works for a ready peer
+	DiskSlow      = Kind{"disk-slow", false}     // the embedded store member's disk is hung or very slow
 
 	BackupFailed = Kind{"backup-failed", false} // the last scheduled backup has failed, or is overdue
 
 	StoreRestoring = Kind{"store-restoring", true} // a backup or another store is being copied into the store
-	StoreLost      = Kind{"store-lost", true}      // the store that the cluster has used is missing or empty
-	StoreMoved     = Kind{"store-moved", true}     // the records of the store are in another one now
+	StoreLost      = Kind{"store-lost", true}      // the cluster's store is missing or empty
+	StoreMoved     = Kind{"store-moved", true}     // the records have moved to another store
 	StoreKey       = Kind{"store-key", true}       // records are encrypted with a key that this node does not have
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{ClockOff, ClocksDiffer, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost, StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed, MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed, DiskLow, BackupFailed, FilesLow, NetworkFile}
+var Kinds = []Kind{
+	ClockOff, ClocksDiffer, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost,
+	StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
+	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
+	DiskLow, BackupFailed, FilesLow, NetworkFile,
+}
 
-// Problem is a problem that a node has now.
+// Problem is an active problem on a node.
 type Problem struct {
 	Kind  Kind
 	Text  string    // what is wrong, and what to do about it
 	Since time.Time // when the problem began
 }
 
-// Problems is the list of problems of one node. It is safe for concurrent use. Create it with [New]. A nil list stays empty.
+// Problems is a node's list of active problems. It is safe for concurrent use. Create one with [New]. A nil *Problems
+// is always empty.
 type Problems struct {
 	logger *zap.Logger
 
-	mu  sync.Mutex                // held while the list changes
-	now atomic.Pointer[[]Problem] // never changed in place, so that requests read it without a lock
+	mu  sync.Mutex                // serializes updates
+	now atomic.Pointer[[]Problem] // copy-on-write, so that readers need no lock
 }
 
-// New returns an empty list. It writes a log line when a problem begins and when it ends.
+// New returns an empty list that logs the start and end of each problem.
 func New(logger *zap.Logger) *Problems { return &Problems{logger: logger} }
 
-// Set says whether the node has a problem of this kind. The text says what is wrong and what to do about it. An empty text means
-// that there is no such problem, or that it is over.
+// Set raises or updates a problem of the given kind. text says what is wrong and what to do about it; an empty text
+// clears the problem.
 func (p *Problems) Set(kind Kind, text string) {
 	if p == nil || text == "" && !p.Has(kind) {
 		return
 	}
-	// The list changes before the log says so, so an operator who reads the line finds the same in /readyz. The lock is
-	// free by then, because a log on a hung disk blocks.
+	// Update before logging, so that /readyz agrees with the log line. Log outside the lock, because logging blocks on
+	// a hung disk.
 	switch before, had := p.update(kind, text); {
 	case !had && text != "" && kind.NotReady:
 		p.logger.Error("not ready: "+text, zap.String("problem", kind.Name))
@@ -118,7 +124,7 @@ func (p *Problems) update(kind Kind, text string) (before Problem, had bool) {
 	return before, i >= 0
 }
 
-// Now returns the problems that the node has now. The oldest is first. The caller must not change the slice.
+// Now returns the active problems, oldest first. The caller must not modify the slice.
 func (p *Problems) Now() []Problem {
 	if p == nil {
 		return nil
@@ -129,7 +135,7 @@ func (p *Problems) Now() []Problem {
 	return nil
 }
 
-// Has reports whether the node has a problem of this kind now.
+// Has reports whether a problem of the given kind is active.
 func (p *Problems) Has(kind Kind) bool {
 	return slices.ContainsFunc(p.Now(), func(known Problem) bool { return known.Kind == kind })
 }

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	// callTimeout is how long a node may take to reply. The lines of the other nodes wait for it.
+	// callTimeout bounds a node's reply, which holds up the lines of all other nodes.
 	callTimeout = 2 * time.Second
-	// maxPositions is the number of positions above which Read forgets nodes that have left.
+	// maxPositions is the number of positions above which Read drops those of departed nodes.
 	maxPositions = 128
 )
 
 // readMethod returns the lines of a node after a position.
 var readMethod = cluster.Method[int64, excerpt]{Name: "log.read"}
 
-// Positions say how far a client has read the log of each node. The client keeps them, so it can go on at any node.
+// Positions is a cursor into each node's log. The client holds it, and so can resume on any node.
 type Positions map[string]int64
 
-// Page is a part of the logs of all nodes.
+// Page is a batch of log lines from all nodes.
 type Page struct {
 	Lines  []Line    `json:"lines"`            // sorted by time
 	Next   Positions `json:"next"`             // where the next page begins
-	Lost   int64     `json:"lost,omitempty"`   // how many lines were dropped since the previous page
-	Silent []string  `json:"silent,omitempty"` // the nodes that have not answered
+	Lost   int64     `json:"lost,omitempty"`   // lines dropped since the previous page
+	Silent []string  `json:"silent,omitempty"` // nodes that did not respond
 }
 
 // Register adds the RPC handler behind [Read] to mux.
@@ -39,7 +39,7 @@ func (r *Ring) Register(mux *cluster.Mux) {
 	})
 }
 
-// Read returns the lines of all nodes after their positions. A node without a position gives all lines that it has.
+// Read returns every node's lines after its position. A node without a position returns all of its buffered lines.
 func Read(ctx context.Context, peers cluster.Peers, after Positions) Page {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

@@ -1,4 +1,4 @@
-// Package logtail keeps the last lines of a node's log in memory, and reads them from all nodes for klatch logs.
+// Package logtail buffers a node's recent log lines in memory, and collects them from all nodes for klatch logs.
 package logtail
 
 import (
@@ -14,40 +14,41 @@ import (
 )
 
 const (
-	// maxBytes is the size of a ring: about a thousand lines. All of them fit into one answer to another node.
+	// maxBytes is the ring's capacity: about a thousand lines, which fit in a single RPC reply.
 	maxBytes = 200 << 10
-	// maxText limits the message of a line, and also its fields, so that one line cannot push out all others.
+	// maxText limits a line's message and, separately, its fields, so that one line cannot evict all others.
 	maxText = 4 << 10
 )
 
-// Line is a line of a log.
+// Line is a log entry.
 type Line struct {
 	Time    time.Time       `json:"time"`
 	Node    string          `json:"node,omitempty"`
 	Level   zapcore.Level   `json:"level"`
-	Logger  string          `json:"logger,omitempty"` // the part of the node, such as cluster
+	Logger  string          `json:"logger,omitempty"` // component, such as cluster
 	Message string          `json:"message"`
 	Fields  json.RawMessage `json:"fields,omitempty"` // an object
 }
 
-// Ring has the last lines of one node. It is safe for concurrent use.
+// Ring buffers one node's recent log lines. It is safe for concurrent use.
 type Ring struct {
-	// start is the position before the first line. It is random, so the ring recognizes a position from before a restart of the node.
+	// start is the position before the first line. It is random, so that the ring can recognize a position from before
+	// a restart.
 	start int64
 
 	mu    sync.Mutex        // guards the fields below
-	lines []json.RawMessage // the newest is last
-	bytes int               // the size of lines
+	lines []json.RawMessage // newest last
+	bytes int               // total size of lines
 	end   int64             // the position after the newest line
 }
 
 // New returns an empty ring.
 func New() *Ring {
-	start := 1 + rand.Int64N(1<<52) // JavaScript reads larger numbers wrongly
+	start := 1 + rand.Int64N(1<<52) // larger integers lose precision in JavaScript
 	return &Ring{start: start, end: start}
 }
 
-// Tee returns a logger that also writes to the ring. The ring gets the same levels as the logger.
+// Tee returns a logger that also writes to the ring, at the same levels.
 func (r *Ring) Tee(logger *zap.Logger) *zap.Logger {
 	fields := zapcore.NewJSONEncoder(zapcore.EncoderConfig{
 		EncodeTime: zapcore.ISO8601TimeEncoder, EncodeDuration: zapcore.SecondsDurationEncoder, SkipLineEnding: true,
@@ -66,10 +67,10 @@ func (r *Ring) add(line json.RawMessage) {
 	}
 }
 
-// excerpt is the part of one node's log after a position. L is a Line, or its JSON.
+// excerpt is the part of one node's log after a position.
 type excerpt struct {
 	Lines []json.RawMessage // each an encoded Line
-	Lost  int64             // how many lines after the position the ring no longer has
+	Lost  int64             // lines after the position that were already evicted
 	End   int64
 }
 
@@ -84,10 +85,10 @@ func (r *Ring) after(position int64) excerpt {
 	return excerpt{Lines: slices.Clone(r.lines[max(0, position-oldest):]), Lost: max(0, oldest-position), End: r.end}
 }
 
-// core writes the entries of a logger to a ring.
+// core is a zapcore.Core that writes to a Ring.
 type core struct {
 	zapcore.LevelEnabler
-	fields zapcore.Encoder // writes only the fields of an entry
+	fields zapcore.Encoder // encodes only an entry's fields
 	ring   *Ring
 }
 
@@ -117,7 +118,8 @@ func (c core) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 	defer object.Free()
 	line := Line{Time: entry.Time, Level: entry.Level, Logger: entry.LoggerName, Message: fmt.Sprintf("%.*s", maxText, entry.Message)}
 	if object.Len() > maxText {
-		line.Fields, _ = json.Marshal(map[string]string{"truncated": string(object.Bytes()[:maxText])}) // strings cannot fail
+		// Cannot fail for strings.
+		line.Fields, _ = json.Marshal(map[string]string{"truncated": string(object.Bytes()[:maxText])})
 	} else if object.Len() > len("{}") {
 		line.Fields = object.Bytes()
 	}

@@ -8,16 +8,16 @@ import (
 )
 
 const (
-	// Schema is the resolution of all histograms, as in native histograms of Prometheus: each bucket is 2^(1/2^Schema) times as wide
-	// as the one before it. So a percentile is at most 9 % off.
+	// Schema is the resolution of all histograms, as in Prometheus native histograms: each bucket is 2^(1/2^Schema)
+	// times as wide as the previous one. Percentiles are therefore accurate to 9%.
 	Schema    = 3
 	perDouble = 1 << Schema
-	// lowest and highest are the bounds of the buckets, as powers of two in seconds: 8 µs and 17 minutes.
+	// lowest and highest bound the bucket range, as powers of two in seconds: 8 µs and 17 minutes.
 	lowest, highest = -17, 10
 	buckets         = 1 + (highest-lowest)*perDouble
 )
 
-// fractions are the bounds of the buckets between a half and one.
+// fractions are the bucket bounds between 0.5 and 1.
 var fractions = func() (all [perDouble]float64) {
 	for i := range all {
 		all[i] = math.Exp2(float64(i)/perDouble - 1)
@@ -25,16 +25,16 @@ var fractions = func() (all [perDouble]float64) {
 	return all
 }()
 
-// Histogram counts durations. The zero value is ready to use. All methods are safe for concurrent use, and need no lock.
+// Histogram is a lock-free histogram of durations. The zero value is ready to use. It is safe for concurrent use.
 type Histogram struct {
 	sum    atomic.Int64 // nanoseconds
 	counts [buckets]atomic.Uint64
 }
 
-// Observe counts a duration. It does nothing if h is nil.
+// Observe records a duration. It does nothing if h is nil.
 func (h *Histogram) Observe(d time.Duration) { h.ObserveN(d, 1) }
 
-// ObserveN counts a duration n times.
+// ObserveN records a duration n times.
 func (h *Histogram) ObserveN(d time.Duration, n uint64) {
 	if h == nil {
 		return
@@ -56,7 +56,7 @@ func bucketOf(seconds float64) int {
 	return min(max(i, 0), buckets-1)
 }
 
-// Read returns what was counted so far.
+// Read returns a snapshot of the histogram.
 func (h *Histogram) Read() Distribution {
 	d := Distribution{Sum: time.Duration(h.sum.Load()), Buckets: make([]uint64, buckets)}
 	for i := range h.counts {
@@ -66,11 +66,11 @@ func (h *Histogram) Read() Distribution {
 	return d
 }
 
-// Distribution is what a [Histogram] has counted. [Bound] returns the bounds of the buckets.
+// Distribution is a snapshot of a [Histogram]. [Bound] returns the bucket bounds.
 type Distribution struct {
 	Count   uint64
 	Sum     time.Duration
-	Buckets []uint64 // the first one has all durations up to its bound
+	Buckets []uint64 // the first also counts everything below its bound
 }
 
 // Bound returns the upper bound of a bucket in seconds.
@@ -78,10 +78,10 @@ func Bound(bucket int) float64 {
 	return math.Ldexp(fractions[bucket%perDouble], lowest+bucket/perDouble+1)
 }
 
-// FirstIndex is the index that native histograms of Prometheus give to the second bucket. The first one is their zero bucket.
+// FirstIndex is the Prometheus native histogram index of the second bucket. The first one maps to the zero bucket.
 const FirstIndex = lowest*perDouble + 1
 
-// Since returns what was counted after an earlier reading of the same histogram.
+// Since returns the difference from an earlier snapshot of the same histogram.
 func (d Distribution) Since(earlier Distribution) Distribution {
 	d.Count, d.Sum, d.Buckets = d.Count-earlier.Count, d.Sum-earlier.Sum, slices.Clone(d.Buckets)
 	for i, n := range earlier.Buckets {
@@ -102,7 +102,7 @@ func (d Distribution) With(other Distribution) Distribution {
 	return d
 }
 
-// Quantile returns the duration that the share q of all durations did not exceed, such as 0.99. It returns 0 if nothing was counted.
+// Quantile returns the q-quantile, for example the 99th percentile for 0.99. It returns 0 if d is empty.
 func (d Distribution) Quantile(q float64) time.Duration {
 	rank, below := uint64(math.Ceil(q*float64(d.Count))), uint64(0)
 	for i, n := range d.Buckets {

@@ -1,5 +1,5 @@
-// Package metrics measures, and defines how a node reports what it has measured. It does not import the Prometheus library. So a Go
-// program without /metrics does not contain that library.
+// Package metrics provides histograms and the interface through which a node reports its metrics. It does not import
+// the Prometheus client, so a program without /metrics does not link it.
 package metrics
 
 // Metric describes one metric. It has one value for each combination of its labels.
@@ -11,7 +11,7 @@ type Metric struct {
 // New returns a metric.
 func New(name, help string, labels ...string) *Metric { return &Metric{name, help, labels} }
 
-// Writer receives the current values of metrics. labels are the values for the names in Metric.Labels, in the same order.
+// Writer receives current metric values. labels are the values for Metric.Labels, in the same order.
 type Writer interface {
 	Counter(m *Metric, n float64, labels ...string)
 	Gauge(m *Metric, n float64, labels ...string)

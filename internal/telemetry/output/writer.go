@@ -1,6 +1,6 @@
-// Package output writes the log of a process without waiting for the program that reads it.
+// Package output provides a non-blocking log writer.
 //
-// A write to a pipe that is full waits until the other program reads on. A node that waited there would stop answering.
+// A write to a full pipe blocks until the reader catches up, which would stall the node.
 package output
 
 import (
@@ -10,28 +10,28 @@ import (
 	"time"
 )
 
-// maxWaiting limits the bytes that wait for a slow reader. Further lines are lost.
+// maxWaiting limits the bytes buffered for a slow reader. Further lines are dropped.
 const maxWaiting = 1 << 20
 
-// Writer passes lines on to another writer in the background. It keeps their order. It is safe for concurrent use.
+// Writer forwards lines to another writer asynchronously and in order. It is safe for concurrent use.
 type Writer struct {
 	out io.Writer
-	// onResume is called after lines were lost, as soon as a line could be written again.
+	// onResume is called on the first successful write after lines were dropped.
 	onResume func(lost int)
 
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	waiting []byte
 	lost    int
-	idle    chan struct{} // closed when no line waits; nil: no line waits now
+	idle    chan struct{} // closed when the buffer drains; nil while idle
 }
 
-// New returns a writer that passes lines on to out. The function onResume is called when out accepts lines again after some were
-// lost. It may write to the writer, and it may be nil.
+// New returns a Writer that forwards to out. onResume, if not nil, is called when out accepts lines again after some
+// were dropped. It may write to the Writer.
 func New(out io.Writer, onResume func(lost int)) *Writer {
 	return &Writer{out: out, onResume: onResume}
 }
 
-// Write takes one or more whole lines. It never waits and returns no error. The lines are lost if too many lines wait already.
+// Write buffers one or more complete lines, or drops them if the buffer is full. It never blocks or fails.
 func (w *Writer) Write(lines []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -42,14 +42,14 @@ func (w *Writer) Write(lines []byte) (int, error) {
 	w.waiting = append(w.waiting, lines...)
 	if w.idle == nil {
 		w.idle = make(chan struct{})
-		go w.pass() // ends when no line waits; Flush waits for it
+		go w.pass() // exits when the buffer drains; Flush waits for it
 	}
 	return len(lines), nil
 }
 
 var newline = []byte("\n")
 
-// pass writes all waiting lines.
+// pass drains the buffer.
 func (w *Writer) pass() {
 	for lines := w.next(); lines != nil; lines = w.next() {
 		_, err := w.out.Write(lines)
@@ -68,7 +68,7 @@ func (w *Writer) pass() {
 	}
 }
 
-// next returns the waiting lines, or nil if there are none.
+// next takes the buffered lines, or returns nil if there are none.
 func (w *Writer) next() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -80,14 +80,14 @@ func (w *Writer) next() []byte {
 	return lines
 }
 
-// Lost returns how many lines were lost since a line could last be written.
+// Lost returns the number of lines dropped since the last successful write.
 func (w *Writer) Lost() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.lost
 }
 
-// Flush waits until all lines are written, but not longer than maxWait.
+// Flush waits up to maxWait for the buffer to drain.
 func (w *Writer) Flush(maxWait time.Duration) {
 	w.mu.Lock()
 	idle := w.idle

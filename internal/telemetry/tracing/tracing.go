@@ -1,7 +1,7 @@
-// Package tracing makes the spans of a node for OpenTelemetry, and measures what each request waits for: see [Waits].
+// Package tracing creates OpenTelemetry spans, and measures what each request waits for; see [Waits].
 //
-// A span is recorded only if its context already has a span. This is the span of a request to the node, or a span of the Go program
-// that runs the node. Otherwise nothing is recorded and nothing is allocated.
+// A span is recorded only if its context already has a parent span, from either an incoming request or the host
+// program. Otherwise nothing is recorded or allocated.
 package tracing
 
 import (
@@ -13,13 +13,13 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// Scope is the name under which OpenTelemetry knows the spans of klatch.
+// Scope is the OpenTelemetry instrumentation scope of klatch's spans.
 const Scope = "klatch"
 
-// Span is a part of the work for a request. The zero value records nothing.
+// Span is a unit of work within a request. The zero value records nothing.
 type Span struct{ span trace.Span }
 
-// Start begins a span. The caller must end it.
+// Start starts a span. The caller must end it.
 func Start(ctx context.Context, name string) (context.Context, Span) {
 	parent := trace.SpanFromContext(ctx)
 	if !parent.IsRecording() {
@@ -29,7 +29,7 @@ func Start(ctx context.Context, name string) (context.Context, Span) {
 	return ctx, Span{span}
 }
 
-// Continue returns ctx with the span of another context. It is for work that goes on after the end of that one.
+// Continue returns ctx with the span of from, for background work that outlives from.
 func Continue(ctx, from context.Context) context.Context {
 	if span := trace.SpanFromContext(from); span.IsRecording() {
 		return trace.ContextWithSpan(ctx, span)
@@ -37,7 +37,7 @@ func Continue(ctx, from context.Context) context.Context {
 	return ctx
 }
 
-// StartCall begins the span of a request to another server, and writes it into the header of this request (W3C Trace Context).
+// StartCall starts a client span for an outgoing request, and injects it into header (W3C Trace Context).
 func StartCall(ctx context.Context, name string, header http.Header) Span {
 	parent := trace.SpanFromContext(ctx)
 	if !parent.IsRecording() {
@@ -48,7 +48,7 @@ func StartCall(ctx context.Context, name string, header http.Header) Span {
 	return Span{span}
 }
 
-// Fail notes why the work has failed. It does nothing if err is nil.
+// Fail marks the span as failed. It does nothing if err is nil.
 func (s Span) Fail(err error) {
 	if s.span != nil && err != nil {
 		s.span.SetStatus(codes.Error, err.Error())

@@ -17,11 +17,11 @@ const (
 	causes
 )
 
-// Waits is a context that adds up how long a request waits for each [Cause]. Unlike spans, it works for each request and allocates
-// nothing. The requests of a connection use one Waits, one after the other. It is safe for concurrent use.
+// Waits is a context that accumulates a request's wait time per [Cause]. Unlike spans, it covers every request and does
+// not allocate. Successive requests on a connection reuse one Waits. It is safe for concurrent use.
 type Waits struct {
 	context.Context
-	request atomic.Uint64 // counts the calls of Reset
+	request atomic.Uint64 // incremented by Reset
 	sums    [causes]atomic.Int64
 }
 
@@ -35,7 +35,7 @@ func (w *Waits) Value(key any) any {
 	return w.Context.Value(key)
 }
 
-// Reset begins the next request. Waits that have begun earlier do not count for it.
+// Reset starts the next request. Waits that began earlier do not count toward it.
 func (w *Waits) Reset() {
 	w.request.Add(1)
 	for i := range w.sums {
@@ -56,7 +56,7 @@ type Wait struct {
 	began   time.Time
 }
 
-// WaitFor begins a wait. The caller must end it. If ctx does not come from a [Waits], nothing is measured.
+// WaitFor starts timing a wait, which the caller must end. It does nothing unless ctx derives from a [Waits].
 func WaitFor(ctx context.Context, cause Cause) Wait {
 	waits, ok := ctx.Value(waitsKey{}).(*Waits)
 	if !ok {

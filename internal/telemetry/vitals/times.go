@@ -6,7 +6,7 @@ import (
 	"klatch/internal/telemetry/metrics"
 )
 
-// Times counts durations by the number of their bucket in a [metrics.Histogram].
+// Times is a sparse histogram, keyed by [metrics.Histogram] bucket index.
 type Times map[int]uint64
 
 func since(last, next metrics.Distribution) Times {
@@ -22,14 +22,14 @@ func since(last, next metrics.Distribution) Times {
 	return times
 }
 
-// Add adds the counts of other times.
+// Add merges other into t.
 func (t Times) Add(other Times) {
 	for bucket, n := range other {
 		t[bucket] += n
 	}
 }
 
-// Count returns how many durations there are.
+// Count returns the number of observations.
 func (t Times) Count() (count uint64) {
 	for _, n := range t {
 		count += n
@@ -37,7 +37,7 @@ func (t Times) Count() (count uint64) {
 	return count
 }
 
-// Quantile returns the duration that the share q of all durations did not exceed, such as 0.99.
+// Quantile returns the q-quantile, for example the 99th percentile for 0.99.
 func (t Times) Quantile(q float64) time.Duration {
 	all := metrics.Distribution{}
 	for bucket, n := range t {

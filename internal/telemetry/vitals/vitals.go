@@ -1,4 +1,4 @@
-// Package vitals keeps what a node has done in the last 15 minutes. The web console draws its charts from it.
+// Package vitals keeps the last 15 minutes of a node's metrics for the web console's charts.
 package vitals
 
 import (
@@ -11,25 +11,25 @@ import (
 )
 
 const (
-	// Interval is the time that one sample covers.
+	// Interval is the sampling interval.
 	Interval = 5 * time.Second
-	// Kept is how many samples a node keeps.
+	// Kept is the number of samples retained.
 	Kept = int(15 * time.Minute / Interval)
 )
 
-// Counts are what a node has counted since its start. The fields below Processor are levels: they show the present state.
+// Counts holds a node's cumulative counters. The fields below Processor are gauges.
 type Counts struct {
-	Requests      metrics.Distribution // times until the answers began
-	Store         metrics.Distribution // times that the operations on the store took
-	Reads, Hits   uint64               // reads of records and cached pages, and those that were answered from memory
-	Notifications uint64               // items of news sent to the other nodes
-	Processor     time.Duration        // processor time
+	Requests      metrics.Distribution // time until each response began
+	Store         metrics.Distribution // store operation latency
+	Reads, Hits   uint64               // reads of records and cached responses, and the cache hits among them
+	Notifications uint64               // notifications sent to peers
+	Processor     time.Duration        // CPU time
 
-	Memory   uint64 // bytes that the process uses
+	Memory   uint64 // process memory in bytes
 	Sessions *int   // sessions in the store; nil if another node counts them
 }
 
-// Sample is what a node has done in one interval.
+// Sample is a node's activity during one interval.
 type Sample struct {
 	Number        int64         `json:"n"` // see the function Number
 	Requests      Times         `json:"q,omitempty"`
@@ -42,19 +42,19 @@ type Sample struct {
 	Sessions      *int          `json:"s,omitempty"`
 }
 
-// Number returns the number of the last interval that has ended. It is the same on all nodes, as far as their clocks are right.
+// Number returns the index of the last completed interval. It is the same on all nodes, up to clock skew.
 func Number(now time.Time) int64 { return now.UnixNano()/int64(Interval) - 1 }
 
-// Recorder takes a sample in each interval. It is safe for concurrent use.
+// Recorder takes one sample per interval. It is safe for concurrent use.
 type Recorder struct {
 	read func() Counts
 	now  func() time.Time
 
 	mu      sync.Mutex // guards samples
-	samples []Sample   // the newest is last
+	samples []Sample   // newest last
 }
 
-// New returns a recorder. Call Run to fill it.
+// New returns a Recorder. Call Run to start sampling.
 func New(read func() Counts, now func() time.Time) *Recorder { return &Recorder{read: read, now: now} }
 
 // Run takes samples until ctx ends.
@@ -73,14 +73,14 @@ func (r *Recorder) Run(ctx context.Context) {
 
 func sample(at time.Time, last, next Counts) Sample {
 	return Sample{
-		Number:   Number(at.Add(Interval / 2)), // a timer may end a little early
+		Number:   Number(at.Add(Interval / 2)), // a timer may fire slightly early
 		Requests: since(last.Requests, next.Requests), Store: since(last.Store, next.Store),
 		Reads: more(last.Reads, next.Reads), Hits: more(last.Hits, next.Hits), Notifications: more(last.Notifications, next.Notifications),
 		Processor: next.Processor - last.Processor, Memory: next.Memory, Sessions: next.Sessions,
 	}
 }
 
-// more returns the difference of two counts. A count falls when a tenant is removed.
+// more returns the increase of a counter, clamped to zero. Counters drop when a tenant is removed.
 func more(last, next uint64) uint64 { return max(last, next) - last }
 
 func (r *Recorder) keep(s Sample) {
@@ -89,7 +89,7 @@ func (r *Recorder) keep(s Sample) {
 	r.samples = Join(r.samples, []Sample{s})
 }
 
-// After returns the samples with higher numbers. The caller must not change them.
+// After returns the samples numbered above number. The caller must not modify them.
 func (r *Recorder) After(number int64) []Sample {
 	r.mu.Lock()
 	defer r.mu.Unlock()

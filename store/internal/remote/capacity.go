@@ -9,11 +9,12 @@ import (
 	"klatch/store"
 )
 
-// Capacity is how many bytes of records the store takes. It is far below etcd's quota, so that existing sessions can
-// always be saved. It is a variable for tests.
+// Capacity is the maximum total size of the records, in bytes. It is far below etcd's quota, so that existing sessions
+// can always be saved. It is a variable for tests.
 var Capacity int64 = 2 << 30
 
-// DiskReserve is how many bytes must stay free on the disk of a member. etcd takes 64 MiB at a time, and cannot go on without them.
+// DiskReserve is the free space, in bytes, that a member's disk must keep. etcd allocates 64 MiB at a time and fails if
+// it cannot.
 const DiskReserve = 192 << 20
 
 var errNoDisk = &store.RefusedError{
@@ -22,11 +23,11 @@ var errNoDisk = &store.RefusedError{
 }
 
 var errFull = &store.RefusedError{
-	Reason: "the store is full, so it takes no new sessions and documents until others have ended: shorten their limits of time, or use a larger store",
+	Reason: "the store is full, so it takes no new sessions and documents until others have ended: shorten their timeouts, or use a larger store",
 	Cause:  store.ErrFull,
 }
 
-// Notice takes what the nodes say about the room in the store, and about their progress.
+// Notice updates the store's capacity status and the members' progress from the nodes' states.
 func (c *Client) Notice(replies map[string]State) {
 	c.observeProgress(replies)
 	refuses := false
@@ -44,7 +45,7 @@ func (c *Client) Notice(replies map[string]State) {
 	if full {
 		text = errFull.Reason
 	} else if percent >= 80 {
-		text = fmt.Sprintf("the store is %d%% full, and will then take no new sessions and documents: shorten their limits of time, or use a larger store", percent)
+		text = fmt.Sprintf("the store is %d%% full, and will then take no new sessions and documents: shorten their timeouts, or use a larger store", percent)
 	}
 	c.peering.Problems.Set(health.StoreFull, text)
 }
@@ -52,11 +53,12 @@ func (c *Client) Notice(replies map[string]State) {
 // Full reports whether the store has no room for new sessions and documents.
 func (c *Client) Full() bool { return c.full.Load() }
 
-// RefuseWrites makes this node refuse writes because of a full disk, until the next Notice says otherwise.
+// RefuseWrites makes this node reject writes because of a full disk, until a later Notice clears the condition.
 func (c *Client) RefuseWrites() { c.refuses.Store(true) }
 
-// check returns an error if the disk of a node is full, or if the changes add a session or a document and the store is full. Records of other kinds are few, and the
-// end of a session needs some of them. A session that gets a new id replaces one, so it needs no more room than before.
+// check returns an error if a node's disk is full, or if the store is full and changes would add a session or document.
+// Other record kinds are exempt: there are few of them, and destroying a session requires some. Rotating a session ID
+// replaces a record, so it needs no extra space.
 func (c *Client) check(changes ...store.Change) error {
 	if c.refuses.Load() {
 		return errNoDisk

@@ -24,9 +24,9 @@ import (
 	"klatch/store/etcd"
 )
 
-// The entries of a node's directory that both clients and members know.
+// Entries of a node's directory that both clients and members use.
 const (
-	// MemberName is the directory with the data of a member.
+	// MemberName is the directory that holds the member data.
 	MemberName = "etcd"
 	// MarkName is the file that makes a node bootstrap a new cluster. It contains its own inode number, so that a
 	// copy of the directory bootstraps nothing.
@@ -36,7 +36,8 @@ const (
 )
 
 const (
-	// OpenTimeout limits how long Open waits for the store. Calls then return store.ErrUnavailable until it is found.
+	// OpenTimeout bounds how long Open waits for the store. After that, calls return store.ErrUnavailable until it is
+	// found.
 	OpenTimeout = 2 * time.Second
 	// FindTimeout is how long a node looks for its cluster before it reports a problem.
 	FindTimeout = 3 * time.Second
@@ -44,8 +45,8 @@ const (
 	maxGossiped = 8
 )
 
-// Client uses the members on other nodes. Its owner calls Find and Connect periodically. Find, Learn, Connect, Remote
-// and Disconnect belong to that one goroutine; the other methods are safe for concurrent use.
+// Client accesses the members on other nodes. Its owner calls Find and Connect periodically. Find, Learn, Connect,
+// Remote and Disconnect must be called from that one goroutine; the other methods are safe for concurrent use.
 type Client struct {
 	*etcd.Store
 	Network *Network
@@ -53,14 +54,14 @@ type Client struct {
 	dir     string
 	peering *store.Peering
 	logger  *zap.Logger
-	peers   atomic.Pointer[[]Peer] // the members, as this node saw them last
+	peers   atomic.Pointer[[]Peer] // last known membership
 	full    atomic.Bool            // there is no room for new sessions and documents
-	refuses atomic.Bool            // the disk of a member that the store needs is full
+	refuses atomic.Bool            // a member needed for quorum has a full disk
 	remote  *clientv3.Client       // nil while disconnected
-	noted   []string               // the addresses in the file MembersFile
+	noted   []string               // the addresses in MembersFile
 	unsaved bool                   // the last attempt to write that file failed
 
-	handover bool // Find has returned only voters that are leaving
+	handover bool // Find returned only departing voters
 
 	seen atomic.Pointer[map[uint64]uint64] // see State.Seen
 
@@ -77,7 +78,7 @@ func NewClient(dir string, peering *store.Peering, opts store.OpenOptions) *Clie
 
 // ReadMembers returns the addresses in the file MembersFile, if it is readable. They are only hints.
 func ReadMembers(dir string) []string {
-	text, _ := os.ReadFile(filepath.Join(dir, MembersFile)) // Learn writes it again
+	text, _ := os.ReadFile(filepath.Join(dir, MembersFile)) // Learn rewrites it
 	return strings.Fields(string(text))
 }
 
@@ -137,7 +138,7 @@ func (c *Client) candidates(ctx context.Context) []string {
 	return Resolve(ctx, slices.Concat(gossiped, c.noted, c.peering.Seeds), c.peering.Address)
 }
 
-// KnownPeers returns the members as this node saw them last. The caller must not change them.
+// KnownPeers returns the last known membership. The caller must not modify the result.
 func (c *Client) KnownPeers() []Peer {
 	if known := c.peers.Load(); known != nil {
 		return *known
@@ -179,7 +180,7 @@ func (c *Client) Learn(peers []Peer) {
 	c.unsaved = err != nil
 }
 
-// Seen returns the value for State.Seen. The caller must not change it.
+// Seen returns the value for State.Seen. The caller must not modify it.
 func (c *Client) Seen() map[uint64]uint64 {
 	if seen := c.seen.Load(); seen != nil {
 		return *seen
@@ -213,7 +214,7 @@ func (c *Client) Others(peers []Peer) []string {
 	return others
 }
 
-// Connect makes the store use these voters.
+// Connect points the store at the given voters.
 func (c *Client) Connect(voters []string) (err error) {
 	if c.remote != nil {
 		if !slices.Equal(c.remote.Endpoints(), voters) {
@@ -227,7 +228,7 @@ func (c *Client) Connect(voters []string) (err error) {
 	return err
 }
 
-// Attach is like Use, and clears the problem that this node waits for the store.
+// Attach is like Use, and also clears health.StoreWaiting.
 func (c *Client) Attach(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
 	c.Use(client, leaderChanged)
 	c.peering.Problems.Set(health.StoreWaiting, "")

@@ -19,7 +19,7 @@ import (
 	"klatch/store"
 )
 
-// followInterval is how often a client checks which nodes are the voters.
+// followInterval is how often a client refreshes its list of voters.
 const followInterval = time.Second
 
 // conn is the store of a node that never holds data.
@@ -67,7 +67,7 @@ func OpenClient(ctx context.Context, dir string, opts store.OpenOptions) (store.
 	return c, nil
 }
 
-// follow keeps the client connected to the current voters until ctx ends. It calls found whenever it is connected.
+// follow keeps the client connected to the current voters until ctx is done. It calls found whenever it is connected.
 func (c *conn) follow(ctx context.Context, found func()) {
 	defer c.Disconnect()
 	for began := time.Now(); ctx.Err() == nil; _ = clock.Sleep(ctx, c.FindInterval()) {
@@ -105,7 +105,7 @@ func (c *conn) Describe(context.Context) string {
 	return "The data is on " + strings.Join(names, ", ") + ". This node is a client."
 }
 
-// RemoveMember implements store.Peered. A client cannot change the members.
+// RemoveMember implements store.Peered. A client cannot change the membership.
 func (c *conn) RemoveMember(_ context.Context, node string) (bool, error) {
 	if slices.ContainsFunc(c.KnownPeers(), func(p Peer) bool { return p.Name == node }) {
 		return false, &store.RefusedError{
@@ -119,7 +119,7 @@ func (c *conn) RemoveMember(_ context.Context, node string) (bool, error) {
 // Measure implements store.Peered.
 func (c *conn) Measure() (store.Measures, bool) { return store.Measures{}, false }
 
-// Restarting implements store.Peered. A client uses new secrets at once.
+// Restarting implements store.Peered. A client picks up new secrets without a restart.
 func (c *conn) Restarting() bool { return false }
 
 // Close implements store.Conn.

@@ -10,13 +10,14 @@ import (
 
 func init() { store.Register("cluster", parse) }
 
-// Opener opens the store for the node or command that has the directory dir.
+// Opener opens the store for the node or CLI command that uses dir.
 type Opener func(ctx context.Context, dir string, opts store.OpenOptions) (store.Conn, error)
 
 // open is the Opener of cluster:DIR in this program. It changes only during package initialization.
 var open Opener = OpenClient
 
-// RegisterOpener replaces the client by a store that may hold data. Only package embedded calls it, from init.
+// RegisterOpener replaces the client-only Opener with one that may hold data. Only package embedded calls it, from
+// init.
 func RegisterOpener(opener Opener) { open = opener }
 
 func parse(url string) (store.Connector, error) {

@@ -18,7 +18,7 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// handshakeTimeout limits the TLS handshake of a connection from another node.
+// handshakeTimeout bounds the TLS handshake with another node.
 const handshakeTimeout = 3 * time.Second
 
 // writeTimeout limits each write to another node, as in etcd's own listener. etcd waits for the writer of a Raft stream
@@ -39,7 +39,7 @@ func (c timeoutConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// Listener serves the connections of other nodes: members of etcd speak HTTP/1.1, and clients of etcd speak gRPC on HTTP/2.
+// Listener serves connections from other nodes: HTTP/1.1 for etcd peers, and gRPC over HTTP/2 for etcd clients.
 type Listener struct {
 	from    net.Listener
 	tls     tlsSource
@@ -50,15 +50,15 @@ type Listener struct {
 	serving sync.WaitGroup
 }
 
-// served is the servers of a member.
+// served holds a member's peer and client servers.
 type served struct {
 	peers   http.Handler
 	grpc    *grpc.Server
 	clients *connqueue.Listener
 }
 
-// servePeer serves another member. etcd panics if its server has just stopped. The other member then only needs a
-// closed connection.
+// servePeer handles a peer request. etcd panics if its server has just stopped, in which case the connection is simply
+// closed.
 func (s *served) servePeer(w http.ResponseWriter, r *http.Request) {
 	defer func() {
 		if recover() != nil {
@@ -75,7 +75,7 @@ func Listen(from net.Listener, secrets func() []secret.Secret, state func() Stat
 	mux := http.NewServeMux()
 	mux.HandleFunc(statePath, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(state()) // fails only if the other node is gone
+		_ = json.NewEncoder(w).Encode(state()) // fails only if the peer has disconnected
 	})
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if member := l.memberFor(r); member != nil {
@@ -102,14 +102,14 @@ func (l *Listener) memberFor(r *http.Request) *served {
 	}
 }
 
-// Serve passes the requests of other members to peers, and the connections of clients to clients, until Unserve.
+// Serve routes peer requests to peers and client connections to clients, until Unserve is called.
 func (l *Listener) Serve(peers http.Handler, clients *grpc.Server) {
 	member := &served{peers: peers, grpc: clients, clients: connqueue.New(l.from.Addr())}
 	l.serving.Go(func() { _ = member.grpc.Serve(member.clients) }) // returns after Unserve
 	l.member.Store(member)
 }
 
-// Unserve closes the connections of clients to the member.
+// Unserve stops serving the member and closes its client connections.
 func (l *Listener) Unserve() {
 	if member := l.member.Swap(nil); member != nil {
 		member.grpc.Stop()
@@ -126,7 +126,7 @@ func (l *Listener) accept() {
 	}
 }
 
-// route checks the certificate of the other node and gives the connection to the server that speaks its protocol.
+// route verifies the peer's certificate and dispatches the connection by its negotiated protocol.
 func (l *Listener) route(conn net.Conn) {
 	config, err := l.tls.config("h2", "http/1.1")
 	if err != nil {

@@ -9,28 +9,28 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// Quiet returns the logger for the parts of etcd.
+// Quiet returns a logger for etcd components that demotes and samples their output.
 func Quiet(logger *zap.Logger) *zap.Logger {
 	return logger.Named("etcd").WithOptions(zap.WithCaller(false), zap.AddStacktrace(zapcore.InvalidLevel), zap.WrapCore(func(core zapcore.Core) zapcore.Core {
-		return zapcore.NewSamplerWithOptions(quietCore{core}, time.Minute, 3, 0) // etcd repeats its complaints
+		return zapcore.NewSamplerWithOptions(quietCore{core}, time.Minute, 3, 0) // etcd repeats its warnings
 	}))
 }
 
-// quietCore writes the log lines of etcd at a lower level:
+// quietCore demotes etcd's log entries:
 //   - Errors become warnings.
-//   - Warnings and information become debug lines, except those in slow. The node's list of problems has what the others say.
-//   - Debug lines are dropped, and so are all lines that name keys, which may be session ids.
+//   - Warnings and info become debug entries, except those in slow. The node's health problems cover the rest.
+//   - Debug entries are dropped, as are all entries that contain keys, which may be session IDs.
 type quietCore struct{ zapcore.Core }
 
 var (
-	// slow has the warnings that only etcd can give.
+	// slow lists the warnings that only etcd can detect.
 	slow = []string{"slow fdatasync", "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk"}
 
-	// dropped has the lines that name keys, and errors that are none or that a caller logs too.
+	// dropped lists messages that contain keys, and errors that are benign or that a caller also logs.
 	dropped = []string{"trace", "apply request took too long", "failed to update storage version", "rejecting promote learner: learner is not ready"}
 )
 
-// harmless is part of the error of each server whose listener is closed.
+// harmless appears in the error that a server returns when its listener is closed.
 const harmless = "use of closed network connection"
 
 func levelOf(entry zapcore.Entry) zapcore.Level {

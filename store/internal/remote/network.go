@@ -19,19 +19,19 @@ import (
 	"klatch/store/etcd"
 )
 
-// StateTimeout limits how long a node waits for the state of another one.
+// StateTimeout bounds a state request to another node.
 const StateTimeout = time.Second
 
 // MaxRequestBytes is enough for store.MaxValueBytes and the overhead of a batch.
 const MaxRequestBytes = 24 << 20
 
-// Network opens connections to other nodes. Each one uses the secrets that the cluster has at that time.
+// Network dials other nodes. Each new connection uses the current cluster secrets.
 type Network struct {
 	tls  tlsSource
 	http http.Client
 }
 
-// tlsSource makes TLS configurations from the current secrets. It is safe for concurrent use.
+// tlsSource builds TLS configurations from the current secrets. It is safe for concurrent use.
 type tlsSource struct {
 	secrets func() []secret.Secret
 
@@ -99,7 +99,7 @@ func (n *Network) States(ctx context.Context, addresses []string) map[string]Sta
 	return n.StatesWithin(ctx, StateTimeout, addresses)
 }
 
-// StatesWithin is like States with another timeout.
+// StatesWithin is like States with a custom timeout.
 func (n *Network) StatesWithin(ctx context.Context, limit time.Duration, addresses []string) map[string]State {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -139,7 +139,7 @@ func (n *Network) Get(ctx context.Context, address, path string, reply any) erro
 	return json.NewDecoder(response.Body).Decode(reply)
 }
 
-// Resolve replaces each DNS name by all its addresses. It leaves out names that are not known, and the address of this node.
+// Resolve expands each DNS name to all of its addresses. It omits self and names that do not resolve.
 func Resolve(ctx context.Context, addresses []string, self string) []string {
 	ctx, cancel := context.WithTimeout(ctx, StateTimeout)
 	defer cancel()

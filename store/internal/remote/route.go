@@ -15,26 +15,27 @@ import (
 )
 
 const (
-	// slowRoute is the latency of a linearizable read from which a node looks for a faster route. Such a read shows all
-	// faults of a member: it needs the leader and a quorum, and waits until the member has applied all earlier writes.
+	// slowRoute is the linearizable read latency at which a node looks for a faster route. Such a read exposes every
+	// kind of member fault: it needs the leader and a quorum, and waits until the member has applied all earlier
+	// writes.
 	slowRoute = 250 * time.Millisecond
-	// routeTimeout is when such a read counts as failed.
+	// routeTimeout is the timeout of a probe read.
 	routeTimeout = 500 * time.Millisecond
 	// searchTimeout limits a new connection to a voter and its first read. It is below TCP's first retransmission of a
 	// SYN, so the next search finds a network that has healed.
 	searchTimeout = 900 * time.Millisecond
-	// searchPause is the time between two searches while the present route is only slow.
+	// searchPause is the interval between searches while the current route is slow but working.
 	searchPause = time.Second
-	// returnAfter is how many probes in a row must be fast before a node uses its own member again: about 10 s.
+	// returnAfter is the number of consecutive fast probes (about 10 s) before a node fails back to its local member.
 	returnAfter = 40
-	// excuseFor is how long a failure of the own member is remembered.
+	// excuseFor is how long a failure of the local member is remembered.
 	excuseFor = 5 * time.Second
 )
 
-// route is a way to the store.
+// route is a connection through which the store can be reached.
 type route struct {
 	client        *clientv3.Client
-	leaderChanged func() <-chan struct{} // nil unless the client is that of this node's member
+	leaderChanged func() <-chan struct{} // nil unless client is the local member's
 	via           Peer                   // the only voter that the client uses; zero for the default route
 }
 
@@ -56,14 +57,14 @@ type routing struct {
 
 	mu     sync.Mutex // guards the fields below
 	client *clientv3.Client
-	stop   func() // ends the goroutine and waits for it; nil: there is none
+	stop   func() // stops the goroutine and waits for it; nil if none is running
 }
 
 // Use sets the default route to the store. Use(nil, nil) disconnects it.
 //
-// With leaderChanged, the client is that of this node's member. While reads fail or are slow there, the store goes
-// through a voter on which they are fast. Without it, the client is one of several voters, and the store always goes
-// through one on which reads are fast: round robin would send a share of all operations to a degraded one.
+// If leaderChanged is set, client is the local member's. While its reads fail or are slow, operations go through a fast
+// voter instead. Otherwise client spans several voters, and operations are always pinned to a fast one: round robin
+// would send a share of them to a degraded voter.
 func (c *Client) Use(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
 	c.stopRouting(nil)
 	c.routing.mu.Lock()
@@ -81,10 +82,10 @@ func (c *Client) Use(client *clientv3.Client, leaderChanged func() <-chan struct
 	}
 }
 
-// Bypassed reports whether the store uses another route than the default one.
+// Bypassed reports whether the store is using a non-default route.
 func (c *Client) Bypassed() bool { return c.routing.bypassed.Load() }
 
-// stopRouting ends the steering for a default route. nil stands for any.
+// stopRouting stops steering for the given default route, or for any route if client is nil.
 func (c *Client) stopRouting(client *clientv3.Client) {
 	c.routing.mu.Lock()
 	defer c.routing.mu.Unlock()
@@ -98,19 +99,20 @@ func (c *Client) stopRouting(client *clientv3.Client) {
 type steering struct {
 	*Client
 	home, current *route
-	fast          int       // probes of the own member in a row
-	excused       time.Time // when the own member was last slow and then as fast as a voter
+	fast          int       // consecutive fast probes of the local member
+	excused       time.Time // when the local member last recovered from a slow probe
 	searched      time.Time
 }
 
-// steer keeps the store on a route that works, until ctx ends. Changing the route is always safe: the store repeats
-// the operations in flight, and applies each write once.
+// steer keeps the store on a working route until ctx is done. Switching routes is always safe: the store retries
+// in-flight operations and applies each write exactly once.
 func (c *Client) steer(ctx context.Context, home *route) {
 	s := steering{Client: c, home: home, current: home}
 	defer s.take(home)
 	for slept := time.Now(); clock.Sleep(ctx, outlier.Interval) == nil; slept = time.Now() {
 		switch {
-		case time.Since(slept) > outlier.Interval+outlier.MaxLate: // every route is slow, and new connections cost CPU time
+		// This process is starved, so every route is slow, and new connections would cost more CPU time.
+		case time.Since(slept) > outlier.Interval+outlier.MaxLate:
 		case home.leaderChanged != nil:
 			s.steerMember(ctx)
 		default:
@@ -133,7 +135,7 @@ func (s *steering) take(next *route) {
 
 // steerClient runs one round on a node without a member.
 func (s *steering) steerClient(ctx context.Context) {
-	voters := s.home.client.Endpoints() // without those that are leaving
+	voters := s.home.client.Endpoints() // excludes departing voters
 	cost, listed := outlier.Failure, slices.Contains(voters, s.current.via.Address)
 	if listed {
 		cost = s.current.probe(ctx, routeTimeout)
@@ -163,7 +165,7 @@ func (s *steering) steerMember(ctx context.Context) {
 	if next == nil {
 		return
 	}
-	// After an election all routes work again at once. A member that is slow now and then gets this excuse only once.
+	// After an election, all routes recover at once. An intermittently slow member is excused only once.
 	if s.current == s.home && time.Since(s.excused) > excuseFor && s.home.probe(ctx, slowRoute) < slowRoute {
 		s.excused = time.Now()
 		_ = next.client.Close()

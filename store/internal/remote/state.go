@@ -12,29 +12,30 @@ const statePath = "/klatch/state"
 type State struct {
 	Node    string
 	Address string
-	Member  uint64 // the id of its member; 0: it has none that serves
-	Leader  uint64 // the member that leads; 0: unknown
-	Applied uint64 // the last entry of the log that the member has applied
-	Vacant  bool   // the leader wants one more member
-	Used    int64  // the leader says how many bytes of records the store has; 0: not known
-	NoDisk  bool   // the store needs the member of this node, but its disk is full
+	Member  uint64 // ID of the node's member; 0 unless it is serving
+	Leader  uint64 // ID of the leader; 0 if unknown
+	Applied uint64 // index of the last applied log entry
+	Vacant  bool   // the leader wants another member
+	Used    int64  // total record bytes, reported by the leader; 0 if unknown
+	NoDisk  bool   // the member is needed for quorum, but its disk is full
 	Peers   []Peer // all members that the node knows
-	// Revision is the revision of the data of this node, or 0 if it has none. It shows which store the data belongs to, see RecoveryStep.
+	// Revision is the revision of the node's data, or 0 if it has none. It identifies the store that the data belongs
+	// to; see RecoveryStep.
 	Revision int64
-	// Saved is the id of the member that has written the data of this node. Only a copy of its directory has the same one.
+	// Saved is the ID of the member that wrote the node's data. Two nodes share it only if the directory was cloned.
 	Saved uint64
 
 	Cluster  uint64 // etcd's ID of the store that Member belongs to
 	Eligible bool   // the node may hold data, and is not leaving
-	Leaving  bool   // the node has begun a graceful stop
-	Stopping bool   // it has finished its requests, and only hands over its part of the store
+	Leaving  bool   // the node has begun a graceful shutdown
+	Stopping bool   // it has drained its requests and is handing over its seat
 	// Gossiped has the addresses of the live nodes, once the node is leaving. Members that stop together then know the
 	// same possible successors, even those that gossip has not announced to all of them yet.
 	Gossiped []string `json:",omitempty"`
 
-	DiskLatency time.Duration // median of the recent synchronous writes of the member
-	Bypassed    bool          // the node uses the store through another member, because reads are slow on its own
-	Distrusts   uint64        // the leader, if this follower finds it degraded; else 0
+	DiskLatency time.Duration // median latency of the member's recent synchronous writes
+	Bypassed    bool          // the node routes through another member because local reads are slow
+	Distrusts   uint64        // the leader's ID if this follower finds it degraded, or 0
 
 	// Log is the end of the Raft log that the node found at its start.
 	Log Log `json:",omitzero"`
@@ -52,14 +53,14 @@ type Log struct {
 // Peer is a member of the store.
 type Peer struct {
 	ID      uint64
-	Name    string // of its node; empty: it has never started
+	Name    string // node name; empty if the member has never started
 	Address string
 	Learner bool
-	Away    time.Duration // since its last reply; 0: it is reachable
-	InStep  bool          // it has nearly all that the asking member has
+	Away    time.Duration // time since its last reply; 0 if it is reachable
+	InStep  bool          // it has nearly caught up with the polling member
 
-	Leaving  bool // it had begun a graceful stop at its last response
-	Departed bool // it has recorded its graceful stop in the store, and has not returned
+	Leaving  bool // it was shutting down gracefully at its last response
+	Departed bool // it has recorded its graceful shutdown in the store and has not returned
 }
 
 // Leads reports whether the node is the leader of the store.
@@ -70,7 +71,7 @@ func (s State) Leads() bool { return s.Member != 0 && s.Member == s.Leader }
 // higher one is newer.
 const RecoveryStep = 1 << 40
 
-// NewerThan reports whether a node has data of a newer store than another one.
+// NewerThan reports whether s has data from a newer store than other.
 func (s State) NewerThan(other State) bool { return s.Revision-other.Revision > RecoveryStep/2 }
 
 // Best returns the most up-to-date state. led reports whether it comes from the leader.

@@ -11,8 +11,8 @@ import (
 	"sync"
 )
 
-// streamPrefix begins the path of the requests in whose endless response etcd sends Raft messages to another member.
-// The path ends with the ID of that member, in hexadecimal.
+// streamPrefix is the path prefix of the long-lived responses in which etcd streams Raft messages to a peer. The path
+// ends with that peer's ID in hexadecimal.
 const streamPrefix = "/raft/stream/"
 
 // connKey is the context key of a request's connection.

@@ -7,13 +7,14 @@ import (
 	"klatch/internal/telemetry/metrics"
 )
 
-// histogram is a native and a classic histogram in one metric. A server that does not ask for native histograms gets the classic one.
+// histogram is both a native and a classic histogram. A scraper that does not request native histograms gets the
+// classic one.
 type histogram struct {
-	prometheus.Metric // has the description and the labels
+	prometheus.Metric // supplies the descriptor and labels
 	counted           metrics.Distribution
 }
 
-// The classic histogram has a bucket for each doubling from 0.24 ms to 32 s. Each of them is a series for each combination of labels.
+// Classic buckets double from 0.24 ms to 32 s. Each costs one series per label combination.
 const firstClassic, lastClassic = 1.0 / 4096, 32
 
 // Write implements prometheus.Metric.
@@ -31,7 +32,7 @@ func (h *histogram) Write(out *dto.Metric) error {
 	return nil
 }
 
-// native adds the buckets from the first to the last that are not empty. Each count is encoded as its difference to the one before it.
+// native adds the delta-encoded counts from the first to the last non-empty bucket.
 func native(out *dto.Histogram, counts []uint64) {
 	first, last := 0, len(counts)
 	for first < last && counts[first] == 0 {
@@ -42,7 +43,7 @@ func native(out *dto.Histogram, counts []uint64) {
 	}
 	offset, length := int32(metrics.FirstIndex+first), uint32(last-first)
 	if length == 0 {
-		offset = 0 // such a span tells the server that the histogram is native
+		offset = 0 // an empty span marks the histogram as native
 	}
 	out.PositiveSpan = []*dto.BucketSpan{{Offset: &offset, Length: &length}}
 	before := uint64(0)

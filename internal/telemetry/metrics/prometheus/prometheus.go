@@ -1,4 +1,4 @@
-// Package prometheus serves metrics in the format of Prometheus.
+// Package prometheus serves metrics in the Prometheus exposition format.
 package prometheus
 
 import (
@@ -11,24 +11,24 @@ import (
 	"klatch/internal/telemetry/metrics"
 )
 
-// Handler returns the handler of /metrics. For each request it calls read, which writes all metrics of the node. The handler adds
-// the metrics of the Go runtime and the process.
+// Handler returns the /metrics handler. Each scrape calls read to collect the node's metrics, and adds the Go runtime
+// and process metrics.
 func Handler(read func(metrics.Writer)) http.Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collector(read))
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 }
 
-// collector passes the metrics of a node to Prometheus.
+// collector adapts a node's read function to prometheus.Collector.
 type collector func(metrics.Writer)
 
-// Describe implements prometheus.Collector. It describes nothing, because the set of labels changes while the node runs.
+// Describe implements prometheus.Collector. It sends nothing, because the label sets change at run time.
 func (collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (read collector) Collect(out chan<- prometheus.Metric) { read(writer(out)) }
 
-// writer passes single metrics to Prometheus.
+// writer adapts a Prometheus channel to metrics.Writer.
 type writer chan<- prometheus.Metric
 
 var _ metrics.Writer = writer(nil)
