@@ -154,14 +154,14 @@ func TestSecretRotationRefusesToLockOutANode(t *testing.T) {
 
 		c.crash()
 		r.await(time.Minute, "c has vanished for both others", func() bool { return a.alive() == 2 && b.alive() == 2 })
-		a.refuses(use, "n3 is not heard")
+		a.refuses(use, "n3 is unreachable")
 		c.start()
 		r.awaitWhole(30 * time.Second)
 
 		b.rotate(use)
 		c.crash()
 		r.await(time.Minute, "c has vanished for both others", func() bool { return a.alive() == 2 && b.alive() == 2 })
-		a.refuses(remove, "n3 is not heard")
+		a.refuses(remove, "n3 is unreachable")
 		a.refuses(remove, "klatch members remove n3")
 		if err := a.running().cluster.Forget(context.Background(), "n3"); err != nil {
 			t.Error(err)
@@ -200,7 +200,7 @@ func TestMissingNodeIsRememberedWhileAnyPeerKnowsIt(t *testing.T) {
 		if unseen := a.running().cluster.Unseen(); len(unseen) > 0 {
 			t.Fatalf("a misses %v, whom it cannot know", unseen)
 		}
-		b.refuses(keyring.Change{Step: keyring.Use, Fingerprint: fresh.Fingerprint()}, "n3 is not heard")
+		b.refuses(keyring.Change{Step: keyring.Use, Fingerprint: fresh.Fingerprint()}, "n3 is unreachable")
 	})
 }
 

@@ -133,7 +133,7 @@ func (s *Store) memberFailed(reason string) {
 	defer s.storage.lost.Store(true)
 	if mentions(reason, systemErrors...) || mentions(reason, syscall.EIO, syscall.ENOENT) || s.storage.abandoned.Swap(true) {
 		s.peering.Problems.Set(health.MemberFailed,
-			"the part of this node in the store has failed: start the node again when its disk works and has room ("+reason+")")
+			"this node's store member has failed: restart the node once its disk is healthy and has free space ("+reason+")")
 		return
 	}
 	s.setCorrupt(corrupt(errors.New("etcd has failed: " + reason)))

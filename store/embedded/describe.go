@@ -31,7 +31,7 @@ func (s *Store) waitsFor() string {
 		return fmt.Sprintf("this node waits for more of the nodes that have the data: %s", list(voters))
 	}
 	if s.revision.Load() > 0 {
-		return fmt.Sprintf("this node asks the others whether they have newer data, for at most %s: %s", aloneAfter, strings.Join(s.peering.Seeds, ", "))
+		return fmt.Sprintf("this node is checking its peers for newer data, for at most %s: %s", aloneAfter, strings.Join(s.peering.Seeds, ", "))
 	}
 	advice := "if there is none, run klatch init on one machine"
 	if s.used {

@@ -104,7 +104,7 @@ func (s *Store) removeOldSelf(ctx context.Context, client *clientv3.Client) erro
 			}
 		}
 		if err := apply(ctx, client, step{remove: m.ID}); err != nil {
-			return fmt.Errorf("remove what this node was before: %w", err)
+			return fmt.Errorf("remove this node's stale member: %w", err)
 		}
 	}
 	return nil

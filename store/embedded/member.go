@@ -94,7 +94,7 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	return m, nil
 }
 
-var errMemberFailed = fmt.Errorf("%w: look at the disk, then start the node again", store.ErrUnavailable)
+var errMemberFailed = fmt.Errorf("%w: check the disk, then restart the node", store.ErrUnavailable)
 
 func peerURL(address string) string { return "https://" + address }
 

@@ -94,7 +94,7 @@ func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old strin
 	}
 	secrets, err := secretFile(dir, given).Load()
 	if err != nil {
-		return "", fmt.Errorf("read the secret of the cluster; --secret-file names another file: %w", err)
+		return "", fmt.Errorf("read the cluster secret (use --secret-file for another path): %w", err)
 	}
 	network := remote.NewNetwork(func() []secret.Secret { return secrets })
 	defer network.Close()
@@ -119,7 +119,7 @@ const lostAfter = 5 * time.Second
 func checkLost(ctx context.Context, file secret.File, found saved, self types.ID) error {
 	secrets, err := file.Load()
 	if err != nil {
-		return fmt.Errorf("read the secret of the cluster; --secret-file names another file: %w", err)
+		return fmt.Errorf("read the cluster secret (use --secret-file for another path): %w", err)
 	}
 	network := remote.NewNetwork(func() []secret.Secret { return secrets })
 	defer network.Close()
@@ -131,7 +131,7 @@ func checkLost(ctx context.Context, file secret.File, found saved, self types.ID
 		case reply.NewerThan(own):
 			return fmt.Errorf("%s has a newer store: start klatch here, and it joins that store", reply.Node)
 		case !m.IsLearner:
-			return fmt.Errorf("%s still runs, and may have changes that this machine does not have: let the machines reach each other; only if that cannot be, stop klatch there too", reply.Node)
+			return fmt.Errorf("%s still runs, and may have changes that this machine does not have: let the machines reach each other; only if that is impossible, stop klatch there too", reply.Node)
 		}
 	}
 	return nil

@@ -61,7 +61,7 @@ func TestALostVoterJoinsTheStoreThatWasRecovered(t *testing.T) {
 	learner.close()
 	learner.recover()
 	learner.open()
-	learner.awaitText("asks the others whether they have newer data")
+	learner.awaitText("checking its peers for newer data")
 	learner.awaitPut("a", "2")
 	voter.open()
 	voter.awaitValue("a", "2")

@@ -25,7 +25,7 @@ func (s *Store) rest(ctx context.Context, m *member, all bool, why string) bool 
 	if !s.storage.suspended.Load() {
 		return false
 	}
-	s.logger.Warn("this node stops its part of the store for a while and uses the other nodes, because " + why)
+	s.logger.Warn("suspending the local store member and using the other nodes, because " + why)
 	return true
 }
 
@@ -78,7 +78,7 @@ func (s *Store) wake(ctx context.Context) *member {
 		return nil
 	}
 	s.storage.suspended.Store(false)
-	s.logger.Info("the part of this node in the store works again")
+	s.logger.Info("the local store member has resumed")
 	return m
 }
 

@@ -85,7 +85,7 @@ func (s *Store) resume(ctx context.Context) *member {
 
 // dropMember moves the local data aside, so that the node rejoins as a new member.
 func (s *Store) dropMember(reason string) error {
-	s.logger.Warn("this node moves its old data away and joins the store anew: "+reason, zap.String("old_data", oldDir(s.dir)))
+	s.logger.Warn("moving the old data aside and rejoining the store: "+reason, zap.String("old_data", oldDir(s.dir)))
 	s.discardData()
 	return moveAside(s.dir, memberDir(s.dir))
 }

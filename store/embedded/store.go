@@ -64,7 +64,7 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		return nil, err
 	}
 	if !hasMember(dir) && exists(recoveringDir(dir)) {
-		return nil, fmt.Errorf("%w: the recovery of %s has not ended: run klatch store recover %[2]s again", store.ErrInvalid, dir)
+		return nil, fmt.Errorf("%w: the recovery of %s is incomplete: run klatch store recover %[2]s again", store.ErrInvalid, dir)
 	}
 	noWAL := lostWAL(dir)
 	used := exists(filepath.Join(dir, remote.MembersFile))
@@ -73,7 +73,7 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 			return nil, fmt.Errorf("%w: %s has lost its data: put it back, or join the other nodes with --join; %s",
 				store.ErrInvalid, dir, adviseEmpty(dir))
 		}
-		return nil, fmt.Errorf("%w: %s has no cluster: found one with klatch init %[2]s, or join one with --join", store.ErrInvalid, dir)
+		return nil, fmt.Errorf("%w: %s has no cluster: bootstrap one with klatch init %[2]s, or join one with --join", store.ErrInvalid, dir)
 	}
 	if p.Voters == 0 && (hasSeat(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
 		return nil, fmt.Errorf("%w: store.voters is 0, but %s belongs to a node that holds data: use 1, 3 or 5, "+

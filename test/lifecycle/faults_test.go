@@ -77,7 +77,7 @@ var faults = []action{
 		s.endure(s.kind == onCluster)
 		release()
 		for _, m := range s.servers() {
-			if strings.Contains(m.process.status(), "start the node again when its disk") { // etcd has hit ENOSPC
+			if strings.Contains(m.process.status(), "restart the node once its disk") { // etcd has hit ENOSPC
 				s.stop(m)
 				s.start(m)
 			}

@@ -62,7 +62,7 @@ func TestResolveFingerprintNeedsUniquePrefix(t *testing.T) {
 	nodes := []Node{
 		{Name: "n1", Secrets: []string{oldOne, newOne}, Saved: []string{oldOne}},
 		{Name: "n2", Secrets: []string{oldOne}, Saved: []string{oldOne}},
-		{Name: "n3", Problem: "it is not heard"},
+		{Name: "n3", Problem: "unreachable"},
 	}
 	for part, want := range map[string]string{oldOne: oldOne, "0000AA": oldOne, "0000bbbb": newOne, "0000": "", "ffffff": ""} {
 		got, err := resolveFingerprint(part, nodes)

@@ -286,7 +286,7 @@ func collect[Req any](ctx context.Context, peers Peers, method cluster.Method[Re
 func (v view) all() []Node {
 	nodes := v.nodes
 	for _, name := range v.unseen {
-		nodes = append(nodes, Node{Name: name, Problem: "it is not heard"})
+		nodes = append(nodes, Node{Name: name, Problem: "unreachable"})
 	}
 	return nodes
 }

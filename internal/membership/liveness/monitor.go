@@ -172,7 +172,7 @@ func (m *Monitor) Leave(ctx context.Context) error {
 		err = m.edit(ctx, func(names []string) []string { return without(names, m.opts.Self.Node) })
 	}
 	if err != nil {
-		return fmt.Errorf("delete the record of node %s from the store: %w; the other nodes believe that it is alive for up to %v", m.opts.Self.Node, err, recordTTL)
+		return fmt.Errorf("delete the record of node %s from the store: %w; the other nodes will consider it alive for up to %v", m.opts.Self.Node, err, recordTTL)
 	}
 	return nil
 }

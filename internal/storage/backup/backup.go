@@ -24,7 +24,7 @@ import (
 )
 
 // ErrMalformed is returned for a file that is not a backup, is truncated, or has been modified.
-var ErrMalformed = errors.New("the file is no complete backup")
+var ErrMalformed = errors.New("the file is not a valid backup")
 
 // format is the file format version. Increment it for any change that older releases cannot read.
 const format = 1
@@ -127,7 +127,7 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 	first, err := lines.ReadBytes('\n')
 	var h header
 	if err != nil || json.Unmarshal(first, &h) != nil || h.Format == 0 {
-		return summary, fmt.Errorf("%w: it does not begin as a backup", ErrMalformed)
+		return summary, fmt.Errorf("%w: it has no backup header", ErrMalformed)
 	}
 	if h.Format > format {
 		return summary, fmt.Errorf("the backup was made by a newer release: its format is %d, this release reads up to %d", h.Format, format)
@@ -144,7 +144,7 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 				return summary, fmt.Errorf("%w: its checksum is wrong", ErrMalformed)
 			}
 			if rest, err := io.ReadAll(io.LimitReader(lines, 64)); err != nil || len(bytes.TrimSpace(rest)) > 0 {
-				return summary, errors.Join(fmt.Errorf("%w: more data follows its end", ErrMalformed), err)
+				return summary, errors.Join(fmt.Errorf("%w: it has trailing data", ErrMalformed), err)
 			}
 			summary.Damage = l.Damage
 			return summary, nil

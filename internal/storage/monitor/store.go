@@ -294,7 +294,7 @@ func (s *Store) writeAndRead(ctx context.Context, key proto.Key, value []byte) e
 	}
 	record, err := s.opts.Store.Get(ctx, key)
 	if err == nil && record.CAS != cas {
-		return fmt.Errorf("%w: it does not keep what is written", store.ErrUnavailable)
+		return fmt.Errorf("%w: a write could not be read back", store.ErrUnavailable)
 	}
 	return err
 }
@@ -304,21 +304,21 @@ func (s *Store) report() {
 	s.reporting.Lock()
 	defer s.reporting.Unlock()
 	down, readOnly := "", ""
-	toCheck := "its load, and the way to it"
+	toCheck := "its load and the network path to it"
 	switch s.opts.Store.(type) {
 	case store.FileConn:
 		toCheck = "the load of its disk, and which program has locked the file"
 	case store.Peered:
-		toCheck = "which of the nodes that have the data run: klatch status names them"
+		toCheck = "which of the nodes that hold the data are running: klatch status names them"
 	}
 	if t := s.reads.fault.Load(); t != nil {
-		down = fmt.Sprintf("the store does not answer, so sessions can only be read, from memory: look at %s (%v)", toCheck, withoutKey(t.cause))
+		down = fmt.Sprintf("the store is unavailable, so sessions are read-only and served from memory: check %s (%v)", toCheck, withoutKey(t.cause))
 	} else if t := s.writes.fault.Load(); t != nil {
 		var refused *store.RefusedError
 		if errors.As(t.cause, &refused) {
 			readOnly = "sessions can only be read, because " + refused.Reason
 		} else {
-			readOnly = fmt.Sprintf("sessions can only be read, because the store does not answer writes: look at %s (%v)", toCheck, withoutKey(t.cause))
+			readOnly = fmt.Sprintf("sessions can only be read, because the store does not respond to writes: check %s (%v)", toCheck, withoutKey(t.cause))
 		}
 	}
 	s.opts.Problems.Set(health.StoreDown, down)

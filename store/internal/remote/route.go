@@ -156,7 +156,7 @@ func (s *steering) steerMember(ctx context.Context) {
 	if s.current != s.home {
 		cost = s.current.probe(ctx, routeTimeout)
 		if s.fast >= returnAfter || s.fast > 0 && cost == outlier.Failure {
-			s.logger.Info("this node uses its own part of the store again")
+			s.logger.Info("using the local store member again")
 			s.take(s.home)
 			return
 		}
@@ -171,7 +171,7 @@ func (s *steering) steerMember(ctx context.Context) {
 		_ = next.client.Close()
 		return
 	}
-	s.logger.Info("this node uses the store through another one, because reads fail or are slow on its own part",
+	s.logger.Info("routing through another member, because local reads are failing or slow",
 		zap.String("through", next.via.Name))
 	s.take(next)
 }
