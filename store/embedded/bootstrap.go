@@ -32,7 +32,8 @@ func Bootstrap(dir string, given secret.File, others ...string) (created bool, e
 		case err != nil:
 			return false, err
 		case used && missing:
-			return false, fmt.Errorf("%w: %s has data, but the secret of its cluster is not in %s: copy the file from another node", store.ErrInvalid, one, file)
+			return false, fmt.Errorf("%w: %s has data, but the secret of its cluster is not in %s: "+
+				"copy the file from another node", store.ErrInvalid, one, file)
 		case used:
 			return false, nil
 		}
@@ -41,7 +42,8 @@ func Bootstrap(dir string, given secret.File, others ...string) (created bool, e
 	case isMarked(dir) && !missing:
 		return false, nil
 	case !missing && given == "":
-		return false, fmt.Errorf("%w: %s is the secret of another cluster. To join that one, start the node with --join; to bootstrap a new one, remove the file first", store.ErrInvalid, file)
+		return false, fmt.Errorf("%w: %s is the secret of another cluster. To join that one, "+
+			"start the node with --join; to bootstrap a new one, remove the file first", store.ErrInvalid, file)
 	case missing:
 		if made, err := file.Make(); err != nil || !made {
 			return false, err

@@ -22,16 +22,20 @@ func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*S
 	file := secretFile(dir, secret.File(opts.SecretFile))
 	secrets, err := file.Load()
 	if err != nil {
-		return nil, fmt.Errorf("%w: read the cluster secret (use --secret-file for another path): %w", store.ErrInvalid, err)
+		return nil, fmt.Errorf("%w: read the cluster secret (use --secret-file for another path): %w",
+			store.ErrInvalid, err)
 	}
 	noted, err := os.ReadFile(filepath.Join(dir, remote.MembersFile))
 	if err != nil {
-		return nil, fmt.Errorf("%w: no node has used this directory yet: start one first, or copy the file %s from a node that runs: %w", store.ErrInvalid, remote.MembersFile, err)
+		return nil, fmt.Errorf("%w: no node has used this directory yet: start one first, "+
+			"or copy the file %s from a node that runs: %w", store.ErrInvalid, remote.MembersFile, err)
 	}
 	seeds := strings.Fields(string(noted))
 	s := newStore(dir, &store.Peering{Seeds: seeds, Secrets: func() []secret.Secret { return secrets }}, opts)
 	if !s.start(ctx, nil, commandTimeout) {
-		return nil, errors.Join(fmt.Errorf("%w: none of the nodes that hold the data responds (%s): start them, or copy their secret to %s if it has changed", store.ErrUnavailable, strings.Join(seeds, ", "), file), s.Close())
+		return nil, errors.Join(fmt.Errorf("%w: none of the nodes that hold the data responds (%s): start them, "+
+			"or copy their secret to %s if it has changed", store.ErrUnavailable, strings.Join(seeds, ", "), file),
+			s.Close())
 	}
 	return s, nil
 }

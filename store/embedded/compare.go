@@ -160,7 +160,8 @@ func (s *Store) compare(ctx context.Context, m *member) comparison {
 			return agreed
 		}
 		if sums[reply.Sum] {
-			s.setCorrupt(corrupt(fmt.Errorf("its records at revision %d differ from those of two other members", revision)))
+			s.setCorrupt(corrupt(fmt.Errorf("its records at revision %d differ from those of two other members",
+				revision)))
 			return outvoted
 		}
 		result, sums[reply.Sum] = disputed, true

@@ -91,7 +91,8 @@ func inspect(memberDir string) (found saved, log *raftLog, err error) {
 	case found.broken != nil:
 		err = found.broken
 	case found.applied < log.snapshot:
-		err = fmt.Errorf("its database ends at entry %d, but its WAL begins after entry %d", found.applied, log.snapshot)
+		err = fmt.Errorf("its database ends at entry %d, but its WAL begins after entry %d",
+			found.applied, log.snapshot)
 	case log.last < max(found.applied, log.state.GetCommit()):
 		err = fmt.Errorf("its WAL ends at entry %d, but entry %d was committed", log.last,
 			max(found.applied, log.state.GetCommit()))
@@ -131,9 +132,11 @@ func (s *Store) discardData() {
 // only one such member is replaced.
 func (s *Store) memberFailed(reason string) {
 	defer s.storage.lost.Store(true)
-	if mentions(reason, systemErrors...) || mentions(reason, syscall.EIO, syscall.ENOENT) || s.storage.abandoned.Swap(true) {
+	if mentions(reason, systemErrors...) || mentions(reason, syscall.EIO, syscall.ENOENT) ||
+		s.storage.abandoned.Swap(true) {
 		s.peering.Problems.Set(health.MemberFailed,
-			"this node's store member has failed: restart the node once its disk is healthy and has free space ("+reason+")")
+			"this node's store member has failed: "+
+				"restart the node once its disk is healthy and has free space ("+reason+")")
 		return
 	}
 	s.setCorrupt(corrupt(errors.New("etcd has failed: " + reason)))

@@ -31,13 +31,15 @@ func (s *Store) waitsFor() string {
 		return fmt.Sprintf("this node waits for more of the nodes that have the data: %s", list(voters))
 	}
 	if s.revision.Load() > 0 {
-		return fmt.Sprintf("this node is checking its peers for newer data, for at most %s: %s", aloneAfter, strings.Join(s.peering.Seeds, ", "))
+		return fmt.Sprintf("this node is checking its peers for newer data, for at most %s: %s",
+			aloneAfter, strings.Join(s.peering.Seeds, ", "))
 	}
 	advice := "if there is none, run klatch init on one machine"
 	if s.used {
 		advice = adviseEmpty(s.dir)
 	}
-	return fmt.Sprintf("this node has no data yet and waits for its cluster: %s; %s", strings.Join(s.peering.Seeds, ", "), advice)
+	return fmt.Sprintf("this node has no data yet and waits for its cluster: %s; %s",
+		strings.Join(s.peering.Seeds, ", "), advice)
 }
 
 // adviseEmpty returns recovery advice for a directory that was part of a cluster but has no data. klatch init rejects
@@ -52,16 +54,19 @@ func describe(peers []peer, limit int) string {
 	if len(peers) == 0 {
 		return "The data is on other nodes."
 	}
-	hasData := func(p peer) bool { return !p.Learner || isUp(p) && p.Name != "" } // a learner is named once it has started
+	// A learner is named once it has started.
+	hasData := func(p peer) bool { return !p.Learner || isUp(p) && p.Name != "" }
 	all, voters := names(peers, hasData), names(peers, isVoter)
 	away := names(peers, func(p peer) bool { return !p.Learner && !isUp(p) })
 	text := "The data is on " + list(all)
 	spare := (len(voters)-1)/2 - len(away) // how many more voters may fail
 	switch {
 	case len(all) > 1 && len(voters) == 1 && spare == 0 && limit == 1:
-		return fmt.Sprintf("%s. If %s fails, no session can be saved until it is back, because store.voters is 1.", text, voters[0])
+		return fmt.Sprintf("%s. If %s fails, no session can be saved until it is back, because store.voters is 1.",
+			text, voters[0])
 	case len(all) == 1 && spare == 0 && limit == 1:
-		return text + " only, because store.voters is 1. Set it to 3 on three machines, so that any one of them may fail."
+		return text + " only, because store.voters is 1. Set it to 3 on three machines, " +
+			"so that any one of them may fail."
 	case len(all) == 1 && spare == 0:
 		return text + " only. Run klatch on two more machines, so that any one of the three may fail."
 	case spare < 0 && len(away) == 1:
@@ -71,11 +76,14 @@ func describe(peers []peer, limit int) string {
 	case spare < 0:
 		return fmt.Sprintf("%s. %s, so no session can be saved until %d of them are back.", text, silent(away), -spare)
 	case len(voters) == 1:
-		return fmt.Sprintf("%s. If %s fails, no session can be saved until it is back; run a third klatch, it may be tiny, on the machine of the load balancer.", text, voters[0])
+		return fmt.Sprintf("%s. If %s fails, no session can be saved until it is back; run a third klatch, "+
+			"it may be tiny, on the machine of the load balancer.", text, voters[0])
 	case len(away) == 0 && spare == 0:
-		return fmt.Sprintf("%s. If %s fails, no session can be saved until it is back.", text, strings.Join(voters, " or "))
+		return fmt.Sprintf("%s. If %s fails, no session can be saved until it is back.",
+			text, strings.Join(voters, " or "))
 	case len(away) > 0 && spare < 1:
-		return fmt.Sprintf("%s. %s. If another one fails too, no session can be saved until one is back.", text, silent(away))
+		return fmt.Sprintf("%s. %s. If another one fails too, no session can be saved until one is back.",
+			text, silent(away))
 	case len(away) > 0 && spare == 1:
 		return fmt.Sprintf("%s. %s; any one of the others may fail.", text, silent(away))
 	case spare == 1:
@@ -97,8 +105,9 @@ func missing(peers []peer) string {
 	if len(away) == 0 || (voters-1)/2 != absent {
 		return ""
 	}
-	return fmt.Sprintf("the store survives no further failure, because %s: start it again, or another node in its place. "+
-		"If the cluster is meant to stay smaller, run klatch members remove %s", silent(away), away[0])
+	return fmt.Sprintf("the store survives no further failure, because %s: start it again, "+
+		"or another node in its place. If the cluster is meant to stay smaller, run klatch members remove %s",
+		silent(away), away[0])
 }
 
 // lostQuorum returns the names of the missing voters if the remaining ones do not form a quorum.
@@ -112,9 +121,9 @@ func lostQuorum(peers []peer) []string {
 
 // explainNoQuorum describes a loss of quorum. klatch status uses the part before the colon as its headline.
 func explainNoQuorum(absent []string, dir string) string {
-	return fmt.Sprintf("the store has no quorum, so writes fail until enough voters are back or you run klatch store recover: "+
-		"start %s, or repair the network. Only if the data there is lost, stop all remaining nodes and run "+
-		"klatch store recover %s", list(absent), dir)
+	return fmt.Sprintf("the store has no quorum, so writes fail until enough voters are back or you run "+
+		"klatch store recover: start %s, or repair the network. Only if the data there is lost, "+
+		"stop all remaining nodes and run klatch store recover %s", list(absent), dir)
 }
 
 // reportNoQuorum reports a loss of quorum caused by the absent voters, or clears the problem if there are none.

@@ -57,8 +57,9 @@ func (s *Store) watchDisk(ctx context.Context) {
 		history.Add(max(s.disk.meter.Read(), 1))
 		s.disk.history.Store(new(history))
 		if history.Exceeds(slowDisk) {
-			s.peering.Problems.Set(health.DiskSlow, fmt.Sprintf("the disk of %s hangs or is slow, a write takes %s or more: check the disk",
-				s.dir, max(history.Peak(), s.disk.waited()).Round(100*time.Millisecond)))
+			s.peering.Problems.Set(health.DiskSlow,
+				fmt.Sprintf("the disk of %s hangs or is slow, a write takes %s or more: check the disk",
+					s.dir, max(history.Peak(), s.disk.waited()).Round(100*time.Millisecond)))
 		} else if _, worst := history.Recent(); worst < slowDisk/2 {
 			s.peering.Problems.Set(health.DiskSlow, "")
 		}
@@ -103,8 +104,8 @@ func (s *Store) unlessHung(wait func()) error {
 			return nil
 		case <-tick.C:
 			if waited := s.disk.waited(); waited >= abandonDisk {
-				return fmt.Errorf("the disk of %s has completed no write for %s, so this node has not closed its data: check the disk",
-					s.dir, waited.Round(time.Second))
+				return fmt.Errorf("the disk of %s has completed no write for %s, so this node has not closed its "+
+					"data: check the disk", s.dir, waited.Round(time.Second))
 			}
 		}
 	}

@@ -80,7 +80,8 @@ func (m *member) do(call func() error) error {
 // newClient returns an in-process client of the member. All calls that package etcd makes are guarded.
 func (m *member) newClient() *clientv3.Client {
 	client := v3client.New(m.etcd.Server)
-	client.KV = clientv3.NewKVFromKVClient(guardedKV{adapter.KvServerToKvClient(v3rpc.NewQuotaKVServer(m.etcd.Server)), m}, client)
+	client.KV = clientv3.NewKVFromKVClient(
+		guardedKV{adapter.KvServerToKvClient(v3rpc.NewQuotaKVServer(m.etcd.Server)), m}, client)
 	client.Lease = guardedLease{client.Lease, m}
 	return client
 }
@@ -101,8 +102,12 @@ func (g guardedKV) Put(ctx context.Context, r *pb.PutRequest, _ ...grpc.CallOpti
 }
 
 // DeleteRange implements pb.KVClient.
-func (g guardedKV) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest, _ ...grpc.CallOption) (*pb.DeleteRangeResponse, error) {
-	return guardContext(ctx, g.member, func() (*pb.DeleteRangeResponse, error) { return g.KVClient.DeleteRange(ctx, r) })
+func (g guardedKV) DeleteRange(
+	ctx context.Context, r *pb.DeleteRangeRequest, _ ...grpc.CallOption,
+) (*pb.DeleteRangeResponse, error) {
+	return guardContext(ctx, g.member, func() (*pb.DeleteRangeResponse, error) {
+		return g.KVClient.DeleteRange(ctx, r)
+	})
 }
 
 // Txn implements pb.KVClient.
@@ -111,7 +116,9 @@ func (g guardedKV) Txn(ctx context.Context, r *pb.TxnRequest, _ ...grpc.CallOpti
 }
 
 // Compact implements pb.KVClient.
-func (g guardedKV) Compact(ctx context.Context, r *pb.CompactionRequest, _ ...grpc.CallOption) (*pb.CompactionResponse, error) {
+func (g guardedKV) Compact(
+	ctx context.Context, r *pb.CompactionRequest, _ ...grpc.CallOption,
+) (*pb.CompactionResponse, error) {
 	return guardContext(ctx, g.member, func() (*pb.CompactionResponse, error) { return g.KVClient.Compact(ctx, r) })
 }
 

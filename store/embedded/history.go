@@ -49,7 +49,8 @@ func (h *history) add(key, value []byte) error {
 	}
 	id := maphash.Bytes(h.seed, record.Key)
 	previous, exists := h.live[id]
-	follows := tombstone && exists || !tombstone && record.ModRevision == revision && record.Version == previous.version+1
+	follows := tombstone && exists ||
+		!tombstone && record.ModRevision == revision && record.Version == previous.version+1
 	if revision > h.compacted && (!follows || revision > h.revision+1) && h.broken == nil {
 		h.broken = fmt.Errorf("revision %d contradicts the revisions before it", revision)
 	}

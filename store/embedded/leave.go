@@ -70,8 +70,8 @@ func (h *handover) awaitStart(ctx context.Context) error {
 		case h.leader != 0 && hasQuorum(h.peers):
 			return nil
 		case len(h.states) == 1 || late && !h.joining && len(ids(h.peers, stays)) == 0:
-			h.logger.Warn("this node stops before it has reached a quorum: the restart of the cluster may need its disk",
-				zap.String("dir", h.dir))
+			h.logger.Warn("this node stops before it has reached a quorum: "+
+				"the restart of the cluster may need its disk", zap.String("dir", h.dir))
 			return nil
 		case late:
 			return h.atRisk("the store has had no quorum since the start of this node")
@@ -313,7 +313,8 @@ func (h *handover) timedOut(blocked obstacle) error {
 }
 
 func (h *handover) atRisk(reason string) error {
-	return fmt.Errorf("the handover of the store did not finish: %s. The quorum and the latest writes may depend on %s: "+
+	return fmt.Errorf("the handover of the store did not finish: %s. "+
+		"The quorum and the latest writes may depend on %s: "+
 		"keep it, and start this node again, and any other voter that is down. If most voters are lost for good, "+
 		"stop all nodes and run klatch store recover %[2]s", reason, h.dir)
 }

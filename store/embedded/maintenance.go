@@ -114,7 +114,8 @@ func (u *maintenance) work(ctx context.Context) error {
 	u.rested++
 	// When the store is nearly full, compact often so that old revisions do not count toward its capacity.
 	nearlyFull := status.DbSizeInUse >= remote.Capacity*3/4
-	if status.DbSizeInUse < u.compacted+max(u.minGrowth, u.compacted/2) && !(nearlyFull && u.rested >= measureIntervals) {
+	if status.DbSizeInUse < u.compacted+max(u.minGrowth, u.compacted/2) &&
+		!(nearlyFull && u.rested >= measureIntervals) {
 		if !nearlyFull {
 			u.storage.used.Store(status.DbSizeInUse)
 		}

@@ -96,7 +96,8 @@ func (s *Store) findOriginal(self *membership.Member, replies map[string]state) 
 		}
 		// If neither is serving yet, the node named in the data wins.
 		if other.Member != 0 || own != self.Name && (other.Node == self.Name || other.Node < own) {
-			return fmt.Sprintf("it is a copy of the data of %s at %s; copy only the file secret to another machine", other.Node, address)
+			return fmt.Sprintf("it is a copy of the data of %s at %s; copy only the file secret to another machine",
+				other.Node, address)
 		}
 	}
 	return ""
@@ -120,7 +121,8 @@ func (s *Store) reportAlone(replies map[string]state) {
 	}
 	text := ""
 	if s.alone {
-		text = "no other node with data has responded since this node started, so its data may be stale. If another machine was recovered, stop this node until the two can reach each other"
+		text = "no other node with data has responded since this node started, so its data may be stale. " +
+			"If another machine was recovered, stop this node until the two can reach each other"
 	}
 	s.peering.Problems.Set(health.StoreUnconfirmed, text)
 }

@@ -9,8 +9,8 @@ import (
 	"klatch/store"
 )
 
-// checkDirect returns an error if proxy applies to one of the member addresses. etcd always takes the proxy for its Raft
-// traffic from the environment, and the environment belongs to the host program, so the store can only refuse to start.
+// checkDirect returns an error if proxy applies to any member address. etcd always reads its Raft proxy from the
+// environment, which belongs to the host program, so the store can only refuse to start.
 func checkDirect(proxy func(*http.Request) (*url.URL, error), addresses ...string) error {
 	for _, address := range addresses {
 		if _, err := netip.ParseAddrPort(address); err != nil {

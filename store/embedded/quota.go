@@ -24,7 +24,9 @@ func (m *member) alarms() []*etcdserverpb.AlarmMember {
 // First the leader compacts all old revisions. Then each member defragments, without waiting for the others, because no
 // write succeeds until all have finished. Finally the leader disarms the alarms. If the live records alone are too
 // large, that happens once enough of them have expired.
-func (u *maintenance) reclaimSpace(ctx context.Context, alarms []*etcdserverpb.AlarmMember, status *clientv3.StatusResponse, leads bool) error {
+func (u *maintenance) reclaimSpace(
+	ctx context.Context, alarms []*etcdserverpb.AlarmMember, status *clientv3.StatusResponse, leads bool,
+) error {
 	if leads {
 		_, err := u.member.client.Compact(ctx, status.Header.Revision, clientv3.WithCompactPhysical())
 		if err != nil && !errors.Is(err, rpctypes.ErrCompacted) {

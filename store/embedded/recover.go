@@ -123,7 +123,8 @@ func checkLost(ctx context.Context, file secret.File, found saved, self types.ID
 	}
 	network := remote.NewNetwork(func() []secret.Secret { return secrets })
 	defer network.Close()
-	replies, own := network.StatesWithin(ctx, lostAfter, addresses(found.peers(""), func(peer) bool { return true })), state{Revision: found.revision}
+	replies := network.StatesWithin(ctx, lostAfter, addresses(found.peers(""), func(peer) bool { return true }))
+	own := state{Revision: found.revision}
 	for _, m := range found.members {
 		reply := replies[addressOf(m)]
 		switch {
@@ -131,7 +132,8 @@ func checkLost(ctx context.Context, file secret.File, found saved, self types.ID
 		case reply.NewerThan(own):
 			return fmt.Errorf("%s has a newer store: start klatch here, and it joins that store", reply.Node)
 		case !m.IsLearner:
-			return fmt.Errorf("%s still runs, and may have changes that this machine does not have: let the machines reach each other; only if that is impossible, stop klatch there too", reply.Node)
+			return fmt.Errorf("%s still runs, and may have changes that this machine does not have: "+
+				"let the machines reach each other; only if that is impossible, stop klatch there too", reply.Node)
 		}
 	}
 	return nil

@@ -46,8 +46,9 @@ func recoverData(ctx context.Context, from, to string, logger *zap.Logger) error
 	}
 	return snapshot.NewV3(logger).Restore(snapshot.RestoreConfig{
 		SnapshotPath: recordsFile(from), SkipHashCheck: true, OutputDataDir: to,
-		Name: name, PeerURLs: []string{peerURL(address)}, InitialCluster: name + "=" + peerURL(address), InitialClusterToken: fmt.Sprint(rand.Uint64()),
-		RevisionBump: (1 + rand.Uint64N(maxRecoverySteps)) * remote.RecoveryStep, MarkCompacted: true,
+		Name: name, PeerURLs: []string{peerURL(address)}, InitialCluster: name + "=" + peerURL(address),
+		InitialClusterToken: fmt.Sprint(rand.Uint64()),
+		RevisionBump:        (1 + rand.Uint64N(maxRecoverySteps)) * remote.RecoveryStep, MarkCompacted: true,
 	})
 }
 
@@ -98,7 +99,9 @@ type raftLog struct {
 }
 
 // openLog opens a member's WAL. open is wal.Open, or wal.OpenForRead for read-only access.
-func openLog(open func(*zap.Logger, string, *walpb.Snapshot) (*wal.WAL, error), data string, logger *zap.Logger) (*raftLog, error) {
+func openLog(
+	open func(*zap.Logger, string, *walpb.Snapshot) (*wal.WAL, error), data string, logger *zap.Logger,
+) (*raftLog, error) {
 	dir, begin := filepath.Join(data, "member", "wal"), &walpb.Snapshot{}
 	snapshots, err := wal.ValidSnapshotEntries(logger, dir)
 	if err != nil {
@@ -116,7 +119,9 @@ func openLog(open func(*zap.Logger, string, *walpb.Snapshot) (*wal.WAL, error), 
 		_ = opened.Close() // always fails for a read-only log
 		return nil, fmt.Errorf("read %s: %w", dir, err)
 	}
-	log := &raftLog{WAL: opened, last: begin.GetIndex(), term: begin.GetTerm(), state: state, snapshot: begin.GetIndex()}
+	log := &raftLog{
+		WAL: opened, last: begin.GetIndex(), term: begin.GetTerm(), state: state, snapshot: begin.GetIndex(),
+	}
 	for _, entry := range entries {
 		log.last, log.term = entry.GetIndex(), entry.GetTerm()
 		if entry.GetType() != raftpb.EntryNormal {

@@ -19,7 +19,8 @@ func (s *Store) markRemoved() error {
 	s.discardData()
 	s.logger.Info("the store has removed the member of this node; its data stays until the node joins again",
 		zap.String("dir", memberDir(s.dir)))
-	return os.WriteFile(filepath.Join(memberDir(s.dir), removedName), []byte(s.peering.Node+"\n"+s.peering.Address), 0o600)
+	return os.WriteFile(filepath.Join(memberDir(s.dir), removedName), []byte(s.peering.Node+"\n"+s.peering.Address),
+		0o600)
 }
 
 // readRemoved returns the name and address that a removed member had. ok is false if data is not marked as removed.

@@ -24,14 +24,18 @@ func (s *Store) RemoveMember(ctx context.Context, node string) (bool, error) {
 		voters := addresses(peers, func(p peer) bool { return !p.Learner && lives(p) })
 		if len(voters) <= len(ids(peers, isVoter))/2 {
 			absent := names(peers, func(p peer) bool { return !p.Learner && !lives(p) })
-			return false, &store.RefusedError{Reason: explainNoQuorum(absent, s.dir), Cause: errors.New("a removal needs a quorum too")}
+			return false, &store.RefusedError{
+				Reason: explainNoQuorum(absent, s.dir), Cause: errors.New("a removal needs a quorum too"),
+			}
 		}
 		client, err := s.network.Connect(voters, remote.Quiet(s.logger))
 		if err != nil {
 			return false, err
 		}
 		defer client.Close()
-		err = exclusively(ctx, client, func(ctx context.Context) error { return apply(ctx, client, step{remove: p.ID}) })
+		err = exclusively(ctx, client, func(ctx context.Context) error {
+			return apply(ctx, client, step{remove: p.ID})
+		})
 		if err != nil {
 			return false, fmt.Errorf("remove %s from the nodes that have the data: %w", node, err)
 		}

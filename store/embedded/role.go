@@ -178,7 +178,9 @@ func (s *Store) beMember(ctx context.Context, m *member, ready func()) (repair f
 
 // useOtherVoters keeps the store available on this node while its member restarts, which takes seconds.
 func (s *Store) useOtherVoters() {
-	voters := s.Others(slices.DeleteFunc(slices.Clone(s.KnownPeers()), func(p peer) bool { return p.Learner || p.Away > 0 }))
+	voters := s.Others(slices.DeleteFunc(slices.Clone(s.KnownPeers()), func(p peer) bool {
+		return p.Learner || p.Away > 0
+	}))
 	if len(voters) == 0 {
 		return
 	}
@@ -232,19 +234,22 @@ func (s *Store) look(ctx context.Context, m *member, lastContact map[uint64]time
 	applied, now, known := m.etcd.Server.AppliedIndex(), time.Now(), s.KnownPeers()
 	reading, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	departures, err := readDepartures(reading, m.client, clientv3.WithSerializable()) // fails if the member stops or hangs
+	// This read fails if the member stops or hangs.
+	departures, err := readDepartures(reading, m.client, clientv3.WithSerializable())
 	if revision := departures[self]; revision != 0 && s.leaving.Load() == nil {
 		_ = revokeDeparture(ctx, m.client, self, revision) // retried on the next call
 	}
 	for i := range peers {
 		p := &peers[i]
-		p.Leaving, p.Departed = find(known, p.ID).Leaving, departures[p.ID] != 0 || err != nil && find(known, p.ID).Departed
+		p.Leaving = find(known, p.ID).Leaving
+		p.Departed = departures[p.ID] != 0 || err != nil && find(known, p.ID).Departed
 		switch {
 		case p.ID == self:
 			p.InStep, p.Leaving = true, s.leaving.Load() != nil
 			p.Departed = p.Departed && p.Leaving
 		case update(p, replies, applied):
-			if before := find(known, p.ID); before.Away >= checkInterval && s.listener != nil { // it has missed two rounds
+			// Reset the streams of a member that has missed two rounds.
+			if before := find(known, p.ID); before.Away >= checkInterval && s.listener != nil {
 				s.listener.ResetStreams(p.ID)
 			}
 			lastContact[p.ID] = now

@@ -46,7 +46,8 @@ func (s *Store) mustRestart(ctx context.Context, m *member) bool {
 	if m.etcd.Server.Leader() != 0 && s.awaitsAbsentVoter(ctx, m) { // the previous lock holder is still restarting
 		return false
 	}
-	s.logger.Info("the cluster secret has changed; restarting the local store member", zap.Strings("secrets", s.trusted()))
+	s.logger.Info("the cluster secret has changed; restarting the local store member",
+		zap.Strings("secrets", s.trusted()))
 	s.restarting.Store(true)
 	return true
 }

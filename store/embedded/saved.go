@@ -79,7 +79,8 @@ func readRecords(path string) (saved, error) {
 
 // read fills s from a database whose pages are valid.
 func (s *saved) read(tx *bbolt.Tx) error {
-	meta, records, members := tx.Bucket(schema.Meta.Name()), tx.Bucket(schema.Key.Name()), tx.Bucket(schema.Members.Name())
+	meta, records := tx.Bucket(schema.Meta.Name()), tx.Bucket(schema.Key.Name())
+	members := tx.Bucket(schema.Members.Name())
 	var compacted int64
 	if meta != nil {
 		if index := meta.Get(schema.MetaConsistentIndexKeyName); index != nil {

@@ -14,7 +14,10 @@ type (
 
 // state returns what this node reports to other nodes.
 func (s *Store) state() state {
-	now := state{Node: s.peering.Node, Address: s.peering.Address, Revision: s.revision.Load(), Saved: s.saved.Load(), Peers: s.KnownPeers()}
+	now := state{
+		Node: s.peering.Node, Address: s.peering.Address, Revision: s.revision.Load(), Saved: s.saved.Load(),
+		Peers: s.KnownPeers(),
+	}
 	now.Eligible, now.Leaving, now.Stopping = s.eligible(), s.leaving.Load() != nil, s.stopping.Load()
 	if now.Leaving && s.peering.Gossiped != nil {
 		now.Gossiped = s.peering.Gossiped()

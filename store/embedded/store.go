@@ -64,7 +64,8 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		return nil, err
 	}
 	if !hasMember(dir) && exists(recoveringDir(dir)) {
-		return nil, fmt.Errorf("%w: the recovery of %s is incomplete: run klatch store recover %[2]s again", store.ErrInvalid, dir)
+		return nil, fmt.Errorf("%w: the recovery of %s is incomplete: run klatch store recover %[2]s again",
+			store.ErrInvalid, dir)
 	}
 	noWAL := lostWAL(dir)
 	used := exists(filepath.Join(dir, remote.MembersFile))
@@ -73,7 +74,8 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 			return nil, fmt.Errorf("%w: %s has lost its data: put it back, or join the other nodes with --join; %s",
 				store.ErrInvalid, dir, adviseEmpty(dir))
 		}
-		return nil, fmt.Errorf("%w: %s has no cluster: bootstrap one with klatch init %[2]s, or join one with --join", store.ErrInvalid, dir)
+		return nil, fmt.Errorf("%w: %s has no cluster: bootstrap one with klatch init %[2]s, or join one with --join",
+			store.ErrInvalid, dir)
 	}
 	if p.Voters == 0 && (hasSeat(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
 		return nil, fmt.Errorf("%w: store.voters is 0, but %s belongs to a node that holds data: use 1, 3 or 5, "+
@@ -129,12 +131,14 @@ func (s *Store) bootstrap(ctx context.Context) (first *member, err error) {
 		return nil, nil
 	}
 	if voters, _ := s.find(ctx); len(voters) == 0 && !hasMember(s.dir) {
-		if first, err = s.startMember(s.peering.Node+"="+peerURL(s.peering.Address), rand.Text(), embed.ClusterStateFlagNew); err != nil {
+		if first, err = s.startMember(s.peering.Node+"="+peerURL(s.peering.Address), rand.Text(),
+			embed.ClusterStateFlagNew); err != nil {
 			return nil, err
 		}
 	}
 	if err := unmark(s.dir); err != nil {
-		s.logger.Error("remove this file, or the node will bootstrap a second cluster if it loses its data", zap.Error(err))
+		s.logger.Error("remove this file, or the node will bootstrap a second cluster if it loses its data",
+			zap.Error(err))
 	}
 	return first, nil
 }
@@ -147,8 +151,9 @@ func writeCertificates(dir string, secrets []secret.Secret) (files transport.TLS
 	}
 	dir = filepath.Join(dir, "tls")
 	files = transport.TLSInfo{
-		CertFile: filepath.Join(dir, certificateName), KeyFile: filepath.Join(dir, keyName), TrustedCAFile: filepath.Join(dir, "authorities.pem"),
-		ServerName: secret.ServerName, ClientCertAuth: true, SkipClientSANVerify: true,
+		CertFile: filepath.Join(dir, certificateName), KeyFile: filepath.Join(dir, keyName),
+		TrustedCAFile: filepath.Join(dir, "authorities.pem"),
+		ServerName:    secret.ServerName, ClientCertAuth: true, SkipClientSANVerify: true,
 	}
 	return files, os.WriteFile(files.TrustedCAFile, authorities, 0o600)
 }
@@ -163,7 +168,8 @@ func writeCertificate(dir string, secrets []secret.Secret) (authorities []byte, 
 	}
 	dir = filepath.Join(dir, "tls")
 	return authorities, errors.Join(os.MkdirAll(dir, 0o700),
-		os.WriteFile(filepath.Join(dir, certificateName), certificate, 0o600), os.WriteFile(filepath.Join(dir, keyName), key, 0o600))
+		os.WriteFile(filepath.Join(dir, certificateName), certificate, 0o600),
+		os.WriteFile(filepath.Join(dir, keyName), key, 0o600))
 }
 
 // Close implements store.Conn.

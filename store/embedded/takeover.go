@@ -86,7 +86,8 @@ func (s *Store) watchLeader(ctx context.Context, m *member) {
 		s.distrusts.Store(distrusts)
 		if due && time.Since(tried) > takeoverRetry && time.Since(led) > takeoverPause {
 			tried = time.Now()
-			s.logger.Warn("this node takes over as the leader of the store, because the network or the disk of the leader is slow",
+			s.logger.Warn("this node takes over as the leader of the store, because the network or the disk of the "+
+				"leader is slow",
 				zap.Strings("leader", names(voters, func(p peer) bool { return p.ID == w.leader })))
 			m.takeOver(ctx, w.leader)
 		}

@@ -1,5 +1,5 @@
-// Package inspect defines the RPCs with which the console inspects and controls a member. Every node serves them, whether
-// or not it runs a console.
+// Package inspect defines the RPCs that the console uses to inspect and control a member. Every node serves them,
+// whether or not it runs a console.
 package inspect
 
 import (

@@ -43,7 +43,8 @@ func (c Change) check() error {
 	case c.Step != Use && c.Step != Remove:
 		return fmt.Errorf("%w: unknown step %.20q: use install, use or remove", ErrInvalid, c.Step)
 	case len(c.Fingerprint) < minFingerprintLen:
-		return fmt.Errorf("%w: give at least %d characters of the secret's fingerprint; klatch keyring list shows them", ErrInvalid, minFingerprintLen)
+		return fmt.Errorf("%w: give at least %d characters of the secret's fingerprint; klatch keyring list shows them",
+			ErrInvalid, minFingerprintLen)
 	}
 	return nil
 }
@@ -95,7 +96,8 @@ func resolveFingerprint(part string, nodes []Node) (string, error) {
 	case 1:
 		return found[0], nil
 	default:
-		return "", fmt.Errorf("%w: %d secrets have fingerprints that begin with %.20q: give more characters", ErrRefused, len(found), part)
+		return "", fmt.Errorf("%w: %d secrets have fingerprints that begin with %.20q: give more characters",
+			ErrRefused, len(found), part)
 	}
 }
 
@@ -105,7 +107,8 @@ func (c Change) guard(nodes []Node, unseen []string) error {
 		return nil // Install cannot lock a node out; Use is refused if a node missed it
 	}
 	if len(unseen) > 0 {
-		return fmt.Errorf("%w: %s is unreachable, and could not rejoin after this change: wait until it is back, or remove it for good with: klatch members remove %s", ErrRefused, strings.Join(unseen, ", "), unseen[0])
+		return fmt.Errorf("%w: %s is unreachable, and could not rejoin after this change: wait until it is back, "+
+			"or remove it for good with: klatch members remove %s", ErrRefused, strings.Join(unseen, ", "), unseen[0])
 	}
 	for _, n := range nodes {
 		if err := c.guardNode(n); err != nil {
@@ -122,14 +125,17 @@ func (c Change) guardNode(n Node) error {
 	case c.Step == Use && !slices.Contains(n.Secrets, c.Fingerprint):
 		return fmt.Errorf("%w: %s does not have the secret: install it first", ErrRefused, n.Name)
 	case c.Step == Use && !slices.Contains(n.Saved, c.Fingerprint):
-		return fmt.Errorf("%w: the secret file of %s lacks the secret, so the node could not join again after a restart: add the secret to the file", ErrRefused, n.Name)
+		return fmt.Errorf("%w: the secret file of %s lacks the secret, so the node could not join again after a "+
+			"restart: add the secret to the file", ErrRefused, n.Name)
 	case c.Step == Use && n.Restarting: // it would reject the certificates of the other members
-		return fmt.Errorf("%w: the store on %s has not restarted with the installed secret yet: try again in a few seconds",
-			ErrRefused, n.Name)
+		return fmt.Errorf("%w: the store on %s has not restarted with the installed secret yet: "+
+			"try again in a few seconds", ErrRefused, n.Name)
 	case c.Step == Remove && n.Secrets[0] == c.Fingerprint:
 		return fmt.Errorf("%w: %s uses this secret: make all nodes use another secret first", ErrRefused, n.Name)
 	case c.Step == Remove && (len(n.Saved) == 0 || n.Saved[0] != n.Secrets[0]):
-		return fmt.Errorf("%w: the secret file of %s does not begin with %s, which all nodes use, so the node could not join again after a restart: move that secret to the first line of the file", ErrRefused, n.Name, n.Secrets[0])
+		return fmt.Errorf("%w: the secret file of %s does not begin with %s, which all nodes use, "+
+			"so the node could not join again after a restart: move that secret to the first line of the file",
+			ErrRefused, n.Name, n.Secrets[0])
 	}
 	return nil
 }

@@ -215,7 +215,8 @@ func (r *Rotation) Reload() error {
 	case slices.Equal(saved, r.secrets):
 		return nil
 	case !slices.Contains(saved, r.secrets[0]):
-		return fmt.Errorf("%w: the secret file lacks the secret %s, which this node uses: add it, or replace it on all nodes by klatch keyring", ErrRefused, r.secrets[0].Fingerprint())
+		return fmt.Errorf("%w: the secret file lacks the secret %s, which this node uses: add it, "+
+			"or replace it on all nodes by klatch keyring", ErrRefused, r.secrets[0].Fingerprint())
 	}
 	return r.set(saved)
 }
@@ -250,7 +251,8 @@ func (r *Rotation) localReport(failed error) report {
 	case err != nil:
 		n.Problem = err.Error()
 	case !slices.Equal(n.Secrets, n.Saved):
-		n.Problem = "its secret file has other secrets, or another order; after a restart, the node would use the secrets in the file"
+		n.Problem = "its secret file has other secrets, or another order; after a restart, " +
+			"the node would use the secrets in the file"
 	}
 	return n
 }

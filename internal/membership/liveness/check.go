@@ -57,8 +57,8 @@ func (m *Monitor) check(began time.Time) error {
 	return nil
 }
 
-// missed reports whether a node has registered since the previous check and is gone already. It also reports true if the index
-// cannot show that, because it was lost or too many nodes have registered.
+// missed reports whether a node has registered and left again since the previous check. It also reports true if the
+// index cannot rule that out, because it was lost or too many nodes have registered.
 func (m *Monitor) missed(index proto.NodeIndex, alive []proto.Sender) bool {
 	before, first := m.registrations, !m.checked
 	m.registrations, m.checked = index.Registrations, true
@@ -155,18 +155,19 @@ func (m *Monitor) readIndex() (none proto.NodeIndex, err error) {
 func (m *Monitor) edit(ctx context.Context, change func(names []string) []string) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	_, err := record.Update(ctx, m.index(), proto.NodeIndexKey(m.opts.Tenant), func(old proto.NodeIndex) (*record.Write[proto.NodeIndex], error) {
-		next := old
-		next.Names = change(slices.Clone(old.Names))
-		slices.Sort(next.Names)
-		if !m.listed {
-			next.Registrations++
-			next.Recent = append(slices.Clone(old.Recent[max(len(old.Recent)+1-maxRecent, 0):]), m.opts.Self)
-		} else if slices.Equal(next.Names, old.Names) {
-			return nil, nil
-		}
-		return &record.Write[proto.NodeIndex]{Value: next, Encoded: next.Encode(), TTL: store.Forever}, nil
-	})
+	_, err := record.Update(ctx, m.index(), proto.NodeIndexKey(m.opts.Tenant),
+		func(old proto.NodeIndex) (*record.Write[proto.NodeIndex], error) {
+			next := old
+			next.Names = change(slices.Clone(old.Names))
+			slices.Sort(next.Names)
+			if !m.listed {
+				next.Registrations++
+				next.Recent = append(slices.Clone(old.Recent[max(len(old.Recent)+1-maxRecent, 0):]), m.opts.Self)
+			} else if slices.Equal(next.Names, old.Names) {
+				return nil, nil
+			}
+			return &record.Write[proto.NodeIndex]{Value: next, Encoded: next.Encode(), TTL: store.Forever}, nil
+		})
 	if err != nil {
 		return fmt.Errorf("change the index of nodes: %w", err)
 	}

@@ -110,7 +110,8 @@ type Monitor struct {
 
 // Start begins renewing this node's record and checking the other nodes. It does not wait for the store.
 func Start(opts Options) (*Monitor, error) {
-	if opts.Store == nil || opts.Tenant == "" || opts.Self.Node == "" || opts.Self.Incarnation == 0 || opts.Incarnation == nil || opts.Report == nil {
+	if opts.Store == nil || opts.Tenant == "" || opts.Self.Node == "" || opts.Self.Incarnation == 0 ||
+		opts.Incarnation == nil || opts.Report == nil {
 		return nil, errors.New("liveness: Store, Tenant, Self, Incarnation and Report are required")
 	}
 	if opts.Missed == nil {
@@ -172,7 +173,8 @@ func (m *Monitor) Leave(ctx context.Context) error {
 		err = m.edit(ctx, func(names []string) []string { return without(names, m.opts.Self.Node) })
 	}
 	if err != nil {
-		return fmt.Errorf("delete the record of node %s from the store: %w; the other nodes will consider it alive for up to %v", m.opts.Self.Node, err, recordTTL)
+		return fmt.Errorf("delete the record of node %s from the store: %w; the other nodes will consider it alive "+
+			"for up to %v", m.opts.Self.Node, err, recordTTL)
 	}
 	return nil
 }

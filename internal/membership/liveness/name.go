@@ -32,7 +32,8 @@ func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return 0, err
 	}
-	if other, err := proto.DecodeNodeRecord(found.Value); found.CAS != 0 && err == nil && other.Incarnation != m.opts.Self.Incarnation {
+	if other, err := proto.DecodeNodeRecord(found.Value); found.CAS != 0 && err == nil &&
+		other.Incarnation != m.opts.Self.Incarnation {
 		switch {
 		case first:
 			m.replaced = other.Incarnation

@@ -17,7 +17,8 @@ func Accept(ctx context.Context, s store.Store) error {
 	case Restoring(t.id):
 		return errors.New("a restore or a copy into this store has not finished: run that command again")
 	case Moved(t.id):
-		return errors.New("the records of this store were moved by klatch store copy: use the new store, or copy them back")
+		return errors.New("the records of this store were moved by klatch store copy: use the new store, " +
+			"or copy them back")
 	}
 	return t.mark(ctx, restored)
 }

@@ -130,7 +130,8 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 		return summary, fmt.Errorf("%w: it has no backup header", ErrMalformed)
 	}
 	if h.Format > format {
-		return summary, fmt.Errorf("the backup was made by a newer release: its format is %d, this release reads up to %d", h.Format, format)
+		return summary, fmt.Errorf("the backup was made by a newer release: its format is %d, "+
+			"this release reads up to %d", h.Format, format)
 	}
 	sum.Write(first)
 	for {

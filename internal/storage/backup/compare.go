@@ -37,7 +37,9 @@ const (
 // Compare calls visit for each record that differs between two stores, and returns the number of records in from. Both
 // stores must implement [store.Snapshotter]. read is called once per record read. Compare uses about 150 bytes of
 // memory per record in to. If either store has corrupt records, it compares the rest and then returns store.ErrCorrupt.
-func Compare(ctx context.Context, from, to store.Store, read func(), visit func(Difference) error) (records int, err error) {
+func Compare(
+	ctx context.Context, from, to store.Store, read func(), visit func(Difference) error,
+) (records int, err error) {
 	seed := maphash.MakeSeed()
 	known := map[string]digest{}
 	err = store.Snapshot(ctx, to, func(key proto.Key, value []byte, expires time.Time) error {

@@ -67,7 +67,8 @@ func (c *Copier) Finish(ctx context.Context) error {
 		return fmt.Errorf("%w: nodes cannot use the old store until this command has succeeded", err)
 	}
 	if failed := c.from.setID(ctx, id); failed != nil {
-		err = errors.Join(err, fmt.Errorf("nodes cannot use the old store until this command has succeeded: %w", failed))
+		err = errors.Join(err, fmt.Errorf("nodes cannot use the old store until this command has succeeded: %w",
+			failed))
 	}
 	return err
 }
@@ -110,7 +111,8 @@ func (c *Copier) begin(ctx context.Context) (err error) {
 	case Restoring(c.from.id):
 		return errors.New("the store to copy from is incomplete: a backup or another store is being copied into it")
 	case Moved(c.from.id) && Moved(c.to.id):
-		return errors.New("the records of both stores were moved to another store: copy from the store that the nodes use")
+		return errors.New("the records of both stores were moved to another store: " +
+			"copy from the store that the nodes use")
 	}
 	for _, s := range []store.Store{c.From, c.To} {
 		if _, ok := s.(store.Snapshotter); !ok {
@@ -159,7 +161,8 @@ func (c *Copier) pass(ctx context.Context) (changed int, err error) {
 		return changed, err
 	}
 	if corrupt.records > 0 && !c.SkipCorrupt {
-		return changed, fmt.Errorf("%w: klatch store check lists them; add --skip-corrupt to leave them out", corrupt.err())
+		return changed, fmt.Errorf("%w: klatch store check lists them; add --skip-corrupt to leave them out",
+			corrupt.err())
 	}
 	c.Say(fmt.Sprintf("%d records, %d of them copied now", records, changed))
 	if damage = errors.Join(damage, corrupt.err()); damage != nil {

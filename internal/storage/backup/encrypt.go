@@ -20,7 +20,9 @@ const encryptPasses = 3
 // Encrypt re-encrypts every record with the primary key while the store is live, after which the other keys can be
 // dropped. It calls read for each record, and returns the number rewritten. Corrupt records are left as is. If one of
 // them uses another key, Encrypt returns [ErrCorrupt], because nodes still need that key to recognize the corruption.
-func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func() time.Time, read func()) (written int, err error) {
+func Encrypt(
+	ctx context.Context, s store.Store, keys encryption.Keys, now func() time.Time, read func(),
+) (written int, err error) {
 	if err := keys.CheckNodes(ctx, s); err != nil {
 		return 0, err
 	}
@@ -45,7 +47,8 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func(
 			}
 			found = true
 			return w.run(func(ctx context.Context) error {
-				err := replace(ctx, s, stored, record{key: key, value: keys.Encrypt(key, value), expires: expires}, now())
+				err := replace(ctx, s, stored, record{key: key, value: keys.Encrypt(key, value), expires: expires},
+					now())
 				if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrNotFound) {
 					return nil // modified concurrently; the next pass checks its key
 				}
@@ -57,15 +60,16 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, now func(
 			return 0, err
 		}
 		if !found && corrupt.records > 0 {
-			return int(count.Load()), fmt.Errorf("%w: keep the old key, and run this command again when they are deleted "+
-				"or have expired; or remove them with klatch store backup and klatch store restore --replace --skip-corrupt",
-				corrupt.err())
+			return int(count.Load()), fmt.Errorf("%w: keep the old key, and run this command again when they are "+
+				"deleted or have expired; or remove them with klatch store backup and "+
+				"klatch store restore --replace --skip-corrupt", corrupt.err())
 		}
 		if !found {
 			return int(count.Load()), keys.RetireOthers(ctx, s)
 		}
 	}
-	return 0, errors.New("a node still writes with another key: give all nodes the same key file, and run this command again")
+	return 0, errors.New("a node still writes with another key: give all nodes the same key file, " +
+		"and run this command again")
 }
 
 // replace writes next if the stored value still equals old. Otherwise it returns store.ErrConflict or

@@ -23,7 +23,8 @@ const (
 // is not a backup.
 func Save(path string, write func(io.Writer) error) (saved string, summary Summary, err error) {
 	if isOtherFile(path) {
-		return "", summary, fmt.Errorf("%s exists and is not a backup, so it is not replaced: choose another name", path)
+		return "", summary, fmt.Errorf("%s exists and is not a backup, so it is not replaced: choose another name",
+			path)
 	}
 	file, err := atomicfile.CreatePending(filepath.Dir(path), filepath.Base(path)+".*"+temporarySuffix)
 	if err != nil {

@@ -114,7 +114,8 @@ var savedKey = proto.NodeKey(idKey.Tenant, "#replaced")
 func (r Restorer) claim(ctx context.Context, to *target, content contents) (marked time.Time, err error) {
 	if partial(to.id) {
 		if saved, err := to.Get(ctx, savedKey); err == nil {
-			r.Say(fmt.Sprintf("finishing an interrupted restore; the last replaced records are saved in %s", saved.Value))
+			r.Say(fmt.Sprintf("finishing an interrupted restore; the last replaced records are saved in %s",
+				saved.Value))
 		}
 	}
 	if !r.Replace {
@@ -124,7 +125,8 @@ func (r Restorer) claim(ctx context.Context, to *target, content contents) (mark
 	err = to.claim(ctx, func() error {
 		marked = time.Now()
 		if err := r.save(ctx, to); err != nil {
-			return fmt.Errorf("save the records of the store before they are replaced: %w; --save-to names another file", err)
+			return fmt.Errorf("save the records of the store before they are replaced: %w; "+
+				"--save-to names another file", err)
 		}
 		return checkSpace(ctx, to.Store, content) // the saved file may share the store's disk
 	})

@@ -70,7 +70,8 @@ func (s *Schedule) Run(ctx context.Context) {
 	select {
 	case <-done:
 	case <-time.After(stopTimeout):
-		s.Logger.Warn("stopping without waiting for the backup directory, whose disk may hang", zap.String("dir", s.Dir))
+		s.Logger.Warn("stopping without waiting for the backup directory, whose disk may hang",
+			zap.String("dir", s.Dir))
 	}
 }
 
@@ -88,8 +89,10 @@ func (s *Schedule) run(ctx context.Context) {
 			s.Problems.Set(health.BackupFailed, "")
 			wait, backoff = min(wait, pollEvery), pollEvery
 		case wait < -s.Every:
-			s.Problems.Set(health.BackupFailed, fmt.Sprintf("the newest backup in %s is from %s, because this node is not "+
-				"ready or another node is still writing one", s.Dir, time.Unix(s.Newest(), 0).UTC().Format(time.RFC3339)))
+			s.Problems.Set(health.BackupFailed,
+				fmt.Sprintf("the newest backup in %s is from %s, because this node is not "+
+					"ready or another node is still writing one", s.Dir,
+					time.Unix(s.Newest(), 0).UTC().Format(time.RFC3339)))
 			wait = waitEvery
 		default:
 			wait = waitEvery
@@ -100,7 +103,8 @@ func (s *Schedule) run(ctx context.Context) {
 	}
 }
 
-// step writes a backup if one is due. It returns the time until the next one, which is not positive if one is still due.
+// step writes a backup if one is due. It returns the time until the next one, which is zero or negative if one is still
+// due.
 func (s *Schedule) step(ctx context.Context) (time.Duration, error) {
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return 0, err
@@ -190,7 +194,8 @@ func (s *Schedule) backUp(ctx context.Context) error {
 	}
 	if summary.Damage != "" { // reuse one name, so that retries do not fill the disk
 		last := filepath.Join(s.Dir, s.prefix()+"last.backup"+incompleteSuffix)
-		return errors.Join(fmt.Errorf("%s: klatch store check lists them; the other records are in %s", summary.Damage, last),
+		return errors.Join(fmt.Errorf("%s: klatch store check lists them; the other records are in %s",
+			summary.Damage, last),
 			os.Rename(path, last))
 	}
 	s.Logger.Info("wrote a backup", zap.String("file", path), zap.Int("records", summary.Records))

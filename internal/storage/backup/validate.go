@@ -80,9 +80,10 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 	case invalid != nil:
 		return content, invalid
 	case plain > 0:
-		return content, fmt.Errorf("%w: %d of the %d records are not encrypted, so they cannot be authenticated. If the "+
-			"backup is older than the encryption of the store, restore it with a copy of the key file that has the word "+
-			"none as its last line. Otherwise they are forged", encryption.ErrNoKey, plain, summary.Records)
+		return content, fmt.Errorf("%w: %d of the %d records are not encrypted, so they cannot be authenticated. "+
+			"If the backup is older than the encryption of the store, restore it with a copy of the key file "+
+			"that has the word none as its last line. Otherwise they are forged",
+			encryption.ErrNoKey, plain, summary.Records)
 	case corrupt.records > 0 && !r.SkipCorrupt:
 		return content, fmt.Errorf("%w: use another backup, or add --skip-corrupt to leave them out", corrupt.err())
 	case corrupt.records > 0:
@@ -121,8 +122,8 @@ func checkSpace(ctx context.Context, s store.Store, content contents) error {
 	}
 	capacity, err := bounded.Capacity(ctx)
 	if err == nil && content.bytes > capacity {
-		err = fmt.Errorf("%w: the backup needs %d KiB, and the store has room for %d KiB: make room, or use a larger store",
-			store.ErrTooLarge, content.bytes>>10, capacity>>10)
+		err = fmt.Errorf("%w: the backup needs %d KiB, and the store has room for %d KiB: make room, "+
+			"or use a larger store", store.ErrTooLarge, content.bytes>>10, capacity>>10)
 	}
 	return err
 }

@@ -46,7 +46,8 @@ func (k Keys) Register(ctx context.Context, s store.Store, node string) error {
 		}
 		return append(ids, k[0].id), eachNode(ctx, s, func(other string, has []string) error {
 			if other != node && len(has) > 0 && !slices.Contains(has, k[0].id) {
-				return fmt.Errorf("%w: %s does not have the first key of this file. Add a new key as the last line on all nodes, before you move it up", ErrPeerKey, other)
+				return fmt.Errorf("%w: %s does not have the first key of this file. Add a new key as the last line on "+
+					"all nodes, before you move it up", ErrPeerKey, other)
 			}
 			return nil
 		})
@@ -65,7 +66,8 @@ func (k Keys) CheckAnnounced(ctx context.Context, s store.Store) error {
 func (k Keys) checkNodes(ctx context.Context, s store.Store, all bool) error {
 	return eachNode(ctx, s, func(node string, has []string) error {
 		if len(has) == 0 && all || len(has) > 0 && has[0] != k[0].id {
-			return fmt.Errorf("%s does not use the first key of this file: give all nodes the same file, and try again ten seconds later", node)
+			return fmt.Errorf("%s does not use the first key of this file: give all nodes the same file, "+
+				"and try again ten seconds later", node)
 		}
 		return nil
 	})
@@ -126,7 +128,9 @@ func updateList(ctx context.Context, s store.Store, key proto.Key, change func(i
 		if err != nil || slices.Equal(ids, old) {
 			return nil, err
 		}
-		return &record.Write[[]string]{Value: ids, Encoded: []byte(strings.Join(ids, " ")), TTL: store.Forever, Durable: true}, nil
+		return &record.Write[[]string]{
+			Value: ids, Encoded: []byte(strings.Join(ids, " ")), TTL: store.Forever, Durable: true,
+		}, nil
 	})
 	return err
 }

@@ -120,9 +120,11 @@ func (k Keys) find(id string) (key, error) {
 	case i >= 0:
 		return k[i], nil
 	case id == none:
-		return key{}, fmt.Errorf("%w: some records are not encrypted. Keep a line with the word none in --store-key-file until klatch store encrypt has run", ErrNoKey)
+		return key{}, fmt.Errorf("%w: some records are not encrypted. Keep a line with the word none in "+
+			"--store-key-file until klatch store encrypt has run", ErrNoKey)
 	default:
-		return key{}, fmt.Errorf("%w: some records are encrypted with the key %q. Set --store-key-file to a file that has this key", ErrNoKey, id)
+		return key{}, fmt.Errorf("%w: some records are encrypted with the key %q. Set --store-key-file to a file that "+
+			"has this key", ErrNoKey, id)
 	}
 }
 

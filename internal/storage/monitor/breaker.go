@@ -24,7 +24,9 @@ const (
 )
 
 // errBusy is returned for operations beyond maxInFlight.
-var errBusy = &store.RefusedError{Reason: "too many requests are waiting for the store", Cause: errors.New("the store is slow")}
+var errBusy = &store.RefusedError{
+	Reason: "too many requests are waiting for the store", Cause: errors.New("the store is slow"),
+}
 
 // breaker is a circuit breaker. While it is closed, operations reach the store. While it is open, they fail at once
 // and only probes are sent, so no request waits for a failing store, and the store is not overrun when it recovers.

@@ -31,8 +31,8 @@ const (
 	maxPeers = 3
 	// reportAge is how long a peer's report stays valid, measured from the request.
 	reportAge = time.Second
-	// A degraded node is ready again after its probes have been fast for minRecovery. If the fault was intermittent, a short
-	// good period proves little, and it waits for up to maxRecovery.
+	// A degraded node becomes ready once its probes have been fast for minRecovery. After an intermittent fault, a
+	// short good period proves little, so it waits for up to maxRecovery.
 	minRecovery, maxRecovery = time.Second, 5 * time.Second
 	// A degraded node is also ready again if no peer has been better: for maxRefuted if its peers report so, and for
 	// maxUnconfirmed if they do not reply.

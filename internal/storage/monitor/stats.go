@@ -37,7 +37,9 @@ const (
 
 var (
 	verbNames    = [verbs]string{"get", "get_many", "put", "delete", "transact", "list"}
-	outcomeNames = [outcomes]string{"ok", "not_found", "conflict", "refused", "unavailable", "ambiguous", "damaged", "full"}
+	outcomeNames = [outcomes]string{
+		"ok", "not_found", "conflict", "refused", "unavailable", "ambiguous", "damaged", "full",
+	}
 )
 
 // outcomeOf classifies an operation's error. outcomeRefused means invalid arguments.
@@ -89,7 +91,9 @@ type Count struct {
 func (s *Store) Counts() (counts []Count) {
 	s.counts.Range(func(key, count any) bool {
 		o := key.(operation)
-		counts = append(counts, Count{o.kind.String(), verbNames[o.verb], outcomeNames[o.outcome], count.(*atomic.Uint64).Load()})
+		counts = append(counts, Count{
+			o.kind.String(), verbNames[o.verb], outcomeNames[o.outcome], count.(*atomic.Uint64).Load(),
+		})
 		return true
 	})
 	return counts

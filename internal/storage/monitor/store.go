@@ -138,7 +138,9 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) (records []store.
 }
 
 // Put implements store.Store.
-func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (cas store.CAS, err error) {
+func (s *Store) Put(
+	ctx context.Context, key proto.Key, value []byte, opts store.PutOptions,
+) (cas store.CAS, err error) {
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, "store put")
 	began, err := s.writes.allow()
@@ -243,7 +245,7 @@ func (s *Store) finish(
 	if !began.IsZero() {
 		now := s.opts.Now()
 		s.times[v].Observe(now.Sub(began))
-		// A caller that gave up says nothing about the store, and only a write that was applied proves that writes work.
+		// A canceled call is not a store failure, and only an applied write proves that writes work.
 		s.trial.observe(b == s.writes && o == outcomeOK, began, now, failed && ctx.Err() == nil)
 		b.record(ctx, began, o, err)
 	}
@@ -312,13 +314,15 @@ func (s *Store) report() {
 		toCheck = "which of the nodes that hold the data are running: klatch status names them"
 	}
 	if t := s.reads.fault.Load(); t != nil {
-		down = fmt.Sprintf("the store is unavailable, so sessions are read-only and served from memory: check %s (%v)", toCheck, withoutKey(t.cause))
+		down = fmt.Sprintf("the store is unavailable, so sessions are read-only and served from memory: check %s (%v)",
+			toCheck, withoutKey(t.cause))
 	} else if t := s.writes.fault.Load(); t != nil {
 		var refused *store.RefusedError
 		if errors.As(t.cause, &refused) {
 			readOnly = "sessions can only be read, because " + refused.Reason
 		} else {
-			readOnly = fmt.Sprintf("sessions can only be read, because the store does not respond to writes: check %s (%v)", toCheck, withoutKey(t.cause))
+			readOnly = fmt.Sprintf("sessions can only be read, because the store does not respond to writes: "+
+				"check %s (%v)", toCheck, withoutKey(t.cause))
 		}
 	}
 	s.opts.Problems.Set(health.StoreDown, down)

@@ -42,8 +42,8 @@ type Options struct {
 
 // Event is a failover or a rollback.
 type Event struct {
-	// Lost is when a loss of acknowledged writes was detected. It is zero for a failover without a known loss. The time is the same
-	// on all nodes, and later for each event.
+	// Lost is when a loss of acknowledged writes was detected, or zero for a failover without a known loss. It is the
+	// same on all nodes, and increases with each event.
 	Lost time.Time
 	// Past is true for a loss that predates this node's first check.
 	Past bool

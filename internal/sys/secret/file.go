@@ -84,7 +84,8 @@ func (f File) Save(secrets []Secret) error {
 }
 
 func encodeFile(secrets []Secret) []byte {
-	text := bytes.NewBufferString("# Every node of the cluster has this file. The first secret is used, all are accepted.\n")
+	text := bytes.NewBufferString("# Every node of the cluster has this file. The first secret is used, " +
+		"all are accepted.\n")
 	for _, s := range secrets {
 		fmt.Fprintln(text, s.Encode())
 	}

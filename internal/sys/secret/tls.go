@@ -17,7 +17,10 @@ const ServerName = "klatch"
 
 // A certificate is valid until its secret is removed, so it must never expire. validUntil is the latest date that X.509
 // allows.
-var validFrom, validUntil = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
+var (
+	validFrom  = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+	validUntil = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
+)
 
 // TLS returns the mutual TLS 1.3 configuration for peer connections, usable by both servers and clients. It presents a
 // certificate derived from the first secret and trusts those derived from any of them. The result does not follow

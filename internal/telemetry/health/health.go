@@ -99,7 +99,8 @@ func (p *Problems) Set(kind Kind, text string) {
 	case !had && text != "":
 		p.logger.Warn(text, zap.String("problem", kind.Name))
 	case had && text == "":
-		p.logger.Info("problem resolved", zap.String("problem", kind.Name), zap.Duration("lasted", time.Since(before.Since)))
+		p.logger.Info("problem resolved", zap.String("problem", kind.Name),
+			zap.Duration("lasted", time.Since(before.Since)))
 	}
 }
 

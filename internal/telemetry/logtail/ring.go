@@ -53,7 +53,9 @@ func (r *Ring) Tee(logger *zap.Logger) *zap.Logger {
 	fields := zapcore.NewJSONEncoder(zapcore.EncoderConfig{
 		EncodeTime: zapcore.ISO8601TimeEncoder, EncodeDuration: zapcore.SecondsDurationEncoder, SkipLineEnding: true,
 	})
-	return logger.WithOptions(zap.WrapCore(func(log zapcore.Core) zapcore.Core { return zapcore.NewTee(log, core{log, fields, r}) }))
+	return logger.WithOptions(zap.WrapCore(func(log zapcore.Core) zapcore.Core {
+		return zapcore.NewTee(log, core{log, fields, r})
+	}))
 }
 
 func (r *Ring) add(line json.RawMessage) {
@@ -116,7 +118,10 @@ func (c core) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 		return err
 	}
 	defer object.Free()
-	line := Line{Time: entry.Time, Level: entry.Level, Logger: entry.LoggerName, Message: fmt.Sprintf("%.*s", maxText, entry.Message)}
+	line := Line{
+		Time: entry.Time, Level: entry.Level, Logger: entry.LoggerName,
+		Message: fmt.Sprintf("%.*s", maxText, entry.Message),
+	}
 	if object.Len() > maxText {
 		// Cannot fail for strings.
 		line.Fields, _ = json.Marshal(map[string]string{"truncated": string(object.Bytes()[:maxText])})

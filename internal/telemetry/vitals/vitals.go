@@ -75,8 +75,9 @@ func sample(at time.Time, last, next Counts) Sample {
 	return Sample{
 		Number:   Number(at.Add(Interval / 2)), // a timer may fire slightly early
 		Requests: since(last.Requests, next.Requests), Store: since(last.Store, next.Store),
-		Reads: more(last.Reads, next.Reads), Hits: more(last.Hits, next.Hits), Notifications: more(last.Notifications, next.Notifications),
-		Processor: next.Processor - last.Processor, Memory: next.Memory, Sessions: next.Sessions,
+		Reads: more(last.Reads, next.Reads), Hits: more(last.Hits, next.Hits),
+		Notifications: more(last.Notifications, next.Notifications),
+		Processor:     next.Processor - last.Processor, Memory: next.Memory, Sessions: next.Sessions,
 	}
 }
 
@@ -101,7 +102,8 @@ func (r *Recorder) After(number int64) []Sample {
 	return nil
 }
 
-// Join returns a new slice with the newest samples of both slices. Every sample in more must be newer than all samples in known.
+// Join concatenates two sample slices into a new one, keeping the newest Kept samples. Every sample in more must be
+// newer than those in known.
 func Join(known, more []Sample) []Sample {
 	all := make([]Sample, 0, len(known)+len(more))
 	all = append(append(all, known...), more...)

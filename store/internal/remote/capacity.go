@@ -23,8 +23,9 @@ var errNoDisk = &store.RefusedError{
 }
 
 var errFull = &store.RefusedError{
-	Reason: "the store is full, so it takes no new sessions and documents until others have ended: shorten their timeouts, or use a larger store",
-	Cause:  store.ErrFull,
+	Reason: "the store is full, so it takes no new sessions and documents until others have ended: " +
+		"shorten their timeouts, or use a larger store",
+	Cause: store.ErrFull,
 }
 
 // Notice updates the store's capacity status and the members' progress from the nodes' states.
@@ -45,7 +46,8 @@ func (c *Client) Notice(replies map[string]State) {
 	if full {
 		text = errFull.Reason
 	} else if percent >= 80 {
-		text = fmt.Sprintf("the store is %d%% full, and will then take no new sessions and documents: shorten their timeouts, or use a larger store", percent)
+		text = fmt.Sprintf("the store is %d%% full, and will then take no new sessions and documents: "+
+			"shorten their timeouts, or use a larger store", percent)
 	}
 	c.peering.Problems.Set(health.StoreFull, text)
 }
@@ -69,7 +71,8 @@ func (c *Client) check(changes ...store.Change) error {
 	added, replaced := 0, 0
 	for _, change := range changes {
 		switch {
-		case change.Verb == store.Check || change.Key.Kind != proto.KindSession && change.Key.Kind != proto.KindDocument:
+		case change.Verb == store.Check ||
+			change.Key.Kind != proto.KindSession && change.Key.Kind != proto.KindDocument:
 		case change.CAS == store.Absent:
 			added++
 		default:

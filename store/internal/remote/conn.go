@@ -43,13 +43,14 @@ const optIn = `to hold data in this program, add import _ "klatch/store/embedded
 func OpenClient(ctx context.Context, dir string, opts store.OpenOptions) (store.Conn, error) {
 	for _, name := range []string{MemberName, MemberName + ".recovering", MarkName} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-			return nil, fmt.Errorf("%w: this program is a client of the store, but %s belongs to a node that holds data "+
-				"(it contains %s): use a directory with only the file secret; %s", store.ErrInvalid, dir, name, optIn)
+			return nil, fmt.Errorf("%w: this program is a client of the store, but %s belongs to a node that holds "+
+				"data (it contains %s): use a directory with only the file secret; %s",
+				store.ErrInvalid, dir, name, optIn)
 		}
 	}
 	if opts.Peering == nil || len(opts.Peering.Seeds) == 0 {
-		return nil, fmt.Errorf("%w: this program is a client of the store: name the nodes that hold the data in --join; %s",
-			store.ErrInvalid, optIn)
+		return nil, fmt.Errorf("%w: this program is a client of the store: "+
+			"name the nodes that hold the data in --join; %s", store.ErrInvalid, optIn)
 	}
 	c := &conn{Client: NewClient(dir, opts.Peering, opts)}
 	c.listener = Listen(c.peering.Listener, c.peering.Secrets, func() State {
@@ -109,8 +110,9 @@ func (c *conn) Describe(context.Context) string {
 func (c *conn) RemoveMember(_ context.Context, node string) (bool, error) {
 	if slices.ContainsFunc(c.KnownPeers(), func(p Peer) bool { return p.Name == node }) {
 		return false, &store.RefusedError{
-			Reason: fmt.Sprintf("this node is a client, and %s holds data: run klatch members remove %[1]s on a server", node),
-			Cause:  errors.ErrUnsupported,
+			Reason: fmt.Sprintf("this node is a client, and %s holds data: run klatch members remove %[1]s on a server",
+				node),
+			Cause: errors.ErrUnsupported,
 		}
 	}
 	return false, nil

@@ -11,9 +11,10 @@ import (
 
 // Quiet returns a logger for etcd components that demotes and samples their output.
 func Quiet(logger *zap.Logger) *zap.Logger {
-	return logger.Named("etcd").WithOptions(zap.WithCaller(false), zap.AddStacktrace(zapcore.InvalidLevel), zap.WrapCore(func(core zapcore.Core) zapcore.Core {
-		return zapcore.NewSamplerWithOptions(quietCore{core}, time.Minute, 3, 0) // etcd repeats its warnings
-	}))
+	return logger.Named("etcd").WithOptions(zap.WithCaller(false), zap.AddStacktrace(zapcore.InvalidLevel),
+		zap.WrapCore(func(core zapcore.Core) zapcore.Core {
+			return zapcore.NewSamplerWithOptions(quietCore{core}, time.Minute, 3, 0) // etcd repeats its warnings
+		}))
 }
 
 // quietCore demotes etcd's log entries:
@@ -24,10 +25,16 @@ type quietCore struct{ zapcore.Core }
 
 var (
 	// slow lists the warnings that only etcd can detect.
-	slow = []string{"slow fdatasync", "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk"}
+	slow = []string{
+		"slow fdatasync",
+		"leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
+	}
 
 	// dropped lists messages that contain keys, and errors that are benign or that a caller also logs.
-	dropped = []string{"trace", "apply request took too long", "failed to update storage version", "rejecting promote learner: learner is not ready"}
+	dropped = []string{
+		"trace", "apply request took too long", "failed to update storage version",
+		"rejecting promote learner: learner is not ready",
+	}
 )
 
 // harmless appears in the error that a server returns when its listener is closed.

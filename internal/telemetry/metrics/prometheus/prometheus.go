@@ -15,7 +15,8 @@ import (
 // and process metrics.
 func Handler(read func(metrics.Writer)) http.Handler {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collector(read))
+	registry.MustRegister(collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collector(read))
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 }
 
