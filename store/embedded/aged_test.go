@@ -34,7 +34,7 @@ func (n *testNode) age() {
 	})
 }
 
-// Each step reads the files of a stopped member, which look different once the log no longer starts at its beginning.
+// Each step reads a stopped member's files, which look different once the head of the log has been purged.
 func TestStoreRestartsAfterWALPurge(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()

@@ -12,44 +12,44 @@ import (
 	"klatch/store/internal/remote"
 )
 
-func TestADirectoryFoundsOneCluster(t *testing.T) {
+func TestBootstrapIsIdempotent(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "klatch")
 	for i, want := range []bool{true, false} {
 		if created, err := Bootstrap(dir, ""); err != nil || created != want {
-			t.Fatalf("call %d: %v, %v", i+1, created, err)
+			t.Fatalf("Bootstrap call %d = %v, %v, want %v", i+1, created, err, want)
 		}
 	}
 	if !isMarked(dir) {
-		t.Error("the first node founds nothing")
+		t.Error("isMarked after Bootstrap = false, want true")
 	}
 	if err := errors.Join(unmark(dir), unmark(dir)); err != nil || isMarked(dir) {
-		t.Errorf("the mark is still there: %v", err)
+		t.Errorf("unmark = %v, want nil and no marker", err)
 	}
 }
 
-func TestACopyOfTheDirectoryFoundsNothing(t *testing.T) {
+func TestBootstrapMarkerIgnoredInCopy(t *testing.T) {
 	dir, other := filepath.Join(t.TempDir(), "klatch"), filepath.Join(t.TempDir(), "klatch")
 	if _, err := Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command("cp", "-a", dir, other).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("cp: %v: %s", err, out)
 	}
 	if isMarked(other) {
-		t.Error("the copy founds a second cluster")
+		t.Error("isMarked(copy) = true, want false")
 	}
 	if _, err := Bootstrap(other, ""); !errors.Is(err, store.ErrInvalid) {
-		t.Errorf("%v, want a refusal, because the secret belongs to another cluster", err)
+		t.Errorf("Bootstrap with another cluster's secret = %v, want ErrInvalid", err)
 	}
 	if err := os.Remove(filepath.Join(other, secret.FileName)); err != nil {
 		t.Fatal(err)
 	}
 	if created, err := Bootstrap(other, ""); err != nil || !created || !isMarked(other) {
-		t.Errorf("%v, %v", created, err)
+		t.Errorf("Bootstrap without a secret = %v, %v, want true and a marker", created, err)
 	}
 }
 
-func TestASecretThatExistsFoundsOneClusterOnAMachine(t *testing.T) {
+func TestBootstrapWithExistingSecret(t *testing.T) {
 	root := t.TempDir()
 	given := secret.File(filepath.Join(root, "given"))
 	if _, err := given.Make(); err != nil {
@@ -65,18 +65,18 @@ func TestASecretThatExistsFoundsOneClusterOnAMachine(t *testing.T) {
 	}
 	for i, want := range []bool{true, false} {
 		if created, err := Bootstrap(dirs[0], given, dirs[1]); err != nil || created != want || !isMarked(dirs[0]) {
-			t.Fatalf("call %d: %v, %v", i+1, created, err)
+			t.Fatalf("Bootstrap call %d = %v, %v, want %v and a marker", i+1, created, err, want)
 		}
 	}
 	if after, err := given.Load(); err != nil || after[0] != before[0] {
-		t.Errorf("the secret has changed: %v", err)
+		t.Errorf("Load after Bootstrap: error %v, want the original secret", err)
 	}
 
-	// The first node has lost its directory, and the second one knows the members.
+	// The first node has lost its directory, but the second still lists the members.
 	if err := errors.Join(unmark(dirs[0]), os.WriteFile(filepath.Join(dirs[1], remote.MembersFile), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if created, err := Bootstrap(dirs[0], given, dirs[1]); err != nil || created || isMarked(dirs[0]) {
-		t.Errorf("founded a second cluster: %v, %v", created, err)
+		t.Errorf("Bootstrap = %v, %v, want false and no marker", created, err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"klatch/store/internal/remote"
 )
 
-func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
+func TestFullStoreRejectsNewSessions(t *testing.T) {
 	testkit.Integration(t)
 	defer func(old int64) { remote.Capacity = old }(remote.Capacity)
 	remote.Capacity = 4 << 20
@@ -36,7 +36,7 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 				break
 			}
 			if time.Since(began) > 20*time.Second {
-				t.Fatalf("%+v, used: %d", s.peering.Problems.Now(), s.storage.used.Load())
+				t.Fatalf("want Full() = %t; problems = %+v, used = %d", full, s.peering.Problems.Now(), s.storage.used.Load())
 			}
 		}
 	}
@@ -44,12 +44,12 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 	hourly := store.PutOptions{CAS: store.Absent, TTL: time.Hour}
 
 	for range 5 {
-		saveEach(t, s, 100, 10<<10) // 1 MB, and old revisions
+		saveEach(t, s, 100, 10<<10) // 1 MB of live data, plus old revisions
 	}
 	settle()
 	await(false)
 	if _, err := s.Put(t.Context(), session(1000), nil, hourly); err != nil {
-		t.Errorf("a new session before the store is full: %v", err)
+		t.Errorf("Put(new session) before the store is full = %v, want nil", err)
 	}
 
 	saveEach(t, s, 500, 10<<10)
@@ -57,11 +57,11 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 	await(true)
 	var refused *store.RefusedError
 	if _, err := s.Put(t.Context(), added, nil, hourly); !errors.Is(err, store.ErrFull) || !errors.As(err, &refused) {
-		t.Errorf("a new session: %v", err)
+		t.Errorf("Put(new session) = %v, want ErrFull", err)
 	}
 	saveEach(t, s, 1, 10<<10)
 	if _, err := s.Put(t.Context(), proto.NewKey("t", proto.KindUser, "a"), nil, hourly); err != nil {
-		t.Errorf("another record: %v", err)
+		t.Errorf("Put(user record) = %v, want nil", err)
 	}
 	old, err := s.Get(t.Context(), session(1))
 	if err != nil {
@@ -72,7 +72,7 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 		{Verb: store.Put, Key: session(1), PutOptions: store.PutOptions{CAS: old.CAS, TTL: time.Second}},
 	})
 	if err != nil {
-		t.Errorf("a session gets a new id: %v", err)
+		t.Errorf("Transact(session ID rotation) = %v, want nil", err)
 	}
 
 	for i := range 450 {
@@ -83,11 +83,11 @@ func TestAFullStoreTakesNoNewSessionsUntilOldOnesEnd(t *testing.T) {
 	settle()
 	await(false)
 	if _, err := s.Put(t.Context(), session(0), nil, hourly); err != nil {
-		t.Errorf("a new session after others have ended: %v", err)
+		t.Errorf("Put(new session) after deletes = %v, want nil", err)
 	}
 }
 
-func TestAStoreSaysSoBeforeItIsFull(t *testing.T) {
+func TestNoticeWarnsBeforeFull(t *testing.T) {
 	s := newStore(t.TempDir(), &store.Peering{Problems: health.New(zap.NewNop())}, store.OpenOptions{})
 	defer s.Store.Close()
 	for _, step := range []struct {
@@ -96,7 +96,7 @@ func TestAStoreSaysSoBeforeItIsFull(t *testing.T) {
 	}{{79, false, false}, {80, true, false}, {99, true, false}, {100, true, true}, {96, true, true}, {94, true, false}, {99, true, false}, {10, false, false}} {
 		s.Notice(map[string]state{"n1": {Member: 1, Leader: 1, Used: remote.Capacity/100*step.percent + 100}, "n2": {Member: 2, Leader: 1}})
 		if full, problem := s.Full(), s.peering.Problems.Has(health.StoreFull); full != step.full || problem != step.problem {
-			t.Errorf("at %d%%: full %t, problem %t", step.percent, full, problem)
+			t.Errorf("at %d%%: full, problem = %t, %t, want %t, %t", step.percent, full, problem, step.full, step.problem)
 		}
 	}
 }

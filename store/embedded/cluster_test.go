@@ -32,13 +32,13 @@ type testCluster struct {
 	t       *testing.T
 	secrets []secret.Secret
 	seeds   []string
-	host    string // of all nodes
+	host    string // shared by all nodes
 
 	voters       int
 	replaceAfter time.Duration
 }
 
-// testNode is one node. Its directory and address stay when it is closed and opened again.
+// testNode is one node. It keeps its directory and address across restarts.
 type testNode struct {
 	cluster *testCluster
 	peering store.Peering
@@ -57,7 +57,7 @@ func (c *testCluster) reserveAddress() string {
 	return net.JoinHostPort(c.host, strconv.Itoa(testkit.ReservePorts(c.t, 1)))
 }
 
-// node adds a node that is not open yet. Only the first one may found the cluster.
+// node adds a node without opening it. Only the first one bootstraps the cluster.
 func (c *testCluster) node(name string) *testNode {
 	socket := listen(c.t, c.reserveAddress())
 	address := socket.Addr().String()
@@ -101,7 +101,7 @@ func (n *testNode) open() {
 	t.Cleanup(n.close)
 }
 
-// logger shows the log of a node if EMBEDDED_LOG is set.
+// logger returns a node's logger, which is silent unless EMBEDDED_LOG is set.
 func logger(t *testing.T, name string) *zap.Logger {
 	if os.Getenv("EMBEDDED_LOG") == "" {
 		return zap.NewNop()
@@ -119,7 +119,7 @@ func (n *testNode) close() {
 	n.Conn, n.peering.Listener = nil, nil
 }
 
-// awaitText waits until the node describes the store with this text.
+// awaitText waits until the node's description of the store contains part.
 func (n *testNode) awaitText(part string) {
 	n.cluster.t.Helper()
 	within(n.cluster.t, time.Minute, func() string {
@@ -130,7 +130,7 @@ func (n *testNode) awaitText(part string) {
 	})
 }
 
-// within fails the test if wrong still returns a text at the end.
+// within polls wrong until it returns "", and fails the test with its last message after limit.
 func within(t *testing.T, limit time.Duration, wrong func() string) {
 	t.Helper()
 	var text string
@@ -150,11 +150,11 @@ func (n *testNode) tryPut(id, value string) error {
 func (n *testNode) put(id, value string) {
 	n.cluster.t.Helper()
 	if err := n.tryPut(id, value); err != nil {
-		n.cluster.t.Fatalf("%s: %v", n.peering.Node, err)
+		n.cluster.t.Fatalf("Put on %s = %v, want nil", n.peering.Node, err)
 	}
 }
 
-// awaitPut writes a value, and tries again until the store takes it.
+// awaitPut retries a write until it succeeds.
 func (n *testNode) awaitPut(id, value string) {
 	n.cluster.t.Helper()
 	within(n.cluster.t, time.Minute, func() string {
@@ -165,17 +165,17 @@ func (n *testNode) awaitPut(id, value string) {
 	})
 }
 
-// want waits until the node reads this value. It never accepts another one.
+// want waits until the node can read the record, and fails at once on any other value.
 func (n *testNode) want(id, value string) {
 	t := n.cluster.t
 	t.Helper()
 	within(t, time.Minute, func() string {
 		found, err := n.Get(t.Context(), proto.NewKey("t", proto.KindDocument, id))
 		if errors.Is(err, store.ErrUnavailable) {
-			return n.peering.Node + ": " + err.Error() // the disk of the machine may be slow
+			return n.peering.Node + ": " + err.Error() // the test machine's disk may be slow
 		}
 		if err != nil || string(found.Value) != value {
-			t.Fatalf("%s: %q, %v", n.peering.Node, found.Value, err)
+			t.Fatalf("Get(%s) on %s = %q, %v, want %q", id, n.peering.Node, found.Value, err, value)
 		}
 		return ""
 	})
@@ -183,7 +183,7 @@ func (n *testNode) want(id, value string) {
 
 const allThree = "The data is on n1, n2 and n3; any one of them may fail."
 
-func TestThreeNodesBecomeThreeVoters(t *testing.T) {
+func TestClusterPromotesThreeVoters(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
@@ -200,7 +200,7 @@ func TestThreeNodesBecomeThreeVoters(t *testing.T) {
 		n.want("a", "2")
 	}
 
-	// The store survives the end of any one of them.
+	// The store tolerates the loss of any one node.
 	for _, n := range []*testNode{n1, n2, n3} {
 		n.close()
 		for _, other := range []*testNode{n1, n2, n3} {
@@ -213,7 +213,7 @@ func TestThreeNodesBecomeThreeVoters(t *testing.T) {
 	}
 }
 
-func TestNodesStartInAnyOrderAndAtOnce(t *testing.T) {
+func TestClusterStartsInAnyOrder(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
@@ -221,7 +221,7 @@ func TestNodesStartInAnyOrderAndAtOnce(t *testing.T) {
 	n2.open()
 	n2.awaitText("waits for its cluster")
 	if _, err := n2.Get(t.Context(), proto.NewKey("t", proto.KindDocument, "a")); !errors.Is(err, store.ErrUnavailable) {
-		t.Fatal(err)
+		t.Fatalf("Get without a cluster = %v, want ErrUnavailable", err)
 	}
 	all := []*testNode{bootstrapper, n2, n3}
 	bootstrapper.open()
@@ -245,19 +245,19 @@ func TestNodesStartInAnyOrderAndAtOnce(t *testing.T) {
 	}
 }
 
-func TestNodesThatWaitForAClusterNoticeThatItIsFounded(t *testing.T) {
+func TestWaitingNodesDetectBootstrap(t *testing.T) {
 	testkit.Integration(t)
 	c := newCluster(t)
-	c.seeds = []string{"127.0.0.1:1"} // so node founds nothing
+	c.seeds = []string{"127.0.0.1:1"} // keeps c.node from bootstrapping
 	first, second := c.node("n1"), c.node("n2")
 	first.open()
 	second.open()
 	key := proto.NewKey("t", proto.KindDocument, "d")
 	if _, err := first.Put(t.Context(), key, []byte("v"), store.PutOptions{TTL: store.Forever}); !errors.Is(err, store.ErrUnavailable) {
-		t.Fatalf("a node without a cluster answers a write with %v", err)
+		t.Fatalf("Put without a cluster = %v, want ErrUnavailable", err)
 	}
 	if created, err := embedded.Bootstrap(first.dir, secret.File(filepath.Join(t.TempDir(), "secret"))); err != nil || !created {
-		t.Fatal(created, err)
+		t.Fatalf("Bootstrap = %v, %v, want true, nil", created, err)
 	}
 	second.awaitPut("d", "v")
 }
@@ -285,11 +285,11 @@ func TestNodesRestartAtOtherAddresses(t *testing.T) {
 	}
 }
 
-// move gives a closed node another address.
+// move gives a closed node a new address.
 func (n *testNode) move() {
 	n.peering.Listener = listen(n.cluster.t, n.cluster.reserveAddress())
 	address := n.peering.Listener.Addr().String()
-	n.cluster.seeds = slices.Clone(n.cluster.seeds) // running nodes read the old one
+	n.cluster.seeds = slices.Clone(n.cluster.seeds) // running nodes still read the old slice
 	n.cluster.seeds[slices.Index(n.cluster.seeds, n.peering.Address)] = address
 	n.peering.Address = address
 }

@@ -28,14 +28,14 @@ import (
 // corruption is one way to corrupt one kind of file.
 type corruption struct{ kind, way string }
 
-// fileKinds has the glob pattern of each kind. The head of the WAL is the first match, and its tail the last.
+// fileKinds maps each kind of file to its glob pattern. The WAL head is the first match, and the tail is the last.
 var fileKinds = map[string]string{
 	"database": "etcd/member/snap/db", "WAL head": "etcd/member/wal/*.wal", "WAL tail": "etcd/member/wal/*.wal",
 	"snapshots": "etcd/member/snap/*.snap", "notes": "members", "TLS": "tls/*",
 }
 
-// corruptions returns every kind of file with every way. Each takes seconds, so without KLATCH_ALL_CORRUPTIONS the
-// result is a fixed sample. TestInspectSurvivesCorruption covers the parsers with many more cases.
+// corruptions returns every combination of file kind and corruption. Each takes seconds, so it returns a fixed sample
+// unless KLATCH_ALL_CORRUPTIONS is set. TestInspectSurvivesCorruption covers the parsers with many more cases.
 func corruptions() []corruption {
 	all := []corruption{{"directory", "older"}, {"database", "flipped key"}, {"database", "flipped value"}}
 	for _, kind := range slices.Sorted(maps.Keys(fileKinds)) {
@@ -98,7 +98,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// inChild runs a test in a process of its own, with small WAL segments. A failed member leaks its goroutines.
+// inChild runs a test in a subprocess with small WAL segments, because a failed member leaks its goroutines.
 func inChild(t *testing.T, test func(t *testing.T)) {
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
@@ -120,7 +120,7 @@ func (n *testNode) ageBriefly() {
 	}
 }
 
-// copyStopped returns a copy of the directory, for which it stops the node.
+// copyStopped stops the node, copies its directory and restarts it. It returns the copy.
 func (n *testNode) copyStopped() string {
 	older := n.cluster.t.TempDir()
 	n.close()
@@ -134,7 +134,7 @@ func (n *testNode) awaitMember() {
 	n.cluster.t.Helper()
 	within(n.cluster.t, time.Minute, func() string {
 		if _, here := n.measure(); !here || n.peering.Problems.Has(health.MemberFailed) {
-			return fmt.Sprintf("%s is no member: %+v", n.peering.Node, n.peering.Problems.Now())
+			return fmt.Sprintf("%s is not a member: %+v", n.peering.Node, n.peering.Problems.Now())
 		}
 		return ""
 	})
@@ -187,7 +187,7 @@ func TestNodeWithCorruptDataRejoins(t *testing.T) {
 			victim.close()
 			c.apply(t, victim.dir, older)
 			victim.open()
-			for range 2 { // while it heals, and from its own data
+			for range 2 { // first while it recovers, then from its own data
 				victim.want("canary", "yellow")
 				victim.want("case", fmt.Sprint(c))
 				victim.awaitMember()
@@ -201,7 +201,7 @@ func TestNodeWithCorruptDataRejoins(t *testing.T) {
 	})
 }
 
-// n2 is down during a write, and n3 forgets it. Together they would elect a leader that lacks the write.
+// n2 is down during a write, and n3 loses it in a rollback. Together they would elect a leader that lacks the write.
 func TestRolledBackVoterDoesNotVote(t *testing.T) {
 	testkit.Integration(t)
 	inChild(t, func(t *testing.T) {
@@ -213,10 +213,10 @@ func TestRolledBackVoterDoesNotVote(t *testing.T) {
 		n2.close()
 		n1.awaitPut("a", "acknowledged")
 		n3.want("a", "acknowledged")
-		observeProgress := c.node("app")
-		observeProgress.openClient(n1.peering.Address)
+		witness := c.node("app")
+		witness.openClient(n1.peering.Address)
 		within(t, time.Minute, func() string {
-			seen := observeProgress.Conn.(interface{ Seen() map[uint64]uint64 }).Seen()
+			seen := witness.Conn.(interface{ Seen() map[uint64]uint64 }).Seen()
 			if got := slices.DeleteFunc(slices.Collect(maps.Values(seen)), func(i uint64) bool { return i == 0 }); len(got) < 2 {
 				return fmt.Sprintf("the client has seen %v, want the progress of n1 and n3", seen)
 			}
@@ -232,7 +232,7 @@ func TestRolledBackVoterDoesNotVote(t *testing.T) {
 		n3.awaitCorrupt("rolled back")
 
 		t.Log("all nodes restart, so no node remembers")
-		for _, n := range []*testNode{observeProgress, n2, n3} {
+		for _, n := range []*testNode{witness, n2, n3} {
 			n.close()
 		}
 		var opening sync.WaitGroup
@@ -250,7 +250,7 @@ func TestRolledBackVoterDoesNotVote(t *testing.T) {
 	})
 }
 
-// Without a quorum elsewhere, the node changes nothing, and the commands that its messages name work.
+// Without a quorum elsewhere, the node leaves its files alone, and the commands that it suggests work.
 func TestLastNodeKeepsCorruptData(t *testing.T) {
 	testkit.Integration(t)
 	inChild(t, func(t *testing.T) {
@@ -304,7 +304,7 @@ func TestLastNodeKeepsCorruptData(t *testing.T) {
 	})
 }
 
-// If no check finds the corruption first, raft panics in a goroutine of its own.
+// If no check catches the corruption first, raft panics in one of its own goroutines.
 func TestNodeRejoinsAfterRaftPanic(t *testing.T) {
 	testkit.Integration(t)
 	inChild(t, func(t *testing.T) {

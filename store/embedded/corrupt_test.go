@@ -20,7 +20,7 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// Whatever inspect accepts, bbolt must be able to open for writing, which traverses all pages and panics on an error.
+// bbolt must be able to open whatever inspect accepts for writing, which traverses all pages and panics on an error.
 func TestInspectSurvivesCorruption(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -44,7 +44,7 @@ func TestInspectSurvivesCorruption(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		intact = intact[:min(len(intact), len(bytes.TrimRight(intact, "\x00"))+64<<10)] // without the preallocated end
+		intact = intact[:min(len(intact), len(bytes.TrimRight(intact, "\x00"))+64<<10)] // drop the preallocated tail
 		write := func(content []byte) {
 			if err := os.WriteFile(path, content, 0o600); err != nil {
 				t.Fatal(err)
@@ -111,7 +111,8 @@ func TestFindRollbackNeedsProof(t *testing.T) {
 	}
 }
 
-// Whatever the logs are, those that start are a bare quorum with the longest log, so the winner needs its vote.
+// For any set of logs, the members that start form a bare quorum that includes the longest log, so the winner needs
+// that member's vote.
 func TestYieldsLeavesQuorumWithLongestLog(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 300 {

@@ -19,7 +19,7 @@ import (
 
 func large(kind proto.Kind, i int) proto.Key { return proto.NewKey("t", kind, "large"+strconv.Itoa(i)) }
 
-// fill writes this many records of 100 kB through the node. It stops at the first error.
+// fill writes the given number of 100 kB records through the node, stopping at the first error.
 func (n *testNode) fill(kind proto.Kind, records int) error {
 	for i := range records {
 		if _, err := n.Put(n.cluster.t.Context(), large(kind, i), make([]byte, 100<<10), store.PutOptions{TTL: store.Forever}); err != nil {
@@ -29,7 +29,7 @@ func (n *testNode) fill(kind proto.Kind, records int) error {
 	return nil
 }
 
-// empty deletes the records. It repeats what fails, because a member does not answer while it makes its file smaller.
+// empty deletes the records. It retries failures, because a member is unresponsive while it defragments.
 func (n *testNode) empty(kind proto.Kind, records int) {
 	ctx := n.cluster.t.Context()
 	for i := 0; i < records && ctx.Err() == nil; {
@@ -41,7 +41,7 @@ func (n *testNode) empty(kind proto.Kind, records int) {
 
 func (n *testNode) measure() (store.Measures, bool) { return n.Conn.(store.Peered).Measure() }
 
-func TestMembersMakeTheirFilesSmallerOneAfterTheOther(t *testing.T) {
+func TestDefragmentOneMemberAtATime(t *testing.T) {
 	testkit.Integration(t)
 	embedded.ShrinkLimits(t)
 	c := newCluster(t)
@@ -57,8 +57,8 @@ func TestMembersMakeTheirFilesSmallerOneAfterTheOther(t *testing.T) {
 	defer stop()
 	changing.Go(func() {
 		nodes[0].empty(proto.KindDocument, records)
-		for clock.Sleep(enough, 100*time.Millisecond) == nil { // old data is removed when there is new data
-			_ = nodes[0].fill(proto.KindDocument, 1) // keepWriting counts what fails
+		for clock.Sleep(enough, 100*time.Millisecond) == nil { // compaction is triggered by new writes
+			_ = nodes[0].fill(proto.KindDocument, 1) // keepWriting counts the failures
 		}
 	})
 
@@ -74,7 +74,7 @@ func TestMembersMakeTheirFilesSmallerOneAfterTheOther(t *testing.T) {
 			}
 		}
 		if away > 1 {
-			t.Errorf("%d members have stopped at once", away)
+			t.Errorf("%d members stopped at once, want at most 1", away)
 		}
 		if len(waiting) > 0 {
 			return waiting[0].peering.Node + " has a large file"
@@ -89,7 +89,7 @@ func TestMembersMakeTheirFilesSmallerOneAfterTheOther(t *testing.T) {
 	nodes[0].awaitText(allThree)
 }
 
-func TestANodeAloneMakesItsFileSmallerAtItsNextStart(t *testing.T) {
+func TestDefragmentSingleNodeAtRestart(t *testing.T) {
 	testkit.Integration(t)
 	embedded.ShrinkLimits(t)
 	n := newCluster(t).start("The data is on n1 only", "n1")[0]
@@ -100,11 +100,11 @@ func TestANodeAloneMakesItsFileSmallerAtItsNextStart(t *testing.T) {
 	n.empty(proto.KindDocument, records)
 	var before store.Measures
 	within(t, time.Minute, func() string {
-		if err := n.fill(proto.KindDocument, 1); err != nil { // old data is removed when there is new data
+		if err := n.fill(proto.KindDocument, 1); err != nil { // compaction is triggered by new writes
 			t.Fatal(err)
 		}
 		if before, _ = n.measure(); before.UsedBytes > before.FileBytes/2 {
-			return fmt.Sprintf("the records are still there: %+v", before)
+			return fmt.Sprintf("measures = %+v, want the deleted records compacted", before)
 		}
 		return ""
 	})
@@ -112,12 +112,12 @@ func TestANodeAloneMakesItsFileSmallerAtItsNextStart(t *testing.T) {
 	n.open()
 	n.awaitText("The data is on n1 only")
 	if after, _ := n.measure(); after.FileBytes > before.FileBytes*2/3 {
-		t.Errorf("the file has %d bytes, and had %d before", after.FileBytes, before.FileBytes)
+		t.Errorf("file size after the restart = %d, want at most 2/3 of %d", after.FileBytes, before.FileBytes)
 	}
 }
 
-// At etcd's own limit even old sessions cannot be saved.
-func TestAStoreAtTheLimitOfEtcdTakesWritesAgainWhenRecordsHaveEnded(t *testing.T) {
+// At etcd's quota, even existing sessions cannot be saved.
+func TestQuotaAlarmClearsAfterDeletes(t *testing.T) {
 	testkit.Integration(t)
 	embedded.ShrinkLimits(t)
 	c := newCluster(t)
@@ -125,7 +125,7 @@ func TestAStoreAtTheLimitOfEtcdTakesWritesAgainWhenRecordsHaveEnded(t *testing.T
 	n, records := nodes[1], 200
 	n.put("a", "1")
 	if err := n.fill(proto.KindUser, records); err == nil {
-		t.Fatal("the store takes more than its limit")
+		t.Fatal("fill beyond the quota = nil, want an error")
 	}
 	n.want("a", "1")
 	n.empty(proto.KindUser, records)

@@ -20,7 +20,7 @@ import (
 	"klatch/store/embedded"
 )
 
-// mount gives a directory a disk of its own.
+// mount mounts a tmpfs of the given size on dir.
 func mount(t *testing.T, dir, size string) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -36,7 +36,7 @@ func mount(t *testing.T, dir, size string) {
 	})
 }
 
-// mountSmallDisk gives the founder of a cluster a disk of its own for a directory.
+// mountSmallDisk mounts a small disk on dir and bootstraps the cluster on n.
 func (n *testNode) mountSmallDisk(t *testing.T, dir string) {
 	t.Helper()
 	mount(t, dir, "700m")
@@ -45,14 +45,14 @@ func (n *testNode) mountSmallDisk(t *testing.T, dir string) {
 	}
 }
 
-// leave changes the size of the disk, so that only this many bytes are free. Call release to get them back.
+// leave shrinks the disk so that only free bytes remain. release restores its size.
 func leave(t *testing.T, dir string, free int64) (release func()) {
 	t.Helper()
 	resize := func(size int64) error {
 		return syscall.Mount("none", dir, "", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", size))
 	}
 	var space disk.Space
-	within(t, time.Minute, func() string { // the kernel refuses the size if a file has just grown beyond it
+	within(t, time.Minute, func() string { // the remount fails if a file has just outgrown the size
 		var err error
 		if space, err = disk.SpaceAt(dir); err != nil {
 			t.Fatal(err)
@@ -69,7 +69,7 @@ func leave(t *testing.T, dir string, free int64) (release func()) {
 	}
 }
 
-func TestANodeWithAFullDiskUsesTheOthers(t *testing.T) {
+func TestFullDiskFailsOver(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
@@ -97,7 +97,7 @@ func TestANodeWithAFullDiskUsesTheOthers(t *testing.T) {
 				began := time.Now()
 				_, err := n1.Put(t.Context(), proto.NewKey("t", proto.KindDocument, "b"), []byte(fmt.Sprint(i)), store.PutOptions{TTL: store.Forever})
 				if err != nil {
-					t.Errorf("after %s: %v", time.Since(began), err)
+					t.Errorf("Put failed after %s: %v", time.Since(began), err)
 				}
 				slowest = max(slowest, time.Since(began))
 			}
@@ -119,7 +119,7 @@ func TestANodeWithAFullDiskUsesTheOthers(t *testing.T) {
 	})
 }
 
-func TestANodeThatStartsOnAFullDiskUsesTheOthers(t *testing.T) {
+func TestFullDiskAtStartFailsOver(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
@@ -134,14 +134,14 @@ func TestANodeThatStartsOnAFullDiskUsesTheOthers(t *testing.T) {
 	})
 }
 
-// A program may fill the disk before the node has noticed it. etcd would end the process.
-func TestANodeWhoseDiskFailsUsesTheOthers(t *testing.T) {
+// Another program may fill the disk before the node notices. etcd would normally exit the process.
+func TestDiskFailureFailsOver(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
 		c := newCluster(t)
 		n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
-		member := filepath.Join(n1.dir, "etcd") // the node watches the disk of the directory above
+		member := filepath.Join(n1.dir, "etcd") // the node monitors only the parent directory's disk
 		n1.mountSmallDisk(t, member)
 		all := []*testNode{n1, n2, n3}
 		for _, n := range all {
@@ -162,12 +162,12 @@ func TestANodeWhoseDiskFailsUsesTheOthers(t *testing.T) {
 	})
 }
 
-// A member that fails never frees its locks.
-func TestCallsThatWaitForAMemberEndWhenItFails(t *testing.T) {
+// A failed member never releases its locks.
+func TestGuardUnblocksCallsWhenMemberFails(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
-		embedded.ShrinkLimits(t) // so the upkeep calls the member too
+		embedded.ShrinkLimits(t) // so that maintenance calls the member too
 		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 		n1, n2 := nodes[0], nodes[1]
 		n1.awaitPut("a", "before")
@@ -186,8 +186,8 @@ func TestCallsThatWaitForAMemberEndWhenItFails(t *testing.T) {
 	})
 }
 
-// Here the goroutine fails that applies the log. Other goroutines of etcd go on giving it work.
-func TestANodeThatCannotSaveASnapshotUsesTheOthers(t *testing.T) {
+// The goroutine that applies the log fails, while etcd's other goroutines keep sending it work.
+func TestSnapshotFailureFailsOver(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
@@ -208,18 +208,18 @@ func TestANodeThatCannotSaveASnapshotUsesTheOthers(t *testing.T) {
 	})
 }
 
-// awaitFailure calls write until the member of the node has failed.
+// awaitFailure calls write until the node's member has failed.
 func (n *testNode) awaitFailure(write func()) {
 	n.cluster.t.Helper()
 	within(n.cluster.t, time.Minute, func() string {
 		if write(); !n.peering.Problems.Has(health.MemberFailed) {
-			return "the member does not fail"
+			return "the member has not failed"
 		}
 		return ""
 	})
 }
 
-// exitIfPassed ends the process before TestMain finds the goroutines of a failed member. They never end.
+// exitIfPassed exits before TestMain's leak check finds the permanently blocked goroutines of a failed member.
 func exitIfPassed(t *testing.T) {
 	if !t.Failed() {
 		fmt.Println("--- PASS: " + t.Name())
@@ -227,7 +227,7 @@ func exitIfPassed(t *testing.T) {
 	}
 }
 
-func TestANodeAloneWithAFullDiskAnswersReads(t *testing.T) {
+func TestFullDiskSingleNodeServesReads(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
@@ -244,17 +244,17 @@ func TestANodeAloneWithAFullDiskAnswersReads(t *testing.T) {
 		within(t, 20*time.Second, func() string {
 			var refused *store.RefusedError
 			if err := put(); !errors.As(err, &refused) || !strings.Contains(refused.Reason, "disk") {
-				return fmt.Sprintf("a write to a full disk: %v", err)
+				return fmt.Sprintf("Put on a full disk = %v, want a refusal that names the disk", err)
 			}
 			return ""
 		})
 		if _, err := n.Get(t.Context(), key); err != nil {
-			t.Errorf("a read from a full disk: %v", err)
+			t.Errorf("Get on a full disk = %v, want nil", err)
 		}
 		release()
 		within(t, 20*time.Second, func() string {
 			if err := put(); err != nil {
-				return fmt.Sprintf("the disk has room again: %v", err)
+				return fmt.Sprintf("Put after freeing space = %v, want nil", err)
 			}
 			return ""
 		})

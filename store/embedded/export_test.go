@@ -16,7 +16,7 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// ShrinkLimits makes the upkeep of all members work with little data and in a short time, until the end of the test.
+// ShrinkLimits lowers the maintenance thresholds and intervals for the duration of the test.
 func ShrinkLimits(t *testing.T) {
 	interval, growth, gain, records, file := maintenanceInterval, minGrowth, worthwhile, remote.Capacity, quota
 	t.Cleanup(func() {
@@ -25,14 +25,14 @@ func ShrinkLimits(t *testing.T) {
 	maintenanceInterval, minGrowth, worthwhile, remote.Capacity, quota = 100*time.Millisecond, 1<<18, 1<<20, 4<<20, 16<<20
 }
 
-// BeginCommit takes the lock that the member of a node holds while it writes its file. fail does what etcd does if that write fails.
+// BeginCommit takes the lock that a member holds while it commits to its file. fail simulates a failure of that commit.
 func BeginCommit(node store.Conn) (fail func()) {
 	server := node.(*Store).member.Load().etcd.Server
 	server.Backend().ReadTx().(sync.Locker).Lock()
 	return func() { go server.Logger().Fatal("failed to commit tx", zap.Error(syscall.EIO)) }
 }
 
-// CommitBeyondLog sends the member of a node the heartbeat that it would get after an unnoticed rollback.
+// CommitBeyondLog sends the node's member the heartbeat that it would receive after an undetected rollback.
 func CommitBeyondLog(ctx context.Context, node store.Conn) {
 	if m := node.(*Store).member.Load(); m != nil {
 		server := m.etcd.Server
@@ -43,7 +43,7 @@ func CommitBeyondLog(ctx context.Context, node store.Conn) {
 	}
 }
 
-// Corrupt returns the content of a file after one of several ways of corruption. It spares the preallocated end.
+// Corrupt corrupts a file's content in the named way. It leaves the preallocated tail alone.
 func Corrupt(data []byte, way string, random *rand.Rand) []byte {
 	if len(data) == 0 {
 		return nil
@@ -61,7 +61,7 @@ func Corrupt(data []byte, way string, random *rand.Rand) []byte {
 		for range 8 {
 			data[random.IntN(used)] ^= 1 << random.IntN(8)
 		}
-	case "flipped header": // of a page, or of one of its first elements
+	case "flipped header": // a page header, or one of the first elements
 		data[min(random.IntN(used)&^4095+random.IntN(48), used-1)] ^= 1 << random.IntN(8)
 	default:
 		panic(way)

@@ -16,7 +16,7 @@ import (
 	"klatch/store"
 )
 
-// stopGracefully stops the nodes all at once.
+// stopGracefully shuts the nodes down concurrently.
 func stopGracefully(nodes ...*testNode) {
 	for _, n := range nodes {
 		n.Conn.(store.Leaver).BeginLeave()
@@ -128,7 +128,7 @@ func TestLeaveHandsOverToNewNodesAtOnce(t *testing.T) {
 	app.openClient(blue[0].peering.Address)
 	app.want("a", "1")
 	stop := app.keepWriting()
-	stopGracefully(blue[0]) // it knows only members that are gone when it returns
+	stopGracefully(blue[0]) // every member it knows will be gone when it returns
 	for _, n := range blue[1:] {
 		n.Conn.(store.Leaver).BeginLeave()
 	}
@@ -181,7 +181,7 @@ func TestLeaveFailsWithoutAQuorum(t *testing.T) {
 	nodes[0].awaitProblem(health.NoQuorum, "klatch store recover "+nodes[0].dir)
 	_, err := nodes[0].Conn.(store.Peered).RemoveMember(t.Context(), "n2")
 	if refused, ok := errors.AsType[*store.RefusedError](err); !ok || !strings.Contains(refused.Reason, "store recover") {
-		t.Errorf("Forget(n2) = %v, want a refusal that names klatch store recover", err)
+		t.Errorf("RemoveMember(n2) = %v, want a refusal that names klatch store recover", err)
 	}
 	if err := nodes[0].tryLeave(time.Minute); err == nil || !strings.Contains(err.Error(), "start this node again") {
 		t.Errorf("Leave() = %v, want an error that says what to do", err)

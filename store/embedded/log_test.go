@@ -12,7 +12,7 @@ import (
 	"klatch/store/internal/remote"
 )
 
-func TestTheLogOfEtcdIsQuiet(t *testing.T) {
+func TestQuietDemotesEtcdLog(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	logger := remote.Quiet(zap.New(core, zap.AddStacktrace(zap.ErrorLevel)))
 	logger.Debug("a detail")
@@ -27,7 +27,7 @@ func TestTheLogOfEtcdIsQuiet(t *testing.T) {
 	want := []string{"debug a fact", "debug a complaint", "warn slow fdatasync", "warn an error", "warn an error", "warn an error"}
 	for i, line := range logs.All() {
 		if got := line.Level.String() + " " + line.Message; i >= len(want) || got != want[i] || line.Stack != "" {
-			t.Errorf("line %d: %s %s", i, got, line.Stack)
+			t.Errorf("line %d = %q with stack %q, want the lines %q without stacks", i, got, line.Stack, want)
 		}
 	}
 	if logs.Len() != len(want) {
@@ -35,12 +35,12 @@ func TestTheLogOfEtcdIsQuiet(t *testing.T) {
 	}
 }
 
-func TestAFatalErrorOfEtcdDoesNotEndTheProcess(t *testing.T) {
+func TestSurviveInterceptsFatalErrors(t *testing.T) {
 	core, logs := observer.New(zap.WarnLevel)
 	reasons := make(chan string, 1)
 	logger := survive(remote.Quiet(zap.New(core)), func(reason string) {
 		reasons <- reason
-		runtime.Goexit() // else the goroutine would stay for ever
+		runtime.Goexit() // otherwise the goroutine would block forever
 	})
 	for _, end := range []func(string, ...zap.Field){logger.Fatal, logger.Panic} {
 		ended := make(chan bool)
@@ -50,10 +50,10 @@ func TestAFatalErrorOfEtcdDoesNotEndTheProcess(t *testing.T) {
 		}()
 		<-ended
 		if reason := <-reasons; reason != "cannot save: no space left on device" {
-			t.Error(reason)
+			t.Errorf("reason = %q, want the message and its cause", reason)
 		}
 	}
 	if logs.Len() != 2 {
-		t.Errorf("%+v", logs.All())
+		t.Errorf("log = %+v, want 2 entries", logs.All())
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"klatch/store"
 )
 
-// openAlone opens the store of a node without others.
+// openAlone opens a single-node store.
 func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
 	t.Helper()
 	if _, err := Bootstrap(dir, ""); err != nil {
@@ -40,8 +40,8 @@ func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
 	return s
 }
 
-// Sessions that change all the time must not fill the disk, the memory or the time of a restart with their old revisions.
-func TestManySavesOfTheSameSessionsStaySmall(t *testing.T) {
+// Old revisions of frequently saved sessions must not inflate disk usage, memory or restart time.
+func TestMaintenanceBoundsFileSize(t *testing.T) {
 	testkit.Integration(t)
 	dir := t.TempDir()
 	s := openAlone(t, dir, zap.NewNop())
@@ -59,10 +59,10 @@ func TestManySavesOfTheSameSessionsStaySmall(t *testing.T) {
 		sizes = append(sizes, status.DbSize>>10)
 	}
 	if now, here := s.Measure(); !here || !now.Leads || now.Voters != 1 || now.UsedBytes == 0 || now.FileBytes < now.UsedBytes {
-		t.Errorf("measured %+v, %t", now, here)
+		t.Errorf("Measure() = %+v, %t, want a sole leader with data", now, here)
 	}
 	if slices.Max(sizes) > 30<<10 {
-		t.Errorf("the file grows: %d kB", sizes)
+		t.Errorf("file sizes = %d kB, want at most 30 MB", sizes)
 	}
 	t.Logf("1 MB was written 50 times; largest file: %d kB; heap: %d MB", slices.Max(sizes), heap()>>20)
 	if err := s.Close(); err != nil {
@@ -85,7 +85,7 @@ func heap() uint64 {
 
 func session(i int) proto.Key { return proto.NewKey("t", proto.KindSession, fmt.Sprint(i)) }
 
-// saveEach saves this many sessions, which are the same in each call.
+// saveEach saves the given number of sessions, using the same keys on every call.
 func saveEach(t *testing.T, s store.Store, sessions, bytes int) {
 	t.Helper()
 	var saving sync.WaitGroup
@@ -101,7 +101,7 @@ func saveEach(t *testing.T, s store.Store, sessions, bytes int) {
 	saving.Wait()
 }
 
-func TestABackupEndsWhileManySessionsAreSaved(t *testing.T) {
+func TestSnapshotSurvivesCompaction(t *testing.T) {
 	testkit.Integration(t)
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
@@ -124,9 +124,9 @@ func TestABackupEndsWhileManySessionsAreSaved(t *testing.T) {
 		return nil
 	})
 	if err != nil || found != sessions {
-		t.Errorf("%d records, %v", found, err)
+		t.Errorf("Snapshot = %d records, %v, want %d", found, err, sessions)
 	}
 	if used := s.storage.used.Load(); used > 3*before {
-		t.Errorf("the store counts %d bytes of records, after %d", used, before)
+		t.Errorf("used bytes = %d, want at most three times %d", used, before)
 	}
 }

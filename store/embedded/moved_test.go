@@ -23,5 +23,5 @@ func TestNodesSwapAddresses(t *testing.T) {
 		n.want("a", "1")
 	}
 	nodes[0].close()
-	a.awaitPut("a", "2") // the two must reach each other
+	a.awaitPut("a", "2") // a quorum requires the two to reach each other
 }

@@ -13,7 +13,7 @@ import (
 
 // modelNode is a process in the model.
 type modelNode struct {
-	member            uint64 // its ID in the store, also after its removal; 0: it has never joined
+	member            uint64 // member ID, kept after removal; 0 if it has never joined
 	running           bool
 	leaving, stopping bool
 	begun             bool
@@ -49,7 +49,7 @@ func (m *model) fatalf(format string, args ...any) {
 	m.t.Fatalf("%s\n%s\nleader %d, members %+v", strings.Join(m.trace, "\n"), fmt.Sprintf(format, args...), m.leader, m.peers)
 }
 
-// seat returns the member with this ID, or a peer that is not in the store.
+// seat returns the member with the given ID, or a zero peer.
 func (m *model) seat(id uint64) *peer {
 	if i := slices.IndexFunc(m.peers, func(p peer) bool { return p.ID == id }); i >= 0 {
 		return &m.peers[i]
@@ -91,7 +91,7 @@ func (m *model) exit(n *modelNode) {
 	m.seat(n.member).Away, m.seat(n.member).InStep = 1, false
 }
 
-// work lets a node do what it does by itself, and reports whether anything has changed.
+// work runs one step of a node's background work, and reports whether anything changed.
 func (m *model) work(n *modelNode, overdue bool) bool {
 	own := m.seat(n.member)
 	switch {
@@ -164,7 +164,7 @@ func (m *model) restart(n *modelNode) {
 	own.Away, own.Leaving, own.Departed = 0, false, false
 }
 
-// crash ends a node if the store tolerates that.
+// crash kills a node if the store can tolerate it.
 func (m *model) crash(n *modelNode) {
 	without := slices.Clone(m.peers)
 	for i := range without {
@@ -210,7 +210,7 @@ func (m *model) randomEvent() {
 	}
 }
 
-// settle lets all nodes work until nothing changes. No node may remain that wants to stop.
+// settle runs all nodes until nothing changes, and checks that every handover has finished.
 func (m *model) settle() {
 	for round, changed := 0, true; changed; round++ {
 		if round > 200 {

@@ -60,7 +60,7 @@ func TestPlan(t *testing.T) {
 				test.voters = 3
 			}
 			if got := plan(test.peers, 1, &store.Peering{Voters: test.voters, ReplaceAfter: 10 * time.Minute}, test.even); got != test.want {
-				t.Errorf("%+v, want %+v", got, test.want)
+				t.Errorf("plan() = %+v, want %+v", got, test.want)
 			}
 		})
 	}
@@ -94,14 +94,14 @@ func TestDescribe(t *testing.T) {
 		{[]peer{voter("a", 0), voter("b", 0), voter("c", 0), voter("d", 0), voter("e", 0)}, "The data is on a, b, c, d and e; any 2 of them may fail.", ""},
 	} {
 		if got := describe(test.peers, 3); got != test.want {
-			t.Errorf("%s\nwant %s", got, test.want)
+			t.Errorf("describe() = %q, want %q", got, test.want)
 		}
 		if got := missing(test.peers); got != test.problem {
-			t.Errorf("the problem is %q, want %q", got, test.problem)
+			t.Errorf("missing() = %q, want %q", got, test.problem)
 		}
 	}
 	const want = "The data is on a only, because store.voters is 1. Set it to 3 on three machines, so that any one of them may fail."
 	if got := describe([]peer{voter("a", 0)}, 1); got != want {
-		t.Errorf("%s\nwant %s", got, want)
+		t.Errorf("describe() = %q, want %q", got, want)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"klatch/internal/testkit"
 )
 
-// The test runs again in a process and a network of its own, because net/http never uses a proxy for 127.0.0.1, and reads the
-// environment once.
-func TestMembersReachEachOtherWithoutTheProxyOfTheEnvironment(t *testing.T) {
+// The test re-executes itself in a new process and network namespace, because net/http never proxies 127.0.0.1 and
+// reads the environment only once.
+func TestMembersHonorNoProxy(t *testing.T) {
 	testkit.Integration(t)
 	if !testkit.InNamespaces(t, syscall.CLONE_NEWNET, "HTTPS_PROXY=http://127.0.0.1:1", "NO_PROXY=example.org,192.0.2.0/24") {
 		return
@@ -30,12 +30,12 @@ func TestMembersReachEachOtherWithoutTheProxyOfTheEnvironment(t *testing.T) {
 			t.Fatal(err)
 		}
 		if proxy, err := http.ProxyFromEnvironment(request); err != nil || (proxy != nil) != proxied {
-			t.Errorf("other requests to %s use the proxy %v, %v", address, proxy, err)
+			t.Errorf("ProxyFromEnvironment(%s) = %v, %v, want a proxy: %t", address, proxy, err, proxied)
 		}
 	}
 }
 
-// startInterface gives the only interface of a new network a second address.
+// startInterface brings up the loopback interface of a new network namespace, with a second address.
 func startInterface(t *testing.T, address [4]byte) {
 	t.Helper()
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)

@@ -21,7 +21,7 @@ import (
 
 var storeIDKey = proto.StoreIDKey("t")
 
-// recover goes on from the data of a node that is closed.
+// recover recovers the store from a closed node's data.
 func (n *testNode) recover() {
 	t := n.cluster.t
 	t.Helper()
@@ -41,7 +41,7 @@ func (n *testNode) writeSecret() {
 	}
 }
 
-// pair returns two nodes with a record. The first one is the voter.
+// pair starts a two-node cluster that holds one record.
 func pair(t *testing.T) (voter, learner *testNode) {
 	c := newCluster(t)
 	voter, learner = c.node("n1"), c.node("n2")
@@ -53,7 +53,7 @@ func pair(t *testing.T) (voter, learner *testNode) {
 	return voter, learner
 }
 
-func TestALostVoterJoinsTheStoreThatWasRecovered(t *testing.T) {
+func TestLostVoterJoinsRecoveredStore(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	voter, learner := pair(t)
@@ -70,7 +70,7 @@ func TestALostVoterJoinsTheStoreThatWasRecovered(t *testing.T) {
 	learner.awaitText("The data is on n1 and n2. If n2 fails")
 }
 
-func TestAVoterThatComesBackAloneServes(t *testing.T) {
+func TestSoleVoterServesAfterRestart(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	voter, learner := pair(t)
@@ -79,7 +79,7 @@ func TestAVoterThatComesBackAloneServes(t *testing.T) {
 	begun := time.Now()
 	voter.open()
 	if err := voter.tryPut("a", "2"); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("before it has asked the other node: %v", err)
+		t.Errorf("Put while waiting for the other node = %v, want ErrUnavailable", err)
 	}
 	voter.awaitPut("a", "2")
 	t.Log("served after", time.Since(begun))
@@ -87,7 +87,7 @@ func TestAVoterThatComesBackAloneServes(t *testing.T) {
 		t.Helper()
 		within(t, 20*time.Second, func() string {
 			if voter.peering.Problems.Has(health.StoreUnconfirmed) != want {
-				return fmt.Sprintf("the problem is shown: %t", !want)
+				return fmt.Sprintf("Has(StoreUnconfirmed) = %t, want %t", !want, want)
 			}
 			return ""
 		})
@@ -98,8 +98,8 @@ func TestAVoterThatComesBackAloneServes(t *testing.T) {
 	shown(false)
 }
 
-// The lost voter could not reach the others when it came back, and serves its old data.
-func TestAVoterStopsServingOldDataWhenItMeetsTheNewStore(t *testing.T) {
+// The lost voter returns while the others are unreachable, and serves its old data.
+func TestStaleVoterYieldsToRecoveredStore(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	voter, learner := pair(t)
@@ -114,7 +114,7 @@ func TestAVoterStopsServingOldDataWhenItMeetsTheNewStore(t *testing.T) {
 	voter.awaitValue("a", "new")
 }
 
-func TestEmptiedMachinesJoinTheLastOneOfThree(t *testing.T) {
+func TestRecoveryFromLastOfThreeVoters(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
@@ -128,7 +128,7 @@ func TestEmptiedMachinesJoinTheLastOneOfThree(t *testing.T) {
 	all[2].put("a", "1")
 	all[0].writeSecret()
 	if _, err := embedded.PlanRecovery(t.Context(), all[0].dir, ""); err == nil || !strings.Contains(err.Error(), "stop it first") {
-		t.Errorf("while the node runs: %v", err)
+		t.Errorf("PlanRecovery while the node runs = %v, want a refusal", err)
 	}
 	all[0].close()
 	elsewhere := filepath.Join(t.TempDir(), "secret")
@@ -136,7 +136,7 @@ func TestEmptiedMachinesJoinTheLastOneOfThree(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := embedded.PlanRecovery(t.Context(), all[0].dir, secret.File(elsewhere)); err == nil || !strings.Contains(err.Error(), "still runs") {
-		t.Errorf("while other voters run: %v", err)
+		t.Errorf("PlanRecovery while other voters run = %v, want a refusal", err)
 	}
 	for _, n := range all[1:] {
 		n.close()
@@ -154,7 +154,7 @@ func TestEmptiedMachinesJoinTheLastOneOfThree(t *testing.T) {
 	}
 }
 
-func TestARecoveryThatWasBrokenOffCanBeRepeated(t *testing.T) {
+func TestRecoveryResumesAfterInterruption(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	n := c.node("n1")
@@ -162,10 +162,11 @@ func TestARecoveryThatWasBrokenOffCanBeRepeated(t *testing.T) {
 	n.put("a", "1")
 	n.close()
 	data := filepath.Join(n.dir, "etcd")
-	if err := os.Rename(data, data+".recovering"); err != nil { // the first step
+	if err := os.Rename(data, data+".recovering"); err != nil { // the first step of a recovery
 		t.Fatal(err)
 	}
-	if err := os.MkdirAll(filepath.Join(n.dir, "etcd.new", "member", "snap"), 0o700); err != nil { // a part of the next one
+	// Part of the second step.
+	if err := os.MkdirAll(filepath.Join(n.dir, "etcd.new", "member", "snap"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	connector, err := store.Parse("cluster:" + n.dir)
@@ -173,21 +174,21 @@ func TestARecoveryThatWasBrokenOffCanBeRepeated(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := connector.Open(t.Context(), store.OpenOptions{Logger: zap.NewNop(), Peering: &n.peering}); err == nil || !strings.Contains(err.Error(), "klatch store recover") {
-		t.Errorf("a node starts before the recovery has ended: %v", err)
+		t.Errorf("Open during a recovery = %v, want an error that names klatch store recover", err)
 	}
 	n.recover()
-	n.recover() // a complete one too
+	n.recover() // a completed recovery can be repeated too
 	n.open()
 	n.awaitValue("a", "1")
 }
 
-// awaitValue waits until the node reads this value.
+// awaitValue waits until the node reads the given value.
 func (n *testNode) awaitValue(id, value string) {
 	t := n.cluster.t
 	t.Helper()
 	within(t, 20*time.Second, func() string {
 		if found, err := n.Get(t.Context(), proto.NewKey("t", proto.KindDocument, id)); err != nil || string(found.Value) != value {
-			return fmt.Sprintf("%s: %q, %v", n.peering.Node, found.Value, err)
+			return fmt.Sprintf("Get(%s) on %s = %q, %v, want %q", id, n.peering.Node, found.Value, err, value)
 		}
 		return ""
 	})

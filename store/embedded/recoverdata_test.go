@@ -11,8 +11,8 @@ import (
 	pb "google.golang.org/protobuf/proto"
 )
 
-// A member may have entries that the others have committed, and not know this yet.
-func TestARecoveryKeepsWhatTheLostVotersHaveCommitted(t *testing.T) {
+// A member may hold entries that it does not yet know to be committed.
+func TestCommitLogCommitsAllEntries(t *testing.T) {
 	data := t.TempDir()
 	metadata, err := pb.Marshal(&etcdserverpb.Metadata{NodeID: new(uint64(7))})
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 
 const allFour = "The data is on n1, n2, n3 and n4; any one of them may fail."
 
-// start opens nodes with these names, and waits until the first one describes the store with this text.
+// start opens the named nodes, and waits until the first one's description of the store contains text.
 func (c *testCluster) start(text string, names ...string) []*testNode {
 	c.t.Helper()
 	var nodes []*testNode
@@ -33,7 +33,7 @@ func (c *testCluster) start(text string, names ...string) []*testNode {
 	return nodes
 }
 
-func TestANodeThatLostItsDirectoryJoinsAnew(t *testing.T) {
+func TestNodeRejoinsAfterLosingDirectory(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
@@ -46,7 +46,7 @@ func TestANodeThatLostItsDirectoryJoinsAnew(t *testing.T) {
 		}
 		n.open()
 		n.want("a", strconv.Itoa(i))
-		n.awaitVoter() // the other nodes may not know yet that it has lost its data
+		n.awaitVoter() // the others may not yet know that it lost its data
 	}
 }
 
@@ -55,14 +55,14 @@ func (n *testNode) awaitVoter() {
 	n.cluster.t.Helper()
 	within(n.cluster.t, 3*time.Minute, func() string {
 		if measured, here := n.measure(); !here || measured.Voters != 3 {
-			return fmt.Sprintf("%s is no voter yet: %t, %+v", n.peering.Node, here, measured)
+			return fmt.Sprintf("%s is not a voter yet: %t, %+v", n.peering.Node, here, measured)
 		}
 		return ""
 	})
 }
 
-// An operator copies the whole directory and not only the secret.
-func TestACopyOfTheDataIsNoSecondVoter(t *testing.T) {
+// An operator copies the whole directory instead of just the secret.
+func TestClonedDataDoesNotDuplicateVoter(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
@@ -85,7 +85,7 @@ func TestACopyOfTheDataIsNoSecondVoter(t *testing.T) {
 	}
 }
 
-func TestASpareTakesThePlaceOfALostVoter(t *testing.T) {
+func TestSpareReplacesLostVoter(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
@@ -108,7 +108,7 @@ func TestASpareTakesThePlaceOfALostVoter(t *testing.T) {
 	lost.want("a", "2")
 }
 
-func TestFiveNodesBecomeThreeAndFiveAgainWhileWritesGoOn(t *testing.T) {
+func TestClusterShrinksAndGrowsUnderLoad(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
@@ -124,7 +124,8 @@ func TestFiveNodesBecomeThreeAndFiveAgainWhileWritesGoOn(t *testing.T) {
 	stop()
 }
 
-// keepWriting writes a growing number through this node, until the result is called. That checks that no write was lost.
+// keepWriting writes an increasing counter through the node until stop is called. stop checks that no acknowledged
+// write was lost.
 func (n *testNode) keepWriting() (stop func()) {
 	t := n.cluster.t
 	ctx, key := t.Context(), proto.NewKey("t", proto.KindDocument, "counter of "+n.peering.Node)
@@ -137,7 +138,7 @@ func (n *testNode) keepWriting() (stop func()) {
 			select {
 			case <-done:
 				return
-			case <-time.After(10 * time.Millisecond): // without a pause, the members of parallel tests miss their heartbeats
+			case <-time.After(10 * time.Millisecond): // without a pause, members in parallel tests miss heartbeats
 			}
 			if _, err := n.Put(ctx, key, []byte(strconv.Itoa(i)), store.PutOptions{TTL: store.Forever}); err != nil {
 				failed++
@@ -165,7 +166,7 @@ func (n *testNode) keepWriting() (stop func()) {
 	}
 }
 
-func TestACommandUsesTheRunningNodes(t *testing.T) {
+func TestCommandUsesRunningNodes(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
@@ -173,14 +174,14 @@ func TestACommandUsesTheRunningNodes(t *testing.T) {
 	nodes[0].put("a", "1")
 	command := nodes[1].command()
 	if found, err := command.Get(t.Context(), proto.NewKey("t", proto.KindDocument, "a")); err != nil || string(found.Value) != "1" {
-		t.Errorf("%q, %v", found.Value, err)
+		t.Errorf("Get = %q, %v, want 1", found.Value, err)
 	}
 	if err := command.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// command opens the store of the node as a command on its machine does.
+// command opens the node's store like a CLI command on the same machine.
 func (n *testNode) command() store.Conn {
 	n.cluster.t.Helper()
 	if err := os.WriteFile(filepath.Join(n.dir, secret.FileName), []byte(n.cluster.secrets[0].Encode()), 0o600); err != nil {
@@ -197,30 +198,30 @@ func (n *testNode) command() store.Conn {
 	return opened
 }
 
-func TestAForgottenVoterGivesItsPlaceAtOnce(t *testing.T) {
+func TestRemoveMemberFreesSeatImmediately(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	nodes := append(c.start(allThree, "n1", "n2", "n3"), c.start(allFour, "n4")...)
 	nodes[1].close()
 	remover := nodes[3].Conn.(store.Peered)
-	if forgotten, err := remover.RemoveMember(t.Context(), "n1"); forgotten || err != nil {
-		t.Errorf("a live node was forgotten: %v, %v", forgotten, err)
+	if removed, err := remover.RemoveMember(t.Context(), "n1"); removed || err != nil {
+		t.Errorf("RemoveMember(live node) = %v, %v, want false, nil", removed, err)
 	}
-	if forgotten, err := remover.RemoveMember(t.Context(), "n2"); !forgotten || err != nil {
-		t.Fatalf("%v, %v", forgotten, err)
+	if removed, err := remover.RemoveMember(t.Context(), "n2"); !removed || err != nil {
+		t.Fatalf("RemoveMember(stopped node) = %v, %v, want true, nil", removed, err)
 	}
 	nodes[0].awaitText("The data is on n1, n3 and n4; any one of them may fail.")
 }
 
-func TestFewerVotersAreEnoughAfterTheSettingWasLowered(t *testing.T) {
+func TestVotersShrinkAfterSettingLowered(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
 	c.voters = 5
 	nodes := c.start("The data is on n1, n2, n3, n4 and n5; any 2 of them may fail.", "n1", "n2", "n3", "n4", "n5")
 	stop := nodes[0].keepWriting()
-	for _, n := range nodes[1:] { // one after the other, as an operator does it; the first one goes on writing
+	for _, n := range nodes[1:] { // rolling restart, while the first node keeps writing
 		n.close()
 		n.peering.Voters = 3
 		n.open()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestAMemberStopsOnlyIfTheOthersAreEnough(t *testing.T) {
+func TestSparedRequiresQuorumOfOthers(t *testing.T) {
 	for _, c := range []struct {
 		voters, learners, away int
 		learns                 bool // the member is a learner
@@ -18,7 +18,7 @@ func TestAMemberStopsOnlyIfTheOthersAreEnough(t *testing.T) {
 		{voters: 3, fullDisk: true, largeFile: true},
 		{voters: 3, away: 1},
 		{voters: 5, fullDisk: true, largeFile: true},
-		{voters: 5, away: 1, fullDisk: true}, // with a large file it waits, because the store would survive no failure
+		{voters: 5, away: 1, fullDisk: true}, // defragmentation waits, since it would leave no fault tolerance
 		{voters: 5, away: 2},
 	} {
 		var peers []peer
@@ -35,16 +35,16 @@ func TestAMemberStopsOnlyIfTheOthersAreEnough(t *testing.T) {
 			self.Member = uint64(len(peers))
 		}
 		if got := spared(peers, self, replies, false); got != c.fullDisk {
-			t.Errorf("%+v: with a full disk: %t", c, got)
+			t.Errorf("%+v: spared with a full disk = %t, want %t", c, got, c.fullDisk)
 		}
 		if got := spared(peers, self, replies, true); got != c.largeFile {
-			t.Errorf("%+v: with a large file: %t", c, got)
+			t.Errorf("%+v: spared with a large file = %t, want %t", c, got, c.largeFile)
 		}
 	}
 }
 
-// Found by make lifecycle: a follower replaced a leader with a slow disk, stopped to defragment, and so made it the
-// leader again.
+// Regression test: a follower replaced a leader with a slow disk, then stopped to defragment, which made the slow node
+// the leader again.
 func TestSparedPostponesDefragmentationWhileAVoterIsDegraded(t *testing.T) {
 	peers := []peer{{ID: 1, Address: "a"}, {ID: 2, Address: "b"}, {ID: 3, Address: "c"}}
 	for _, c := range []struct {

@@ -14,7 +14,7 @@ import (
 	"klatch/store"
 )
 
-func TestMembersUseANewSecretWhileWritesGoOn(t *testing.T) {
+func TestSecretRotationUnderLoad(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
@@ -35,7 +35,7 @@ func TestMembersUseANewSecretWhileWritesGoOn(t *testing.T) {
 	restarting := func(n *testNode) bool { return n.Conn.(store.Peered).Restarting() }
 	for step, secrets := range [][]secret.Secret{{old, fresh}, {fresh, old}, {fresh}} {
 		now.Store(&secrets)
-		if got, want := slices.ContainsFunc(nodes, restarting), step != 1; got != want { // the order needs no restart
+		if got, want := slices.ContainsFunc(nodes, restarting), step != 1; got != want { // reordering needs no restart
 			t.Errorf("step %d: Restarting() on any node = %v, want %v", step, got, want)
 		}
 		_, _, want, err := secret.PEM(secrets)
@@ -60,7 +60,7 @@ func TestMembersUseANewSecretWhileWritesGoOn(t *testing.T) {
 	}
 }
 
-func TestMembersKeepTheQuorumInsteadOfRestartingForANewSecret(t *testing.T) {
+func TestSecretRotationPreservesQuorum(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)
@@ -76,7 +76,7 @@ func TestMembersKeepTheQuorumInsteadOfRestartingForANewSecret(t *testing.T) {
 	nodes[0].awaitPut("a", "with two voters")
 	s := nodes[0].Conn.(store.Peered)
 	now.Store(&[]secret.Secret{c.secrets[0], secret.New()})
-	time.Sleep(8 * time.Second) // enough for both to restart, one after the other
+	time.Sleep(8 * time.Second) // long enough for both to restart in turn
 	if !s.Restarting() {
 		t.Error("Restarting() = false while n3 is down, want n1 to postpone its restart")
 	}

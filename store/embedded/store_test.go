@@ -2,7 +2,7 @@ package embedded_test
 
 import "testing"
 
-func TestANodeAloneKeepsItsRecords(t *testing.T) {
+func TestSingleNodePersistsRecords(t *testing.T) {
 	c := newCluster(t)
 	n := c.node("n1")
 	c.seeds = nil

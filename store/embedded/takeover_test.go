@@ -10,7 +10,7 @@ import (
 func TestLeaderWatchTakesOverOnlyWithAQuorumOfFasterVoters(t *testing.T) {
 	const self, leader, fast, slow = 2, 1, time.Millisecond, 400 * time.Millisecond
 	for name, c := range map[string]struct {
-		voters, distrusting       int // the followers other than this one that distrust the leader
+		voters, distrusting       int // distrusting counts the other followers that distrust the leader
 		leader, others, disk, lag time.Duration
 		want                      bool
 	}{

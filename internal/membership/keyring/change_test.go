@@ -35,7 +35,7 @@ func TestChangeApply(t *testing.T) {
 	many := slices.Repeat(all, 3)[:maxSecrets]
 	for name, tt := range map[string]struct {
 		change       Change
-		before, want []secret.Secret // if want is nil, the change must be refused
+		before, want []secret.Secret // want is nil if the change must be refused
 	}{
 		"install":             {Change{Step: Install, Secret: c.Encode()}, all[:2], all},
 		"install again":       {Change{Step: Install, Secret: b.Encode()}, all, all},
@@ -81,12 +81,12 @@ func TestChangeGuardNamesLockedOutNode(t *testing.T) {
 		change Change
 		nodes  []Node
 		unseen []string
-		says   string // part of the error; empty if the change is allowed
+		says   string // error substring; empty if the change is allowed
 	}{
 		"install is harmless":        {Change{Step: Install}, []Node{whole}, []string{"n9"}, ""},
 		"all have the secret":        {use, []Node{whole, whole}, nil, ""},
-		"a node is not heard":        {use, []Node{whole}, []string{"n9"}, "klatch members remove n9"},
-		"a node does not answer":     {use, []Node{whole, {Name: "n2", Problem: "timeout"}}, nil, "secrets of n2 are not known: timeout"},
+		"a node is unreachable":      {use, []Node{whole}, []string{"n9"}, "klatch members remove n9"},
+		"a node times out":           {use, []Node{whole, {Name: "n2", Problem: "timeout"}}, nil, "secrets of n2 are not known: timeout"},
 		"a node lacks the secret":    {use, []Node{whole, {Name: "n2", Secrets: both[:1], Saved: both}}, nil, "n2 does not have the secret"},
 		"a file lacks the secret":    {use, []Node{whole, {Name: "n2", Secrets: both, Saved: both[:1]}}, nil, "secret file of n2 lacks"},
 		"a store has not restarted":  {use, []Node{whole, {Name: "n2", Secrets: both, Saved: both, Restarting: true}}, nil, "store on n2 has not restarted"},

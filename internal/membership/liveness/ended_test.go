@@ -25,7 +25,7 @@ func TestEndedRequiresProofFromStore(t *testing.T) {
 		ended bool
 	}{
 		"its own record":               {proto.NodeRecord{Incarnation: 7}.Encode(), false},
-		"the record of its next boot":  {proto.NodeRecord{Incarnation: 8}.Encode(), true},
+		"a newer incarnation":          {proto.NodeRecord{Incarnation: 8}.Encode(), true},
 		"a record that cannot be read": {[]byte("x"), false},
 	} {
 		put(test.value)

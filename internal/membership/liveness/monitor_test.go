@@ -15,10 +15,10 @@ import (
 	"klatch/store/memory"
 )
 
-// observer runs a Monitor for one simulated node. The field alive has the nodes that the last check reported as alive.
+// observer runs a Monitor for one simulated node, and records the live nodes from its last check.
 type observer struct {
 	*Monitor
-	mu        sync.Mutex // guards all below
+	mu        sync.Mutex // guards the fields below
 	reachable map[string]uint64
 	alive     []proto.Sender
 	reports   int
@@ -59,7 +59,7 @@ func start(t *testing.T, backing store.Store, name string, incarnation uint64) *
 	return o
 }
 
-// wait lets virtual time pass. Then it waits until all checks that were due have ended.
+// wait advances the fake clock and waits for all due checks to finish.
 func wait(d time.Duration) {
 	time.Sleep(d + time.Millisecond)
 	synctest.Wait()
@@ -127,7 +127,7 @@ func TestLeaveTakesEffectImmediately(t *testing.T) {
 		if err := b.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		wait(2 * renewInterval) // after Leave, no renewal may write the record again
+		wait(2 * renewInterval) // no renewal may recreate the record after Leave
 		if a.sees("b") {
 			t.Error("sees(b) = true, want false")
 		}
@@ -185,12 +185,12 @@ func TestMonitorSilentDuringStoreOutage(t *testing.T) {
 func TestMonitorAcceptsRenewedCorruptRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
-		damage := func() {
+		corrupt := func() {
 			if _, err := backing.Put(t.Context(), proto.NodeKey("default", "odd"), []byte("garbage"), store.PutOptions{TTL: store.Forever}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		damage()
+		corrupt()
 		index := proto.NodeIndex{Names: []string{"odd"}}
 		if _, err := backing.Put(t.Context(), proto.NodeIndexKey("default"), index.Encode(), store.PutOptions{TTL: store.Forever}); err != nil {
 			t.Fatal(err)
@@ -199,7 +199,7 @@ func TestMonitorAcceptsRenewedCorruptRecord(t *testing.T) {
 		b := start(t, backing, "b", 2)
 		for range 5 {
 			wait(renewInterval)
-			damage() // writes the record again, as a live node with the name "odd" would do
+			corrupt() // rewrite the record, as a live node named "odd" would
 			if !a.sees("odd") || !a.sees("b") {
 				t.Fatalf("a sees %v, want odd and b among them", a.alive)
 			}
@@ -228,14 +228,14 @@ func TestMonitorConcurrentRegistration(t *testing.T) {
 	})
 }
 
-// If all nodes restart while the disk is full, load balancers must still find nodes that answer reads.
+// If all nodes restart while the disk is full, load balancers must still find nodes that serve reads.
 func TestMonitorReadyWithReadOnlyStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		start(t, backing, "a", 1)
 		full := fake.NewStore(backing)
 		full.Inject(fake.Put, fake.Fail(&store.RefusedError{Reason: "the disk is full", Cause: errors.New("test")}))
-		b := start(t, full, "b", 2) // waits until b is ready
+		b := start(t, full, "b", 2) // blocks until b is ready
 		if !b.sees("a") {
 			t.Errorf("b sees %v, want a among them", b.alive)
 		}
@@ -244,7 +244,7 @@ func TestMonitorReadyWithReadOnlyStore(t *testing.T) {
 
 func TestMissedDistrustsIncompleteIndex(t *testing.T) {
 	alive := []proto.Sender{{Node: "n1", Incarnation: 1}, {Node: "n2", Incarnation: 2}}
-	// The previous check saw 10 registrations, and all that the index lists are alive.
+	// The previous check saw 10 registrations, and every listed node is alive.
 	for registrations, want := range map[uint64]bool{9: true, 10: false, 12: false, 13: true} {
 		p := &Monitor{checked: true, registrations: 10}
 		if got := p.missed(proto.NodeIndex{Registrations: registrations, Recent: alive}, alive); got != want {

@@ -11,7 +11,7 @@ import (
 	"klatch/store/memory"
 )
 
-// startNamed starts a monitor of a node with the name n. taken gets the boot that has the name instead.
+// startNamed starts a monitor for a node named n. taken receives the incarnation that takes over the name.
 func startNamed(t *testing.T, backing store.Store, incarnation uint64) (m *Monitor, taken chan uint64) {
 	t.Helper()
 	taken = make(chan uint64, 1)

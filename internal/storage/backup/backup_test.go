@@ -53,7 +53,7 @@ func taken(t *testing.T, s store.Store) []byte {
 	return file.Bytes()
 }
 
-// kept is a store that a test goes on using after Restore has closed it.
+// kept ignores Close, so that a test can keep using the store after Restore.
 type kept struct{ store.Conn }
 
 func (kept) Close() error { return nil }
@@ -74,7 +74,7 @@ var (
 	ofNode     = proto.NodeKey("default", "n1")
 )
 
-func TestARestoredStoreHasTheRecordsAndNewVersions(t *testing.T) {
+func TestRestoreKeepsRecordsAndRenewsVersions(t *testing.T) {
 	from, to := openFile(t), memory.New(memory.Options{})
 	newest := proto.VersionAt(time.Now()) // clients have seen this version, after the backup
 	session := &proto.Session{Created: time.UnixMilli(1), Attributes: proto.Attributes{}.With(map[string]proto.Attribute{"cart": {Data: []byte("book")}}, nil), Lease: &proto.Lease{Token: 5, Holder: "n1"}}
@@ -87,28 +87,28 @@ func TestARestoredStoreHasTheRecordsAndNewVersions(t *testing.T) {
 	put(t, from, ofNode, []byte("of no use elsewhere"), time.Hour)
 
 	if records, err := restore(t.Context(), to, taken(t, from)); err != nil || records != 3 {
-		t.Fatalf("%d records, %v", records, err)
+		t.Fatalf("restore = %d, %v, want 3, nil", records, err)
 	}
 	restored, err := proto.DecodeSession(get(t, to, ofSession))
 	if err != nil || !restored.Attributes.Equal(session.Attributes) || restored.Lease != nil || restored.Changed <= newest {
-		t.Errorf("%+v, %v", restored, err)
+		t.Errorf("restored session = %+v, %v, want the same attributes, no lease and a new version", restored, err)
 	}
 	page, err := proto.DecodeDocument(get(t, to, ofDocument))
 	if err != nil || string(page.Body) != "1 €" || page.Version <= newest {
-		t.Errorf("%+v, %v", page, err)
+		t.Errorf("restored document = %+v, %v, want the same body and a new version", page, err)
 	}
 	if user := get(t, to, ofUser); string(user) != "as it is" {
-		t.Errorf("%q", user)
+		t.Errorf("restored user = %q, want it unchanged", user)
 	}
 	if _, err := to.Get(t.Context(), ofNode); !errors.Is(err, store.ErrNotFound) {
-		t.Errorf("the record of a node was restored: %v", err)
+		t.Errorf("Get(node record) = %v, want ErrNotFound", err)
 	}
 	if id := string(get(t, to, proto.StoreIDKey("default"))); id == "" || backup.Restoring(id) {
-		t.Errorf("the id of the store is %q", id)
+		t.Errorf("store ID = %q, want that of a finished restore", id)
 	}
 }
 
-func TestADamagedBackupChangesNothing(t *testing.T) {
+func TestRestoreMalformedBackupChangesNothing(t *testing.T) {
 	from := openFile(t)
 	for i := range 10 {
 		put(t, from, proto.NewKey("default", proto.KindDocument, fmt.Sprint(i)), []byte("value"), store.Forever)
@@ -125,42 +125,42 @@ func TestADamagedBackupChangesNothing(t *testing.T) {
 	} {
 		to := memory.New(memory.Options{})
 		if _, err := restore(t.Context(), to, file); err == nil {
-			t.Errorf("%s: no error", name)
+			t.Errorf("%s: restore = nil, want an error", name)
 		}
 		if err := to.Snapshot(t.Context(), func(key proto.Key, _ []byte, _ time.Time) error { return errors.New(key.Wire()) }); err != nil {
-			t.Errorf("%s: the store has %v", name, err)
+			t.Errorf("%s: the store has %v, want it empty", name, err)
 		}
 	}
 }
 
-// Opening a store can create it. Nodes would then become ready with an empty store while the backup is checked.
-func TestADamagedBackupOpensNoStore(t *testing.T) {
+// Opening a store can create it, and nodes would become ready on the empty store while the backup is being checked.
+func TestRestoreMalformedBackupOpensNoStore(t *testing.T) {
 	open := func(context.Context) (store.Conn, error) {
 		t.Error("the store was opened before the backup was checked")
 		return nil, store.ErrUnavailable
 	}
 	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, backup.ErrMalformed) {
-		t.Error(err)
+		t.Errorf("Restore = %v, want ErrMalformed", err)
 	}
 }
 
-func TestOnlyAnEmptyStoreIsRestored(t *testing.T) {
+func TestRestoreRequiresEmptyStore(t *testing.T) {
 	s := openFile(t)
 	put(t, s, ofUser, []byte("here"), store.Forever)
 	if _, err := restore(t.Context(), s, taken(t, openFile(t))); !errors.Is(err, backup.ErrInUse) {
-		t.Errorf("%v", err)
+		t.Errorf("restore = %v, want ErrInUse", err)
 	}
 	if _, err := s.Get(t.Context(), proto.StoreIDKey("default")); !errors.Is(err, store.ErrNotFound) {
-		t.Errorf("a refused restore has marked the store: %v", err)
+		t.Errorf("Get(store ID) after a refused restore = %v, want ErrNotFound", err)
 	}
 	running := openFile(t)
 	put(t, running, proto.NodeIndexKey("default"), proto.NodeIndex{}.Encode(), time.Hour)
 	if _, err := restore(t.Context(), running, taken(t, s)); err != nil {
-		t.Errorf("a store that only has records of nodes: %v", err)
+		t.Errorf("restore into a store with only node records = %v, want nil", err)
 	}
 }
 
-func TestABackupHasTheRecordsOfOneMoment(t *testing.T) {
+func TestSnapshotIsPointInTime(t *testing.T) {
 	s := openFile(t)
 	a, b := proto.NewKey("default", proto.KindDocument, "a"), proto.NewKey("default", proto.KindDocument, "b")
 	put(t, s, a, []byte("old"), store.Forever)
@@ -173,25 +173,25 @@ func TestABackupHasTheRecordsOfOneMoment(t *testing.T) {
 		return nil
 	})
 	if got := strings.Join(values, " "); err != nil || got != "old old" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("Snapshot = %q, %v, want only old values", got, err)
 	}
 }
 
-// damaged is a store that has records which cannot be read.
-type damaged struct{ kept }
+// corruptStore reports corrupt records in every snapshot.
+type corruptStore struct{ kept }
 
-func (d damaged) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) error {
+func (d corruptStore) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) error {
 	return errors.Join(d.kept.Snapshot(ctx, visit), store.ErrCorrupt)
 }
 
-func TestABackupOfADamagedStoreHasTheOtherRecordsAndSaysSo(t *testing.T) {
+func TestWriteSkipsAndReportsCorruptRecords(t *testing.T) {
 	from, to := openFile(t), memory.New(memory.Options{})
 	put(t, from, ofUser, []byte("whole"), store.Forever)
-	file := taken(t, damaged{kept{from}})
+	file := taken(t, corruptStore{kept{from}})
 	if got, err := backup.Check(bytes.NewReader(file)); got.Records != 1 || got.Damage == "" || err != nil {
 		t.Errorf("Check = %+v, %v, want 1 record and a note of the corruption", got, err)
 	}
 	if _, err := restore(t.Context(), to, file); err != nil || string(get(t, to, ofUser)) != "whole" {
-		t.Error(err)
+		t.Errorf("restore = %v, want nil and the intact record", err)
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 var ofStore = proto.StoreIDKey("default")
 
-// used returns a store that a node has used.
+// used returns a store that already has a store ID.
 func used(t *testing.T) *memory.Store {
 	s := memory.New(memory.Options{})
 	put(t, s, ofStore, []byte("the old store"), store.Forever)
@@ -42,7 +42,7 @@ func differences(t *testing.T, from, to store.Store) (all []string) {
 	return all
 }
 
-func TestACopyHasTheSameBytesAndDeadlines(t *testing.T) {
+func TestCopyPreservesValuesAndExpiry(t *testing.T) {
 	from, to := openFile(t), memory.New(memory.Options{})
 	session := &proto.Session{Created: time.UnixMilli(1), Lease: &proto.Lease{Token: 5, Holder: "n1"}}
 	session.Stamp(7, 1)
@@ -57,33 +57,33 @@ func TestACopyHasTheSameBytesAndDeadlines(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := get(t, to, ofSession); string(got) != string(session.Encode()) {
-		t.Errorf("the session has become %q", got)
+		t.Errorf("copied session = %q, want it unchanged", got)
 	}
 	if _, err := to.Get(t.Context(), ofNode); !errors.Is(err, store.ErrNotFound) {
-		t.Errorf("the record of a node was copied: %v", err)
+		t.Errorf("Get(node record) = %v, want ErrNotFound", err)
 	}
 	if id := string(get(t, to, ofStore)); !backup.Restoring(id) {
-		t.Errorf("nodes can use the copy before it is finished: its id is %q", id)
+		t.Errorf("store ID before Finish = %q, want it marked as restoring", id)
 	}
 
 	put(t, from, ofDocument, []byte("b"), store.Forever)
-	put(t, from, ofSession, session.Encode(), 2*time.Hour) // only the deadline has changed
+	put(t, from, ofSession, session.Encode(), 2*time.Hour) // only the expiry changes
 	if err := from.Delete(t.Context(), ofUser, store.Any); err != nil {
 		t.Fatal(err)
 	}
 	if got := differences(t, from, to); len(got) != 3 {
-		t.Errorf("%q differ, want 3 records", got)
+		t.Errorf("differences = %q, want 3", got)
 	}
 	if err := c.Copy(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := differences(t, from, to); got != nil {
-		t.Errorf("after the second copy %q differ", got)
+		t.Errorf("differences after the second copy = %q, want none", got)
 	}
 }
 
-// Clients change records all the time, until their node ends. All that was answered must be in the new store.
-func TestFinishLosesNothingThatWasWrittenMeanwhile(t *testing.T) {
+// Clients write continuously until their node exits. Every acknowledged write must reach the new store.
+func TestFinishKeepsConcurrentWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from, to := used(t), memory.New(memory.Options{})
 		put(t, from, ofNode, []byte("alive"), time.Hour)
@@ -99,7 +99,7 @@ func TestFinishLosesNothingThatWasWrittenMeanwhile(t *testing.T) {
 				}
 			})
 		}
-		go func() { // the node ends some time after it has seen the mark
+		go func() { // the node exits some time after it sees the marker
 			running.Wait()
 			time.Sleep(5 * time.Second)
 			put(t, from, ofUser, []byte("the last write"), store.Forever)
@@ -112,30 +112,30 @@ func TestFinishLosesNothingThatWasWrittenMeanwhile(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := differences(t, from, to); got != nil {
-			t.Errorf("%q differ", got)
+			t.Errorf("differences = %q, want none", got)
 		}
 		if got := get(t, to, ofUser); string(got) != "the last write" {
-			t.Errorf("%q", got)
+			t.Errorf("copied record = %q, want the last write", got)
 		}
 		if id := string(get(t, to, ofStore)); backup.Restoring(id) || backup.Moved(id) || id == "the old store" {
-			t.Errorf("the new store has the id %q", id)
+			t.Errorf("new store ID = %q, want a fresh, usable one", id)
 		}
 		if all := strings.Join(said, "\n"); !strings.Contains(all, "waiting until these nodes no longer use the old store: n1") {
-			t.Errorf("it said:\n%s", all)
+			t.Errorf("progress output:\n%s\nwant it to wait for n1", all)
 		}
 
-		// A store that was left can be used again, with what has changed since.
+		// Moving back to the old store carries over the changes made in between.
 		put(t, to, ofUser, []byte("changed in the new store"), store.Forever)
 		if err := copier(to, from, &said).Finish(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if got := get(t, from, ofUser); string(got) != "changed in the new store" {
-			t.Errorf("back in the old store: %q", got)
+			t.Errorf("record after moving back = %q, want the changed value", got)
 		}
 	})
 }
 
-func TestAFinishThatFailsLeavesTheOldStoreUsable(t *testing.T) {
+func TestFinishFailureLeavesOldStoreUsable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from, to := used(t), memory.New(memory.Options{})
 		put(t, from, ofNode, []byte("never ends"), time.Hour)
@@ -144,21 +144,21 @@ func TestAFinishThatFailsLeavesTheOldStoreUsable(t *testing.T) {
 		defer cancel()
 		var said []string
 		if err := copier(from, to, &said).Finish(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Error(err)
+			t.Errorf("Finish = %v, want DeadlineExceeded", err)
 		}
 		if id := string(get(t, from, ofStore)); id != "the old store" {
-			t.Errorf("nodes cannot use the old store: its id is %q", id)
+			t.Errorf("old store ID = %q, want the original", id)
 		}
 		if err := from.Delete(t.Context(), ofNode, store.Any); err != nil {
 			t.Fatal(err)
 		}
 		if err := copier(from, to, &said).Finish(t.Context()); err != nil {
-			t.Errorf("the second attempt: %v", err)
+			t.Errorf("second Finish = %v, want nil", err)
 		}
 	})
 }
 
-func TestACopyGoesOnAfterFailures(t *testing.T) {
+func TestCopyRetriesAfterFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from, to := used(t), fake.NewStore(memory.New(memory.Options{}))
 		var writes atomic.Int32
@@ -176,12 +176,12 @@ func TestACopyGoesOnAfterFailures(t *testing.T) {
 			t.Error(err)
 		}
 		if got := differences(t, from, to); got != nil {
-			t.Errorf("%q differ", got)
+			t.Errorf("differences = %q, want none", got)
 		}
 	})
 }
 
-func TestStoresThatAreNotCopied(t *testing.T) {
+func TestCopyRejectsInvalidStores(t *testing.T) {
 	full, empty, incomplete := used(t), memory.New(memory.Options{}), memory.New(memory.Options{})
 	put(t, full, ofUser, []byte("a"), store.Forever)
 	put(t, incomplete, ofStore, []byte("restoring-1"), store.Forever)
@@ -201,10 +201,10 @@ func TestStoresThatAreNotCopied(t *testing.T) {
 	} {
 		var said []string
 		if err := copier(c.from, c.to, &said).Copy(t.Context()); err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v, want %q", name, err, c.says)
+			t.Errorf("%s: Copy = %v, want an error with %q", name, err, c.says)
 		}
 	}
 	if id := string(get(t, full, ofStore)); id != "the old store" {
-		t.Errorf("a refused copy has changed the id to %q", id)
+		t.Errorf("store ID after a refused copy = %q, want it unchanged", id)
 	}
 }

@@ -23,11 +23,11 @@ import (
 	"klatch/store/memory"
 )
 
-// lasting is a store that stays open after a restore. Each write first calls before, if it is set.
+// lasting is a store that stays open after a restore. Each write first calls the before hook, if set.
 type lasting struct {
 	*memory.Store
 	before   func(value []byte) error
-	capacity int64 // 0: no bound
+	capacity int64 // 0 means unlimited
 }
 
 func (lasting) Close() error { return nil }
@@ -66,7 +66,7 @@ func replacer(t *testing.T, s lasting) backup.Restorer {
 
 func operation(id string) proto.Key { return proto.NewKey("default", proto.KindOperation, id) }
 
-// filled returns a store in use that has these records. Restores leave records of this kind as they are.
+// filled returns a live store with the given records, of a kind that a restore does not re-version.
 func filled(t *testing.T, records map[string]string) *memory.Store {
 	s := used(t)
 	for id, value := range records {
@@ -102,7 +102,7 @@ func recordsOfFile(t *testing.T, path string) map[string]string {
 	return recordsOf(t, s)
 }
 
-// The restore is killed before each of its writes in turn, and then run again.
+// Kill the restore before each of its writes in turn, and then rerun it.
 func TestRestoreReplaceSurvivesInterruptionAtEachWrite(t *testing.T) {
 	want := map[string]string{"changed": "old", "deleted": "old", "same": "same"}
 	live := map[string]string{"changed": "new", "added": "new", "same": "same"}
@@ -144,7 +144,7 @@ func TestRestoreReplaceSurvivesInterruptionAtEachWrite(t *testing.T) {
 	}
 }
 
-// A node tries to write before each write of the restore. What the store accepts must be in the saved file.
+// A node attempts a write before each write of the restore. Every accepted write must be in the saved file.
 func TestRestoreReplaceStopsWritesOfNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		want := map[string]string{"a": "old"}
@@ -296,8 +296,8 @@ func TestRestoreReplaceRefusesBeforeAnyChange(t *testing.T) {
 	}
 }
 
-// A changed value must never be written again as if it were plaintext. The marker and the ID of the key are left
-// alone: without them, a value is not encrypted or needs another key.
+// A tampered value must never be rewritten as if it were plaintext. The marker and key ID are left intact: changing
+// them would make the value unencrypted or select another key.
 func TestCommandsRefuseRecordsThatFailAuthentication(t *testing.T) {
 	const intact = 6 + 8
 	oldKey, newKey := secret.New().Encode(), secret.New().Encode()
@@ -376,7 +376,7 @@ func TestWriteWarnsOfUnencryptedRedisKeys(t *testing.T) {
 	}
 }
 
-// The node is paused for so long that its liveness record expires.
+// The node is paused until its liveness record expires.
 func TestFinishStopsWritesOfPausedNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from, to := used(t), memory.New(memory.Options{})

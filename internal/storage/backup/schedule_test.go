@@ -22,7 +22,7 @@ import (
 	"klatch/store/memory"
 )
 
-// hourly returns a schedule that keeps two backups. The clock of synctest starts at 2000-01-01 00:00 UTC.
+// hourly returns a schedule that keeps two backups. The synctest clock starts at 2000-01-01 00:00 UTC.
 func hourly(dir string, s store.Store) *backup.Schedule {
 	return &backup.Schedule{
 		Dir: dir, Cluster: "c", Every: time.Hour, Keep: 2, Problems: health.New(zap.NewNop()), Logger: zap.NewNop(),
@@ -118,7 +118,7 @@ func TestScheduleKeepsAllBackupsWhileItFails(t *testing.T) {
 		"disk nearly full": func(s *backup.Schedule, _ *memory.Store) {
 			s.Space = func(string) (disk.Space, error) { return disk.Space{Free: 1 << 20, Total: 1 << 30}, nil }
 		},
-		"corrupt": func(s *backup.Schedule, from *memory.Store) { s.Write = hourly("", damaged{kept{from}}).Write },
+		"corrupt": func(s *backup.Schedule, from *memory.Store) { s.Write = hourly("", corruptStore{kept{from}}).Write },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			dir, from := t.TempDir(), used(t)

@@ -26,11 +26,11 @@ func newKeys(t testing.TB) Keys {
 	return keys
 }
 
-func TestOnlyTheRightKeyAndRecordDecryptAValue(t *testing.T) {
+func TestDecryptRequiresMatchingKeyAndRecord(t *testing.T) {
 	keys := newKeys(t)
 	stored := keys.Encrypt(cart, tea)
 	if bytes.Contains(stored, tea) || bytes.Equal(stored, keys.Encrypt(cart, tea)) {
-		t.Errorf("%q shows the value, or that two values are equal", stored)
+		t.Errorf("Encrypt = %q, want a randomized ciphertext", stored)
 	}
 	for name, c := range map[string]struct {
 		keys   Keys
@@ -38,36 +38,36 @@ func TestOnlyTheRightKeyAndRecordDecryptAValue(t *testing.T) {
 		stored []byte
 		want   error
 	}{
-		"an older key":    {append(newKeys(t), keys...), cart, stored, nil},
-		"another key":     {newKeys(t), cart, stored, ErrNoKey},
-		"no key":          {Off(), cart, stored, ErrNoKey},
-		"a planted value": {keys, cart, tea, ErrNoKey},
-		"another tenant":  {keys, proto.NewKey("u", proto.KindDocument, "cart"), stored, store.ErrCorrupt},
-		"a changed value": {keys, cart, stored[:len(stored)-1], store.ErrCorrupt},
+		"an older key":       {append(newKeys(t), keys...), cart, stored, nil},
+		"another key":        {newKeys(t), cart, stored, ErrNoKey},
+		"no key":             {Off(), cart, stored, ErrNoKey},
+		"injected plaintext": {keys, cart, tea, ErrNoKey},
+		"another tenant":     {keys, proto.NewKey("u", proto.KindDocument, "cart"), stored, store.ErrCorrupt},
+		"a changed value":    {keys, cart, stored[:len(stored)-1], store.ErrCorrupt},
 	} {
 		if got, err := c.keys.Decrypt(c.record, c.stored); !errors.Is(err, c.want) || bytes.Equal(got, tea) != (c.want == nil) {
-			t.Errorf("%s: %q, %v; want %v", name, got, err, c.want)
+			t.Errorf("%s: Decrypt = %q, %v, want error %v", name, got, err, c.want)
 		}
 	}
 	if err := proto.Check(cart, stored); !errors.Is(err, proto.ErrSchema) {
-		t.Errorf("a release without encryption gets %v", err)
+		t.Errorf("Check(encrypted value) = %v, want ErrSchema", err)
 	}
 }
 
-func TestAWrongKeyFileIsRefusedWithoutShowingIt(t *testing.T) {
+func TestParseErrorOmitsInput(t *testing.T) {
 	for _, text := range []string{"", "# hunter2", "none\nhunter2"} {
 		if _, err := Parse([]byte(text)); err == nil || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("Parse(%q) = %v, want an error that omits the input", text, err)
 		}
 	}
 }
 
-func TestTransactionsAndListsAreEncryptedToo(t *testing.T) {
+func TestStoreEncryptsTransactAndList(t *testing.T) {
 	below, keys := memory.New(memory.Options{}), newKeys(t)
 	defer below.Close()
 	s := Store{below, func() Keys { return keys }}
 	changes := []store.Change{{Verb: store.Put, Key: cart, Value: tea, PutOptions: store.PutOptions{TTL: store.Forever}}}
-	for range 2 { // callers send the same changes again after a lost answer
+	for range 2 { // callers retry the same changes after a lost reply
 		if _, err := s.Transact(t.Context(), changes); err != nil {
 			t.Fatal(err)
 		}
@@ -75,11 +75,11 @@ func TestTransactionsAndListsAreEncryptedToo(t *testing.T) {
 	var listed []byte
 	err := s.List(t.Context(), cart, func(_ proto.Key, r store.Record) error { listed = r.Value; return nil })
 	if err != nil || !bytes.Equal(listed, tea) {
-		t.Errorf("listed %q, %v", listed, err)
+		t.Errorf("List = %q, %v, want the plaintext", listed, err)
 	}
 	keys = Off()
 	if _, err := s.Get(t.Context(), cart); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("without the key: %v", err)
+		t.Errorf("Get without the key = %v, want ErrUnavailable", err)
 	}
 }
 
@@ -89,7 +89,7 @@ func FuzzDecrypt(f *testing.F) {
 	f.Add([]byte(marker))
 	f.Fuzz(func(t *testing.T, stored []byte) {
 		if got, err := keys.Decrypt(cart, stored); err == nil && !bytes.Equal(got, tea) {
-			t.Errorf("accepted %q", got)
+			t.Errorf("Decrypt = %q, want an error or the original value", got)
 		}
 	})
 }

@@ -23,7 +23,7 @@ import (
 	"klatch/store/memory"
 )
 
-// linkFault returns the latency and the error of one operation. size is that of the value of a write, else 0.
+// linkFault returns the latency and error of one operation. size is the value size for a write, and 0 otherwise.
 type linkFault func(random *rand.Rand, size int) (time.Duration, error)
 
 func latency(d time.Duration) linkFault {
@@ -128,7 +128,7 @@ func (n *simNode) Report(ctx context.Context, name string) (Report, error) {
 
 func (n *simNode) degraded() bool { return n.observed.opts.Problems.Has(health.StoreDegraded) }
 
-// simulate starts nodes at random phases. Each call of load gives a node a write of 2 KiB at this interval.
+// simulate starts count nodes at random phases. load makes a node write 2 KiB at the given interval.
 func simulate(t *testing.T, seed uint64, count int, test func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration))) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -160,7 +160,7 @@ func simulate(t *testing.T, seed uint64, count int, test func(t *testing.T, node
 	})
 }
 
-// during calls check every 50 ms of the fake clock, until it returns false. It reports whether it never did.
+// during calls check every 50 ms of fake time, and reports whether it held for all of d.
 func during(d time.Duration, check func() bool) bool {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		if !check() {
@@ -186,7 +186,7 @@ func TestCompareMarksOnlyTheNodeWithTheFault(t *testing.T) {
 				simulate(t, seed, 2+int(seed), func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration)) {
 					victim := nodes[0]
 					if seed%2 == 1 || name == "large writes die" || name == "a third fails" || name == "packet loss" {
-						load(victim, 50*time.Millisecond) // a partial fault needs operations that meet it
+						load(victim, 50*time.Millisecond) // a partial fault shows only under load
 					}
 					time.Sleep(2 * time.Second)
 					victim.fault.Store(&fault)
@@ -218,9 +218,9 @@ func TestCompareKeepsAllReadyIfTheFaultIsCommon(t *testing.T) {
 		for seed := range uint64(4) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
 				simulate(t, seed, 3, func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration)) {
-					load(nodes[0], 100*time.Millisecond) // it notices the fault long before the others
+					load(nodes[0], 100*time.Millisecond) // this node notices the fault long before the others
 					allowed := 0
-					if name == "packet loss" { // each link loses other packets, so a peer can really be better for a while
+					if name == "packet loss" { // losses are independent per link, so a peer can be faster for a while
 						allowed = len(nodes) - 1
 					}
 					for _, fault := range []*linkFault{&fault, nil} {

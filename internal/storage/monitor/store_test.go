@@ -24,16 +24,16 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// broken is a memory store that a test can make slow or unreachable. All fields are safe for concurrent use.
+// broken is a memory store with injectable latency and outages. All fields are safe for concurrent use.
 type broken struct {
 	*memory.Store
-	out     atomic.Bool           // no operation reaches the store
-	refuses atomic.Pointer[error] // the error of all writes
-	full    atomic.Bool           // only small records have room
-	slow    atomic.Int64          // how long each answer takes
-	asks    atomic.Int64          // reads so far
+	out     atomic.Bool           // fail all operations
+	refuses atomic.Pointer[error] // returned by all writes
+	full    atomic.Bool           // only small records fit
+	slow    atomic.Int64          // latency of each operation
+	reads    atomic.Int64          // number of reads
 	running atomic.Int64
-	most    atomic.Int64 // the most operations that ran at the same time
+	most    atomic.Int64 // peak concurrency
 }
 
 func (b *broken) begin(ctx context.Context) (end func(), err error) {
@@ -53,7 +53,7 @@ func (b *broken) begin(ctx context.Context) (end func(), err error) {
 }
 
 func (b *broken) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	b.asks.Add(1)
+	b.reads.Add(1)
 	end, err := b.begin(ctx)
 	defer end()
 	if err != nil {
@@ -92,7 +92,7 @@ func observed(t *testing.T, test func(t *testing.T, backing *broken, s *Store)) 
 	})
 }
 
-// problem returns the text of a problem that the node has now.
+// problem returns the text of an active problem, or "".
 func (s *Store) problem(kind health.Kind) string {
 	for _, p := range s.opts.Problems.Now() {
 		if p.Kind == kind {
@@ -115,24 +115,24 @@ func TestStoreIsDownUntilFirstResponse(t *testing.T) {
 		defer s.Close()
 		time.Sleep(5 * time.Second)
 		if !s.Down() {
-			t.Error("it is up before it has answered")
+			t.Error("Down() before the first response = false, want true")
 		}
 		backing.out.Store(false)
 		begin := time.Now()
 		<-s.Up()
 		if took := time.Since(begin); took > 250*time.Millisecond || s.Down() {
-			t.Errorf("it was noticed after %s", took)
+			t.Errorf("recovery detected after %s, want the store up within 250ms", took)
 		}
 	})
 }
 
-func TestAnOutageIsNoticedEvenIfTheStoreIsNotUsed(t *testing.T) {
+func TestStoreDetectsOutageWhileIdle(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		synctest.Wait()
 		backing.out.Store(true)
 		time.Sleep(2*time.Second + time.Millisecond)
 		if !s.Down() {
-			t.Error("it is still up after two seconds")
+			t.Error("Down() after two seconds = false, want true")
 		}
 	})
 }
@@ -141,14 +141,14 @@ func TestBreakerLimitsProbes(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		synctest.Wait()
 		backing.out.Store(true)
-		asks, own := backing.asks.Load(), int64(0)
+		reads, own := backing.reads.Load(), int64(0)
 		for range 1000 {
 			_, _ = s.Get(t.Context(), key)
 			own++
 			time.Sleep(time.Millisecond)
 		}
-		if n := backing.asks.Load() - asks - own; n > 5 {
-			t.Errorf("%d probes in a second", n)
+		if n := backing.reads.Load() - reads - own; n > 5 {
+			t.Errorf("got %d probes in a second, want at most 5", n)
 		}
 	})
 }
@@ -158,12 +158,12 @@ func TestBreakerProbesAfterFailure(t *testing.T) {
 		synctest.Wait()
 		backing.out.Store(true)
 		if _, err := s.Get(t.Context(), key); err == nil {
-			t.Fatal("no error")
+			t.Fatal("Get during the outage = nil, want an error")
 		}
 		time.Sleep(250 * time.Millisecond)
 		synctest.Wait()
 		if !s.Down() {
-			t.Error("it is still up")
+			t.Error("Down() = false, want true")
 		}
 	})
 }
@@ -171,7 +171,7 @@ func TestBreakerProbesAfterFailure(t *testing.T) {
 func TestBreakerDoesNotProbeBusyStore(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		synctest.Wait()
-		asks := backing.asks.Load()
+		reads := backing.reads.Load()
 		for range 100 {
 			time.Sleep(100 * time.Millisecond)
 			if err := put(t, s, 1); err != nil {
@@ -181,8 +181,8 @@ func TestBreakerDoesNotProbeBusyStore(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n := backing.asks.Load() - asks - 100; n > 0 {
-			t.Errorf("a store in use was probed %d times", n)
+		if n := backing.reads.Load() - reads - 100; n > 0 {
+			t.Errorf("got %d probes of a busy store, want 0", n)
 		}
 	})
 }
@@ -191,23 +191,23 @@ func TestStoreIsReadOnlyWhileWritesAreRefused(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		refusal := error(errFull)
 		backing.refuses.Store(&refusal)
-		time.Sleep(writeIdle + checkInterval) // no request is needed to notice it
+		time.Sleep(writeIdle + checkInterval) // detected without any request
 		synctest.Wait()
 		if text := s.problem(health.StoreReadOnly); !strings.Contains(text, "the disk of the store is full") || s.Down() {
-			t.Errorf("the problem is %q; down: %v", text, s.Down())
+			t.Errorf("problem = %q, Down() = %v, want a full disk and false", text, s.Down())
 		}
 		var refused *store.RefusedError
 		if err := put(t, s, 1); !errors.As(err, &refused) || !errors.Is(err, store.ErrUnavailable) {
-			t.Errorf("a write: %v", err)
+			t.Errorf("Put = %v, want a RefusedError", err)
 		}
 		if _, err := s.Get(t.Context(), key); !errors.Is(err, store.ErrNotFound) {
-			t.Errorf("a read: %v", err)
+			t.Errorf("Get = %v, want ErrNotFound", err)
 		}
 		backing.refuses.Store(nil)
 		time.Sleep(retryInterval)
 		synctest.Wait()
 		if err := put(t, s, 1); err != nil || len(s.opts.Problems.Now()) > 0 {
-			t.Errorf("it takes writes again: %v, %v", err, s.opts.Problems.Now())
+			t.Errorf("Put after recovery = %v with problems %v, want nil and none", err, s.opts.Problems.Now())
 		}
 	})
 }
@@ -217,36 +217,36 @@ func TestBreakerRejectionIsNotAmbiguous(t *testing.T) {
 		lost := fmt.Errorf("%w: test", store.ErrAmbiguous)
 		backing.refuses.Store(&lost)
 		if err := put(t, s, 1); !errors.Is(err, store.ErrAmbiguous) {
-			t.Errorf("the first write: %v", err)
+			t.Errorf("first Put = %v, want ErrAmbiguous", err)
 		}
 		synctest.Wait()
 		if err := put(t, s, 1); !errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrAmbiguous) {
-			t.Errorf("the next write: %v", err)
+			t.Errorf("second Put = %v, want an unambiguous ErrUnavailable", err)
 		}
 	})
 }
 
-// A disk that is nearly full may have room for the small records of the probes.
+// A nearly full disk may still have room for the small probe records.
 func TestStoreReportsRefusalsDespiteProbes(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		backing.full.Store(true)
 		for range 3 {
 			if err := put(t, s, 1000); !errors.Is(err, store.ErrUnavailable) {
-				t.Errorf("a large write: %v", err)
+				t.Errorf("large Put = %v, want ErrUnavailable", err)
 			}
 			synctest.Wait()
 			if text := s.problem(health.StoreReadOnly); !strings.Contains(text, "full") {
-				t.Errorf("the problem is %q", text)
+				t.Errorf("problem = %q, want a full disk", text)
 			}
 			if err := put(t, s, 1); err != nil {
-				t.Errorf("a small write: %v", err)
+				t.Errorf("small Put = %v, want nil", err)
 			}
 			time.Sleep(time.Second)
 		}
 		time.Sleep(writeIdle)
 		synctest.Wait()
 		if text := s.problem(health.StoreReadOnly); text != "" {
-			t.Errorf("nothing was refused any more: %q", text)
+			t.Errorf("problem after the refusals stopped = %q, want none", text)
 		}
 	})
 }
@@ -257,20 +257,20 @@ func TestFullStoreIsNotReadOnly(t *testing.T) {
 		var full error = &store.RefusedError{Reason: "the store is full", Cause: store.ErrFull}
 		backing.refuses.Store(&full)
 		if err := put(t, s, 1); !errors.Is(err, store.ErrFull) {
-			t.Error(err)
+			t.Errorf("Put = %v, want ErrFull", err)
 		}
 		synctest.Wait()
 		if text := s.problem(health.StoreReadOnly); text != "" {
-			t.Errorf("the problem is %q", text)
+			t.Errorf("problem = %q, want none", text)
 		}
 	})
 }
 
-// Each answer takes 5 s. 100 clients a second read and write, and wait for 2 s at most.
-func TestASlowStoreHoldsUpFewRequestsAndIsUsedWithinASecondOfItsRecovery(t *testing.T) {
+// Each operation takes 5 s. Clients send 100 requests per second, each a read and a write with a 2 s timeout.
+func TestBreakerFailsFastAndRecoversQuickly(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		var clients sync.WaitGroup
-		var waited, failed atomic.Int64 // since the last look
+		var waited, failed atomic.Int64 // since load was last called
 		request := func() {
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -296,21 +296,21 @@ func TestASlowStoreHoldsUpFewRequestsAndIsUsedWithinASecondOfItsRecovery(t *test
 
 		load(time.Second)
 		backing.slow.Store(int64(5 * time.Second))
-		load(8 * time.Second) // the last request that waits has begun before the breakers opened
+		load(8 * time.Second) // long enough for the breakers to open and blocked requests to finish
 		if waiting, failing := load(time.Minute); waiting > 0 || failing < 5900 {
-			t.Errorf("%d requests have waited for a store known to be slow, %d have failed", waiting, failing)
+			t.Errorf("%d requests waited and %d failed, want 0 and at least 5900", waiting, failing)
 		}
 		if s.problem(health.StoreDown) == "" {
-			t.Error("it is not a problem that the store does not answer")
+			t.Error("got no store-down problem, want one")
 		}
 		backing.slow.Store(0)
 		backing.most.Store(0)
 		load(time.Second)
 		if waiting, failing := load(time.Second); waiting+failing > 0 || len(s.opts.Problems.Now()) > 0 {
-			t.Errorf("a second after the recovery, %d requests wait and %d fail: %v", waiting, failing, s.opts.Problems.Now())
+			t.Errorf("after recovery, %d requests waited and %d failed with problems %v, want none", waiting, failing, s.opts.Problems.Now())
 		}
 		if most := backing.most.Load(); most > 60 {
-			t.Errorf("%d operations at once have reached the store that had just recovered", most)
+			t.Errorf("peak concurrency after recovery = %d, want at most 60", most)
 		}
 	})
 }
@@ -334,7 +334,7 @@ func TestStoreLimitsReadsInFlight(t *testing.T) {
 	})
 }
 
-func TestFewRequestsWaitForAStoreThatHasJustBecomeSlow(t *testing.T) {
+func TestStoreLimitsWritesInFlight(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		backing.slow.Store(int64(time.Second))
 		var clients sync.WaitGroup
@@ -369,7 +369,7 @@ func TestCounts(t *testing.T) {
 			got[c.Kind+" "+c.Verb+" "+c.Outcome] = c.N
 		}
 		if !maps.Equal(got, want) {
-			t.Errorf("counted %v, want %v", got, want)
+			t.Errorf("Counts() = %v, want %v", got, want)
 		}
 	})
 }
@@ -385,12 +385,12 @@ func TestStoreForwardsList(t *testing.T) {
 			return nil
 		})
 		if err != nil || len(found) != 1 || found[0] != key {
-			t.Errorf("found %v, %v", found, err)
+			t.Errorf("List = %v, %v, want only the stored key", found, err)
 		}
 	})
 	without := New(Options{Store: struct{ store.Store }{memory.New(memory.Options{})}, Probe: key})
 	defer without.Close()
 	if err := store.List(t.Context(), without, key, nil); !errors.Is(err, errors.ErrUnsupported) {
-		t.Errorf("a store that cannot enumerate: %v", err)
+		t.Errorf("List on a store without List = %v, want ErrUnsupported", err)
 	}
 }

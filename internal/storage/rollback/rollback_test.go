@@ -14,14 +14,14 @@ import (
 	"klatch/store/memory"
 )
 
-// flaky is the connection of one node. It loses requests and responses at random.
+// flaky is one node's store connection. It drops requests and responses at random.
 type flaky struct {
 	store.Store
 	failing   atomic.Bool
 	failovers atomic.Uint64
 	random    *rand.Rand
 
-	lost, failedOver atomic.Int64 // events of the node
+	lost, failedOver atomic.Int64 // event counts
 }
 
 func (f *flaky) Lineage() store.Lineage { return store.Lineage{Failovers: f.failovers.Load()} }
@@ -36,8 +36,9 @@ func (f *flaky) Put(ctx context.Context, key proto.Key, value []byte, opts store
 	return 0, store.ErrAmbiguous
 }
 
-// TestMonitorTellsAllNodes generates histories of write outages, failovers that one node sees, and rollbacks of the marker of one node.
-func TestMonitorTellsAllNodes(t *testing.T) {
+// TestMonitorNotifiesAllNodes runs random histories of write outages, failovers seen by one node, and rollbacks of one
+// node's marker.
+func TestMonitorNotifiesAllNodes(t *testing.T) {
 	for seed := range uint64(50) {
 		synctest.Test(t, func(t *testing.T) {
 			random, shared := rand.New(rand.NewPCG(seed, 0)), memory.New(memory.Options{})

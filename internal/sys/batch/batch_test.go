@@ -20,7 +20,7 @@ func newQueue(capacity int) *Queue[*write] {
 
 func all(*write) bool { return true }
 
-// submit returns when Submit is blocked or has returned.
+// submit calls Submit in a goroutine, and returns once that has blocked or finished.
 func submit(ctx context.Context, q *Queue[*write]) <-chan error {
 	result := make(chan error, 1)
 	go func() { result <- q.Submit(ctx, &write{}) }()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestEachKeyExpiresOnceAtItsEarliestDeadline(t *testing.T) {
+func TestDeadlinesFireOnceAtEarliestTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var deadlines Deadlines[string]
 		begun := time.Now()

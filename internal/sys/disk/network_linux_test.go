@@ -8,18 +8,18 @@ import (
 	"klatch/internal/testkit/disktest"
 )
 
-func TestAFileOnANetworkFileSystemIsRecognised(t *testing.T) {
+func TestNetworkAtDetectsNetworkMounts(t *testing.T) {
 	disktest.Run(t, func(t *testing.T, dir string) {
 		file := filepath.Join(dir, "data", "klatch.db")
 		if kind := disk.NetworkAt(file); kind != "" {
-			t.Errorf("a local disk is %q", kind)
+			t.Errorf("NetworkAt(local disk) = %q, want none", kind)
 		}
 		disktest.MountRemote(t, dir)
 		if kind := disk.NetworkAt(file); kind != "fuse.sshfs" {
-			t.Errorf("the file system of ssh is %q", kind)
+			t.Errorf("NetworkAt(sshfs mount) = %q, want fuse.sshfs", kind)
 		}
 		if kind := disk.NetworkAt(dir + "-other"); kind != "" {
-			t.Errorf("a directory beside it is %q", kind)
+			t.Errorf("NetworkAt(sibling directory) = %q, want none", kind)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-func TestASecretIsMadeOnceHoweverManyProcessesStartTogether(t *testing.T) {
+func TestFileMakeConcurrent(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new", "folder")
 	file := File(filepath.Join(dir, FileName))
 	const starters = 16
@@ -32,9 +32,9 @@ func TestASecretIsMadeOnceHoweverManyProcessesStartTogether(t *testing.T) {
 			if first {
 				makers <- i
 			}
-			secrets, err := file.Load() // load at once, because the file must never be half-written
+			secrets, err := file.Load() // load immediately: the file must never be half-written
 			if err != nil || len(secrets) != 1 {
-				t.Errorf("%d secrets, %v", len(secrets), err)
+				t.Errorf("Load = %d secrets, %v, want 1", len(secrets), err)
 				return
 			}
 			found[i] = secrets[0]
@@ -44,19 +44,19 @@ func TestASecretIsMadeOnceHoweverManyProcessesStartTogether(t *testing.T) {
 	close(begin)
 	made.Wait()
 	if len(makers) != 1 || len(slices.Compact(found)) != 1 {
-		t.Errorf("%d made a secret, and found %v", len(makers), found)
+		t.Errorf("%d callers created the file and loaded %v, want 1 and a single secret", len(makers), found)
 	}
 	names, err := filepath.Glob(filepath.Join(dir, ".*"))
 	if err != nil || len(names) != 1 || filepath.Base(names[0]) != ".gitignore" {
-		t.Errorf("left behind: %v, %v", names, err)
+		t.Errorf("hidden files = %v, %v, want only .gitignore", names, err)
 	}
 	info, err := os.Stat(string(file))
 	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("mode = %v, %v, want 0600", info.Mode(), err)
 	}
 }
 
-func TestGitIgnoresTheSecretAndNothingElse(t *testing.T) {
+func TestFileMakeUpdatesGitignore(t *testing.T) {
 	for before, want := range map[string]string{
 		"": "/secret\n", "*.log": "*.log\n/secret\n", "/secret\n*.log\n": "/secret\n*.log\n",
 	} {
@@ -71,12 +71,12 @@ func TestGitIgnoresTheSecretAndNothingElse(t *testing.T) {
 			t.Fatal(err)
 		}
 		if text, err := os.ReadFile(ignore); err != nil || string(text) != want {
-			t.Errorf("%q became %q, %v; want %q", before, text, err, want)
+			t.Errorf(".gitignore %q became %q, %v, want %q", before, text, err, want)
 		}
 	}
 }
 
-func TestSecretsAreSavedInTheirOrderWhereALinkLeads(t *testing.T) {
+func TestFileSaveKeepsOrderAndFollowsSymlink(t *testing.T) {
 	a, b := New(), New()
 	path := write(t, "", 0o600)
 	link := File(filepath.Join(t.TempDir(), "link"))
@@ -87,37 +87,37 @@ func TestSecretsAreSavedInTheirOrderWhereALinkLeads(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := File(path).Load(); err != nil || !slices.Equal(got, []Secret{b, a}) {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("Load = %v, %v, want the saved secrets in order", got, err)
 	}
 	if _, err := os.Readlink(string(link)); err != nil {
 		t.Error(err)
 	}
 	if err := File(filepath.Join(t.TempDir(), "none")).Save([]Secret{a}); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("saved into a file that is not there: %v", err)
+		t.Errorf("Save to a missing file = %v, want ErrNotExist", err)
 	}
 }
 
-func TestAFileWithSomethingElseIsRefusedWithoutShowingIt(t *testing.T) {
+func TestFileLoadErrorOmitsContent(t *testing.T) {
 	for name, text := range map[string]string{"short": "c2hvcnQ=", "no base64": "password!", "second line": New().Encode() + "\npassword!"} {
 		_, err := File(write(t, text, 0o600)).Load()
 		if !errors.Is(err, ErrInvalid) || strings.Contains(err.Error(), "password") || !strings.Contains(err.Error(), "/dev/urandom") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Load = %v, want ErrInvalid with advice and without the input", name, err)
 		}
 	}
 }
 
-func TestNothingButEncodeShowsASecret(t *testing.T) {
+func TestSecretFormatRedacts(t *testing.T) {
 	s := New()
 	shown := fmt.Sprintf("%v %+v %#v %s %q %x %d", s, s, s, s, s, s, []Secret{s})
 	for _, form := range []string{s.Encode(), fmt.Sprintf("%x", s.bytes), fmt.Sprint(s.bytes[0], s.bytes[1])} {
 		if strings.Contains(shown, form) {
-			t.Errorf("printed as %s", shown)
+			t.Errorf("formatted secret = %s, want it redacted", shown)
 		}
 	}
 	if again, err := Parse(s.Encode()); err != nil || again != s || again.Fingerprint() != s.Fingerprint() {
-		t.Errorf("%v, %v", again, err)
+		t.Errorf("Parse(Encode()) = %v, %v, want the original secret", again, err)
 	}
 	if slices.Equal(s.GossipKey(), New().GossipKey()) || strings.Contains(s.Encode(), s.Fingerprint()) {
-		t.Error("two secrets have one key")
+		t.Error("two secrets share a gossip key, or the fingerprint reveals the secret")
 	}
 }

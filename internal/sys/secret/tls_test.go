@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// shake runs a TLS handshake. It returns the version, the server's error and the client's error.
+// shake runs a TLS handshake, and returns the negotiated version and each side's error.
 func shake(t *testing.T, server, client *tls.Config) (version uint16, atServer, atClient error) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -43,7 +43,7 @@ func config(t *testing.T, secrets ...Secret) *tls.Config {
 	return c
 }
 
-func TestNodesWithOneSecretSpeakTLSAndRefuseAllOthers(t *testing.T) {
+func TestTLSRequiresSharedSecret(t *testing.T) {
 	ours, theirs := New(), New()
 	anonymous := config(t, ours)
 	anonymous.Certificates = nil
@@ -60,10 +60,10 @@ func TestNodesWithOneSecretSpeakTLSAndRefuseAllOthers(t *testing.T) {
 	} {
 		version, atServer, atClient := shake(t, tt.server, tt.client)
 		if tt.ok && (atServer != nil || atClient != nil || version != tls.VersionTLS13) {
-			t.Errorf("%s: version %x, %v, %v", name, version, atServer, atClient)
+			t.Errorf("%s: handshake = version %x, %v, %v, want TLS 1.3 without errors", name, version, atServer, atClient)
 		}
-		if !tt.ok && atServer == nil { // in TLS 1.3, the client gets the refusal only later
-			t.Errorf("%s: the server accepts it; the client: %v", name, atClient)
+		if !tt.ok && atServer == nil { // in TLS 1.3, the client learns of the rejection only later
+			t.Errorf("%s: server error = nil (client: %v), want a rejection", name, atClient)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestATerminalHasColoursUnlessTheUserRefusesThem(t *testing.T) {
+func TestOutputColorHonorsEnvironment(t *testing.T) {
 	for _, c := range []struct{ device, term, noColor, want string }{
 		{"/dev/ptmx", "xterm", "", "\x1b[31mx\x1b[m"},
 		{"/dev/ptmx", "xterm", "1", "x"},
@@ -19,7 +19,7 @@ func TestATerminalHasColoursUnlessTheUserRefusesThem(t *testing.T) {
 		t.Setenv("TERM", c.term)
 		t.Setenv("NO_COLOR", c.noColor)
 		if got := New(device).paint(Red, "x"); got != c.want {
-			t.Errorf("%q: got %q", c, got)
+			t.Errorf("%q: paint = %q, want %q", c, got, c.want)
 		}
 		device.Close()
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAPipeGetsNoColoursAndNoControlCharacters(t *testing.T) {
+func TestPrintEscapesControlCharacters(t *testing.T) {
 	for text, want := range map[string]string{
 		"Zoë ▁█ 茶":         "Zoë ▁█ 茶",
 		"\x1b]0;title\a":   `\u001b]0;title\u0007`,
@@ -15,7 +15,7 @@ func TestAPipeGetsNoColoursAndNoControlCharacters(t *testing.T) {
 	} {
 		var got strings.Builder
 		if err := New(&got).Print(Line{Red, text}); err != nil || got.String() != want+"\n" {
-			t.Errorf("%q: got %q, %v, want %q", text, got.String(), err, want)
+			t.Errorf("Print(%q) wrote %q, %v, want %q", text, got.String(), err, want)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-func TestAProblemIsLoggedWhenItBeginsAndWhenItEnds(t *testing.T) {
+func TestProblemsLogStartAndEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
 		problems := New(zap.New(core))
@@ -23,21 +23,21 @@ func TestAProblemIsLoggedWhenItBeginsAndWhenItEnds(t *testing.T) {
 		time.Sleep(time.Minute)
 		problems.Set(StoreDown, "it is still off")
 		if now := problems.Now(); len(now) != 1 || now[0] != (Problem{StoreDown, "it is still off", begin}) {
-			t.Errorf("%+v", now)
+			t.Errorf("Now() = %+v, want one problem with the new text and the original start", now)
 		}
 		problems.Set(StoreDown, "")
 		problems.Set(StoreDown, "")
 		if problems.Has(StoreDown) || len(problems.Now()) != 0 {
-			t.Error("the problem is still there")
+			t.Error("the problem is still active, want it cleared")
 		}
 		if logs.Len() != 2 || logs.All()[0].Message != "it is off" || logs.All()[1].ContextMap()["lasted"] != time.Minute {
-			t.Errorf("%+v", logs.All())
+			t.Errorf("log = %+v, want one entry for the start and one for the end", logs.All())
 		}
 	})
 }
 
-// An operator who reads the name of a problem must find in the manual what to do.
-func TestTheManualExplainsEachProblem(t *testing.T) {
+// Operators must be able to look up every problem name in the manual.
+func TestKindsAreDocumented(t *testing.T) {
 	manual, err := os.ReadFile("../../../docs/how-to/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestTheManualExplainsEachProblem(t *testing.T) {
 	}
 }
 
-func TestTheListChangesBeforeTheLogSaysSo(t *testing.T) {
+func TestProblemsUpdateBeforeLogging(t *testing.T) {
 	var problems *Problems
 	var listed []bool
 	core, _ := observer.New(zap.InfoLevel)
@@ -64,6 +64,6 @@ func TestTheListChangesBeforeTheLogSaysSo(t *testing.T) {
 	problems.Set(DiskLow, "make room")
 	problems.Set(DiskLow, "")
 	if !slices.Equal(listed, []bool{true, false}) {
-		t.Errorf("listed at the begin and at the end: %v", listed)
+		t.Errorf("Has() at the two log entries = %v, want [true false]", listed)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"klatch/cluster"
 )
 
-// rings is a cluster of the nodes n1 and n2. A node without a ring does not answer.
+// rings is a fake cluster of nodes n1 and n2. A node without a ring is unreachable.
 type rings map[string]*Ring
 
 func (rings) Members() []cluster.Member { return []cluster.Member{{Name: "n1"}, {Name: "n2"}} }
@@ -32,7 +32,7 @@ func (all rings) start(name string) *zap.Logger {
 	return all[name].Tee(zap.New(log))
 }
 
-func TestAFollowerGetsEachLineOnce(t *testing.T) {
+func TestReadReturnsEachLineOnce(t *testing.T) {
 	all := rings{}
 	n1, n2 := all.start("n1"), all.start("n2")
 	var page Page
@@ -53,18 +53,18 @@ func TestAFollowerGetsEachLineOnce(t *testing.T) {
 	expect(`n2 first{"a":1,"b":2}`, "n1 second")
 	expect()
 
-	cutOff := all["n2"]
+	partitioned := all["n2"]
 	all["n2"] = nil
 	n2.Info("alone")
 	expect("n2")
-	all["n2"] = cutOff
+	all["n2"] = partitioned
 	expect("n2 alone")
 
 	all.start("n2").Info("started again")
 	expect("n2 started again")
 }
 
-func TestAFloodIsBoundedAndItsLostLinesAreCounted(t *testing.T) {
+func TestRingIsBoundedAndCountsLostLines(t *testing.T) {
 	all := rings{}
 	logger := all.start("n1")
 	before := Read(t.Context(), all, nil)
@@ -75,6 +75,6 @@ func TestAFloodIsBoundedAndItsLostLinesAreCounted(t *testing.T) {
 	}
 	page := Read(t.Context(), all, before.Next)
 	if len(page.Lines) == 0 || len(page.Lines)+int(page.Lost) != lines || all["n1"].bytes > maxBytes {
-		t.Errorf("%d lines in %d bytes, and %d lost", len(page.Lines), all["n1"].bytes, page.Lost)
+		t.Errorf("got %d lines in %d bytes and %d lost, want all accounted for within maxBytes", len(page.Lines), all["n1"].bytes, page.Lost)
 	}
 }

@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-func TestEachDurationIsInTheFirstBucketThatHasRoomForIt(t *testing.T) {
+func TestBucketOfMatchesBounds(t *testing.T) {
 	for d := time.Duration(1); d < 40*time.Minute; d = d*11/10 + 1 {
 		i := bucketOf(d.Seconds())
 		if i > 0 && d.Seconds() <= Bound(i-1) || i < buckets-1 && d.Seconds() > Bound(i) {
-			t.Errorf("%v is in the bucket up to %v", d, Bound(i))
+			t.Errorf("bucketOf(%v) has the bound %v, want the first bucket that fits", d, Bound(i))
 		}
 	}
 	for i := range buckets {
 		if got := bucketOf(Bound(i)); got != i {
-			t.Errorf("the bound of bucket %d is in bucket %d", i, got)
+			t.Errorf("bucketOf(Bound(%d)) = %d, want %d", i, got, i)
 		}
 		if i%perDouble == 0 && Bound(i) != math.Ldexp(1, lowest+i/perDouble) {
-			t.Errorf("bucket %d ends at %v, which is no power of two", i, Bound(i))
+			t.Errorf("Bound(%d) = %v, want a power of two", i, Bound(i))
 		}
 	}
 }
@@ -32,14 +32,14 @@ func TestQuantiles(t *testing.T) {
 	h.Observe(time.Minute)
 	for q, want := range map[float64]time.Duration{0.5: 50 * time.Millisecond, 0.99: 99 * time.Millisecond} {
 		if got := before.Quantile(q); got < want || got > want*110/100 {
-			t.Errorf("quantile %v is %v, want %v", q, got, want)
+			t.Errorf("Quantile(%v) = %v, want %v", q, got, want)
 		}
 	}
 	if since := h.Read().Since(before); since.Count != 1 || since.Sum != time.Minute || since.Quantile(0.5) < time.Minute {
-		t.Errorf("since then %d observations of %v", since.Count, since.Sum)
+		t.Errorf("Since = %d observations totaling %v, want one of a minute", since.Count, since.Sum)
 	}
 	if (Distribution{}).Quantile(0.5) != 0 {
-		t.Error("an empty histogram has a median")
+		t.Error("Quantile(0.5) of an empty distribution is nonzero, want 0")
 	}
 }
 

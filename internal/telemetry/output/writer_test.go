@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// reader is a program that reads the output. It waits while blocked is locked, and fails while gone is set.
+// reader simulates the program that consumes the output. Writes block until blocked is closed, and fail while gone is
+// set.
 type reader struct {
 	blocked chan struct{}
 	gone    bool
@@ -24,7 +25,7 @@ func (r *reader) Write(p []byte) (int, error) {
 	return r.text.Write(p)
 }
 
-func TestLinesArriveInOrder(t *testing.T) {
+func TestWriterPreservesOrder(t *testing.T) {
 	r := &reader{blocked: make(chan struct{})}
 	close(r.blocked)
 	w, want := New(r, nil), ""
@@ -39,7 +40,7 @@ func TestLinesArriveInOrder(t *testing.T) {
 	}
 }
 
-func TestNoWriteWaitsForAReaderThatStopped(t *testing.T) {
+func TestWriterDoesNotBlockOnStalledReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &reader{blocked: make(chan struct{})}
 		resumed := 0
@@ -51,11 +52,11 @@ func TestNoWriteWaitsForAReaderThatStopped(t *testing.T) {
 		began := time.Now()
 		w.Flush(time.Second)
 		if took := time.Since(began); took != time.Second {
-			t.Errorf("Flush waited for %s", took)
+			t.Errorf("Flush took %s, want 1s", took)
 		}
 		lost := w.Lost()
 		if lost < maxWaiting/len(line) {
-			t.Errorf("%d lines were lost", lost)
+			t.Errorf("Lost() = %d, want at least a full buffer", lost)
 		}
 		close(r.blocked)
 		w.Flush(time.Minute)
@@ -65,19 +66,19 @@ func TestNoWriteWaitsForAReaderThatStopped(t *testing.T) {
 	})
 }
 
-func TestAReaderThatComesBackGetsTheNextLines(t *testing.T) {
+func TestWriterResumesAfterError(t *testing.T) {
 	r := &reader{blocked: make(chan struct{}), gone: true}
 	close(r.blocked)
 	w := New(r, nil)
 	fmt.Fprintln(w, "one")
 	w.Flush(time.Minute)
 	if w.Lost() != 1 {
-		t.Errorf("%d lines were lost, want 1", w.Lost())
+		t.Errorf("Lost() = %d, want 1", w.Lost())
 	}
 	r.gone = false
 	fmt.Fprintln(w, "two")
 	w.Flush(time.Minute)
 	if r.text.String() != "two\n" || w.Lost() != 0 {
-		t.Errorf("got %q, and %d lines still count as lost", r.text.String(), w.Lost())
+		t.Errorf("got %q and %d lost lines, want the second line and 0", r.text.String(), w.Lost())
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"klatch/internal/telemetry/metrics"
 )
 
-func TestARecorderKeepsTheLastQuarterOfAnHour(t *testing.T) {
+func TestRecorderKeepsFifteenMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var requests metrics.Histogram
 		reads := uint64(0)
@@ -28,24 +28,24 @@ func TestARecorderKeepsTheLastQuarterOfAnHour(t *testing.T) {
 		all := r.After(0)
 		newest := all[len(all)-1]
 		if len(all) != Kept || newest.Number != Number(time.Now()) || all[0].Number != newest.Number-int64(Kept)+1 {
-			t.Fatalf("%d samples, from %d to %d at %d", len(all), all[0].Number, newest.Number, Number(time.Now()))
+			t.Fatalf("got %d samples numbered %d to %d, want Kept samples up to %d", len(all), all[0].Number, newest.Number, Number(time.Now()))
 		}
 		if newest.Reads != 7 || newest.Memory != 99 || newest.Requests.Count() != 2 {
-			t.Errorf("%+v", newest)
+			t.Errorf("newest sample = %+v, want 7 reads, 99 bytes and 2 requests", newest)
 		}
 		if median := newest.Requests.Quantile(0.5); median < 3*time.Millisecond || median > 4*time.Millisecond {
-			t.Errorf("the median is %s", median)
+			t.Errorf("median = %s, want 3ms to 4ms", median)
 		}
 		if since := r.After(newest.Number - 2); len(since) != 2 {
-			t.Errorf("%d samples are new, want 2", len(since))
+			t.Errorf("After returned %d samples, want 2", len(since))
 		}
 	})
 }
 
-// The counts of a tenant go when it is removed.
-func TestACountThatFallsIsNoWork(t *testing.T) {
+// Counters drop when a tenant is removed.
+func TestSampleClampsDecreasingCounters(t *testing.T) {
 	s := sample(time.Now(), Counts{Reads: 5, Requests: metrics.Distribution{Count: 1, Buckets: []uint64{0, 1}}}, Counts{Requests: metrics.Distribution{Buckets: []uint64{0, 0}}})
 	if s.Reads != 0 || s.Requests.Count() != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("sample = %+v, want no reads or requests", s)
 	}
 }

@@ -21,7 +21,7 @@ func TestListenerServesOnlyHoldersOfTheSecret(t *testing.T) {
 	defer Listen(socket, func() []secret.Secret { return ours }, func() State {
 		return State{Member: 1, Leader: 1, Peers: []Peer{{ID: 1, Address: address}}}
 	}).Close()
-	// The unauthenticated client trusts the server, and presents a certificate of its own secret.
+	// The unauthenticated client trusts the server, but presents a certificate from its own secret.
 	for want, secrets := range [][]secret.Secret{{secret.New(), ours[0]}, ours} {
 		peering := &store.Peering{Seeds: []string{address}, Secrets: func() []secret.Secret { return secrets }}
 		c := NewClient(t.TempDir(), peering, store.OpenOptions{Logger: zap.NewNop()})

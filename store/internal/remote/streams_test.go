@@ -17,7 +17,7 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// listen serves peers as the handler of a member, and returns a function that opens a response of it.
+// listen serves peers as a member's peer handler. get requests a path and returns the response body.
 func listen(t *testing.T, peers http.HandlerFunc) (listener *Listener, get func(path string) io.Reader) {
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
