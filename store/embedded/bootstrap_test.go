@@ -73,7 +73,8 @@ func TestBootstrapWithExistingSecret(t *testing.T) {
 	}
 
 	// The first node has lost its directory, but the second still lists the members.
-	if err := errors.Join(unmark(dirs[0]), os.WriteFile(filepath.Join(dirs[1], remote.MembersFile), nil, 0o600)); err != nil {
+	members := filepath.Join(dirs[1], remote.MembersFile)
+	if err := errors.Join(unmark(dirs[0]), os.WriteFile(members, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if created, err := Bootstrap(dirs[0], given, dirs[1]); err != nil || created || isMarked(dirs[0]) {

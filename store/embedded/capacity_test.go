@@ -36,7 +36,8 @@ func TestFullStoreRejectsNewSessions(t *testing.T) {
 				break
 			}
 			if time.Since(began) > 20*time.Second {
-				t.Fatalf("want Full() = %t; problems = %+v, used = %d", full, s.peering.Problems.Now(), s.storage.used.Load())
+				t.Fatalf("want Full() = %t; problems = %+v, used = %d",
+					full, s.peering.Problems.Now(), s.storage.used.Load())
 			}
 		}
 	}
@@ -93,10 +94,15 @@ func TestNoticeWarnsBeforeFull(t *testing.T) {
 	for _, step := range []struct {
 		percent       int64
 		problem, full bool
-	}{{79, false, false}, {80, true, false}, {99, true, false}, {100, true, true}, {96, true, true}, {94, true, false}, {99, true, false}, {10, false, false}} {
-		s.Notice(map[string]state{"n1": {Member: 1, Leader: 1, Used: remote.Capacity/100*step.percent + 100}, "n2": {Member: 2, Leader: 1}})
-		if full, problem := s.Full(), s.peering.Problems.Has(health.StoreFull); full != step.full || problem != step.problem {
-			t.Errorf("at %d%%: full, problem = %t, %t, want %t, %t", step.percent, full, problem, step.full, step.problem)
+	}{{79, false, false}, {80, true, false}, {99, true, false}, {100, true, true}, {96, true, true}, {94, true, false},
+		{99, true, false}, {10, false, false}} {
+		s.Notice(map[string]state{
+			"n1": {Member: 1, Leader: 1, Used: remote.Capacity/100*step.percent + 100}, "n2": {Member: 2, Leader: 1},
+		})
+		if full, problem := s.Full(), s.peering.Problems.Has(health.StoreFull); full != step.full ||
+			problem != step.problem {
+			t.Errorf("at %d%%: full, problem = %t, %t, want %t, %t",
+				step.percent, full, problem, step.full, step.problem)
 		}
 	}
 }

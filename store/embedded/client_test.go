@@ -15,7 +15,9 @@ func (n *testNode) openClient(seeds ...string) {
 	peering := n.peering
 	peering.Seeds = seeds
 	var err error
-	n.Conn, err = remote.OpenClient(t.Context(), n.dir, store.OpenOptions{Logger: logger(t, peering.Node), Peering: &peering})
+	n.Conn, err = remote.OpenClient(t.Context(), n.dir, store.OpenOptions{
+		Logger: logger(t, peering.Node), Peering: &peering,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -95,7 +95,8 @@ func (n *testNode) open() {
 	}
 	peering := n.peering
 	peering.Seeds = n.cluster.seeds
-	if n.Conn, err = connector.Open(t.Context(), store.OpenOptions{Logger: logger(t, n.peering.Node), Peering: &peering}); err != nil {
+	if n.Conn, err = connector.Open(t.Context(),
+		store.OpenOptions{Logger: logger(t, n.peering.Node), Peering: &peering}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(n.close)
@@ -143,7 +144,8 @@ func within(t *testing.T, limit time.Duration, wrong func() string) {
 }
 
 func (n *testNode) tryPut(id, value string) error {
-	_, err := n.Put(n.cluster.t.Context(), proto.NewKey("t", proto.KindDocument, id), []byte(value), store.PutOptions{TTL: store.Forever})
+	_, err := n.Put(n.cluster.t.Context(), proto.NewKey("t", proto.KindDocument, id), []byte(value),
+		store.PutOptions{TTL: store.Forever})
 	return err
 }
 
@@ -220,7 +222,8 @@ func TestClusterStartsInAnyOrder(t *testing.T) {
 	bootstrapper, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
 	n2.open()
 	n2.awaitText("waits for its cluster")
-	if _, err := n2.Get(t.Context(), proto.NewKey("t", proto.KindDocument, "a")); !errors.Is(err, store.ErrUnavailable) {
+	key := proto.NewKey("t", proto.KindDocument, "a")
+	if _, err := n2.Get(t.Context(), key); !errors.Is(err, store.ErrUnavailable) {
 		t.Fatalf("Get without a cluster = %v, want ErrUnavailable", err)
 	}
 	all := []*testNode{bootstrapper, n2, n3}
@@ -253,10 +256,12 @@ func TestWaitingNodesDetectBootstrap(t *testing.T) {
 	first.open()
 	second.open()
 	key := proto.NewKey("t", proto.KindDocument, "d")
-	if _, err := first.Put(t.Context(), key, []byte("v"), store.PutOptions{TTL: store.Forever}); !errors.Is(err, store.ErrUnavailable) {
+	_, err := first.Put(t.Context(), key, []byte("v"), store.PutOptions{TTL: store.Forever})
+	if !errors.Is(err, store.ErrUnavailable) {
 		t.Fatalf("Put without a cluster = %v, want ErrUnavailable", err)
 	}
-	if created, err := embedded.Bootstrap(first.dir, secret.File(filepath.Join(t.TempDir(), "secret"))); err != nil || !created {
+	if created, err := embedded.Bootstrap(first.dir, secret.File(filepath.Join(t.TempDir(), "secret"))); err != nil ||
+		!created {
 		t.Fatalf("Bootstrap = %v, %v, want true, nil", created, err)
 	}
 	second.awaitPut("d", "v")

@@ -38,7 +38,8 @@ func TestDigestIgnoresWhatIsBuffered(t *testing.T) {
 			t.Fatal(err)
 		}
 		if want, err := m.digest(t.Context(), written.Header.Revision); err != nil || got.Sum != want.Sum {
-			t.Fatalf("round %d: digest right after the write = %d, want %d as later (%v)", round, got.Sum, want.Sum, err)
+			t.Fatalf("round %d: digest right after the write = %d, want %d as later (%v)",
+				round, got.Sum, want.Sum, err)
 		}
 	}
 }

@@ -217,7 +217,8 @@ func TestRolledBackVoterDoesNotVote(t *testing.T) {
 		witness.openClient(n1.peering.Address)
 		within(t, time.Minute, func() string {
 			seen := witness.Conn.(interface{ Seen() map[uint64]uint64 }).Seen()
-			if got := slices.DeleteFunc(slices.Collect(maps.Values(seen)), func(i uint64) bool { return i == 0 }); len(got) < 2 {
+			if got := slices.DeleteFunc(slices.Collect(maps.Values(seen)),
+				func(i uint64) bool { return i == 0 }); len(got) < 2 {
 				return fmt.Sprintf("the client has seen %v, want the progress of n1 and n3", seen)
 			}
 			return ""

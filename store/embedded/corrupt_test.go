@@ -130,7 +130,8 @@ func TestYieldsLeavesQuorumWithLongestLog(t *testing.T) {
 			}
 		}
 		if started != voters/2+1 || best != longest {
-			t.Fatalf("%+v: %d start with up to entry %d, want %d with entry %d", states, started, best, voters/2+1, longest)
+			t.Fatalf("%+v: %d start with up to entry %d, want %d with entry %d",
+				states, started, best, voters/2+1, longest)
 		}
 	}
 }

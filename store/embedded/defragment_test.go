@@ -22,7 +22,8 @@ func large(kind proto.Kind, i int) proto.Key { return proto.NewKey("t", kind, "l
 // fill writes the given number of 100 kB records through the node, stopping at the first error.
 func (n *testNode) fill(kind proto.Kind, records int) error {
 	for i := range records {
-		if _, err := n.Put(n.cluster.t.Context(), large(kind, i), make([]byte, 100<<10), store.PutOptions{TTL: store.Forever}); err != nil {
+		if _, err := n.Put(n.cluster.t.Context(), large(kind, i), make([]byte, 100<<10),
+			store.PutOptions{TTL: store.Forever}); err != nil {
 			return err
 		}
 	}
@@ -132,7 +133,8 @@ func TestQuotaAlarmClearsAfterDeletes(t *testing.T) {
 	began := time.Now()
 	for _, n := range nodes {
 		within(t, 3*time.Minute, func() string {
-			if _, err := n.Put(t.Context(), proto.NewKey("t", proto.KindDocument, "a"), []byte("2"), store.PutOptions{TTL: store.Forever}); err != nil {
+			if _, err := n.Put(t.Context(), proto.NewKey("t", proto.KindDocument, "a"), []byte("2"),
+				store.PutOptions{TTL: store.Forever}); err != nil {
 				return n.peering.Node + ": " + err.Error()
 			}
 			return ""

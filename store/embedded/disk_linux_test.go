@@ -95,7 +95,8 @@ func TestFullDiskFailsOver(t *testing.T) {
 				default:
 				}
 				began := time.Now()
-				_, err := n1.Put(t.Context(), proto.NewKey("t", proto.KindDocument, "b"), []byte(fmt.Sprint(i)), store.PutOptions{TTL: store.Forever})
+				_, err := n1.Put(t.Context(), proto.NewKey("t", proto.KindDocument, "b"), []byte(fmt.Sprint(i)),
+					store.PutOptions{TTL: store.Forever})
 				if err != nil {
 					t.Errorf("Put failed after %s: %v", time.Since(began), err)
 				}

@@ -22,7 +22,8 @@ func ShrinkLimits(t *testing.T) {
 	t.Cleanup(func() {
 		maintenanceInterval, minGrowth, worthwhile, remote.Capacity, quota = interval, growth, gain, records, file
 	})
-	maintenanceInterval, minGrowth, worthwhile, remote.Capacity, quota = 100*time.Millisecond, 1<<18, 1<<20, 4<<20, 16<<20
+	maintenanceInterval, minGrowth, worthwhile = 100*time.Millisecond, 1<<18, 1<<20
+	remote.Capacity, quota = 4<<20, 16<<20
 }
 
 // BeginCommit takes the lock that a member holds while it commits to its file. fail simulates a failure of that commit.

@@ -180,7 +180,8 @@ func TestLeaveFailsWithoutAQuorum(t *testing.T) {
 	nodes[2].close()
 	nodes[0].awaitProblem(health.NoQuorum, "klatch store recover "+nodes[0].dir)
 	_, err := nodes[0].Conn.(store.Peered).RemoveMember(t.Context(), "n2")
-	if refused, ok := errors.AsType[*store.RefusedError](err); !ok || !strings.Contains(refused.Reason, "store recover") {
+	if refused, ok := errors.AsType[*store.RefusedError](err); !ok ||
+		!strings.Contains(refused.Reason, "store recover") {
 		t.Errorf("RemoveMember(n2) = %v, want a refusal that names klatch store recover", err)
 	}
 	if err := nodes[0].tryLeave(time.Minute); err == nil || !strings.Contains(err.Error(), "start this node again") {

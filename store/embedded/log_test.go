@@ -24,7 +24,9 @@ func TestQuietDemotesEtcdLog(t *testing.T) {
 	for range 100 {
 		logger.Error("an error")
 	}
-	want := []string{"debug a fact", "debug a complaint", "warn slow fdatasync", "warn an error", "warn an error", "warn an error"}
+	want := []string{
+		"debug a fact", "debug a complaint", "warn slow fdatasync", "warn an error", "warn an error", "warn an error",
+	}
 	for i, line := range logs.All() {
 		if got := line.Level.String() + " " + line.Message; i >= len(want) || got != want[i] || line.Stack != "" {
 			t.Errorf("line %d = %q with stack %q, want the lines %q without stacks", i, got, line.Stack, want)

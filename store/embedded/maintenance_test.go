@@ -31,7 +31,8 @@ func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
 	}
 	secrets := []secret.Secret{secret.New()}
 	s, err := open(t.Context(), dir, store.OpenOptions{Logger: logger, Peering: &store.Peering{
-		Node: "n1", Listener: socket, Address: socket.Addr().String(), Secrets: func() []secret.Secret { return secrets }, Voters: 3,
+		Node: "n1", Listener: socket, Address: socket.Addr().String(),
+		Secrets: func() []secret.Secret { return secrets }, Voters: 3,
 		Problems: health.New(logger),
 	}})
 	if err != nil {
@@ -58,7 +59,8 @@ func TestMaintenanceBoundsFileSize(t *testing.T) {
 		}
 		sizes = append(sizes, status.DbSize>>10)
 	}
-	if now, here := s.Measure(); !here || !now.Leads || now.Voters != 1 || now.UsedBytes == 0 || now.FileBytes < now.UsedBytes {
+	if now, here := s.Measure(); !here || !now.Leads || now.Voters != 1 || now.UsedBytes == 0 ||
+		now.FileBytes < now.UsedBytes {
 		t.Errorf("Measure() = %+v, %t, want a sole leader with data", now, here)
 	}
 	if slices.Max(sizes) > 30<<10 {

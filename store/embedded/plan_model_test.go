@@ -34,7 +34,8 @@ type model struct {
 
 func newModel(t *testing.T, seed uint64, voters int) *model {
 	return &model{
-		t: t, random: rand.New(rand.NewPCG(seed, 0)), want: store.Peering{Voters: voters, ReplaceAfter: 10 * time.Minute},
+		t: t, random: rand.New(rand.NewPCG(seed, 0)),
+		want:  store.Peering{Voters: voters, ReplaceAfter: 10 * time.Minute},
 		nodes: []*modelNode{{member: 1, running: true}}, peers: []peer{{ID: 1, InStep: true}}, leader: 1, lastID: 1,
 		trace: []string{fmt.Sprintf("seed %d, store.voters %d", seed, voters)},
 	}
@@ -46,7 +47,8 @@ func (m *model) logf(format string, args ...any) {
 
 func (m *model) fatalf(format string, args ...any) {
 	m.t.Helper()
-	m.t.Fatalf("%s\n%s\nleader %d, members %+v", strings.Join(m.trace, "\n"), fmt.Sprintf(format, args...), m.leader, m.peers)
+	m.t.Fatalf("%s\n%s\nleader %d, members %+v",
+		strings.Join(m.trace, "\n"), fmt.Sprintf(format, args...), m.leader, m.peers)
 }
 
 // seat returns the member with the given ID, or a zero peer.
@@ -115,7 +117,9 @@ func (m *model) work(n *modelNode, overdue bool) bool {
 }
 
 func (m *model) handOver(n *modelNode, overdue bool) bool {
-	d := departure{peers: m.peers, self: n.member, leader: m.leader, voters: m.want.Voters, begun: n.begun, overdue: overdue}
+	d := departure{
+		peers: m.peers, self: n.member, leader: m.leader, voters: m.want.Voters, begun: n.begun, overdue: overdue,
+	}
 	d.joining = slices.ContainsFunc(m.nodes, func(other *modelNode) bool {
 		return other.running && !other.leaving && !isSuccessor(*m.seat(other.member))
 	})

@@ -21,45 +21,82 @@ func TestPlan(t *testing.T) {
 		even   time.Duration
 		want   step
 	}{
-		"one node":                          {peers: []peer{voter(1, 0)}},
-		"the second node stays a learner":   {peers: []peer{voter(1, 0), learner(2, 0)}},
-		"the third one is not in step yet":  {peers: []peer{voter(1, 0), learner(2, 0), behind}},
-		"three nodes":                       {peers: []peer{voter(1, 0), learner(2, 0), learner(3, 0)}, want: step{promote: 2}},
-		"the second half of three nodes":    {peers: []peer{voter(1, 0), voter(2, 0), learner(3, 0)}, want: step{promote: 3}},
+		"one node":                         {peers: []peer{voter(1, 0)}},
+		"the second node stays a learner":  {peers: []peer{voter(1, 0), learner(2, 0)}},
+		"the third one is not in step yet": {peers: []peer{voter(1, 0), learner(2, 0), behind}},
+		"three nodes": {
+			peers: []peer{voter(1, 0), learner(2, 0), learner(3, 0)}, want: step{promote: 2},
+		},
+		"the second half of three nodes": {
+			peers: []peer{voter(1, 0), voter(2, 0), learner(3, 0)}, want: step{promote: 3},
+		},
 		"the third one fails between":       {peers: []peer{voter(1, 0), voter(2, 0), learner(3, short)}, even: short},
 		"the third one needs long to start": {peers: []peer{voter(1, 0), voter(2, 0), behind}, even: 2 * pairGrace},
-		"it never gets in step":             {peers: []peer{voter(1, 0), voter(2, 0), behind}, even: long, want: step{remove: 2}},
-		"it stays away":                     {peers: []peer{voter(1, 0), voter(2, 0), learner(3, short)}, even: long, want: step{remove: 2}},
-		"three voters":                      {peers: three},
-		"four nodes":                        {peers: append(three[:3:3], learner(4, 0)), voters: 5},
-		"five nodes":                        {peers: append(three[:3:3], learner(4, 0), learner(5, 0)), voters: 5, want: step{promote: 4}},
-		"a spare stays a learner":           {peers: append(three[:3:3], learner(4, 0))},
-		"too many spares":                   {peers: append(three[:3:3], learner(4, 0), learner(5, 0), learner(6, 0), learner(7, 0)), want: step{remove: 4}},
-		"a departed voter restarts":         {peers: append(three[:2:2], peer{ID: 3, Away: short, Departed: true}, learner(4, 0))},
-		"a departed voter stays away":       {peers: append(three[:2:2], peer{ID: 3, Away: restartGrace, Departed: true}, learner(4, 0)), want: step{remove: 3}},
-		"a leaving learner is not promoted": {peers: append(three[:2:2], peer{ID: 3, Learner: true, InStep: true, Leaving: true})},
-		"the successor of a leader stays":   {peers: []peer{{ID: 1, InStep: true, Leaving: true}, voter(2, 0)}, voters: 1},
+		"it never gets in step": {
+			peers: []peer{voter(1, 0), voter(2, 0), behind}, even: long, want: step{remove: 2},
+		},
+		"it stays away": {
+			peers: []peer{voter(1, 0), voter(2, 0), learner(3, short)}, even: long, want: step{remove: 2},
+		},
+		"three voters": {peers: three},
+		"four nodes":   {peers: append(three[:3:3], learner(4, 0)), voters: 5},
+		"five nodes": {
+			peers: append(three[:3:3], learner(4, 0), learner(5, 0)), voters: 5, want: step{promote: 4},
+		},
+		"a spare stays a learner": {peers: append(three[:3:3], learner(4, 0))},
+		"too many spares": {
+			peers: append(three[:3:3], learner(4, 0), learner(5, 0), learner(6, 0), learner(7, 0)),
+			want:  step{remove: 4},
+		},
+		"a departed voter restarts": {
+			peers: append(three[:2:2], peer{ID: 3, Away: short, Departed: true}, learner(4, 0)),
+		},
+		"a departed voter stays away": {
+			peers: append(three[:2:2], peer{ID: 3, Away: restartGrace, Departed: true}, learner(4, 0)),
+			want:  step{remove: 3},
+		},
+		"a leaving learner is not promoted": {
+			peers: append(three[:2:2], peer{ID: 3, Learner: true, InStep: true, Leaving: true}),
+		},
+		"the successor of a leader stays": {
+			peers: []peer{{ID: 1, InStep: true, Leaving: true}, voter(2, 0)}, voters: 1,
+		},
 
-		"five voters are too many now":      {peers: append(three[:3:3], voter(4, short), voter(5, 0)), want: step{remove: 4}},
-		"the second half of five to three":  {peers: append(three[:3:3], voter(5, 0)), want: step{remove: 2}},
-		"three voters are too many now":     {peers: three, voters: 1, want: step{remove: 2}},
-		"the second half of three to one":   {peers: three[:2], voters: 1, want: step{remove: 2}},
-		"the last voter stays the only one": {peers: append(three[:1:1], learner(2, 0), learner(3, 0)), voters: 1, want: step{remove: 2}},
+		"five voters are too many now": {
+			peers: append(three[:3:3], voter(4, short), voter(5, 0)), want: step{remove: 4},
+		},
+		"the second half of five to three": {peers: append(three[:3:3], voter(5, 0)), want: step{remove: 2}},
+		"three voters are too many now":    {peers: three, voters: 1, want: step{remove: 2}},
+		"the second half of three to one":  {peers: three[:2], voters: 1, want: step{remove: 2}},
+		"the last voter stays the only one": {
+			peers: append(three[:1:1], learner(2, 0), learner(3, 0)), voters: 1, want: step{remove: 2},
+		},
 
-		"a voter restarts":                  {peers: []peer{voter(1, 0), voter(2, short), voter(3, 0), learner(4, 0)}, voters: 5},
-		"a voter is lost":                   {peers: []peer{voter(1, 0), voter(2, long), voter(3, 0), learner(4, 0)}, want: step{remove: 2}},
-		"a voter is lost and has no heir":   {peers: []peer{voter(1, 0), voter(2, long), voter(3, 0)}},
-		"one of five is lost":               {peers: append(three[:3:3], voter(4, 0), voter(5, long)), voters: 5},
-		"two of five are lost":              {peers: append(three[:3:3], voter(4, long), voter(5, long)), voters: 5, want: step{remove: 4}},
-		"the second half of two lost ones":  {peers: append(three[:3:3], voter(5, long)), voters: 5, want: step{remove: 5}},
-		"a lost learner blocks no place":    {peers: []peer{voter(1, 0), voter(2, 0), voter(3, 0), learner(4, long)}, want: step{remove: 4}},
+		"a voter restarts": {
+			peers: []peer{voter(1, 0), voter(2, short), voter(3, 0), learner(4, 0)}, voters: 5,
+		},
+		"a voter is lost": {
+			peers: []peer{voter(1, 0), voter(2, long), voter(3, 0), learner(4, 0)}, want: step{remove: 2},
+		},
+		"a voter is lost and has no heir": {peers: []peer{voter(1, 0), voter(2, long), voter(3, 0)}},
+		"one of five is lost":             {peers: append(three[:3:3], voter(4, 0), voter(5, long)), voters: 5},
+		"two of five are lost": {
+			peers: append(three[:3:3], voter(4, long), voter(5, long)), voters: 5, want: step{remove: 4},
+		},
+		"the second half of two lost ones": {
+			peers: append(three[:3:3], voter(5, long)), voters: 5, want: step{remove: 5},
+		},
+		"a lost learner blocks no place": {
+			peers: []peer{voter(1, 0), voter(2, 0), voter(3, 0), learner(4, long)}, want: step{remove: 4},
+		},
 		"a lost learner that may come back": {peers: []peer{voter(1, 0), learner(2, long)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if test.voters == 0 {
 				test.voters = 3
 			}
-			if got := plan(test.peers, 1, &store.Peering{Voters: test.voters, ReplaceAfter: 10 * time.Minute}, test.even); got != test.want {
+			if got := plan(test.peers, 1, &store.Peering{Voters: test.voters, ReplaceAfter: 10 * time.Minute},
+				test.even); got != test.want {
 				t.Errorf("plan() = %+v, want %+v", got, test.want)
 			}
 		})
@@ -72,26 +109,51 @@ func TestDescribe(t *testing.T) {
 		peers         []peer
 		want, problem string
 	}{
-		{[]peer{voter("a", 0)}, "The data is on a only. Run klatch on two more machines, so that any one of the three may fail.", ""},
+		{
+			[]peer{voter("a", 0)}, "The data is on a only. Run klatch on two more machines, " +
+				"so that any one of the three may fail.", "",
+		},
 		{[]peer{voter("a", 0), {Name: "b", Learner: true}},
-			"The data is on a and b. If a fails, no session can be saved until it is back; run a third klatch, it may be tiny, on the machine of the load balancer.", ""},
-		{[]peer{voter("a", 0), voter("b", 0)}, "The data is on a and b. If a or b fails, no session can be saved until it is back.", ""},
-		{[]peer{voter("a", 0), voter("b", 0), voter("c", 0)}, "The data is on a, b and c; any one of them may fail.", ""},
+			"The data is on a and b. If a fails, no session can be saved until it is back; run a third klatch, " +
+				"it may be tiny, on the machine of the load balancer.", ""},
+		{
+			[]peer{voter("a", 0), voter("b", 0)},
+			"The data is on a and b. If a or b fails, no session can be saved until it is back.", "",
+		},
+		{
+			[]peer{voter("a", 0), voter("b", 0), voter("c", 0)}, "The data is on a, b and c; any one of them may fail.",
+			"",
+		},
 		{[]peer{voter("a", 0), voter("b", 0), voter("c", time.Minute)},
-			"The data is on a, b and c. c does not respond. If another one fails too, no session can be saved until one is back.",
-			"the store survives no further failure, because c does not respond: start it again, or another node in its place. " +
+			"The data is on a, b and c. c does not respond. If another one fails too, " +
+				"no session can be saved until one is back.",
+			"the store survives no further failure, because c does not respond: start it again, " +
+				"or another node in its place. " +
 				"If the cluster is meant to stay smaller, run klatch members remove c"},
 		{[]peer{voter("a", 0), voter("b", 0), {Name: "c", Departed: true}, {Name: "d", Learner: true, Away: 1}},
-			"The data is on a, b and c. c does not respond. If another one fails too, no session can be saved until one is back.",
-			"the store survives no further failure, because c does not respond: start it again, or another node in its place. " +
+			"The data is on a, b and c. c does not respond. If another one fails too, " +
+				"no session can be saved until one is back.",
+			"the store survives no further failure, because c does not respond: start it again, " +
+				"or another node in its place. " +
 				"If the cluster is meant to stay smaller, run klatch members remove c"},
 		{[]peer{voter("a", 0), voter("b", time.Minute), voter("c", time.Minute)},
-			"The data is on a, b and c. b and c do not respond, so no session can be saved until one of them is back.", ""},
-		{[]peer{voter("a", time.Second), {Name: "b", Learner: true}}, "The data is on a and b. a does not respond, so no session can be saved until it is back.", ""},
+			"The data is on a, b and c. b and c do not respond, so no session can be saved until one of them is back.",
+			""},
+		{
+			[]peer{voter("a", time.Second), {Name: "b", Learner: true}},
+			"The data is on a and b. a does not respond, so no session can be saved until it is back.", "",
+		},
 		{[]peer{voter("a", 0), voter("b", time.Second), voter("c", time.Second)},
-			"The data is on a, b and c. b and c do not respond, so no session can be saved until one of them is back.", ""},
-		{[]peer{voter("a", 0), voter("b", 0), voter("c", 0), voter("d", 0), voter("e", time.Minute)}, "The data is on a, b, c, d and e. e does not respond; any one of the others may fail.", ""},
-		{[]peer{voter("a", 0), voter("b", 0), voter("c", 0), voter("d", 0), voter("e", 0)}, "The data is on a, b, c, d and e; any 2 of them may fail.", ""},
+			"The data is on a, b and c. b and c do not respond, so no session can be saved until one of them is back.",
+			""},
+		{
+			[]peer{voter("a", 0), voter("b", 0), voter("c", 0), voter("d", 0), voter("e", time.Minute)},
+			"The data is on a, b, c, d and e. e does not respond; any one of the others may fail.", "",
+		},
+		{
+			[]peer{voter("a", 0), voter("b", 0), voter("c", 0), voter("d", 0), voter("e", 0)},
+			"The data is on a, b, c, d and e; any 2 of them may fail.", "",
+		},
 	} {
 		if got := describe(test.peers, 3); got != test.want {
 			t.Errorf("describe() = %q, want %q", got, test.want)
@@ -100,7 +162,8 @@ func TestDescribe(t *testing.T) {
 			t.Errorf("missing() = %q, want %q", got, test.problem)
 		}
 	}
-	const want = "The data is on a only, because store.voters is 1. Set it to 3 on three machines, so that any one of them may fail."
+	const want = "The data is on a only, because store.voters is 1. Set it to 3 on three machines, " +
+		"so that any one of them may fail."
 	if got := describe([]peer{voter("a", 0)}, 1); got != want {
 		t.Errorf("describe() = %q, want %q", got, want)
 	}

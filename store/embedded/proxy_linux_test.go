@@ -14,7 +14,8 @@ import (
 // reads the environment only once.
 func TestMembersHonorNoProxy(t *testing.T) {
 	testkit.Integration(t)
-	if !testkit.InNamespaces(t, syscall.CLONE_NEWNET, "HTTPS_PROXY=http://127.0.0.1:1", "NO_PROXY=example.org,192.0.2.0/24") {
+	if !testkit.InNamespaces(t, syscall.CLONE_NEWNET, "HTTPS_PROXY=http://127.0.0.1:1",
+		"NO_PROXY=example.org,192.0.2.0/24") {
 		return
 	}
 	startInterface(t, [4]byte{192, 0, 2, 1})

@@ -127,7 +127,8 @@ func TestRecoveryFromLastOfThreeVoters(t *testing.T) {
 	}
 	all[2].put("a", "1")
 	all[0].writeSecret()
-	if _, err := embedded.PlanRecovery(t.Context(), all[0].dir, ""); err == nil || !strings.Contains(err.Error(), "stop it first") {
+	if _, err := embedded.PlanRecovery(t.Context(), all[0].dir, ""); err == nil ||
+		!strings.Contains(err.Error(), "stop it first") {
 		t.Errorf("PlanRecovery while the node runs = %v, want a refusal", err)
 	}
 	all[0].close()
@@ -135,7 +136,8 @@ func TestRecoveryFromLastOfThreeVoters(t *testing.T) {
 	if err := os.Rename(filepath.Join(all[0].dir, "secret"), elsewhere); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := embedded.PlanRecovery(t.Context(), all[0].dir, secret.File(elsewhere)); err == nil || !strings.Contains(err.Error(), "still runs") {
+	if _, err := embedded.PlanRecovery(t.Context(), all[0].dir, secret.File(elsewhere)); err == nil ||
+		!strings.Contains(err.Error(), "still runs") {
 		t.Errorf("PlanRecovery while other voters run = %v, want a refusal", err)
 	}
 	for _, n := range all[1:] {
@@ -173,7 +175,8 @@ func TestRecoveryResumesAfterInterruption(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := connector.Open(t.Context(), store.OpenOptions{Logger: zap.NewNop(), Peering: &n.peering}); err == nil || !strings.Contains(err.Error(), "klatch store recover") {
+	_, err = connector.Open(t.Context(), store.OpenOptions{Logger: zap.NewNop(), Peering: &n.peering})
+	if err == nil || !strings.Contains(err.Error(), "klatch store recover") {
 		t.Errorf("Open during a recovery = %v, want an error that names klatch store recover", err)
 	}
 	n.recover()
@@ -187,7 +190,8 @@ func (n *testNode) awaitValue(id, value string) {
 	t := n.cluster.t
 	t.Helper()
 	within(t, 20*time.Second, func() string {
-		if found, err := n.Get(t.Context(), proto.NewKey("t", proto.KindDocument, id)); err != nil || string(found.Value) != value {
+		if found, err := n.Get(t.Context(), proto.NewKey("t", proto.KindDocument, id)); err != nil ||
+			string(found.Value) != value {
 			return fmt.Sprintf("Get(%s) on %s = %q, %v, want %q", id, n.peering.Node, found.Value, err, value)
 		}
 		return ""

@@ -22,7 +22,9 @@ func TestCommitLogCommitsAllEntries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	entries := []*raftpb.Entry{{Term: new(uint64(1)), Index: new(uint64(1))}, {Term: new(uint64(1)), Index: new(uint64(2))}}
+	entries := []*raftpb.Entry{
+		{Term: new(uint64(1)), Index: new(uint64(1))}, {Term: new(uint64(1)), Index: new(uint64(2))},
+	}
 	if err := log.Save(&raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(1))}, entries); err != nil {
 		t.Fatal(err)
 	}
@@ -31,13 +33,13 @@ func TestCommitLogCommitsAllEntries(t *testing.T) {
 	}
 
 	if member, last, err := commitLog(data, zap.NewNop()); member != 7 || last != 2 || err != nil {
-		t.Fatal(member, last, err)
+		t.Fatalf("commitLog = %v, %d, %v, want 7, 2, nil", member, last, err)
 	}
 	committed, err := openLog(wal.OpenForRead, data, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if committed.state.GetCommit() != 2 || committed.state.GetTerm() != 1 {
-		t.Error(committed.state)
+		t.Errorf("hard state = %v, want commit 2 in term 1", committed.state)
 	}
 }

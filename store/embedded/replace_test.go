@@ -173,7 +173,8 @@ func TestCommandUsesRunningNodes(t *testing.T) {
 	nodes := c.start(allThree, "n1", "n2", "n3")
 	nodes[0].put("a", "1")
 	command := nodes[1].command()
-	if found, err := command.Get(t.Context(), proto.NewKey("t", proto.KindDocument, "a")); err != nil || string(found.Value) != "1" {
+	if found, err := command.Get(t.Context(), proto.NewKey("t", proto.KindDocument, "a")); err != nil ||
+		string(found.Value) != "1" {
 		t.Errorf("Get = %q, %v, want 1", found.Value, err)
 	}
 	if err := command.Close(); err != nil {
@@ -184,7 +185,8 @@ func TestCommandUsesRunningNodes(t *testing.T) {
 // command opens the node's store like a CLI command on the same machine.
 func (n *testNode) command() store.Conn {
 	n.cluster.t.Helper()
-	if err := os.WriteFile(filepath.Join(n.dir, secret.FileName), []byte(n.cluster.secrets[0].Encode()), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(n.dir, secret.FileName), []byte(n.cluster.secrets[0].Encode()),
+		0o600); err != nil {
 		n.cluster.t.Fatal(err)
 	}
 	connector, err := store.Parse("cluster:" + n.dir)

@@ -44,7 +44,8 @@ func TestSecretRotationUnderLoad(t *testing.T) {
 		}
 		within(t, time.Minute, func() string {
 			for _, n := range nodes {
-				if got, err := os.ReadFile(filepath.Join(n.dir, "tls", "authorities.pem")); err != nil || len(got) != len(want) {
+				if got, err := os.ReadFile(filepath.Join(n.dir, "tls", "authorities.pem")); err != nil ||
+					len(got) != len(want) {
 					return n.peering.Node + " still uses the old secrets"
 				}
 				if restarting(n) {

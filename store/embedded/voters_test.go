@@ -30,10 +30,13 @@ func TestOpenAdvisesACommandThatWorksAfterAllDataIsLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	const self = "127.0.0.1:1"
-	if err := errors.Join(unmark(dir), os.WriteFile(filepath.Join(dir, remote.MembersFile), []byte(self), 0o600)); err != nil {
+	members := filepath.Join(dir, remote.MembersFile)
+	if err := errors.Join(unmark(dir), os.WriteFile(members, []byte(self), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &store.Peering{Address: self, Voters: 3}})
+	_, err := open(t.Context(), dir, store.OpenOptions{
+		Logger: zap.NewNop(), Peering: &store.Peering{Address: self, Voters: 3},
+	})
 	if want := "klatch store recover --empty " + dir; err == nil || !strings.Contains(err.Error(), want) {
 		t.Fatalf("open = %v, want an error that names %s", err, want)
 	}

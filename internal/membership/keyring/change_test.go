@@ -64,7 +64,8 @@ func TestResolveFingerprintNeedsUniquePrefix(t *testing.T) {
 		{Name: "n2", Secrets: []string{oldOne}, Saved: []string{oldOne}},
 		{Name: "n3", Problem: "unreachable"},
 	}
-	for part, want := range map[string]string{oldOne: oldOne, "0000AA": oldOne, "0000bbbb": newOne, "0000": "", "ffffff": ""} {
+	for part, want := range map[string]string{oldOne: oldOne, "0000AA": oldOne, "0000bbbb": newOne, "0000": "",
+		"ffffff": ""} {
 		got, err := resolveFingerprint(part, nodes)
 		if got != want || (err == nil) != (want != "") {
 			t.Errorf("resolveFingerprint(%q) = %q, %v, want %q", part, got, err, want)
@@ -83,18 +84,36 @@ func TestChangeGuardNamesLockedOutNode(t *testing.T) {
 		unseen []string
 		says   string // error substring; empty if the change is allowed
 	}{
-		"install is harmless":        {Change{Step: Install}, []Node{whole}, []string{"n9"}, ""},
-		"all have the secret":        {use, []Node{whole, whole}, nil, ""},
-		"a node is unreachable":      {use, []Node{whole}, []string{"n9"}, "klatch members remove n9"},
-		"a node times out":           {use, []Node{whole, {Name: "n2", Problem: "timeout"}}, nil, "secrets of n2 are not known: timeout"},
-		"a node lacks the secret":    {use, []Node{whole, {Name: "n2", Secrets: both[:1], Saved: both}}, nil, "n2 does not have the secret"},
-		"a file lacks the secret":    {use, []Node{whole, {Name: "n2", Secrets: both, Saved: both[:1]}}, nil, "secret file of n2 lacks"},
-		"a store has not restarted":  {use, []Node{whole, {Name: "n2", Secrets: both, Saved: both, Restarting: true}}, nil, "store on n2 has not restarted"},
-		"all use another one":        {remove, []Node{turned, turned}, nil, ""},
-		"its file may be ahead":      {remove, []Node{turned, {Name: "n2", Secrets: turned.Secrets, Saved: []string{newOne}}}, nil, ""},
-		"a node uses the secret":     {remove, []Node{turned, {Name: "n2", Secrets: both, Saved: turned.Saved}}, nil, "n2 uses this secret"},
-		"a file begins with another": {remove, []Node{turned, {Name: "n2", Secrets: turned.Secrets, Saved: both}}, nil, "secret file of n2 does not begin with"},
-		"a file cannot be read":      {remove, []Node{turned, {Name: "n2", Secrets: turned.Secrets}}, nil, "secret file of n2 does not begin with"},
+		"install is harmless":   {Change{Step: Install}, []Node{whole}, []string{"n9"}, ""},
+		"all have the secret":   {use, []Node{whole, whole}, nil, ""},
+		"a node is unreachable": {use, []Node{whole}, []string{"n9"}, "klatch members remove n9"},
+		"a node times out": {
+			use, []Node{whole, {Name: "n2", Problem: "timeout"}}, nil, "secrets of n2 are not known: timeout",
+		},
+		"a node lacks the secret": {
+			use, []Node{whole, {Name: "n2", Secrets: both[:1], Saved: both}}, nil, "n2 does not have the secret",
+		},
+		"a file lacks the secret": {
+			use, []Node{whole, {Name: "n2", Secrets: both, Saved: both[:1]}}, nil, "secret file of n2 lacks",
+		},
+		"a store has not restarted": {
+			use, []Node{whole, {Name: "n2", Secrets: both, Saved: both, Restarting: true}}, nil,
+			"store on n2 has not restarted",
+		},
+		"all use another one": {remove, []Node{turned, turned}, nil, ""},
+		"its file may be ahead": {
+			remove, []Node{turned, {Name: "n2", Secrets: turned.Secrets, Saved: []string{newOne}}}, nil, "",
+		},
+		"a node uses the secret": {
+			remove, []Node{turned, {Name: "n2", Secrets: both, Saved: turned.Saved}}, nil, "n2 uses this secret",
+		},
+		"a file begins with another": {
+			remove, []Node{turned, {Name: "n2", Secrets: turned.Secrets, Saved: both}}, nil,
+			"secret file of n2 does not begin with",
+		},
+		"a file cannot be read": {
+			remove, []Node{turned, {Name: "n2", Secrets: turned.Secrets}}, nil, "secret file of n2 does not begin with",
+		},
 	} {
 		err := tt.change.guard(tt.nodes, tt.unseen)
 		switch {

@@ -16,7 +16,8 @@ func TestEndedRequiresProofFromStore(t *testing.T) {
 		t.Error("Ended() without a record = false, want true")
 	}
 	put := func(value []byte) {
-		if _, err := records.Put(context.Background(), proto.NodeKey("t", "n1"), value, store.PutOptions{TTL: store.Forever}); err != nil {
+		if _, err := records.Put(context.Background(), proto.NodeKey("t", "n1"), value,
+			store.PutOptions{TTL: store.Forever}); err != nil {
 			t.Fatal(err)
 		}
 	}

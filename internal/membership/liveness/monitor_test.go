@@ -47,7 +47,8 @@ func start(t *testing.T, backing store.Store, name string, incarnation uint64) *
 	t.Helper()
 	o := &observer{reachable: map[string]uint64{}}
 	p, err := Start(Options{
-		Store: backing, Tenant: "default", Self: proto.Sender{Node: name, Incarnation: incarnation}, Address: "10.0.0.1:7946",
+		Store: backing, Tenant: "default", Self: proto.Sender{Node: name, Incarnation: incarnation},
+		Address:     "10.0.0.1:7946",
 		Incarnation: o.incarnation, Report: o.report,
 	})
 	if err != nil {
@@ -186,13 +187,15 @@ func TestMonitorAcceptsRenewedCorruptRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		corrupt := func() {
-			if _, err := backing.Put(t.Context(), proto.NodeKey("default", "odd"), []byte("garbage"), store.PutOptions{TTL: store.Forever}); err != nil {
+			if _, err := backing.Put(t.Context(), proto.NodeKey("default", "odd"), []byte("garbage"),
+				store.PutOptions{TTL: store.Forever}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		corrupt()
 		index := proto.NodeIndex{Names: []string{"odd"}}
-		if _, err := backing.Put(t.Context(), proto.NodeIndexKey("default"), index.Encode(), store.PutOptions{TTL: store.Forever}); err != nil {
+		if _, err := backing.Put(t.Context(), proto.NodeIndexKey("default"), index.Encode(),
+			store.PutOptions{TTL: store.Forever}); err != nil {
 			t.Fatal(err)
 		}
 		a := start(t, backing, "a", 1)

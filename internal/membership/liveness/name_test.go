@@ -16,7 +16,8 @@ func startNamed(t *testing.T, backing store.Store, incarnation uint64) (m *Monit
 	t.Helper()
 	taken = make(chan uint64, 1)
 	m, err := Start(Options{
-		Store: backing, Tenant: "default", Self: proto.Sender{Node: "n", Incarnation: incarnation}, Address: "10.0.0.1:7946",
+		Store: backing, Tenant: "default", Self: proto.Sender{Node: "n", Incarnation: incarnation},
+		Address:     "10.0.0.1:7946",
 		Incarnation: func(string) (uint64, bool) { return 0, false },
 		Report:      func(time.Time, []proto.Sender) {},
 		Taken:       func(by proto.NodeRecord) { taken <- by.Incarnation },

@@ -77,7 +77,11 @@ var (
 func TestRestoreKeepsRecordsAndRenewsVersions(t *testing.T) {
 	from, to := openFile(t), memory.New(memory.Options{})
 	newest := proto.VersionAt(time.Now()) // clients have seen this version, after the backup
-	session := &proto.Session{Created: time.UnixMilli(1), Attributes: proto.Attributes{}.With(map[string]proto.Attribute{"cart": {Data: []byte("book")}}, nil), Lease: &proto.Lease{Token: 5, Holder: "n1"}}
+	session := &proto.Session{
+		Created:    time.UnixMilli(1),
+		Attributes: proto.Attributes{}.With(map[string]proto.Attribute{"cart": {Data: []byte("book")}}, nil),
+		Lease:      &proto.Lease{Token: 5, Holder: "n1"},
+	}
 	session.Stamp(7, 1)
 	document := &proto.Document{ID: "price list/ü", Body: []byte("1 €")}
 	document.Stamp(7, 1)
@@ -90,7 +94,8 @@ func TestRestoreKeepsRecordsAndRenewsVersions(t *testing.T) {
 		t.Fatalf("restore = %d, %v, want 3, nil", records, err)
 	}
 	restored, err := proto.DecodeSession(get(t, to, ofSession))
-	if err != nil || !restored.Attributes.Equal(session.Attributes) || restored.Lease != nil || restored.Changed <= newest {
+	if err != nil || !restored.Attributes.Equal(session.Attributes) || restored.Lease != nil ||
+		restored.Changed <= newest {
 		t.Errorf("restored session = %+v, %v, want the same attributes, no lease and a new version", restored, err)
 	}
 	page, err := proto.DecodeDocument(get(t, to, ofDocument))
@@ -127,7 +132,9 @@ func TestRestoreMalformedBackupChangesNothing(t *testing.T) {
 		if _, err := restore(t.Context(), to, file); err == nil {
 			t.Errorf("%s: restore = nil, want an error", name)
 		}
-		if err := to.Snapshot(t.Context(), func(key proto.Key, _ []byte, _ time.Time) error { return errors.New(key.Wire()) }); err != nil {
+		if err := to.Snapshot(t.Context(), func(key proto.Key, _ []byte, _ time.Time) error {
+			return errors.New(key.Wire())
+		}); err != nil {
 			t.Errorf("%s: the store has %v, want it empty", name, err)
 		}
 	}
@@ -139,7 +146,8 @@ func TestRestoreMalformedBackupOpensNoStore(t *testing.T) {
 		t.Error("the store was opened before the backup was checked")
 		return nil, store.ErrUnavailable
 	}
-	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, backup.ErrMalformed) {
+	r := backup.Restorer{Open: open, Keys: encryption.Off()}
+	if _, err := r.Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, backup.ErrMalformed) {
 		t.Errorf("Restore = %v, want ErrMalformed", err)
 	}
 }

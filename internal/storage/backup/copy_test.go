@@ -28,7 +28,9 @@ func used(t *testing.T) *memory.Store {
 }
 
 func copier(from, to store.Store, said *[]string) *backup.Copier {
-	return &backup.Copier{From: from, To: to, Now: time.Now, Read: func() {}, Say: func(text string) { *said = append(*said, text) }}
+	return &backup.Copier{
+		From: from, To: to, Now: time.Now, Read: func() {}, Say: func(text string) { *said = append(*said, text) },
+	}
 }
 
 func differences(t *testing.T, from, to store.Store) (all []string) {
@@ -120,7 +122,8 @@ func TestFinishKeepsConcurrentWrites(t *testing.T) {
 		if id := string(get(t, to, ofStore)); backup.Restoring(id) || backup.Moved(id) || id == "the old store" {
 			t.Errorf("new store ID = %q, want a fresh, usable one", id)
 		}
-		if all := strings.Join(said, "\n"); !strings.Contains(all, "waiting until these nodes no longer use the old store: n1") {
+		all := strings.Join(said, "\n")
+		if !strings.Contains(all, "waiting until these nodes no longer use the old store: n1") {
 			t.Errorf("progress output:\n%s\nwant it to wait for n1", all)
 		}
 

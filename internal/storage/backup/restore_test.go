@@ -124,8 +124,10 @@ func TestRestoreReplaceSurvivesInterruptionAtEachWrite(t *testing.T) {
 					t.Errorf("after %d writes: error %q with the store ID %q", allowed, err, id)
 				}
 				if got := recordsOf(t, s); !maps.Equal(got, live) {
-					if _, err := backup.Write(t.Context(), s, time.Now(), new(bytes.Buffer)); err == nil || !backup.Restoring(id) {
-						t.Errorf("after %d writes: the partial store %v with the ID %q can be used or backed up", allowed, got, id)
+					if _, err := backup.Write(t.Context(), s, time.Now(), new(bytes.Buffer)); err == nil ||
+						!backup.Restoring(id) {
+						t.Errorf("after %d writes: the partial store %v with the ID %q can be used or backed up",
+							allowed, got, id)
 					}
 				} else if _, err := restore(t.Context(), s, file); allowed < 3 && !errors.Is(err, backup.ErrInUse) {
 					t.Errorf("after %d writes: restore without Replace = %v, want %v", allowed, err, backup.ErrInUse)
@@ -156,7 +158,8 @@ func TestRestoreReplaceStopsWritesOfNodes(t *testing.T) {
 		node := store.WithPin(t.Context(), store.Pin{Tenant: "default", ID: "the old store"})
 		var attempts, acknowledged atomic.Int32
 		write := func([]byte) error {
-			if _, err := s.Put(node, operation(fmt.Sprint(attempts.Add(1))), nil, store.PutOptions{TTL: time.Hour}); err == nil {
+			if _, err := s.Put(node, operation(fmt.Sprint(attempts.Add(1))), nil,
+				store.PutOptions{TTL: time.Hour}); err == nil {
 				acknowledged.Add(1)
 			}
 			return nil
@@ -271,8 +274,10 @@ func TestRestoreReplaceRefusesBeforeAnyChange(t *testing.T) {
 				return nil
 			}
 		},
-		"--save-to names": func(_ *lasting, r *backup.Restorer) { r.SaveTo = filepath.Join(r.SaveTo, "no", "directory") },
-		"exists":          func(_ *lasting, r *backup.Restorer) { r.SaveTo = t.TempDir() },
+		"--save-to names": func(_ *lasting, r *backup.Restorer) {
+			r.SaveTo = filepath.Join(r.SaveTo, "no", "directory")
+		},
+		"exists": func(_ *lasting, r *backup.Restorer) { r.SaveTo = t.TempDir() },
 		"key file of the running nodes": func(s *lasting, _ *backup.Restorer) {
 			put(t, s, ofNode, nil, time.Hour)
 			put(t, s, proto.NodeIndexKey("default"), proto.NodeIndex{Names: []string{ofNode.ID}}.Encode(), time.Hour)
@@ -390,7 +395,8 @@ func TestFinishStopsWritesOfPausedNodes(t *testing.T) {
 		}
 		for _, id := range seen {
 			ctx := store.WithPin(t.Context(), store.Pin{Tenant: "default", ID: id})
-			if _, err := from.Put(ctx, ofUser, nil, store.PutOptions{TTL: time.Hour}); !errors.Is(err, store.ErrReplaced) {
+			_, err := from.Put(ctx, ofUser, nil, store.PutOptions{TTL: time.Hour})
+			if !errors.Is(err, store.ErrReplaced) {
 				t.Errorf("write to the old store with the ID %q = %v, want %v", id, err, store.ErrReplaced)
 			}
 		}

@@ -63,7 +63,8 @@ func TestScheduleDeletesOnlyItsOwnOldestBackups(t *testing.T) {
 		dir := t.TempDir()
 		foreign := []string{
 			"klatch.backup", "replaced-19990101T000000Z-ABCD.backup", "scheduled-c-d-19990101T000000Z.backup",
-			"scheduled-c-19990101T000000Z.backup.gz", "scheduled-c-19990101T000000Z", "scheduled-c-20990101T000000Z.backup",
+			"scheduled-c-19990101T000000Z.backup.gz", "scheduled-c-19990101T000000Z",
+			"scheduled-c-20990101T000000Z.backup",
 		}
 		for _, name := range append([]string{"scheduled-c-19990101T000000Z.backup.1.tmp"}, foreign...) {
 			if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
@@ -74,7 +75,8 @@ func TestScheduleDeletesOnlyItsOwnOldestBackups(t *testing.T) {
 		runFor(t, 3*time.Hour+time.Second, s)
 		expectFiles(t, dir, append(foreign, atHour("02"), atHour("03"))...)
 		newest := filepath.Join(dir, atHour("03"))
-		if info, err := os.Stat(newest); err != nil || info.Mode().Perm() != 0o600 || recordsOfFile(t, newest)["a"] != "1" {
+		if info, err := os.Stat(newest); err != nil || info.Mode().Perm() != 0o600 ||
+			recordsOfFile(t, newest)["a"] != "1" {
 			t.Errorf("newest backup = %v, %v, want the record in a file with mode 0600", info, err)
 		}
 		if got, want := s.Newest(), time.Now().Unix()-1; got != want {
@@ -118,7 +120,9 @@ func TestScheduleKeepsAllBackupsWhileItFails(t *testing.T) {
 		"disk nearly full": func(s *backup.Schedule, _ *memory.Store) {
 			s.Space = func(string) (disk.Space, error) { return disk.Space{Free: 1 << 20, Total: 1 << 30}, nil }
 		},
-		"corrupt": func(s *backup.Schedule, from *memory.Store) { s.Write = hourly("", corruptStore{kept{from}}).Write },
+		"corrupt": func(s *backup.Schedule, from *memory.Store) {
+			s.Write = hourly("", corruptStore{kept{from}}).Write
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			dir, from := t.TempDir(), used(t)

@@ -45,7 +45,8 @@ func TestDecryptRequiresMatchingKeyAndRecord(t *testing.T) {
 		"another tenant":     {keys, proto.NewKey("u", proto.KindDocument, "cart"), stored, store.ErrCorrupt},
 		"a changed value":    {keys, cart, stored[:len(stored)-1], store.ErrCorrupt},
 	} {
-		if got, err := c.keys.Decrypt(c.record, c.stored); !errors.Is(err, c.want) || bytes.Equal(got, tea) != (c.want == nil) {
+		if got, err := c.keys.Decrypt(c.record, c.stored); !errors.Is(err, c.want) ||
+			bytes.Equal(got, tea) != (c.want == nil) {
 			t.Errorf("%s: Decrypt = %q, %v, want error %v", name, got, err, c.want)
 		}
 	}
@@ -66,7 +67,9 @@ func TestStoreEncryptsTransactAndList(t *testing.T) {
 	below, keys := memory.New(memory.Options{}), newKeys(t)
 	defer below.Close()
 	s := Store{below, func() Keys { return keys }}
-	changes := []store.Change{{Verb: store.Put, Key: cart, Value: tea, PutOptions: store.PutOptions{TTL: store.Forever}}}
+	changes := []store.Change{
+		{Verb: store.Put, Key: cart, Value: tea, PutOptions: store.PutOptions{TTL: store.Forever}},
+	}
 	for range 2 { // callers retry the same changes after a lost reply
 		if _, err := s.Transact(t.Context(), changes); err != nil {
 			t.Fatal(err)

@@ -129,7 +129,9 @@ func (n *simNode) Report(ctx context.Context, name string) (Report, error) {
 func (n *simNode) degraded() bool { return n.observed.opts.Problems.Has(health.StoreDegraded) }
 
 // simulate starts count nodes at random phases. load makes a node write 2 KiB at the given interval.
-func simulate(t *testing.T, seed uint64, count int, test func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration))) {
+func simulate(
+	t *testing.T, seed uint64, count int, test func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration)),
+) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		random, shared := rand.New(rand.NewPCG(seed, 0)), memory.New(memory.Options{})
@@ -138,7 +140,9 @@ func simulate(t *testing.T, seed uint64, count int, test func(t *testing.T, node
 		nodes := make([]*simNode, count)
 		for i := range nodes {
 			n := &simNode{Store: shared, all: nodes, random: rand.New(rand.NewPCG(seed, uint64(i+1)))}
-			n.observed = New(Options{Store: n, Probe: proto.NodeKey("t", fmt.Sprint("#probe", i)), Problems: health.New(zap.NewNop())})
+			n.observed = New(Options{
+				Store: n, Probe: proto.NodeKey("t", fmt.Sprint("#probe", i)), Problems: health.New(zap.NewNop()),
+			})
 			defer n.observed.Close()
 			nodes[i] = n
 			time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
@@ -196,7 +200,8 @@ func TestCompareMarksOnlyTheNodeWithTheFault(t *testing.T) {
 						t.Fatalf("after 5 s + %s: victim degraded = %v, degraded nodes = %d, want true and 1",
 							time.Since(began), victim.degraded(), countDegraded(nodes))
 					}
-					if text := victim.observed.problem(health.StoreDegraded); strings.Contains(text, "disk") != (name == "full disk") {
+					text := victim.observed.problem(health.StoreDegraded)
+					if strings.Contains(text, "disk") != (name == "full disk") {
 						t.Errorf("problem = %q, want the disk named only if it is the cause", text)
 					}
 					victim.fault.Store(nil)
@@ -238,14 +243,17 @@ func TestCompareKeepsAllReadyIfTheFaultIsCommon(t *testing.T) {
 }
 
 func TestCompareNeverMarksAllNodes(t *testing.T) {
-	faults := []*linkFault{nil, nil, new(lossy(0.1)), new(lossy(0.4)), new(latency(time.Hour)), new(latency(300 * time.Millisecond)),
-		new(failing(1, errFull)), new(failing(0.1, store.ErrUnavailable))}
+	faults := []*linkFault{
+		nil, nil, new(lossy(0.1)), new(lossy(0.4)), new(latency(time.Hour)), new(latency(300 * time.Millisecond)),
+		new(failing(1, errFull)), new(failing(0.1, store.ErrUnavailable)),
+	}
 	for seed := range uint64(12) {
 		simulate(t, seed, 2+int(seed%3), func(t *testing.T, nodes []*simNode, _ func(*simNode, time.Duration)) {
 			random := rand.New(rand.NewPCG(seed, 99))
 			for range 40 {
 				nodes[random.IntN(len(nodes))].fault.Store(faults[random.IntN(len(faults))])
-				if !during(time.Duration(random.Int64N(int64(5*time.Second))), func() bool { return countDegraded(nodes) < len(nodes) }) {
+				period := time.Duration(random.Int64N(int64(5 * time.Second)))
+				if !during(period, func() bool { return countDegraded(nodes) < len(nodes) }) {
 					t.Errorf("seed %d: all nodes are degraded, want at least one ready", seed)
 					return
 				}

@@ -31,7 +31,7 @@ type broken struct {
 	refuses atomic.Pointer[error] // returned by all writes
 	full    atomic.Bool           // only small records fit
 	slow    atomic.Int64          // latency of each operation
-	reads    atomic.Int64          // number of reads
+	reads   atomic.Int64          // number of reads
 	running atomic.Int64
 	most    atomic.Int64 // peak concurrency
 }
@@ -193,7 +193,8 @@ func TestStoreIsReadOnlyWhileWritesAreRefused(t *testing.T) {
 		backing.refuses.Store(&refusal)
 		time.Sleep(writeIdle + checkInterval) // detected without any request
 		synctest.Wait()
-		if text := s.problem(health.StoreReadOnly); !strings.Contains(text, "the disk of the store is full") || s.Down() {
+		if text := s.problem(health.StoreReadOnly); !strings.Contains(text, "the disk of the store is full") ||
+			s.Down() {
 			t.Errorf("problem = %q, Down() = %v, want a full disk and false", text, s.Down())
 		}
 		var refused *store.RefusedError
@@ -307,7 +308,8 @@ func TestBreakerFailsFastAndRecoversQuickly(t *testing.T) {
 		backing.most.Store(0)
 		load(time.Second)
 		if waiting, failing := load(time.Second); waiting+failing > 0 || len(s.opts.Problems.Now()) > 0 {
-			t.Errorf("after recovery, %d requests waited and %d failed with problems %v, want none", waiting, failing, s.opts.Problems.Now())
+			t.Errorf("after recovery, %d requests waited and %d failed with problems %v, want none",
+				waiting, failing, s.opts.Problems.Now())
 		}
 		if most := backing.most.Load(); most > 60 {
 			t.Errorf("peak concurrency after recovery = %d, want at most 60", most)
@@ -363,7 +365,10 @@ func TestCounts(t *testing.T) {
 		_, _ = s.Get(t.Context(), key)
 		backing.out.Store(true)
 		_, _ = s.Get(t.Context(), key)
-		want := map[string]uint64{"session put ok": 1, "session put conflict": 1, "session put refused": 1, "session get ok": 1, "session delete ok": 1, "session get not_found": 1, "session get unavailable": 1}
+		want := map[string]uint64{
+			"session put ok": 1, "session put conflict": 1, "session put refused": 1, "session get ok": 1,
+			"session delete ok": 1, "session get not_found": 1, "session get unavailable": 1,
+		}
 		got := map[string]uint64{}
 		for _, c := range s.Counts() {
 			got[c.Kind+" "+c.Verb+" "+c.Outcome] = c.N
@@ -380,10 +385,11 @@ func TestStoreForwardsList(t *testing.T) {
 			t.Fatal(err)
 		}
 		var found []proto.Key
-		err := store.List(t.Context(), s, proto.NewKey(key.Tenant, key.Kind, ""), func(key proto.Key, _ store.Record) error {
-			found = append(found, key)
-			return nil
-		})
+		err := store.List(t.Context(), s, proto.NewKey(key.Tenant, key.Kind, ""),
+			func(key proto.Key, _ store.Record) error {
+				found = append(found, key)
+				return nil
+			})
 		if err != nil || len(found) != 1 || found[0] != key {
 			t.Errorf("List = %v, %v, want only the stored key", found, err)
 		}

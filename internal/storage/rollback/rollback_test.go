@@ -50,13 +50,14 @@ func TestMonitorNotifiesAllNodes(t *testing.T) {
 			var monitors []*Monitor
 			join := func() {
 				n := &flaky{Store: shared, random: rand.New(rand.NewPCG(seed, 1))}
-				m := New(Options{Store: n, Tenant: "t", Incarnation: random.Uint64(), Now: time.Now, Paused: func() bool { return false }, Handle: func(e Event) {
-					if e.Lost.IsZero() {
-						n.failedOver.Add(1)
-					} else if !e.Past {
-						n.lost.Add(1)
-					}
-				}})
+				m := New(Options{Store: n, Tenant: "t", Incarnation: random.Uint64(), Now: time.Now,
+					Paused: func() bool { return false }, Handle: func(e Event) {
+						if e.Lost.IsZero() {
+							n.failedOver.Add(1)
+						} else if !e.Past {
+							n.lost.Add(1)
+						}
+					}})
 				nodes, monitors = append(nodes, n), append(monitors, m)
 				running.Go(func() { m.Run(ctx) })
 				time.Sleep(time.Duration(1 + random.IntN(1e9)))
@@ -87,8 +88,10 @@ func TestMonitorNotifiesAllNodes(t *testing.T) {
 				time.Sleep(2 * interval)
 				synctest.Wait()
 				for i, n := range nodes {
-					if lost, failedOver := n.lost.Swap(0), n.failedOver.Swap(0); lost != wantLost || failedOver != wantFailedOver {
-						t.Fatalf("seed %d, step %d, node %d: %d losses and %d failovers, want %d and %d", seed, step, i, lost, failedOver, wantLost, wantFailedOver)
+					if lost, failedOver := n.lost.Swap(0), n.failedOver.Swap(0); lost != wantLost ||
+						failedOver != wantFailedOver {
+						t.Fatalf("seed %d, step %d, node %d: %d losses and %d failovers, want %d and %d",
+							seed, step, i, lost, failedOver, wantLost, wantFailedOver)
 					}
 				}
 			}

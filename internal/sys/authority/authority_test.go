@@ -24,10 +24,12 @@ func TestParseNormalizes(t *testing.T) {
 
 func TestParseRejectsInvalidHosts(t *testing.T) {
 	for _, text := range []string{
-		"shop.example/dir", "shop.example?a", "shop.example#a", "ann@shop.example", "shop.example:80/dir", "a b", "a,b", "a\x00b", "a\\b", "a%2fb", "bücher.example",
+		"shop.example/dir", "shop.example?a", "shop.example#a", "ann@shop.example", "shop.example:80/dir", "a b", "a,b",
+		"a\x00b", "a\\b", "a%2fb", "bücher.example",
 		"*.shop.example", ".", "..", ".a", "a..b", "a..", strings.Repeat("a", 254),
 		":80", "a:", "a:b", "a:080", "a:0", "a:65536", "a:123456", "a:1:2", "a:-1", "2001:db8::1",
-		"[", "]", "[]", "[::1", "::1]", "[::1]80", "[::1]:", "[::1]]", "[[::1]]", "[::1%25eth0]", "[::1%eth0]", "[192.0.2.7]", "[a]", "a[::1]",
+		"[", "]", "[]", "[::1", "::1]", "[::1]80", "[::1]:", "[::1]]", "[[::1]]", "[::1%25eth0]", "[::1%eth0]",
+		"[192.0.2.7]", "[a]", "a[::1]",
 	} {
 		if got, err := Parse(text); err == nil {
 			t.Errorf("Parse(%q) = %q, want an error", text, got)

@@ -13,7 +13,9 @@ func TestDeadlinesFireOnceAtEarliestTime(t *testing.T) {
 		begun := time.Now()
 		expired := make(chan string, 10)
 		set := func(key string, after time.Duration) {
-			deadlines.Set(key, time.Now(), begun.Add(after), func(key string) { expired <- key + " " + time.Since(begun).String() })
+			deadlines.Set(key, time.Now(), begun.Add(after), func(key string) {
+				expired <- key + " " + time.Since(begun).String()
+			})
 		}
 		set("a", 3*time.Second)
 		set("a", 2*time.Second)

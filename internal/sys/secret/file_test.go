@@ -98,9 +98,11 @@ func TestFileSaveKeepsOrderAndFollowsSymlink(t *testing.T) {
 }
 
 func TestFileLoadErrorOmitsContent(t *testing.T) {
-	for name, text := range map[string]string{"short": "c2hvcnQ=", "no base64": "password!", "second line": New().Encode() + "\npassword!"} {
+	for name, text := range map[string]string{"short": "c2hvcnQ=", "no base64": "password!",
+		"second line": New().Encode() + "\npassword!"} {
 		_, err := File(write(t, text, 0o600)).Load()
-		if !errors.Is(err, ErrInvalid) || strings.Contains(err.Error(), "password") || !strings.Contains(err.Error(), "/dev/urandom") {
+		if !errors.Is(err, ErrInvalid) || strings.Contains(err.Error(), "password") ||
+			!strings.Contains(err.Error(), "/dev/urandom") {
 			t.Errorf("%s: Load = %v, want ErrInvalid with advice and without the input", name, err)
 		}
 	}

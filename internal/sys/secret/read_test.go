@@ -19,7 +19,8 @@ func write(t *testing.T, text string, mode os.FileMode) (path string) {
 }
 
 func TestReadFileRejectsExposedFile(t *testing.T) {
-	for mode, ok := range map[os.FileMode]bool{0o600: true, 0o400: true, 0o644: false, 0o604: false, 0o640: false, 0o620: false} {
+	for mode, ok := range map[os.FileMode]bool{0o600: true, 0o400: true, 0o644: false, 0o604: false, 0o640: false,
+		0o620: false} {
 		path := write(t, "x", mode)
 		text, err := ReadFile(path)
 		if ok && (err != nil || string(text) != "x") || !ok && !errors.Is(err, ErrExposed) {
@@ -32,7 +33,8 @@ func TestReadFileRejectsExposedFile(t *testing.T) {
 }
 
 func TestMountedMatchesContainerSecrets(t *testing.T) {
-	for path, want := range map[string]bool{"/run/secrets/token": true, "/run/secrets/../token": false, "/run/secretsx": false, "secrets/token": false} {
+	for path, want := range map[string]bool{"/run/secrets/token": true, "/run/secrets/../token": false,
+		"/run/secretsx": false, "secrets/token": false} {
 		if mounted(path) != want {
 			t.Errorf("mounted(%q) = %v, want %v", path, !want, want)
 		}

@@ -60,7 +60,8 @@ func TestTLSRequiresSharedSecret(t *testing.T) {
 	} {
 		version, atServer, atClient := shake(t, tt.server, tt.client)
 		if tt.ok && (atServer != nil || atClient != nil || version != tls.VersionTLS13) {
-			t.Errorf("%s: handshake = version %x, %v, %v, want TLS 1.3 without errors", name, version, atServer, atClient)
+			t.Errorf("%s: handshake = version %x, %v, %v, want TLS 1.3 without errors",
+				name, version, atServer, atClient)
 		}
 		if !tt.ok && atServer == nil { // in TLS 1.3, the client learns of the rejection only later
 			t.Errorf("%s: server error = nil (client: %v), want a rejection", name, atClient)

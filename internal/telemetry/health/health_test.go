@@ -30,7 +30,8 @@ func TestProblemsLogStartAndEnd(t *testing.T) {
 		if problems.Has(StoreDown) || len(problems.Now()) != 0 {
 			t.Error("the problem is still active, want it cleared")
 		}
-		if logs.Len() != 2 || logs.All()[0].Message != "it is off" || logs.All()[1].ContextMap()["lasted"] != time.Minute {
+		if logs.Len() != 2 || logs.All()[0].Message != "it is off" ||
+			logs.All()[1].ContextMap()["lasted"] != time.Minute {
 			t.Errorf("log = %+v, want one entry for the start and one for the end", logs.All())
 		}
 	})

@@ -75,6 +75,7 @@ func TestRingIsBoundedAndCountsLostLines(t *testing.T) {
 	}
 	page := Read(t.Context(), all, before.Next)
 	if len(page.Lines) == 0 || len(page.Lines)+int(page.Lost) != lines || all["n1"].bytes > maxBytes {
-		t.Errorf("got %d lines in %d bytes and %d lost, want all accounted for within maxBytes", len(page.Lines), all["n1"].bytes, page.Lost)
+		t.Errorf("got %d lines in %d bytes and %d lost, want all accounted for within maxBytes",
+			len(page.Lines), all["n1"].bytes, page.Lost)
 	}
 }

@@ -35,7 +35,8 @@ func TestQuantiles(t *testing.T) {
 			t.Errorf("Quantile(%v) = %v, want %v", q, got, want)
 		}
 	}
-	if since := h.Read().Since(before); since.Count != 1 || since.Sum != time.Minute || since.Quantile(0.5) < time.Minute {
+	if since := h.Read().Since(before); since.Count != 1 || since.Sum != time.Minute ||
+		since.Quantile(0.5) < time.Minute {
 		t.Errorf("Since = %d observations totaling %v, want one of a minute", since.Count, since.Sum)
 	}
 	if (Distribution{}).Quantile(0.5) != 0 {

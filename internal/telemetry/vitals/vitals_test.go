@@ -28,7 +28,8 @@ func TestRecorderKeepsFifteenMinutes(t *testing.T) {
 		all := r.After(0)
 		newest := all[len(all)-1]
 		if len(all) != Kept || newest.Number != Number(time.Now()) || all[0].Number != newest.Number-int64(Kept)+1 {
-			t.Fatalf("got %d samples numbered %d to %d, want Kept samples up to %d", len(all), all[0].Number, newest.Number, Number(time.Now()))
+			t.Fatalf("got %d samples numbered %d to %d, want Kept samples up to %d",
+				len(all), all[0].Number, newest.Number, Number(time.Now()))
 		}
 		if newest.Reads != 7 || newest.Memory != 99 || newest.Requests.Count() != 2 {
 			t.Errorf("newest sample = %+v, want 7 reads, 99 bytes and 2 requests", newest)
@@ -44,7 +45,8 @@ func TestRecorderKeepsFifteenMinutes(t *testing.T) {
 
 // Counters drop when a tenant is removed.
 func TestSampleClampsDecreasingCounters(t *testing.T) {
-	s := sample(time.Now(), Counts{Reads: 5, Requests: metrics.Distribution{Count: 1, Buckets: []uint64{0, 1}}}, Counts{Requests: metrics.Distribution{Buckets: []uint64{0, 0}}})
+	s := sample(time.Now(), Counts{Reads: 5, Requests: metrics.Distribution{Count: 1, Buckets: []uint64{0, 1}}},
+		Counts{Requests: metrics.Distribution{Buckets: []uint64{0, 0}}})
 	if s.Reads != 0 || s.Requests.Count() != 0 {
 		t.Errorf("sample = %+v, want no reads or requests", s)
 	}

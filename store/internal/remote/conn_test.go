@@ -24,7 +24,8 @@ func TestOpenClientRefusesMisconfiguration(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := OpenClient(t.Context(), dir, store.OpenOptions{Peering: &store.Peering{}})
-		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), optIn) {
+		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) ||
+			!strings.Contains(err.Error(), optIn) {
 			t.Errorf("directory with %s: got %v, want ErrInvalid with %q and %q", entry, err, want, optIn)
 		}
 	}

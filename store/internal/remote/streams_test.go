@@ -85,7 +85,9 @@ func TestResetStreamsResetsOnlyThatMembersStreams(t *testing.T) {
 		<-finish
 	})
 
-	want := map[string]error{"/raft/stream/message/a1": syscall.ECONNRESET, "/raft/stream/message/b2": nil, "/raft/snapshot/a1": nil}
+	want := map[string]error{
+		"/raft/stream/message/a1": syscall.ECONNRESET, "/raft/stream/message/b2": nil, "/raft/snapshot/a1": nil,
+	}
 	bodies := map[string]io.Reader{}
 	for path := range want {
 		bodies[path] = get(path)
