@@ -1,5 +1,5 @@
-// Package embedded stores records in the cluster nodes themselves. Up to five nodes vote in an in-process etcd cluster,
-// and the other nodes are its clients. The store URL is cluster:DIRECTORY.
+// Package embedded stores records in the cluster nodes themselves. Up to five nodes are voters in an in-process etcd
+// cluster; the others are spare learners or clients. The store URL is cluster:DIRECTORY.
 //
 // Importing this package makes a program eligible to hold data and to vote. It then needs a persistent directory and a
 // stable node name. An application usually imports klatch/store/cluster instead, and is only a client.

@@ -162,7 +162,7 @@ func (h *handover) observe(ctx context.Context, listed []peer) {
 // poll returns the states of all nodes known to this node or to any node that responds.
 func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
 	own, members := h.state(), slices.Concat(h.peers, listed)
-	states, asked := map[string]state{own.Address: own}, map[string]bool{own.Address: true}
+	states, polled := map[string]state{own.Address: own}, map[string]bool{own.Address: true}
 	for range 2 { // the second round queries the nodes that only others know
 		known := slices.Concat(h.Others(members), slices.Collect(maps.Keys(h.nodes)))
 		for _, other := range states {
@@ -175,18 +175,18 @@ func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
 				p = members[i]
 			}
 			switch {
-			case asked[address]:
+			case polled[address]:
 			case p.Departed || p.ID == 0 && h.nodes[address]:
 				exiting = append(exiting, address)
 			default:
 				expected = append(expected, address)
 			}
-			asked[address] = true
+			polled[address] = true
 		}
 		maps.Copy(states, h.network.States(ctx, expected))
 		maps.Copy(states, h.network.StatesWithin(ctx, remote.StateTimeout/5, exiting))
 	}
-	for address := range asked {
+	for address := range polled {
 		other, responds := states[address]
 		h.nodes[address] = other.Stopping || !responds && h.nodes[address]
 	}

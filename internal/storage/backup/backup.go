@@ -80,7 +80,7 @@ func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (su
 	if err := encoder.Encode(header{Format: format, Taken: now.UTC()}); err != nil {
 		return summary, err
 	}
-	damage, err := split(store.Snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
+	skipped, err := split(store.Snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
 		if key == idKey && partial(string(value)) {
 			return errPartial
 		}
@@ -97,8 +97,8 @@ func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (su
 	if err != nil {
 		return summary, err
 	}
-	if damage != nil {
-		summary.Damage = damage.Error()
+	if skipped != nil {
+		summary.Damage = skipped.Error()
 	}
 	end := line{Records: &summary.Records, Damage: summary.Damage, Warning: summary.Warning}
 	end.SHA256 = hex.EncodeToString(sum.Sum(nil))

@@ -122,7 +122,7 @@ func TestRestoreMalformedBackupChangesNothing(t *testing.T) {
 	for name, file := range map[string][]byte{
 		"empty":       nil,
 		"other file":  []byte("SQLite format 3\n{}\n"),
-		"cut off":     whole[:len(whole)/2],
+		"truncated":   whole[:len(whole)/2],
 		"no end":      whole[:bytes.LastIndexByte(whole[:len(whole)-1], '\n')+1],
 		"one changed": bytes.Replace(whole, []byte("default/d/7"), []byte("default/d/8"), 1),
 		"two backups": bytes.Repeat(whole, 2),

@@ -49,7 +49,7 @@ func Compare(
 		}
 		return nil
 	})
-	damaged, err := split(err)
+	skippedTo, err := split(err)
 	if err != nil {
 		return 0, err
 	}
@@ -71,7 +71,7 @@ func Compare(
 		}
 		return visit(d)
 	})
-	alsoDamaged, err := split(err)
+	skippedFrom, err := split(err)
 	if err != nil {
 		return records, err
 	}
@@ -84,11 +84,11 @@ func Compare(
 			return records, err
 		}
 	}
-	return records, errors.Join(damaged, alsoDamaged)
+	return records, errors.Join(skippedTo, skippedFrom)
 }
 
 // split separates corruption, after which a snapshot still covers all other records, from fatal errors.
-func split(failure error) (damage, err error) {
+func split(failure error) (skipped, err error) {
 	if errors.Is(failure, store.ErrCorrupt) && !errors.Is(failure, store.ErrUnavailable) {
 		return failure, nil
 	}

@@ -135,7 +135,7 @@ func (c *Copier) begin(ctx context.Context) (err error) {
 // pass synchronizes To with From, and returns the number of records that differed.
 func (c *Copier) pass(ctx context.Context) (changed int, err error) {
 	var records int
-	var damage error
+	var skipped error
 	var corrupt corruption
 	err = retry(ctx, func() error {
 		w := newWriters(c.to.pinned(ctx))
@@ -154,7 +154,7 @@ func (c *Copier) pass(ctx context.Context) (changed int, err error) {
 			}
 			return w.run(func(ctx context.Context) error { return d.resolve(ctx, c.To, c.Now()) })
 		})
-		damage, err = split(err)
+		skipped, err = split(err)
 		return errors.Join(err, w.wait())
 	})
 	if err != nil {
@@ -165,8 +165,8 @@ func (c *Copier) pass(ctx context.Context) (changed int, err error) {
 			corrupt.err())
 	}
 	c.Say(fmt.Sprintf("%d records, %d of them copied now", records, changed))
-	if damage = errors.Join(damage, corrupt.err()); damage != nil {
-		c.Say(fmt.Sprintf("%v: they are not copied", damage))
+	if skipped = errors.Join(skipped, corrupt.err()); skipped != nil {
+		c.Say(fmt.Sprintf("%v: they are not copied", skipped))
 	}
 	return changed, nil
 }

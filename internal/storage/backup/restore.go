@@ -178,8 +178,8 @@ func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents
 	w := newWriters(to.pinned(ctx))
 	for _, key := range others {
 		write := func(ctx context.Context) error { return remove(ctx, to, key, store.Any) }
-		if stamps, ok := versions.purgeAll(key); ok { // purge generations must be monotonic
-			one := record{key: key, value: r.Keys.Encrypt(key, stamps)}
+		if purges, ok := versions.purgeAll(key); ok { // purge generations must be monotonic
+			one := record{key: key, value: r.Keys.Encrypt(key, purges)}
 			write = func(ctx context.Context) error { return put(ctx, to, one, store.Any, time.Now()) }
 		}
 		if w.run(func(ctx context.Context) error { return retry(ctx, func() error { return write(ctx) }) }) != nil {

@@ -145,8 +145,8 @@ func (s *Schedule) list() (complete []time.Time, temporary []string, err error) 
 	entries, err := os.ReadDir(s.Dir)
 	for _, entry := range entries {
 		name, own := strings.CutPrefix(entry.Name(), s.prefix())
-		stamp, rest, found := strings.Cut(name, ".backup")
-		taken, invalid := time.Parse(TimeFormat, stamp)
+		timestamp, rest, found := strings.Cut(name, ".backup")
+		taken, invalid := time.Parse(TimeFormat, timestamp)
 		switch {
 		case !own || !found || invalid != nil || !entry.Type().IsRegular():
 		case strings.HasSuffix(rest, temporarySuffix):

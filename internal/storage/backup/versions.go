@@ -52,8 +52,8 @@ func (v *versions) observe(key proto.Key, stored []byte) {
 			version = decoded(proto.DecodeTenantLog(value)).Version
 		}
 	case proto.KindPurges:
-		if stamps, err := proto.DecodePurgeRecord(value); err == nil {
-			v.replaced[key] = stamps.Epoch
+		if purges, err := proto.DecodePurgeRecord(value); err == nil {
+			v.replaced[key] = purges.Epoch
 		}
 	case proto.KindOrigin:
 		if feed, err := proto.DecodeChangeRecord(value); err == nil {
@@ -116,8 +116,8 @@ func (v *versions) renew(key proto.Key, value []byte) []byte {
 	case proto.KindTenant:
 		return v.renewTenants(key, value)
 	case proto.KindPurges:
-		if stamps, err := proto.DecodePurgeRecord(value); err == nil {
-			epoch := max(stamps.Epoch, v.replaced[key]) + 1
+		if purges, err := proto.DecodePurgeRecord(value); err == nil {
+			epoch := max(purges.Epoch, v.replaced[key]) + 1
 			return proto.PurgeRecord{Epoch: epoch, Floor: epoch}.Encode()
 		}
 	case proto.KindOrigin:

@@ -33,16 +33,16 @@ type Line struct {
 
 // Output is a terminal, a pipe or a file.
 type Output struct {
-	w       io.Writer
-	screen  *os.File // nil unless w is a terminal that supports escape sequences
-	colours bool
+	w      io.Writer
+	screen *os.File // nil unless w is a terminal that supports escape sequences
+	color  bool
 }
 
 // New returns an Output that writes to w. Color is enabled if w is a terminal and NO_COLOR is not set (no-color.org).
 func New(w io.Writer) Output {
 	o := Output{w: w}
 	if file, ok := w.(*os.File); ok && os.Getenv("TERM") != "dumb" && term.IsTerminal(int(file.Fd())) {
-		o.screen, o.colours = file, os.Getenv("NO_COLOR") == ""
+		o.screen, o.color = file, os.Getenv("NO_COLOR") == ""
 	}
 	return o
 }
@@ -58,7 +58,7 @@ func (o Output) Print(lines ...Line) error {
 }
 
 func (o Output) paint(style Style, text string) string {
-	if !o.colours || style == Plain {
+	if !o.color || style == Plain {
 		return text
 	}
 	return "\x1b[" + string(style) + "m" + text + "\x1b[m"

@@ -104,12 +104,12 @@ func (n *Network) StatesWithin(ctx context.Context, limit time.Duration, address
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var (
-		asking  sync.WaitGroup
+		wg      sync.WaitGroup
 		mu      sync.Mutex // guards replies
 		replies = make(map[string]State, len(addresses))
 	)
 	for _, address := range addresses {
-		asking.Go(func() {
+		wg.Go(func() {
 			var reply State
 			if n.Get(ctx, address, statePath, &reply) == nil {
 				mu.Lock()
@@ -118,7 +118,7 @@ func (n *Network) StatesWithin(ctx context.Context, limit time.Duration, address
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	return replies
 }
 
