@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/proto"
+	"klatch/store"
 )
 
 // The store commits a multi-key write atomically, but a node learns of its values one by one, so a reader could combine
@@ -18,7 +19,7 @@ import (
 // differ by two.
 const multiKeyAge = 10 * time.Second
 
-// snapshot holds records that the store had at one moment. A key without a record may map to nil.
+// snapshot holds records that the store had at one moment. A key without a record maps to nil.
 type snapshot map[proto.Key]*record.Entry[*revision]
 
 // Join says that the values of the unit belong together. Units that call Join see all changes of each other or none.
@@ -61,6 +62,9 @@ func (u *Txn) readSnapshot(keys []proto.Key) error {
 	}
 	u.snapshot = make(snapshot, len(keys))
 	for i, key := range keys {
+		if entries[i].CAS == store.Absent {
+			entries[i] = nil // a write that creates a record must have no base, or it is not resent when ambiguous
+		}
 		u.snapshot[key] = entries[i]
 	}
 	return nil

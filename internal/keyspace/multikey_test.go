@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
+	"klatch/store"
 )
 
 func withText(text string) *Value {
@@ -103,5 +104,26 @@ func TestAUnitDependsOnAValueWhoseDeadlineItHasMoved(t *testing.T) {
 		if runs != 2 {
 			t.Errorf("the unit ran %d times", runs)
 		}
+	})
+}
+
+func TestSnapshotTxnResendsAmbiguousCreate(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.setBoth("1")
+		n.store.Inject(writeMethods, func(*fake.Op) error {
+			n.store.Inject(writeMethods, nil)
+			return store.ErrAmbiguous // and not applied
+		})
+		var snapshotKeys int
+		err := n.all[1].Do(t.Context(), func(u *Txn) error {
+			u.MultiKey()
+			snapshotKeys = len(u.snapshot)
+			a, err := u.Get(0, []byte("a"))
+			return errors.Join(err, u.Set(0, []byte("new"), a))
+		})
+		if err != nil || snapshotKeys != 2 {
+			t.Errorf("Do = %v with a snapshot of %d keys, want nil and 2", err, snapshotKeys)
+		}
+		n.expect("new", "1")
 	})
 }
