@@ -162,7 +162,9 @@ func (t *Table[V]) read(
 		ctx, cancel := context.WithTimeout(tracing.Continue(t.engine.life, ctx), readTimeout)
 		defer cancel()
 		var err error
-		f.entry, err = t.load(ctx, key, arrived)
+		if f.entry, err = t.load(ctx, key, arrived); errors.Is(err, store.ErrNotFound) {
+			t.dropOlder(key, arrived)
+		}
 		t.finish(key, f)
 		f.Finish(err)
 	})
@@ -233,5 +235,16 @@ func (t *Table[V]) finish(key proto.Key, f *fill[V]) {
 	default:
 		t.evict(key) // the entry is older than this result, which may not be cached
 		t.engine.stats.discarded.Add(1)
+	}
+}
+
+// dropOlder drops the entry of a record that the store no longer has, unless the entry is at least as recent as the
+// read that found none. Otherwise the deleted record could be served again, for example during an outage.
+func (t *Table[V]) dropOlder(key proto.Key, began time.Time) {
+	shard := t.fills.shard(key)
+	shard.mu.Lock()
+	defer shard.mu.Unlock()
+	if old, ok := t.Peek(key); ok && began.After(old.began) {
+		t.evict(key)
 	}
 }

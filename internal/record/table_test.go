@@ -498,3 +498,20 @@ func TestResetKeepsNothingFromBeforeARollback(t *testing.T) {
 		f.expectReads(3)
 	})
 }
+
+func TestGetDropsEntryOfDeletedRecord(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.get(Want{})
+		if err := f.store.Delete(f.t.Context(), f.key, store.Any); err != nil { // the invalidation is lost
+			f.t.Fatal(err)
+		}
+		time.Sleep(f.cache.engine.MaxAge + time.Second)
+		if _, err := f.cache.Get(f.t.Context(), f.key, Want{}); !errors.Is(err, store.ErrNotFound) {
+			f.t.Fatalf("Get after the delete: error = %v, want ErrNotFound", err)
+		}
+		f.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
+		if _, err := f.cache.Get(f.t.Context(), f.key, Want{}); !errors.Is(err, store.ErrUnavailable) {
+			f.t.Errorf("Get during a later outage: error = %v, want ErrUnavailable", err)
+		}
+	})
+}
