@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// parseBind reads the address to listen on. It refuses host names: if memberlist gets a host name, it listens on all
-// interfaces.
+// parseBind parses the listen address. It rejects host names, for which memberlist would listen on all interfaces.
 func parseBind(s string) (netip.AddrPort, error) {
 	if strings.HasPrefix(s, ":") {
 		s = "0.0.0.0" + s
@@ -22,8 +21,8 @@ func parseBind(s string) (netip.AddrPort, error) {
 	return bind, nil
 }
 
-// advertised returns the address at which other members reach this node. If bind has port 0, the result has port 0 too. The
-// caller then uses the port that the system has chosen.
+// advertised returns the address to advertise to other members. If bind has port 0, so does the result, and the caller
+// substitutes the port assigned by the OS.
 func advertised(bind netip.AddrPort, advertise string, host func() interfaces) (netip.AddrPort, error) {
 	if advertise != "" {
 		addr, err := netip.ParseAddrPort(advertise)
@@ -32,9 +31,11 @@ func advertised(bind netip.AddrPort, advertise string, host func() interfaces) (
 		}
 		switch {
 		case err != nil:
-			return addr, fmt.Errorf("%w: %q is not IP or IP:port; set the IP address at which other nodes reach this node, not a name", ErrAdvertise, advertise)
+			return addr, fmt.Errorf("%w: %q is not IP or IP:port; "+
+				"set the IP address at which other nodes reach this node, not a name", ErrAdvertise, advertise)
 		case addr.Addr().IsUnspecified() || addr.Addr().IsMulticast():
-			return addr, fmt.Errorf("%w: no node can connect to %s; set the IP address at which other nodes reach this node", ErrAdvertise, addr.Addr())
+			return addr, fmt.Errorf("%w: no node can connect to %s; "+
+				"set the IP address at which other nodes reach this node", ErrAdvertise, addr.Addr())
 		}
 		return addr, nil
 	}
@@ -49,15 +50,15 @@ func advertised(bind netip.AddrPort, advertise string, host func() interfaces) (
 	return netip.AddrPortFrom(addr, bind.Port()), err
 }
 
-// interfaces are the addresses of a host.
+// interfaces holds a host's IP addresses.
 type interfaces struct {
 	all    []netip.Addr
-	route  netip.Addr // the source address for packets on the default route; invalid if there is none
-	toSeed netip.Addr // the source address for packets to a seed on another host; invalid if there is none
+	route  netip.Addr // source address of the default route, if any
+	toSeed netip.Addr // source address of the route to a remote seed, if any
 }
 
-// private returns the host's only private address. If there are several, it returns the address on the default route.
-// The other addresses may belong to container bridges, which have the same address on every host.
+// private returns the host's private address. If there are several, it picks the one on the default route; the others
+// may belong to container bridges, whose address is the same on every host.
 func (h interfaces) private() (netip.Addr, error) {
 	var candidates []netip.Addr
 	for _, addr := range h.all {
@@ -71,16 +72,18 @@ func (h interfaces) private() (netip.Addr, error) {
 	case len(candidates) == 1:
 		return candidates[0], nil
 	case len(candidates) == 0:
-		return netip.Addr{}, fmt.Errorf("%w: bound to all interfaces, and none has a private address; set --advertise to the IP:port at which other nodes reach this node", ErrAdvertise)
+		return netip.Addr{}, fmt.Errorf("%w: bound to all interfaces, and none has a private address; "+
+			"set --advertise to the IP:port at which other nodes reach this node", ErrAdvertise)
 	default:
-		return netip.Addr{}, fmt.Errorf("%w: bound to all interfaces, and none of the private addresses %v is on the default route; set --advertise to the address at which other nodes reach this node", ErrAdvertise, candidates)
+		return netip.Addr{}, fmt.Errorf(
+			"%w: bound to all interfaces, and none of the private addresses %v is on the default route; "+
+				"set --advertise to the address at which other nodes reach this node", ErrAdvertise, candidates)
 	}
 }
 
-// hostInterfaces asks the operating system for the host's addresses. If the system returns an error, the result is
-// incomplete.
+// hostInterfaces queries the OS for the host's addresses. Errors are ignored, so the result may be incomplete.
 func hostInterfaces(seeds []string) interfaces {
-	// The address of the default route is reserved for documentation (RFC 5737).
+	// Find the default route with an address reserved for documentation (RFC 5737).
 	h := interfaces{route: source("192.0.2.1:9", 0)}
 	addrs, _ := net.InterfaceAddrs()
 	for _, a := range addrs {
@@ -99,12 +102,12 @@ func hostInterfaces(seeds []string) interfaces {
 	return h
 }
 
-// lookupTimeout limits the search for the address of one seed.
+// lookupTimeout bounds the DNS lookup of one seed.
 const lookupTimeout = time.Second
 
-// source returns the address from which this host sends packets to another one. It is invalid if there is no route.
+// source returns the local address used to reach to, or the zero Addr if there is no route.
 func source(to string, timeout time.Duration) netip.Addr {
-	// Connecting a UDP socket sends no packet. It only makes the system choose a source address.
+	// Connecting a UDP socket sends nothing; it only makes the kernel select a source address.
 	conn, err := net.DialTimeout("udp", to, timeout)
 	if err != nil {
 		return netip.Addr{}

@@ -8,16 +8,15 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// alone is the transport of a node without a network. It does not listen and reaches no other node.
+// alone is a no-op transport for a node without networking.
 type alone struct{}
 
 var errAlone = errors.New("this node has no network: give it a gossip address")
 
-// Alone returns a transport for a cluster of one node. It opens no socket.
+// Alone returns a transport for a single-node cluster. It opens no socket.
 func Alone() memberlist.Transport { return alone{} }
 
-// FinalAdvertiseAddr implements memberlist.Transport. memberlist requires an address, but never sends this one to another
-// node.
+// FinalAdvertiseAddr implements memberlist.Transport. memberlist requires an address, although no peer will see it.
 func (alone) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return net.IPv4(127, 0, 0, 1), 0, nil
 }

@@ -10,58 +10,57 @@ import (
 	"klatch/proto"
 )
 
-// maxQueued limits the items that wait for the sender. A full queue takes a few megabytes.
+// maxQueued bounds the send queue, in notifications. A full queue takes a few megabytes.
 const maxQueued = 16 << 10
 
-// heartbeatAfter has the times of the first heartbeats after a batch, counted from the batch. They are short, so that peers
-// soon notice a lost batch. Later heartbeats are sent every heartbeatEvery. So in a healthy cluster, a node misses no news
-// that is older than heartbeatEvery and one round trip.
+// heartbeatAfter schedules the first heartbeats after a batch, relative to that batch. The short delays let peers
+// detect a lost batch quickly. After that, heartbeats go out every heartbeatEvery, so in a healthy cluster a loss is
+// detected within heartbeatEvery plus one round trip.
 var heartbeatAfter = [...]time.Duration{25 * time.Millisecond, 100 * time.Millisecond, 400 * time.Millisecond}
 
 const heartbeatEvery = time.Second
 
-// linger is the shortest time between two batches, unless an item is urgent. Under load, items then share a batch. This
-// saves processor time: each datagram costs about 50 µs for each peer, no matter how many items it has. After a quiet time,
-// the first item is sent at once.
+// linger is the minimum interval between batches, unless a notification is urgent. Coalescing saves CPU under load: a
+// datagram costs about 50 µs per peer, regardless of its contents. After an idle period, the first notification is sent
+// immediately.
 const linger = 20 * time.Millisecond
 
-// broadcaster puts this node's news into numbered batches. It sends the batches and the heartbeats to every live peer. Only one
-// goroutine sends. Items that are published during a send go into the next batch together.
+// broadcaster packs this node's notifications into numbered batches and sends them, along with heartbeats, to every
+// live peer. A single goroutine sends; notifications published in the meantime share the next batch.
 type broadcaster struct {
 	*shared
 	seal     func(message []byte) (packet []byte, err error)
 	transmit func(packet []byte, address string) (time.Time, error)
 
-	silent func(proto.Sender) // called if a peer has not answered for long
+	silent func(proto.Sender) // called when a peer has become unresponsive
 
-	wake chan struct{} // has one token when there is work
+	wake chan struct{} // signals pending work
 
-	mu         sync.Mutex                       // guards all below
-	queue      [][]byte                         // encoded items
+	mu         sync.Mutex                       // guards the fields below
+	queue      [][]byte                         // encoded notifications
 	spare      [][]byte                         // the previous queue, for reuse
-	overflowed bool                             // items were dropped since the last round, because the queue was full
-	urgent     bool                             // a client may be waiting for the effect of an item in the queue
-	lingering  bool                             // run has seen the queue and waits for more items
-	waiters    []*waiter                        // calls of Confirm that wait for items in the queue
-	heartbeats map[proto.Sender]proto.ReplyPath // peers that get a heartbeat at once, by datagram or by TCP
-	acks       map[proto.Sender]bool            // peers that wait until this node confirms their batches
-	leaving    []chan<- struct{}                // each is closed when proto.Leave has been sent
+	overflowed bool                             // the queue has dropped notifications since the last round
+	urgent     bool                             // a client may be waiting on a queued notification
+	lingering  bool                             // run has seen the queue and is waiting for more
+	waiters    []*waiter                        // Confirm calls waiting on queued notifications
+	heartbeats map[proto.Sender]proto.ReplyPath // peers due an immediate heartbeat, and its transport
+	acks       map[proto.Sender]bool            // peers awaiting an acknowledgement
+	leaving    []chan<- struct{}                // closed once proto.Leave has been sent
 
-	// Only the goroutine of run uses these.
+	// Owned by the run goroutine.
 	lastBatch      time.Time
-	lastHeartbeats time.Time // of the last heartbeats that went to all peers
-	step           int       // index of the next delay in heartbeatAfter; after the last delay, heartbeatEvery applies
+	lastHeartbeats time.Time // when heartbeats last went to all peers
+	step           int       // next index into heartbeatAfter; past the end, heartbeatEvery applies
 }
 
-// publish queues the items. It never blocks. If w is not nil, w.done is closed when the peers have confirmed the items.
+// publish enqueues items without blocking. If w is not nil, w.done is closed once the peers have acknowledged them.
 func (s *broadcaster) publish(items []proto.Notification, w *waiter) {
 	if len(items) == 0 && w == nil {
 		return
 	}
 	if len(s.members.live()) == 0 {
-		// There is no peer to send to. But a peer may be joining right now, and may already know the last number. So this
-		// news uses a new number, and the peer notices the gap. If the peer is live at the second check, the items are sent
-		// as usual.
+		// There are no peers, but one may be joining and may already know the last sequence number. Skip a number so
+		// that it detects a gap. If it is live by the second check, send the items as usual.
 		s.ring.skip()
 		if len(s.members.live()) == 0 && w == nil {
 			return
@@ -84,13 +83,12 @@ func (s *broadcaster) publish(items []proto.Notification, w *waiter) {
 	if room < len(encoded) {
 		s.stats.add(&s.stats.SendDrops, len(encoded)-room)
 	}
-	if !known { // otherwise run already waits to send the queue, and waking it would cost more than encoding an item
+	if !known { // otherwise a flush is already scheduled, and a wakeup costs more than encoding an item
 		s.signal()
 	}
 }
 
-// queueHeartbeat makes the sender send a heartbeat to a peer at once. It never blocks. Call it if the peer has asked for a
-// heartbeat, or if the peer is new and was added to members.
+// queueHeartbeat schedules an immediate heartbeat to a peer that requested one or has just joined. It never blocks.
 func (s *broadcaster) queueHeartbeat(peer proto.Sender, path proto.ReplyPath) {
 	s.mu.Lock()
 	s.heartbeats[peer] = max(s.heartbeats[peer], path)
@@ -98,7 +96,7 @@ func (s *broadcaster) queueHeartbeat(peer proto.Sender, path proto.ReplyPath) {
 	s.signal()
 }
 
-// queueAck makes the sender confirm all batches of a peer that this node has applied. It never blocks.
+// queueAck schedules an acknowledgement of all batches applied from peer. It never blocks.
 func (s *broadcaster) queueAck(peer proto.Sender) {
 	s.mu.Lock()
 	s.acks[peer] = true
@@ -106,8 +104,8 @@ func (s *broadcaster) queueAck(peer proto.Sender) {
 	s.signal()
 }
 
-// sendAcks sends the confirmations. Each is a heartbeat without an echo. With an echo, it would promise that all news of this node has
-// been sent. Then each logout in the cluster would make every node send its queue to every other node.
+// sendAcks sends the pending acknowledgements, as heartbeats without an echo. An echo would assert that the queue has
+// been flushed, so every logout would force a flush from every node to every other.
 func (s *broadcaster) sendAcks() {
 	s.mu.Lock()
 	peers := slices.Collect(maps.Keys(s.acks))
@@ -120,7 +118,7 @@ func (s *broadcaster) sendAcks() {
 	}
 }
 
-// sendLeave sends everything in the queue, and then proto.Leave. It returns when both have been sent.
+// sendLeave flushes the queue, sends proto.Leave, and waits for both to go out.
 func (s *broadcaster) sendLeave(ctx context.Context) error {
 	sent := make(chan struct{})
 	s.mu.Lock()
@@ -162,7 +160,7 @@ func (s *broadcaster) run(stop <-chan struct{}) {
 	}
 }
 
-// lingers returns how long the sender may wait for more items before it sends the queue.
+// lingers returns how long the flush may be delayed to collect more notifications.
 func (s *broadcaster) lingers() (wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,12 +171,12 @@ func (s *broadcaster) lingers() (wait time.Duration) {
 	return wait
 }
 
-// pause returns how long the sender may sleep if nothing wakes it.
+// pause returns how long run may sleep unless woken.
 func (s *broadcaster) pause() time.Duration {
 	return max(min(s.nextHeartbeats().Sub(s.now()), pollEvery), 0)
 }
 
-// nextHeartbeats returns when all peers get their next heartbeat.
+// nextHeartbeats returns the time of the next heartbeat to all peers.
 func (s *broadcaster) nextHeartbeats() time.Time {
 	next := s.lastHeartbeats.Add(heartbeatEvery)
 	if s.step < len(heartbeatAfter) {
@@ -189,18 +187,17 @@ func (s *broadcaster) nextHeartbeats() time.Time {
 	return next
 }
 
-// round sends the queue and the heartbeats that are due.
+// round flushes the queue and sends any heartbeats that are due.
 func (s *broadcaster) round() {
 	now := s.now()
 	s.health.account(now)
 	s.mu.Lock()
-	var requested map[proto.Sender]proto.ReplyPath // taken from s.heartbeats, which gets a new map
+	var requested map[proto.Sender]proto.ReplyPath
 	if len(s.heartbeats) > 0 {
 		requested, s.heartbeats = s.heartbeats, map[proto.Sender]proto.ReplyPath{}
 	}
 	s.mu.Unlock()
-	// Draft the heartbeats before taking the queue. Then the batch number in the heartbeats includes everything that was
-	// published until now.
+	// Draft the heartbeats before taking the queue, so that their batch number covers everything published so far.
 	heartbeats := s.draft(requested, now)
 
 	s.mu.Lock()
@@ -232,8 +229,8 @@ func (s *broadcaster) round() {
 	s.mu.Unlock()
 }
 
-// draft begins the heartbeats that are due. A peer gets a heartbeat if the peer has asked for one, or if the peer has been
-// silent for long. At the times that nextHeartbeats returns, all peers get a heartbeat.
+// draft prepares the heartbeats that are due: to peers that requested one or need polling and, on the nextHeartbeats
+// schedule, to all peers.
 func (s *broadcaster) draft(requested map[proto.Sender]proto.ReplyPath, now time.Time) []outgoing {
 	all := !now.Before(s.nextHeartbeats())
 	waiting := all && s.health.hasWaiters()
@@ -287,7 +284,7 @@ func (s *broadcaster) sendBatches(items [][]byte, confirm bool) {
 	}
 }
 
-// send sends a datagram to the peers. It encrypts the message once for all of them; memberlist would do so for each.
+// send sends a datagram to peers. It encrypts the message once, whereas memberlist would encrypt it per peer.
 func (s *broadcaster) send(message []byte, peers ...*peer) {
 	packet, err := s.seal(message)
 	if err != nil {

@@ -294,7 +294,7 @@ func (c *calls) serve(from *peer, m proto.Request) {
 	c.handlers.Add(-1)
 }
 
-// reply sends a reply by the path that the request asks for. It never blocks.
+// reply sends a reply over the transport specified in the request. It never blocks.
 func (c *calls) reply(to *peer, m proto.Request, reply proto.Reply) {
 	reply.From, reply.ID = c.self, m.ID
 	message := proto.EncodeMessage(reply)

@@ -19,7 +19,7 @@ import (
 type Cluster struct {
 	*shared
 	memberlist    *memberlist.Memberlist
-	address       string // see Address; copied at the start, because memberlist changes its own value without a lock
+	address       string // cached at startup, because memberlist mutates its copy without a lock
 	delegate      *delegate
 	broadcaster   *broadcaster
 	receiver      *receiver
@@ -32,21 +32,21 @@ type Cluster struct {
 
 	joiner      *joiner
 	searched    chan struct{}      // closed when each seed has been tried once
-	stopSearch  context.CancelFunc // stops the search for seeds and vanished members
+	stopSearch  context.CancelFunc // stops the joiner
 	searching   sync.WaitGroup
-	stopWorkers chan struct{} // closed to stop sender and receiver
+	stopWorkers chan struct{} // closed to stop the broadcaster and receiver
 	working     sync.WaitGroup
 
 	rekey  sync.Mutex // held while the keys change
-	update sync.Mutex // held while this node announces its state, because memberlist does not allow two announcements at once
+	update sync.Mutex // serializes announcements, which memberlist cannot run concurrently
 	leave  sync.Mutex // held while leaving or closing
 
-	mu     sync.Mutex // guards closed; no join may begin after closed is set
+	mu     sync.Mutex // guards closed; no join may start once it is set
 	closed bool
 	joins  sync.WaitGroup
 }
 
-// shared has the parts that sender, receiver, calls and delegate all use.
+// shared holds the state common to broadcaster, receiver, calls and delegate.
 type shared struct {
 	self    proto.Sender
 	now     func() time.Time
@@ -60,15 +60,14 @@ type shared struct {
 }
 
 const (
-	// streamTimeout limits each step of an exchange over TCP. Without this limit, an address that does not answer would
-	// block the node.
+	// streamTimeout bounds each step of a TCP exchange, so that an unresponsive address cannot block the node.
 	streamTimeout = 2 * time.Second
-	// confirmWithin is the longest time that Confirm waits.
+	// confirmWithin is the timeout of Confirm.
 	confirmWithin = time.Second
 )
 
-// Start starts the node as a cluster of one. The node then joins the seeds in the background; Start does not wait for this.
-// ctx limits only the start. Call Leave or Close to stop the node.
+// Start starts a single-node cluster, which then joins the seeds in the background. ctx applies only to startup; call
+// Leave or Close to stop the node.
 func Start(ctx context.Context, opts Options) (*Cluster, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -99,7 +98,7 @@ func Start(ctx context.Context, opts Options) (*Cluster, error) {
 	return c, nil
 }
 
-// newCluster creates the parts and connects them.
+// newCluster creates the components and wires them together.
 func newCluster(opts Options, self proto.Sender) *Cluster {
 	health, stats := newPeerHealth(self, opts.Records, opts.Now()), newCounters()
 	parts := &shared{
@@ -162,7 +161,7 @@ func (c *Cluster) configure(opts Options) (*memberlist.Config, error) {
 	conf.ProbeInterval = opts.probeInterval
 	conf.ProbeTimeout = opts.probeInterval / 2
 	conf.Delegate, conf.Events, conf.Alive = c.delegate, c.delegate, c.delegate
-	conf.DelegateProtocolVersion = delegateProtocolMin // members must all speak it
+	conf.DelegateProtocolVersion = delegateProtocolMin // all members must support it
 	conf.DelegateProtocolMin, conf.DelegateProtocolMax = delegateProtocolMin, livenessProtocol-1
 	conf.Logger = c.memberLog.logger()
 
@@ -190,7 +189,8 @@ func (c *Cluster) useSocket(opts Options, conf *memberlist.Config) (err error) {
 		socket.TLS().Close()
 		c.socket = socket
 	}
-	c.transport = newTransport(socket, c.self.Incarnation, func() *guard { return newGuard(opts.Label, c.keyring) }, c.receiver.enqueueMessage, conf.Logger)
+	newGuard := func() *guard { return newGuard(opts.Label, c.keyring) }
+	c.transport = newTransport(socket, c.self.Incarnation, newGuard, c.receiver.enqueueMessage, conf.Logger)
 	c.livenessConns.open = c.transport.dialLiveness
 	conf.DelegateProtocolMax = delegateProtocolMax
 	conf.Transport = boundedTransport{c.transport}
@@ -199,7 +199,7 @@ func (c *Cluster) useSocket(opts Options, conf *memberlist.Config) (err error) {
 	return nil
 }
 
-// search starts the goroutine that looks for seeds and vanished members until Leave or Close.
+// search starts the goroutine that keeps joining seeds and failed members until Leave or Close.
 func (c *Cluster) search(ctx context.Context, opts Options) {
 	ctx, c.stopSearch = context.WithCancel(ctx)
 	c.joiner = &joiner{
@@ -216,22 +216,22 @@ func (c *Cluster) search(ctx context.Context, opts Options) {
 	c.searching.Go(func() { c.joiner.run(ctx) })
 }
 
-// Publish sends the items to all live peers. It never blocks. Call it after the store has committed the change. If a message
-// is lost, the peer notices the gap in the numbers. The peer then requests the items again, or raises its fence.
+// Publish sends items to all live peers without blocking. Call it only after the store has committed the write. A peer
+// that misses a batch detects the sequence gap, and either requests a retransmission or raises its staleness barrier.
 func (c *Cluster) Publish(items ...proto.Notification) { c.broadcaster.publish(items, nil) }
 
-// UnknownNodes is the name that Confirm returns if this node could not find out yet which other nodes there are.
+// UnknownNodes is the placeholder name that Confirm returns if this node has not yet determined its set of peers.
 const UnknownNodes = "(unknown)"
 
-// Confirm publishes the items and waits until every live peer has applied them or has raised its fence. It waits at most one
-// second, or until ctx ends. It returns the names of the nodes that have not confirmed.
+// Confirm publishes items and waits until every live peer has applied them or raised its staleness barrier, for at most
+// one second or until ctx is done. It returns the names of the nodes that did not acknowledge.
 //
-// A node that has not confirmed may still be alive and use old copies. This lasts at most three seconds after the last
-// message that the node received from this one. Then the node checks every read against the store.
+// Such a node may be alive and serving stale entries, but only for three seconds after it last heard from this node.
+// After that it validates every read against the store.
 func (c *Cluster) Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string) {
 	if c.health.alone() {
 		c.Publish(items...)
-		if c.health.alone() { // a peer that joins from now on begins with a fence
+		if c.health.alone() { // a peer that joins later starts by raising its barrier
 			return []string{}
 		}
 	}
@@ -255,14 +255,13 @@ func (c *Cluster) Confirm(ctx context.Context, items ...proto.Notification) (unc
 	return c.health.removeWaiter(w)
 }
 
-// InSync reports whether copies in memory may be used without checking the store. If InSync returns false, check every
-// read against the store. InSync returns true while this node has all news that the other nodes published more than three
-// seconds ago. With [Options.Records], it must also know who the other nodes are: see [Cluster.StoreDown]. The call takes
-// a few nanoseconds.
+// InSync reports whether cached records may be served without checking the store. It is true while this node has
+// received every notification published more than three seconds ago. With [Options.Records], the set of nodes must also
+// be known; see [Cluster.StoreDown]. A call takes a few nanoseconds.
 func (c *Cluster) InSync(now time.Time) bool { return c.health.inSync(now) }
 
-// Present tells the cluster which nodes have a record in the store that has not expired. The parameter at is the time when
-// the caller began to read the records. If [Options.Records] is set, InSync is false until the first call of Present.
+// Present supplies the nodes that have an unexpired record in the store, as of a read that began at the given time. If
+// [Options.Records] is set, InSync is false until Present is first called.
 func (c *Cluster) Present(at time.Time, alive []proto.Sender) {
 	c.receiver.enqueue(arrival{records: &records{at: at, alive: alive}})
 }
@@ -271,9 +270,8 @@ func (c *Cluster) Present(at time.Time, alive []proto.Sender) {
 // Call it before Present.
 func (c *Cluster) Missed() { c.receiver.enqueue(arrival{missed: true}) }
 
-// Seek makes this node look for the members at these addresses, each IP:port, until the next call of Seek. They are the addresses of
-// nodes that have a live record in the store, but that this node does not hear. So nodes that share a store find each other without
-// seeds.
+// Seek sets additional IP:port addresses to join, replacing those of the previous call. They belong to nodes that are
+// registered in the store but unreachable. This lets nodes that share a store discover each other without seeds.
 func (c *Cluster) Seek(addresses []string) {
 	addrs := make([]netip.AddrPort, 0, len(addresses))
 	for _, a := range addresses {
@@ -284,15 +282,14 @@ func (c *Cluster) Seek(addresses []string) {
 	c.members.record(addrs)
 }
 
-// Searched returns a channel that is closed after the node has tried to join each seed once. The attempts may have failed.
+// Searched returns a channel that is closed once every seed has been tried, successfully or not.
 func (c *Cluster) Searched() <-chan struct{} { return c.searched }
 
-// Refused shows whether the first search for seeds failed because of a wrong key. It returns ErrOtherKey if this node
-// found no member and a seed has other keys. Otherwise it returns nil. Call Refused after the channel of Searched is
-// closed.
+// Refused returns ErrOtherKey if the first join round found no member and a seed had different keys, and nil otherwise.
+// Call it only after the Searched channel is closed.
 func (c *Cluster) Refused() error { return c.joiner.refused }
 
-// Incarnation returns the boot number of a live member. It reports false if no live member has this name.
+// Incarnation returns the incarnation number of the named live member, or false if there is none.
 func (c *Cluster) Incarnation(name string) (incarnation uint64, ok bool) {
 	if p := c.members.named(name); p != nil {
 		return p.sender.Incarnation, true
@@ -300,8 +297,8 @@ func (c *Cluster) Incarnation(name string) (incarnation uint64, ok bool) {
 	return 0, false
 }
 
-// Gone reports whether a boot of a node has certainly ended. There are two such cases: the boot has left on purpose, or a
-// later boot of the same node has replaced it.
+// Gone reports whether an incarnation is known to have exited: it either left gracefully or was superseded by a later
+// incarnation of the same node.
 func (c *Cluster) Gone(incarnation proto.Sender) bool {
 	switch {
 	case incarnation == c.self:
@@ -312,12 +309,12 @@ func (c *Cluster) Gone(incarnation proto.Sender) bool {
 		return c.health.ended(incarnation)
 	case incarnation.Node == c.self.Node:
 		return true
-	default: // departed is false for an unknown boot, because an unknown boot may be newer than the live member
+	default: // departed is false for an unknown incarnation, which may be newer than the live member
 		return c.members.named(incarnation.Node) != nil && c.senders.departed(incarnation)
 	}
 }
 
-// Serving reports whether a node is ready, according to the last state that this node received from it.
+// Serving reports whether the named node's last announced state is ready.
 func (c *Cluster) Serving(name string) bool {
 	if p := c.members.named(name); p != nil {
 		return p.meta.State == proto.Ready
@@ -330,37 +327,36 @@ func (c *Cluster) NameTaken() bool {
 	return slices.ContainsFunc(c.health.namesakes(), c.members.startedLater)
 }
 
-// Address returns the address of this node's bus as IP:port. Other members use this address to reach the node.
+// Address returns the IP:port that this node advertises to other members.
 func (c *Cluster) Address() string { return c.address }
 
-// Members returns all members, sorted by name. It includes this node, and members that vanished in the last 24 hours.
-// An application node is listed only for seconds after it has failed.
+// Members returns all members sorted by name, including this node and members that failed in the last 24 hours. A
+// failed application node is listed for only a few seconds.
 func (c *Cluster) Members() []Member { return c.members.list() }
 
-// SetState announces a new state of this node to the members. It does not wait until the members have received the
-// state.
+// SetState announces this node's new state. It does not wait for delivery.
 func (c *Cluster) SetState(state proto.NodeState) {
 	c.announce(func(meta *proto.NodeMeta) { meta.State = state })
 }
 
-// SetStore announces which store this node has: see [proto.NodeMeta]. Like SetState, it does not wait.
+// SetStore announces which store this node uses; see [proto.NodeMeta]. Like SetState, it does not wait.
 func (c *Cluster) SetStore(id, url string) {
 	c.announce(func(meta *proto.NodeMeta) { meta.StoreID, meta.Store = id, url })
 }
 
-// announce changes the metadata that this node sends to the members.
+// announce updates the metadata that this node gossips.
 func (c *Cluster) announce(change func(*proto.NodeMeta)) {
 	c.update.Lock()
 	defer c.update.Unlock()
 	if c.delegate.change(change) {
-		// UpdateNode queues the announcement at once. An error only means that the announcement has not been sent yet. If
-		// the announcement is lost, the next full exchange of states repeats it.
+		// UpdateNode queues the announcement immediately; an error only means that it has not been sent yet. If it is
+		// lost, the next push/pull sync repeats it.
 		_ = c.memberlist.UpdateNode(time.Nanosecond)
 	}
 }
 
-// Join joins the members at the addresses, each host:port. It returns how many members it has joined, and an error if it has
-// joined none. If ctx ends, Join finishes the current exchange and then stops. Each exchange has a time limit.
+// Join joins the members at the given host:port addresses and returns the number joined, or an error if there were
+// none. If ctx is canceled, Join stops after the current exchange, which has its own timeout.
 func (c *Cluster) Join(ctx context.Context, addrs ...string) (int, error) {
 	c.mu.Lock()
 	if c.closed {

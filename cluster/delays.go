@@ -2,8 +2,7 @@ package cluster
 
 import "time"
 
-// Delays returns how long a message takes to each live member, by its name: half of the time that the last answered heartbeat took
-// there and back.
+// Delays returns the one-way latency to each live member by name, estimated as half the last heartbeat round-trip time.
 func (c *Cluster) Delays() map[string]time.Duration {
 	c.health.mu.Lock()
 	defer c.health.mu.Unlock()

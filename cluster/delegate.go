@@ -8,20 +8,19 @@ import (
 	"klatch/proto"
 )
 
-// These are the protocol versions that this release can speak. memberlist refuses a node if the two nodes have no version in
-// common.
+// Protocol versions supported by this release. memberlist rejects a node with no version in common.
 const (
 	delegateProtocolMin = 2
 	delegateProtocolMax = 3
-	// livenessProtocol is the first version whose nodes accept lifelines.
+	// livenessProtocol is the first version that accepts liveness connections.
 	livenessProtocol = 3
 )
 
-// maxStateItems limits the items that this node sends in a full exchange of states.
+// maxStateItems caps the notifications sent in a push/pull sync.
 const maxStateItems = 1024
 
-// delegate has the methods that memberlist calls. memberlist holds locks during most of these calls, so the methods
-// only copy and enqueue data. They never call memberlist.
+// delegate implements memberlist's callbacks. memberlist holds locks during most of them, so they only copy and enqueue
+// data, and never call back into memberlist.
 type delegate struct {
 	*shared
 	broadcaster   *broadcaster
@@ -39,7 +38,7 @@ var (
 	_ memberlist.AliveDelegate = (*delegate)(nil)
 )
 
-// change changes the metadata that this node announces. It reports whether the metadata is different now.
+// change applies edit to this node's metadata and reports whether anything changed.
 func (d *delegate) change(edit func(*proto.NodeMeta)) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -55,17 +54,16 @@ func (d *delegate) NodeMeta(int) []byte {
 	return d.meta.Encode()
 }
 
-// NotifyMsg implements memberlist.Delegate. memberlist calls it for the messages that reach it. The comment at the type receiver lists
-// the next steps.
+// NotifyMsg implements memberlist.Delegate. See receiver for how the message is processed.
 func (d *delegate) NotifyMsg(p []byte) { d.receiver.enqueueMessage(p) }
 
-// GetBroadcasts implements memberlist.Delegate. It returns nothing, because the sender sends the news itself.
+// GetBroadcasts implements memberlist.Delegate. It returns nil, because the broadcaster sends notifications directly.
 func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
-// LocalState implements memberlist.Delegate. memberlist sends the result to another node in a full exchange of states. The
-// result contains the number of this node's last batch and the items that Options.Recent returns.
+// LocalState implements memberlist.Delegate. The state for a push/pull sync consists of this node's last batch number
+// and the notifications from Options.Recent.
 func (d *delegate) LocalState(bool) []byte {
-	// Read the number before the items. Then the items include all news up to this number.
+	// Read the number first, so that the items cover everything up to it.
 	own := proto.Point{Sender: d.self, Last: d.ring.number()}
 	var items []proto.Notification
 	if d.recent != nil {
@@ -78,7 +76,7 @@ func (d *delegate) LocalState(bool) []byte {
 // MergeRemoteState implements memberlist.Delegate.
 func (d *delegate) MergeRemoteState(p []byte, _ bool) { d.receiver.enqueueMessage(p) }
 
-// NotifyAlive implements memberlist.AliveDelegate. It refuses nodes that do not run klatch.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects nodes that are not running klatch.
 func (d *delegate) NotifyAlive(node *memberlist.Node) error {
 	if _, ok := parseMemberName(node.Name); !ok {
 		return errNotKlatch
@@ -106,8 +104,8 @@ func (d *delegate) NotifyUpdate(node *memberlist.Node) {
 	}
 }
 
-// NotifyLeave implements memberlist.EventDelegate. memberlist calls it when a member has left, and also when a member has
-// died. The member left on purpose only if it has sent proto.Leave.
+// NotifyLeave implements memberlist.EventDelegate. memberlist calls it for both departed and dead members; only
+// proto.Leave marks a departure as graceful.
 func (d *delegate) NotifyLeave(node *memberlist.Node) {
 	sender, ok := parseMemberName(node.Name)
 	if !ok || sender == d.self {

@@ -8,8 +8,8 @@ import (
 	"klatch/proto"
 )
 
-// depart runs after memberlist has removed a boot of a node. If the boot is a member again by now, depart does nothing. If
-// the node vanished without sending proto.Leave, it may have published news that has not arrived.
+// depart handles memberlist's removal of an incarnation, unless it has since rejoined. A node that failed without
+// sending proto.Leave may have published notifications that never arrived.
 func (r *receiver) depart(sender proto.Sender, at time.Time) {
 	left := r.senders.left(sender)
 	silent := r.health.isSilent(sender)
@@ -20,44 +20,43 @@ func (r *receiver) depart(sender proto.Sender, at time.Time) {
 	r.senders.depart(sender)
 	switch {
 	case failed:
-		if !silent { // otherwise silence has said so
+		if !silent { // otherwise already logged by silence
 			r.log.Warn("member vanished without leaving", zap.String("member", sender.Node))
 		}
 		r.fenceFailed()
 	case left:
 		r.members.forget(sender)
 		r.log.Info("member left", zap.String("member", sender.Node))
-	default: // the fence was raised when the first message of the new boot arrived
+	default: // the barrier was raised on first contact with the new incarnation
 		r.log.Info("member restarted without leaving", zap.String("member", sender.Node))
 	}
 }
 
-// silence runs when the process of a peer has ended, or when the peer has not answered for long. It does not wait until memberlist
-// has removed the peer, which takes up to 14 seconds. If the peer is alive nevertheless, its next answer brings it back, and the
-// mistake has only cost reads of the store.
+// silence marks a peer as failed when its process has exited or it has stopped responding, without waiting up to 14
+// seconds for memberlist to remove it. If the peer is in fact alive, its next reply restores it, and the false positive
+// costs only store reads.
 func (r *receiver) silence(peer proto.Sender, at time.Time) {
 	if !r.health.silence(peer, at) {
 		return
 	}
 	r.members.silence()
-	if !r.health.ended(peer) { // no later boot has replaced it
+	if !r.health.ended(peer) { // not superseded by a later incarnation
 		r.log.Warn("member vanished without leaving", zap.String("member", peer.Node))
 		r.fenceFailed()
 	}
 }
 
-// fenceFailed raises the fence for a vanished node, unless the records in the store show later whether the node is dead. Until then,
-// the last proof of the node limits the trust in copies; see trust. So reads from memory go on for some seconds, even if the store
-// pauses because it has lost the same node.
+// fenceFailed raises the staleness barrier for a failed node, unless the node records will later show whether it is
+// dead. Until then, its last heartbeat bounds how long this node stays in sync; see syncState. Cached reads thus
+// continue for a few seconds, even if the store stalls because it lost the same node.
 func (r *receiver) fenceFailed() {
 	if !r.health.records {
 		r.fence(FenceNodeFailed)
 	}
 }
 
-// recoverDropped runs after the inbox was full and messages were dropped. It raises the fence, because the dropped messages
-// may have contained news. It also calls depart for each member that memberlist has removed, because this notice may have
-// been dropped too.
+// recoverDropped recovers from an inbox overflow. It raises the staleness barrier, since notifications may have been
+// dropped, and calls depart for every member that memberlist has removed, since those events may have been dropped too.
 func (r *receiver) recoverDropped() {
 	r.fence(FenceDropped)
 	for _, sender := range r.health.lost() {
@@ -65,9 +64,8 @@ func (r *receiver) recoverDropped() {
 	}
 }
 
-// compareRecords compares the members with the nodes whose record in the store has not expired. If the record of a vanished
-// node has expired, the node is dead. compareRecords then raises the fence, because the node may have sent news before it
-// died.
+// compareRecords reconciles the membership with the unexpired node records. A failed node whose record has expired is
+// dead, and its last notifications may have been lost, so the staleness barrier is raised.
 func (r *receiver) compareRecords(seen records) {
 	if r.health.lapsed(seen) {
 		r.fence(FenceNodeFailed)
@@ -78,21 +76,20 @@ func (r *receiver) compareRecords(seen records) {
 		}
 	}
 	r.health.present(seen, func(o proto.Sender) bool {
-		// If a node has left since the search began, ignore its record: the node deletes the record before it sends
-		// proto.Leave. But if a search that began after proto.Leave still finds a record, the node is alive.
+		// Ignore the record of a node that left after the read began: a node deletes its record before sending
+		// proto.Leave. If a read that began after proto.Leave still finds the record, the node is alive.
 		return o.Node == r.self.Node || r.senders.leftSince(o, seen.at) || r.members.named(o.Node) != nil
 	})
 }
 
-// clash describes an earlier boot of a node that still sends heartbeats, although a later boot is a member.
+// clash tracks an older incarnation that keeps sending heartbeats after a newer one has joined.
 type clash struct {
 	since    time.Time
 	reported bool
 }
 
-// reportNameClash runs for each heartbeat. It logs a warning, only once, if two live nodes have the same name. After a
-// restart, heartbeats of the earlier boot may still arrive for a moment. If they arrive for more than one second, the
-// earlier boot is a second live node.
+// reportNameClash warns, once, if two live nodes share a name. It runs on every heartbeat. After a restart, heartbeats
+// from the old incarnation may briefly remain in flight; if they continue for over a second, it is a second live node.
 func (r *receiver) reportNameClash(from proto.Sender) {
 	const maxClashes, inFlight = 64, time.Second
 	other := r.members.named(from.Node)

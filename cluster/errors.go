@@ -3,22 +3,22 @@ package cluster
 import "errors"
 
 var (
-	// ErrInvalid is returned by [Start] if the options are not valid.
+	// ErrInvalid is returned by [Start] for invalid options.
 	ErrInvalid = errors.New("invalid cluster options")
 
-	// ErrAdvertise is returned by [Start] if it finds no address at which other members can reach this node. The message
-	// says which option to set.
+	// ErrAdvertise is returned by [Start] if it cannot determine an address to advertise. The message names the option
+	// to set.
 	ErrAdvertise = errors.New("no address to advertise")
 
-	// ErrUnreachable is returned by [Cluster.Join] if no node answers at an address, or if the name cannot be resolved.
-	// [Call] returns the same error if the member cannot be reached.
+	// ErrUnreachable is returned by [Cluster.Join] if an address does not resolve or respond, and by [Call] if the
+	// member is unreachable.
 	ErrUnreachable = errors.New("not reachable")
 
-	// ErrSelf is returned by [Cluster.Join] if the address is the address of this node itself.
+	// ErrSelf is returned by [Cluster.Join] for this node's own address.
 	ErrSelf = errors.New("this is the address of the node itself")
 
-	// ErrOtherCluster is returned by [Cluster.Join] if the other node closes the connection without an answer. The usual
-	// cause is a different cluster label. The other node's log shows the label that it received.
+	// ErrOtherCluster is returned by [Cluster.Join] if the remote node closes the connection without replying, usually
+	// because of a cluster label mismatch. The remote node logs the label it received.
 	ErrOtherCluster = errors.New("the node there closed the connection; usually its --cluster differs")
 
 	// ErrOtherKey is returned by [Cluster.Join] if the two nodes have no gossip key in common.
@@ -37,7 +37,7 @@ var (
 	// ErrAlive is returned by [Cluster.Forget] if the node is a live member.
 	ErrAlive = errors.New("the node is alive")
 
-	// ErrNotMissed is returned by [Cluster.Forget] if no member knows a vanished node of that name.
+	// ErrNotMissed is returned by [Cluster.Forget] if no member knows of a failed node with that name.
 	ErrNotMissed = errors.New("no vanished node has that name")
 
 	errNotKlatch = errors.New("its name is not the name of a klatch node")

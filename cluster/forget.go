@@ -10,9 +10,9 @@ import (
 // forgetMethod takes the name of a member, and reports whether a failed member had that name.
 var forgetMethod = Method[string, bool]{Name: "cluster.forget"}
 
-// Forget makes all members forget a vanished node that will not return. The members then stop searching and waiting for
-// this node. Forget returns ErrAlive if any member still has contact with the node. It returns ErrNotMissed if no member
-// knows a vanished node of this name.
+// Forget permanently removes a failed node, so that members stop trying to rejoin it and waiting for it. It returns
+// ErrAlive if any member is still in contact with the node, and ErrNotMissed if no member knows of a failed node with
+// that name.
 func (c *Cluster) Forget(ctx context.Context, name string) error {
 	if slices.ContainsFunc(c.Members(), func(m Member) bool { return m.Name == name && m.Alive }) {
 		return fmt.Errorf("%w: %s", ErrAlive, name)
@@ -33,8 +33,8 @@ func (c *Cluster) serveForget(_ context.Context, name string) (bool, error) {
 	return c.members.forgetFailed(name)
 }
 
-// Unseen returns the names of the nodes that belong to the cluster but send no messages to this node. These are the members
-// that vanished in the last 24 hours, and the nodes with a live record in the store. Forgotten nodes are left out.
+// Unseen returns the names of the cluster's unreachable nodes: members that failed in the last 24 hours, and nodes that
+// are registered in the store but not in contact. Nodes removed with Forget are omitted.
 func (c *Cluster) Unseen() []string {
 	names := c.health.unreachableNames()
 	for _, m := range c.Members() {

@@ -16,47 +16,45 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// These are the types of memberlist's messages that the guard must recognise, by their first byte.
+// The memberlist message types (first byte) that the guard must recognize.
 const (
 	kindCompound   = 7
-	kindUser       = 8 // a message of the bus follows
+	kindUser       = 8 // followed by a bus message
 	kindCompressed = 9
 	kindEncrypted  = 10
-	kindChecked    = 12 // a checksum of four bytes and another message follow
+	kindChecked    = 12 // followed by a 4-byte checksum and another message
 	kindLabelled   = 244
 )
 
-// kindLiveness is the type of the message that begins a lifeline. memberlist never sees this message.
+// kindLiveness is the type of the handshake on a liveness connection. memberlist never sees it.
 const kindLiveness = 200
 
-// maxStreamBytes is the size of the largest message that this node accepts by TCP. It is larger than the largest reply.
+// maxStreamBytes is the maximum size of an incoming TCP message. It exceeds the largest reply.
 const maxStreamBytes = 1 << 20
 
-// memberlist writes the text of these errors to its log. rejectLines lists the same text, so that the refused messages
-// are counted.
+// memberlist logs these errors, and rejectLines matches their text to count the rejected messages.
 var (
 	errCompressed = errors.New("the message is compressed, which no node does")
 	errTooLong    = errors.New("the message is too long for one of a node")
 )
 
-// guard refuses compressed messages before memberlist gets them. memberlist unpacks compressed messages even if compression
-// is off, and reads no other packet during this time. One packet may contain many compressed messages, and each may unpack
-// to 40 MiB. Use a guard in one goroutine only.
+// guard rejects compressed messages before they reach memberlist, which decompresses them even with compression
+// disabled and reads no other packets meanwhile. One packet can hold many compressed messages, each expanding to 40
+// MiB. A guard is not safe for concurrent use.
 type guard struct {
 	label []byte
 	ring  *memberlist.Keyring
 
 	ciphers map[string]cipher.AEAD // by key
-	plain   []byte                 // buffer for messages that are not encrypted
+	plain   []byte                 // plaintext buffer
 }
 
 func newGuard(label string, ring *memberlist.Keyring) *guard {
 	return &guard{label: []byte(label), ring: ring, ciphers: map[string]cipher.AEAD{}}
 }
 
-// packet returns an error for a packet that contains a compressed message. If the packet is a message of the bus, packet returns this
-// message, which is valid until the next call. It returns no error for packets that it cannot decrypt, because memberlist refuses
-// them itself.
+// packet returns an error if p contains a compressed message. If p is a bus message, packet returns its plaintext,
+// which is valid until the next call. Packets that fail to decrypt are left for memberlist to reject.
 func (g *guard) packet(p []byte) (busMessage []byte, err error) {
 	rest, label, err := memberlist.RemoveLabelHeaderFromPacket(p)
 	if err != nil || label != string(g.label) {
@@ -72,7 +70,7 @@ func (g *guard) packet(p []byte) (busMessage []byte, err error) {
 	return nil, nil
 }
 
-// withoutChecksum removes the checksum from a message that has one. The decryption has already shown that no byte has changed.
+// withoutChecksum strips the checksum header, if any. Decryption has already verified the message's integrity.
 func withoutChecksum(message []byte) []byte {
 	if len(message) >= 5 && message[0] == kindChecked {
 		return message[5:]
@@ -80,7 +78,7 @@ func withoutChecksum(message []byte) []byte {
 	return message
 }
 
-// open decrypts a message as memberlist would. It returns nil if no key fits.
+// open decrypts a message as memberlist would. It returns nil if no key matches.
 func (g *guard) open(p, authenticated []byte) []byte {
 	if len(p) < sealOverhead {
 		return nil
@@ -98,8 +96,8 @@ func (g *guard) open(p, authenticated []byte) []byte {
 	return nil
 }
 
-// compressed reports whether a message, or a part of a compound message, is compressed. It also reports true if a part is a
-// compound message itself, because klatch nodes never send this.
+// compressed reports whether a message, or any part of a compound message, is compressed. Nested compound messages,
+// which klatch never sends, also count.
 func compressed(message []byte) bool {
 	message = withoutChecksum(message)
 	if len(message) < 2 || message[0] != kindCompound {
@@ -123,7 +121,7 @@ func compressed(message []byte) bool {
 	return false
 }
 
-// cipher returns the cipher for a key. It is kept, because making it costs more than encrypting a datagram.
+// cipher returns the AEAD for key. It is cached, because creating one costs more than encrypting a datagram.
 func (g *guard) cipher(key []byte) (cipher.AEAD, error) {
 	if known := g.ciphers[string(key)]; known != nil {
 		return known, nil
@@ -136,10 +134,10 @@ func (g *guard) cipher(key []byte) (cipher.AEAD, error) {
 	return g.ciphers[string(key)], err
 }
 
-// sealOverhead is what the encryption adds to a message: memberlist's version of the encryption, the nonce and the tag.
+// sealOverhead is the encryption overhead per message: memberlist's version byte, the nonce and the tag.
 const sealOverhead = 1 + 12 + 16
 
-// appendSealed encrypts a message in the way that open expects, and appends it to dst.
+// appendSealed encrypts message and appends the result to dst. It is the inverse of open.
 func (g *guard) appendSealed(dst, message, authenticated []byte) ([]byte, error) {
 	sealed, err := g.cipher(g.ring.GetPrimaryKey())
 	if err != nil {
@@ -155,7 +153,7 @@ func (g *guard) seal(message []byte) ([]byte, error) {
 	return g.appendSealed(append(g.labelHeader(), header...), message, slices.Concat(header, g.label))
 }
 
-// packetSealer returns a function that makes the datagram for a message of the bus. The function is safe for concurrent use.
+// packetSealer returns a function that encrypts a bus message into a datagram. The function is safe for concurrent use.
 func packetSealer(label string, ring *memberlist.Keyring) func(message []byte) ([]byte, error) {
 	var mu sync.Mutex // guards g
 	g := newGuard(label, ring)
@@ -167,17 +165,17 @@ func packetSealer(label string, ring *memberlist.Keyring) func(message []byte) (
 	}
 }
 
-// labelHeader returns the bytes with which each datagram and TCP connection of a member begins.
+// labelHeader returns the header that prefixes every datagram and TCP stream.
 func (g *guard) labelHeader() []byte {
 	return append([]byte{kindLabelled, byte(len(g.label))}, g.label...)
 }
 
-// guardedConn is a TCP connection that carries one message. It reads the whole message before memberlist sees any of it.
+// guardedConn is a TCP connection carrying one message, which it buffers in full before memberlist sees any of it.
 type guardedConn struct {
 	net.Conn
 	guard  *guard
-	proven func()                        // called after a member's message
-	hold   func(net.Conn, greeting) bool // takes over a connection that is a lifeline; nil for the connections that this node opens
+	proven func()                        // called once a message has been authenticated
+	hold   func(net.Conn, greeting) bool // takes over a liveness connection; nil if outbound
 	held   atomic.Bool                   // hold has taken over the connection
 	read   bool
 	rest   bytes.Reader
@@ -192,7 +190,7 @@ func (c *guardedConn) Read(p []byte) (int, error) {
 			c.proven()
 		}
 		if hello, ok := decodeGreeting(plain); ok && c.hold != nil {
-			// memberlist sees a connection that ends after its label. It closes such a connection without a log line.
+			// Show memberlist an EOF after the label, so that it closes the connection without logging.
 			message, err = c.guard.labelHeader(), io.EOF
 			c.held.Store(c.hold(c.Conn, hello))
 		}
@@ -216,9 +214,9 @@ func (c *guardedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// stream reads one message from a connection, including the cluster label if there is one. plain is the
-// decrypted message. It is nil if the message was not encrypted with one of this node's keys. It is valid until the next call. If
-// reading fails, stream returns the bytes that have arrived.
+// stream reads one message, including any cluster label, from a connection. plain is the plaintext, valid until the
+// next call, or nil if none of this node's keys decrypts the message. On a read error, stream returns the bytes read so
+// far.
 func (g *guard) stream(from io.Reader) (_, plain []byte, _ error) {
 	var message bytes.Buffer
 	next := func(n int) ([]byte, error) {
@@ -238,7 +236,7 @@ func (g *guard) stream(from io.Reader) (_, plain []byte, _ error) {
 	if err != nil {
 		return message.Bytes(), nil, err
 	}
-	if kind[0] != kindEncrypted { // memberlist refuses a message that is not encrypted
+	if kind[0] != kindEncrypted { // memberlist rejects unencrypted messages
 		return message.Bytes(), nil, nil
 	}
 	header := message.Len() - 1

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// maxKeys limits the keys of a node, because the node may have to try every key for each message.
+// maxKeys caps the keyring, because decrypting a message may require trying every key.
 const maxKeys = 8
 
 func newKeyring(keys [][]byte) (*memberlist.Keyring, error) {
@@ -18,7 +18,7 @@ func newKeyring(keys [][]byte) (*memberlist.Keyring, error) {
 	return memberlist.NewKeyring(keys, keys[0])
 }
 
-// checkKeys returns an error if the keys are not valid. The error never contains a key.
+// checkKeys validates keys. Its errors never include key material.
 func checkKeys(keys [][]byte) error {
 	if len(keys) == 0 || len(keys) > maxKeys {
 		return fmt.Errorf("%w: %d gossip keys: use 1 to %d", ErrInvalid, len(keys), maxKeys)
@@ -31,8 +31,8 @@ func checkKeys(keys [][]byte) error {
 	return nil
 }
 
-// SetKeys replaces the keys while the node runs. The first key encrypts. All keys can decrypt. If a key is not valid,
-// SetKeys returns ErrInvalid and changes nothing.
+// SetKeys replaces the keys at run time. The first key is used for encryption, and all are tried for decryption. If any
+// key is invalid, SetKeys returns ErrInvalid and leaves the keyring unchanged.
 func (c *Cluster) SetKeys(keys [][]byte) error {
 	if err := checkKeys(keys); err != nil {
 		return err
@@ -55,10 +55,9 @@ func (c *Cluster) SetKeys(keys [][]byte) error {
 	if first < 0 {
 		return nil
 	}
-	// To remove a key, memberlist shifts all later keys in its slice. Another goroutine may be reading this slice to decrypt
-	// a message. Only removing the last key shifts nothing. So remove the keys one by one from the end, back to the first
-	// unwanted key. Then add the wanted keys again. If a message arrives in between and needs one of these keys, it is lost,
-	// as any datagram can be.
+	// memberlist removes a key by shifting the rest of its slice, which races with concurrent decryption unless the key
+	// is last. Pop keys off the end back to the first unwanted one, then re-add the wanted ones. A message that needs
+	// one of them in between is dropped, like any lost datagram.
 	behind := slices.Clone(present[first:])
 	for _, key := range slices.Backward(behind) {
 		if err := c.keyring.RemoveKey(key); err != nil {

@@ -13,21 +13,20 @@ import (
 )
 
 const (
-	// leaveTimeout limits the time that Leave takes.
+	// leaveTimeout bounds the duration of Leave.
 	leaveTimeout = 3 * time.Second
-	// leaveRepeats is how many times a leaving node sends proto.Leave, because a datagram may be lost.
+	// leaveRepeats is how many times proto.Leave is sent, in case a datagram is lost.
 	leaveRepeats = 2
-	// leavePause is the pause after each proto.Leave. During the pause, members can ask for batches that they have missed.
-	// The pause also makes proto.Leave arrive before memberlist's own leave notice. If memberlist's notice arrived first,
-	// the members would treat this node as vanished.
+	// leavePause is the delay after each proto.Leave. It lets members request missed batches, and lets proto.Leave
+	// arrive before memberlist's own leave notice; otherwise they would treat this node as failed.
 	leavePause = 30 * time.Millisecond
-	// noticeTries is how many times memberlist's leave notice is sent to a member that does not answer.
+	// noticeTries is how many times memberlist's leave notice is sent to an unresponsive member.
 	noticeTries = 2
 )
 
-// Leave sends the queued news, tells the members that this node leaves, and closes the cluster. It takes at most three
-// seconds, or until ctx ends. Leave always closes the cluster. It returns an error if some members may not have received
-// the notice. Several members can leave at the same time without waiting for each other.
+// Leave flushes queued notifications, announces this node's departure and closes the cluster. It returns within three
+// seconds, or when ctx is done. The cluster is always closed; an error means that some members may have missed the
+// announcement. Members can leave concurrently without waiting for each other.
 func (c *Cluster) Leave(ctx context.Context) error {
 	c.leave.Lock()
 	defer c.leave.Unlock()
@@ -56,10 +55,9 @@ func (c *Cluster) announceLeave(ctx context.Context) error {
 	return c.endMembership(ctx)
 }
 
-// endMembership sends memberlist's leave notice to all members. memberlist's own Leave would wait until it has gossiped the
-// notice several times, and this fails if the other members leave too. So endMembership lets Leave only queue the notice,
-// and then pings each member. The notice travels with the ping. The answer to the ping shows that the notice has arrived. If
-// a member does not answer, other members pass the notice on to it.
+// endMembership delivers memberlist's leave notice to all members. memberlist.Leave would wait until the notice has
+// been gossiped several times, which fails if the other members are leaving too. Instead, the notice is only queued and
+// then piggybacked on a ping to each member, whose ack confirms delivery. Unresponsive members get it through gossip.
 func (c *Cluster) endMembership(ctx context.Context) error {
 	_ = c.memberlist.Leave(time.Nanosecond) // an error only means that the notice has not been sent yet
 	for range noticeTries {
@@ -80,8 +78,8 @@ func (c *Cluster) endMembership(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Close stops the bus and the membership. It sends nothing, so for the other members this node has crashed. It waits until
-// all goroutines have ended.
+// Close stops the bus and membership without notifying the other members, to which it looks like a crash. It waits for
+// all goroutines to exit.
 func (c *Cluster) Close() error {
 	c.leave.Lock()
 	defer c.leave.Unlock()
@@ -92,7 +90,7 @@ func (c *Cluster) Close() error {
 	return c.stop()
 }
 
-// close marks the cluster as closed. It reports false if the cluster was closed before.
+// close marks the cluster as closed. It returns false if it was already closed.
 func (c *Cluster) close() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

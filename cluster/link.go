@@ -8,79 +8,77 @@ import (
 	"klatch/proto"
 )
 
-// MaxLag is how long this node trusts its copies after a live peer has proved that no news is missing. If the last proof of
-// any live peer is older, this node checks every read against the store. See link.knownUntil.
+// MaxLag is the staleness bound: how long this node stays in sync after a peer last proved that none of its
+// notifications are missing. Once any live peer's proof is older, every read is validated against the store. See
+// link.knownUntil.
 const MaxLag = 3 * time.Second
 
 const (
-	// If knownUntil of a link is longer ago than pollAfter, this node asks the peer for a heartbeat. It repeats the request
-	// every pollEvery. If knownUntil is longer ago than streamAfter, this node asks by TCP, because datagrams seem to be
-	// lost.
+	// Once a link's knownUntil is older than pollAfter, the peer is polled for a heartbeat every pollEvery. Past
+	// streamAfter, datagrams are presumably being lost, and polling switches to TCP.
 	pollAfter   = 2 * time.Second
 	pollEvery   = 100 * time.Millisecond
 	streamAfter = 2500 * time.Millisecond
-	// A peer that owes an answer for suspectAfter is suspected to be dead. No call of Confirm waits for it.
+	// A peer whose reply is overdue by suspectAfter is suspected dead, and Confirm does not wait for it.
 	suspectAfter = 500 * time.Millisecond
-	// A peer that has shown nothing new for silentAfter counts as vanished, if it was asked for at least a second. The second
-	// matters if this node itself was frozen: it must not take all others for dead.
+	// A peer that has made no progress for silentAfter is considered failed, provided it has been polled for at least a
+	// second. That keeps a node that was itself paused from declaring all its peers dead.
 	silentAfter = 4 * time.Second
-	// introduceBy is how long a new peer may take to answer datagrams. After this time, this node asks the peer by TCP.
+	// introduceBy is how long a new peer is polled over UDP before falling back to TCP.
 	introduceBy = 400 * time.Millisecond
 
-	// sentHeartbeats is how many heartbeats to a peer this node remembers. It needs their times when the peer echoes them.
+	// sentHeartbeats is the number of send times kept per peer, for matching echoes.
 	sentHeartbeats = 32
-	// maxOvertaken is how late an old heartbeat may arrive after a newer one. A heartbeat that arrives later than this
-	// counts as the newest, even if its Sent is lower.
+	// maxOvertaken bounds heartbeat reordering. A heartbeat that arrives this long after the newest one supersedes it,
+	// even if its Sent is lower.
 	maxOvertaken = time.Second
 	// maxIncomplete limits the entries in link.incomplete.
 	maxIncomplete = 16
 )
 
-// link is what this node knows about one peer, and what the peer knows about this node.
+// link is the heartbeat state between this node and one peer.
 //
-// Heartbeats alone show how old the knowledge is; the clocks of the two nodes are not compared. Example: this node sends a
-// heartbeat at time t. The peer answers with its own heartbeat. The field Echo of the answer identifies this node's
-// heartbeat. So the peer sent the answer after t. The answer also has the number of the peer's last batch. When all batches
-// up to this number have arrived, this node knows everything that the peer published before t. Then knownUntil is t.
+// Staleness is measured without comparing clocks. This node sends a heartbeat at time t. The peer's reply echoes it, so
+// the reply was sent after t, and carries the peer's last batch number. Once all batches up to that number have
+// arrived, this node has everything the peer published before t, and knownUntil advances to t.
 type link struct {
-	since      time.Time // when this node first saw the peer as a member
+	since      time.Time // when the peer was first seen as a member
 	knownUntil time.Time // see above; zero if nothing is known yet
-	requested  time.Time // when the peer was last asked for a heartbeat
-	owes       time.Time // when the peer was first asked for the heartbeat that it has not answered yet; zero if it owes none
-	silent     time.Time // since when the peer does not answer; zero if it answers. A silent peer counts as vanished
+	requested  time.Time // when the peer was last polled
+	owes       time.Time // time of the oldest outstanding poll; zero if none
+	silent     time.Time // when the peer was marked as failed; zero if it is responsive
 	lost       bool      // memberlist has removed the peer, but depart has not run yet
-	// replaced is when this node first heard another boot of the same node name; zero if there is none. Usually this peer
-	// has ended, and memberlist has not noticed it yet. But two live nodes may have the same name by mistake. If the peer
-	// answers a heartbeat that was sent after replaced, the peer is still alive.
+	// replaced is when another incarnation with the same node name was first seen, or zero. Usually this peer has
+	// exited and memberlist has yet to notice, but two live nodes may share a name by mistake. A reply to a heartbeat
+	// sent after replaced proves that the peer is alive.
 	replaced time.Time
 
-	sent       [sentHeartbeats]sentHeartbeat // the last heartbeats to the peer
-	nSent      int                           // how many heartbeats were sent in all
-	lastSent   uint64                        // the highest value of the field Sent in the peer's heartbeats
+	sent       [sentHeartbeats]sentHeartbeat // ring of recent heartbeats to the peer
+	nSent      int                           // total heartbeats sent
+	lastSent   uint64                        // highest Sent received from the peer
 	receivedAt time.Time
 	incomplete []incompleteHeartbeat
 
 	// storeDownAt is like knownUntil for the peer's confirmation that it cannot read the store; zero if there is none.
 	storeDownAt time.Time
 
-	acked  uint64        // the peer has received all batches of this node up to this number
-	rtt    time.Duration // round-trip time of the last answered heartbeat; zero if there is none
+	acked  uint64        // highest batch number acknowledged by the peer (cumulative)
+	rtt    time.Duration // last measured round-trip time; zero if none
 	offset time.Duration // how far the peer's clock is ahead of this node's clock
 }
 
 type sentHeartbeat struct {
-	sent uint64 // the field Sent of the heartbeat
+	sent uint64 // the heartbeat's Sent field
 	at   time.Time
 }
 
-// incompleteHeartbeat remembers a heartbeat from the peer until all batches that the peer had sent before it have arrived.
+// incompleteHeartbeat is a received heartbeat that cannot advance knownUntil until all preceding batches arrive.
 type incompleteHeartbeat struct {
 	last       uint64
 	knownUntil time.Time
 }
 
-// send returns the value of Sent for a heartbeat that is sent now. The value grows with each call, even if the clock
-// stands still.
+// send records an outgoing heartbeat and returns its Sent value, which is strictly increasing even if the clock is not.
 func (l *link) send(now time.Time) uint64 {
 	last := l.sent[(l.nSent+sentHeartbeats-1)%sentHeartbeats].sent
 	m := sentHeartbeat{max(uint64(now.UnixMicro()), last+1), now}
@@ -89,7 +87,7 @@ func (l *link) send(now time.Time) uint64 {
 	return m.sent
 }
 
-// sentAt returns when this node sent the heartbeat that the peer echoes.
+// sentAt returns the send time of the echoed heartbeat.
 func (l *link) sentAt(echo uint64) (time.Time, bool) {
 	i := slices.IndexFunc(l.sent[:], func(m sentHeartbeat) bool { return m.sent == echo && echo != 0 })
 	if i < 0 {
@@ -98,15 +96,14 @@ func (l *link) sentAt(echo uint64) (time.Time, bool) {
 	return l.sent[i].at, true
 }
 
-// revived reports whether a heartbeat proves that a replaced peer is still alive. The proof is an answer to a heartbeat
-// that this node sent after the peer was marked as replaced.
+// revived reports whether m proves that a replaced peer is still alive, by echoing a heartbeat sent after the
+// replacement.
 func (l *link) revived(m proto.Heartbeat) bool {
 	sent, ok := l.sentAt(m.Echo)
 	return !l.replaced.IsZero() && ok && !sent.Before(l.replaced)
 }
 
-// respondsAgain reports whether a heartbeat proves that a silent peer is alive: it answers a heartbeat that this node sent after
-// the peer fell silent.
+// respondsAgain reports whether m proves that a silent peer is alive, by echoing a heartbeat sent after it fell silent.
 func (l *link) respondsAgain(m proto.Heartbeat) bool {
 	sent, ok := l.sentAt(m.Echo)
 	return !l.silent.IsZero() && ok && !sent.Before(l.silent)
@@ -117,23 +114,24 @@ func (l *link) suspected(now time.Time) bool {
 	return !l.silent.IsZero() || !l.owes.IsZero() && now.Sub(l.owes) >= suspectAfter
 }
 
-// fallsSilent reports whether the peer has to count as vanished from now on.
+// fallsSilent reports whether the peer should now be marked as failed.
 func (l *link) fallsSilent(now time.Time) bool {
 	last := l.knownUntil
 	if last.IsZero() {
 		last = l.since
 	}
-	return l.silent.IsZero() && !l.owes.IsZero() && now.Sub(l.owes) >= time.Second && clock.Elapsed(last, now) >= silentAfter
+	return l.silent.IsZero() && !l.owes.IsZero() && now.Sub(l.owes) >= time.Second &&
+		clock.Elapsed(last, now) >= silentAfter
 }
 
-// onHeartbeat processes a heartbeat from the peer. It reports whether the heartbeat gave a new round-trip time.
+// onHeartbeat processes a heartbeat from the peer and reports whether it yielded an RTT sample.
 func (l *link) onHeartbeat(m proto.Heartbeat, at time.Time) (measured bool) {
-	// Normally, only a heartbeat with a higher Sent is newer. But the highest Sent may have been wrong. So after
-	// maxOvertaken, accept a lower Sent too.
+	// A newer heartbeat normally has a higher Sent, but the highest value seen may be bogus, so accept a lower one
+	// after maxOvertaken.
 	if m.Sent > l.lastSent || at.Sub(l.receivedAt) > maxOvertaken {
 		l.lastSent, l.receivedAt = m.Sent, at
 	}
-	if m.Applied > l.acked { // a confirmation has no echo, but it also shows that the peer hears this node
+	if m.Applied > l.acked { // an ack has no echo, but still shows that the peer can hear this node
 		l.acked, l.owes = m.Applied, time.Time{}
 	}
 	sent, ok := l.sentAt(m.Echo)
@@ -157,7 +155,7 @@ func (l *link) onHeartbeat(m proto.Heartbeat, at time.Time) (measured bool) {
 	return true
 }
 
-// progress updates knownUntil. contiguous is the number up to which all batches of the peer have arrived.
+// progress advances knownUntil, given that all of the peer's batches up to contiguous have arrived.
 func (l *link) progress(contiguous uint64) {
 	l.incomplete = slices.DeleteFunc(l.incomplete, func(c incompleteHeartbeat) bool {
 		if c.last > contiguous {
@@ -170,7 +168,7 @@ func (l *link) progress(contiguous uint64) {
 	})
 }
 
-// wants reports whether to ask the peer for a heartbeat now, and by which path. NoReply means: do not ask.
+// wants returns the transport over which to poll the peer now, or NoReply if no poll is due.
 func (l *link) wants(now time.Time) proto.ReplyPath {
 	old, stream := clock.Elapsed(l.knownUntil, now) > pollAfter, clock.Elapsed(l.knownUntil, now) > streamAfter
 	if l.knownUntil.IsZero() {

@@ -18,42 +18,42 @@ import (
 	"klatch/proto"
 )
 
-// A lifeline is a TCP connection that a node keeps to each peer. At its begin, the peer says whether it can reach the node at the
-// address that the node announces. Then nothing is sent. If the process of the peer dies,
-// its operating system closes the connection at once. If the machine dies or is cut off, the connection shows nothing. Then the
-// heartbeats stop, see link.silent.
+// livenessConns maintains a liveness connection to each peer: a TCP connection that stays idle once the peer has
+// reported whether it can reach this node's advertised address. If the peer's process dies, its kernel closes the
+// connection immediately. A dead or partitioned host goes unnoticed here and is detected by missing heartbeats; see
+// link.silent.
 type livenessConns struct {
-	// open opens a lifeline. It is nil if the transport has none.
+	// open dials a liveness connection. It is nil if the transport does not support them.
 	open func(ctx context.Context, to netip.AddrPort, incarnation uint64) (net.Conn, error)
-	// ended is called if the process of a peer has ended. It must not block.
+	// ended is called when a peer's process has exited. It must not block.
 	ended func(proto.Sender)
 
 	tasks task.Group
 
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	stop    map[proto.Sender]context.CancelFunc
-	reached map[proto.Sender]bool // whether a peer reaches this node; only peers that have said so
+	reached map[proto.Sender]bool // whether each peer can reach this node, once it has reported
 }
 
 const (
-	// reopenWithin is how long a peer may take to accept a new lifeline after the old one has broken.
+	// reopenWithin is the timeout for redialing a broken liveness connection.
 	reopenWithin = 300 * time.Millisecond
-	// reopenAfter is the pause after a lifeline could not be opened. It doubles each time, up to maxReopenAfter.
+	// reopenAfter is the initial backoff after a failed dial. It doubles up to maxReopenAfter.
 	reopenAfter    = 50 * time.Millisecond
 	maxReopenAfter = 15 * time.Second
-	// livesWithin is how long Lives waits for an answer.
+	// livesWithin is the timeout of Lives.
 	livesWithin = 500 * time.Millisecond
-	// reachAgain is the pause after a node could not be reached at the address that it announces. The second failure counts, because
-	// the first may only mean that a machine is busy.
+	// reachAgain is the delay before retrying a node's advertised address. The first failure is not reported, since the
+	// host may just be busy.
 	reachAgain = time.Second
-	// maxHeld limits the lifelines that other nodes may open to this node.
+	// maxHeld caps the inbound liveness connections.
 	maxHeld = 1024
 )
 
-// errEnded means that the process which had an address has ended.
+// errEnded means that the process that was listening at an address has exited.
 var errEnded = errors.New("its process has ended")
 
-// track begins to keep a lifeline to a new peer. It never blocks.
+// track starts maintaining a liveness connection to a new peer. It never blocks.
 func (l *livenessConns) track(p *peer) {
 	if l.open == nil || p.node.DMax < livenessProtocol {
 		return
@@ -68,7 +68,7 @@ func (l *livenessConns) track(p *peer) {
 	l.tasks.Go(func() { l.keep(ctx, p) })
 }
 
-// leave closes the lifeline to a peer that is no longer a member.
+// leave closes the liveness connection to a former member.
 func (l *livenessConns) leave(peer proto.Sender) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,8 +87,8 @@ func (l *livenessConns) close() {
 	l.tasks.Close()
 }
 
-// keep holds a lifeline to a peer until ctx ends. It opens a new one each time that the lifeline breaks. If this fails, the
-// process of the peer has ended.
+// keep maintains a liveness connection to p until ctx is done, redialing whenever it breaks. A failed redial means that
+// the peer's process has exited.
 func (l *livenessConns) keep(ctx context.Context, p *peer) {
 	pause := reopenAfter
 	for broken, reported := false, false; ctx.Err() == nil; {
@@ -108,7 +108,7 @@ func (l *livenessConns) keep(ctx context.Context, p *peer) {
 				continue
 			}
 		} else if (broken || errors.Is(err, errEnded)) && !reported && ctx.Err() == nil {
-			// Say it only once. If the peer answers heartbeats nevertheless, a firewall refuses its connections.
+			// Report only once. If the peer still responds to heartbeats, a firewall is rejecting the connections.
 			l.ended(p.sender)
 			broken, reported = false, true
 		}
@@ -117,8 +117,7 @@ func (l *livenessConns) keep(ctx context.Context, p *peer) {
 	}
 }
 
-// listen notes what a peer says on its lifeline. It returns when the peer has closed the connection, or when ctx ends. It closes the
-// connection.
+// listen records the peer's reachability reports until the peer closes the connection or ctx is done. It closes conn.
 func (l *livenessConns) listen(ctx context.Context, conn net.Conn, peer proto.Sender) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
@@ -138,7 +137,7 @@ func (l *livenessConns) listen(ctx context.Context, conn net.Conn, peer proto.Se
 	}
 }
 
-// unreached returns the names of the peers that cannot reach this node. It returns none if at least one peer can.
+// unreached returns the names of the peers that cannot reach this node, or nil if any peer can.
 func (l *livenessConns) unreached() (names []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,38 +151,41 @@ func (l *livenessConns) unreached() (names []string) {
 	return slices.Compact(names)
 }
 
-// Unreached returns the names of the members that cannot connect to this node at [Cluster.Address]. It returns none if at least one
-// member can. Then the other members have a problem, and not this node.
+// Unreached returns the names of the members that cannot connect to [Cluster.Address]. It returns nil if any member
+// can, since the fault then lies with the others.
 func (c *Cluster) Unreached() []string { return c.livenessConns.unreached() }
 
-// greeting is the message that begins a lifeline.
+// greeting is the handshake message of a liveness connection.
 type greeting struct {
-	to      uint64 // the boot to which the lifeline goes
-	from    uint64 // the boot that opens it
-	address string // at which other nodes reach from; empty: they need not try
+	to      uint64 // target incarnation
+	from    uint64 // dialing incarnation
+	address string // the dialer's advertised address; empty to skip the reachability check
 }
 
 func (g greeting) encode() []byte {
-	return append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{kindLiveness}, g.to), g.from), g.address...)
+	p := binary.BigEndian.AppendUint64([]byte{kindLiveness}, g.to)
+	return append(binary.BigEndian.AppendUint64(p, g.from), g.address...)
 }
 
-// decodeGreeting reports false if the message does not begin a lifeline.
+// decodeGreeting returns false if message is not a greeting.
 func decodeGreeting(message []byte) (g greeting, ok bool) {
 	if len(message) < 17 || message[0] != kindLiveness {
 		return g, false
 	}
-	return greeting{binary.BigEndian.Uint64(message[1:]), binary.BigEndian.Uint64(message[9:]), string(message[17:])}, true
+	to, from := binary.BigEndian.Uint64(message[1:]), binary.BigEndian.Uint64(message[9:])
+	return greeting{to, from, string(message[17:])}, true
 }
 
-// What a node says on a lifeline.
+// Status bytes sent on a liveness connection.
 const (
-	livenessHeld      = 1 // the lifeline stays open
-	livenessOther     = 2 // another start of the node, or another node, has this address now
-	livenessReached   = 3 // the address in the greeting leads back to the node that has opened the lifeline
-	livenessUnreached = 4 // it does not
+	livenessHeld      = 1 // connection accepted
+	livenessOther     = 2 // a different incarnation or node now has this address
+	livenessReached   = 3 // the dialer is reachable at the address in its greeting
+	livenessUnreached = 4 // the dialer is not reachable there
 )
 
-// Lives reports whether a node answers at address (IP:port) and has not restarted since boot. Pass the label and the keys of the cluster.
+// Lives reports whether the given incarnation is still running at address (IP:port). label and keys are those of its
+// cluster.
 func Lives(ctx context.Context, label string, keys [][]byte, address string, incarnation uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, livesWithin)
 	defer cancel()
@@ -203,18 +205,18 @@ func Lives(ctx context.Context, label string, keys [][]byte, address string, inc
 	return true
 }
 
-// dialLiveness opens a lifeline from this node.
+// dialLiveness opens a liveness connection from this node.
 func (t *netTransport) dialLiveness(ctx context.Context, to netip.AddrPort, incarnation uint64) (net.Conn, error) {
 	return openLiveness(ctx, t.guard(), to, greeting{incarnation, t.incarnation, t.socket.Address()})
 }
 
-// openLiveness opens a lifeline to a boot of a node. It returns errEnded if this boot has ended.
+// openLiveness opens a liveness connection to an incarnation. It returns errEnded if that incarnation has exited.
 func openLiveness(ctx context.Context, guard *guard, to netip.AddrPort, hello greeting) (net.Conn, error) {
 	message, err := guard.seal(hello.encode())
 	if err != nil {
 		return nil, err
 	}
-	dialer := net.Dialer{KeepAlive: -1} // heartbeats show whether the machine is alive
+	dialer := net.Dialer{KeepAlive: -1} // heartbeats already detect a dead host
 	conn, err := dialer.DialContext(ctx, "tcp", to.String())
 	if errors.Is(err, platform.ErrConnRefused) {
 		return nil, fmt.Errorf("%w: %w", errEnded, err)
@@ -238,8 +240,8 @@ func openLiveness(ctx context.Context, guard *guard, to netip.AddrPort, hello gr
 	return conn, nil
 }
 
-// hold answers the message that begins a lifeline, and then keeps the connection until the other node or Shutdown closes it. It
-// reports false if there are too many lifelines.
+// hold replies to a greeting and keeps the connection open until the peer or Shutdown closes it. It returns false if
+// there are too many liveness connections.
 func (t *netTransport) hold(conn net.Conn, hello greeting) bool {
 	if t.livenessConns.Add(1) > maxHeld {
 		t.livenessConns.Add(-1)
@@ -253,10 +255,11 @@ func (t *netTransport) hold(conn net.Conn, hello greeting) bool {
 			_, _ = conn.Write([]byte{livenessOther})
 			return
 		}
-		if _, err := conn.Write([]byte{livenessHeld}); err != nil || conn.SetDeadline(time.Time{}) != nil || !t.reachBack(conn, hello) {
+		if _, err := conn.Write([]byte{livenessHeld}); err != nil || conn.SetDeadline(time.Time{}) != nil ||
+			!t.reachBack(conn, hello) {
 			return
 		}
-		_, _ = conn.Read(make([]byte, 1)) // returns when the other node closes the lifeline
+		_, _ = conn.Read(make([]byte, 1)) // blocks until the peer closes the connection
 	})
 	if !started {
 		t.livenessConns.Add(-1)
@@ -264,8 +267,8 @@ func (t *netTransport) hold(conn net.Conn, hello greeting) bool {
 	return started
 }
 
-// reachBack tries to reach the node that has opened a lifeline, and tells it the outcome. It repeats this until it reaches the node. It
-// reports false if the lifeline is closed.
+// reachBack dials the advertised address of the node that opened conn and reports the outcome to it, retrying until it
+// succeeds. It returns false if conn is closed.
 func (t *netTransport) reachBack(conn net.Conn, hello greeting) bool {
 	addr, err := netip.ParseAddrPort(hello.address)
 	if err != nil {

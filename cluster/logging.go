@@ -14,21 +14,20 @@ import (
 )
 
 const (
-	// repeatAfter limits repeated warnings of memberlist. If the same warning comes again within this time, it is logged
-	// only at debug level.
+	// repeatAfter rate-limits memberlist's warnings: repeats within this window are demoted to debug level.
 	repeatAfter = time.Minute
-	// rejectLogInterval is how long further messages from a refused host are counted but not logged. Without this limit, a node
-	// with the wrong label or key would add a log line for each packet.
+	// rejectLogInterval is how long further rejections from a host are counted but not logged. Otherwise a node with
+	// the wrong label or key would produce a log line per packet.
 	rejectLogInterval = 6 * time.Hour
-	// maxLines limits the lines that are remembered to recognise repeated lines.
+	// maxLines caps the lines remembered for deduplication.
 	maxLines = 256
 )
 
-// logWriter passes memberlist's log to zap. The level is the prefix of each line, such as [WARN].
+// logWriter adapts memberlist's log to zap, taking the level from each line's prefix, such as [WARN].
 type logWriter struct {
 	log    *zap.Logger
 	now    func() time.Time
-	closed atomic.Bool // true after the cluster has stopped; memberlist's timers may still write lines, which are dropped
+	closed atomic.Bool // set on shutdown, to drop late lines from memberlist's timers
 
 	stats *counters
 
@@ -63,9 +62,11 @@ func (w *logWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// deadPeerLines lists texts in memberlist's log that only show that a member does not answer, or that other members do not know yet
-// that it was started again. This node logs once that a member has vanished, so it logs these lines at debug level.
-var deadPeerLines = []string{"Failed fallback TCP ping", "Got ping for unexpected node", "Push/Pull with", "Failed to send "}
+// deadPeerLines are memberlist log prefixes that only indicate an unresponsive member, or a restart that others have
+// yet to learn of. A member failure is already logged once, so these are demoted to debug level.
+var deadPeerLines = []string{
+	"Failed fallback TCP ping", "Got ping for unexpected node", "Push/Pull with", "Failed to send ",
+}
 
 var lineLevels = []struct {
 	prefix string
@@ -87,18 +88,19 @@ func parseLine(line string) (zapcore.Level, string) {
 	return zapcore.WarnLevel, line
 }
 
-// reject counts a refused message. It logs only the first message from each host.
+// reject counts a rejected message, and logs only the first from each host.
 func (w *logWriter) reject(reason, host, text string) {
 	w.stats.addReason(w.stats.Rejected, reason)
 	if w.repeated(reason+" "+host, rejectLogInterval) {
 		return
 	}
-	w.log.Warn("refused a message from a node that is not a member; for six hours, further messages from this host are only counted",
-		zap.String("reason", reason), zap.String("from", host), zap.String("refusal", text), zap.String("advice", rejectAdvice[reason]))
+	w.log.Warn("refused a message from a node that is not a member; "+
+		"for six hours, further messages from this host are only counted",
+		zap.String("reason", reason), zap.String("from", host), zap.String("refusal", text),
+		zap.String("advice", rejectAdvice[reason]))
 }
 
-// repeated reports whether the same text was logged before, less than the duration lately ago. If not, it remembers the
-// text.
+// repeated reports whether the same text was logged within the given window. If not, it records the text.
 func (w *logWriter) repeated(what string, lately time.Duration) bool {
 	now := w.now()
 	w.mu.Lock()

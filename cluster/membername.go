@@ -7,12 +7,11 @@ import (
 	"klatch/proto"
 )
 
-// memberName returns the name under which memberlist knows one boot of a node. Each start of a node is a new boot, with a new
-// name, so memberlist treats a restarted node as a new node. The restarted node can join at once, at any address, even if
-// memberlist still believes that the previous boot is alive.
+// memberName returns the memberlist name of an incarnation. The name changes on every start, so a restarted node is new
+// to memberlist and can join immediately, at any address, even while its predecessor is still considered alive.
 func memberName(o proto.Sender) string { return o.Node + "." + strconv.FormatUint(o.Incarnation, 36) }
 
-// parseMemberName splits a name into node and boot. It reports false if memberName did not make the name.
+// parseMemberName is the inverse of memberName. It returns false if name is malformed.
 func parseMemberName(name string) (proto.Sender, bool) {
 	node, digits, ok := strings.Cut(name, ".")
 	incarnation, err := strconv.ParseUint(digits, 36, 64)

@@ -15,16 +15,16 @@ import (
 	"klatch/proto"
 )
 
-// Member is one node of the cluster, as this node sees it.
+// Member is this node's view of a cluster member.
 type Member struct {
 	Name    string
-	Address string // IP:port at which the member receives messages from other nodes
+	Address string // advertised IP:port
 	Meta    proto.NodeMeta
 	Self    bool
-	Alive   bool // false if the member has vanished; this node still tries to reach it
+	Alive   bool // false if the member has failed; this node keeps trying to rejoin it
 }
 
-// StateName returns the member's state as operators see it: the name of its NodeState, or "vanished".
+// StateName returns the state shown to operators: the name of the member's NodeState, or "vanished" if it has failed.
 func (m Member) StateName() string {
 	if !m.Alive {
 		return "vanished"
@@ -33,23 +33,23 @@ func (m Member) StateName() string {
 }
 
 const (
-	// forgetAfter is how long this node looks for a vanished member.
+	// forgetAfter is how long this node keeps trying to rejoin a failed member.
 	forgetAfter = 24 * time.Hour
 	// forgetApplicationAfter is the same for an application node without a live record in the store. Its replacement
 	// has another name, so it would stay listed. If it was only partitioned, its record leads the others back to it.
 	forgetApplicationAfter = 10 * time.Second
-	// maxFailed is how many vanished members are remembered.
+	// maxFailed caps the number of failed members remembered.
 	maxFailed = 64
 )
 
-// peer is one boot of a node. Its fields are never changed, so goroutines can read them without a lock.
+// peer is one incarnation of a node. It is immutable, so it can be read without a lock.
 type peer struct {
 	node   *memberlist.Node
 	sender proto.Sender
 	meta   proto.NodeMeta
 }
 
-// newPeer copies the node, because memberlist changes the nodes that it hands out.
+// newPeer copies node, because memberlist mutates the nodes it hands out.
 func newPeer(node *memberlist.Node) (*peer, bool) {
 	sender, ok := parseMemberName(node.Name)
 	if !ok {
@@ -66,36 +66,39 @@ func (p *peer) address() netip.AddrPort {
 	return netip.AddrPortFrom(addr.Unmap(), p.node.Port)
 }
 
-// laterThan compares two live boots of the same node name by their start times. The later one does not become ready.
+// laterThan orders two live incarnations with the same name by start time. The later one does not become ready.
 func (p *peer) laterThan(other *peer) bool {
-	return cmp.Or(cmp.Compare(p.meta.Started, other.meta.Started), cmp.Compare(p.sender.Incarnation, other.sender.Incarnation)) > 0
+	return cmp.Or(
+		cmp.Compare(p.meta.Started, other.meta.Started),
+		cmp.Compare(p.sender.Incarnation, other.sender.Incarnation),
+	) > 0
 }
 
-// members knows which nodes are alive and which have vanished. memberlist treats each boot of a node as a separate member,
-// so two boots of one node can be alive at once. Usually the earlier boot is dead, and memberlist has not noticed it yet.
+// members tracks live and failed nodes. memberlist treats each incarnation as a separate member, so two incarnations of
+// a node can be alive at once, usually because it has yet to notice that the older one is dead.
 //
-// So a lookup by node name returns the boot that joined last. If the earlier boot still answers heartbeats, the lookup
-// returns the earlier boot again.
+// A lookup by name therefore returns the incarnation that joined last, but reverts to the older one if that still
+// responds to heartbeats.
 type members struct {
 	self   proto.Sender
 	now    func() time.Time
-	health *peerHealth // gets every change of the live peers
+	health *peerHealth // notified of every change to the live peers
 
-	peers atomic.Pointer[peers] // the live peers without this node; each change stores a new value
+	peers atomic.Pointer[peers] // live peers, excluding this node; copy-on-write
 
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	alive   map[proto.Sender]*peer
-	current map[string]proto.Sender // by node name: the boot that a lookup by name returns
+	current map[string]proto.Sender // the incarnation that each node name resolves to
 	failed  map[string]failed       // by name
-	// forgotten has the silent peers that an operator has forgotten before memberlist has removed them.
+	// forgotten holds silent peers that an operator removed before memberlist did.
 	forgotten map[proto.Sender]bool
-	recorded  []netip.AddrPort // the addresses of nodes that have a live record in the store, but are not members
+	recorded  []netip.AddrPort // addresses of nodes that are registered in the store but are not members
 
-	// search has a token if there is a new address to look for.
+	// search signals that there is a new address to join.
 	search chan struct{}
 }
 
-// peers are the live peers, as a list, by boot and by name.
+// peers is a snapshot of the live peers, indexed by incarnation and by name.
 type peers struct {
 	all          []*peer
 	incarnations map[proto.Sender]*peer
@@ -117,16 +120,16 @@ func newMembers(self proto.Sender, health *peerHealth, now func() time.Time) *me
 	return m
 }
 
-// live returns the peers to send to. The slice is shared, so the caller must not change it.
+// live returns the live peers. The caller must not modify the slice.
 func (m *members) live() []*peer { return m.peers.Load().all }
 
-// named returns the live peer with this node name, or nil. If two boots of the node are alive, see the comment at members.
+// named returns the live peer with the given name, or nil. See members for how duplicate names are resolved.
 func (m *members) named(name string) *peer { return m.peers.Load().named[name] }
 
-// find returns the live peer with this origin, or nil.
+// find returns the live peer for sender, or nil.
 func (m *members) find(sender proto.Sender) *peer { return m.peers.Load().incarnations[sender] }
 
-// put adds a live node, or updates its meta.
+// put adds a live node or updates its metadata.
 func (m *members) put(p *peer) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -138,8 +141,8 @@ func (m *members) put(p *peer) {
 	m.republish()
 }
 
-// claimName lets lookups by the name of a node find this boot of the node. The receiver calls claimName when a heartbeat has shown
-// that the boot is alive.
+// claimName makes the node's name resolve to this incarnation. The receiver calls it when a heartbeat proves the
+// incarnation alive.
 func (m *members) claimName(sender proto.Sender) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -150,7 +153,7 @@ func (m *members) claimName(sender proto.Sender) {
 	}
 }
 
-// silence is called after a peer has fallen silent. Lookups by its name no longer find it.
+// silence is called when a peer falls silent, to remove it from lookups by name.
 func (m *members) silence() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -158,7 +161,7 @@ func (m *members) silence() {
 	m.hurry()
 }
 
-// record notes the addresses of nodes that have a live record in the store, but are not members.
+// record sets the addresses of nodes that are registered in the store but are not members.
 func (m *members) record(addrs []netip.AddrPort) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -168,7 +171,7 @@ func (m *members) record(addrs []netip.AddrPort) {
 	m.recorded = addrs
 }
 
-// hurry makes the joiner look for the lost members at once.
+// hurry wakes the joiner to retry lost members immediately.
 func (m *members) hurry() {
 	select {
 	case m.search <- struct{}{}:
@@ -176,7 +179,7 @@ func (m *members) hurry() {
 	}
 }
 
-// remove handles the end of a boot. If no other boot of the node is alive, the node counts as vanished.
+// remove removes an incarnation. If it was the node's last, the node is marked as failed.
 func (m *members) remove(sender proto.Sender) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -201,7 +204,7 @@ func (m *members) remove(sender proto.Sender) {
 	m.republish()
 }
 
-// forget stops the search for a member that left on purpose.
+// forget stops rejoin attempts for a member that left gracefully.
 func (m *members) forget(sender proto.Sender) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -223,7 +226,7 @@ func (m *members) dropPredecessors(leaving proto.Sender) {
 	}
 }
 
-// forgetFailed stops the search for a vanished member. missed reports whether a vanished member had this name.
+// forgetFailed stops rejoin attempts for the named failed member. missed reports whether there was one.
 func (m *members) forgetFailed(name string) (missed bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -239,8 +242,7 @@ func (m *members) forgetFailed(name string) (missed bool, err error) {
 	return missed, nil
 }
 
-// republish updates peers and health after a change. The caller holds the lock, so health receives the changes in the right
-// order.
+// republish propagates a change to peers and health. The caller holds the lock, so health sees changes in order.
 func (m *members) republish() {
 	incarnations := maps.Clone(m.alive)
 	delete(incarnations, m.self)
@@ -272,7 +274,7 @@ func (m *members) prune() {
 	}
 }
 
-// startedLater reports whether this node started later than another live boot of the same name.
+// startedLater reports whether this node started after another live incarnation with the same name.
 func (m *members) startedLater(to proto.Sender) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -280,8 +282,8 @@ func (m *members) startedLater(to proto.Sender) bool {
 	return own != nil && other != nil && own.laterThan(other)
 }
 
-// lost returns the addresses at which members may be that this node does not hear. A vanished member may have been started again at
-// its address.
+// lost returns the addresses to rejoin: those of unreachable registered nodes, and those of failed members, which may
+// have restarted there.
 func (m *members) lost() []netip.AddrPort {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -299,7 +301,7 @@ func (m *members) lost() []netip.AddrPort {
 	return slices.DeleteFunc(slices.Compact(addrs), m.hasLocked)
 }
 
-// isSelf reports whether this node announces the address as its own.
+// isSelf reports whether addr is this node's advertised address.
 func (m *members) isSelf(addr netip.AddrPort) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -307,7 +309,7 @@ func (m *members) isSelf(addr netip.AddrPort) bool {
 	return own != nil && own.address() == addr
 }
 
-// has reports whether a live member, or this node, has the address. Silent peers do not count.
+// has reports whether addr belongs to this node or to a live member that is not silent.
 func (m *members) has(addr netip.AddrPort) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -331,7 +333,7 @@ func (m *members) list() []Member {
 	members := make([]Member, 0, len(m.current)+len(m.failed))
 	for name, sender := range m.current {
 		if name == m.self.Node {
-			sender = m.self // also if current has another boot with this node's name
+			sender = m.self // even if another incarnation has claimed the name
 		}
 		if p := m.alive[sender]; p != nil && !m.forgotten[sender] {
 			members = append(members, m.member(p, !m.health.isSilent(sender)))

@@ -21,16 +21,16 @@ import (
 type outage struct {
 	registered map[proto.Sender]bool // the other nodes at the last successful read, without those that have left
 	failed     time.Time             // when the last failed read began
-	voters     []string              // of the store; nil if the nodes do not hold it
+	voters     []string              // the embedded store's voters; nil for an external store
 	// A majority of the voters has confirmed the outage without interruption between these times. Zero if it has not.
 	noQuorumFrom, noQuorumUntil time.Time
 }
 
-// StoreDown records that a read of the node records has failed or stalled. The parameter at is the time when the
-// read began. voters names the nodes that vote on writes if the nodes hold the store themselves; otherwise it is nil.
+// StoreDown records that a read of the node records, begun at the given time, has failed or stalled. voters names the
+// store's voting members if the store is embedded, and is nil otherwise.
 //
-// Until the next call of [Cluster.Present], this node confirms the outage to its peers, and [Cluster.InSync] depends on
-// their confirmations. Call StoreDown for each such read, because its effect expires after [MaxLag].
+// Until the next call to [Cluster.Present], this node confirms the outage to its peers, and [Cluster.InSync] depends on
+// their confirmations. Call StoreDown for every such read, because its effect expires after [MaxLag].
 func (c *Cluster) StoreDown(at time.Time, voters []string) {
 	if began := c.health.storeDown(at, voters); began {
 		for _, peer := range c.members.live() {
@@ -44,7 +44,7 @@ func (c *Cluster) StoreDown(at time.Time, voters []string) {
 // records began less than [MaxLag] ago.
 func (c *Cluster) PossibleWriters() []string { return c.health.possibleWriters(c.now()) }
 
-// register notes a successful read of the node records.
+// register records a successful read of the node records.
 func (o *outage) register(r records, self proto.Sender) {
 	*o = outage{registered: map[proto.Sender]bool{}, failed: o.failed}
 	for _, sender := range r.alive {
@@ -54,7 +54,7 @@ func (o *outage) register(r records, self proto.Sender) {
 	}
 }
 
-// storeDown notes a failed read, and reports whether an outage begins with it.
+// storeDown records a failed read and reports whether it starts an outage.
 func (h *peerHealth) storeDown(at time.Time, voters []string) (began bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -147,7 +147,7 @@ func (h *peerHealth) extendByQuorum(knownUntil time.Time) time.Time {
 		}
 	}
 	slices.SortFunc(confirmed, func(a, b time.Time) int { return b.Compare(a) })
-	// Half of an even number of voters would deny a quorum too, but not if a voter was added that this node does not know yet.
+	// Exactly half of the voters would also deny a quorum, but not if a voter was added without this node's knowledge.
 	if at := confirmed[len(confirmed)/2]; at.After(o.noQuorumUntil) {
 		if at.Sub(o.noQuorumUntil) >= MaxLag {
 			o.noQuorumFrom = at

@@ -11,39 +11,39 @@ import (
 	"klatch/proto"
 )
 
-// peerHealth decides whether copies in memory may be used without checking the store. They may be used while this node has
-// all news that its peers published more than MaxLag ago. For each live peer, a link records up to which time this node has
-// all news of the peer. The type members decides which peers are alive, and calls follow after each change.
+// peerHealth decides whether this node is in sync, that is, has every notification that its peers published more than
+// MaxLag ago. It keeps a link per live peer, which records how far the peer's notifications are known to be complete.
+// members decides which peers are live and calls track on every change.
 type peerHealth struct {
 	self    proto.Sender
-	records bool // true if the caller passes the node records in the store to Cluster.Present
+	records bool // see Options.Records
 
-	// checked is closed after the first search for node records, or at once if there are none. Until then, it is not known
-	// whether there are other nodes.
+	// checked is closed after the first read of the node records, or immediately if they are not used. Until then,
+	// other nodes may exist unnoticed.
 	checked chan struct{}
 
-	syncState atomic.Pointer[syncState] // nil if copies must be checked
+	syncState atomic.Pointer[syncState] // nil if out of sync
 
-	mu    sync.Mutex             // guards all below
-	known map[proto.Sender]*link // the live peers, and the peers that memberlist has removed but depart has not handled yet
-	// incomplete has the links that wait for missing batches. It is usually empty. So the work for each packet does not grow
-	// with the number of peers.
+	mu    sync.Mutex             // guards the fields below
+	known map[proto.Sender]*link // live peers, plus removed ones that depart has not handled yet
+	// incomplete holds the links that are waiting for missing batches. It is usually empty, which keeps per-packet work
+	// independent of the cluster size.
 	incomplete map[proto.Sender]*link
-	// unreachable has the nodes that send nothing to this node but may still write to the store. These are vanished members,
-	// and nodes that have a live record in the store but are not members.
+	// unreachable holds nodes that are out of contact but may still write to the store: failed members, and registered
+	// nodes that are not members.
 	unreachable map[proto.Sender]unreachable
-	looked      time.Time // when the last search for node records began
+	looked      time.Time // when the last successful read of the node records began
 	outage      outage
 	waiters     []*waiter
 
 	accounted   time.Time         // when account last updated bypassed
-	bypassed    time.Duration     // the total time during which copies could not be trusted
-	propagation metrics.Histogram // of the time that packets take to a peer
+	bypassed    time.Duration     // total time spent out of sync
+	propagation metrics.Histogram // one-way latency to peers
 }
 
 type unreachable struct {
-	since      time.Time // when the member vanished, or when the search that found the record began
-	knownUntil time.Time // of the link to a vanished member; zero if there was none
+	since      time.Time // when the member failed, or when the read that found its record began
+	knownUntil time.Time // from the failed member's link; zero if there was none
 }
 
 // syncState holds the lowest knownUntil of all links, including the links to failed members. With node records, it is also
@@ -60,7 +60,8 @@ func (t *syncState) holds(now time.Time) bool {
 func newPeerHealth(self proto.Sender, records bool, now time.Time) *peerHealth {
 	h := &peerHealth{
 		self: self, records: records, accounted: now, checked: make(chan struct{}),
-		known: map[proto.Sender]*link{}, incomplete: map[proto.Sender]*link{}, unreachable: map[proto.Sender]unreachable{},
+		known: map[proto.Sender]*link{}, incomplete: map[proto.Sender]*link{},
+		unreachable: map[proto.Sender]unreachable{},
 	}
 	if !records {
 		close(h.checked)
@@ -69,17 +70,17 @@ func newPeerHealth(self proto.Sender, records bool, now time.Time) *peerHealth {
 	return h
 }
 
-// inSync reports whether copies may be used now without checking the store.
+// inSync reports whether the cache may be used without checking the store.
 func (h *peerHealth) inSync(now time.Time) bool { return h.syncState.Load().holds(now) }
 
-// restsOn reports whether a link with this knownUntil may be the one that limits the trust. If it is not, a change of the
-// link does not change the trust, and the caller need not call refresh.
+// restsOn reports whether a link with this knownUntil may be the one that determines syncState. If not, advancing the
+// link needs no refresh.
 func (h *peerHealth) restsOn(knownUntil time.Time) bool {
 	t := h.syncState.Load()
 	return t == nil || t.knownUntil.Equal(knownUntil)
 }
 
-// refresh calculates the trust again. The caller holds the lock.
+// refresh recomputes syncState. The caller holds the lock.
 func (h *peerHealth) refresh() {
 	if h.records && h.looked.IsZero() {
 		h.syncState.Store(nil)
@@ -109,16 +110,16 @@ func (h *peerHealth) refresh() {
 	h.syncState.Store(&syncState{knownUntil: h.extendByQuorum(lowest)})
 }
 
-// track updates the links after a change in members. Copies are not trusted until each new peer has answered a heartbeat.
-// If a peer is no longer alive, its link stays and still limits the trust until depart has run.
+// track updates the links after a membership change. The node is out of sync until every new peer has replied to a
+// heartbeat. A removed peer's link continues to count until depart runs.
 func (h *peerHealth) track(live map[proto.Sender]*peer, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for sender, link := range h.known {
 		gone := live[sender] == nil
 		if link.lost && !gone {
-			// This boot is a member again. Its next heartbeat must count as its first, so that succeed marks the other
-			// boots of this node name as replaced.
+			// The incarnation has rejoined. Treat its next heartbeat as its first, so that succeed marks the node's
+			// other incarnations as replaced.
 			link.lastSent = 0
 		}
 		link.lost = gone
@@ -127,7 +128,7 @@ func (h *peerHealth) track(live map[proto.Sender]*peer, now time.Time) {
 		if h.known[sender] == nil {
 			h.known[sender] = &link{since: now}
 			if sender.Node == h.self.Node {
-				h.known[sender].replaced = now // this node is the later boot
+				h.known[sender].replaced = now // this node is the later incarnation
 			}
 		}
 		delete(h.unreachable, sender)
@@ -135,9 +136,8 @@ func (h *peerHealth) track(live map[proto.Sender]*peer, now time.Time) {
 	h.refresh()
 }
 
-// depart removes the link of a lost peer. It reports ok as false if the peer is a member again. It reports vanished as true
-// if the peer did not leave and no later boot has replaced it. Such a peer may still write to the store from the other side
-// of a network split.
+// depart removes a lost peer's link. ok is false if the peer has rejoined. failed is true if it neither left nor was
+// replaced by a later incarnation, in which case it may still be writing to the store from across a network partition.
 func (h *peerHealth) depart(peer proto.Sender, left bool, now time.Time) (failed, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -162,11 +162,11 @@ func (h *peerHealth) depart(peer proto.Sender, left bool, now time.Time) (failed
 	return failed, true
 }
 
-// reviveName runs after a boot of a node has gone. If all remaining boots of this node name are marked as replaced, it
-// removes these marks, because the boot that replaced them has gone. The caller holds the lock.
+// reviveName runs after an incarnation has departed. If all remaining incarnations of the node are marked as replaced,
+// their replacement is gone, so it clears the marks. The caller holds the lock.
 func (h *peerHealth) reviveName(name string) {
 	if name == h.self.Node {
-		return // this node itself is the later boot
+		return // this node is the later incarnation
 	}
 	var over []*link
 	for sender, link := range h.known {
@@ -195,7 +195,7 @@ func (h *peerHealth) lost() (peers []proto.Sender) {
 	return peers
 }
 
-// ended reports whether a later boot has replaced a peer; see link.replaced.
+// ended reports whether a later incarnation has replaced peer; see link.replaced.
 func (h *peerHealth) ended(peer proto.Sender) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -215,7 +215,7 @@ func (h *peerHealth) namesakes() (peers []proto.Sender) {
 	return peers
 }
 
-// unreachableNames returns the names of the nodes in unheard.
+// unreachableNames returns the names of the unreachable nodes.
 func (h *peerHealth) unreachableNames() (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -225,14 +225,14 @@ func (h *peerHealth) unreachableNames() (names []string) {
 	return names
 }
 
-// onHeartbeat processes a heartbeat. It reports whether this is the first heartbeat of the peer, or the first one that shows that
-// a replaced or silent peer is still alive.
+// onHeartbeat processes a heartbeat. It reports whether this is the peer's first, or the first to prove a replaced or
+// silent peer alive.
 func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	link := h.known[m.Sender]
 	if link == nil {
-		return false // the sender is not a member yet, or is no longer one
+		return false // not currently a member
 	}
 	if first = link.lastSent == 0; first {
 		h.succeed(m.Sender, at)
@@ -261,8 +261,8 @@ func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 	return first
 }
 
-// succeed handles the first heartbeat of a peer. It marks the other boots of the same node name as replaced. If such a boot
-// is still alive, its next answer removes the mark. The caller holds the lock.
+// succeed handles a peer's first heartbeat by marking the node's other incarnations as replaced. If one is still alive,
+// its next reply clears the mark. The caller holds the lock.
 func (h *peerHealth) succeed(peer proto.Sender, at time.Time) {
 	for other, link := range h.known {
 		if other.Node == peer.Node && other != peer {
@@ -272,8 +272,8 @@ func (h *peerHealth) succeed(peer proto.Sender, at time.Time) {
 	}
 }
 
-// progress updates the links after batches have arrived or a fence was raised. contiguous returns the highest number up to
-// which no batch of a peer is missing. Batches that a fence covers do not count as missing.
+// progress advances the links after batches have arrived or the staleness barrier was raised. contiguous returns a
+// peer's highest gap-free batch number; batches covered by a barrier count as received.
 func (h *peerHealth) progress(contiguous func(proto.Sender) uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -291,15 +291,15 @@ func (h *peerHealth) progress(contiguous func(proto.Sender) uint64) {
 	}
 }
 
-// records has the nodes that have a live record in the store.
+// records is the result of one read of the node records.
 type records struct {
-	at    time.Time // when the search began
+	at    time.Time // when the read began
 	alive []proto.Sender
 	left  []proto.Sender // the nodes in alive that have announced their departure
 }
 
-// lapsed reports whether the record of an unheard node has expired. The caller must then raise the fence before it calls
-// present, because the dead node may have published news that has not arrived here.
+// lapsed reports whether an unreachable node's record has expired. If so, the caller must raise the staleness barrier
+// before calling present, because the dead node's last notifications may have been lost.
 func (h *peerHealth) lapsed(r records) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -311,8 +311,7 @@ func (h *peerHealth) lapsed(r records) bool {
 	return false
 }
 
-// present updates unheard with the nodes that have a live record in the store. It skips the nodes for which ignore returns
-// true, because their records are out of date.
+// present reconciles unreachable with the live node records, skipping those that ignore reports as outdated.
 func (h *peerHealth) present(r records, ignore func(proto.Sender) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -338,12 +337,12 @@ func (h *peerHealth) present(r records, ignore func(proto.Sender) bool) {
 type outgoing struct {
 	to         *peer
 	heartbeat  proto.Heartbeat
-	receivedAt time.Time // when the heartbeat that Echo identifies arrived
+	receivedAt time.Time // when the echoed heartbeat arrived
 	stream     bool
 }
 
-// draft begins a heartbeat to a peer. It fills in the echo of the peer's last heartbeat. Call draft before taking the news
-// out of the queue. Then the batch number in the heartbeat includes all news that was published before the echo was read.
+// draft starts a heartbeat that echoes the peer's latest one. Call it before draining the queue, so that the
+// heartbeat's batch number covers everything published before the echo was read.
 func (h *peerHealth) draft(to *peer, path proto.ReplyPath) outgoing {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -357,7 +356,7 @@ func (h *peerHealth) draft(to *peer, path proto.ReplyPath) outgoing {
 	return out
 }
 
-// complete fills in the send time of a heartbeat. Call it directly before sending. It reports false if the peer has gone.
+// complete timestamps a heartbeat and must be called just before sending. It returns false if the peer is gone.
 func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -378,8 +377,8 @@ func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 	return true
 }
 
-// wants reports whether to ask a peer for a heartbeat now, and by which path. NoReply means: do not ask. silent is true if the
-// peer has to count as vanished from now on.
+// wants returns the transport over which to poll peer now, or NoReply if no poll is due. silent reports whether the
+// peer should now be marked as failed.
 func (h *peerHealth) wants(peer proto.Sender, now time.Time) (path proto.ReplyPath, silent bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -389,7 +388,7 @@ func (h *peerHealth) wants(peer proto.Sender, now time.Time) (path proto.ReplyPa
 	return proto.NoReply, false
 }
 
-// silence notes that a peer does not answer any more. It reports false if this is known, or if the peer is not a member.
+// silence marks a peer as unresponsive. It returns false if the peer is already marked or is not a member.
 func (h *peerHealth) silence(peer proto.Sender, now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -404,7 +403,7 @@ func (h *peerHealth) silence(peer proto.Sender, now time.Time) bool {
 	return true
 }
 
-// isSilent reports whether a peer does not answer any more.
+// isSilent reports whether peer is marked as unresponsive.
 func (h *peerHealth) isSilent(peer proto.Sender) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -412,8 +411,8 @@ func (h *peerHealth) isSilent(peer proto.Sender) bool {
 	return link != nil && !link.silent.IsZero()
 }
 
-// account adds the time since its last call to bypassed if copies cannot be trusted now. Call it often: it does not know
-// whether copies could be trusted between two calls.
+// account adds the time since its last call to bypassed if the node is out of sync. It only samples the state, so it
+// must be called frequently.
 func (h *peerHealth) account(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -423,8 +422,8 @@ func (h *peerHealth) account(now time.Time) {
 	h.accounted = now
 }
 
-// Clock returns how far this node's wall clock is ahead of the median clock of all nodes, and how many clocks it has compared. With
-// two clocks, it returns the difference between them, and it is not clear which one is wrong.
+// Clock returns how far this node's wall clock is ahead of the cluster median, and the number of clocks compared. With
+// two clocks it returns their difference; either one may be wrong.
 func (c *Cluster) Clock() (ahead time.Duration, clocks int) { return c.health.clock() }
 
 func (h *peerHealth) clock() (ahead time.Duration, clocks int) {
@@ -447,7 +446,7 @@ func (h *peerHealth) clock() (ahead time.Duration, clocks int) {
 	return high, len(offsets)
 }
 
-// staleness returns the time since this node last had all news of every peer, and whether copies may be trusted.
+// staleness returns the current staleness bound and whether the node is in sync.
 func (h *peerHealth) staleness(now time.Time) (bound time.Duration, inSync bool) {
 	t := h.syncState.Load()
 	if t == nil || t.alone {
@@ -456,7 +455,7 @@ func (h *peerHealth) staleness(now time.Time) (bound time.Duration, inSync bool)
 	return clock.Elapsed(t.knownUntil, now), t.holds(now)
 }
 
-// measured returns the total time during which copies could not be trusted, and the delays of packets.
+// measured returns the total time spent out of sync and the distribution of peer latencies.
 func (h *peerHealth) measured() (bypassed time.Duration, propagation metrics.Distribution) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

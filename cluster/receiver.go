@@ -11,25 +11,25 @@ import (
 	"klatch/proto"
 )
 
-// The reasons for a fence.
+// Reasons for raising the staleness barrier.
 const (
-	FenceFirstContact = "first-contact" // first message from a node; this node does not know the earlier news
+	FenceFirstContact = "first-contact" // first message from a node, whose earlier notifications are unknown
 	FenceGap          = "gap"           // a batch was lost and could not be repaired
-	FenceDropped      = "dropped"       // news arrived faster than the Handler applied it
-	FenceNodeFailed   = "vanished"      // a node disappeared without leaving
+	FenceDropped      = "dropped"       // notifications arrived faster than the Handler applied them
+	FenceNodeFailed   = "vanished"      // a node failed without leaving
 )
 
-// maxInbox limits the arrivals that wait in the inbox.
+// maxInbox is the capacity of the inbox.
 const maxInbox = 4096
 
-// receiver processes the messages from other nodes. A message goes through these steps:
+// receiver processes incoming messages in these stages:
 //
-//	readPackets         the transport has received a datagram; a message by TCP comes through delegate.NotifyMsg
-//	enqueueMessage      copy it into the inbox
-//	run                 one goroutine takes the arrivals out, in order
-//	receive             decode the message and choose the step for its type
-//	receiveBatch        hand each item of news to the Handler, then note the batch's number
-//	repairGaps          ask for the batches whose numbers are missing, or raise the fence
+//	readPackets     receives a datagram; TCP messages arrive through delegate.NotifyMsg
+//	enqueueMessage  copies it into the inbox
+//	run             drains the inbox in order, on a single goroutine
+//	receive         decodes the message and dispatches on its type
+//	receiveBatch    passes each notification to the Handler, then records the batch number
+//	repairGaps      requests missing batches, or raises the staleness barrier
 type receiver struct {
 	*shared
 	handler     Handler
@@ -37,7 +37,7 @@ type receiver struct {
 	calls       *calls
 
 	inbox   chan arrival
-	dropped atomic.Bool // an arrival did not fit into the inbox; run calls recoverDropped
+	dropped atomic.Bool // the inbox overflowed; run calls recoverDropped
 	clashes map[proto.Sender]clash
 }
 
@@ -45,13 +45,13 @@ type receiver struct {
 type arrival struct {
 	at      time.Time
 	message []byte
-	gone    *proto.Sender // a boot that memberlist has removed
-	silent  *proto.Sender // a boot that does not answer, and that memberlist has not removed yet
+	gone    *proto.Sender // removed by memberlist
+	silent  *proto.Sender // unresponsive, but not yet removed by memberlist
 	records *records
 	missed  bool // see Cluster.Missed
 }
 
-// enqueueMessage puts a message into the inbox. It does not keep p.
+// enqueueMessage adds a message to the inbox. It does not retain p.
 func (r *receiver) enqueueMessage(p []byte) { r.enqueue(arrival{message: bytes.Clone(p)}) }
 
 // enqueue never blocks, because memberlist calls it with its locks held.
@@ -75,7 +75,7 @@ func (r *receiver) run(stop <-chan struct{}) {
 		case a := <-r.inbox:
 			r.handle(a)
 		case <-overdue.C:
-			// First process the inbox, because it may contain the missing batches.
+			// Drain the inbox first; it may hold the missing batches.
 			if len(r.inbox) == 0 {
 				r.repairGaps(r.now())
 			}
@@ -131,18 +131,17 @@ func (r *receiver) receive(p []byte, at time.Time) {
 		r.calls.receiveRequest(m)
 	case proto.Reply:
 		r.calls.receiveReply(m)
-	default: // a later release has added this type
+	default: // a message type from a newer release
 		r.stats.add(&r.stats.Unknown, 1)
 		return
 	}
 	r.health.progress(r.senders.contiguous)
 }
 
-// receiveBatch first gives the items to the Handler, and then notes that the batch has arrived. After this note, heartbeats
-// tell the peers that this node has applied the batch.
+// receiveBatch applies a batch and only then records it, because heartbeats acknowledge recorded batches as applied.
 //
-// If a batch has the number of an earlier one, its items are applied too. The earlier batch may be from a faulty member that
-// used this origin's name.
+// A batch with a duplicate number is applied too, in case the earlier one came from a faulty member impersonating the
+// sender.
 func (r *receiver) receiveBatch(b proto.Batch, at time.Time) {
 	if b.Seq == 0 || b.Seq > maxNumber {
 		r.stats.add(&r.stats.DecodeErrors, 1)
@@ -165,7 +164,7 @@ func (r *receiver) receiveBatch(b proto.Batch, at time.Time) {
 	r.fenceIfNew(r.senders.batch(b.Sender, b.Seq, at))
 }
 
-// repairGaps asks for missing batches. If they have been missing for too long, it raises the fence instead.
+// repairGaps requests missing batches, or raises the staleness barrier if they have been missing too long.
 func (r *receiver) repairGaps(now time.Time) {
 	repairs, giveUp := r.senders.due(now)
 	if giveUp {
@@ -177,30 +176,30 @@ func (r *receiver) repairGaps(now time.Time) {
 	}
 }
 
-// fence calls the Handler's Fence, because news may be missing. The fence covers all batches that are missing now.
+// fence raises the staleness barrier, which covers all batches currently missing.
 func (r *receiver) fence(reason string) {
 	r.handler.Fence(reason)
 	gaps := 0
-	// After a first contact, continue to repair the gaps: the missing batches may contain events that clients wait for.
+	// On first contact, keep repairing gaps: the missing batches may hold events that clients are waiting for.
 	if reason != FenceFirstContact {
 		gaps = r.senders.closeGaps()
 	}
 	r.health.progress(r.senders.contiguous)
 	r.stats.add(&r.stats.Gaps, gaps)
 	r.stats.addReason(r.stats.Fences, reason)
-	r.log.Debug("fence raised", zap.String("reason", reason), zap.Int("gaps", gaps))
+	r.log.Debug("staleness barrier raised", zap.String("reason", reason), zap.Int("gaps", gaps))
 }
 
-// fenceIfNew raises the fence if first is true. Then the message was the first from its origin, and this node may have
-// missed earlier news.
+// fenceIfNew raises the staleness barrier on the first message from a sender, whose earlier notifications may have been
+// missed.
 func (r *receiver) fenceIfNew(first bool) {
 	if first {
 		r.fence(FenceFirstContact)
 	}
 }
 
-// setHighWater notes the last batch number of a sender. During a store outage, a staleness barrier disables the cache
-// until the outage ends. So a node that starts then raises none if it has published nothing and replaces no failed
+// setHighWater records a sender's last batch number. During a store outage, a staleness barrier disables the cache
+// until the outage ends, so none is raised for a new node that has published nothing and replaces no failed
 // incarnation.
 func (r *receiver) setHighWater(from proto.Sender, last uint64, at time.Time) {
 	if r.senders.setHighWater(from, last, at) && (last > 0 || !r.health.inOutage() || r.senders.replacesFailed(from)) {

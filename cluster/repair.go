@@ -7,21 +7,20 @@ import (
 )
 
 const (
-	// maxReplyBytes limits one RepairReply, so that the reply fits into the buffers of a socket.
+	// maxReplyBytes caps a RepairReply so that it fits in the socket buffers.
 	maxReplyBytes = 64 << 10
-	// maxBurstBytes limits the datagrams that answer one request. The peer sends another request for the rest.
+	// maxBurstBytes caps the datagrams sent in reply to one request. The peer requests the rest separately.
 	maxBurstBytes = 16 << 10
-	// fewMissing is the highest number of missing batches that a node requests by datagram.
+	// fewMissing is the maximum number of missing batches requested over UDP.
 	fewMissing = 16
 )
 
-// requestRepair asks an origin for missing batches. If few are missing, the first request goes by datagram. TCP would be
-// slow here: if one of the first packets of a connection is lost, the connection takes a second to open. Later requests go
-// by datagram and by TCP.
+// requestRepair requests missing batches from their sender. If few are missing, the first request uses UDP only, since
+// a lost handshake packet would delay a TCP connection by a second. Retries use both UDP and TCP.
 func (r *receiver) requestRepair(wanted repair) {
 	to := r.members.find(wanted.of)
 	if to == nil {
-		return // the origin is not a member now; due reports giveUp later
+		return // no longer a member; due will report giveUp
 	}
 	r.stats.add(&r.stats.RepairRequests, 1)
 	request := proto.RepairRequest{From: r.self, To: to.sender.Incarnation, Missing: wanted.missing}
@@ -36,7 +35,7 @@ func (r *receiver) requestRepair(wanted repair) {
 	}
 }
 
-// serveRepair sends the requested batches to a peer again.
+// serveRepair retransmits the requested batches.
 func (r *receiver) serveRepair(m proto.RepairRequest) {
 	to := r.members.find(m.From)
 	if to == nil || m.To != r.self.Incarnation {
@@ -62,8 +61,8 @@ func (r *receiver) serveRepair(m proto.RepairRequest) {
 	}
 }
 
-// receiveRepair processes the batches that an origin has sent again. If the origin no longer has a batch that is still
-// missing here, receiveRepair raises the fence.
+// receiveRepair applies retransmitted batches. It raises the staleness barrier if the sender has discarded a batch that
+// is still missing.
 func (r *receiver) receiveRepair(m proto.RepairReply, at time.Time) {
 	for _, message := range m.Batches {
 		decoded, err := proto.DecodeMessage(message)

@@ -7,20 +7,20 @@ import (
 )
 
 const (
-	// maxRecent and maxRecentBytes limit the batches that are kept for repair. Under load, these are the batches of several
-	// seconds. If a peer misses an older batch, the peer raises its fence.
+	// maxRecent and maxRecentBytes bound the batches retained for repair, several seconds' worth under load. A peer
+	// that misses an older batch raises its staleness barrier.
 	maxRecent      = 4096
 	maxRecentBytes = 4 << 20
 )
 
-// ring gives each batch of this node its number. It keeps the latest batches, so that peers can request them again.
+// ring assigns sequence numbers to this node's batches and retains the latest ones for retransmission.
 type ring struct {
 	sender proto.Sender
 
-	mu     sync.Mutex // guards all below
-	last   uint64     // the last number that was used
-	oldest uint64     // the lowest number whose batch may still be kept; newest+1 if no batch is kept
-	newest uint64     // the number of the last batch; skip may have used later numbers
+	mu     sync.Mutex // guards the fields below
+	last   uint64     // last sequence number assigned
+	oldest uint64     // lowest number that may still be retained; newest+1 if empty
+	newest uint64     // number of the last batch; skip may have advanced last beyond it
 	bytes  int
 	slots  [maxRecent]numbered
 }
@@ -32,22 +32,22 @@ type numbered struct {
 
 func newRing(sender proto.Sender) *ring { return &ring{sender: sender, oldest: 1} }
 
-// number returns the last number that was used.
+// number returns the last sequence number assigned.
 func (r *ring) number() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.last
 }
 
-// skip uses a number without a batch, for news that was not sent. Peers notice the gap. If a peer asks for this number, the
-// answer is that the batch is gone.
+// skip consumes a sequence number for notifications that were not sent. Peers detect the gap, and a repair request
+// reports the batch as gone.
 func (r *ring) skip() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.last++
 }
 
-// pack makes the next batch. It takes items from the start of the list, as many as fit, and returns how many it took.
+// pack builds the next batch from the longest prefix of items that fits, and returns the number packed.
 func (r *ring) pack(items [][]byte, confirm bool) (message []byte, packed int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -73,9 +73,8 @@ func (r *ring) evict(seq uint64) {
 	r.oldest = seq + 1
 }
 
-// collect returns the batches in the ranges that the ring still has. It stops at limit bytes, but returns at least one
-// batch. gone lists the numbers in the ranges whose batch the ring does not have. The ranges may be huge, because the work
-// depends only on the number of kept batches.
+// collect returns the retained batches in ranges, up to limit bytes but at least one batch. gone lists the requested
+// numbers that are not retained. Its cost depends only on the number of retained batches, so ranges may be huge.
 func (r *ring) collect(ranges []proto.Range, limit int) (batches [][]byte, gone []proto.Range) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -12,19 +12,19 @@ import (
 	"go.uber.org/zap"
 )
 
-// lostPerRound limits the vanished members that one round tries to join, because each attempt may last until its time-out.
+// lostPerRound caps the failed members retried per round, because each attempt may run until its timeout.
 const lostPerRound = 3
 
-// joiner tries to join the seeds and the vanished members again and again.
+// joiner periodically joins the seeds and failed members.
 type joiner struct {
 	seeds    []string
 	interval time.Duration
 	resolver resolver
 	members  *members
 	log      *zap.Logger
-	// isSelf reports whether this node itself answers at an address.
+	// isSelf reports whether addr leads back to this node.
 	isSelf func(ctx context.Context, addr netip.AddrPort) bool
-	// join exchanges the full state with the node at an address.
+	// join performs a push/pull sync with the node at addr.
 	join func(addr netip.AddrPort) error
 
 	outcomes map[string]string // the last outcome for each seed; only changes are logged
@@ -32,9 +32,8 @@ type joiner struct {
 	refused  error             // see Cluster.Refused; set before searched is closed
 }
 
-// eagerPause is the first pause after a member could not be joined. It is short, so that nodes that start together find each
-// other quickly, and a member that is started again comes back quickly. With each failed round the pause doubles, up to the
-// interval.
+// eagerPause is the initial backoff after a failed join. It is short, so that nodes started together find each other
+// quickly and a restarted member rejoins quickly. It doubles after each failed round, up to the interval.
 const eagerPause = 250 * time.Millisecond
 
 func (j *joiner) run(ctx context.Context) {
@@ -49,12 +48,12 @@ func (j *joiner) run(ctx context.Context) {
 			eager = min(2*eager, j.interval)
 		}
 		if first {
-			if len(j.members.live()) == 0 { // with a live peer, this node is in the cluster although a seed refused it
+			if len(j.members.live()) == 0 { // with a live peer, one seed's rejection does not matter
 				j.refused = refused
 			}
 			close(j.searched)
 		}
-		// The random part of the pause prevents nodes that started together from trying at the same moment each time.
+		// Jitter keeps nodes that started together from retrying in lockstep.
 		wait := time.NewTimer(time.Duration(float64(pause) * (0.8 + 0.4*rand.Float64())))
 		select {
 		case <-ctx.Done():
@@ -68,8 +67,8 @@ func (j *joiner) run(ctx context.Context) {
 	}
 }
 
-// round tries each seed once, and then some of the lost members. It reports whether all of them are joined. If a seed has other
-// keys, refused is ErrOtherKey.
+// round tries each seed once, then some of the lost members, and reports whether all are joined. refused is ErrOtherKey
+// if a seed has different keys.
 func (j *joiner) round(ctx context.Context) (joined bool, refused error) {
 	joined = true
 	for _, seed := range j.seeds {
@@ -77,7 +76,7 @@ func (j *joiner) round(ctx context.Context) (joined bool, refused error) {
 		if ctx.Err() != nil {
 			return false, nil
 		}
-		if errors.Is(err, ErrSelf) { // all nodes may have the same list of seeds
+		if errors.Is(err, ErrSelf) { // all nodes may share one seed list
 			err = nil
 		}
 		j.report(seed, n, err)
@@ -99,8 +98,8 @@ func (j *joiner) round(ctx context.Context) (joined bool, refused error) {
 	return joined && len(j.members.lost()) == 0, refused
 }
 
-// joinSeed joins all addresses of a seed. It returns how many of them are members now. It returns an error only if none is, and
-// ErrSelf if this node itself is the only one.
+// joinSeed joins every address of a seed and returns how many are now members. It fails only if none is, with ErrSelf
+// if the seed resolves only to this node.
 func (j *joiner) joinSeed(ctx context.Context, seed string) (int, error) {
 	addrs, err := resolve(ctx, j.resolver, seed)
 	if err != nil {
@@ -119,7 +118,7 @@ func (j *joiner) joinSeed(ctx context.Context, seed string) (int, error) {
 		default:
 			if err := j.join(addr); err != nil {
 				failed = errors.Join(failed, err)
-			} else if !j.members.has(addr) && j.isSelf(ctx, addr) { // for example a loopback address, if this node listens on all
+			} else if !j.members.has(addr) && j.isSelf(ctx, addr) { // e.g. loopback, with a wildcard bind
 				failed = errors.Join(failed, fmt.Errorf("join %s: %w", addr, ErrSelf))
 			} else {
 				n++
@@ -141,7 +140,7 @@ func (j *joiner) report(seed string, n int, err error) {
 	j.outcomes[seed] = outcome
 	if err != nil {
 		log := j.log.Warn
-		if before == outcomeOf(nil) { // the log says already that the member has vanished
+		if before == outcomeOf(nil) { // the member's failure is already logged
 			log = j.log.Info
 		}
 		log("cannot join the seed; the node works without it and keeps trying",
@@ -151,7 +150,7 @@ func (j *joiner) report(seed string, n int, err error) {
 	j.log.Info("seed joined", zap.String("seed", seed), zap.Int("addresses", n))
 }
 
-// outcomeOf returns the kind of an error. It leaves out details that differ between attempts, such as ports.
+// outcomeOf classifies err, omitting details that vary between attempts, such as ports.
 func outcomeOf(err error) string {
 	if err == nil {
 		return "joined"
@@ -164,7 +163,7 @@ func outcomeOf(err error) string {
 	return ErrUnreachable.Error()
 }
 
-// resolve returns all addresses of host:port. It looks up a DNS name at each call, because the addresses may change.
+// resolve returns all addresses of a seed. DNS results are not cached, because they may change.
 func resolve(ctx context.Context, resolver resolver, seed string) ([]netip.AddrPort, error) {
 	host, port, err := splitSeed(seed)
 	if err != nil {
@@ -186,8 +185,8 @@ func resolve(ctx context.Context, resolver resolver, seed string) ([]netip.AddrP
 	return addrs, nil
 }
 
-// joinError wraps memberlist's error with one of this package's errors. It has to search the text, because memberlist
-// returns the cause only as text.
+// joinError wraps a memberlist error in one of this package's errors. It matches on the message, because memberlist
+// exposes the cause only as text.
 func joinError(addr netip.AddrPort, err error) error {
 	text := err.Error()
 	has := func(parts ...string) bool {

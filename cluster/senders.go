@@ -9,56 +9,55 @@ import (
 )
 
 const (
-	// grace is how long to wait for a missing batch before asking for it. The batch may only be late, because datagrams can
-	// overtake each other. After the grace, the node asks the origin up to seven times. Each pause is 50 % longer than the
-	// one before.
+	// grace is how long to wait before requesting a missing batch, which may merely be reordered. Up to seven requests
+	// follow, with the delay growing by 50% each time.
 	grace = 10 * time.Millisecond
-	// repairWithin is how long a batch may be missing before the node raises the fence.
+	// repairWithin is how long a batch may be missing before the staleness barrier is raised.
 	repairWithin = 500 * time.Millisecond
-	// maxSenders is how many origins are remembered, including boots that have ended.
+	// maxSenders caps the senders tracked, including past incarnations.
 	maxSenders = 512
-	// maxNumber is higher than any batch number that a healthy node can reach. Messages with a higher number are refused.
+	// maxNumber exceeds any batch number a healthy node can reach. Messages with a higher number are rejected.
 	maxNumber = 1 << 56
-	// maxBehind limits how far the number in a heartbeat may be below the highest known number. A small difference is
-	// normal, because the origin sends batches while the heartbeat is on its way.
+	// maxBehind bounds how far a heartbeat's batch number may trail the highest one seen. A small lag is normal,
+	// because batches can overtake a heartbeat.
 	maxBehind = 1 << 16
 )
 
-// senders tracks which batches have arrived from each origin. It does no I/O and has no clock.
+// senders tracks the batches received from each sender. It does no I/O and reads no clock.
 type senders struct {
 	self proto.Sender
 
-	mu    sync.Mutex // guards all below
+	mu    sync.Mutex // guards the fields below
 	known map[proto.Sender]*sender
-	// check is when due must run next for a missing batch. It is zero if no batch is missing.
+	// check is when due must next run, or zero if no batch is missing.
 	check time.Time
 }
 
 type sender struct {
 	numbers   tracker
-	sentLeave bool // the origin has sent proto.Leave, and no batch after it
-	departed  bool // the origin left, vanished, or was replaced by a later boot
+	sentLeave bool // sent proto.Leave, and no batch since
+	departed  bool // left, failed, or was replaced by a later incarnation
 	lastSeen  time.Time
 
-	since     time.Time     // when this node noticed that the oldest missing batch is missing
-	request   time.Time     // when to ask for this batch next
-	pause     time.Duration // how long to wait between that request and the next one
-	requested int           // how many requests were sent for this batch
+	since     time.Time     // when the oldest gap was detected
+	request   time.Time     // when to request it next
+	pause     time.Duration // backoff after that request
+	requested int           // requests sent for it so far
 }
 
-// repair lists the batches to request from one origin.
+// repair lists the batches to request from one sender.
 type repair struct {
 	of      proto.Sender
 	missing []proto.Range
-	count   uint64 // of the missing batches
-	again   bool   // a request was sent before, without success
+	count   uint64 // number of missing batches
+	again   bool   // this is a retry
 }
 
 func newSenders(self proto.Sender) *senders {
 	return &senders{self: self, known: map[proto.Sender]*sender{}}
 }
 
-// is reports whether a condition holds for an origin. It reports false for an unknown origin.
+// is reports whether a sender is known and satisfies condition.
 func (o *senders) is(of proto.Sender, condition func(*sender) bool) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -66,13 +65,13 @@ func (o *senders) is(of proto.Sender, condition func(*sender) bool) bool {
 	return ok && condition(state)
 }
 
-// has reports whether a batch has arrived before.
+// has reports whether a batch has already been received.
 func (o *senders) has(from proto.Sender, seq uint64) bool {
 	return o.is(from, func(state *sender) bool { return state.numbers.has(seq) })
 }
 
-// batch notes that a batch has arrived. first is true if this is the first message from the origin. The caller must then
-// raise the fence.
+// batch records a received batch. If first is true, this is the sender's first message, and the caller must raise the
+// staleness barrier.
 func (o *senders) batch(from proto.Sender, seq uint64, at time.Time) (first bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -86,7 +85,7 @@ func (o *senders) batch(from proto.Sender, seq uint64, at time.Time) (first bool
 	return false
 }
 
-// setHighWater notes that an origin has used all numbers up to last. first has the same meaning as in batch.
+// setHighWater records that a sender has used all numbers up to last. first is as for batch.
 func (o *senders) setHighWater(from proto.Sender, last uint64, at time.Time) (first bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -96,9 +95,8 @@ func (o *senders) setHighWater(from proto.Sender, last uint64, at time.Time) (fi
 func (o *senders) setHighWaterLocked(from proto.Sender, last uint64, at time.Time) (first bool) {
 	state, first := o.touch(from, last, at)
 	if state.numbers.top > maxBehind && last < state.numbers.top-maxBehind {
-		// The number is far too low. Either this heartbeat is wrong, or an earlier message had a number that the origin has
-		// never used. A faulty node may have sent it in the origin's name. So start again from the number in this heartbeat,
-		// and raise the fence.
+		// The number is implausibly low. Either this heartbeat is wrong, or an earlier message, perhaps forged by a
+		// faulty node, had a number that the sender never used. Resynchronize to this heartbeat and raise the barrier.
 		state.numbers, first = trackerFrom(last), true
 	}
 	state.sentLeave = state.sentLeave && last <= state.numbers.top
@@ -107,18 +105,18 @@ func (o *senders) setHighWaterLocked(from proto.Sender, last uint64, at time.Tim
 	return first
 }
 
-// leave notes that an origin leaves, and that last is its last number. first has the same meaning as in batch.
+// leave records that a sender is leaving, with last as its final batch number. first is as for batch.
 func (o *senders) leave(from proto.Sender, last uint64, at time.Time) (first bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	first = o.setHighWaterLocked(from, last, at)
 	state := o.known[from]
-	// If a batch with a higher number has arrived, the origin is still active and has not left.
+	// A batch with a higher number means that the sender is still active.
 	state.sentLeave = last >= state.numbers.top
 	return first
 }
 
-// contiguous returns the highest number up to which no batch of an origin is missing. It returns 0 for an unknown origin.
+// contiguous returns a sender's highest gap-free batch number, or 0 if the sender is unknown.
 func (o *senders) contiguous(of proto.Sender) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -135,25 +133,25 @@ func (o *senders) misses(of proto.Sender, r proto.Range) bool {
 	})
 }
 
-// wasRequested reports whether the batch is still missing and this node has already asked the origin for missing batches. If
-// the batch arrives now, it counts as repaired.
+// wasRequested reports whether the batch is missing and a repair has been requested, so that its arrival counts as a
+// repair.
 func (o *senders) wasRequested(of proto.Sender, seq uint64) bool {
 	return o.is(of, func(state *sender) bool {
 		return state.requested > 0 && seq <= state.numbers.top && !state.numbers.has(seq)
 	})
 }
 
-// leftSince reports whether an origin has left on purpose and its last message arrived after the given time.
+// leftSince reports whether a sender left gracefully, with its last message arriving at or after the given time.
 func (o *senders) leftSince(of proto.Sender, at time.Time) bool {
 	return o.is(of, func(state *sender) bool { return state.sentLeave && !state.lastSeen.Before(at) })
 }
 
-// left reports whether an origin has left on purpose.
+// left reports whether a sender left gracefully.
 func (o *senders) left(of proto.Sender) bool {
 	return o.is(of, func(state *sender) bool { return state.sentLeave })
 }
 
-// departed reports whether an origin has left, vanished, or been replaced by a later boot.
+// departed reports whether a sender has left, failed, or been replaced by a later incarnation.
 func (o *senders) departed(of proto.Sender) bool {
 	return o.is(of, func(state *sender) bool { return state.departed })
 }
@@ -170,8 +168,8 @@ func (o *senders) replacesFailed(from proto.Sender) bool {
 	return false
 }
 
-// depart notes that an origin has ended. The origin can no longer send missing batches again. So if batches are still
-// missing after the grace, due reports giveUp.
+// depart records that a sender is gone. It can no longer retransmit, so due gives up on any batch still missing after
+// the grace period.
 func (o *senders) depart(from proto.Sender) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -180,8 +178,8 @@ func (o *senders) depart(from proto.Sender) {
 	}
 }
 
-// due returns the batches to request now. It reports giveUp if a batch has been missing for too long, if too many are
-// missing, or if the origin has ended and cannot answer. The caller must then raise the fence.
+// due returns the batches to request now. giveUp is true if a batch has been missing too long, too many are missing, or
+// the sender is gone; the caller must then raise the staleness barrier.
 func (o *senders) due(now time.Time) (request []repair, giveUp bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -193,7 +191,8 @@ func (o *senders) due(now time.Time) (request []repair, giveUp bool) {
 		switch {
 		case len(state.numbers.gaps) == 0:
 			continue
-		case state.numbers.hopeless(), now.Sub(state.since) >= repairWithin, state.departed && now.Sub(state.since) >= grace:
+		case state.numbers.hopeless(), now.Sub(state.since) >= repairWithin,
+			state.departed && now.Sub(state.since) >= grace:
 			return nil, true
 		case !now.Before(state.request):
 			request = append(request, repair{from, state.numbers.missing(), state.numbers.count(), state.requested > 0})
@@ -206,15 +205,15 @@ func (o *senders) due(now time.Time) (request []repair, giveUp bool) {
 	return request, false
 }
 
-// next returns when to call due next. It reports false if no batch is missing.
+// next returns when due should next be called, or false if no batch is missing.
 func (o *senders) next() (time.Time, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.check, !o.check.IsZero()
 }
 
-// closeGaps stops waiting for all missing batches of all origins. Call it after raising the fence, which covers these
-// batches. It returns the number of gaps.
+// closeGaps abandons the missing batches of all senders and returns the number of gaps. Call it after raising the
+// staleness barrier, which covers them.
 func (o *senders) closeGaps() (gaps int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -226,7 +225,7 @@ func (o *senders) closeGaps() (gaps int) {
 	return gaps
 }
 
-// schedule makes sure that due runs in time for the missing batches of this origin.
+// schedule ensures that due runs in time for this sender's gaps.
 func (o *senders) schedule(state *sender) {
 	if len(state.numbers.gaps) == 0 {
 		state.since = time.Time{}
@@ -247,8 +246,8 @@ func (o *senders) schedule(state *sender) {
 	}
 }
 
-// touch returns the state of an origin, and creates it if the origin is new. A new origin starts at the number baseline:
-// earlier batches do not count as missing. Earlier boots of the same node are marked as ended.
+// touch returns a sender's state, creating it if needed. A new sender starts at baseline, so earlier batches are not
+// considered missing, and the node's previous incarnations are marked as departed.
 func (o *senders) touch(from proto.Sender, baseline uint64, at time.Time) (state *sender, first bool) {
 	state, ok := o.known[from]
 	if !ok {
@@ -268,8 +267,7 @@ func (o *senders) touch(from proto.Sender, baseline uint64, at time.Time) (state
 	return state, !ok
 }
 
-// forgetOne removes one origin to make room. It prefers origins that have ended, and of these the one that has been silent
-// for the longest time.
+// forgetOne evicts the least recently seen sender, preferring departed ones.
 func (o *senders) forgetOne() {
 	var least proto.Sender
 	var found *sender

@@ -19,24 +19,23 @@ import (
 )
 
 const (
-	// socketBuffer is the size of the kernel's buffer for packets that this node has not read yet.
+	// socketBuffer is the size of the UDP receive buffer.
 	socketBuffer = 2 << 20
-	// maxUnproven limits the open connections on which no member's message has arrived yet. If there are more, the oldest
-	// connection is closed. A member sends its message at once, so its connection counts only for a moment. So strangers
-	// cannot lock members out by opening many connections.
+	// maxUnproven caps unauthenticated connections; beyond it, the oldest is closed. Members authenticate immediately,
+	// so an attacker cannot lock them out by holding many connections open.
 	maxUnproven = 128
-	// listenPause is the pause after an error of a socket.
+	// listenPause is the backoff after a socket error.
 	listenPause = 50 * time.Millisecond
-	// tlsHandshake is the first byte of a TLS connection. The messages of members never begin with it.
+	// tlsHandshake is the first byte of a TLS connection. No gossip message starts with it.
 	tlsHandshake = 0x16
 )
 
-// Socket is the address of a node, for UDP and TCP. A [Cluster] opens it by itself. Open it before with [Listen] if other parts of
-// the node use TLS connections at the same address.
+// Socket is a node's UDP and TCP port. A [Cluster] normally opens its own; use [Listen] to open it in advance if other
+// components accept TLS connections on the same port.
 type Socket struct {
 	tcp     *net.TCPListener
 	udp     *net.UDPConn
-	address netip.AddrPort // at which other nodes reach this one
+	address netip.AddrPort // advertised address
 	secured *connqueue.Listener
 	streams *connqueue.Listener // for the bus
 	log     *zap.Logger
@@ -44,13 +43,13 @@ type Socket struct {
 	mu       sync.Mutex // guards unproven
 	unproven []*inbound // oldest first
 
-	ctx     context.Context // ends when Close is called
+	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
 
-// Listen opens the socket of a node. It needs only the options Bind, Advertise, Seeds and Logger. It returns ErrInvalid or
-// ErrAdvertise if an address is wrong.
+// Listen opens a node's socket, using only the options Bind, Advertise, Seeds and Logger. It returns ErrInvalid or
+// ErrAdvertise for a bad address.
 func Listen(opts Options) (*Socket, error) {
 	at, err := parseBind(cmp.Or(opts.Bind, defaultBind))
 	if err != nil {
@@ -75,7 +74,7 @@ func Listen(opts Options) (*Socket, error) {
 }
 
 func (s *Socket) open(bind netip.AddrPort) error {
-	// The system chooses a port that is free for TCP. The same port may be in use for UDP, so try several times.
+	// The OS picks a free TCP port, which may be taken for UDP, so retry a few times.
 	attempts := 1
 	if bind.Port() == 0 {
 		attempts = 10
@@ -99,22 +98,22 @@ func (s *Socket) openOnce(bind netip.AddrPort) (err error) {
 	if s.udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(same)); err != nil {
 		return errors.Join(err, s.tcp.Close())
 	}
-	_ = s.udp.SetReadBuffer(socketBuffer) // with a smaller buffer, more packets are lost under load; the bus repairs this
+	_ = s.udp.SetReadBuffer(socketBuffer) // best effort; the bus repairs packets lost to a small buffer
 	return nil
 }
 
 // port returns the port for TCP and UDP.
 func (s *Socket) port() uint16 { return uint16(s.tcp.Addr().(*net.TCPAddr).Port) }
 
-// Address returns the IP:port at which other nodes reach this one.
+// Address returns the advertised IP:port.
 func (s *Socket) Address() string { return s.address.String() }
 
-// TLS returns the listener for the TLS connections, before their handshake. They have a method Proven. Call it when the other side
-// has shown that it is a member. Until then, the connection may be closed in favour of a newer one. If the node needs no TLS
-// connections, close the listener. They are then closed at once.
+// TLS returns a listener for incoming TLS connections, before their handshake. Call a connection's Proven method once
+// the peer has authenticated; until then it may be closed to make room for a newer one. Close the listener if TLS is
+// not needed, so that such connections are dropped immediately.
 func (s *Socket) TLS() net.Listener { return s.secured }
 
-// Close closes the socket. Close the [Cluster] before.
+// Close closes the socket. Close the [Cluster] first.
 func (s *Socket) Close() error {
 	s.cancel()
 	s.secured.Close()
@@ -141,7 +140,7 @@ func (s *Socket) accept() {
 	}
 }
 
-// route gives a connection to the part of the node that speaks its protocol, which the first byte shows.
+// route dispatches a connection to the TLS or gossip listener, based on its first byte.
 func (s *Socket) route(conn *inbound) {
 	ctx, cancel := context.WithTimeout(s.ctx, streamTimeout)
 	defer cancel()
@@ -157,7 +156,7 @@ func (s *Socket) route(conn *inbound) {
 	}
 }
 
-// admit adds a connection to unproven. If there are too many, it closes the oldest.
+// admit adds conn to unproven, closing the oldest connection if over the limit.
 func (s *Socket) admit(conn *inbound) {
 	s.mu.Lock()
 	s.unproven = append(s.unproven, conn)
@@ -171,12 +170,12 @@ func (s *Socket) admit(conn *inbound) {
 	}
 }
 
-// inbound is a TCP connection that another node, or a stranger, has opened to this node.
+// inbound is an accepted TCP connection, which may not be authenticated yet.
 type inbound struct {
 	net.Conn
 	socket *Socket
-	first  [1]byte // read from the connection before its reader has it
-	begun  bool    // the reader has the first byte
+	first  [1]byte // peeked by route
+	begun  bool    // first has been returned by Read
 }
 
 // Read implements net.Conn.
@@ -188,10 +187,10 @@ func (c *inbound) Read(p []byte) (int, error) {
 	return copy(p, c.first[:]), nil
 }
 
-// SetLinger is that of net.TCPConn.
+// SetLinger forwards to [net.TCPConn.SetLinger].
 func (c *inbound) SetLinger(sec int) error { return c.Conn.(*net.TCPConn).SetLinger(sec) }
 
-// Proven says that the other side is a member.
+// Proven marks the connection as authenticated.
 func (c *inbound) Proven() {
 	c.socket.mu.Lock()
 	defer c.socket.mu.Unlock()
@@ -202,6 +201,6 @@ func (c *inbound) Proven() {
 
 // Close implements net.Conn.
 func (c *inbound) Close() error {
-	c.Proven() // it is no longer open
+	c.Proven() // release its slot in unproven
 	return c.Conn.Close()
 }

@@ -8,35 +8,35 @@ import (
 	"klatch/internal/telemetry/metrics"
 )
 
-// Stats counts what the bus has done since the start.
+// Stats holds the bus's cumulative counters.
 type Stats struct {
-	BatchesSent, ItemsSent         uint64 // each batch and item counts once, not once for each peer
+	BatchesSent, ItemsSent         uint64 // counted once, not per peer
 	BatchesReceived, ItemsReceived uint64
 
-	HeartbeatsSent uint64            // by datagram and by TCP
-	SendErrors     uint64            // messages that the network refused
-	SendDrops      uint64            // items that did not fit into the queue; peers notice a gap
-	ReceiveDrops   uint64            // arrivals that did not fit into the inbox
-	Gaps           uint64            // ranges of missing batches that were not repaired; a fence was raised instead
+	HeartbeatsSent uint64            // over UDP and TCP
+	SendErrors     uint64            // failed sends
+	SendDrops      uint64            // notifications dropped from a full queue; peers detect a gap
+	ReceiveDrops   uint64            // arrivals dropped from a full inbox
+	Gaps           uint64            // unrepaired gaps, covered by a staleness barrier instead
 	RepairRequests uint64            // requests for missing batches
 	Repairs        uint64            // missing batches that arrived after a request
-	Duplicates     uint64            // batches that had arrived before
-	Unknown        uint64            // messages and items of types that this release does not know
-	DecodeErrors   uint64            // messages that could not be read
-	Fences         map[string]uint64 // by reason
-	Rejected       map[string]uint64 // refused messages from senders that are not members, by reason
+	Duplicates     uint64            // batches received more than once
+	Unknown        uint64            // messages and notifications of unknown type
+	DecodeErrors   uint64            // malformed messages
+	Fences         map[string]uint64 // staleness barriers, by reason
+	Rejected       map[string]uint64 // messages rejected from non-members, by reason
 
-	// Staleness is the time since this node last had all news of every peer. InSync is true if copies may be used without
-	// checking the store. Bypassed is the total time during which InSync was false.
+	// Staleness is the time since this node last had every peer's notifications. InSync reports whether the cache may
+	// be used without checking the store. Bypassed is the total time spent out of sync.
 	Staleness time.Duration
 	InSync    bool
 	Bypassed  time.Duration
-	// Propagation is how long packets take to reach a peer: half of the round-trip time of heartbeats. It does not
-	// include the time that news waits in the queue.
+	// Propagation is the one-way latency to peers, estimated as half the heartbeat round-trip time. It excludes
+	// queueing delay.
 	Propagation metrics.Distribution
 }
 
-// counters are the counts of a cluster since its start.
+// counters is a Stats that is safe for concurrent use.
 type counters struct {
 	mu sync.Mutex // guards Stats
 	Stats
@@ -53,14 +53,14 @@ func (c *counters) add(counter *uint64, n int) {
 	*counter += uint64(n)
 }
 
-// addReason adds one to the counter of a reason.
+// addReason increments the counter for reason.
 func (c *counters) addReason(reasons map[string]uint64, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	reasons[reason]++
 }
 
-// Stats returns the counts so far.
+// Stats returns a snapshot of the counters.
 func (c *Cluster) Stats() Stats {
 	now := c.now()
 	c.health.account(now)

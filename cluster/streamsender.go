@@ -9,11 +9,11 @@ import (
 	"klatch/proto"
 )
 
-// maxStreams limits the messages that are being sent to one peer by TCP at the same time.
+// maxStreams caps the concurrent TCP sends per peer.
 const maxStreams = 8
 
-// streamSender sends messages by TCP. Each message has its own goroutine, because a dead peer blocks the send until the
-// time-out.
+// streamSender sends messages over TCP, each on its own goroutine, because a send to a dead peer blocks until it times
+// out.
 type streamSender struct {
 	transmit func(to *memberlist.Node, message []byte) error
 	datagram func(to *memberlist.Node, message []byte) error
@@ -28,9 +28,9 @@ func newStreamSender(stats *counters) *streamSender {
 	return &streamSender{stats: stats, inFlight: map[proto.Sender]int{}}
 }
 
-// send sends a message in the background. It never blocks. It drops the message if maxStreams messages to this peer are
-// still being sent. If the message was dropped or could not be sent, send calls failed, which may be nil. Even without an
-// error, the message may be lost. So the caller must send it again if no answer arrives.
+// send sends a message in the background, or drops it if maxStreams are already in flight to the peer. If the message
+// is dropped or the send fails, it calls failed, if not nil. Delivery is not guaranteed even otherwise, so the caller
+// must retry if no reply arrives.
 func (s *streamSender) send(to *peer, message []byte, failed func()) {
 	s.mu.Lock()
 	room := s.inFlight[to.sender] < maxStreams
@@ -61,7 +61,7 @@ func (s *streamSender) send(to *peer, message []byte, failed func()) {
 	}
 }
 
-// sendDatagram sends a message by datagram, which may be lost. It reports false if the message is too large.
+// sendDatagram sends a message over UDP, best effort. It returns false if the message is too large.
 func (s *streamSender) sendDatagram(to *peer, message []byte) bool {
 	if len(message) > proto.MaxMessageBytes {
 		return false

@@ -7,32 +7,32 @@ import (
 	"klatch/proto"
 )
 
-// tracker remembers which batches of one origin have arrived and which are missing. It stores ranges of numbers, so a large
-// gap needs no more memory than a small one. It does no I/O and has no clock.
+// tracker records which of a sender's batches have arrived. It stores gaps as ranges, so memory use is independent of
+// their size. It does no I/O and reads no clock.
 type tracker struct {
-	floor uint64 // batches up to this number do not matter: they are older than the first contact, or a fence covers them
-	top   uint64 // the highest number that the origin has used; at least floor
+	floor uint64 // batches up to here predate first contact or are covered by a barrier
+	top   uint64 // highest number the sender has used; at least floor
 	gaps  []gap  // the missing batches between floor and top, in ascending order
 }
 
-// gap is a range of numbers that the origin has used, but whose batches have not arrived.
+// gap is a range of missing batches.
 type gap struct {
 	first, last uint64
-	since       time.Time // when this node noticed the gap
+	since       time.Time // when the gap was detected
 }
 
 const (
-	// maxGaps limits the memory of a tracker and the size of a RepairRequest.
+	// maxGaps bounds a tracker's memory and the size of a RepairRequest.
 	maxGaps = 256
-	// maxMissing limits the missing batches of one origin. If more are missing, the node raises its fence instead of asking
-	// for them.
+	// maxMissing caps the missing batches per sender. Beyond it, the node raises the staleness barrier instead of
+	// requesting them.
 	maxMissing = 2048
 )
 
-// trackerFrom returns a tracker for the batches after the number baseline.
+// trackerFrom returns a tracker for the batches after baseline.
 func trackerFrom(baseline uint64) tracker { return tracker{floor: baseline, top: baseline} }
 
-// observe notes that a batch has arrived.
+// observe records the arrival of a batch.
 func (t *tracker) observe(seq uint64, now time.Time) {
 	if seq > t.top {
 		t.setHighWater(seq-1, now)
@@ -59,7 +59,7 @@ func (t *tracker) has(seq uint64) bool {
 		!slices.ContainsFunc(t.gaps, func(g gap) bool { return g.first <= seq && seq <= g.last })
 }
 
-// setHighWater notes that the origin has used all numbers up to last.
+// setHighWater records that the sender has used all numbers up to last.
 func (t *tracker) setHighWater(last uint64, now time.Time) {
 	if last > t.top {
 		t.gaps = append(t.gaps, gap{t.top + 1, last, now})
@@ -92,11 +92,11 @@ func (t *tracker) count() (n uint64) {
 	return n
 }
 
-// hopeless reports whether too many batches are missing. A fence is then cheaper than a repair.
+// hopeless reports whether so many batches are missing that a staleness barrier is cheaper than a repair.
 func (t *tracker) hopeless() bool { return t.count() > maxMissing || len(t.gaps) > maxGaps }
 
-// closeGaps stops waiting for the missing batches. It returns the number of gaps. The caller must raise the fence, which
-// covers the missing batches.
+// closeGaps abandons the missing batches and returns the number of gaps. The caller must raise the staleness barrier to
+// cover them.
 func (t *tracker) closeGaps() int {
 	open := len(t.gaps)
 	t.floor = t.top

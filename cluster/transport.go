@@ -21,35 +21,37 @@ import (
 const (
 	// maxPacket is the size of the largest UDP packet.
 	maxPacket = 64 << 10
-	// packetsAhead is how many packets may wait for memberlist.
+	// packetsAhead is the capacity of the packet queue to memberlist.
 	packetsAhead = 64
 )
 
-// netTransport carries the bus over UDP and TCP on one address. It replaces memberlist's own transport, which allocates 64
-// KiB for each packet, even for a small one. The garbage collection would then cost more than the rest of the bus.
-// netTransport allocates only the size of the packet.
+// netTransport carries the bus over UDP and TCP on one address. It replaces memberlist's transport, which allocates 64
+// KiB per packet regardless of size, making garbage collection cost more than the rest of the bus.
 type netTransport struct {
 	socket      *Socket
 	log         *log.Logger
 	guard       func() *guard
-	incarnation uint64 // identifies this start of the node
-	// deliver gets the datagrams of the bus. memberlist would decrypt them again, and pass them through two more goroutines.
+	incarnation uint64
+	// deliver receives bus datagrams directly. memberlist would decrypt them again and pass them through two more
+	// goroutines.
 	deliver func(message []byte)
 
 	packets       chan *memberlist.Packet
 	streams       chan net.Conn
-	ctx           context.Context // ends when Shutdown is called
+	ctx           context.Context // canceled by Shutdown
 	cancel        context.CancelFunc
 	running       sync.WaitGroup
-	held          task.Group   // holds the lifelines of other nodes
-	livenessConns atomic.Int32 // how many there are
+	held          task.Group   // serves inbound liveness connections
+	livenessConns atomic.Int32 // number of inbound liveness connections
 }
 
 var _ memberlist.Transport = (*netTransport)(nil)
 
-// newTransport begins to read from the socket. If memberlist then fails to start, the caller must call Shutdown, because memberlist
-// does not.
-func newTransport(socket *Socket, incarnation uint64, guard func() *guard, deliver func([]byte), logger *log.Logger) *netTransport {
+// newTransport starts reading from socket. If memberlist then fails to start, the caller must call Shutdown, because
+// memberlist does not.
+func newTransport(
+	socket *Socket, incarnation uint64, guard func() *guard, deliver func([]byte), logger *log.Logger,
+) *netTransport {
 	t := &netTransport{
 		socket: socket, incarnation: incarnation, guard: guard, deliver: deliver, log: logger,
 		packets: make(chan *memberlist.Packet, packetsAhead), streams: make(chan net.Conn),
@@ -77,7 +79,9 @@ func (t *netTransport) readPackets() {
 			t.deliver(busMessage)
 		default:
 			select {
-			case t.packets <- &memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: net.UDPAddrFromAddrPort(from), Timestamp: at}:
+			case t.packets <- &memberlist.Packet{
+				Buf: bytes.Clone(buffer[:n]), From: net.UDPAddrFromAddrPort(from), Timestamp: at,
+			}:
 			case <-t.ctx.Done():
 			}
 		}
@@ -99,7 +103,7 @@ func (t *netTransport) acceptStreams() {
 	}
 }
 
-// failed logs an error and pauses. It does nothing after Shutdown.
+// failed logs an error and backs off. It is a no-op after Shutdown.
 func (t *netTransport) failed(what string, err error) {
 	if t.ctx.Err() == nil {
 		t.log.Printf("[ERR] memberlist: %s: %v", what, err)

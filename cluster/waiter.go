@@ -7,12 +7,12 @@ import (
 	"klatch/proto"
 )
 
-// waiter waits until the peers have confirmed a batch. The lock of peerHealth guards all fields except done.
+// waiter waits for the peers to acknowledge a batch. The peerHealth lock guards all fields except done.
 type waiter struct {
 	done    chan struct{}
 	seq     uint64
-	pending []proto.Sender // peers that have not confirmed
-	silent  []proto.Sender // nodes that the waiter does not wait for, because they send nothing; they count as not confirmed
+	pending []proto.Sender // peers that have not acknowledged
+	silent  []proto.Sender // unresponsive nodes; not waited for, but reported as unconfirmed
 	over    bool
 }
 
@@ -23,7 +23,7 @@ func (w *waiter) confirmed(by proto.Sender) {
 	w.closeIfDone()
 }
 
-// giveUp stops waiting for a peer, but counts it as not confirmed.
+// giveUp stops waiting for a peer but still reports it as unconfirmed.
 func (w *waiter) giveUp(on proto.Sender) {
 	if slices.Contains(w.pending, on) {
 		w.silent = append(w.silent, on)
@@ -38,8 +38,8 @@ func (w *waiter) closeIfDone() {
 	}
 }
 
-// addWaiter makes w wait until all peers have applied this node's batches up to seq. It does not wait for a peer that is
-// suspected to be dead. If this peer is alive, it checks every read against the store within MaxLag.
+// addWaiter makes w wait until all peers have applied this node's batches up to seq. Suspected peers are not waited
+// for; if alive, they fall out of sync within MaxLag.
 func (h *peerHealth) addWaiter(w *waiter, seq uint64, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,7 +60,7 @@ func (h *peerHealth) addWaiter(w *waiter, seq uint64, now time.Time) {
 	w.closeIfDone()
 }
 
-// hasChecked reports whether this node has looked for other nodes.
+// hasChecked reports whether the initial check for other nodes has completed.
 func (h *peerHealth) hasChecked() bool {
 	select {
 	case <-h.checked:
@@ -70,21 +70,21 @@ func (h *peerHealth) hasChecked() bool {
 	}
 }
 
-// alone reports whether this node knows that there is no other node, so that there is no confirmation to wait for.
+// alone reports whether this node is known to be the only one, leaving no acknowledgements to wait for.
 func (h *peerHealth) alone() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.hasChecked() && len(h.known) == 0 && len(h.unreachable) == 0
 }
 
-// hasWaiters reports whether a call of Confirm is waiting.
+// hasWaiters reports whether any Confirm call is waiting.
 func (h *peerHealth) hasWaiters() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.waiters) > 0
 }
 
-// removeWaiter removes w after the wait. It returns the names of the nodes that have not confirmed.
+// removeWaiter unregisters w and returns the names of the nodes that did not acknowledge.
 func (h *peerHealth) removeWaiter(w *waiter) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

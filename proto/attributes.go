@@ -9,8 +9,8 @@ import (
 	"sort"
 )
 
-// ContentKind is the format of an attribute's bytes. klatch stores the bytes unchanged. The kind JSON lets the HTTP API
-// show the attribute as JSON and merge patches into it.
+// ContentKind is the format of an attribute's data, which is always stored verbatim. JSON lets the HTTP API render the
+// attribute as JSON and apply merge patches to it.
 type ContentKind uint8
 
 // The content kinds.
@@ -19,31 +19,32 @@ const (
 	JSON   ContentKind = 1
 )
 
-// Attribute is one named value of a session. Several copies of a session share Data, so do not change it.
+// Attribute is a named session value. Data is shared and must not be modified.
 type Attribute struct {
 	Kind ContentKind
 	Data []byte
 }
 
-// Attributes are the attributes of a session, sorted by name. They are immutable, so requests can share them. The zero value has none.
+// Attributes is an immutable set of session attributes, sorted by name, that requests can share. The zero value is
+// empty.
 //
-// A node keeps many sessions in memory. A map would need more memory than the data of most of them, and the garbage collector would
-// have to follow two pointers for each attribute. So all attributes are in one block without pointers.
+// A node caches many sessions. A map would usually be larger than its data and give the garbage collector two pointers
+// to trace per attribute, so all attributes are packed into one pointer-free block.
 type Attributes struct {
-	// block has an entry for each attribute, and then the name and the data of each. An entry has the offset of the name (4 bytes), the
-	// offset of the data (4 bytes) and the kind. The data ends where the next name begins.
+	// block holds one entry per attribute, followed by the names and data. An entry consists of the name offset (4
+	// bytes), the data offset (4 bytes) and the kind. Data ends where the next name begins.
 	block []byte
 }
 
 const entryBytes = 9
 
-// namedAttribute is an attribute outside a block.
+// namedAttribute is an unpacked attribute.
 type namedAttribute struct {
 	name []byte
 	Attribute
 }
 
-// fewAttributes is the capacity of temporary lists. They stay on the stack for most sessions.
+// fewAttributes is the capacity of temporary slices, enough to keep them on the stack for most sessions.
 const fewAttributes = 24
 
 func packAttributes(sorted []namedAttribute) Attributes {
@@ -52,7 +53,7 @@ func packAttributes(sorted []namedAttribute) Attributes {
 	for _, a := range sorted {
 		size += len(a.name) + len(a.Data)
 	}
-	block := slices.Grow([]byte(nil), size)[:entries] // unlike make, Grow shows in the capacity how much was really allocated
+	block := slices.Grow([]byte(nil), size)[:entries] // unlike make, Grow reports the allocated size as capacity
 	for i, a := range sorted {
 		entry := block[i*entryBytes:]
 		binary.LittleEndian.PutUint32(entry, uint32(len(block)))
@@ -82,13 +83,13 @@ func (a Attributes) Len() int {
 	return a.offset(0) / entryBytes
 }
 
-// Size returns how many bytes of memory the attributes need.
+// Size returns the memory used by the attributes, in bytes.
 func (a Attributes) Size() int { return cap(a.block) }
 
 // Equal reports whether a and other have the same names and values.
 func (a Attributes) Equal(other Attributes) bool { return bytes.Equal(a.block, other.block) }
 
-// Get returns the attribute with this name, and false if there is none.
+// Get returns the named attribute and whether it exists.
 func (a Attributes) Get(name string) (Attribute, bool) {
 	i := sort.Search(a.Len(), func(i int) bool { return string(a.at(i).name) >= name })
 	if i == a.Len() || string(a.at(i).name) != name {
@@ -97,7 +98,7 @@ func (a Attributes) Get(name string) (Attribute, bool) {
 	return a.at(i).Attribute, true
 }
 
-// All returns the attributes in the order of their names.
+// All iterates over the attributes in name order.
 func (a Attributes) All() iter.Seq2[string, Attribute] {
 	return func(yield func(string, Attribute) bool) {
 		for i := range a.Len() {
@@ -108,7 +109,7 @@ func (a Attributes) All() iter.Seq2[string, Attribute] {
 	}
 }
 
-// With returns a copy without the attributes in remove, and with those in set. It copies their data.
+// With returns a copy of a with the attributes in remove deleted and those in set added. Their data is copied.
 func (a Attributes) With(set map[string]Attribute, remove map[string]bool) Attributes {
 	all := make([]namedAttribute, 0, fewAttributes)
 	for i := range a.Len() {

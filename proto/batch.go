@@ -1,13 +1,14 @@
 package proto
 
-// Batch carries news. An origin numbers its batches from 1, without gaps.
+// Batch carries notifications. Each sender numbers its batches consecutively from 1.
 type Batch struct {
 	Sender Sender
 	Seq    uint64
 	Items  []Notification
-	// Confirm asks the receiver for a heartbeat at once. It is true if a caller waits until the items have been applied.
+	// Confirm requests an immediate heartbeat as acknowledgement, because a caller is waiting for the items to be
+	// applied.
 	Confirm bool
-	// Unknown counts the items that the decoder skipped, because this release does not know their type. It is not sent.
+	// Unknown counts the items of unknown type that the decoder skipped. It is not encoded.
 	Unknown int
 }
 
@@ -27,11 +28,11 @@ func (Batch) decode(d *decoder) Message {
 	return b
 }
 
-// batchOverhead is an upper limit for the size of a batch without its items and without the name of its origin.
+// batchOverhead bounds the size of a batch, excluding its items and the sender's name.
 const batchOverhead = 40
 
-// PackBatch makes a [Batch] of items that [EncodeNotification] has encoded. It takes items from the start of the list until limit
-// bytes are full, but at least one item. It returns the message and the number of items in it.
+// PackBatch encodes a [Batch] from items produced by [EncodeNotification]. It packs the longest prefix that fits in
+// limit bytes, but at least one item, and returns the message and the number of items packed.
 func PackBatch(sender Sender, seq uint64, items [][]byte, confirm bool, limit int) (message []byte, packed int) {
 	size := batchOverhead + len(sender.Node)
 	for packed < len(items) && (packed == 0 || size+len(items[packed]) <= limit) {
@@ -56,7 +57,7 @@ func (e *encoder) items(items []Notification) {
 	}
 }
 
-// items reads a list of items, and counts the items whose type this release does not know.
+// items decodes a list of notifications, skipping and counting those of unknown type.
 func (d *decoder) items() (items []Notification, unknown int) {
 	n := d.array(0)
 	items = make([]Notification, 0, n)

@@ -1,23 +1,23 @@
 package proto
 
-// ChangeRecord belongs to the database behind the caching proxy. It stores which node publishes the changes of this
-// database, and up to which position this node has read the change feed.
+// ChangeRecord is the checkpoint of the change feed of the caching proxy's origin database: which node consumes the
+// feed, and how far it has read.
 type ChangeRecord struct {
-	Holder   Sender  // the node that reads the database's change feed; the zero Sender if no node does
-	Term     uint64  // grows by one each time another node becomes the holder
-	Sequence string  // the position in the change feed after the last change in this record
-	Last     Version // the version of the last event that was made from the change feed
-	// Pending has the last changes. The holder saves them here before it publishes them. If the holder crashes, the next
-	// holder publishes them again, because it cannot know whether they were published.
+	Holder   Sender  // the node consuming the feed; zero if none
+	Term     uint64  // incremented whenever the holder changes
+	Sequence string  // feed position after the last change in this record
+	Last     Version // version of the last event produced from the feed
+	// Pending holds the latest changes, saved before they are published. If the holder crashes, its successor cannot
+	// tell whether they went out, and publishes them again.
 	Pending []OriginChange
-	Created string // when the database was created, in the words of the database; empty if the database does not say
+	Created string // creation time as reported by the database; empty if not reported
 }
 
-// OriginChange is one change of a document in the database.
+// OriginChange is a change to one document in the origin database.
 type OriginChange struct {
 	ID      string
 	Deleted bool
-	Version Version // the version of the event for this change; the event may be published twice, with the same version
+	Version Version // version of the change's event, preserved if it is published again
 }
 
 const (
@@ -27,12 +27,12 @@ const (
 	changeSchema            = 1
 )
 
-// ChangeKey returns the key of the [ChangeRecord] of one database.
+// ChangeKey returns the key of a database's [ChangeRecord].
 func ChangeKey(tenant, database string) Key {
 	return Key{Tenant: tenant, Kind: KindOrigin, ID: "#" + shortHash(database)}
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (r ChangeRecord) Encode() []byte {
 	e := newRecord(changeSchema, changeRecordFields, newerElements{})
 	e.sender(r.Holder)
@@ -50,7 +50,7 @@ func (r ChangeRecord) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeChangeRecord reads the msgpack form.
+// DecodeChangeRecord decodes the output of [ChangeRecord.Encode].
 func DecodeChangeRecord(p []byte) (ChangeRecord, error) {
 	d := openRecord(p, changeSchema, olderChangeRecordFields)
 	r := ChangeRecord{Holder: d.sender(), Term: d.uint(), Sequence: d.string(), Last: d.version()}

@@ -1,6 +1,6 @@
 package proto
 
-// Check returns an error if the value of a record cannot be decoded. It accepts every value of a kind that it does not know.
+// Check returns an error if a record's value cannot be decoded. Values of unknown kinds are accepted.
 func Check(key Key, value []byte) error {
 	var err error
 	switch {

@@ -11,11 +11,11 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// maxTrailing limits the unknown elements at the end of a record, in bytes. Without this limit, a damaged record could send
-// the decoder into endless recursion.
+// maxTrailing caps the bytes of unknown trailing elements, so that a corrupt record cannot cause unbounded recursion in
+// the decoder.
 const maxTrailing = 64 << 10
 
-// encoder writes msgpack into memory. Its methods return no error, because writing to a bytes.Buffer cannot fail.
+// encoder writes msgpack to memory. Its methods return no errors, because writes to a bytes.Buffer cannot fail.
 type encoder struct {
 	buf bytes.Buffer
 	enc *msgpack.Encoder
@@ -27,12 +27,12 @@ var encoders = sync.Pool{New: func() any {
 	return e
 }}
 
-// maxPooledBytes is the size of the largest buffer that is used again.
+// maxPooledBytes is the largest buffer returned to the pool.
 const maxPooledBytes = 16 << 10
 
 func newEncoder() *encoder { return encoders.Get().(*encoder) }
 
-// finish returns what was written. Do not use the encoder afterwards.
+// finish returns the encoded bytes. The encoder must not be used afterwards.
 func (e *encoder) finish() []byte {
 	if e.buf.Cap() > maxPooledBytes {
 		return e.buf.Bytes()
@@ -43,14 +43,13 @@ func (e *encoder) finish() []byte {
 	return encoded
 }
 
-// newerElements are elements that a later release has added at the end of a record. This release does not decode them. It
-// writes them back unchanged.
+// newerElements holds trailing elements that a newer release added to a record. They are preserved verbatim.
 type newerElements struct {
 	count   int
 	encoded []byte
 }
 
-// newRecord begins a record. elements is the number of fields that this release knows, plus one for the schema number.
+// newRecord starts encoding a record. elements is the number of known fields, plus one for the schema number.
 func newRecord(schema uint64, elements int, newer newerElements) *encoder {
 	e := newEncoder()
 	e.array(elements + newer.count)
@@ -76,7 +75,7 @@ func (e *encoder) raw(p []byte)           { e.buf.Write(p) }
 func (e *encoder) millis(d time.Duration) { e.uint(uint64(max(d, 0) / time.Millisecond)) }
 func (e *encoder) time(t time.Time)       { e.uint(uint64(max(t.UnixMilli(), 0))) }
 
-// deadline writes a time at which something ends. The zero time means never.
+// deadline encodes an expiry time. The zero time means never.
 func (e *encoder) deadline(t time.Time) {
 	if t.IsZero() {
 		t = time.UnixMilli(0)
@@ -90,15 +89,15 @@ func must(err error) {
 	}
 }
 
-// decoder reads msgpack from memory. After the first error, all its methods return zero values. So a caller can read all
-// fields first and then check err once.
+// decoder reads msgpack from memory. Errors are sticky: after the first, all methods return zero values, so callers can
+// read every field and check err once.
 type decoder struct {
 	input []byte
 	src   bytes.Reader // reads input
 	dec   msgpack.Decoder
 	err   error
-	extra int // how many elements a later release has added to the record
-	// absent counts the fields at the end of a message that an earlier release did not send. See optionalUint.
+	extra int // number of elements appended by a newer release
+	// absent counts the trailing message fields that an older release omitted. See optionalUint.
 	absent int
 }
 
@@ -119,7 +118,7 @@ func (d *decoder) fail(err error) {
 	d.err = err
 }
 
-// read calls a method of the msgpack decoder. If an error has occurred before, it returns a zero value instead.
+// read calls a msgpack decoder method, or returns the zero value if an error has already occurred.
 func read[T any](d *decoder, verb func() (T, error)) T {
 	var zero T
 	if d.err != nil {
@@ -154,10 +153,10 @@ func (d *decoder) optionalUint() uint64 {
 	return d.uint()
 }
 
-// view reads a string or a byte slice. The result shares memory with the input.
+// view decodes a string or byte slice. The result aliases the input.
 func (d *decoder) view() []byte {
 	n := read(d, d.dec.DecodeBytesLen)
-	if d.err != nil || n < 0 { // a length below zero means nil
+	if d.err != nil || n < 0 { // a negative length means nil
 		return nil
 	}
 	if n > d.src.Len() {
@@ -168,12 +167,13 @@ func (d *decoder) view() []byte {
 	return d.input[int(end)-n : end]
 }
 
-// array reads the length of an array. It fails if the length is below atLeast. It also fails if the length is larger than
-// the number of remaining bytes, because each element takes at least one byte.
+// array decodes an array length. It fails if the length is below atLeast or exceeds the remaining input, since each
+// element takes at least one byte.
 func (d *decoder) array(atLeast int) int {
 	n := read(d, d.dec.DecodeArrayLen)
 	if d.err == nil && (n < atLeast || n > d.src.Len()) {
-		d.fail(fmt.Errorf("%w: array of %d elements, at least %d expected, %d bytes remain", ErrCorrupt, n, atLeast, d.src.Len()))
+		d.fail(fmt.Errorf("%w: array of %d elements, at least %d expected, %d bytes remain",
+			ErrCorrupt, n, atLeast, d.src.Len()))
 		return 0
 	}
 	return n
@@ -203,7 +203,7 @@ func (d *decoder) millis() int64 {
 func (d *decoder) time() time.Time         { return time.UnixMilli(d.millis()) }
 func (d *decoder) duration() time.Duration { return time.Duration(d.millis()) * time.Millisecond }
 
-// deadline returns the zero time for something that never ends.
+// deadline decodes an expiry time, returning the zero time for never.
 func (d *decoder) deadline() time.Time {
 	if ms := d.millis(); ms != 0 {
 		return time.UnixMilli(ms)
@@ -211,7 +211,7 @@ func (d *decoder) deadline() time.Time {
 	return time.Time{}
 }
 
-// isNil reports whether the next element is nil. If so, it skips the element.
+// isNil reports whether the next element is nil and, if so, consumes it.
 func (d *decoder) isNil() bool {
 	if d.err != nil {
 		return false
@@ -241,8 +241,8 @@ func (d *decoder) trailing(n int) []byte {
 	return kept
 }
 
-// skipNewer skips the elements that a later release has added. elements is the length of the array, and known is how many
-// elements this release knows. It fails if the array has fewer elements than known.
+// skipNewer skips the elements appended by a newer release. elements is the array length, and known the number that
+// this release expects; fewer is an error.
 func (d *decoder) skipNewer(elements, known int) {
 	if d.err == nil && elements < known {
 		d.fail(fmt.Errorf("%w: %d elements, at least %d expected", ErrCorrupt, elements, known))
@@ -250,8 +250,8 @@ func (d *decoder) skipNewer(elements, known int) {
 	d.trailing(elements - known)
 }
 
-// list reads an array whose elements are arrays too. Each inner array has the given number of elements. It has more if a
-// later release wrote it; the additional elements are skipped.
+// list decodes an array of arrays, each with the given number of elements. Extra elements from newer releases are
+// skipped.
 func list[T any](d *decoder, elements int, read func(*decoder) T) []T {
 	n := d.array(0)
 	all := make([]T, 0, n)
@@ -263,7 +263,7 @@ func list[T any](d *decoder, elements int, read func(*decoder) T) []T {
 	return all
 }
 
-// openRecord reads the beginning of a record. schema and elements must be the same as in the call of newRecord.
+// openRecord starts decoding a record. schema and elements must match those passed to newRecord.
 func openRecord(p []byte, schema uint64, elements int) *decoder {
 	d := newDecoder(p)
 	found := d.array(1)
@@ -278,17 +278,16 @@ func openRecord(p []byte, schema uint64, elements int) *decoder {
 	return d
 }
 
-// newer returns the elements that a later release has added to the record.
+// newer returns the elements appended to the record by a newer release.
 func (d *decoder) newer() newerElements {
 	newer := newerElements{d.extra, d.trailing(d.extra)}
 	d.extra = 0
 	return newer
 }
 
-// closeRecord ends the decoding of a record. It returns the record. If the decoding failed, it returns an error that begins
-// with name.
+// closeRecord finishes decoding and returns record, or an error prefixed with name.
 func closeRecord[T any](d *decoder, name string, record T) (T, error) {
-	d.newer() // does nothing if the caller has already called newer
+	d.newer() // no-op if already called
 	if err := d.expectEnd(); err != nil {
 		var none T
 		return none, fmt.Errorf("%s: %w", name, err)
@@ -306,7 +305,7 @@ func (d *decoder) key() Key {
 	return key
 }
 
-// expectEnd fails if there are bytes after the last element.
+// expectEnd fails if any input remains.
 func (d *decoder) expectEnd() error {
 	if d.err == nil && d.src.Len() > 0 {
 		d.fail(fmt.Errorf("%w: %d bytes after the end", ErrCorrupt, d.src.Len()))

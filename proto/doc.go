@@ -1,12 +1,11 @@
-// Package proto defines the data that klatch nodes send and store: versions, keys, records and messages. It encodes and
-// decodes them as msgpack, and contains no other logic.
+// Package proto defines klatch's wire and storage formats: versions, keys, records and messages, with their msgpack
+// encoding. It contains no other logic.
 //
 // # Compatibility
 //
-// Nodes of two releases can work in one cluster. Every record, message and item is a msgpack array. A record begins with a
-// schema number. A message or an item begins with the number of its type.
+// A cluster can mix two releases. Every record, message and notification is a msgpack array. A record starts with a
+// schema number, and a message or notification with its type number.
 //
-// A later release may add elements at the end of an array. An older release that changes such a record writes the unknown
-// elements back unchanged. In messages it ignores them. Some changes cannot work with older releases. They need a higher
-// schema number, and older releases then return [ErrSchema].
+// A newer release may append elements to an array. Older releases preserve them when rewriting a record, and ignore
+// them in messages. An incompatible change requires a new schema number, for which older releases return [ErrSchema].
 package proto

@@ -8,49 +8,48 @@ import (
 const (
 	documentSchema = 1
 	documentFields = 9
-	// readLeaseFields follow the others. Records of older releases do not have them.
+	// readLeaseFields are appended to the others, and are absent from records written by older releases.
 	readLeaseFields = 2
 )
 
-// Document is the record of one document, or the tombstone of a deleted document. Clients choose the ids, so a client may
-// use the id of a deleted document again. The tombstone keeps the version of the deleted document, so that the new document
-// gets higher versions.
+// Document is a document record or its tombstone. Clients choose IDs and may reuse that of a deleted document, so the
+// tombstone keeps the last version to ensure that versions keep increasing.
 type Document struct {
 	Version Version // of the last write
-	Writer  uint64  // the boot of the node that made the last write
-	Writes  []Write // the last writes of up to MaxWrites nodes, newest last
+	Writer  uint64  // incarnation of the last writer
+	Writes  []Write // latest write of up to MaxWrites nodes, newest last
 
-	ID      string    // the id that the client chose; the key may only have a hash of this id
-	Deleted bool      // the record is a tombstone, without content
-	Expires time.Time // in whole milliseconds; zero means never
+	ID      string    // client-chosen ID; the key may hold only its hash
+	Deleted bool      // marks a tombstone, which has no content
+	Expires time.Time // millisecond precision; zero means never
 
 	ContentType string
-	Body        []byte // shared by all readers of the record; do not change it
+	Body        []byte // shared by all readers; must not be modified
 
-	Readers []Sender  // the nodes that may have a read lease on this version
-	Revoked time.Time // when a writer has stopped new read leases; zero if no writer has
+	Readers []Sender  // nodes that may hold a read lease on this version
+	Revoked time.Time // when a writer blocked new read leases; zero if none has
 
 	newer newerElements
 }
 
-// Clone returns a copy. The caller may change everything in the copy except Body, because both documents share it.
+// Clone returns a copy of d. Body is shared and must not be modified.
 func (d *Document) Clone() *Document {
 	c := *d
 	c.Writes, c.Readers = slices.Clone(d.Writes), slices.Clone(d.Readers)
 	return &c
 }
 
-// Stamp sets the version and the writer for the next write, and adds the write to Writes. The new version has no readers.
+// Stamp sets the version and writer for the next write, records it in Writes, and clears the read leases.
 func (d *Document) Stamp(v Version, writer uint64) {
 	d.Version, d.Writer = v, writer
 	d.Readers, d.Revoked = nil, time.Time{}
 	d.Writes = remember(d.Writes, Write{Version: v, Writer: writer})
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (d *Document) Encode() []byte {
 	e := newRecord(documentSchema, documentFields+readLeaseFields, d.newer)
-	e.buf.Grow(len(d.Body) + 512) // the body may be large; the other fields are small
+	e.buf.Grow(len(d.Body) + 512) // 512 bytes for the other fields
 	e.version(d.Version)
 	e.uint(d.Writer)
 	e.writes(d.Writes)
@@ -68,7 +67,7 @@ func (d *Document) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeDocument reads the msgpack form. The record does not share memory with p.
+// DecodeDocument decodes the output of [Document.Encode]. The result does not alias p.
 func DecodeDocument(p []byte) (*Document, error) {
 	d := openRecord(p, documentSchema, documentFields)
 	record := &Document{Version: d.version(), Writer: d.uint(), Writes: d.writes(), ID: d.string(), Deleted: d.bool()}

@@ -6,9 +6,9 @@ var (
 	// ErrCorrupt is returned for bytes that are not a valid record or message.
 	ErrCorrupt = errors.New("corrupt")
 
-	// ErrSchema is returned for a record or a message in a format that only a newer release can read. Upgrade this node.
+	// ErrSchema is returned for a record or message whose format requires a newer release.
 	ErrSchema = errors.New("written by a newer release")
 
-	// ErrUnknownMessage is returned for a message whose type only a newer release knows. Skip the message.
+	// ErrUnknownMessage is returned for a message type introduced by a newer release. Callers should skip the message.
 	ErrUnknownMessage = errors.New("message of an unknown kind")
 )

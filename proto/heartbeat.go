@@ -2,23 +2,21 @@ package proto
 
 import "time"
 
-// Heartbeat tells a peer the number of the sender's last batch. So the peer notices a lost batch even if no other batch
-// follows. It also tells the peer which of the peer's batches have arrived. From Sent, Echo and Held, both nodes calculate
-// how old their knowledge of each other is, as in NTP (RFC 5905, section 8).
+// Heartbeat carries the sender's last batch number, which reveals a lost batch even if no other follows, and
+// acknowledges the peer's batches. From Sent, Echo and Held, each side bounds the age of its view of the other, as in
+// NTP (RFC 5905, section 8).
 type Heartbeat struct {
 	Sender Sender
 	Last   uint64
-	To     uint64 // the boot of the peer
-	Sent   uint64 // the sender's wall clock in microseconds; each heartbeat to the same peer has a higher value
-	// Echo is the field Sent of the latest heartbeat that has arrived from the peer, or 0 if none has arrived. The sender
-	// reads Echo before Last, so that Last includes all news up to the moment when Echo was read. Echo is also 0
-	// in a heartbeat that only confirms batches.
+	To     uint64 // the recipient's incarnation
+	Sent   uint64 // sender's wall clock in microseconds; strictly increasing per peer
+	// Echo is the Sent of the latest heartbeat received from the peer. It is 0 if there is none, and in a pure
+	// acknowledgement. The sender reads Echo before Last, so Last covers everything published up to that point.
 	Echo uint64
-	// Held is the time from the arrival of the peer's heartbeat until this heartbeat was sent. It is encoded in
-	// microseconds.
+	// Held is the delay between receiving the echoed heartbeat and sending this one. It is encoded in microseconds.
 	Held time.Duration
-	// Applied is the number of a batch of the peer. The sender has applied all batches of the peer up to this number. If
-	// some were lost, the sender has raised its fence instead.
+	// Applied is a cumulative acknowledgement: the sender has applied all of the peer's batches up to this number, or
+	// raised its staleness barrier for those that were lost.
 	Applied uint64
 	Reply   ReplyPath
 	// StoreDownFor is zero while the sender can read the store. Otherwise it is the time since its last successful read
@@ -52,14 +50,14 @@ func (Heartbeat) decode(d *decoder) Message {
 	}
 }
 
-// ReplyPath says how to answer a [Heartbeat], a [RepairRequest] or a [Request].
+// ReplyPath selects the transport for the reply to a [Heartbeat], [RepairRequest] or [Request].
 type ReplyPath uint8
 
-// The ways to answer.
+// The reply paths.
 const (
 	NoReply       ReplyPath = 0
 	ReplyDatagram ReplyPath = 1
-	ReplyStream   ReplyPath = 2 // by TCP, because datagrams seem to be lost
+	ReplyStream   ReplyPath = 2 // TCP, for when datagrams are being lost
 )
 
 func (d *decoder) replyPath() ReplyPath { return ReplyPath(min(d.uint(), uint64(ReplyStream))) }

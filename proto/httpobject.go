@@ -14,18 +14,18 @@ const (
 
 // HTTPObject is the record of a stored HTTP response.
 type HTTPObject struct {
-	URL       string // the cache key of the response
-	Epoch     uint64 // the purge epoch that the node knew when it began to fetch the response
+	URL       string // cache key
+	Epoch     uint64 // purge epoch known when the fetch began
 	Status    int
 	Header    map[string][]string
-	Selecting map[string][]string // the values of the request headers that the response's Vary header names
+	Selecting map[string][]string // values of the request headers named by Vary
 
-	Requested, Received time.Time // in whole milliseconds
+	Requested, Received time.Time // millisecond precision
 
 	Body []byte
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (o HTTPObject) Encode() []byte {
 	e := newRecord(httpObjectSchema, httpObjectFields, newerElements{})
 	e.buf.Grow(len(o.Body) + 1024)
@@ -40,7 +40,7 @@ func (o HTTPObject) Encode() []byte {
 	return e.finish()
 }
 
-// header writes an array of arrays. Each inner array has the name of a header field, and then its values.
+// header encodes h as an array of arrays, each holding a field name followed by its values.
 func (e *encoder) header(h map[string][]string) {
 	e.array(len(h))
 	for _, name := range slices.Sorted(maps.Keys(h)) {
@@ -66,7 +66,7 @@ func (d *decoder) header() map[string][]string {
 	return h
 }
 
-// DecodeHTTPObject reads the msgpack form. The record does not share memory with p.
+// DecodeHTTPObject decodes the output of [HTTPObject.Encode]. The result does not alias p.
 func DecodeHTTPObject(p []byte) (HTTPObject, error) {
 	d := openRecord(p, httpObjectSchema, httpObjectFields)
 	return closeRecord(d, "HTTP object", HTTPObject{

@@ -5,26 +5,27 @@ import (
 	"time"
 )
 
-// Intent stands in the place of a record that a transaction may change. It has the record as it was before the transaction. Only
-// stores without transactions of their own need it: see package store/intent.
+// Intent is a write intent: it replaces a record that a transaction may change, and holds the record's previous state.
+// It is needed only for stores without native transactions; see package store/intent.
 type Intent struct {
-	Commit Key // of the [Commit] that decides; empty if the transaction has ended without changing the record
+	Commit Key // key of the deciding [Commit]; empty if the transaction ended without changing the record
 
-	// Exists says that there was a record. CAS, Expires and Value are the record's. Zero means that the store knows the CAS or the
-	// time: the intent only wraps a value that looks like an intent.
+	// Exists reports whether there was a record; CAS, Expires and Value describe it. A zero CAS or Expires defers to
+	// the store's own, for an intent that merely escapes a value that looks like an intent.
 	Exists  bool
 	CAS     uint64
 	Expires time.Time
 	Value   []byte
 }
 
-// Commit is the record of one transaction. The transaction is undecided while Done is false, and rolled back if there is no record.
+// Commit is a transaction's commit record. The transaction is pending while Done is false, and aborted if the record is
+// absent.
 type Commit struct {
 	Done    bool
 	Changes []CommitChange
 }
 
-// CommitChange is what a transaction does with one record. An undecided transaction has only the keys.
+// CommitChange is a transaction's write to one record. In a pending transaction, only Key is set.
 type CommitChange struct {
 	Key     Key
 	Verb    uint8     // a store.Verb
@@ -33,7 +34,8 @@ type CommitChange struct {
 }
 
 const (
-	// intentSchema is a number that no other record begins with. Nodes of older releases refuse the record, and do not repair it.
+	// intentSchema is a magic number that no other record starts with. Older releases reject such a record instead of
+	// repairing it.
 	intentSchema = 0x6b_6c_61_74_63_68_54_78
 
 	intentFields       = 6
@@ -42,13 +44,13 @@ const (
 	commitChangeFields = 4
 )
 
-// IsIntent reports whether the value of a record is an [Intent]. It looks at the first bytes only.
+// IsIntent reports whether a record value is an [Intent], judging by its first bytes.
 func IsIntent(value []byte) bool {
-	const prefix = 2 // the beginnings of the array and of the number
+	const prefix = 2 // array header and integer type byte
 	return len(value) > prefix+8 && binary.BigEndian.Uint64(value[prefix:]) == intentSchema
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (i Intent) Encode() []byte {
 	e := newRecord(intentSchema, intentFields, newerElements{})
 	e.buf.Grow(len(i.Value) + 512)
@@ -64,7 +66,7 @@ func (i Intent) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeIntent reads the msgpack form.
+// DecodeIntent decodes the output of [Intent.Encode].
 func DecodeIntent(p []byte) (Intent, error) {
 	d := openRecord(p, intentSchema, intentFields)
 	var i Intent
@@ -75,7 +77,7 @@ func DecodeIntent(p []byte) (Intent, error) {
 	return closeRecord(d, "intent", i)
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (c Commit) Encode() []byte {
 	e := newRecord(commitSchema, commitFields, newerElements{})
 	e.bool(c.Done)
@@ -91,7 +93,7 @@ func (c Commit) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeCommit reads the msgpack form.
+// DecodeCommit decodes the output of [Commit.Encode].
 func DecodeCommit(p []byte) (Commit, error) {
 	d := openRecord(p, commitSchema, commitFields)
 	c := Commit{Done: d.bool()}

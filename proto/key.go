@@ -12,7 +12,7 @@ import (
 // DefaultTenant is the tenant of requests that match no other tenant. It also holds the records of the cluster itself.
 const DefaultTenant = "default"
 
-// Kind is the type of a record. In the key it is one letter.
+// Kind is a record's type, encoded as one letter in its key.
 type Kind byte
 
 // The kinds of record.
@@ -22,21 +22,22 @@ const (
 	KindTenant    Kind = 't'
 	KindUser      Kind = 'p' // called a principal in the HTTP API and in metrics
 	KindPurges    Kind = 'x'
-	KindValue     Kind = 'c' // a value of the Redis protocol
+	KindValue     Kind = 'c' // a Redis key's value
 	KindNode      Kind = 'n'
-	KindOrigin    Kind = 'o' // changes in the database behind the caching proxy
-	KindOperation Kind = 'i' // an operation that must be applied only once
-	KindDamaged   Kind = 'z' // the bytes of a record of another kind that cannot be read
-	KindCommit    Kind = 'w' // a transaction in a store that has none of its own
+	KindOrigin    Kind = 'o' // change feed checkpoint of the proxy's origin database
+	KindOperation Kind = 'i' // an idempotency record
+	KindDamaged   Kind = 'z' // the quarantined bytes of a corrupt record
+	KindCommit    Kind = 'w' // a commit record, for stores without native transactions
 )
 
 var kindNames = map[Kind]string{
 	KindSession: "session", KindDocument: "document", KindTenant: "tenant", KindUser: "principal",
-	KindPurges: "stamps", KindValue: "value", KindNode: "node", KindOrigin: "origin", KindOperation: "operation", KindDamaged: "damaged",
-	KindCommit: "commit",
+	KindPurges: "stamps", KindValue: "value", KindNode: "node", KindOrigin: "origin", KindOperation: "operation",
+	KindDamaged: "damaged",
+	KindCommit:  "commit",
 }
 
-// String returns the name of the kind, as metrics show it.
+// String returns the kind's name as used in metrics.
 func (k Kind) String() string {
 	if name, ok := kindNames[k]; ok {
 		return name
@@ -45,26 +46,26 @@ func (k Kind) String() string {
 }
 
 const (
-	// MaxKeyBytes is the largest size of an encoded key. Couchbase does not allow longer keys.
+	// MaxKeyBytes is the maximum size of an encoded key, which is Couchbase's limit.
 	MaxKeyBytes = 250
-	// MaxTenantBytes is the largest size of the first part of a key. This part is the tenant's name, of up to 63 bytes, and
-	// a suffix. See [Tenant.Space].
+	// MaxTenantBytes is the maximum size of a key's first segment: a tenant name of up to 63 bytes, plus a suffix. See
+	// [Tenant.Space].
 	MaxTenantBytes = 80
 
-	// hashMark is the first character of an id that is a hash of the original id. No other id begins with this character.
+	// hashMark prefixes hashed IDs. No other ID starts with it.
 	hashMark = '#'
 )
 
-// Key names one record. Its encoded form is tenant/kind/id, with at most [MaxKeyBytes]. Keys can be compared with ==. NewKey
-// does not allocate if the id is short.
+// Key identifies a record. It is encoded as tenant/kind/id in at most [MaxKeyBytes]. Keys are comparable with ==, and
+// NewKey does not allocate for short IDs.
 type Key struct {
 	Tenant string
 	Kind   Kind
-	ID     string // as in the encoded form, so it may be a hash
+	ID     string // as encoded, so possibly hashed
 }
 
-// NewKey returns the key for an id. If the id is too long, is not UTF-8 or begins with '#', the key has a hash instead: '#'
-// and the SHA-256 of the id in base64url. The record still has the original id.
+// NewKey returns the key for id. An ID that is too long, is not valid UTF-8 or starts with '#' is replaced by '#' and
+// its base64url SHA-256. The record keeps the original ID.
 func NewKey(tenant string, kind Kind, id string) Key {
 	tooLong := len(tenant)+len("/k/")+len(id) > MaxKeyBytes
 	if tooLong || (id != "" && id[0] == hashMark) || !utf8.ValidString(id) {
@@ -74,13 +75,13 @@ func NewKey(tenant string, kind Kind, id string) Key {
 	return Key{Tenant: tenant, Kind: kind, ID: id}
 }
 
-// Wire returns the encoded form, as the store and the messages use it.
+// Wire returns the encoding used in the store and in messages.
 func (k Key) Wire() string {
 	return string(append(k.AppendPrefix(make([]byte, 0, MaxKeyBytes)), k.ID...))
 }
 
-// String returns a form for logs and errors. For a session it shows the id, so that an operator can look it up. For other
-// records it shows only a hash of the id, because clients choose these ids and may use a secret.
+// String formats the key for logs and errors. Session IDs are shown so that operators can look them up. Other IDs are
+// hashed, because clients choose them and they may be secret.
 func (k Key) String() string {
 	if k.Kind == KindSession {
 		return k.Wire()
@@ -88,19 +89,19 @@ func (k Key) String() string {
 	return string(append(k.AppendPrefix(nil), shortHash(k.ID)...))
 }
 
-// shortHash returns the first eight hexadecimal digits of the id's SHA-256. Logs show them instead of the id.
+// shortHash returns the first eight hex digits of id's SHA-256, for use in logs.
 func shortHash(id string) string {
 	sum := sha256.Sum256([]byte(id))
 	return hex.EncodeToString(sum[:4])
 }
 
-// AppendPrefix appends "tenant/kind/" to dst. The keys of all records of this tenant and kind begin with this prefix.
+// AppendPrefix appends "tenant/kind/", the prefix of all keys of that tenant and kind, to dst.
 func (k Key) AppendPrefix(dst []byte) []byte {
 	dst = append(dst, k.Tenant...)
 	return append(dst, '/', byte(k.Kind), '/')
 }
 
-// ParseKey reads the encoded form. The strings in the result share memory with s.
+// ParseKey parses an encoded key. The result shares memory with s.
 func ParseKey(s string) (Key, error) {
 	tenant, rest, ok := strings.Cut(s, "/")
 	if !ok || tenant == "" || len(s) > MaxKeyBytes || len(tenant) > MaxTenantBytes || len(rest) < 3 || rest[1] != '/' {

@@ -2,22 +2,22 @@ package proto
 
 import "fmt"
 
-// WireVersion is the first byte of every message. It changes only if the format of the bytes before the fields changes. A
-// new type of message or item needs no new WireVersion.
+// WireVersion is the first byte of every message. It changes only with the framing; new message and notification types
+// do not require a new version.
 const WireVersion = 1
 
-// MaxMessageBytes is the largest message that fits into one datagram, together with memberlist's label and encryption. The
-// sender must check the size, because memberlist does not.
+// MaxMessageBytes is the largest message that fits in one datagram, allowing for memberlist's label and encryption.
+// Senders must enforce it, because memberlist does not.
 const MaxMessageBytes = 1200
 
-// Message is what one node sends to another, such as [Batch] or [Heartbeat].
+// Message is a message between nodes, such as [Batch] or [Heartbeat].
 type Message interface {
-	kind() (number, fields int) // the number of the type in the encoded form, and how many fields encode writes
+	kind() (number, fields int) // wire type number and field count
 	encode(e *encoder)          // writes the fields
-	decode(d *decoder) Message  // reads the fields in the same order and returns a new message; it does not use the receiver
+	decode(d *decoder) Message  // reads the fields into a new message, ignoring the receiver
 }
 
-// Messages returns an empty message of every type. Tests use it to cover all types.
+// Messages returns the zero value of every message type, for exhaustive tests.
 func Messages() []Message {
 	return []Message{
 		Batch{}, Heartbeat{}, Leave{}, State{}, RepairRequest{}, RepairReply{}, Request{}, Reply{},
@@ -26,15 +26,14 @@ func Messages() []Message {
 
 var messageTypes = Messages()
 
-// EncodeMessage returns the encoded form of a message. It does not limit the size. To make a [Batch] that fits into a
-// datagram, use [PackBatch].
+// EncodeMessage encodes m without limiting its size. Use [PackBatch] for a [Batch] that must fit in a datagram.
 func EncodeMessage(m Message) []byte {
 	e := newFrame(m)
 	m.encode(e)
 	return e.finish()
 }
 
-// newFrame begins a message. It writes everything that comes before the fields.
+// newFrame starts encoding a message by writing its header.
 func newFrame(m Message) *encoder {
 	e := newEncoder()
 	number, fields := m.kind()
@@ -44,8 +43,8 @@ func newFrame(m Message) *encoder {
 	return e
 }
 
-// DecodeMessage reads the encoded form of a message. The result does not share memory with p. The errors are [ErrCorrupt],
-// [ErrSchema] for another WireVersion, and [ErrUnknownMessage] for a type that this release does not know.
+// DecodeMessage decodes a message. The result does not alias p. It fails with [ErrCorrupt], with [ErrSchema] for a
+// different WireVersion, or with [ErrUnknownMessage] for an unknown type.
 func DecodeMessage(p []byte) (Message, error) {
 	if len(p) == 0 {
 		return nil, fmt.Errorf("%w: empty message", ErrCorrupt)
@@ -72,10 +71,10 @@ func DecodeMessage(p []byte) (Message, error) {
 	return nil, fmt.Errorf("%w (%d)", ErrUnknownMessage, received)
 }
 
-// Sender is one boot of a node: the time from one start to the next stop. Each origin numbers its own batches.
+// Sender identifies one incarnation of a node, from start to exit. Each sender numbers its batches independently.
 type Sender struct {
 	Node        string
-	Incarnation uint64 // random, new at each start of the node
+	Incarnation uint64 // chosen at random on every start
 }
 
 // sender writes two fields.
@@ -86,7 +85,7 @@ func (e *encoder) sender(o Sender) {
 
 func (d *decoder) sender() Sender { return Sender{Node: d.string(), Incarnation: d.uint()} }
 
-// Point says that Last is the highest batch number that an origin has used so far.
+// Point is a sender's highest batch number so far.
 type Point struct {
 	Sender Sender
 	Last   uint64
@@ -100,17 +99,17 @@ func (e *encoder) point(p Point) {
 
 func (d *decoder) point() Point { return Point{Sender: d.sender(), Last: d.uint()} }
 
-// Leave is the last message of a node that leaves the cluster on purpose.
+// Leave is the final message of a node that leaves the cluster gracefully.
 type Leave Point
 
 func (Leave) kind() (number, fields int) { return 3, 3 }
 func (l Leave) encode(e *encoder)        { e.point(Point(l)) }
 func (Leave) decode(d *decoder) Message  { return Leave(d.point()) }
 
-// State is the message of a full exchange of states between two nodes. It contains no records.
+// State is the payload of a push/pull sync. It contains no records.
 type State struct {
 	Point Point
-	// Items are news that every node must get, however old they are, such as purge stamps.
+	// Items are notifications that every node must receive however old they are, such as purges.
 	Items []Notification
 }
 

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// MaxNodeMetaBytes is the largest size of an encoded [NodeMeta]. memberlist does not allow more.
+// MaxNodeMetaBytes is the maximum size of an encoded [NodeMeta], which is memberlist's limit.
 const MaxNodeMetaBytes = 512
 
-// NodeState is the state of a node between start and stop.
+// NodeState is a node's lifecycle state.
 type NodeState uint8
 
 // The states of a node.
@@ -20,11 +20,10 @@ const (
 
 var stateNames = map[NodeState]string{Joining: "joining", Ready: "ready", Draining: "draining"}
 
-// String returns the name of the state that operators see.
+// String returns the state's name as shown to operators.
 func (s NodeState) String() string { return nameOf(stateNames, s, "state") }
 
-// nameOf returns the name of a value. If this release does not know the value, the result is the parameter what and a number, such
-// as "state-4".
+// nameOf returns the name of value, or a placeholder such as "state-4" if it is unknown.
 func nameOf[K ~uint8](names map[K]string, value K, what string) string {
 	if name, ok := names[value]; ok {
 		return name
@@ -32,21 +31,21 @@ func nameOf[K ~uint8](names map[K]string, value K, what string) string {
 	return fmt.Sprintf("%s-%d", what, value)
 }
 
-// NodeMeta describes a node. Each member sends it to the others.
+// NodeMeta is the metadata that each member gossips about itself.
 type NodeMeta struct {
 	Release string
 	HTTP    string // address of the HTTP API
 	Admin   string // address of the admin listener
 	State   NodeState
-	// Started is the time when this boot of the node began, in Unix milliseconds of the node's own clock. If two live nodes
-	// have the same name, the node that started later does not become ready.
+	// Started is the incarnation's start time in Unix milliseconds, by its own clock. If two live nodes share a name,
+	// the later one does not become ready.
 	Started uint64
-	// StoreID identifies the store of the node. Two nodes have the same store only if their ids are equal. It is empty if the node
-	// does not know the id yet, or if an older release sends none.
+	// StoreID identifies the node's store; nodes share a store only if their IDs match. It is empty if not yet known,
+	// and for older releases.
 	StoreID string
-	// Store is the URL of the store, without a password. It is for people only: the URL of a file may be shortened.
+	// Store is the store's URL without the password. It is for display only; a file URL may be abbreviated.
 	Store string
-	// Application is set for a node inside a Go program. Such a node is not expected to return after a failure.
+	// Application is set for a node embedded in a Go program. Such a node is not expected to return after a failure.
 	Application bool
 }
 
@@ -60,7 +59,7 @@ const (
 // maxStoreBytes limits NodeMeta.Store, so that the encoded form stays below MaxNodeMetaBytes.
 const maxStoreBytes = 160
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (m NodeMeta) Encode() []byte {
 	e := newRecord(WireVersion, nodeMetaFields, newerElements{})
 	e.string(m.Release)
@@ -74,7 +73,7 @@ func (m NodeMeta) Encode() []byte {
 	return e.finish()
 }
 
-// shortened replaces the middle of a long text by "…".
+// shortened elides the middle of a long text with "…".
 func shortened(text string, most int) string {
 	const mark = "…"
 	if len(text) <= most {
@@ -84,7 +83,7 @@ func shortened(text string, most int) string {
 	return strings.ToValidUTF8(text[:half], "") + mark + strings.ToValidUTF8(text[len(text)-half:], "")
 }
 
-// DecodeNodeMeta reads the msgpack form.
+// DecodeNodeMeta decodes the output of [NodeMeta.Encode].
 func DecodeNodeMeta(p []byte) (NodeMeta, error) {
 	d := openRecord(p, WireVersion, olderMetaFields)
 	m := NodeMeta{Release: d.string(), HTTP: d.string(), Admin: d.string()}

@@ -1,16 +1,16 @@
 package proto
 
-// NodeRecord is the record that a node keeps in the store to show that it is alive.
+// NodeRecord is a node's liveness record in the store.
 type NodeRecord struct {
 	Incarnation uint64
-	Address     string // IP:port at which the node receives messages from other nodes
+	Address     string // advertised IP:port
 }
 
 // NodeIndex lists the names of all nodes that may have a [NodeRecord].
 type NodeIndex struct {
 	Names []string
-	// Registrations counts how often a node has added itself, and Recent lists the latest of these nodes, oldest first. They
-	// show a reader the nodes that came and went between two of its reads.
+	// Registrations counts all registrations so far, and Recent lists the latest ones, oldest first. Together they let
+	// a reader detect nodes that came and went between two reads.
 	Registrations uint64
 	Recent        []Sender
 }
@@ -25,13 +25,14 @@ const (
 // NodeKey returns the key of a node's record.
 func NodeKey(tenant, name string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: name} }
 
-// NodeIndexKey returns the key of the [NodeIndex]. No node can have this key, because a node name cannot contain '#'.
+// NodeIndexKey returns the key of the [NodeIndex]. It cannot collide with a node's key, because node names cannot
+// contain '#'.
 func NodeIndexKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#index"} }
 
-// StoreIDKey returns the key of a record that holds the random id of the store.
+// StoreIDKey returns the key of the record that holds the store's random ID.
 func StoreIDKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#store"} }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (r NodeRecord) Encode() []byte {
 	e := newRecord(nodeSchema, nodeRecordFields, newerElements{})
 	e.uint(r.Incarnation)
@@ -39,13 +40,13 @@ func (r NodeRecord) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeNodeRecord reads the msgpack form.
+// DecodeNodeRecord decodes the output of [NodeRecord.Encode].
 func DecodeNodeRecord(p []byte) (NodeRecord, error) {
 	d := openRecord(p, nodeSchema, nodeRecordFields)
 	return closeRecord(d, "node record", NodeRecord{Incarnation: d.uint(), Address: d.string()})
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (i NodeIndex) Encode() []byte {
 	e := newRecord(nodeSchema, nodeIndexFields, newerElements{})
 	e.strings(i.Names)
@@ -58,7 +59,7 @@ func (i NodeIndex) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeNodeIndex reads the msgpack form.
+// DecodeNodeIndex decodes the output of [NodeIndex.Encode].
 func DecodeNodeIndex(p []byte) (NodeIndex, error) {
 	d := openRecord(p, nodeSchema, olderIndexFields)
 	index := NodeIndex{Names: d.strings(), Recent: []Sender{}}

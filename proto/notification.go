@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// Notification is one piece of news for the other nodes, such as [Invalidate]. A node applies each item when it arrives. Items may
-// arrive twice and in any order, and the result is the same.
+// Notification is an item broadcast to peers, such as [Invalidate]. Notifications are idempotent and commutative, so
+// they are applied on arrival despite duplication and reordering.
 type Notification interface {
-	// Urgent reports whether a client on another node may be waiting for this item. An urgent item is sent at once. Other
-	// items may wait a few milliseconds, so that several items share a datagram.
+	// Urgent reports whether a client on another node may be waiting for the notification. Urgent ones are sent
+	// immediately; others may be delayed a few milliseconds to share a datagram.
 	Urgent() bool
 
-	kind() (number, fields int)     // the number of the type in the encoded form, and how many fields encode writes
+	kind() (number, fields int)     // wire type number and field count
 	encode(e *encoder)              // writes the fields
-	decode(d *decoder) Notification // reads the fields in the same order and returns a new item; it does not use the receiver
+	decode(d *decoder) Notification // reads the fields into a new value, ignoring the receiver
 }
 
-// Items returns an empty item of every type. Tests use it to cover all types.
+// Notifications returns the zero value of every notification type, for exhaustive tests.
 func Notifications() []Notification {
 	return []Notification{
 		Invalidate{}, Touched{}, Purge{}, LeaseFreed{}, Waiting{}, Event{}, EventCursor{}, TenantChanged{},
@@ -26,7 +26,7 @@ func Notifications() []Notification {
 
 var notificationTypes = Notifications()
 
-// EncodeNotification returns the msgpack form of one item, ready for [PackBatch].
+// EncodeNotification encodes a notification for [PackBatch].
 func EncodeNotification(item Notification) []byte {
 	e := newEncoder()
 	number, fields := item.kind()
@@ -36,7 +36,7 @@ func EncodeNotification(item Notification) []byte {
 	return e.finish()
 }
 
-// decodeNotification reads one item. If this release does not know the type, it skips the item and reports false.
+// decodeNotification decodes one notification. It skips one of unknown type and returns false.
 func decodeNotification(d *decoder) (Notification, bool) {
 	elements := d.array(1)
 	received := d.uint()
@@ -51,8 +51,7 @@ func decodeNotification(d *decoder) (Notification, bool) {
 	return nil, false
 }
 
-// Invalidate says that the record with this Key now has this Version or a higher one. If Dead is true, the record is
-// deleted for ever.
+// Invalidate announces that the record at Key has at least this Version or, if Dead is set, is permanently deleted.
 type Invalidate struct {
 	Key     Key
 	Version Version
@@ -74,8 +73,7 @@ func (Invalidate) decode(d *decoder) Notification {
 	return Invalidate{Key: d.key(), Version: d.version(), Dead: d.bool()}
 }
 
-// Touched says that the session with this Key was used, and that the store has the new time of the last access. The
-// session's content has not changed.
+// Touched announces that a session's last access time was updated in the store. Its content is unchanged.
 type Touched struct{ Key Key }
 
 // Urgent implements [Notification].
@@ -85,8 +83,7 @@ func (Touched) kind() (number, fields int)     { return 2, 1 }
 func (t Touched) encode(e *encoder)            { e.key(t.Key) }
 func (Touched) decode(d *decoder) Notification { return Touched{Key: d.key()} }
 
-// Purge announces a purge. An object of Tenant with this Scope, such as a tag, is invalid if its fetch began in a purge
-// epoch lower than Epoch.
+// Purge invalidates the objects of Tenant in Scope, such as a tag, whose fetch began before purge epoch Epoch.
 type Purge struct {
 	Tenant string
 	Scope  string
@@ -108,12 +105,11 @@ func (Purge) decode(d *decoder) Notification {
 	return Purge{Tenant: d.string(), Scope: d.string(), Epoch: d.uint()}
 }
 
-// LeaseFreed says that a node has released the lease on the session with this Key. Version is the version of the session's
-// content.
+// LeaseFreed announces the release of a session's lease. Version is the session's content version.
 type LeaseFreed struct {
 	Key     Key
 	Version Version
-	Heir    uint64 // the boot of the node that has the lease now; 0 if the lease is free
+	Heir    uint64 // incarnation that now holds the lease; 0 if it is free
 	Awaited bool   // a client on another node is waiting for the lease
 }
 
@@ -133,8 +129,7 @@ func (LeaseFreed) decode(d *decoder) Notification {
 	return LeaseFreed{Key: d.key(), Version: d.version(), Heir: d.uint(), Awaited: d.bool()}
 }
 
-// Waiting says that requests on the sending node wait for the lease on the session with this Key. Holder is the node that
-// has the lease.
+// Waiting announces that requests on the sending node are waiting for a session's lease, which the node Holder holds.
 type Waiting struct {
 	Key    Key
 	Holder string
@@ -152,20 +147,18 @@ func (w Waiting) encode(e *encoder) {
 
 func (Waiting) decode(d *decoder) Notification { return Waiting{Key: d.key(), Holder: d.string()} }
 
-// Event says what happened to a session, to a document, or to data in the database behind the caching proxy. Near caches
-// treat an Event as an [Invalidate]. Clients receive the Event if they follow the record, its User or one of its URLs.
+// Event describes a change to a session, a document or the proxy's origin database. Near caches treat it as an
+// [Invalidate]. It is delivered to clients that subscribe to the record, its User or one of its URLs.
 type Event struct {
-	// Number is the number of this event. Each boot of a node numbers its own events, without gaps.
+	// Number is the event's sequence number, consecutive within an incarnation.
 	Number uint64
 	Key    Key
 	Cause  Cause
-	// Version is the version of the record's last change. Previous is the version of the change before it. Clients use both
-	// to order events from different nodes. For a session that has ended, Version is 0. For a deleted document it is not 0,
-	// because a new document may get the same id.
+	// Version and Previous are the versions of this change and the one before, which order events from different nodes.
+	// Version is 0 for a destroyed or expired session, but not for a deleted document, whose ID may be reused.
 	Version, Previous Version
-	User              string // the user that the session belongs to; empty if there is none
-	// URLs are the paths of the responses that contain the changed data. The caching proxies have already dropped these
-	// responses.
+	User              string // the session's user, if any
+	// URLs are the paths of the responses that contain the changed data. The caching proxies have already purged them.
 	URLs []string
 }
 
@@ -191,11 +184,11 @@ func (Event) decode(d *decoder) Notification {
 	}
 }
 
-// Dead reports whether the record is deleted for ever.
+// Dead reports whether the record is permanently deleted.
 func (e Event) Dead() bool { return (e.Cause == Destroyed || e.Cause == Expired) && e.Version == 0 }
 
-// OfFeed reports whether the event comes from the change feed of the database behind the caching proxy. Each of these
-// events has a higher version than the one before. So one version is enough to say which of them a client has seen.
+// OfFeed reports whether the event comes from the origin database's change feed. Feed events have strictly increasing
+// versions, so a single version describes a client's position in the feed.
 func (e Event) OfFeed() bool { return e.Key.Kind == KindOrigin && !strings.HasPrefix(e.Key.ID, "#") }
 
 // Invalidate returns the same change as an [Invalidate] for near caches.
@@ -212,22 +205,22 @@ const (
 	Changed   Cause = 2
 	Destroyed Cause = 3
 	Expired   Cause = 4
-	Rotated   Cause = 5 // the session has a new id; the old id still works for a short time
+	Rotated   Cause = 5 // the session has a new ID; the old one remains valid briefly
 )
 
 var causeNames = map[Cause]string{
 	Created: "created", Changed: "changed", Destroyed: "destroyed", Expired: "expired", Rotated: "rotated",
 }
 
-// String returns the name of the cause that clients see.
+// String returns the cause's name as shown to clients.
 func (c Cause) String() string { return nameOf(causeNames, c, "cause") }
 
-// EventCursor says how many events a boot of a node has published, as far as the sender knows. A node that has just joined
-// needs this number to notice if it misses a later event of this boot.
+// EventCursor gives the number of events that an incarnation has published, as far as the sender knows. A newly joined
+// node uses it as a baseline for detecting missed events.
 type EventCursor struct {
 	Incarnation uint64
 	Number      uint64
-	LastSeen    time.Time // when the sender last heard from this boot; receivers forget a boot that has been silent for long
+	LastSeen    time.Time // last contact with the incarnation; receivers drop long-silent ones
 }
 
 // Urgent implements [Notification].
@@ -245,7 +238,7 @@ func (EventCursor) decode(d *decoder) Notification {
 	return EventCursor{Incarnation: d.uint(), Number: d.uint(), LastSeen: d.time()}
 }
 
-// TenantChanged says that a tenant was created, changed or removed. The [TenantLog] now has this Version or a higher one.
+// TenantChanged announces that a tenant was created, changed or removed. The [TenantLog] now has at least this Version.
 type TenantChanged struct {
 	Name    string
 	Version Version

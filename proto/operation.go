@@ -11,25 +11,25 @@ const (
 	operationFields = 5
 )
 
-// Operation remembers an operation that must be applied only once. It is written in the same step as the changes of the operation.
-// The other fields are zero if the operation has no answer to a request.
+// Operation is an idempotency record, committed atomically with the operation's writes. Its fields are zero if there is
+// no response to replay.
 type Operation struct {
-	Content []byte   // a hash of the request's content
-	Status  int      // the status of the answer
-	Header  []string // the headers of the answer: names and values in turn
+	Content []byte   // hash of the request content
+	Status  int      // response status
+	Header  []string // response headers, as alternating names and values
 	Body    []byte
 }
 
-// OperationKey returns the key of an [Operation]. All parts together identify it.
+// OperationKey returns the key of the [Operation] identified by parts.
 func OperationKey(tenant string, parts ...string) Key {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
 	return Key{Tenant: tenant, Kind: KindOperation, ID: base64.RawURLEncoding.EncodeToString(sum[:])}
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (o *Operation) Encode() []byte {
 	e := newRecord(operationSchema, operationFields, newerElements{})
-	e.buf.Grow(len(o.Body) + 512) // the body may be large; the other fields are small
+	e.buf.Grow(len(o.Body) + 512) // 512 bytes for the other fields
 	e.bytes(o.Content)
 	e.uint(uint64(o.Status))
 	e.strings(o.Header)
@@ -37,8 +37,10 @@ func (o *Operation) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeOperation reads the msgpack form.
+// DecodeOperation decodes the output of [Operation.Encode].
 func DecodeOperation(p []byte) (*Operation, error) {
 	d := openRecord(p, operationSchema, operationFields)
-	return closeRecord(d, "operation record", &Operation{Content: d.bytes(), Status: int(d.uint()), Header: d.strings(), Body: d.bytes()})
+	return closeRecord(d, "operation record", &Operation{
+		Content: d.bytes(), Status: int(d.uint()), Header: d.strings(), Body: d.bytes(),
+	})
 }

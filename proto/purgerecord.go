@@ -2,23 +2,23 @@ package proto
 
 import "time"
 
-// PurgeRecord stores the purges of one tenant: the current purge epoch, and a stamp for each purged scope.
+// PurgeRecord holds a tenant's current purge epoch and the generation of each purged scope.
 type PurgeRecord struct {
-	// Epoch grows with each purge and never goes down.
+	// Epoch increases with every purge.
 	Epoch uint64
-	// Floor applies to all objects of the tenant: a copy is invalid if its fetch began in an epoch lower than Floor.
+	// Floor invalidates all of the tenant's objects whose fetch began in an earlier epoch.
 	Floor uint64
-	// Generations has one stamp for each scope that was purged lately, oldest first. Stamps with an epoch up to Floor are
-	// removed, because Floor covers them.
+	// Generations has an entry for each recently purged scope, oldest first. Entries at or below Floor are redundant
+	// and are dropped.
 	Generations []Generation
 }
 
-// Generation records the last purge of one scope, such as a tag. An object with this Scope is invalid if its fetch began in
-// an epoch lower than Epoch.
+// Generation records the last purge of a scope, such as a tag. Objects in Scope whose fetch began before Epoch are
+// invalid.
 type Generation struct {
 	Scope string
 	Epoch uint64
-	Time  time.Time // in whole milliseconds; only needed to remove old stamps
+	Time  time.Time // millisecond precision; used only to expire old generations
 }
 
 const (
@@ -30,7 +30,7 @@ const (
 // PurgesKey returns the key of a tenant's [PurgeRecord].
 func PurgesKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindPurges, ID: "stamps"} }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (r PurgeRecord) Encode() []byte {
 	e := newRecord(purgeSchema, purgeRecordFields, newerElements{})
 	e.uint(r.Epoch)
@@ -45,7 +45,7 @@ func (r PurgeRecord) Encode() []byte {
 	return e.finish()
 }
 
-// DecodePurgeRecord reads the msgpack form.
+// DecodePurgeRecord decodes the output of [PurgeRecord.Encode].
 func DecodePurgeRecord(p []byte) (PurgeRecord, error) {
 	d := openRecord(p, purgeSchema, purgeRecordFields)
 	r := PurgeRecord{Epoch: d.uint(), Floor: d.uint()}

@@ -1,14 +1,14 @@
 package proto
 
-// Range is the range of batch numbers from First to Last, both included.
+// Range is an inclusive range of batch numbers.
 type Range struct{ First, Last uint64 }
 
-// RepairRequest asks an origin to send missing batches again.
+// RepairRequest requests the retransmission of missing batches.
 type RepairRequest struct {
-	From    Sender // the node that misses the batches
-	To      uint64 // the boot that sent the batches
+	From    Sender // the requester
+	To      uint64 // the incarnation that sent the batches
 	Missing []Range
-	Reply   ReplyPath // ReplyDatagram asks for each batch as its own datagram; other values ask for a [RepairReply]
+	Reply   ReplyPath // ReplyDatagram requests one datagram per batch; otherwise a [RepairReply]
 }
 
 func (RepairRequest) kind() (number, fields int) { return 5, 5 }
@@ -24,12 +24,12 @@ func (RepairRequest) decode(d *decoder) Message {
 	return RepairRequest{From: d.sender(), To: d.uint(), Missing: d.ranges(), Reply: d.replyPath()}
 }
 
-// RepairReply contains batches that were requested. If a requested batch is neither in Batches nor in Gone, the reply had no
-// room for it. The receiver may request it again.
+// RepairReply carries retransmitted batches. A requested batch that is in neither Batches nor Gone did not fit, and may
+// be requested again.
 type RepairReply struct {
 	Sender  Sender
-	Batches [][]byte // each in the encoded form in which it was first sent
-	Gone    []Range  // numbers whose batch the origin no longer has or never sent
+	Batches [][]byte // as originally encoded
+	Gone    []Range  // batches that were discarded or never sent
 }
 
 func (RepairReply) kind() (number, fields int) { return 6, 4 }

@@ -1,6 +1,6 @@
 package proto
 
-// Request is the request of an RPC.
+// Request is an RPC request.
 type Request struct {
 	From   Sender
 	ID     uint64 // random; the Reply has the same ID
@@ -32,7 +32,7 @@ type Reply struct {
 	Status ReplyStatus
 }
 
-// ReplyStatus says whether a [Reply] is the result of its request.
+// ReplyStatus distinguishes a final [Reply] from a provisional one.
 type ReplyStatus uint8
 
 // The statuses of a reply.

@@ -13,68 +13,66 @@ const (
 	successorFields = 2
 )
 
-// Lease is a lock on a session. Until it expires, only its holder may change the session's attributes. Several copies of a
-// record may share a Lease. So do not change a Lease: replace it by a new one.
+// Lease is a lock on a session: until it expires, only its holder may change the session's attributes. A Lease is
+// shared between clones of a record, so replace it rather than modifying it.
 type Lease struct {
-	Token  Version // the record's version when the lease was acquired; a fencing token, because it grows with each lease
+	Token  Version // fencing token: the record's version at acquisition
 	Holder string  // the node that acquired the lease
-	// Writer is the boot of the node that holds the lease for its own requests. It is 0 if a client holds the lease. Any
-	// node may then serve this client.
+	// Writer is the incarnation that holds the lease for its own requests. It is 0 if a client holds the lease, in
+	// which case any node may serve that client.
 	Writer uint64
-	// TTL is how long the lease lives after the last renewal. Another node counts this time from the moment when it first
-	// saw this renewal.
+	// TTL is the lease's lifetime after each renewal. Other nodes measure it from when they first observe the renewal.
 	TTL time.Duration
-	// Renewed is the record's version at the last renewal. Before the first renewal it equals Token.
+	// Renewed is the record's version at the last renewal, initially Token.
 	Renewed Version
 }
 
-// Successor names the session that has replaced this one after a change of the id. The old record stays readable until the
-// time Until.
+// Successor names the session that replaced this one when its ID was rotated. The old record remains readable for a
+// grace period.
 type Successor struct {
 	ID    string
 	Until time.Time // when the old record expires
 }
 
-// Session is the record of one session. Several requests share one decoded record, so do not change it: change a
-// [Session.Clone].
+// Session is a session record. Decoded records are shared between requests, so modify only a [Session.Clone].
 type Session struct {
-	Version Version // of the last write, even if this write only saved the time of the last access
-	Writer  uint64  // the boot of the node that made the last write
-	Changed Version // of the last change to the content; this is the version that clients see
-	Writes  []Write // the last writes of up to MaxWrites nodes, newest last
+	Version Version // of the last write, including touches
+	Writer  uint64  // incarnation of the last writer
+	Changed Version // of the last content change; the version that clients see
+	Writes  []Write // latest write of up to MaxWrites nodes, newest last
 
-	Created    time.Time // in whole milliseconds, like all times here
+	Created    time.Time // millisecond precision, like all times here
 	LastAccess time.Time
-	Idle       time.Duration // the session ends if it is not used for this time; 0 means no limit
-	Absolute   time.Duration // the session ends this long after Created; 0 means no limit
-	// FirstIdle is used instead of Idle until the second use of the session. 0 means that Idle is used from the start.
+	Idle       time.Duration // idle timeout; 0 means none
+	Absolute   time.Duration // absolute timeout, counted from Created; 0 means none
+	// FirstIdle, if nonzero, replaces Idle until the session's second use.
 	FirstIdle time.Duration
 
-	User      string // the user that the session belongs to, or empty
-	UserEpoch uint64 // the epoch of the user's record at the login; see [User]
-	Route     string // the node that served the session last; the load balancer reads it in the cookie
+	User      string // the logged-in user, if any
+	UserEpoch uint64 // the user's epoch at login; see [User]
+	Route     string // the node that last served the session; exposed to load balancers in the cookie
 	Lease     *Lease // nil if the session is not locked
 
 	Attributes Attributes
 
-	Successor *Successor // set after a change of the id; otherwise nil
+	Successor *Successor // set once the ID has been rotated
 
 	newer newerElements
 }
 
-// Clone returns a copy. The caller may set its fields and call Stamp.
+// Clone returns a shallow copy, on which the caller may set fields and call Stamp.
 func (s *Session) Clone() *Session {
 	c := *s
 	return &c
 }
 
-// Stamp sets the version and the writer for the next write, and adds the write to Writes.
+// Stamp sets the version and writer for the next write, and records it in Writes.
 func (s *Session) Stamp(v Version, writer uint64) {
 	s.Version, s.Writer = v, writer
 	s.Writes = remember(s.Writes, Write{Version: v, Writer: writer})
 }
 
-// Encode returns the msgpack form. It is the same for equal records.
+// Encode returns the msgpack encoding, which is deterministic.
 func (s *Session) Encode() []byte {
 	e := newRecord(sessionSchema, sessionFields, s.newer)
 	e.buf.Grow(s.Attributes.Size() + 512)
@@ -112,7 +110,7 @@ func (s *Session) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeSession reads the msgpack form. The record does not share memory with p.
+// DecodeSession decodes the output of [Session.Encode]. The result does not alias p.
 func DecodeSession(p []byte) (*Session, error) {
 	d := openRecord(p, sessionSchema, sessionFields)
 	return closeRecord(d, "session record", &Session{

@@ -7,41 +7,39 @@ import (
 	"strconv"
 )
 
-// TenantState says whether a tenant is live or removed.
+// TenantState is a tenant's lifecycle state.
 type TenantState uint8
 
 // The states.
 const (
 	TenantLive    TenantState = 0
-	TenantRemoved TenantState = 1 // clients no longer see the tenant's records, but the store may still have some
-	TenantSwept   TenantState = 2 // the tenant's records are deleted, or will expire
+	TenantRemoved TenantState = 1 // hidden from clients, but records may remain in the store
+	TenantSwept   TenantState = 2 // all records are deleted or left to expire
 )
 
-// Tenant is the definition of one tenant. Many goroutines share it, so do not change it.
+// Tenant is a tenant's definition. It is shared between goroutines and must not be modified.
 type Tenant struct {
 	Name    string
-	Made    Version // the version when the tenant was created; tells the tenant from a removed one with the same name
+	Made    Version // version at creation; distinguishes tenants that reuse a name
 	Version Version // of the last change
 	State   TenantState
-	Hosts   []string // normalised host names, ready to compare with the host of a request
-	// Settings override the node's settings with the same keys. A later release may have written keys that this release does
-	// not know.
+	Hosts   []string // normalized for comparison with request hosts
+	// Settings override the node's settings of the same name. They may include keys from a newer release.
 	Settings map[string]string
 
 	newer newerElements
 }
 
-// Space returns the first part of the keys of the tenant's records. It is different for each tenant, even if a new tenant
-// has the name of a removed one. So the new tenant cannot see the old records.
+// Space returns the key prefix of the tenant's records. It is unique even if a name is reused, so a new tenant never
+// sees its predecessor's records.
 func (t *Tenant) Space() string { return t.Name + "~" + strconv.FormatUint(uint64(t.Made), 36) }
 
-// TenantLog is the record with the latest changes of tenants. Each change is one compare-and-swap of this record. From time to
-// time, the changes are moved to the shards; see [TenantShard]. Recent has the tenants whose last change is not in the shards
-// yet, ordered by version.
+// TenantLog is the record of recent tenant changes. Every change is a compare-and-swap on this record, and changes are
+// periodically compacted into shards; see [TenantShard]. Recent holds the tenants not yet compacted, in version order.
 type TenantLog struct {
 	Version Version // of the last write
-	Writer  uint64  // the boot of the node that made the last write
-	Writes  []Write // the last writes of up to MaxWrites nodes, newest last
+	Writer  uint64  // incarnation of the last writer
+	Writes  []Write // latest write of up to MaxWrites nodes, newest last
 
 	Compacted Version // the shards have all changes up to this version
 	Recent    []*Tenant
@@ -49,7 +47,7 @@ type TenantLog struct {
 	newer newerElements
 }
 
-// TenantShard is a record that stores some of the tenants. The name of a tenant decides which shard stores the tenant.
+// TenantShard is a record holding a subset of the tenants, partitioned by name.
 type TenantShard struct {
 	Through Version // the shard has all changes up to this version
 	Tenants []*Tenant
@@ -67,7 +65,7 @@ const (
 	tenantSchema      = 1
 )
 
-// TenantLogKey returns the key of the [TenantLog]. home is the tenant that stores the definitions of all tenants.
+// TenantLogKey returns the key of the [TenantLog]. home is the tenant under which all definitions are stored.
 func TenantLogKey(home string) Key { return Key{Tenant: home, Kind: KindTenant, ID: "#log"} }
 
 // TenantShardKey returns the key of a shard. home is the same as in [TenantLogKey].
@@ -75,8 +73,8 @@ func TenantShardKey(home string, shard int) Key {
 	return Key{Tenant: home, Kind: KindTenant, ID: fmt.Sprintf("#shard-%02d", shard)}
 }
 
-// With returns the log after a write that creates or changes tenants. The caller must have set the Version of these tenants
-// to version.
+// With returns a copy of the log with the changed tenants added or replaced. Their Version must already be set to
+// version.
 func (l *TenantLog) With(version Version, writer uint64, changed ...*Tenant) *TenantLog {
 	next := *l
 	next.Version, next.Writer = version, writer
@@ -95,8 +93,8 @@ func (l *TenantLog) With(version Version, writer uint64, changed ...*Tenant) *Te
 	return &next
 }
 
-// Without returns the log after a write that removes the changes whose version is not higher than through. The shards must
-// already have these changes.
+// Without returns a copy of the log without the changes up to and including through, which must already be in the
+// shards.
 func (l *TenantLog) Without(through, version Version, writer uint64) *TenantLog {
 	next := *l
 	next.Version, next.Writer = version, writer
@@ -110,7 +108,7 @@ func (l *TenantLog) Without(through, version Version, writer uint64) *TenantLog 
 	return &next
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (l *TenantLog) Encode() []byte {
 	e := newRecord(tenantSchema, tenantLogFields, l.newer)
 	e.version(l.Version)
@@ -122,15 +120,16 @@ func (l *TenantLog) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeTenantLog reads the msgpack form.
+// DecodeTenantLog decodes the output of [TenantLog.Encode].
 func DecodeTenantLog(p []byte) (*TenantLog, error) {
 	d := openRecord(p, tenantSchema, tenantLogFields)
 	return closeRecord(d, "tenant log", &TenantLog{
-		Version: d.version(), Writer: d.uint(), Writes: d.writes(), Compacted: d.version(), Recent: d.tenants(), newer: d.newer(),
+		Version: d.version(), Writer: d.uint(), Writes: d.writes(), Compacted: d.version(),
+		Recent: d.tenants(), newer: d.newer(),
 	})
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (s *TenantShard) Encode() []byte {
 	e := newRecord(tenantSchema, tenantShardFields, s.newer)
 	e.version(s.Through)
@@ -139,13 +138,13 @@ func (s *TenantShard) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeTenantShard reads the msgpack form.
+// DecodeTenantShard decodes the output of [TenantShard.Encode].
 func DecodeTenantShard(p []byte) (*TenantShard, error) {
 	d := openRecord(p, tenantSchema, tenantShardFields)
 	return closeRecord(d, "tenant shard", &TenantShard{Through: d.version(), Tenants: d.tenants(), newer: d.newer()})
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (t *Tenant) Encode() []byte {
 	e := newRecord(tenantSchema, tenantFields, t.newer)
 	e.string(t.Name)
@@ -162,10 +161,12 @@ func (t *Tenant) Encode() []byte {
 	return e.finish()
 }
 
-// decodeTenant reads the msgpack form.
 func decodeTenant(p []byte) (*Tenant, error) {
 	d := openRecord(p, tenantSchema, tenantFields)
-	t := &Tenant{Name: d.string(), Made: d.version(), Version: d.version(), State: TenantState(min(d.uint(), 255)), Hosts: d.strings()}
+	t := &Tenant{
+		Name: d.string(), Made: d.version(), Version: d.version(), State: TenantState(min(d.uint(), 255)),
+		Hosts: d.strings(),
+	}
 	settings := d.array(0)
 	if settings%2 != 0 {
 		d.fail(fmt.Errorf("%w: settings of length %d", ErrCorrupt, settings))
@@ -179,7 +180,7 @@ func decodeTenant(p []byte) (*Tenant, error) {
 	return closeRecord(d, "tenant", t)
 }
 
-// tenants encodes each tenant as a byte string of its own. So a later release can add elements to a tenant.
+// tenants encodes each tenant as a separate byte string, so that newer releases can append elements to it.
 func (e *encoder) tenants(all []*Tenant) {
 	e.array(len(all))
 	for _, t := range all {

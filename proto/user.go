@@ -11,12 +11,13 @@ const (
 	memberFields = 3
 )
 
-// User is the record of one user. It lists the user's sessions.
+// User is the record that indexes a user's sessions.
 type User struct {
 	Version Version
-	// Epoch grows each time all sessions of the user are revoked. A session has ended if its login was in an earlier epoch.
+	// Epoch is incremented to revoke all of the user's sessions. A session that logged in under an earlier epoch is
+	// invalid.
 	Epoch uint64
-	// Sessions are the sessions of the user, oldest first. Some may have ended.
+	// Sessions lists the user's sessions, oldest first. Some may have expired or been destroyed.
 	Sessions []UserSession
 
 	newer newerElements
@@ -25,18 +26,18 @@ type User struct {
 // UserSession is one session of a user.
 type UserSession struct {
 	ID    string
-	Label string    // the name of the device, so that the user recognises the session
+	Label string    // device name shown to the user
 	Bound time.Time // when the user logged in
 }
 
-// Clone returns a copy that the caller may change.
+// Clone returns a mutable copy.
 func (p *User) Clone() *User {
 	c := *p
 	c.Sessions = slices.Clone(p.Sessions)
 	return &c
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (p *User) Encode() []byte {
 	e := newRecord(userSchema, userFields, p.newer)
 	e.version(p.Version)
@@ -52,7 +53,7 @@ func (p *User) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeUser reads the msgpack form.
+// DecodeUser decodes the output of [User.Encode].
 func DecodeUser(b []byte) (*User, error) {
 	d := openRecord(b, userSchema, userFields)
 	p := &User{Version: d.version(), Epoch: d.uint()}

@@ -10,37 +10,38 @@ const (
 	valueFields = 13
 )
 
-// Value is the record of one key of the Redis protocol, or the tombstone of a deleted key.
+// Value is the record of a Redis key, or its tombstone.
 type Value struct {
 	Version Version // of the last write
-	Writer  uint64  // the boot of the node that made the last write
-	Writes  []Write // the last writes of up to MaxWrites nodes, newest last
+	Writer  uint64  // incarnation of the last writer
+	Writes  []Write // latest write of up to MaxWrites nodes, newest last
 
-	Name    string    // the key that the client chose; the key of the record only has a hash of it
+	Name    string    // the Redis key; the record's key holds only its hash
 	Type    ValueType // zero for a tombstone
-	Expires time.Time // in whole milliseconds; zero means never
-	// Slack is how much later than Expires the value ends at most. Clients may have moved the deadline by so much without a write.
+	Expires time.Time // millisecond precision; zero means never
+	// Slack is how long the value may outlive Expires, because clients can extend the deadline by that much without a
+	// write.
 	Slack time.Duration
-	Lock  bool // the key was made only because there was none (SET with NX), so it may be a lock
+	Lock  bool // created by SET NX, so possibly a lock
 
-	// Members has the bytes of a string, or the fields of a hash: name, value, name, value, in the order in which they were added.
-	// All readers of the record share the members; do not change them.
+	// Members holds a string's bytes, or a hash's alternating field names and values in insertion order. It is shared
+	// by all readers and must not be modified.
 	Members [][]byte
 
-	// Changes has the last changes of a session in JSON, the oldest first. It has all changes after the version ChangesAfter.
+	// Changes lists all changes to a JSON session after version ChangesAfter, oldest first.
 	Changes      []MemberChange
 	ChangesAfter Version
 
-	// MultiKey is the version of the last write that readers must see together with writes of other values, as after MSET.
+	// MultiKey is the version of the last multi-key write, such as MSET, which readers must observe atomically.
 	MultiKey Version
 
 	newer newerElements
 }
 
-// MemberChange is the change of one member of a JSON object.
+// MemberChange records a change to one member of a JSON object.
 type MemberChange struct {
 	Version Version // of the write
-	Request uint32  // identifies the request that has made the change
+	Request uint32  // identifies the request that made the change
 	Member  uint32  // a hash of the member's name
 	Before  uint32  // a hash of its value before the change
 }
@@ -54,20 +55,20 @@ const (
 	HashValue   ValueType = 'h'
 )
 
-// Clone returns a copy. The caller may change everything in the copy except Members.
+// Clone returns a copy of v. Members is shared and must not be modified.
 func (v *Value) Clone() *Value {
 	c := *v
 	c.Writes = slices.Clone(v.Writes)
 	return &c
 }
 
-// Stamp sets the version and the writer for the next write, and adds the write to Writes.
+// Stamp sets the version and writer for the next write, and records it in Writes.
 func (v *Value) Stamp(version Version, writer uint64) {
 	v.Version, v.Writer = version, writer
 	v.Writes = remember(v.Writes, Write{Version: version, Writer: writer})
 }
 
-// Encode returns the msgpack form.
+// Encode returns the msgpack encoding.
 func (v *Value) Encode() []byte {
 	e := newRecord(valueSchema, valueFields, v.newer)
 	size := 512
@@ -104,10 +105,12 @@ func (v *Value) Encode() []byte {
 	return e.finish()
 }
 
-// DecodeValue reads the msgpack form. The record does not share memory with p.
+// DecodeValue decodes the output of [Value.Encode]. The result does not alias p.
 func DecodeValue(p []byte) (*Value, error) {
 	d := openRecord(p, valueSchema, valueFields)
-	record := &Value{Version: d.version(), Writer: d.uint(), Writes: d.writes(), Name: d.string(), Type: ValueType(d.uint())}
+	record := &Value{
+		Version: d.version(), Writer: d.uint(), Writes: d.writes(), Name: d.string(), Type: ValueType(d.uint()),
+	}
 	if ms := d.millis(); ms != 0 {
 		record.Expires = time.UnixMilli(ms)
 	}
@@ -117,7 +120,8 @@ func DecodeValue(p []byte) (*Value, error) {
 		record.Members[i] = d.bytes()
 	}
 	for range d.array(0) / 4 {
-		record.Changes = append(record.Changes, MemberChange{d.version(), uint32(d.uint()), uint32(d.uint()), uint32(d.uint())})
+		record.Changes = append(record.Changes,
+			MemberChange{d.version(), uint32(d.uint()), uint32(d.uint()), uint32(d.uint())})
 	}
 	record.ChangesAfter, record.MultiKey = d.version(), d.version()
 	record.newer = d.newer()

@@ -7,31 +7,31 @@ import (
 	"time"
 )
 
-// Version is a time stamp of a hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014). The upper 48 bits
-// are Unix milliseconds. The lower 16 bits are a counter. If the counter overflows, the milliseconds grow. Each write of a
-// record gets a higher version, even after the record was deleted and created again. Zero means "no version".
+// Version is a hybrid logical clock timestamp (Kulkarni et al., "Logical Physical Clocks", 2014): 48 bits of Unix
+// milliseconds and a 16-bit counter that overflows into them. A record's version increases with every write, even
+// across deletion and re-creation. Zero means no version.
 //
-// Clients see versions as decimal strings, because numbers in JavaScript cannot hold 64 bits.
+// Clients see versions as decimal strings, because JavaScript numbers cannot hold 64 bits.
 type Version uint64
 
-// MaxVersion is the highest valid version. Its top bit is 0, so that it also fits into a signed integer.
+// MaxVersion is the highest valid version. It also fits in an int64.
 const MaxVersion = Version(1<<63 - 1)
 
 const counterBits = 16
 
-// maxLead is how far a version from another node can move a [Clock] ahead of the current time.
+// maxLead bounds how far a remote version can push a [Clock] ahead of wall time.
 const maxLead = time.Second
 
 // VersionAt returns the lowest version in the millisecond of t.
 func VersionAt(t time.Time) Version { return Version(t.UnixMilli()) << counterBits }
 
-// Time returns the version's time, in whole milliseconds.
+// Time returns the version's physical time, with millisecond precision.
 func (v Version) Time() time.Time { return time.UnixMilli(int64(v >> counterBits)) }
 
 // String returns the decimal form that clients use.
 func (v Version) String() string { return strconv.FormatUint(uint64(v), 10) }
 
-// ParseVersion reads the decimal form. It fails for signs, spaces and numbers above [MaxVersion].
+// ParseVersion parses a decimal version. It rejects signs, spaces and values above [MaxVersion].
 func ParseVersion(s string) (Version, error) {
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil || Version(n) > MaxVersion {
@@ -40,24 +40,24 @@ func ParseVersion(s string) (Version, error) {
 	return Version(n), nil
 }
 
-// Clock issues the versions of one node. It is safe for concurrent use.
+// Clock issues a node's versions. It is safe for concurrent use.
 //
-// If a node with a wrong clock has written a record, the record may have a version from the future. The next version of this
-// record must be higher still. But the versions of other records must not jump into the future too. So Clock has two
-// counters: after a version from the future it issues odd versions, and otherwise even ones. No version is issued twice.
+// A node with a bad clock may leave a record with a version in the future. That record's next version must be higher
+// still, without dragging other records into the future. Clock therefore keeps two counters: it issues odd versions
+// after a future one, and even versions otherwise, so none is issued twice.
 type Clock struct {
 	now func() time.Time
 
-	mu     sync.Mutex // guards all below
+	mu     sync.Mutex // guards the fields below
 	last   Version    // the highest even version that was issued or observed
 	beyond Version    // the highest odd version that was issued
 }
 
-// NewClock returns a clock that takes the time from now.
+// NewClock returns a Clock that reads wall time from now.
 func NewClock(now func() time.Time) *Clock { return &Clock{now: now} }
 
-// Next returns a new version. It is higher than prev, which is the version of the record that the caller will write. Next
-// never returns the same version twice, so a version and its writer identify one write.
+// Next returns a new version higher than prev, the current version of the record being written. Versions never repeat,
+// so a version and its writer uniquely identify a write.
 func (c *Clock) Next(prev Version) Version {
 	now := c.now()
 	c.mu.Lock()
@@ -70,8 +70,8 @@ func (c *Clock) Next(prev Version) Version {
 	return c.last
 }
 
-// Observe moves the clock forward to a version from the store or from a peer. It moves the clock at most one second ahead of
-// the current time. So one node with a wrong clock does not affect the others. Do not pass versions from clients.
+// Observe advances the clock to a version seen in the store or from a peer, but at most one second past wall time, so
+// that one bad clock cannot affect other nodes. Do not pass client-supplied versions.
 func (c *Clock) Observe(v Version) {
 	limit := VersionAt(c.now().Add(maxLead))
 	c.mu.Lock()

@@ -2,9 +2,9 @@ package proto
 
 import "fmt"
 
-// MaxWrites is how many recent writes a record lists. If a writer gets no answer from the store, it reads the record and
-// looks for its own write in the list. A list is necessary, because other nodes may have written since. It has only the last write
-// of each node, so that it stays complete however often a few nodes write.
+// MaxWrites is the number of recent writes that a record lists. After an ambiguous store error, a writer rereads the
+// record and looks for its own write, which other nodes may have overwritten since. Only each node's latest write is
+// listed, so frequent writes by a few nodes cannot evict it.
 const MaxWrites = 16
 
 // Write identifies one write of a record. A writer never uses a version twice.
@@ -13,7 +13,7 @@ type Write struct {
 	Writer  uint64
 }
 
-// remember returns a new list in which w takes the place of the writer's earlier write. It does not change the old list.
+// remember returns a copy of writes in which w replaces its writer's previous entry.
 func remember(writes []Write, w Write) []Write {
 	next := make([]Write, 0, len(writes)+1)
 	for _, known := range writes {

@@ -6,13 +6,14 @@ import (
 	"klatch/proto"
 )
 
-// Past is an event that the log still has.
+// Past is an event retained in the log.
 type Past struct {
 	proto.Event
-	Incarnation uint64 // of the node that has published it
+	Incarnation uint64 // of the publishing node
 }
 
-// History returns up to most events of a record, the newest first. The log has only the last few thousand events of all records.
+// History returns up to most events of a record, newest first. The log retains only the last few thousand events across
+// all records.
 func (l *Log) History(key proto.Key, most int) (past []Past) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -9,20 +9,20 @@ import (
 	"klatch/proto"
 )
 
-// position has the number of the last event of each origin. The key is the boot of the origin.
+// position maps each sender's incarnation to the number of its last event.
 type position map[uint64]uint64
 
-// feed is the key for the change feed of the database behind the caching proxy. No node has the boot 0. The value is the version
-// of the last event of the feed, not its number. A node that takes over the feed repeats some events with the same versions, so
-// followers can ignore them.
+// feed is the position key for the origin database's change feed; no node has incarnation 0. Its value is a version,
+// not an event number: a node that takes over the feed replays some events with their original versions, which lets
+// subscribers skip them.
 const feed = 0
 
-// has reports whether the position includes the event e of this boot.
+// has reports whether p includes event e from the given incarnation.
 func (p position) has(incarnation uint64, e proto.Event) bool {
 	return e.Number <= p[incarnation] || e.OfFeed() && uint64(e.Version) <= p[feed]
 }
 
-// reach moves the position forward to the event e of this boot.
+// reach advances p to event e from the given incarnation.
 func (p position) reach(incarnation uint64, e proto.Event) {
 	p[incarnation] = max(p[incarnation], e.Number)
 	if e.OfFeed() {
@@ -30,10 +30,10 @@ func (p position) reach(incarnation uint64, e proto.Event) {
 	}
 }
 
-// maxPosition is the maximum number of origins in an id that a client sends.
+// maxPosition caps the senders in a client-supplied event ID.
 const maxPosition = 4096
 
-// String returns the position as the id of an event: boots and numbers, in base64url.
+// String encodes p as an event ID: incarnation and number pairs in base64url.
 func (p position) String() string {
 	var b []byte
 	for _, incarnation := range slices.Sorted(maps.Keys(p)) {
@@ -43,7 +43,7 @@ func (p position) String() string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// parsePosition reads the id of an event. It reports false if the id is not valid.
+// parsePosition decodes an event ID. It returns false if the ID is malformed.
 func parsePosition(id string) (position, bool) {
 	b, err := base64.RawURLEncoding.DecodeString(id)
 	if err != nil {

@@ -11,50 +11,50 @@ import (
 )
 
 const (
-	// retained is how many events a node keeps for followers that come back. The node may keep up to twice as many.
+	// retained is how many events are kept for resuming subscribers. The ring grows to twice this before it is trimmed.
 	retained = 8192
-	// maxWait is how long an event waits for earlier events. Nodes need half of this time to send lost news again, or to give up.
+	// maxWait is how long an event waits for its predecessors. The bus repairs or abandons a gap in half this time.
 	maxWait = time.Second
-	// maxHeld is how many events of one origin may wait for earlier events.
+	// maxHeld caps the events per sender that are waiting for predecessors.
 	maxHeld = 4096
-	// maxRecent is the number of records whose last event the log remembers. The log may remember up to twice as many.
+	// maxRecent caps the records in Log.recent. Log.older holds up to as many again.
 	maxRecent = 1 << 15
-	// forgetAfter is how long an origin may be silent before the log forgets it. New ids then do not contain this origin.
+	// forgetAfter is how long a sender may be silent before it is dropped from the log and from new event IDs.
 	forgetAfter = time.Hour
-	// If the log knows maxSenders origins, Join adds no more.
+	// maxSenders is the number of senders beyond which Join adds no more.
 	maxSenders = 512
-	// maxNumber is higher than any number that a healthy node can reach. Higher numbers are ignored.
+	// maxNumber exceeds any event number a healthy node can reach. Higher numbers are ignored.
 	maxNumber = 1 << 56
-	// maxSkew is the largest difference between the clocks of two ready nodes.
+	// maxSkew is the maximum clock skew between ready nodes.
 	maxSkew = time.Second
 )
 
-// Log holds the events that this node knows of, from all nodes. It is safe for concurrent use.
+// Log orders and retains the events of all nodes. It is safe for concurrent use.
 type Log struct {
 	self proto.Sender
 	now  func() time.Time
 
-	mu          sync.Mutex // guards all below
+	mu          sync.Mutex // guards the fields below
 	senders     map[uint64]*sender
-	reached     position           // the last released event of each origin
-	recent      map[proto.Key]last // the last released event of each record
-	older       map[proto.Key]last // when recent is full, it becomes older, and a new recent begins
-	ring        []released         // the last released events, oldest first
+	reached     position           // last released event per sender
+	recent      map[proto.Key]last // last released event per record
+	older       map[proto.Key]last // the previous generation of recent
+	ring        []released         // recently released events, oldest first
 	subscribers map[*Subscriber]struct{}
-	joined      bool        // whether another node has sent its cursors
-	overdue     *time.Timer // calls giveUp when the first waiting event has waited for maxWait; nil if no event waits
+	joined      bool        // cursors have been received from a peer
+	overdue     *time.Timer // calls giveUp after maxWait; nil if no event is waiting
 	closed      bool
 }
 
-// sender is one boot of a node: a node that restarts is a new origin.
+// sender is the state kept for one incarnation of a node.
 type sender struct {
-	next     uint64        // the number of the next event to release
-	first    uint64        // the ring has all events from this number on
-	came     uint64        // the highest number that has arrived from the origin itself
-	told     uint64        // the highest number in the cursors of other nodes
-	held     []proto.Event // events that wait for earlier events, sorted by number
-	since    time.Time     // when the log began to wait for the next event; zero if it does not wait
-	lastSeen time.Time     // when the origin was last known to be alive
+	next     uint64        // number of the next event to release
+	first    uint64        // the ring is complete from this number on
+	came     uint64        // highest number received directly from the sender
+	told     uint64        // highest number reported in peers' cursors
+	held     []proto.Event // events waiting for predecessors, sorted by number
+	since    time.Time     // when the wait for next began; zero if not waiting
+	lastSeen time.Time     // when the sender was last known to be alive
 }
 
 type released struct {
@@ -62,13 +62,13 @@ type released struct {
 	event       proto.Event
 }
 
-// last is the version of the last event of a record. dead says that this event was the end of the record.
+// last describes a record's latest event. dead is set if the event deleted the record for good.
 type last struct {
 	version proto.Version
 	dead    bool
 }
 
-// New returns an empty log for this boot of a node. Call Close when the node stops.
+// New returns an empty log for the given incarnation. Call Close when the node stops.
 func New(self proto.Sender, now func() time.Time) *Log {
 	return &Log{
 		self: self, now: now, senders: map[uint64]*sender{}, reached: position{},
@@ -76,8 +76,8 @@ func New(self proto.Sender, now func() time.Time) *Log {
 	}
 }
 
-// Publish gives an event of this node its number, and delivers the event to the followers. It calls send, which must send the
-// event to the other nodes without blocking. The log is locked during send, so the events are sent in the order of their numbers.
+// Publish numbers a local event, delivers it to subscribers, and calls send to broadcast it. send must not block: it
+// runs under the log's lock, so that events go out in sequence.
 func (l *Log) Publish(e proto.Event, send func(proto.Event)) {
 	e.URLs = slices.Clone(e.URLs)
 	for i, u := range e.URLs {
@@ -92,7 +92,7 @@ func (l *Log) Publish(e proto.Event, send func(proto.Event)) {
 	l.releaseNext(l.self.Incarnation, o)
 }
 
-// Receive processes an event from another node. The same event may arrive several times.
+// Receive processes an event from a peer. Duplicates are ignored.
 func (l *Log) Receive(from proto.Sender, e proto.Event) {
 	if e.Number == 0 || e.Number > maxNumber {
 		return
@@ -101,9 +101,9 @@ func (l *Log) Receive(from proto.Sender, e proto.Event) {
 	defer l.mu.Unlock()
 	if l.senders[from.Incarnation] == nil && e.Number > 1 && !l.joined {
 		l.sender(from.Incarnation, e.Number)
-		l.reset() // the earlier events of this origin are not known
+		l.reset() // the sender's earlier events are unknown
 	}
-	o := l.sender(from.Incarnation, 1) // start at 1, because the first events of a new node may arrive in the wrong order
+	o := l.sender(from.Incarnation, 1) // start at 1: a new node's first events may be reordered
 	if o.denies(e.Number) {
 		o.next, o.told, o.came, o.held = e.Number, 0, 0, nil
 		l.reset()
@@ -122,24 +122,27 @@ func (l *Log) Receive(from proto.Sender, e proto.Event) {
 	l.releaseNext(from.Incarnation, o)
 }
 
-// Cursors returns the number of the last released event of each origin. A node that has just joined passes these cursors to Join.
+// Cursors returns the last released event number of each sender, for a newly joined node to pass to Join.
 func (l *Log) Cursors() []proto.Notification {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	items := []proto.Notification{proto.EventCursor{Incarnation: l.self.Incarnation, Number: l.reached[l.self.Incarnation], LastSeen: l.now()}}
+	self := l.self.Incarnation
+	items := []proto.Notification{proto.EventCursor{Incarnation: self, Number: l.reached[self], LastSeen: l.now()}}
 	for incarnation, number := range l.reached {
 		if incarnation != l.self.Incarnation && incarnation != feed {
-			items = append(items, proto.EventCursor{Incarnation: incarnation, Number: number, LastSeen: l.senders[incarnation].lastSeen})
+			items = append(items, proto.EventCursor{
+				Incarnation: incarnation, Number: number, LastSeen: l.senders[incarnation].lastSeen,
+			})
 		}
 	}
 	return items
 }
 
-// Join processes a cursor from another node: the number of the last event of an origin.
+// Join processes a peer's cursor, which gives the last event number of a sender.
 //
-// If this node does not know the origin and has no followers, it starts after this event. Otherwise it needs all events up to
-// this number. These events may still arrive. But perhaps the origin did not know this node yet, or took this node for dead, and
-// so did not send them. If the events do not arrive within maxWait, the followers get a reset.
+// If the sender is unknown and there are no subscribers, the log starts after that event. Otherwise it needs every
+// event up to it. These may be in flight, or may never have been sent because the sender did not know this node or
+// considered it dead. If they do not arrive within maxWait, subscribers are reset.
 func (l *Log) Join(told proto.EventCursor) {
 	if told.Incarnation == feed || told.Incarnation == l.self.Incarnation || told.Number > maxNumber {
 		return
@@ -153,7 +156,7 @@ func (l *Log) Join(told proto.EventCursor) {
 	o := l.senders[told.Incarnation]
 	if o == nil {
 		if l.now().Sub(told.LastSeen) > forgetAfter || len(l.senders) >= maxSenders {
-			return // the origin was silent for too long, or there are too many origins
+			return
 		}
 		begin := told.Number
 		if len(l.subscribers) > 0 {
@@ -163,7 +166,7 @@ func (l *Log) Join(told proto.EventCursor) {
 		o.lastSeen = told.LastSeen
 		l.reached[told.Incarnation] = begin
 	}
-	if told.LastSeen.After(o.lastSeen) { // the origin is alive, even if it has published nothing
+	if told.LastSeen.After(o.lastSeen) { // the sender is alive, even if it has published nothing
 		o.lastSeen = told.LastSeen
 	}
 	if o.told = max(o.told, told.Number); o.misses() {
@@ -171,14 +174,14 @@ func (l *Log) Join(told proto.EventCursor) {
 	}
 }
 
-// denies reports whether an event with this number shows that o.next is too high. This happens if an earlier message had a wrong
-// number. Usually a number below o.next only means that the same event has arrived again. But o.next is wrong in two cases: the
-// number is higher than all earlier numbers from this origin, or it is more than 2*retained below o.next.
+// denies reports whether an event with this number proves o.next too high, which happens after a message with a bogus
+// number. A number below o.next is normally a duplicate, unless it exceeds every number received from the sender or
+// trails o.next by more than 2*retained.
 func (o *sender) denies(number uint64) bool {
 	return number < o.next && (number > o.came || o.next-number > 2*retained)
 }
 
-// misses reports whether the next event of the origin exists but has not arrived.
+// misses reports whether the sender's next event is known to exist but has not arrived.
 func (o *sender) misses() bool {
 	if len(o.held) > 0 {
 		return o.held[0].Number > o.next
@@ -186,15 +189,15 @@ func (o *sender) misses() bool {
 	return o.told >= o.next
 }
 
-// Fence resets all followers. Call it when events of other nodes may have been lost.
+// Fence resets all subscribers. Call it when events from peers may have been lost.
 func (l *Log) Fence() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.reset()
 }
 
-// sender returns the state of a boot. first is used only if the boot is new: it is the number of the first event that the log
-// expects. For a new boot, origin also forgets other origins that were silent for longer than forgetAfter.
+// sender returns the state for an incarnation. If there is none, it creates one that expects event number first, and
+// evicts senders that have been silent for longer than forgetAfter.
 func (l *Log) sender(incarnation, first uint64) *sender {
 	o := l.senders[incarnation]
 	if o == nil {
@@ -215,11 +218,11 @@ func (l *Log) sender(incarnation, first uint64) *sender {
 	return o
 }
 
-// releaseNext is called when an event of the origin o has arrived. It releases all events that do not have to wait any more.
+// releaseNext releases all events that are unblocked by the arrival of an event from o.
 func (l *Log) releaseNext(incarnation uint64, o *sender) {
 	now := l.now()
 	if l.overdue == nil && len(o.held) == 1 && o.held[0].Number == o.next && l.follows(o, now) {
-		l.release(incarnation, o) // the usual case: no other event waits, so no event can wait for this one
+		l.release(incarnation, o) // fast path: nothing else is held, so nothing depends on this event
 		return
 	}
 	l.releaseAll(now)
@@ -235,7 +238,7 @@ func (l *Log) releaseAll(now time.Time) {
 			}
 		}
 	}
-	var next time.Time // when the first of the waiting events has waited for maxWait
+	var next time.Time // earliest deadline of a held event
 	for _, o := range l.senders {
 		if len(o.held) == 0 && !o.misses() {
 			o.since = time.Time{}
@@ -257,9 +260,8 @@ func (l *Log) releaseAll(now time.Time) {
 	}
 }
 
-// follows reports whether the first held event of an origin may be released. Usually this event waits until the previous event of
-// the same record was released. It does not wait if the previous event is so old that it was certainly released. No event waits
-// longer than maxWait.
+// follows reports whether a sender's first held event may be released. An event waits for its record's previous event,
+// unless that is old enough to have certainly been released, and never for longer than maxWait.
 func (l *Log) follows(o *sender, now time.Time) bool {
 	e := o.held[0]
 	last, known := l.last(e.Key)
@@ -273,13 +275,13 @@ func (l *Log) follows(o *sender, now time.Time) bool {
 	}
 }
 
-// release delivers the first held event of an origin to the followers.
+// release delivers a sender's first held event to the subscribers.
 func (l *Log) release(incarnation uint64, o *sender) {
 	e := o.held[0]
 	o.held = slices.Delete(o.held, 0, 1)
 	o.next, o.since = e.Number+1, time.Time{}
 	limit := proto.VersionAt(l.now().Add(maxSkew))
-	if e.OfFeed() && e.Version > limit { // a position with this version would hide the next events of the feed
+	if e.OfFeed() && e.Version > limit { // a future version in the position would hide later feed events
 		l.reached[incarnation] = e.Number
 		l.reset()
 		return
@@ -295,19 +297,19 @@ func (l *Log) release(incarnation uint64, o *sender) {
 				o.first = r.event.Number + 1
 			}
 		}
-		l.ring = append(make([]released, 0, 2*retained), l.ring[retained:]...) // a new follower may be reading the old ring
+		l.ring = append(make([]released, 0, 2*retained), l.ring[retained:]...) // catchUp may be reading the old ring
 	}
 	l.ring = append(l.ring, released{incarnation, e})
 	if len(l.subscribers) == 0 {
 		return
 	}
-	id := sync.OnceValue(l.reached.String) // made once, because most followers have the same position
+	id := sync.OnceValue(l.reached.String) // computed once; most subscribers share this position
 	for f := range l.subscribers {
 		f.offer(incarnation, e, l.reached, id)
 	}
 }
 
-// last returns the last event of a record, if it is remembered.
+// last returns a record's latest event, if known.
 func (l *Log) last(key proto.Key) (last last, known bool) {
 	if last, known = l.recent[key]; !known {
 		last, known = l.older[key]
@@ -315,15 +317,15 @@ func (l *Log) last(key proto.Key) (last last, known bool) {
 	return last, known
 }
 
-// covers reports whether e is out of date: a later event of the record, or the end of the record, was released before. A version
-// above the limit comes from a wrong clock. Such a version does not show which event is later.
+// covers reports whether e is superseded by an already released update or deletion of its record. A version above limit
+// comes from a bad clock and says nothing about order.
 func (l last) covers(e proto.Event, limit proto.Version) bool {
 	return l.dead && e.Dead() || !e.Dead() && e.Version <= l.version && l.version <= limit
 }
 
-// remember notes e as the last event of its record. If e is the end of the record, all changes with a version up to now count as
-// earlier. The oldest entries are forgotten first. If a recent entry were missing, the next event of its record would wait for
-// maxWait, and all later events of the same origin would wait too.
+// remember records e as its record's latest event. A deletion supersedes all versions up to the present. The oldest
+// entries are evicted first, because a missing recent entry would stall the record's next event for maxWait, and with
+// it all later events from the same sender.
 func (l *Log) remember(e proto.Event, limit proto.Version) {
 	if len(l.recent) >= maxRecent {
 		l.recent, l.older = map[proto.Key]last{}, l.recent
@@ -334,7 +336,7 @@ func (l *Log) remember(e proto.Event, limit proto.Version) {
 	}
 }
 
-// giveUp skips missing events that did not arrive in time, and resets the followers if it has skipped any.
+// giveUp skips missing events that have timed out and, if there were any, resets the subscribers.
 func (l *Log) giveUp() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -352,20 +354,20 @@ func (l *Log) giveUp() {
 	l.releaseAll(now)
 }
 
-// lose skips the missing events of all origins and resets the followers.
+// lose skips the missing events of all senders and resets the subscribers.
 func (l *Log) lose() {
 	for _, o := range l.senders {
 		switch {
 		case len(o.held) > 0:
 			o.next = o.held[0].Number
-		case o.misses() && !o.since.IsZero() && l.now().Sub(o.since) >= maxWait: // a cursor may arrive before its events
+		case o.misses() && !o.since.IsZero() && l.now().Sub(o.since) >= maxWait: // a cursor may precede its events
 			o.next, o.since = o.told+1, time.Time{}
 		}
 	}
 	l.reset()
 }
 
-// reset sends a reset to all followers. A client that comes back later with an older id gets a reset too.
+// reset sends a reset to all subscribers. Clients that later resume from an older ID are reset too.
 func (l *Log) reset() {
 	l.ring = nil
 	for incarnation, o := range l.senders {
@@ -377,10 +379,10 @@ func (l *Log) reset() {
 	}
 }
 
-// has reports whether the ring has all events after the position p.
+// has reports whether the ring holds every event after p.
 func (l *Log) has(p position) bool {
 	if !l.joined && l.unheard(p) {
-		return false // if another node has sent cursors, the events may still arrive; see Subscriber.resetUnknown
+		return false // once joined, the events may still arrive; see Subscriber.resetUnknown
 	}
 	for incarnation, o := range l.senders {
 		if p[incarnation]+1 < o.first {
@@ -390,7 +392,7 @@ func (l *Log) has(p position) bool {
 	return true
 }
 
-// unheard reports whether the position p contains an origin that this node does not know.
+// unheard reports whether p refers to an unknown sender.
 func (l *Log) unheard(p position) bool {
 	for incarnation, number := range p {
 		if incarnation != feed && number > 0 && l.senders[incarnation] == nil {
@@ -400,7 +402,7 @@ func (l *Log) unheard(p position) bool {
 	return false
 }
 
-// CloseTenant ends the followers of a removed tenant. A new tenant with the same name would not send them any events.
+// CloseTenant closes the subscribers of a removed tenant, which would receive no events even if its name were reused.
 func (l *Log) CloseTenant(tenant string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -411,7 +413,7 @@ func (l *Log) CloseTenant(tenant string) {
 	}
 }
 
-// Close ends all followers.
+// Close closes the log and all subscribers.
 func (l *Log) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

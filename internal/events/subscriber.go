@@ -11,28 +11,29 @@ import (
 )
 
 var (
-	// ErrSlow is returned to a follower that does not read its events in time. The client may call Subscribe again with its last id.
-	ErrSlow = errors.New("the follower is too slow")
+	// ErrSlow is returned to a subscriber that has fallen too far behind. The client may resubscribe with its last ID.
+	ErrSlow = errors.New("subscriber is too slow")
 	// ErrClosed is returned when the log is closed, for example because its node drains.
 	ErrClosed = errors.New("the node publishes no more events")
-	// ErrEnded is returned when the follower's tenant was removed.
+	// ErrEnded is returned when the subscriber's tenant has been removed.
 	ErrEnded = errors.New("the tenant was removed")
-	// ErrBusy is returned when the node has too many followers.
-	ErrBusy = errors.New("too many followers")
+	// ErrBusy is returned when the node has too many subscribers.
+	ErrBusy = errors.New("too many subscribers")
 )
 
 const (
-	// maxAhead is how many events may wait for one follower.
+	// maxAhead is the number of events buffered per subscriber.
 	maxAhead = 256
-	// maxSubscribers is the maximum number of followers on a node.
+	// maxSubscribers caps the subscribers per node.
 	maxSubscribers = 10_000
 )
 
-// Event is an event for a follower, or a reset.
+// Event is an event or a reset, as delivered to a subscriber.
 type Event struct {
 	proto.Event
-	ID string // to get the later events, pass this id to Subscribe on any node
-	// Reset says that events may be missing, and that the client must read the records again. A reset contains no event.
+	ID string // pass to Subscribe on any node to resume after this event
+	// Reset means that events may have been missed, and the client must reread its records. The embedded event is then
+	// empty.
 	Reset bool
 }
 
@@ -40,28 +41,27 @@ type Event struct {
 type Subscriber struct {
 	log    *Log
 	topics []Topic
-	seen   position // the client's position when it called Subscribe; events up to here are not delivered again
-	missed []Event  // the events between seen and the call of Subscribe; only Next uses them
+	seen   position // the position resumed from; events up to it are not redelivered
+	missed []Event  // backlog between seen and the Subscribe call; consumed by Next
 
-	events chan Event // closed when the follower ends
-	err    error      // why the follower ended; set before events is closed
+	events chan Event // closed when the subscription ends
+	err    error      // why the subscription ended; set before events is closed
 }
 
-// Subscribe starts to deliver the events of the topics. lastID is the id of the last event that the client has seen, or empty. If
-// there is a lastID, the follower first gets the events after it. If this node does not have all of them, the follower gets a
-// reset.
+// Subscribe subscribes to topics. If lastID is not empty, the subscriber first receives the events after that ID, or a
+// reset if this node does not have them all.
 func (l *Log) Subscribe(topics []Topic, lastID string) (*Subscriber, error) {
 	f := &Subscriber{log: l, topics: topics, events: make(chan Event, maxAhead)}
 	ring, at, err := l.admit(f, lastID)
 	if err != nil {
 		return nil, err
 	}
-	f.catchUp(ring, at) // without the lock, because many clients may connect again at the same time
+	f.catchUp(ring, at) // outside the lock, because many clients may reconnect at once
 	return f, nil
 }
 
-// admit adds a follower. If the client continues from a valid id, admit returns the recent events and the position in this id.
-// Otherwise it returns nil. The events in the returned slice do not change any more.
+// admit registers a subscriber. If it resumes from a valid ID, admit returns the retained events, which are immutable,
+// and the ID's position. Otherwise both are nil.
 func (l *Log) admit(f *Subscriber, lastID string) (ring []released, at position, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,8 +87,7 @@ func (l *Log) admit(f *Subscriber, lastID string) (ring []released, at position,
 	return l.ring, at, nil
 }
 
-// catchUp collects the events that the client has missed. ring has the recent events of this node, and at is the position of the
-// client. If the client has missed too many events, it gets a reset instead.
+// catchUp collects the events in ring after the client's position, or queues a reset if there are too many.
 func (f *Subscriber) catchUp(ring []released, at position) {
 	tooMuch := false
 	for _, r := range ring {
@@ -106,7 +105,7 @@ func (f *Subscriber) catchUp(ring []released, at position) {
 	}
 }
 
-// Next waits for the next event. It fails with ErrSlow, ErrEnded or ErrClosed, or with the cause of ctx when ctx ends.
+// Next blocks until the next event. It fails with ErrSlow, ErrEnded, ErrClosed or the context's cause.
 func (f *Subscriber) Next(ctx context.Context) (Event, error) {
 	if len(f.missed) > 0 {
 		e := f.missed[0]
@@ -124,15 +123,15 @@ func (f *Subscriber) Next(ctx context.Context) (Event, error) {
 	}
 }
 
-// Close ends the follower.
+// Close ends the subscription.
 func (f *Subscriber) Close() {
 	f.log.mu.Lock()
 	defer f.log.mu.Unlock()
 	f.close(ErrClosed)
 }
 
-// resetUnknown resets a follower if its position names an origin that this node still does not know. This node then cannot know
-// which later events of that origin the client has missed.
+// resetUnknown resets the subscriber if its position refers to a sender that is still unknown, since there is no
+// telling which of that sender's events the client missed.
 func (f *Subscriber) resetUnknown() {
 	f.log.mu.Lock()
 	defer f.log.mu.Unlock()
@@ -145,9 +144,9 @@ func (f *Subscriber) covers(e proto.Event) bool {
 	return slices.ContainsFunc(f.topics, func(t Topic) bool { return t.covers(e) })
 }
 
-// offer delivers an event, unless the client has seen it or does not follow its topic. id returns the id of the event for clients
-// that have called Subscribe without an id. For other clients, offer makes an id that also contains their earlier position. The
-// caller holds the lock of the log, here and in all functions below.
+// offer delivers an event that matches a topic and that the client has not seen. id returns the event ID for fresh
+// subscribers; a resumed subscriber gets an ID merged with its earlier position. The caller holds the log's lock, here
+// and in all methods below.
 func (f *Subscriber) offer(incarnation uint64, e proto.Event, reached position, id func() string) {
 	if f.seen.has(incarnation, e) || !f.covers(e) {
 		return
@@ -163,7 +162,7 @@ func (f *Subscriber) reset(reached position) {
 	f.push(Event{Reset: true, ID: reached.String()})
 }
 
-// position returns the follower's position: what this node has released, and what the client has seen on other nodes.
+// position merges this node's position with what the client has seen on other nodes.
 func (f *Subscriber) position(reached position) position {
 	at := maps.Clone(reached)
 	for incarnation, number := range f.seen {

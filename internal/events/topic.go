@@ -10,19 +10,19 @@ import (
 	"klatch/proto"
 )
 
-// ErrTopic is returned for a topic that does not exist.
+// ErrTopic is returned for an invalid topic.
 var ErrTopic = errors.New("unknown topic")
 
-// Topic selects the events of one tenant that a follower gets. Besides tenant, exactly one field is set.
+// Topic selects a subset of a tenant's events. Exactly one field besides tenant is set.
 type Topic struct {
 	tenant string
 	key    proto.Key // one record
 	user   string    // all sessions of this user
-	url    string    // changed pages of the caching proxy: one path, or with a final * all paths that begin like this
+	url    string    // proxied pages: a path, or a path prefix ending in *
 	all    bool      // all events of the tenant
 }
 
-// ParseTopic reads a topic of a tenant: session:ID, document:ID, principal:NAME, url:PATH, url:PATH* or tenant.
+// ParseTopic parses a tenant's topic: session:ID, document:ID, principal:NAME, url:PATH, url:PATH* or tenant.
 func ParseTopic(tenant, s string) (Topic, error) {
 	what, name, _ := strings.Cut(s, ":")
 	t := Topic{tenant: tenant}
@@ -38,7 +38,8 @@ func ParseTopic(tenant, s string) (Topic, error) {
 	case s == "tenant":
 		t.all = true
 	default:
-		return t, fmt.Errorf("%w %.64q: use session:ID, document:ID, principal:NAME, url:/PATH, url:/PATH* or tenant", ErrTopic, s)
+		return t, fmt.Errorf("%w %.64q: use session:ID, document:ID, principal:NAME, url:/PATH, url:/PATH* or tenant",
+			ErrTopic, s)
 	}
 	return t, nil
 }
@@ -48,16 +49,16 @@ func (t Topic) covers(e proto.Event) bool {
 		t.url != "" && slices.ContainsFunc(e.URLs, t.meets))
 }
 
-// meets reports whether the followed path and the changed path can mean the same URL. Both may end with *, which stands for any
-// text.
+// meets reports whether the subscribed path and the changed path overlap. Either may end in a * wildcard.
 func (t Topic) meets(changed string) bool {
 	followed, open := strings.CutSuffix(t.url, "*")
 	changed, all := strings.CutSuffix(changed, "*")
-	return followed == changed || open && strings.HasPrefix(changed, followed) || all && strings.HasPrefix(followed, changed)
+	return followed == changed || open && strings.HasPrefix(changed, followed) ||
+		all && strings.HasPrefix(followed, changed)
 }
 
-// plainPath escapes a path in one canonical form, so that equal paths are equal strings. The path may have a query and a final *.
-// An escaped slash stays escaped. A path that cannot be parsed stays as it is.
+// plainPath canonicalizes a path's escaping, so that equivalent paths compare equal. The path may have a query and a
+// trailing *. Escaped slashes stay escaped, and a malformed path is returned unchanged.
 func plainPath(text string) string {
 	path, all := strings.CutSuffix(text, "*")
 	path, query, asked := strings.Cut(path, "?")

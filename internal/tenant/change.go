@@ -28,7 +28,7 @@ type Draft struct {
 	Settings map[string]string // see proto.Tenant
 }
 
-// Condition is what a change requires of the present tenant. If the condition is not met, nothing is changed.
+// Condition is a precondition on the existing tenant. If it fails, nothing is written.
 type Condition struct {
 	Version proto.Version // the tenant must have this version; 0 allows any
 	Exists  bool          // the tenant must exist
@@ -40,17 +40,18 @@ func (c Condition) check(known *proto.Tenant) error {
 	if known != nil {
 		current = known.Version
 	}
-	if c.Absent && current != 0 || (c.Exists || c.Version != 0) && current == 0 || c.Version != 0 && current != c.Version {
+	if c.Absent && current != 0 || (c.Exists || c.Version != 0) && current == 0 ||
+		c.Version != 0 && current != c.Version {
 		return &ConditionError{Current: current, Taken: c.Absent}
 	}
 	return nil
 }
 
-// Put creates or replaces tenants. It writes all of them in one write, or none. A draft replaces all hosts and settings of an
-// existing tenant. Put checks the condition for each tenant.
+// Put atomically creates or replaces tenants, checking the condition for each. A draft replaces all hosts and settings
+// of an existing tenant.
 //
-// Put returns the tenants in the order of the drafts. For a new tenant, Made equals Version. Put fails with ErrInvalid, a
-// ConditionError, a HostTakenError, record.ErrOutcomeUnknown or an error of the store.
+// The result is in the order of drafts; a new tenant has Made equal to Version. Put fails with ErrInvalid, a
+// ConditionError, a HostTakenError, record.ErrOutcomeUnknown or a store error.
 func (r *Registry[T]) Put(ctx context.Context, condition Condition, drafts ...Draft) ([]*proto.Tenant, error) {
 	if len(drafts) == 0 || len(drafts) > MaxBatchSize {
 		return nil, fmt.Errorf("%w: %d tenants at once: give 1 to %d", ErrInvalid, len(drafts), MaxBatchSize)
@@ -79,8 +80,8 @@ func (r *Registry[T]) Put(ctx context.Context, condition Condition, drafts ...Dr
 	})
 }
 
-// checkHosts returns an error if two tenants would have the same host after the change. names has the names of the changed
-// tenants. Their present hosts do not count, because the change replaces these hosts.
+// checkHosts returns an error if two tenants would share a host after the change. The current hosts of the changed
+// tenants, listed in names, are ignored because they are being replaced.
 func checkHosts[T any](known *table[T], changed []*proto.Tenant, names map[string]bool) error {
 	owners := map[string]string{}
 	for _, t := range changed {
@@ -97,7 +98,7 @@ func checkHosts[T any](known *table[T], changed []*proto.Tenant, names map[strin
 	return nil
 }
 
-// revise returns the new definition of a tenant. Hosts and settings come from t. All other fields stay as they are.
+// revise returns a tenant's new definition, taking hosts and settings from t and preserving all other fields.
 func (r *Registry[T]) revise(known *state[T], t *proto.Tenant, condition Condition) (*proto.Tenant, error) {
 	var before *proto.Tenant
 	if site := known.names.get(t.Name); site != nil {
@@ -108,7 +109,7 @@ func (r *Registry[T]) revise(known *state[T], t *proto.Tenant, condition Conditi
 	}
 	next := proto.Tenant{Name: t.Name}
 	if before != nil {
-		next = *before // keep fields that only a later release of klatch knows
+		next = *before // preserve fields added by newer releases
 	}
 	if err := r.opts.Check(t.Settings, next.Settings); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrInvalid, t.Name, err)
@@ -117,13 +118,14 @@ func (r *Registry[T]) revise(known *state[T], t *proto.Tenant, condition Conditi
 	return &next, nil
 }
 
-// parse checks a draft and converts it to a definition. It does not compare the draft with other tenants.
+// parse validates a draft in isolation and converts it to a definition.
 func (d *Draft) parse() (*proto.Tenant, error) {
 	if err := CheckName(d.Name); err != nil {
 		return nil, err
 	}
 	if len(d.Hosts) > maxHosts || len(d.Settings) > maxSettings {
-		return nil, fmt.Errorf("%w: %s has %d hosts and %d settings: use at most %d hosts and %d settings", ErrInvalid, d.Name, len(d.Hosts), len(d.Settings), maxHosts, maxSettings)
+		return nil, fmt.Errorf("%w: %s has %d hosts and %d settings: use at most %d hosts and %d settings",
+			ErrInvalid, d.Name, len(d.Hosts), len(d.Settings), maxHosts, maxSettings)
 	}
 	t := &proto.Tenant{Name: d.Name, Hosts: make([]string, 0, len(d.Hosts)), Settings: map[string]string{}}
 	for _, text := range d.Hosts {
@@ -144,10 +146,10 @@ func (d *Draft) parse() (*proto.Tenant, error) {
 	return t, nil
 }
 
-// Remove removes a tenant by one write. A background task then deletes the records of the tenant.
+// Remove removes a tenant with a single write, and deletes its records in the background.
 //
-// Remove waits for a limited time until all live nodes have confirmed the removal. It returns the names of the nodes that have
-// not confirmed. These nodes may serve the tenant a little longer. Remove fails with ErrNotFound if the tenant does not exist.
+// It waits a bounded time for all live nodes to acknowledge, and returns the names of those that did not, which may
+// briefly keep serving the tenant. It returns ErrNotFound if the tenant does not exist.
 func (r *Registry[T]) Remove(ctx context.Context, name string, condition Condition) (unconfirmed []string, err error) {
 	changed, err := r.change(ctx, func(known *state[T]) ([]*proto.Tenant, error) {
 		site := known.names.get(name)
@@ -166,9 +168,10 @@ func (r *Registry[T]) Remove(ctx context.Context, name string, condition Conditi
 	return r.opts.Publisher.Confirm(ctx, notificationFor(changed[0])), nil
 }
 
-// change calls edit with the newest state. Then it writes all definitions that edit has returned, in one write. If edit returns
-// no definitions, change writes nothing.
-func (r *Registry[T]) change(ctx context.Context, edit func(*state[T]) ([]*proto.Tenant, error)) (changed []*proto.Tenant, err error) {
+// change calls edit on the latest state and atomically writes the definitions it returns, if any.
+func (r *Registry[T]) change(
+	ctx context.Context, edit func(*state[T]) ([]*proto.Tenant, error),
+) (changed []*proto.Tenant, err error) {
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	size, err := r.updateLog(ctx, func(known *state[T]) (*proto.TenantLog, error) {
@@ -191,9 +194,11 @@ func (r *Registry[T]) change(ctx context.Context, edit func(*state[T]) ([]*proto
 	return changed, nil
 }
 
-// updateLog calls next with the newest state, and writes the log that next returns. If next returns nil, updateLog writes
-// nothing. It returns the number of tenants in the new log.
-func (r *Registry[T]) updateLog(ctx context.Context, next func(*state[T]) (*proto.TenantLog, error)) (size int, err error) {
+// updateLog calls next on the latest state and writes the log it returns, unless nil. size is the number of tenants in
+// the new log.
+func (r *Registry[T]) updateLog(
+	ctx context.Context, next func(*state[T]) (*proto.TenantLog, error),
+) (size int, err error) {
 	logs := &followedLog[T]{Table: r.logs, registry: r}
 	saved, err := record.Update(ctx, logs, proto.TenantLogKey(r.opts.Home), func(*log) (*record.Write[*log], error) {
 		rec, err := next(logs.state)
@@ -216,7 +221,7 @@ func (r *Registry[T]) updateLog(ctx context.Context, next func(*state[T]) (*prot
 	return len(saved.Recent), nil
 }
 
-// followedLog reads and writes the log for [record.Update]. After each read or write, it also updates the state of the registry.
+// followedLog reads and writes the log for [record.Update], updating the registry's state each time.
 type followedLog[T any] struct {
 	*record.Table[*log]
 	registry *Registry[T]
@@ -244,7 +249,7 @@ func (l *followedLog[T]) Put(ctx context.Context, w record.Write[*log]) (*record
 	return copy, err
 }
 
-// notificationFor returns the news about a changed tenant.
+// notificationFor returns the notification for a changed tenant.
 func notificationFor(t *proto.Tenant) proto.TenantChanged {
 	return proto.TenantChanged{Name: t.Name, Version: t.Version, Removed: t.State != proto.TenantLive}
 }

@@ -13,18 +13,17 @@ import (
 )
 
 const (
-	// When the log has compactThreshold tenants, they are moved to the shards. The log must stay short, because each
-	// change writes the whole log.
+	// compactThreshold is the log size, in tenants, that triggers compaction into the shards. The log must stay short,
+	// because every change rewrites it.
 	compactThreshold = 128
-	// compactTimeout is the time limit for one compaction.
+	// compactTimeout bounds one compaction.
 	compactTimeout = 30 * time.Second
 )
 
-// compact starts a background task if the log has at least compactThreshold tenants. The task moves the tenants from
-// the log to the shards. If the log reaches 2*compactThreshold tenants, the task is too slow. Then compact moves the
-// tenants itself before it returns. This slows down the callers, so the log stops growing.
+// compact starts a background compaction once the log has compactThreshold tenants. At twice that size the background
+// task is falling behind, so compact runs synchronously to apply backpressure.
 //
-// Several compactions may run at the same time. A shard ignores changes that it already has. A tenant leaves the log only after
+// Concurrent compactions are safe: a shard ignores changes that it already has, and a tenant leaves the log only after
 // its shard has been written.
 func (r *Registry[T]) compact(ctx context.Context, size int) {
 	switch {
@@ -46,7 +45,7 @@ func (r *Registry[T]) compactNow(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, compactTimeout)
 	defer cancel()
 	if err := r.compactOnce(ctx); err != nil && r.life.Err() == nil {
-		r.opts.Logger.Warn("the log of tenants grows, because it cannot be compacted; the next change tries again", zap.Error(err))
+		r.opts.Logger.Warn("tenant log compaction failed; will retry on the next change", zap.Error(err))
 	}
 }
 
@@ -73,19 +72,22 @@ func (r *Registry[T]) compactOnce(ctx context.Context) error {
 	_, err = r.updateLog(ctx, func(known *state[T]) (*proto.TenantLog, error) {
 		record := known.record()
 		if record.Compacted >= through {
-			return nil, nil // another compaction has already shortened the log
+			return nil, nil // already compacted concurrently
 		}
 		return record.Without(through, r.opts.Clock.Next(record.Version), r.opts.Writer), nil
 	})
 	return err
 }
 
-// updateShard applies changes from the log to shard i. through is the version of the log. The shard keeps this version, so that
-// no change is applied twice. A damaged shard is built anew from known, which has all tenants.
-func (r *Registry[T]) updateShard(ctx context.Context, i int, known *state[T], changes []*proto.Tenant, through proto.Version) error {
+// updateShard applies changes from the log to shard i. through is the log's version, which the shard stores so that no
+// change is applied twice. A corrupt shard is rebuilt from known.
+func (r *Registry[T]) updateShard(
+	ctx context.Context, i int, known *state[T], changes []*proto.Tenant, through proto.Version,
+) error {
 	shards := r.shards()
 	shards.Corrupt = func() *proto.TenantShard { return &proto.TenantShard{Tenants: known.shard(i)} }
-	_, err := record.Update(ctx, shards, proto.TenantShardKey(r.opts.Home, i), func(shard *proto.TenantShard) (*record.Write[*proto.TenantShard], error) {
+	key := proto.TenantShardKey(r.opts.Home, i)
+	_, err := record.Update(ctx, shards, key, func(shard *proto.TenantShard) (*record.Write[*proto.TenantShard], error) {
 		if shard == nil {
 			shard = &proto.TenantShard{}
 		}
@@ -93,7 +95,9 @@ func (r *Registry[T]) updateShard(ctx context.Context, i int, known *state[T], c
 			return nil, nil
 		}
 		next := merged(shard, changes, through)
-		return &record.Write[*proto.TenantShard]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}, nil
+		return &record.Write[*proto.TenantShard]{
+			Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true,
+		}, nil
 	})
 	if err != nil {
 		return fmt.Errorf("write shard %d of the tenants: %w", i, err)
@@ -101,8 +105,7 @@ func (r *Registry[T]) updateShard(ctx context.Context, i int, known *state[T], c
 	return nil
 }
 
-// merged returns the shard with the changes applied. through is the version of the log that has the changes. A removed tenant is
-// left out when all its records have been deleted.
+// merged returns shard with the changes from log version through applied. Swept tenants are dropped.
 func merged(shard *proto.TenantShard, changes []*proto.Tenant, through proto.Version) *proto.TenantShard {
 	next, changed := *shard, map[string]*proto.Tenant{}
 	next.Through, next.Tenants = through, nil

@@ -1,18 +1,17 @@
-// Package tenant keeps the tenants of a cluster and finds the tenant of a request by its host.
+// Package tenant stores a cluster's tenants and routes requests to them by host.
 //
-// A tenant has a name, hosts, and settings that override the settings of the node. Each node has a [Registry] with all tenants.
-// All changes are written by compare-and-swap to one record, the log. So two tenants can never get the same host, even if several
-// nodes change tenants at the same time. When the log grows long, its tenants move to 64 other records, the shards. A node reads
-// the shards when it starts.
+// A tenant has a name, hosts, and settings that override the node's. Each node holds all tenants in a [Registry]. Every
+// change is a compare-and-swap on a single record, the log, so concurrent changes cannot assign a host to two tenants.
+// When the log grows, it is compacted into 64 shard records, which nodes read at startup.
 //
-//	site := tenants.Find(host) // host as authority.Parse returns it; nil if no tenant has it
+//	site := tenants.Find(host) // host as returned by authority.Parse; nil if no tenant has it
 //
-// Find is one lookup, however many tenants there are. It neither allocates nor waits.
+// Find takes constant time, and neither allocates nor blocks.
 //
-// A node that changes a tenant sends news to the other nodes. They then read the log. Each node also reads the log every minute,
-// and after a fence. While a node may have missed news, it reads the log every second. While the store does not answer, a node
-// continues to serve the tenants that it knows.
+// A node that changes a tenant notifies its peers, which reread the log. Nodes also reread it every minute, after a
+// staleness barrier, and every second while out of sync. During a store outage, a node keeps serving the tenants it
+// knows.
 //
-// The keys of a tenant's records begin with the space of the tenant. A space is a name that is never used again. So one write
-// removes a tenant with all its records, and a new tenant with the same name starts without records.
+// A tenant's record keys are prefixed with its space, a name that is never reused. A single write therefore removes a
+// tenant with all its records, and a new tenant with the same name starts empty.
 package tenant

@@ -8,20 +8,20 @@ import (
 )
 
 var (
-	// ErrInvalid is returned if a name, a host or a setting is not valid. Nothing was changed.
+	// ErrInvalid is returned for an invalid name, host or setting. Nothing is written.
 	ErrInvalid = errors.New("invalid tenant")
 
-	// ErrNotFound is returned if there is no tenant with the name.
+	// ErrNotFound is returned if the named tenant does not exist.
 	ErrNotFound = errors.New("no such tenant")
 
-	// ErrUnknownHost is returned if a request is refused because no tenant has its host.
+	// ErrUnknownHost is returned for a request whose host matches no tenant.
 	ErrUnknownHost = errors.New("no tenant has the host")
 )
 
-// ConditionError says that the condition of a change was not met. Nothing was changed.
+// ConditionError reports a failed precondition. Nothing is written.
 type ConditionError struct {
-	Current proto.Version // the present version of the tenant; 0 if the tenant does not exist
-	Taken   bool          // the tenant exists, although the condition was Absent
+	Current proto.Version // the tenant's current version; 0 if it does not exist
+	Taken   bool          // the tenant exists, but the condition was Absent
 }
 
 func (e *ConditionError) Error() string {
@@ -31,7 +31,7 @@ func (e *ConditionError) Error() string {
 	return fmt.Sprintf("the condition is not met: the tenant has version %s", e.Current)
 }
 
-// HostTakenError says that a change would give the host of one tenant (Owner) to another tenant. Nothing was changed.
+// HostTakenError reports that a host already belongs to another tenant, Owner. Nothing is written.
 type HostTakenError struct{ Host, Owner string }
 
 func (e *HostTakenError) Error() string {

@@ -6,8 +6,7 @@ import (
 	"klatch/internal/sys/authority"
 )
 
-// Hosts is a set of hosts from a configuration, such as shop.example and *.example.com. The key for *.example.com is
-// ".example.com".
+// Hosts is a set of configured hosts, such as shop.example and *.example.com. Wildcards are keyed without the asterisk.
 type Hosts map[string]bool
 
 // ParseHosts parses each host with [ParseHost].
@@ -23,8 +22,7 @@ func ParseHosts(texts []string) (Hosts, error) {
 	return h, nil
 }
 
-// Has reports whether the set contains the host of a request. host must have the form that authority.Parse returns. Has does not
-// allocate.
+// Has reports whether a request's host, as returned by authority.Parse, matches the set. It does not allocate.
 func (h Hosts) Has(host string) bool {
 	name := authority.Name(host)
 	dot := strings.IndexByte(name, '.')

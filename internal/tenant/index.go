@@ -6,8 +6,8 @@ import (
 	"maps"
 )
 
-// index is a map in 256 parts. A copy of an index shares these parts with the original. A change copies only one part, so a
-// change is cheap even if the index has many thousands of entries. Readers of the other copy do not see the change.
+// index is a copy-on-write map split into 256 parts. Copies share their parts, and a write clones only the part it
+// touches, so it stays cheap with many thousands of entries and is invisible to readers of other copies.
 type index[V any] struct {
 	seed  maphash.Seed
 	parts [256]map[string]V
@@ -43,7 +43,7 @@ func (x *index[V]) len() (n int) {
 	return n
 }
 
-// all returns all entries, in any order.
+// all iterates over the entries in unspecified order.
 func (x *index[V]) all() iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		for _, part := range x.parts {

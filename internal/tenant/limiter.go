@@ -7,28 +7,28 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Limits limit the requests of one tenant on one node, so that one tenant cannot slow down the others. Zero means no limit.
+// Limits are a tenant's per-node request limits, which keep it from starving other tenants. Zero means unlimited.
 type Limits struct {
-	Rate       float64 // requests a second
-	Burst      int     // how many requests may arrive at once. Default: the requests of one second
-	Concurrent int     // how many requests may run at the same time
+	Rate       float64 // requests per second
+	Burst      int     // token bucket size; defaults to one second's worth
+	Concurrent int     // maximum requests in flight
 }
 
 // Limiter applies [Limits] to the requests of one tenant. The zero value has no limits.
 type Limiter struct {
-	rate       atomic.Pointer[rate.Limiter] // nil: any rate
-	concurrent atomic.Int64                 // 0: any number
+	rate       atomic.Pointer[rate.Limiter] // nil if unlimited
+	concurrent atomic.Int64                 // 0 if unlimited
 
 	active atomic.Int64
 }
 
-// LimitError says which limit refused a request.
+// LimitError identifies the limit that rejected a request.
 type LimitError uint8
 
-// The limits that refuse requests.
+// The limits that can reject a request.
 const (
-	RateExceeded       LimitError = iota + 1 // too many requests in a short time
-	ConcurrentExceeded                       // too many requests at the same time
+	RateExceeded       LimitError = iota + 1 // over Limits.Rate
+	ConcurrentExceeded                       // over Limits.Concurrent
 )
 
 func (e LimitError) Error() string {
@@ -38,7 +38,7 @@ func (e LimitError) Error() string {
 	return "tenant concurrency limit exceeded"
 }
 
-// SetLimits replaces the limits. Requests that are already running continue.
+// SetLimits replaces the limits. Requests in flight are unaffected.
 func (l *Limiter) SetLimits(limits Limits) {
 	l.concurrent.Store(int64(limits.Concurrent))
 	if limits.Rate <= 0 {
@@ -56,8 +56,8 @@ func (l *Limiter) SetLimits(limits Limits) {
 	l.rate.Store(rate.NewLimiter(rate.Limit(limits.Rate), limits.Burst))
 }
 
-// Acquire admits one request, or fails with a [LimitError]. Call Release when an admitted request has ended. A nil Limiter admits
-// all requests.
+// Acquire admits a request or returns a [LimitError]. The caller must call Release when an admitted request completes.
+// A nil Limiter admits everything.
 func (l *Limiter) Acquire(now time.Time) error {
 	if l == nil {
 		return nil
@@ -73,14 +73,14 @@ func (l *Limiter) Acquire(now time.Time) error {
 	return nil
 }
 
-// Release ends a request that Acquire has admitted.
+// Release completes a request admitted by Acquire.
 func (l *Limiter) Release() {
 	if l != nil {
 		l.active.Add(-1)
 	}
 }
 
-// Usage returns the limits, how many requests run now, and how much of the burst the last requests have used.
+// Usage returns the limits, the number of requests in flight, and how much of the burst is used up.
 func (l *Limiter) Usage(now time.Time) (limits Limits, running, burstUsed int) {
 	limits.Concurrent = int(l.concurrent.Load())
 	if bucket := l.rate.Load(); bucket != nil {
@@ -90,20 +90,20 @@ func (l *Limiter) Usage(now time.Time) (limits Limits, running, burstUsed int) {
 	return limits, int(l.active.Load()), burstUsed
 }
 
-// Allow admits one request if the rate allows it. It ignores the limit Concurrent, and needs no Release.
+// Allow admits a request if the rate limit permits. It ignores the concurrency limit and needs no Release.
 func (l *Limiter) Allow() bool {
 	bucket := l.bucket()
 	return bucket == nil || bucket.Allow()
 }
 
-// Charge counts a request that cannot be refused any more. If it is over the rate, later requests are refused for longer.
+// Charge consumes a token for a request that can no longer be rejected. Any deficit counts against later requests.
 func (l *Limiter) Charge() {
 	if bucket := l.bucket(); bucket != nil {
 		bucket.ReserveN(time.Now(), 1)
 	}
 }
 
-// bucket returns nil if any rate is allowed.
+// bucket returns the token bucket, or nil if the rate is unlimited.
 func (l *Limiter) bucket() *rate.Limiter {
 	if l == nil {
 		return nil

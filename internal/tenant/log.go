@@ -7,7 +7,7 @@ import (
 	"klatch/proto"
 )
 
-// log is the decoded log of tenants. It is immutable.
+// log is the decoded tenant log. It is immutable.
 type log struct {
 	*proto.TenantLog
 	size int
@@ -35,7 +35,7 @@ func (l *log) Size() int { return 3 * l.size }
 // Expired implements record.Value.
 func (l *log) Expired(time.Time) bool { return false }
 
-// state is what a node knows of all tenants at one moment. It is immutable.
+// state is an immutable snapshot of all tenants.
 type state[T any] struct {
 	*table[T]
 	log *record.Entry[*log] // nil if the store has no log yet

@@ -7,7 +7,7 @@ import (
 
 var validName = regexp.MustCompile(`^[a-z0-9-]{1,63}$`)
 
-// reserved has the names that no tenant can have. The value is the reason.
+// reserved maps each reserved tenant name to the reason.
 var reserved = map[string]string{
 	"default": "it is the tenant for the hosts that the nodes' configuration lists",
 	"other":   "in metrics it stands for all tenants that are not listed",

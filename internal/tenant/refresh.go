@@ -12,10 +12,10 @@ import (
 	"klatch/store"
 )
 
-// shardConcurrency is how many shards are read or written at the same time.
+// shardConcurrency caps concurrent shard reads and writes.
 const shardConcurrency = 16
 
-// refresh reads the log and returns the new state. The state includes all changes that were made before the call.
+// refresh reads the log and returns a state that includes every change committed before the call.
 func (r *Registry[T]) refresh(ctx context.Context) (newest *state[T], err error) {
 	read := r.removals.begin()
 	defer func() {
@@ -35,7 +35,8 @@ func (r *Registry[T]) refresh(ctx context.Context) (newest *state[T], err error)
 		return nil, err
 	}
 	record, known := recordOf(copy), before.record().Version
-	if before.log == nil && copy != nil || record.Compacted > known || record.Version < known { // a lower version means that the store was restored
+	// A lower version means that the store was restored.
+	if before.log == nil && copy != nil || record.Compacted > known || record.Version < known {
 		return r.reload(ctx)
 	}
 	return r.step(copy), nil
@@ -53,8 +54,8 @@ func (r *Registry[T]) read(ctx context.Context) (*record.Entry[*log], error) {
 	return copy, nil
 }
 
-// step applies the changes in a newer log to the current state, and returns the new state. The log must contain all changes since
-// the current state. If the log is not newer, step changes nothing.
+// step applies a newer log to the current state and returns the result. The log must contain every change since the
+// current state. A log that is not newer is ignored.
 func (r *Registry[T]) step(copy *record.Entry[*log]) *state[T] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -77,7 +78,7 @@ func (r *Registry[T]) step(copy *record.Entry[*log]) *state[T] {
 	return next
 }
 
-// reload reads the log and all shards, and builds a new state from them. Tenants that have not changed keep their values.
+// reload rebuilds the state from the log and all shards. Unchanged tenants keep their values.
 func (r *Registry[T]) reload(ctx context.Context) (*state[T], error) {
 	for {
 		before := r.current.Load()
@@ -95,7 +96,7 @@ func (r *Registry[T]) reload(ctx context.Context) (*state[T], error) {
 		}
 		record := recordOf(copy)
 		if record.Compacted != recordOf(first).Compacted {
-			continue // the log was compacted during these reads, so some tenants may be missing: read all again
+			continue // a concurrent compaction may have hidden some tenants; retry
 		}
 		fresh := newTable[T]()
 		for _, shard := range shards {
@@ -119,7 +120,7 @@ func (r *Registry[T]) reload(ctx context.Context) (*state[T], error) {
 	}
 }
 
-// replace makes next the current state. If before is no longer the current state, replace does nothing and returns false.
+// replace swaps in next if before is still the current state, and reports whether it did.
 func (r *Registry[T]) replace(before, next *state[T]) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -130,7 +131,7 @@ func (r *Registry[T]) shards() record.Uncached[*proto.TenantShard] {
 	return record.Uncached[*proto.TenantShard]{Store: r.opts.Store, Decode: proto.DecodeTenantShard}
 }
 
-// readShards reads all shards. The result contains nil for each shard that the store does not have.
+// readShards reads all shards. Missing shards are nil.
 func (r *Registry[T]) readShards(ctx context.Context) ([]*proto.TenantShard, error) {
 	shards := make([]*proto.TenantShard, proto.TenantShards)
 	return shards, forEachShard(func(i int) error {
@@ -145,8 +146,7 @@ func (r *Registry[T]) readShards(ctx context.Context) ([]*proto.TenantShard, err
 	})
 }
 
-// forEachShard calls do for each shard, for up to shardConcurrency shards at the same time. It returns all errors,
-// joined.
+// forEachShard calls do for each shard, at most shardConcurrency at a time, and joins the errors.
 func forEachShard(do func(i int) error) error {
 	var working sync.WaitGroup
 	failures := make([]error, proto.TenantShards)
@@ -163,7 +163,7 @@ func forEachShard(do func(i int) error) error {
 	return errors.Join(failures...)
 }
 
-// shardOf returns the number of the shard for a tenant name. Do not change the hash: tenants in the store would not be found.
+// shardOf returns the shard index for a tenant name. The hash is part of the storage format and must not change.
 func shardOf(name string) int {
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(name)) // cannot fail

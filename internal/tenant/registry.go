@@ -22,48 +22,45 @@ import (
 )
 
 const (
-	// refreshInterval is the pause between two reads of the log. After a failed read, the pause is retryInterval. While
-	// the node may have missed news, the pause is also retryInterval.
+	// refreshInterval is the interval between reads of the log. retryInterval applies instead after a failed read and
+	// while the node is out of sync.
 	refreshInterval = time.Minute
 	retryInterval   = time.Second
-	// syncCheckInterval is how often the registry checks during a pause whether invalidations may be missing.
+	// syncCheckInterval is how often the registry checks between reads whether the node is still in sync.
 	syncCheckInterval = 250 * time.Millisecond
-	// refreshTimeout is the time limit for one read of the log. This includes the shards, if they must be read too.
+	// refreshTimeout bounds one refresh, including any shard reads.
 	refreshTimeout = 10 * time.Second
-	// logBytes is the memory limit for copies of the log, in bytes.
+	// logBytes is the memory budget for the cached log.
 	logBytes = 4 << 20
 )
 
 // Options configure a [Registry]. Store, Publisher, Home, Writer and Make are required.
 type Options[T any] struct {
 	Store     store.Store
-	Lister    store.Lister // finds the records of removed tenants. If nil, these records stay until they expire
+	Lister    store.Lister // lists the records of removed tenants; if nil, they are left to expire
 	Publisher record.Publisher
-	Home      string // the first part of the keys of the log and the shards
-	Writer    uint64 // identifies this run of the node: a new number at each start
+	Home      string // key prefix of the log and shards
+	Writer    uint64 // this node's incarnation
 
-	// Make returns the value that the node keeps for a tenant. The registry calls Make when the value is first used. It calls
-	// Make again after the tenant has changed.
+	// Make builds the node's per-tenant value. It is called on first use, and again after the tenant changes.
 	Make func(*Site[T]) T
-	// OnRemove is called after a tenant was removed, with the value of this tenant. Use it to free the memory that the node
-	// needs for the tenant. Default: a function that does nothing.
+	// OnRemove, if set, is called with the value of a removed tenant so that its resources can be released.
 	OnRemove func(*T)
-	// Check returns an error if a tenant cannot have these settings. known has the present settings of the tenant. Check must
-	// accept each setting that has not changed, even if this release of klatch does not know the setting. A later release may
-	// have written it. Default: all settings are allowed.
+	// Check, if set, validates a tenant's settings. known holds the current ones. Check must accept unchanged settings
+	// even if it does not recognize them, because a newer release may have written them.
 	Check func(settings, known map[string]string) error
-	// InSync reports whether this node has received all news that the other nodes have sent so far. Default: always true.
+	// InSync reports whether this node has received its peers' notifications. Default: always true.
 	InSync func(now time.Time) bool
 	// ServeStale reports whether Get and List may return the known tenants although the store is unavailable and InSync
 	// returns false. Default: always false.
 	ServeStale func() bool
 
-	Clock  *proto.Clock     // makes the versions that this node writes. Default: a new clock that reads Now
+	Clock  *proto.Clock     // issues versions for this node's writes; default: a new clock on Now
 	Now    func() time.Time // default time.Now
-	Logger *zap.Logger      // default: nothing is logged
+	Logger *zap.Logger      // default: no logging
 }
 
-// Registry knows all tenants on one node. It is safe for concurrent use.
+// Registry is a node's view of all tenants. It is safe for concurrent use.
 type Registry[T any] struct {
 	opts   Options[T]
 	engine *record.Engine
@@ -72,19 +69,19 @@ type Registry[T any] struct {
 	current  atomic.Pointer[state[T]] // never nil
 	mu       sync.Mutex               // held while current is replaced
 	removals removals
-	// resets counts the calls of Reset. reloaded is its value at the start of the last reload that followed one.
+	// resets counts calls to Reset. reloaded is its value as of the last reload that one of them triggered.
 	resets, reloaded atomic.Uint64
 
 	loaded chan struct{} // closed after the first successful read of the tenants
-	wake   chan struct{} // a value in this channel makes run read the log at once
+	wake   chan struct{} // triggers an immediate refresh
 	life   context.Context
 	cancel context.CancelFunc
 	tasks  task.Group
 
-	compacting, sweeping atomic.Bool // whether a background task of this kind is running; at most one of each runs
+	compacting, sweeping atomic.Bool // set while the corresponding background task runs
 }
 
-// New returns a registry and starts to read the tenants in the background. Call Close when you no longer need the registry.
+// New returns a registry and starts loading tenants in the background. Call Close to stop it.
 func New[T any](opts Options[T]) (*Registry[T], error) {
 	if opts.Store == nil || opts.Publisher == nil || opts.Home == "" || opts.Writer == 0 || opts.Make == nil {
 		return nil, errors.New("tenant: Store, Publisher, Home, Writer and Make are required")
@@ -107,7 +104,9 @@ func New[T any](opts Options[T]) (*Registry[T], error) {
 	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
 	// The log is invalidated by TenantChanged and always read from the store, so it stays out of the node's near cache.
-	engine := record.New(record.Options{Store: opts.Store, Publisher: opts.Publisher, MaxBytes: logBytes, Now: opts.Now})
+	engine := record.New(record.Options{
+		Store: opts.Store, Publisher: opts.Publisher, MaxBytes: logBytes, Now: opts.Now,
+	})
 	logs := record.NewTable(engine, record.Kind[*log]{ID: proto.KindTenant, Decode: decodeLog})
 	r := &Registry[T]{
 		opts: opts, engine: engine, logs: logs,
@@ -119,44 +118,43 @@ func New[T any](opts Options[T]) (*Registry[T], error) {
 	return r, nil
 }
 
-// Close stops the background tasks and waits until they have ended.
+// Close stops the background tasks and waits for them to exit.
 func (r *Registry[T]) Close() {
 	r.cancel()
 	r.tasks.Close()
 	r.engine.Close()
 }
 
-// Loaded returns a channel that is closed when this node has read all tenants. Until then, Find returns nil.
+// Loaded returns a channel that is closed once the tenants have been loaded. Until then, Find returns nil.
 func (r *Registry[T]) Loaded() <-chan struct{} { return r.loaded }
 
-// Find returns the tenant that has this host, or nil. The host must have the form that authority.Parse returns. It may have a
-// port.
+// Find returns the tenant for host, or nil. host must be as returned by authority.Parse, and may include a port.
 func (r *Registry[T]) Find(host string) *Site[T] { return r.current.Load().find(host) }
 
 // Named returns the tenant with that name, or nil.
 func (r *Registry[T]) Named(name string) *Site[T] { return r.current.Load().names.get(name) }
 
-// InSpace returns the tenant with this space, or nil. The keys of a tenant's records begin with its space.
+// InSpace returns the tenant with the given space (key prefix), or nil.
 func (r *Registry[T]) InSpace(space string) *Site[T] {
 	name, made, _ := strings.Cut(space, "~")
-	var digits [13]byte // Site.Space would allocate, for each pipeline of a Redis client
+	var digits [13]byte // avoid Site.Space, which would allocate on every Redis pipeline
 	if site := r.Named(name); site != nil && string(strconv.AppendUint(digits[:0], uint64(site.Made), 36)) == made {
 		return site
 	}
 	return nil
 }
 
-// Version returns the version of the last change that this node knows, or 0 if it knows none.
+// Version returns the version of the latest known change, or 0.
 func (r *Registry[T]) Version() proto.Version { return r.current.Load().record().Version }
 
 // Len returns the number of tenants.
 func (r *Registry[T]) Len() int { return r.current.Load().names.len() }
 
-// All returns all tenants with their names, in any order.
+// All iterates over the tenants and their names in unspecified order.
 func (r *Registry[T]) All() iter.Seq2[string, *Site[T]] { return r.current.Load().names.all() }
 
-// Get returns the newest definition of a tenant, or ErrNotFound. While the store does not answer, it returns the definition that
-// this node knows, or the error of the store if that may be stale.
+// Get returns a tenant's latest definition, or ErrNotFound. If the store is unavailable, it returns the cached
+// definition, or the store's error if that may be stale.
 func (r *Registry[T]) Get(ctx context.Context, name string) (*proto.Tenant, error) {
 	known, err := r.newest(ctx)
 	if err != nil {
@@ -169,9 +167,8 @@ func (r *Registry[T]) Get(ctx context.Context, name string) (*proto.Tenant, erro
 	return site.Tenant, nil
 }
 
-// List returns one page of tenants, sorted by name. most is the size limit of the page. after is the last name of the previous
-// page, or empty. more is true if there are further tenants. While the store does not answer, List returns the tenants that this
-// node knows, like Get.
+// List returns up to most tenants, sorted by name, starting after the given name (empty for the first page). more
+// reports whether further tenants follow. If the store is unavailable, List falls back like Get.
 func (r *Registry[T]) List(ctx context.Context, after string, most int) (page []*proto.Tenant, more bool, err error) {
 	known, err := r.newest(ctx)
 	if err != nil {
@@ -201,8 +198,8 @@ func (r *Registry[T]) newest(ctx context.Context) (*state[T], error) {
 	return known, err
 }
 
-// Apply processes news from another node. It ignores news that is not about tenants. If the news says that a tenant was removed,
-// this node must read the log before it serves the tenant again; see Removal.
+// Apply handles a peer's notification, ignoring those that are not about tenants. After a removal notification, the log
+// must be reread before the tenant is served again; see Removal.
 func (r *Registry[T]) Apply(item proto.Notification) {
 	changed, ok := item.(proto.TenantChanged)
 	if !ok {
@@ -210,7 +207,7 @@ func (r *Registry[T]) Apply(item proto.Notification) {
 	}
 	r.opts.Clock.Observe(changed.Version)
 	if r.current.Load().record().Version >= changed.Version {
-		return // this node has read the change from the log already
+		return // already seen in the log
 	}
 	if changed.Removed {
 		r.removals.add(changed.Name, r.Named(changed.Name) != nil)
@@ -218,22 +215,22 @@ func (r *Registry[T]) Apply(item proto.Notification) {
 	r.refreshSoon()
 }
 
-// Removal returns nil if the tenant can be served. If news says that the tenant was removed, the node must first read the log.
-// Then Removal returns a channel that is closed after this read. Wait for the channel, and look up the tenant again.
+// Removal returns nil if the tenant may be served. If a peer has announced its removal, it returns a channel that is
+// closed once the log has been reread; wait on it, then look up the tenant again.
 func (r *Registry[T]) Removal(site *Site[T]) <-chan struct{} { return r.removals.wait(site.Name) }
 
-// RaiseBarrier makes the registry read the log soon. Call it when this node may have missed news.
+// RaiseBarrier schedules a refresh. Call it when notifications may have been missed.
 func (r *Registry[T]) RaiseBarrier() { r.refreshSoon() }
 
-// Reset makes the registry read all tenants again soon. Call it when the store may have gone back in time: the log may then be newer
-// than the known one without containing it.
+// Reset schedules a full reload. Call it when the store may have been rolled back, since its log may then have a higher
+// version than the known one without including its changes.
 func (r *Registry[T]) Reset() {
 	r.engine.Reset()
 	r.resets.Add(1)
 	r.refreshSoon()
 }
 
-// Refresh reads the log now. Afterwards the registry has the tenants of the store.
+// Refresh synchronously brings the registry up to date with the store.
 func (r *Registry[T]) Refresh(ctx context.Context) error {
 	_, err := r.refresh(ctx)
 	return err
@@ -242,19 +239,19 @@ func (r *Registry[T]) Refresh(ctx context.Context) error {
 func (r *Registry[T]) refreshSoon() {
 	select {
 	case r.wake <- struct{}{}:
-	default: // run will read the log soon anyway
+	default: // a refresh is already pending
 	}
 }
 
-// retire calls Options.OnRemove for a removed tenant, in the background. It does nothing if site is nil. If the site has no value
-// yet, retire makes one. OnRemove must be called in any case, because an earlier definition of the tenant may have had a value.
+// retire calls Options.OnRemove in the background for a removed tenant, unless site is nil. It builds the site's value
+// if necessary, because OnRemove must also release whatever an earlier definition's value acquired.
 func (r *Registry[T]) retire(site *Site[T]) {
 	if site != nil {
 		r.tasks.Go(func() { r.opts.OnRemove(site.Value()) })
 	}
 }
 
-// run reads the log again and again until the registry is closed.
+// run refreshes the registry periodically until it is closed.
 func (r *Registry[T]) run() {
 	known, failing := false, false
 	for {
@@ -265,7 +262,8 @@ func (r *Registry[T]) run() {
 			return
 		}
 		if err != nil && !failing {
-			r.opts.Logger.Warn("cannot read the tenants from the store; this node continues to serve the tenants that it knows", zap.Int("known", r.Len()), zap.Error(err))
+			r.opts.Logger.Warn("cannot read the tenants from the store; serving the last known tenants",
+				zap.Int("known", r.Len()), zap.Error(err))
 		}
 		failing = err != nil
 		if !known && !failing {

@@ -5,25 +5,24 @@ import (
 	"sync/atomic"
 )
 
-// maxRemovals limits how many removals of unknown tenants this node remembers.
+// maxRemovals caps the pending removals of unknown tenants.
 const maxRemovals = 1024
 
-// removals remembers which tenants were removed according to news. News may be wrong, so the node then reads the log. Only a read
-// that begins after the news can show whether the tenant was removed. So each read has a number, and each removal is noted with
-// the number of the read that began last. The zero value is ready to use.
+// removals tracks tenant removals that peers have announced but the log has not yet confirmed. Only a read that starts
+// after the notification can confirm or refute it, so reads are numbered, and each removal is tagged with the latest
+// read number. The zero value is ready to use.
 type removals struct {
-	pending atomic.Bool // whether names has entries; if not, requests need no lock
+	pending atomic.Bool // names is not empty; lets requests skip the lock
 
-	mu    sync.Mutex        // guards all below
-	reads uint64            // how many reads have begun
-	names map[string]uint64 // for each removed tenant, the number of the last read before the news
-	// Requests for a removed tenant wait for one of these channels. The key is a number from names. A later successful read
-	// closes the channel.
+	mu    sync.Mutex        // guards the fields below
+	reads uint64            // number of reads started
+	names map[string]uint64 // per tenant, the last read started before its notification
+	// done holds the channels that requests wait on, keyed by the values of names. A later successful read closes them.
 	done map[uint64]chan struct{}
 }
 
-// add notes that a tenant was removed according to news. known says whether this node knows the tenant. An unknown tenant is
-// noted too, because a read that has already begun may still find it.
+// add records an announced removal. known reports whether this node knows the tenant. Unknown tenants are recorded too,
+// because a read in flight may still find them.
 func (d *removals) add(name string, known bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -40,8 +39,8 @@ func (d *removals) add(name string, known bool) {
 	d.pending.Store(true)
 }
 
-// wait returns nil if no removal of the tenant is noted. Otherwise it returns a channel. The channel is closed when a read of
-// the log has shown whether the tenant was removed.
+// wait returns nil if the tenant has no pending removal, or else a channel that is closed once a read of the log has
+// settled it.
 func (d *removals) wait(name string) <-chan struct{} {
 	if !d.pending.Load() {
 		return nil
@@ -54,7 +53,7 @@ func (d *removals) wait(name string) <-chan struct{} {
 	return nil
 }
 
-// begin gives the next number to a read that begins now.
+// begin assigns a number to a read that is about to start.
 func (d *removals) begin() uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -62,8 +61,8 @@ func (d *removals) begin() uint64 {
 	return d.reads
 }
 
-// confirm is called after a successful read of the log. It forgets the removals that were noted before this read began, because
-// the read has shown whether the tenants still exist.
+// confirm is called after a successful read of the log. It clears the removals recorded before that read began, which
+// the read has settled.
 func (d *removals) confirm(read uint64) {
 	if !d.pending.Load() {
 		return

@@ -12,21 +12,23 @@ import (
 )
 
 const (
-	// sweepGrace is the time after the removal of a tenant during which requests may still write its records. After
-	// this time, all nodes know of the removal, and all requests of the tenant have ended. A sweep that begins earlier
-	// may miss records.
+	// sweepGrace is how long after a removal requests may still write the tenant's records. By then every node knows of
+	// the removal and all its requests have finished; an earlier sweep may miss records.
 	sweepGrace = time.Minute
-	// sweepTimeout is the time limit for one sweep.
+	// sweepTimeout bounds one sweep.
 	sweepTimeout = 10 * time.Minute
-	// sweepBatchSize is how many keys are listed before their records are deleted.
+	// sweepBatchSize is the number of keys listed and deleted per batch.
 	sweepBatchSize = 1000
 )
 
-// sweptKinds has the kinds of records that a sweep deletes.
-var sweptKinds = [...]proto.Kind{proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindOperation, proto.KindValue, proto.KindPurges, proto.KindOrigin, proto.KindDamaged}
+// sweptKinds are the record kinds that a sweep deletes.
+var sweptKinds = [...]proto.Kind{
+	proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindOperation, proto.KindValue,
+	proto.KindPurges, proto.KindOrigin, proto.KindDamaged,
+}
 
-// ended returns the definition that replaces the definition of a removed tenant. Without a Lister, this node cannot find the
-// records of the tenant. Then the tenant counts as swept at once.
+// ended returns the tombstone for a removed tenant. Without a Lister its records cannot be found, so it is marked as
+// swept immediately.
 func (r *Registry[T]) ended(t *proto.Tenant) *proto.Tenant {
 	end := *t
 	end.State = proto.TenantRemoved
@@ -36,8 +38,7 @@ func (r *Registry[T]) ended(t *proto.Tenant) *proto.Tenant {
 	return &end
 }
 
-// sweepRemoved starts a background task that deletes the records of removed tenants. It skips tenants that were removed
-// less than a minute ago.
+// sweepRemoved starts a background sweep of the tenants removed more than sweepGrace ago.
 func (r *Registry[T]) sweepRemoved() {
 	var old []*proto.Tenant
 	for _, t := range r.current.Load().removed {
@@ -60,8 +61,8 @@ func (r *Registry[T]) settled(t *proto.Tenant) bool {
 	return r.opts.Now().Sub(t.Version.Time()) > sweepGrace
 }
 
-// sweep deletes the records of a removed tenant, to free space in the store. No request can read these records any
-// more. If the time sweepGrace has passed since the removal, sweep also marks the tenant as swept in the log.
+// sweep deletes a removed tenant's records, which are already unreachable, to reclaim space. If sweepGrace has passed,
+// it also marks the tenant as swept in the log.
 func (r *Registry[T]) sweep(t *proto.Tenant) {
 	if r.opts.Lister == nil {
 		return
@@ -74,7 +75,7 @@ func (r *Registry[T]) sweep(t *proto.Tenant) {
 		_, err = r.change(ctx, func(known *state[T]) ([]*proto.Tenant, error) {
 			left := known.removed[t.Space()]
 			if left == nil {
-				return nil, nil // another node has already marked the tenant as swept
+				return nil, nil // another node has already marked it as swept
 			}
 			end := *left
 			end.State = proto.TenantSwept
@@ -84,14 +85,16 @@ func (r *Registry[T]) sweep(t *proto.Tenant) {
 	switch {
 	case r.life.Err() != nil:
 	case err != nil:
-		r.opts.Logger.Warn("cannot delete the records of a removed tenant; this node will try again", zap.String("tenant", t.Name), zap.Error(err))
+		r.opts.Logger.Warn("cannot delete the records of a removed tenant; this node will try again",
+			zap.String("tenant", t.Name), zap.Error(err))
 	case n > 0:
-		r.opts.Logger.Info("deleted the records of a removed tenant", zap.String("tenant", t.Name), zap.Int("records", n))
+		r.opts.Logger.Info("deleted the records of a removed tenant",
+			zap.String("tenant", t.Name), zap.Int("records", n))
 	}
 }
 
-// delete deletes all records of a space, and returns their number. It lists up to sweepBatchSize keys, deletes their
-// records, and then lists again. Some stores do not allow changes during a list.
+// delete deletes all records in a space and returns their count. It alternates between listing a batch and deleting it,
+// because some stores do not allow writes during a listing.
 func (r *Registry[T]) delete(ctx context.Context, space string) (n int, err error) {
 	for _, kind := range sweptKinds {
 		for {
@@ -115,7 +118,7 @@ func (r *Registry[T]) delete(ctx context.Context, space string) (n int, err erro
 
 var errBatchFull = errors.New("batch is full")
 
-// listBatch returns the keys of up to sweepBatchSize records. prefix has their tenant and kind.
+// listBatch returns up to sweepBatchSize keys with the tenant and kind of prefix.
 func (r *Registry[T]) listBatch(ctx context.Context, prefix proto.Key) (keys []proto.Key, err error) {
 	err = r.opts.Lister.List(ctx, prefix, func(key proto.Key, _ store.Record) error {
 		keys = append(keys, key)

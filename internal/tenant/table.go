@@ -9,47 +9,45 @@ import (
 	"klatch/proto"
 )
 
-// Site is one tenant on one node. T is the type of the value that the node keeps for each tenant.
+// Site is a tenant's runtime state on one node. T is the type of the node's per-tenant value.
 type Site[T any] struct {
-	// If there are many tenants, most sites are not in the processor's caches. So the fields that each request reads come first,
-	// and value is not behind a pointer. The processor can then load these fields together.
+	// With many tenants, most sites are cold in the CPU cache. The fields read on every request come first, and value
+	// is inline, so that they are loaded together.
 	once    sync.Once
-	limiter Limiter // the field Limiter of a new tenant points here; a changed tenant keeps its earlier limiter
+	limiter Limiter // backs Limiter for a new tenant; an updated tenant keeps its old one
 	value   T
 
 	*proto.Tenant
-	Limiter *Limiter // limits the requests of the tenant; stays the same when the definition changes
+	Limiter *Limiter // the tenant's request limiter; survives definition changes
 	build   func(*Site[T]) T
 }
 
-// Value returns the value that the node keeps for the tenant. The first call makes the value, because most tenants are rarely
-// used.
+// Value returns the per-tenant value. It is built lazily, because most tenants are rarely used.
 func (s *Site[T]) Value() *T {
 	s.once.Do(func() { s.value = s.build(s) })
 	return &s.value
 }
 
-// table finds sites by host and by name. Do not change a table that is part of the current state.
+// table indexes sites by host and by name. It must not be modified once published.
 type table[T any] struct {
-	names     index[*Site[T]]          // all sites; the key is the name of the tenant
-	exact     index[*Site[T]]          // sites with an exact host; the key is the host
-	wildcards index[*Site[T]]          // sites with a wildcard; the key of *.example.com is example.com
-	removed   map[string]*proto.Tenant // removed tenants that still have records; the key is the space
+	names     index[*Site[T]]          // by tenant name
+	exact     index[*Site[T]]          // by exact host
+	wildcards index[*Site[T]]          // by wildcard host, without the "*."
+	removed   map[string]*proto.Tenant // removed tenants that still have records, by space
 }
 
 func newTable[T any]() *table[T] {
 	return &table[T]{newIndex[*Site[T]](), newIndex[*Site[T]](), newIndex[*Site[T]](), map[string]*proto.Tenant{}}
 }
 
-// clone returns a copy that may be changed.
+// clone returns a mutable copy.
 func (t *table[T]) clone() *table[T] {
 	next := *t
 	next.removed = maps.Clone(t.removed)
 	return &next
 }
 
-// find returns the site for the host of a request, or nil. If an exact host and a wildcard match, find returns the site with the
-// exact host.
+// find returns the site for a request's host, or nil. An exact match takes precedence over a wildcard.
 func (t *table[T]) find(host string) *Site[T] {
 	name := authority.Name(host)
 	if site := t.exact.get(name); site != nil {
@@ -61,13 +59,13 @@ func (t *table[T]) find(host string) *Site[T] {
 	return nil
 }
 
-// owner returns the site whose definition has this host, or nil. The host may be a wildcard.
+// owner returns the site that declares host, which may be a wildcard, or nil.
 func (t *table[T]) owner(host string) *Site[T] {
 	hosts, key := t.hosts(host)
 	return hosts.get(key)
 }
 
-// hosts returns the index that contains a host, and the key of the host in this index. Wildcards have their own index.
+// hosts returns the index that host belongs in, and its key there.
 func (t *table[T]) hosts(host string) (*index[*Site[T]], string) {
 	if rest, ok := strings.CutPrefix(host, wildcard); ok {
 		return &t.wildcards, rest
@@ -75,9 +73,8 @@ func (t *table[T]) hosts(host string) (*index[*Site[T]], string) {
 	return &t.exact, host
 }
 
-// apply puts a new definition of a tenant into the table. If this ends an existing tenant, apply returns the site of the ended
-// tenant, and otherwise nil. A tenant ends when it is removed, or when a new tenant with the same name replaces it. Apply the
-// definitions of one tenant in the order of their versions.
+// apply installs a tenant definition. If that removes an existing tenant, or replaces it with a new one of the same
+// name, apply returns the old site. A tenant's definitions must be applied in version order.
 func (t *table[T]) apply(definition *proto.Tenant, build func(*Site[T]) T) (ended *Site[T]) {
 	old, space := t.names.get(definition.Name), definition.Space()
 	later := old != nil && old.Made > definition.Made // old is a newer tenant with the same name
@@ -124,8 +121,8 @@ func (t *table[T]) drop(site *Site[T]) {
 	}
 }
 
-// adopt takes the sites of unchanged tenants from an older table, so that these tenants keep their values. A changed tenant keeps
-// only its limiter. adopt returns the sites of tenants that were removed.
+// adopt reuses the sites of unchanged tenants from old, preserving their values; changed tenants keep only their
+// limiters. It returns the sites of removed tenants.
 func (t *table[T]) adopt(old *table[T]) (ended []*Site[T]) {
 	for name, site := range old.names.all() {
 		if now := t.names.get(name); now == nil || now.Made != site.Made {
@@ -150,7 +147,7 @@ func (t *table[T]) adopt(old *table[T]) (ended []*Site[T]) {
 	return ended
 }
 
-// shard returns the tenants that belong to a shard, also removed ones that still have records.
+// shard returns the tenants in shard i, including removed ones that still have records.
 func (t *table[T]) shard(i int) (tenants []*proto.Tenant) {
 	for name, site := range t.names.all() {
 		if shardOf(name) == i {

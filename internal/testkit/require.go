@@ -1,4 +1,4 @@
-// Package testkit holds what the tests of several packages share. Only tests import it.
+// Package testkit provides helpers shared by the tests of several packages. Only tests import it.
 package testkit
 
 import (

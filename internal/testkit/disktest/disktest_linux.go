@@ -1,4 +1,4 @@
-// Package disktest gives a test a disk of its own, which it can fill.
+// Package disktest provides small private file systems for testing disk-full conditions.
 package disktest
 
 import (
@@ -28,7 +28,7 @@ func Run(t *testing.T, test func(t *testing.T, disk string)) {
 	test(t, disk)
 }
 
-// Fill writes a file until the disk is full. Call release to delete the file.
+// Fill writes a file until the disk is full. release deletes the file.
 func Fill(t *testing.T, disk string) (release func()) {
 	t.Helper()
 	ballast, err := os.Create(filepath.Join(disk, "ballast"))
@@ -46,13 +46,13 @@ func Fill(t *testing.T, disk string) (release func()) {
 	}
 }
 
-// endless is a reader without an end.
+// endless is a reader that never returns EOF.
 type endless struct{}
 
 func (endless) Read(p []byte) (int, error) { return len(p), nil }
 
-// MountRemote mounts a file system of the type that sshfs uses, without a server: each access to a file fails at once. Call it in a
-// test of [Run].
+// MountRemote mounts an sshfs-type file system with no server behind it, so every file access fails immediately. It
+// must be called within [Run].
 func MountRemote(t *testing.T, dir string) {
 	t.Helper()
 	server, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)

@@ -9,37 +9,36 @@ import (
 )
 
 var (
-	// ErrViolated is wrapped by [Violations] if the history shows a broken promise.
+	// ErrViolated is wrapped by [Violations] if the history violates a guarantee.
 	ErrViolated = errors.New("a promise was broken")
 
-	// ErrUndecided is wrapped by [Violations] if a checker ran out of time. Give it more time, or record fewer
-	// operations for each key.
+	// ErrUndecided is wrapped by [Violations] if a checker timed out. Raise its timeout, or record fewer operations per
+	// key.
 	ErrUndecided = errors.New("the checker ran out of time")
 )
 
-// Checker looks for violations of one promise.
+// Checker checks a history against one guarantee.
 type Checker interface {
 	// Check returns at most [MaxViolations] violations.
 	Check(h History) []Violation
 }
 
-// MaxViolations is the largest number of violations that one checker returns. It keeps reports short, because one fault
-// often affects thousands of operations.
+// MaxViolations caps the violations returned by one checker, since a single bug often affects thousands of operations.
 const MaxViolations = 10
 
-// Violation says how a promise was broken.
+// Violation describes how a guarantee was violated.
 type Violation struct {
-	// Promise is the name of the promise.
+	// Promise names the guarantee.
 	Promise string
-	// Text says what is wrong.
+	// Text describes the problem.
 	Text string
-	// Operations are the operations that show the violation, sorted by start time.
+	// Operations is the counterexample, sorted by start time.
 	Operations []Operation
-	// Undecided is true if the checker ran out of time. It is then not known whether the promise was kept.
+	// Undecided is true if the checker timed out without a verdict.
 	Undecided bool
 }
 
-// String returns the violation, and one line for each operation.
+// String formats the violation, followed by one line per operation.
 func (v Violation) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s", v.Promise, v.Text)
@@ -69,7 +68,7 @@ func (v Violations) Unwrap() error {
 	return ErrUndecided
 }
 
-// Check runs the checkers. It returns nil if none finds a violation, and otherwise [Violations].
+// Check runs the checkers and returns their [Violations], or nil if there are none.
 func Check(h History, checkers ...Checker) error {
 	var found Violations
 	for _, checker := range checkers {
@@ -81,7 +80,7 @@ func Check(h History, checkers ...Checker) error {
 	return found
 }
 
-// findings collects the violations of one promise.
+// findings collects the violations of one guarantee.
 type findings struct {
 	promise string
 	found   []Violation

@@ -1,17 +1,17 @@
 package history
 
 // MutualExclusion checks that leases protect a record. A client may save under a lease only until it releases the lease
-// or another client acquires it. Between the read and the save of this client, no other client may write the record.
-// The token of a new lease must not be lower than the token of the lease before.
+// or another client acquires it, and no other client may write between the holder's read and its save. Fencing tokens
+// must never decrease.
 //
-// The check also works for operations that overlap in time, because the store gives versions and tokens in order.
+// Overlapping operations can be checked too, because the store orders versions and tokens.
 type MutualExclusion struct{}
 
-// turn has the operations of one client, from the time it acquires the lease of a key until it releases the lease.
+// turn holds one client's operations on a key, from acquiring its lease to releasing it.
 type turn struct {
 	take  Operation
 	saves []Operation // acknowledged writes under the lease
-	free  Operation   // the release of the lease; zero if no release was acknowledged
+	free  Operation   // zero if no release was acknowledged
 }
 
 // Check implements Checker.
@@ -33,7 +33,7 @@ func (MutualExclusion) Check(h History) []Violation {
 	return f.found
 }
 
-// turnsOf returns the turns of a key, in the order of the requests for the lease.
+// turnsOf returns a key's turns, in the order the lease was requested.
 func turnsOf(key History) []*turn {
 	var turns []*turn
 	named := map[string]*turn{}
@@ -55,8 +55,8 @@ func turnsOf(key History) []*turn {
 	return turns
 }
 
-// tokens checks that the token of t is not lower than the tokens of earlier turns. An equal token is allowed only on
-// the same node, because a node may pass its lease from one request to the next.
+// tokens checks that t's fencing token is not lower than those of earlier turns. Equal tokens are allowed only on the
+// same node, which may hand its lease from one request to the next.
 func (t *turn) tokens(f *findings, turns []*turn) {
 	for _, earlier := range turns {
 		switch old, next := earlier.take, t.take; {
@@ -71,7 +71,7 @@ func (t *turn) tokens(f *findings, turns []*turn) {
 	}
 }
 
-// fenced checks that the client did not save after it had released the lease, or after another client had acquired it.
+// fenced checks that the save did not follow the lease's release or its acquisition by another client.
 func (t *turn) fenced(f *findings, save Operation, turns []*turn) {
 	if t.free.before(save) {
 		f.add([]Operation{t.take, t.free, save}, "a holder saves after it has released the lease")
@@ -89,19 +89,20 @@ func (t *turn) overtaken(next, save Operation) bool {
 	switch own := t.take.Lease; {
 	case own == 0:
 		return false
-	case next.Lease == own: // the node has passed its lease to its next request
+	case next.Lease == own: // handed over to the node's next request
 		return t.take.before(next) && next.before(save)
 	default:
 		return next.Lease > own && next.Lease < save.Version
 	}
 }
 
-// unseen reports a violation if the holder overwrote a write that the holder had not read. Such a write has a version
-// between the versions that the holder read and wrote.
+// unseen reports a lost update: a write whose version lies between the version that the holder read and the one it
+// wrote.
 func unseen(f *findings, save Operation, key History) {
 	for _, o := range key {
 		if o.acknowledged() && o.Version > save.Expect && o.Version < save.Version {
-			f.add([]Operation{o, save}, "a holder saves a change of version %s, but there was a later version", save.Expect)
+			f.add([]Operation{o, save}, "a holder saves a change of version %s, but there was a later version",
+				save.Expect)
 			return
 		}
 	}

@@ -10,10 +10,10 @@ import (
 	"slices"
 )
 
-// History lists the operations of all clients, in the order of their start.
+// History lists all clients' operations in invocation order.
 type History []Operation
 
-// Dump writes one line of JSON for each operation.
+// Dump writes the operations as JSON lines.
 func (h History) Dump(w io.Writer) error {
 	buffered := bufio.NewWriter(w)
 	encoder := json.NewEncoder(buffered)
@@ -28,12 +28,12 @@ func (h History) Dump(w io.Writer) error {
 	return nil
 }
 
-// ByKey returns each key with its operations. The keys are sorted.
+// ByKey groups the operations by key, in sorted order.
 func (h History) ByKey() iter.Seq2[string, History] {
 	return h.by(func(o Operation) string { return o.Key })
 }
 
-// ByClient returns each client with its operations. The clients are sorted by name.
+// ByClient groups the operations by client, in sorted order.
 func (h History) ByClient() iter.Seq2[string, History] {
 	return h.by(func(o Operation) string { return o.Client })
 }

@@ -12,11 +12,11 @@ import (
 	"klatch/proto"
 )
 
-// Linearizable checks that all answers fit one order of the operations on a key. In this order, each operation is done
-// at a moment between its start and its end. Only writes, deletes, and reads at level latest are checked. The answer
-// "absent" counts only for operations at level latest. At other levels, a node may give this answer from its near cache.
+// Linearizable checks that the operations on each key have a total order in which each takes effect between its
+// invocation and its response. It covers writes, deletes, and reads at level latest. The outcome Absent counts only at
+// level latest, since otherwise it may come from the near cache.
 type Linearizable struct {
-	// Timeout limits the check of one key. Default 10 s.
+	// Timeout bounds the check of each key. Default 10 s.
 	Timeout time.Duration
 }
 
@@ -53,8 +53,8 @@ func (c Linearizable) run(steps []step) porcupine.CheckResult {
 	return porcupine.CheckOperationsTimeout(model, operations, timeout)
 }
 
-// explain finds the first answer that makes the history impossible, and reports it. This answer is wrong, or it shows
-// that an earlier answer is wrong.
+// explain reports the first response that makes the history non-linearizable. Either that response is wrong, or it
+// exposes an earlier one as wrong.
 func (c Linearizable) explain(f *findings, name string, steps []step) {
 	answered := slices.DeleteFunc(slices.Clone(steps), func(s step) bool { return !s.recorded.answered() })
 	slices.SortFunc(answered, func(a, b step) int { return cmp.Compare(a.End, b.End) })
@@ -66,8 +66,8 @@ func (c Linearizable) explain(f *findings, name string, steps []step) {
 		"no order of the operations on %s explains the answer of operation #%d", name, wrong.ID)
 }
 
-// around returns the operations that usually explain a wrong answer. These are the write of the version in the answer,
-// the last operations that were answered earlier, and the operations that were still running.
+// around returns the context that usually explains a wrong response: the write of the version it returned, the most
+// recently completed operations, and the concurrent ones.
 func around(steps []step, wrong Operation) []Operation {
 	const shown = 8
 	var earlier, meanwhile, others []Operation
@@ -88,8 +88,7 @@ func around(steps []step, wrong Operation) []Operation {
 	return slices.Concat(others, earlier[:min(shown, len(earlier))], meanwhile[:min(shown, len(meanwhile))])
 }
 
-// upTo returns the steps that had started at the given time. If a step was answered later, upTo sets its outcome to
-// Unknown.
+// upTo returns the prefix of the history at the given time. Steps still in flight get the outcome Unknown.
 func upTo(steps []step, at time.Duration) []step {
 	var known []step
 	for _, s := range steps {
@@ -105,18 +104,18 @@ func upTo(steps []step, at time.Duration) []step {
 	return known
 }
 
-// step is an operation in the form that the model needs.
+// step is an operation annotated for the model.
 type step struct {
 	Operation
 	recorded Operation
-	foreign  bool // no known write has the version that this step read or expects
+	foreign  bool // no known write produced the version that this step read or expects
 
 	certain int // number of steps with a known outcome in the whole history; see perhaps
 	class   class
 	rank    int // position among the steps of the same class, sorted by start
 }
 
-// until returns the latest time at which the step can have been done.
+// until returns the latest time at which the step can have taken effect.
 func (s step) until() time.Duration {
 	if s.answered() {
 		return s.End
@@ -124,14 +123,14 @@ func (s step) until() time.Duration {
 	return math.MaxInt64
 }
 
-// newSteps converts the operations of one key into steps. It leaves out operations that do not matter for the order.
+// newSteps converts a key's operations to steps, omitting those that do not constrain the order.
 func newSteps(key History) []step {
 	seen, owned := sightings(key)
 	var steps []step
 	for _, recorded := range key {
 		o := recorded
 		if first, ok := seen[o.Value]; ok && o.writes() && o.Outcome == Unknown && first.End >= o.Start {
-			// A client has read the value, so the write was done before this client got its answer.
+			// A client read the value, so the write took effect before that read returned.
 			o.Outcome, o.Version, o.End = OK, first.Version, first.End
 		}
 		s := step{Operation: o, recorded: recorded, foreign: !owned[o.Version]}
@@ -146,9 +145,9 @@ func newSteps(key History) []step {
 	return prune(steps)
 }
 
-// sightings returns two maps. seen has the first answered operation that wrote or read each value. owned has the
-// versions of all known writes. If some writes do not change the value, several versions have the same value. Then a
-// value does not identify its write, and seen is empty.
+// sightings returns, in seen, the first completed operation that wrote or read each value and, in owned, the versions
+// of all known writes. If some writes leave the value unchanged, a value no longer identifies its write, and seen is
+// empty.
 func sightings(key History) (seen map[string]Operation, owned map[proto.Version]bool) {
 	seen, owned = map[string]Operation{}, map[proto.Version]bool{}
 	registerOnly := !slices.ContainsFunc(key, func(o Operation) bool { return o.writes() && o.Value == "" })
@@ -168,7 +167,7 @@ func sightings(key History) (seen map[string]Operation, owned map[proto.Version]
 	return seen, owned
 }
 
-// telling reports whether the step matters for the order. Leases do not matter, because a save under a lease is
+// telling reports whether the step constrains the order. Lease operations do not, because a save under a lease is
 // recorded as a CAS.
 func (s step) telling() bool {
 	if s.Kind == Take || s.Kind == Free {
@@ -188,14 +187,13 @@ func (s step) telling() bool {
 	}
 }
 
-// prune removes writes with an unknown outcome if no other operation can have noticed them. Such writes cannot change an
-// answer, but they make the search longer.
+// prune drops indeterminate writes that no operation can have observed. They cannot affect any response, and only
+// lengthen the search.
 func prune(steps []step) []step {
 	values := valuesRead(steps)
 	unnoticed := func(s step) bool { return s.writes() && s.Outcome == Unknown && !values[s.Value] }
 	for _, s := range steps {
-		// No known write has the version that s read or expects. One of the unnoticed writes may have written this
-		// version, so keep them all.
+		// No known write produced the version that s read or expects. Any unobserved write may have, so keep them all.
 		sees := s.Kind == CAS || s.Kind == Read && s.Outcome == OK
 		if sees && s.foreign && !unnoticed(s) {
 			return steps
@@ -214,9 +212,8 @@ func valuesRead(steps []step) map[string]bool {
 	return values
 }
 
-// class groups steps with an unknown outcome. All steps of one class have the same effect, so the model tries them only
-// in the order of their start. Steps of the class distinct may have different effects, so the model tries them in every
-// order.
+// class groups indeterminate steps that are interchangeable, so the model tries them only in invocation order. Steps of
+// class distinct may differ in effect and are tried in every order.
 type class uint8
 
 const (
@@ -227,7 +224,7 @@ const (
 	classes
 )
 
-// placed returns a copy of the steps with certain, class and rank set. The model needs these fields.
+// placed returns a copy of steps with the model's fields certain, class and rank filled in.
 func placed(steps []step) []step {
 	steps = slices.Clone(steps)
 	values := valuesRead(steps)

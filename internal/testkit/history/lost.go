@@ -6,23 +6,23 @@ import (
 	"klatch/proto"
 )
 
-// Final is the record of a key in the store, after all operations have ended.
+// Final is a key's record in the store after all operations have completed.
 type Final struct {
 	// Found is false if there is no record.
 	Found   bool
 	Version proto.Version
-	// Value is the text in the record. An empty Value is not checked.
+	// Value is the record's text. It is not checked if empty.
 	Value string
-	// Elements is the set in the record.
+	// Elements is the record's set.
 	Elements []string
-	// Counter is the counter in the record. It began at zero.
+	// Counter is the record's counter, which starts at zero.
 	Counter int64
 }
 
-// NothingLost compares the store at the end with the history. The store must have all acknowledged writes, and no
-// failed write.
+// NothingLost checks the store's final state against the history: it must reflect every acknowledged write and no
+// failed one.
 type NothingLost struct {
-	// Final maps each key to its record in the store. Leave out keys that have no record.
+	// Final maps each key to its record. Keys without a record are omitted.
 	Final map[string]Final
 }
 
@@ -36,20 +36,22 @@ func (c NothingLost) Check(h History) []Violation {
 		mayBeGone := slices.ContainsFunc(key, func(o Operation) bool { return o.Kind == Delete && o.possible() })
 		switch {
 		case final.Found && len(deleted.operations) > 0:
-			f.add(deleted.operations[:1], "the record was deleted but is there at the end, with version %s", final.Version)
+			f.add(deleted.operations[:1], "the record was deleted but is there at the end, with version %s",
+				final.Version)
 		case !final.Found && isWritten && !mayBeGone:
 			f.add([]Operation{newest}, "the record was written but is not there at the end")
 		case final.Found:
 			content(f, key, final)
 			if final.Version < newest.Version {
-				f.add([]Operation{newest}, "the record has version %s at the end, but a higher version was acknowledged", final.Version)
+				f.add([]Operation{newest}, "the record has version %s at the end, but a higher version was acknowledged",
+					final.Version)
 			}
 		}
 	}
 	return f.found
 }
 
-// content compares a record with the writes to its key.
+// content checks a final record against the writes to its key.
 func content(f *findings, key History, final Final) {
 	known := map[string]bool{}
 	var least, most int64
@@ -61,7 +63,8 @@ func content(f *findings, key History, final Final) {
 		element(f, o, final)
 		known[o.Element] = true
 		switch {
-		case o.Element != "" && !slices.Contains(final.Elements, o.Element): // not done, so its Delta is not in the counter
+		case o.Element != "" && !slices.Contains(final.Elements, o.Element):
+			// Not applied, so its Delta is not in the counter.
 		case o.Element != "", o.acknowledged():
 			least, most = least+o.Delta, most+o.Delta
 		case o.possible():
@@ -69,7 +72,8 @@ func content(f *findings, key History, final Final) {
 		}
 	}
 	if final.Counter < least || final.Counter > most {
-		f.add(nil, "the counter of %s is %d at the end, but by the answers it must be between %d and %d", key[0].Key, final.Counter, least, most)
+		f.add(nil, "the counter of %s is %d at the end, but by the answers it must be between %d and %d",
+			key[0].Key, final.Counter, least, most)
 	}
 	for _, e := range final.Elements {
 		if !known[e] {
@@ -84,7 +88,8 @@ func value(f *findings, o Operation, final Final) {
 	}
 	switch {
 	case o.acknowledged() && o.Version == final.Version && o.Value != final.Value:
-		f.add([]Operation{o}, "the record has the value %s at the end, but that version was written with another value", final.Value)
+		f.add([]Operation{o}, "the record has the value %s at the end, but that version was written with another value",
+			final.Value)
 	case !o.possible() && o.Value == final.Value:
 		f.add([]Operation{o}, "the record has the value of a write that certainly failed")
 	}

@@ -7,8 +7,7 @@ import (
 	"klatch/proto"
 )
 
-// Recorder records operations. It is safe for concurrent use. It keeps everything in memory, about 500 bytes for each
-// operation.
+// Recorder records operations in memory, at about 500 bytes each. It is safe for concurrent use.
 type Recorder struct {
 	now   func() time.Time
 	start time.Time
@@ -18,27 +17,27 @@ type Recorder struct {
 	operations History
 }
 
-// NewRecorder returns a recorder. Its times count from this call. The clock now must never go back. You can use
-// time.Now, also in a testing/synctest bubble.
+// NewRecorder returns a recorder whose times are relative to this call. now must be monotonic; time.Now works, also in
+// a testing/synctest bubble.
 func NewRecorder(now func() time.Time) *Recorder {
 	return &Recorder{now: now, start: now()}
 }
 
-// stamp returns the current time. Each call returns a later time than the call before. In a synctest bubble no time
-// passes during an operation, so the order of the calls decides. The caller holds the lock.
+// stamp returns a strictly increasing timestamp. In a synctest bubble no time passes during an operation, so call order
+// breaks ties. The caller holds the lock.
 func (r *Recorder) stamp() time.Duration {
 	r.last = max(r.now().Sub(r.start), r.last+1)
 	return r.last
 }
 
-// Pending is an operation without an answer.
+// Pending is an operation in flight.
 type Pending struct {
 	recorder *Recorder
 	id       int
 }
 
-// Begin records that a client is about to send a request. It ignores the fields of asked that belong to the answer.
-// Until End is called, the outcome is Unknown.
+// Begin records an invocation, ignoring the response fields of its argument. The outcome is Unknown until End is
+// called.
 func (r *Recorder) Begin(asked Operation) *Pending {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -49,23 +48,22 @@ func (r *Recorder) Begin(asked Operation) *Pending {
 	return &Pending{r, asked.ID}
 }
 
-// Answer is the answer to an operation.
+// Answer is the response to an operation.
 type Answer struct {
 	Outcome Outcome
-	// Version is the version of the record that the operation wrote or read. After a conflict, it is the version in the
-	// answer.
+	// Version is the version written or read, or the one reported with a conflict.
 	Version proto.Version
-	// Value is the text in the record that was read.
+	// Value is the text that was read.
 	Value string
-	// Lease is the fencing token of the lease that was acquired.
+	// Lease is the fencing token of the acquired lease.
 	Lease proto.Version
-	// Unconfirmed are the nodes that may not know of a delete yet. The answer to the delete lists them.
+	// Unconfirmed lists the nodes that did not acknowledge a delete.
 	Unconfirmed []string
-	// Note is for the person who reads the history. It may be the text of an error.
+	// Note is free text for human readers, such as an error message.
 	Note string
 }
 
-// End records the answer. A second call does nothing.
+// End records the response. Further calls have no effect.
 func (p *Pending) End(answer Answer) {
 	r := p.recorder
 	r.mu.Lock()
@@ -75,13 +73,14 @@ func (p *Pending) End(answer Answer) {
 		return
 	}
 	o.End = r.stamp()
-	o.Outcome, o.Version, o.Lease, o.Unconfirmed, o.Note = answer.Outcome, answer.Version, answer.Lease, answer.Unconfirmed, answer.Note
+	o.Outcome, o.Version, o.Lease = answer.Outcome, answer.Version, answer.Lease
+	o.Unconfirmed, o.Note = answer.Unconfirmed, answer.Note
 	if o.reads() {
 		o.Value = answer.Value
 	}
 }
 
-// History returns the operations that were recorded so far.
+// History returns the operations recorded so far.
 func (r *Recorder) History() History {
 	r.mu.Lock()
 	defer r.mu.Unlock()

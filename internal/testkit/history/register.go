@@ -8,7 +8,7 @@ import (
 	"klatch/proto"
 )
 
-// phase says whether a key was not yet created, exists, or was deleted. A key never returns to an earlier phase.
+// phase is a key's lifecycle stage: not yet created, live, or deleted. It only moves forward.
 type phase uint8
 
 const (
@@ -20,23 +20,22 @@ const (
 // register is the state of one key.
 type register struct {
 	phase   phase
-	version proto.Version // 0 if a step with an unknown outcome wrote it
+	version proto.Version // 0 if written by an indeterminate step
 	highest proto.Version // the highest known version; an unknown version is always higher
 	value   string
 
-	certain int          // number of steps with a known outcome that were done
-	fresh   bool         // the last step has an unknown outcome, and no later step has noticed it
-	used    [classes]int // number of steps of each class that were tried
+	certain int          // number of steps with a known outcome applied so far
+	fresh   bool         // the last step was indeterminate and has not been observed yet
+	used    [classes]int // number of steps tried, per class
 }
 
-// model decides which answers are possible for one key.
+// model is the sequential specification of one key.
 //
-// A step with an unknown outcome may have been done at any time, or never. It would take too long to try all possible
-// times. So the model tries such a step in only two places: just before a step that notices it, and at the end. This is
-// enough. If a step is overwritten before another step notices it, the result is the same as if it was done at the end.
+// An indeterminate step may take effect at any time, or never, and trying every position would be too slow. The model
+// tries only two: just before a step that observes it, and at the end. That suffices, because a step that is
+// overwritten unobserved is equivalent to one placed at the end.
 //
-// If no operation can distinguish several of these steps, the model tries the step that started first. A step can be
-// done at any time after its start, so the first step fits wherever a later one fits.
+// Among indistinguishable steps, the model tries the one invoked first, which fits wherever a later one does.
 var model = porcupine.Model{
 	Init: func() any { return register{} },
 	Step: func(state, input, _ any) (bool, any) {
@@ -59,8 +58,8 @@ var model = porcupine.Model{
 	DescribeState:     func(state any) string { return fmt.Sprintf("%+v", state) },
 }
 
-// perhaps applies a step with an unknown outcome. It returns false if the model does not try the step in this place.
-// When all steps with a known outcome are done, perhaps changes nothing, because no later answer can depend on the step.
+// perhaps applies an indeterminate step, or returns false if the model does not try it at this position. Once all steps
+// with a known outcome are applied it is a no-op, since no response can depend on it.
 func (r register) perhaps(s step) (bool, register) {
 	if r.certain == s.certain {
 		return true, r
@@ -74,8 +73,8 @@ func (r register) perhaps(s step) (bool, register) {
 	return possible, next
 }
 
-// notices reports whether the result of s depends on the step before s. The result depends on that step if the step can
-// change the answer of s, or if s keeps a part of the record.
+// notices reports whether s observes the preceding step: that step can affect its response, or s preserves part of the
+// record.
 func (s step) notices() bool {
 	switch s.Kind {
 	case Create, Delete:
@@ -87,7 +86,7 @@ func (s step) notices() bool {
 	}
 }
 
-// take reports whether the step is possible, and returns the state after it.
+// take reports whether the step is legal, and returns the resulting state.
 func (r register) take(s step) (bool, register) {
 	switch s.Outcome {
 	case Absent:
@@ -111,7 +110,7 @@ func (r register) take(s step) (bool, register) {
 	}
 }
 
-// seen returns the state after the answer of a step has shown the version of the record.
+// seen returns the state after a step's response has revealed the record's version.
 func (r register) seen(s step) register {
 	if r.version == 0 {
 		r.version = s.Version
@@ -128,12 +127,11 @@ func (r register) write(s step) register {
 	return r
 }
 
-// grows reports whether the version of a write is higher than the version of the record.
+// grows reports whether a write increases the record's version.
 func (r register) grows(s step) bool { return s.Version == 0 || s.Version > r.highest }
 
-// matches reports whether the record can have the version. If a step with an unknown outcome wrote the record, the
-// version of the record is not known. Then matches accepts a version that no known write has. This version must be
-// higher than all known versions.
+// matches reports whether the record can have the given version. After an indeterminate write its version is unknown,
+// and matches accepts any version that belongs to no known write and exceeds all known ones.
 func (r register) matches(s step, version proto.Version) bool {
 	return r.version == version || r.version == 0 && s.foreign && version > r.highest
 }

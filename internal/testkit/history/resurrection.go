@@ -5,13 +5,12 @@ import (
 	"time"
 )
 
-// NoResurrection checks that no operation finds a record after the answer to its delete. This includes reads at any
-// level, writes and leases, on all nodes. After a write with Ends set, the key may be written again. Then the check is
-// that no read returns the old content.
+// NoResurrection checks that no read, write or lease operation, at any level or node, finds a record after its delete
+// was acknowledged. After a write with Ends set the key may be rewritten, so it checks only that no read returns the
+// old content.
 type NoResurrection struct {
-	// Grace is the time in which a node may still return a deleted record from its near cache. This time begins with the
-	// answer to the delete. Only nodes that did not confirm the delete get this time. Reads at level latest must never
-	// return the record. Default 0.
+	// Grace is how long after the delete's response a node that did not confirm it may still serve the record from its
+	// near cache. It does not apply to reads at level latest. Default 0.
 	Grace time.Duration
 }
 
@@ -25,7 +24,8 @@ func (c NoResurrection) Check(h History) []Violation {
 			}
 			for _, o := range key {
 				if o.acknowledged() && deleted.before(o) && finds(deleted, o) && !c.excused(deleted, o) {
-					f.add([]Operation{deleted, o}, "the record was found %v after its delete had been acknowledged", o.Start-deleted.End)
+					f.add([]Operation{deleted, o}, "the record was found %v after its delete had been acknowledged",
+						o.Start-deleted.End)
 					break // later operations show the same violation
 				}
 			}
@@ -34,7 +34,7 @@ func (c NoResurrection) Check(h History) []Violation {
 	return f.found
 }
 
-// finds reports whether the answer shows the deleted record.
+// finds reports whether o observed the deleted record.
 func finds(deleted, o Operation) bool {
 	if deleted.Ends {
 		return o.reads() && o.Version < deleted.Version
@@ -43,5 +43,6 @@ func finds(deleted, o Operation) bool {
 }
 
 func (c NoResurrection) excused(deleted, o Operation) bool {
-	return o.reads() && o.Level != Latest && slices.Contains(deleted.Unconfirmed, o.Node) && o.Start-deleted.End <= c.Grace
+	return o.reads() && o.Level != Latest && slices.Contains(deleted.Unconfirmed, o.Node) &&
+		o.Start-deleted.End <= c.Grace
 }

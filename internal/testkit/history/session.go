@@ -14,20 +14,20 @@ func (ReadYourWrites) Check(h History) []Violation {
 	return f.found
 }
 
-// MonotonicReads checks that a client never reads an older version than it has read before. A read at level latest must
-// include all versions that the client has read. For a read with a token, this applies only to versions up to the token.
-// Reads at level local are not checked.
+// MonotonicReads checks that the versions a client reads never go backwards. A read at level latest must reflect every
+// version that the client has read; a read with a token, those up to the token. Reads at level local are not checked.
 type MonotonicReads struct{}
 
 // Check implements Checker.
 func (MonotonicReads) Check(h History) []Violation {
 	f := &findings{promise: "monotonic reads"}
-	eachRead(h, f, func(o Operation) bool { return o.Kind == Read }, "the client reads something older than it has read before")
+	eachRead(h, f, func(o Operation) bool { return o.Kind == Read },
+		"the client reads something older than it has read before")
 	return f.found
 }
 
-// eachRead compares each read with the earlier operations of the same client. sees selects these earlier operations.
-// wrong is the text of a violation.
+// eachRead checks each read against the same client's earlier operations selected by sees, and reports violations with
+// the text wrong.
 func eachRead(h History, f *findings, sees func(Operation) bool, wrong string) {
 	keys := map[string]History{}
 	for key, operations := range h.ByKey() {
@@ -48,7 +48,7 @@ func eachRead(h History, f *findings, sees func(Operation) bool, wrong string) {
 	}
 }
 
-// promised returns the operation with the newest version that the read must include. It reports false if there is none.
+// promised returns the newest operation that the read must reflect, or false if there is none.
 func promised(read Operation, seen timeline) (Operation, bool) {
 	switch {
 	case read.Kind != Read:
@@ -62,7 +62,7 @@ func promised(read Operation, seen timeline) (Operation, bool) {
 	}
 }
 
-// falls reports whether the read returned an older version than the given one.
+// falls reports whether the read returned something older than version.
 func falls(key History, read Operation, version proto.Version) bool {
 	switch read.Outcome {
 	case OK:
@@ -74,8 +74,8 @@ func falls(key History, read Operation, version proto.Version) bool {
 	}
 }
 
-// TokenHonoured checks that a read with a token never returns a version older than the token. The token may come from
-// another client. Tokens that no node has given to a client are not checked.
+// TokenHonoured checks that a read never returns a version older than its token, which may come from another client.
+// Tokens that no node issued are not checked.
 type TokenHonoured struct{}
 
 // Check implements Checker.

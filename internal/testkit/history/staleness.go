@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// BoundedStaleness checks that reads at all levels return recent data. A read is wrong if a newer version was
-// acknowledged more than Bound before the read began. Do not include reads during an outage of the store.
+// BoundedStaleness checks that no read, at any level, misses a write acknowledged more than Bound before the read
+// began. Exclude reads made during a store outage.
 type BoundedStaleness struct {
-	// Bound is how long a read may return an old version after the newer version was acknowledged. Default 0.
+	// Bound is the maximum staleness allowed. Default 0.
 	Bound time.Duration
 }
 
@@ -23,18 +23,21 @@ func (c BoundedStaleness) Check(h History) []Violation {
 			}
 			by := read.Start - c.Bound
 			if newer, ok := written.before(by); ok && falls(key, read, newer.Version) {
-				f.add([]Operation{newer, read}, "the read returns an older version than a write that was acknowledged %v before the read began", read.Start-newer.End)
+				f.add([]Operation{newer, read},
+					"the read returns an older version than a write that was acknowledged %v before the read began",
+					read.Start-newer.End)
 			}
 			if gone, ok := deleted.before(by); ok && read.acknowledged() {
-				f.add([]Operation{gone, read}, "the read finds the record %v after its delete was acknowledged", read.Start-gone.End)
+				f.add([]Operation{gone, read}, "the read finds the record %v after its delete was acknowledged",
+					read.Start-gone.End)
 			}
 		}
 	}
 	return f.found
 }
 
-// Staleness returns one duration for each successful read at the level: how long the result was already outdated when
-// the read began. The durations are sorted, so that the caller can take quantiles.
+// Staleness returns, for each successful read at the given level, how stale its result was when the read began. The
+// durations are sorted for computing quantiles.
 func Staleness(h History, level string) []time.Duration {
 	var all []time.Duration
 	for _, key := range h.ByKey() {

@@ -9,8 +9,8 @@ import (
 	"klatch/proto"
 )
 
-// timeline finds the newest operation that was acknowledged before a given time. It has acknowledged operations of one
-// key, sorted by the time of the answer.
+// timeline holds one key's acknowledged operations, sorted by response time, for finding the newest one as of a given
+// time.
 type timeline struct {
 	operations []Operation
 	newest     []int // newest[i] is the index of the highest version in operations[:i+1]
@@ -35,8 +35,8 @@ func newTimeline(h History, want func(Operation) bool) timeline {
 	return t
 }
 
-// before looks at the operations that were answered before the given time. It returns the operation with the highest
-// version, or false if there is no operation.
+// before returns the operation with the highest version among those completed before the given time, or false if there
+// is none.
 func (t timeline) before(at time.Duration) (Operation, bool) {
 	n := sort.Search(len(t.operations), func(i int) bool { return t.operations[i].End >= at })
 	if n == 0 {
@@ -59,7 +59,7 @@ func (t timeline) notAbove(limit proto.Version, at time.Duration) (Operation, bo
 	return newest, found
 }
 
-// mayBeDeleted reports whether a delete of the key may have been done before o was answered.
+// mayBeDeleted reports whether a delete of the key may have taken effect before o completed.
 func mayBeDeleted(key History, o Operation) bool {
 	return slices.ContainsFunc(key, func(d Operation) bool {
 		return d.Kind == Delete && d.possible() && (!o.answered() || d.Start < o.End)

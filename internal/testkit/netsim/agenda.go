@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// appointment is a function that the network calls at a given time.
+// appointment is a scheduled event.
 type appointment struct {
 	at  time.Time
-	tie uint64 // of the link; decides the order of appointments with the same time
+	tie uint64 // the link's tiebreaker for simultaneous events
 	seq uint64
-	do  func(now time.Time) // called while the network is locked
+	do  func(now time.Time) // called with the network locked
 }
 
-// agenda is a heap of appointments. The earliest appointment is on top.
+// agenda is a min-heap of appointments.
 type agenda []appointment
 
 func (a agenda) Len() int      { return len(a) }
@@ -30,12 +30,12 @@ func (a *agenda) Push(x any) { *a = append(*a, x.(appointment)) }
 func (a *agenda) Pop() any {
 	last := len(*a) - 1
 	x := (*a)[last]
-	(*a)[last] = appointment{} // frees the packet
+	(*a)[last] = appointment{} // let the packet be collected
 	*a = (*a)[:last]
 	return x
 }
 
-// at adds an appointment. The caller holds the network's lock.
+// at schedules do. The caller holds the network's lock.
 func (n *Network) at(when time.Time, tie uint64, do func(now time.Time)) {
 	if n.closed {
 		return
@@ -50,7 +50,7 @@ func (n *Network) at(when time.Time, tie uint64, do func(now time.Time)) {
 	}
 }
 
-// run calls each appointment at its time. Only one runs at a time.
+// run is the event loop. It fires appointments one at a time.
 func (n *Network) run() {
 	next := time.NewTimer(time.Hour)
 	defer next.Stop()
@@ -67,8 +67,7 @@ func (n *Network) run() {
 	}
 }
 
-// keep calls the appointments that are due. It returns the time until the next appointment. It reports false if there is no
-// further appointment.
+// keep fires the appointments that are due. It returns the delay until the next one, or false if there is none.
 func (n *Network) keep() (wait time.Duration, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Decrypt returns the content of a packet that a cluster node has sent. A [Filter] can use it to choose packets by their
-// content. Decrypt returns nil if the key is wrong.
+// Decrypt returns the plaintext of a gossip packet, or nil if the key is wrong. It lets a [Filter] select packets by
+// content.
 func Decrypt(key, packet []byte) []byte {
-	const version, nonce = 1, 12 // the sizes of the fields before the encrypted part; see memberlist's security.go
+	const version, nonce = 1, 12 // header field sizes; see memberlist's security.go
 	sealed, label, err := memberlist.RemoveLabelHeaderFromPacket(packet)
 	if err != nil || len(sealed) < version+nonce {
 		return nil

@@ -9,17 +9,16 @@ import (
 )
 
 const (
-	// dialAgain is the pause before a lost request to open a stream is sent again. Each pause is twice as long as the one
-	// before, as on Linux.
+	// dialAgain is the initial SYN retransmission timeout. It doubles on each retry, as on Linux.
 	dialAgain = time.Second
-	// giveUp is how long the network tries to open a stream, or to deliver a segment of a stream.
+	// giveUp is how long a dial or a segment is retried.
 	giveUp = time.Minute
 )
 
-// opening is an attempt to open a stream.
+// opening is a dial in progress.
 type opening struct {
 	network *Network
-	there   *link // from the node that dials to the other node; back is the opposite direction
+	there   *link // from dialer to listener; back is the reverse
 	back    *link
 	done    chan struct{} // closed when the attempt has succeeded or failed
 	over    bool
@@ -61,11 +60,11 @@ func (n *Network) dial(t *Transport, to netip.AddrPort, timeout time.Duration) (
 		o.finish(nil, ErrClosed)
 		n.mu.Unlock()
 	}
-	// Return the first result. It may be a success that came at the same moment as the time-out.
+	// The first result wins, and may be a success that coincided with the timeout.
 	return o.conn, o.err
 }
 
-// finish sets the result, unless it was set before. The caller must hold the network's lock, here and in all functions
+// finish sets the result unless it is already set. The caller must hold the network's lock, here and in all functions
 // below.
 func (o *opening) finish(conn *end, err error) {
 	if o.over {
@@ -75,7 +74,7 @@ func (o *opening) finish(conn *end, err error) {
 	close(o.done)
 }
 
-// try sends the request to open the stream. It sends the request again after a pause, and doubles the pause each time.
+// try sends the SYN, and retransmits it with exponential backoff.
 func (o *opening) try(now time.Time, pause time.Duration) {
 	o.pass(o.there, now, o.asked)
 	if pause < giveUp {
@@ -87,8 +86,7 @@ func (o *opening) try(now time.Time, pause time.Duration) {
 	}
 }
 
-// pass sends one step of the handshake over the link, and calls arrived when this message arrives. If the message is lost,
-// pass does not send it again.
+// pass sends one handshake message over the link and calls arrived on delivery. It does not retransmit.
 func (o *opening) pass(l *link, now time.Time, arrived func(now time.Time)) {
 	n := o.network
 	lost, delay := l.drawSegment(n.conditions)
@@ -102,7 +100,7 @@ func (o *opening) pass(l *link, now time.Time, arrived func(now time.Time)) {
 	})
 }
 
-// asked runs when the request arrives at the other node.
+// asked handles the SYN at the listening node.
 func (o *opening) asked(now time.Time) {
 	if o.there.to.transport == nil {
 		o.pass(o.back, now, func(time.Time) {
@@ -113,8 +111,8 @@ func (o *opening) asked(now time.Time) {
 	o.pass(o.back, now, o.answered)
 }
 
-// answered runs when the answer arrives at the node that dialled. The stream is then open for this node. The other node
-// accepts the stream when the first segment arrives there.
+// answered handles the SYN-ACK, which opens the stream for the dialer. The listener accepts it when the first segment
+// arrives.
 func (o *opening) answered(now time.Time) {
 	from, to := o.there.from, o.there.to
 	from.lastPort++

@@ -5,11 +5,11 @@ import (
 	"syscall"
 )
 
-// Filter reports whether to lose a packet. In addition, the network loses packets at random, as its [Conditions] say.
-// Several goroutines may call a Filter at once. A Filter must not keep or change the packet.
+// Filter reports whether to drop a packet, in addition to the random loss set by [Conditions]. It may be called
+// concurrently, and must not retain or modify the packet.
 type Filter func(from, to netip.AddrPort, packet []byte) (lose bool)
 
-// Lose sets the filter. The network loses every packet for which the filter returns true. Nil removes the filter.
+// Lose installs a filter that selects packets to drop. A nil filter removes it.
 func (n *Network) Lose(filter Filter) {
 	if filter == nil {
 		n.filter.Store(nil)
@@ -18,22 +18,22 @@ func (n *Network) Lose(filter Filter) {
 	n.filter.Store(&filter)
 }
 
-// SetConditions changes the conditions of all links. Packets that are already on their way keep their delay.
+// SetConditions changes the conditions of all links. Packets in flight keep their delay.
 func (n *Network) SetConditions(c Conditions) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.conditions = c
 }
 
-// Cut blocks all packets and streams from one node to another, until Heal. The other direction still works.
+// Cut blocks all traffic from one node to another until Heal. The reverse direction is unaffected.
 func (n *Network) Cut(from, to netip.AddrPort) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.link(n.node(from), n.node(to)).cut = true
 }
 
-// Partition blocks all traffic between nodes of different groups, until Heal or the next Partition. The nodes that are in no
-// group form one more group. Links that were cut stay cut.
+// Partition blocks all traffic between groups until Heal or the next Partition. Unlisted nodes form one more group. Cut
+// links stay cut.
 func (n *Network) Partition(groups ...[]netip.AddrPort) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -46,7 +46,7 @@ func (n *Network) Partition(groups ...[]netip.AddrPort) {
 	}
 }
 
-// Heal ends the partition and all cuts. It does not change the conditions, the filter, and the frozen and crashed nodes.
+// Heal undoes the partition and all cuts. Conditions, the filter, and frozen or crashed nodes are unaffected.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -63,11 +63,11 @@ func (n *Network) mergeGroups() {
 	}
 }
 
-// Freeze blocks all traffic from and to a node until Thaw, as if the node's cable were pulled. The node's goroutines still
-// run. Streams stay open: they continue after a short freeze, and reach their deadlines in a long one.
+// Freeze blocks all traffic to and from a node until Thaw, as if its cable were unplugged. Its goroutines keep running.
+// Streams stay open, so they survive a short freeze and time out in a long one.
 func (n *Network) Freeze(addr netip.AddrPort) { n.setFrozen(addr, true) }
 
-// Thaw ends the freeze of a node.
+// Thaw undoes Freeze.
 func (n *Network) Thaw(addr netip.AddrPort) { n.setFrozen(addr, false) }
 
 func (n *Network) setFrozen(addr netip.AddrPort, frozen bool) {
@@ -76,11 +76,10 @@ func (n *Network) setFrozen(addr netip.AddrPort, frozen bool) {
 	n.node(addr).frozen = frozen
 }
 
-// Crash stops the traffic of a node at once, as if the process were killed with SIGKILL. Its streams are reset, its packets
-// are lost, and dials to it are refused. The node's goroutines still run, so close the node to end them. To restart the
-// node, create a new transport with the same address.
+// Crash simulates SIGKILL: the node's streams are reset, its packets are lost, and dials to it are refused. Its
+// goroutines keep running until it is closed. To restart it, create a new transport with the same address.
 //
-// To simulate a machine that vanishes, call Freeze before Crash. Then the other nodes do not receive the resets.
+// To simulate a host failure, call Freeze first, so that peers do not receive the resets.
 func (n *Network) Crash(addr netip.AddrPort) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -11,13 +11,13 @@ import (
 type kind uint8
 
 const (
-	opened kind = iota // the first segment of a stream: the node that receives it must accept the stream
+	opened kind = iota // first segment; makes the receiver accept the stream
 	data
-	finish // the sender has closed the stream; no segment follows
-	reset  // the stream is broken
+	finish // FIN: no more segments follow
+	reset  // RST: the stream is aborted
 )
 
-// maxSegment is the largest size of a segment, in bytes. A segment is lost or delayed as a whole.
+// maxSegment is the maximum segment size in bytes. Segments are the unit of loss and delay.
 const maxSegment = 16 << 10
 
 // segment is a part of a stream.
@@ -25,20 +25,19 @@ type segment struct {
 	kind  kind
 	data  []byte
 	begun time.Time // when the segment was first sent
-	due   time.Time // when the segment arrives, unless it is lost
+	due   time.Time // arrival time, unless lost
 }
 
-// flow is one direction of a stream. Its segments arrive in order. A lost segment is sent again until it arrives.
+// flow is one direction of a stream. It delivers segments in order, retransmitting lost ones.
 type flow struct {
 	segments []segment
-	bytes    int       // in all segments
+	bytes    int       // total payload of segments
 	last     time.Time // when the last segment is due
 	tries    int       // failed attempts to deliver the first segment
-	epoch    int       // grows with each clear; appointments with an older epoch do nothing, because their segments were removed
+	epoch    int       // incremented by clear, to cancel scheduled deliveries
 }
 
-// sendAgain is the pause before a lost segment is sent again. Each pause is twice as long as the one before. Linux also
-// begins with 200 ms.
+// sendAgain is the initial retransmission timeout, as on Linux. It doubles on each retry.
 const sendAgain = 200 * time.Millisecond
 
 func (f *flow) clear() {
@@ -62,7 +61,7 @@ func (e *end) transmit(s segment, now time.Time) {
 	}
 }
 
-// expect adds the appointment that delivers the first segment.
+// expect schedules the delivery of the first segment.
 func (e *end) expect(due time.Time) {
 	epoch := e.sending.epoch
 	e.network.at(due, e.link.tie, func(now time.Time) {
@@ -72,7 +71,7 @@ func (e *end) expect(due time.Time) {
 	})
 }
 
-// attempt delivers the first segment. If the segment is lost, attempt adds an appointment for the next try.
+// attempt delivers the first segment, or schedules a retransmission if it is lost.
 func (e *end) attempt(now time.Time) {
 	f, n := &e.sending, e.network
 	first := f.segments[0]
@@ -100,7 +99,7 @@ func (e *end) attempt(now time.Time) {
 	e.peer.receive(first, now)
 }
 
-// receive processes a segment that has arrived.
+// receive processes an incoming segment.
 func (e *end) receive(s segment, now time.Time) {
 	if e.failed != nil {
 		return
@@ -125,7 +124,7 @@ func (e *end) receive(s segment, now time.Time) {
 	}
 }
 
-// accept passes the stream to the node that was dialled.
+// accept hands the stream to the listening node.
 func (e *end) accept() {
 	if t := e.node.transport; t != nil {
 		select {

@@ -9,17 +9,16 @@ import (
 
 // Conditions describe one direction of a link. Probabilities are between 0 and 1.
 type Conditions struct {
-	// Loss is the probability that a packet is lost. Segments of a stream are lost with the same probability, but they are
-	// sent again after 200 ms. Requests to open a stream are sent again after one second.
+	// Loss is the probability that a packet or stream segment is lost. Segments are retransmitted after 200 ms, and
+	// SYNs after one second.
 	Loss float64
 	// Duplicate is the probability that a packet arrives twice. Each copy has its own delay.
 	Duplicate float64
-	// Delay is the shortest time that a packet or a segment takes to arrive.
+	// Delay is the minimum one-way latency.
 	Delay time.Duration
-	// Jitter is the longest random time that is added to Delay. Because of it, packets may overtake each other. Segments of
-	// a stream stay in order.
+	// Jitter is the maximum random latency added to Delay. It can reorder packets, but not the segments of a stream.
 	Jitter time.Duration
-	// BlockPackets loses all packets. Streams still work, as behind a firewall that allows only TCP.
+	// BlockPackets drops all packets but lets streams through, like a TCP-only firewall.
 	BlockPackets bool
 }
 
@@ -30,9 +29,9 @@ type pair struct{ from, to netip.AddrPort }
 type link struct {
 	from, to *node
 	cut      bool
-	tie      uint64 // decides the order of events that are due at the same time
+	tie      uint64 // tiebreaker for simultaneous events
 
-	// Packets and streams have separate generators. So the number of streams does not change which packets are lost.
+	// Packets and streams use separate generators, so that stream traffic does not affect which packets are lost.
 	packets, streams rand.PCG
 }
 
@@ -52,20 +51,20 @@ func (n *Network) link(from, to *node) *link {
 	return l
 }
 
-// passable reports whether traffic can pass the link now.
+// passable reports whether the link is currently up.
 func (n *Network) passable(l *link) bool {
 	return !l.cut && !l.from.frozen && !l.to.frozen && (!n.partitioned || l.from.group == l.to.group)
 }
 
-// fate says what happens to one packet.
+// fate is the outcome drawn for one packet.
 type fate struct {
 	lost   bool
-	times  int // how many copies arrive; 2 if the packet is duplicated
+	times  int // number of deliveries; 2 if duplicated
 	delays [2]time.Duration
 }
 
-// draw decides the fate of a packet. It always draws four random values. So a change of the conditions does not change the
-// values for later packets.
+// draw decides a packet's fate. It always consumes four random values, so that changing the conditions does not shift
+// the sequence for later packets.
 func (l *link) draw(c Conditions) fate {
 	f := fate{times: 1, lost: unit(&l.packets) < c.Loss || c.BlockPackets}
 	if unit(&l.packets) < c.Duplicate {
@@ -77,7 +76,7 @@ func (l *link) draw(c Conditions) fate {
 	return f
 }
 
-// drawSegment decides whether a segment is lost, and how long it takes.
+// drawSegment decides whether a segment is lost, and its delay.
 func (l *link) drawSegment(c Conditions) (lost bool, delay time.Duration) {
 	return unit(&l.streams) < c.Loss, c.delay(&l.streams)
 }

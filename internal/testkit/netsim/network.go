@@ -15,21 +15,20 @@ import (
 
 // Options configure a [Network].
 type Options struct {
-	// Seed decides the fate of every packet. Print the seed when a test fails, so that you can repeat the run.
+	// Seed determines the fate of every packet. Log it on failure so that the run can be reproduced.
 	Seed uint64
-	// Conditions apply to every link. Default: nothing is lost or delayed.
+	// Conditions apply to every link. The default is no loss and no delay.
 	Conditions Conditions
-	// Backlog is how many packets may wait at a node, like the buffer of a socket. Further packets are dropped. Default
-	// 4096.
+	// Backlog is the size of each node's receive queue, in packets. Overflow is dropped. Default 4096.
 	Backlog int
 }
 
 const (
 	defaultBacklog = 4096
-	// streamBacklog is how many streams may wait until a node accepts them. Further streams are reset.
+	// streamBacklog is the size of each node's accept queue. Further streams are reset.
 	streamBacklog = 256
-	// maxUnderWay limits the packets that are on their way to one node. Further packets are lost.
-	maxUnderWay = 1 << 16
+	// maxInFlight caps the packets in flight to one node. Further packets are lost.
+	maxInFlight = 1 << 16
 )
 
 // Network is a set of nodes and the links between them. It is safe for concurrent use.
@@ -38,11 +37,11 @@ type Network struct {
 	backlog int
 
 	filter  atomic.Pointer[Filter]
-	wake    chan struct{} // has one token if the earliest appointment has changed
+	wake    chan struct{} // signals that the earliest appointment has changed
 	stop    chan struct{} // closed by Close
 	running sync.WaitGroup
 
-	// mu guards the fields below, and all nodes, links and streams. No goroutine may block while it holds mu.
+	// mu guards the fields below and all nodes, links and streams. It must not be held while blocking.
 	mu          sync.Mutex
 	closed      bool
 	conditions  Conditions
@@ -50,29 +49,29 @@ type Network struct {
 	links       map[pair]*link
 	partitioned bool
 	due         agenda
-	made        uint64 // how many appointments were added
+	made        uint64 // number of appointments scheduled so far
 	counts      Counts
 }
 
-// node is the state of one address. It stays the same when the node restarts with a new transport.
+// node is the state of one address. It persists across restarts.
 type node struct {
 	addr      netip.AddrPort
 	udp       net.Addr
 	tcp       net.Addr
 	transport *Transport // nil if no transport listens
 	frozen    bool
-	group     int // of a partition; 0 for nodes that are in no group
-	underWay  int // packets on their way to this node
+	group     int // partition group; 0 if unlisted
+	inFlight  int // packets in flight to this node
 	ends      map[*end]struct{}
-	lastPort  uint16 // the last local port of a stream from this node
+	lastPort  uint16 // last ephemeral port assigned
 }
 
-// Addr returns the address of the n-th node. n is between 1 and about 16 million.
+// Addr returns the address of the nth node, for n from 1 to about 16 million.
 func Addr(n int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)}), 7946)
 }
 
-// New returns a network without nodes. Call Close at the end.
+// New returns an empty network. The caller must call Close.
 func New(opts Options) *Network {
 	n := &Network{
 		seed:       opts.Seed,
@@ -87,7 +86,7 @@ func New(opts Options) *Network {
 	return n
 }
 
-// Close resets all streams, drops all packets and waits until the network's goroutine has ended. Close all nodes first.
+// Close resets all streams, drops all packets and waits for the event loop to exit. Close all nodes first.
 func (n *Network) Close() {
 	n.mu.Lock()
 	if n.closed {
@@ -106,8 +105,8 @@ func (n *Network) Close() {
 	n.running.Wait()
 }
 
-// Transport returns a new transport for the node at addr. To restart a node, call Shutdown on its old transport or call
-// Crash. Then create a new transport with the same address.
+// Transport returns a new transport for the node at addr. To restart a node, shut down its old transport or call Crash,
+// then create a new one with the same address.
 func (n *Network) Transport(addr netip.AddrPort) (*Transport, error) {
 	if !addr.IsValid() || addr.Port() == 0 {
 		return nil, fmt.Errorf("%w: %s; use one such as Addr(1)", ErrInvalid, addr)
@@ -145,7 +144,7 @@ func (n *Network) node(addr netip.AddrPort) *node {
 	return at
 }
 
-// send sends a packet. filtered is true if the filter has decided to lose the packet.
+// send sends a packet. filtered is true if the filter chose to drop it.
 func (n *Network) send(t *Transport, to netip.AddrPort, p []byte, filtered bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -167,11 +166,11 @@ func (n *Network) send(t *Transport, to netip.AddrPort, p []byte, filtered bool)
 	}
 	now := time.Now()
 	for _, delay := range fate.delays[:fate.times] {
-		if l.to.underWay >= maxUnderWay {
+		if l.to.inFlight >= maxInFlight {
 			n.counts.PacketsLost++
 			continue
 		}
-		l.to.underWay++
+		l.to.inFlight++
 		copied := bytes.Clone(p)
 		n.at(now.Add(delay), l.tie, func(now time.Time) { n.arrive(l, copied, now) })
 	}
@@ -181,9 +180,9 @@ func (n *Network) send(t *Transport, to netip.AddrPort, p []byte, filtered bool)
 	return nil
 }
 
-// arrive delivers a packet that has arrived to the transport of its node.
+// arrive delivers a packet to its destination's transport.
 func (n *Network) arrive(l *link, p []byte, now time.Time) {
-	l.to.underWay--
+	l.to.inFlight--
 	t := l.to.transport
 	if t == nil || !n.passable(l) {
 		n.counts.PacketsLost++

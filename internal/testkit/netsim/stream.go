@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// window limits the bytes in one direction of a stream that were written but not read yet. If the window is full, a writer
-// waits.
+// window is the flow-control window: the unread bytes allowed in each direction before a writer blocks.
 const window = 256 << 10
 
 // end is one end of a stream. The network's lock guards it.
@@ -21,10 +20,10 @@ type end struct {
 	local, remote net.Addr
 
 	readBy, writeBy time.Time
-	changed         chan struct{} // closed when the state of the stream changes; nil if no goroutine waits
+	changed         chan struct{} // closed on any state change; nil if there are no waiters
 
 	arrived  []byte // received, but not read yet
-	finished bool   // the other end has closed the stream, and all its data has arrived
+	finished bool   // the peer has closed, and all its data has arrived
 	closed   bool   // Close was called on this end
 	failed   error  // the error that broke the stream
 
@@ -79,7 +78,7 @@ func (e *end) Read(p []byte) (int, error) {
 			if e.arrived = e.arrived[n:]; len(e.arrived) == 0 {
 				e.arrived = nil
 			}
-			e.peer.notify() // the other end has room to write again
+			e.peer.notify() // the window has opened
 			return n, nil
 		case e.finished:
 			return 0, io.EOF
@@ -111,8 +110,8 @@ func (e *end) Write(p []byte) (int, error) {
 	}
 }
 
-// Close implements net.Conn. The other end still receives the data that was written before. But if this end has unread data,
-// Close resets the stream, as TCP does.
+// Close implements net.Conn. Data already written is still delivered, but as in TCP, closing with unread data resets
+// the stream.
 func (e *end) Close() error {
 	e.network.mu.Lock()
 	defer e.network.mu.Unlock()
@@ -134,7 +133,7 @@ func (e *end) Close() error {
 	return nil
 }
 
-// state returns the error for a read or a write that happens now, or nil.
+// state returns the error that a read or write would fail with now, or nil.
 func (e *end) state(deadline time.Time) error {
 	switch {
 	case e.closed:
@@ -146,7 +145,7 @@ func (e *end) state(deadline time.Time) error {
 	}
 }
 
-// wait waits until the stream changes or the deadline passes. It unlocks the network during this time.
+// wait blocks until the stream changes or the deadline passes, releasing the network's lock meanwhile.
 func (e *end) wait(deadline time.Time) {
 	if e.changed == nil {
 		e.changed = make(chan struct{})
@@ -174,7 +173,7 @@ func (e *end) notify() {
 	}
 }
 
-// fail breaks this end of the stream. It sends nothing to the other end.
+// fail breaks this end of the stream without notifying the peer.
 func (e *end) fail(err error) {
 	if e.failed != nil {
 		return
@@ -186,7 +185,7 @@ func (e *end) fail(err error) {
 	e.notify()
 }
 
-// abort breaks this end of the stream and sends a reset to the other end.
+// abort breaks this end of the stream and sends a reset to the peer.
 func (e *end) abort(err error) {
 	if e.failed == nil {
 		e.fail(err)

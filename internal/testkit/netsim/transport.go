@@ -41,15 +41,16 @@ func (t *Transport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error)
 	return addr.AsSlice(), port, nil
 }
 
-// WriteTo implements memberlist.Transport. As with UDP, it returns no error for a lost packet. It returns an error only for
-// an invalid address, for a packet that is too large, and after Shutdown.
+// WriteTo implements memberlist.Transport. As with UDP, loss is silent; it fails only for an invalid address, an
+// oversized packet, or after Shutdown.
 func (t *Transport) WriteTo(p []byte, to string) (time.Time, error) {
 	addr, err := netip.ParseAddrPort(to)
 	if err != nil {
 		return time.Time{}, t.fault("write", "udp", nil, fmt.Errorf("%w: %w", ErrInvalid, err))
 	}
 	if len(p) > maxPacketBytes {
-		return time.Time{}, t.fault("write", "udp", net.UDPAddrFromAddrPort(addr), os.NewSyscallError("sendto", syscall.EMSGSIZE))
+		return time.Time{}, t.fault("write", "udp", net.UDPAddrFromAddrPort(addr),
+			os.NewSyscallError("sendto", syscall.EMSGSIZE))
 	}
 	filter := t.network.filter.Load()
 	filtered := filter != nil && (*filter)(t.node.addr, addr, p)
@@ -78,8 +79,8 @@ func (t *Transport) DialTimeout(to string, timeout time.Duration) (net.Conn, err
 	return conn, nil
 }
 
-// Shutdown implements memberlist.Transport. It resets the streams that the node has not accepted yet. Other streams stay
-// open. You can call it twice.
+// Shutdown implements memberlist.Transport. It resets streams that have not been accepted and leaves the rest open. It
+// is idempotent.
 func (t *Transport) Shutdown() error {
 	n := t.network
 	n.mu.Lock()

@@ -10,14 +10,15 @@ import (
 	"klatch/internal/testkit"
 )
 
-// Bouncer starts PgBouncer before the server, in the given pool mode, and returns the URL of a database behind it. PgBouncer ends with
-// the server. It lets all users in, as administrators.
+// Bouncer starts PgBouncer in front of the server with the given pool mode, and returns the URL of a database behind
+// it. PgBouncer admits every user as a superuser, and stops when the server is closed.
 func (s *Server) Bouncer(mode, database string) (string, error) {
 	dir := filepath.Join(s.dir, mode)
 	config := filepath.Join(dir, "pgbouncer.ini")
 	lines := []string{
 		"[databases]", "* = host=" + s.dir + " user=postgres",
-		"[pgbouncer]", "unix_socket_dir = " + dir, "listen_port = 5432", "auth_type = any", "pool_mode = " + mode, "default_pool_size = 5",
+		"[pgbouncer]", "unix_socket_dir = " + dir, "listen_port = 5432", "auth_type = any", "pool_mode = " + mode,
+		"default_pool_size = 5",
 		"logfile = " + filepath.Join(dir, "log"),
 	}
 	if err := os.Mkdir(dir, 0o755); err != nil {

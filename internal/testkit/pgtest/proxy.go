@@ -10,20 +10,20 @@ import (
 	"time"
 )
 
-// Fault is what a [Proxy] does with a request.
+// Fault is a failure that a [Proxy] injects into a request.
 type Fault int
 
-// The faults of a proxy. After each of them, the connection is of no more use.
+// The faults. Each leaves the connection unusable.
 const (
 	None         Fault = iota
-	LoseRequest        // the server never gets the request
-	LoseAnswer         // the client never gets the answer
-	DelayRequest       // the server gets the request after Late
-	CloseBefore        // the connection breaks before the server gets the request
-	CloseAfter         // the connection breaks after the server has answered, before the client gets the answer
+	LoseRequest        // the request is dropped
+	LoseAnswer         // the response is dropped
+	DelayRequest       // the request is delayed by Late
+	CloseBefore        // the connection closes before the request is delivered
+	CloseAfter         // the connection closes before the response is delivered
 )
 
-// Faults are all faults of a proxy.
+// Faults lists all faults by name.
 var Faults = map[string]Fault{
 	"LostRequest": LoseRequest, "LostAnswer": LoseAnswer, "LateRequest": DelayRequest,
 	"ClosedBefore": CloseBefore, "ClosedAfter": CloseAfter,
@@ -32,7 +32,7 @@ var Faults = map[string]Fault{
 // Late is how long a proxy delays a request.
 const Late = 500 * time.Millisecond
 
-// Proxy passes connections on to a server, and causes faults.
+// Proxy is a fault-injecting proxy in front of a server.
 type Proxy struct {
 	dir      string
 	server   string
@@ -47,7 +47,7 @@ type Proxy struct {
 	ended bool
 }
 
-// NewProxy starts a proxy for a server. Call Close at the end.
+// NewProxy starts a proxy for s. The caller must call Close.
 func NewProxy(s *Server) (*Proxy, error) {
 	dir, err := os.MkdirTemp("", "pgproxy")
 	if err != nil {
@@ -74,13 +74,13 @@ func NewProxy(s *Server) (*Proxy, error) {
 // URL returns the URL of a database behind the proxy.
 func (p *Proxy) URL(database string) string { return url(database, p.dir) }
 
-// Cause makes one of every so many requests fail.
+// Cause injects fault into every nth request, where n is every.
 func (p *Proxy) Cause(fault Fault, every int) {
 	p.every.Store(int64(every))
 	p.fault.Store(int64(fault))
 }
 
-// Close breaks all connections.
+// Close stops the proxy and closes all connections.
 func (p *Proxy) Close() {
 	_ = p.listener.Close()
 	p.lock.Lock()
@@ -93,7 +93,7 @@ func (p *Proxy) Close() {
 	_ = os.RemoveAll(p.dir)
 }
 
-// keep makes Close end a connection. It returns a function that ends it now.
+// keep registers conn to be closed by Close, and returns a function that closes it early.
 func (p *Proxy) keep(conn net.Conn) (end func()) {
 	p.lock.Lock()
 	defer p.lock.Unlock()
@@ -116,7 +116,7 @@ func (p *Proxy) serve(client net.Conn) {
 		return
 	}
 	defer p.keep(server)()
-	var deaf atomic.Bool // the client gets no more answers
+	var deaf atomic.Bool // drop all further responses
 	answered := make(chan struct{}, 1)
 	p.running.Go(func() {
 		defer client.Close()
@@ -155,7 +155,7 @@ func (p *Proxy) serve(client net.Conn) {
 	})
 }
 
-// next returns the fault for a request. Only requests that run statements count, not those that log in or prepare.
+// next returns the fault for a request. Only statement executions count, not logins or prepares.
 func (p *Proxy) next(request []byte) Fault {
 	const bind = 'B'
 	fault := Fault(p.fault.Load())
@@ -165,10 +165,10 @@ func (p *Proxy) next(request []byte) Fault {
 	return fault
 }
 
-// errSkip makes forward drop what it has read.
+// errSkip makes forward discard the chunk.
 var errSkip = errors.New("skip")
 
-// forward copies from one connection to the other. It asks check about everything that it has read.
+// forward copies data between connections, passing each chunk through check first.
 func forward(to, from net.Conn, check func([]byte) error) error {
 	buffer := make([]byte, 64<<10)
 	for {

@@ -1,5 +1,5 @@
-// Package pgtest runs real PostgreSQL servers for tests. Each server has a temporary directory and is reached by a socket in it, so
-// it needs no free port.
+// Package pgtest runs real PostgreSQL servers for tests. Each listens on a Unix socket in its own temporary directory,
+// so no port is needed.
 package pgtest
 
 import (
@@ -18,29 +18,31 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// startTimeout limits how long a server may take to answer.
+// startTimeout bounds the wait for a server to respond.
 const startTimeout = 60 * time.Second
 
-// Guest is the only user who needs a password. Create the role before you use it.
+// Guest is the only role that requires a password. Tests must create it before use.
 const Guest = "guest"
 
-// Server is a PostgreSQL server. Its administrator is "postgres".
+// Server is a PostgreSQL server whose superuser is "postgres".
 type Server struct {
 	dir       string
 	process   *exec.Cmd
-	others    []*exec.Cmd // poolers before the server
+	others    []*exec.Cmd // connection poolers
 	databases atomic.Int32
 }
 
-// Start creates a server and starts it. settings are lines of postgresql.conf. Call Close at the end.
+// Start initializes and starts a server. settings are postgresql.conf lines. The caller must call Close.
 func Start(settings ...string) (*Server, error) {
 	s, err := newServer()
 	if err != nil {
 		return nil, err
 	}
-	err = s.run("initdb", "--pgdata", s.data(), "--username", "postgres", "--auth", "trust", "--no-sync", "--locale", "C", "--encoding", "UTF8")
+	err = s.run("initdb", "--pgdata", s.data(), "--username", "postgres", "--auth", "trust",
+		"--no-sync", "--locale", "C", "--encoding", "UTF8")
 	if err == nil {
-		err = s.configure("pg_hba.conf", "local all "+Guest+" scram-sha-256", "local all all trust", "local replication all trust")
+		err = s.configure("pg_hba.conf",
+			"local all "+Guest+" scram-sha-256", "local all all trust", "local replication all trust")
 	}
 	if err == nil {
 		err = s.configure("postgresql.conf", slices.Concat([]string{
@@ -76,7 +78,7 @@ func (s *Server) configure(file string, lines ...string) error {
 	return os.WriteFile(filepath.Join(s.data(), file), []byte(strings.Join(lines, "\n")+"\n"), 0o600)
 }
 
-// unprivileged returns the user for the servers if the tests run as root, because PostgreSQL refuses to.
+// unprivileged returns the user to run servers as when the tests run as root, which PostgreSQL does not allow.
 func unprivileged() *syscall.Credential {
 	if os.Getuid() != 0 {
 		return nil
@@ -94,13 +96,13 @@ func (s *Server) command(program string, arguments ...string) *exec.Cmd {
 	return cmd
 }
 
-// run runs a program of PostgreSQL until it ends.
+// run runs a PostgreSQL program to completion.
 func (s *Server) run(program string, arguments ...string) error {
 	path, err := find(program)
 	if err != nil {
 		return err
 	}
-	// The system sends Pdeathsig when the thread ends that has started the process.
+	// The kernel sends Pdeathsig when the thread that started the process exits.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if output, err := s.command(path, arguments...).CombinedOutput(); err != nil {
@@ -109,7 +111,7 @@ func (s *Server) run(program string, arguments ...string) error {
 	return nil
 }
 
-// Restart starts the server and waits until it answers. If it runs, Restart stops it first.
+// Restart stops the server if it is running, starts it, and waits until it accepts queries.
 func (s *Server) Restart() error {
 	s.Stop()
 	path, err := find("postgres")
@@ -138,13 +140,14 @@ func (s *Server) Restart() error {
 	}
 }
 
-// Standby starts a copy of the server that follows it.
+// Standby starts a streaming replica of the server.
 func (s *Server) Standby() (*Server, error) {
 	standby, err := newServer()
 	if err != nil {
 		return nil, err
 	}
-	err = standby.run("pg_basebackup", "--pgdata", standby.data(), "--host", s.dir, "--username", "postgres", "--write-recovery-conf", "--checkpoint", "fast", "--no-sync")
+	err = standby.run("pg_basebackup", "--pgdata", standby.data(), "--host", s.dir, "--username", "postgres",
+		"--write-recovery-conf", "--checkpoint", "fast", "--no-sync")
 	if err == nil {
 		err = standby.Restart()
 	}
@@ -157,7 +160,7 @@ func (s *Server) Standby() (*Server, error) {
 
 func (s *Server) logFile() string { return filepath.Join(s.dir, "log") }
 
-// Signal sends a signal to the server process and to all its children, such as SIGSTOP.
+// Signal sends a signal, such as SIGSTOP, to the server process and all its children.
 func (s *Server) Signal(signal syscall.Signal) error {
 	if s.process == nil {
 		return nil
@@ -168,19 +171,19 @@ func (s *Server) Signal(signal syscall.Signal) error {
 	for _, child := range strings.Fields(string(children)) {
 		var id int
 		if _, scanned := fmt.Sscan(child, &id); scanned == nil {
-			_ = syscall.Kill(id, signal) // it may have ended
+			_ = syscall.Kill(id, signal) // it may have exited
 		}
 	}
 	return err
 }
 
-// Stop ends the server at once and without a clean shutdown, as a crash does. It does nothing if the server does not run.
+// Stop kills the server, simulating a crash. It is a no-op if the server is not running.
 func (s *Server) Stop() {
 	if s.process == nil {
 		return
 	}
 	_ = s.Signal(syscall.SIGKILL)
-	_ = s.process.Wait() // the error is the signal
+	_ = s.process.Wait() // always reports the kill
 	s.process = nil
 }
 
@@ -189,7 +192,7 @@ func (s *Server) Close() {
 	s.Stop()
 	for _, other := range s.others {
 		_ = other.Process.Kill()
-		_ = other.Wait() // the error is the signal
+		_ = other.Wait() // always reports the kill
 	}
 	_ = os.RemoveAll(s.dir)
 }
@@ -201,7 +204,7 @@ func url(database string, sockets ...string) string {
 	return "postgres:///" + database + "?host=" + strings.Join(sockets, ",")
 }
 
-// URL returns the URL of a database that is on one of several servers.
+// URL returns a multi-host URL for a database on the given servers.
 func URL(database string, servers ...*Server) string {
 	var sockets []string
 	for _, s := range servers {
@@ -210,7 +213,7 @@ func URL(database string, servers ...*Server) string {
 	return url(database, sockets...)
 }
 
-// Exec runs a statement as administrator, and returns the first column of the first row as text.
+// Exec runs a statement as the superuser, and returns the first column of the first row as text.
 func (s *Server) Exec(database, sql string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
@@ -238,7 +241,7 @@ func (s *Server) Database() (url, name string, err error) {
 	return s.URL(name), name, err
 }
 
-// Synchronous makes commits wait for any standby, and returns when one confirms them.
+// Synchronous enables synchronous replication to any standby, and waits until one is in sync.
 func (s *Server) Synchronous() error {
 	if _, err := s.Exec("postgres", "ALTER SYSTEM SET synchronous_standby_names = '*'"); err != nil {
 		return err

@@ -58,7 +58,8 @@ func integrationTests(path string, src any) (tests []string, err error) {
 			}
 			test, ok := declaration.(*ast.FuncDecl)
 			if !ok || test.Recv != nil || !strings.HasPrefix(test.Name.Name, "Test") {
-				return nil, fmt.Errorf("%s: call %s in the test function, not in a helper", path, types.ExprString(selector))
+				return nil, fmt.Errorf("%s: call %s in the test function, not in a helper",
+					path, types.ExprString(selector))
 			}
 			tests = append(tests, test.Name.Name)
 			break

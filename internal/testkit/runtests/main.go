@@ -58,7 +58,8 @@ func run(integration bool) error {
 		if err := os.Setenv("CGO_ENABLED", "0"); err != nil {
 			return err
 		}
-		report.gaps = append(report.gaps, "data races: the race detector needs a working C compiler; install gcc or clang")
+		report.gaps = append(report.gaps,
+			"data races: the race detector needs a working C compiler; install gcc or clang")
 	}
 
 	var failures []error

@@ -63,7 +63,9 @@ func (r *report) add(e event) {
 		}
 		delete(r.pending, e.Package)
 		prefix := e.Package + " "
-		hasFailedTest := slices.ContainsFunc(r.failed, func(name string) bool { return strings.HasPrefix(name, prefix) })
+		hasFailedTest := slices.ContainsFunc(r.failed, func(name string) bool {
+			return strings.HasPrefix(name, prefix)
+		})
 		if e.Action == "fail" && !hasFailedTest {
 			r.failed = append(r.failed, e.Package)
 		}

@@ -1,4 +1,4 @@
-// Package testcert writes certificates for tests into files.
+// Package testcert generates certificate files for tests.
 package testcert
 
 import (
@@ -17,7 +17,7 @@ import (
 
 // Authority is a certificate authority.
 type Authority struct {
-	File string // the path of its own certificate
+	File string // path of the CA certificate
 
 	template *x509.Certificate
 	key      *ecdsa.PrivateKey
@@ -28,8 +28,9 @@ func New(t testing.TB) *Authority {
 	t.Helper()
 	a := &Authority{File: filepath.Join(t.TempDir(), "ca.pem"), key: newKey(t)}
 	a.template = &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"}, NotAfter: time.Now().Add(time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"},
+		NotAfter: time.Now().Add(time.Hour),
+		IsCA:     true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	write(t, a.File, "CERTIFICATE", a.sign(t, a.template, a.key))
 	return a
@@ -41,7 +42,8 @@ func (a *Authority) Issue(t testing.TB, cert, key string, end time.Time, name st
 	t.Helper()
 	own := newKey(t)
 	write(t, cert, "CERTIFICATE", a.sign(t, &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name}, DNSNames: hosts, NotAfter: end,
+		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name},
+		DNSNames: hosts, NotAfter: end,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, own))
 	der, err := x509.MarshalECPrivateKey(own)
