@@ -1,5 +1,5 @@
-# The image holds the static binary and the authorities of the system, and nothing else: no shell, no user but one
-# without rights. docs/how-to/docker.md says how to use it.
+# The image contains only the static binary and the CA certificates. It has no shell and runs as an unprivileged user.
+# See docs/how-to/docker.md.
 FROM golang:1.26.8-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./
@@ -15,15 +15,15 @@ RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -pgo="$PGO" -ldflags "-s -w
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/klatch /klatch
-# A new volume gets the owner of the directory at which it is mounted.
+# A new volume inherits the ownership of its mount point.
 COPY --from=build --chown=65532:65532 /out/empty /var/lib/klatch
 COPY --from=build --chown=65532:65532 /out/empty /run/secrets
 USER 65532:65532
 WORKDIR /var/lib/klatch
-# 7070 API, 7071 admin API, 7946 gossip (TCP and UDP), 8080 the caching proxy where it is asked for
+# 7070 API, 7071 admin API, 7946 gossip (TCP and UDP), 8080 caching proxy (if enabled)
 EXPOSE 7070 7071 7946 7946/udp 8080
 STOPSIGNAL SIGTERM
-# Ready, as balancers see it. A node that drains, or that has not reached its store yet, is unhealthy.
+# The same readiness check that load balancers use. A node is unhealthy while draining and until it reaches its store.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s --retries=3 CMD ["/klatch", "health"]
 ENTRYPOINT ["/klatch"]
 CMD ["serve"]

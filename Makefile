@@ -1,8 +1,8 @@
-# "make" alone lists the targets. Only "make tools" installs anything; the others name what is missing.
-# Each target runs in .ci/run, or CONTRIBUTING.md says why not. A test checks this.
-# The redirection makes make 4.2 use a shell; it would otherwise look for a program named "command".
+# Run "make" to list the targets. Only "make tools" installs anything; other targets report what is missing.
+# Every target either runs in .ci/run or has an exemption in CONTRIBUTING.md. A test enforces this.
+# The redirection forces make 4.2 to use a shell; otherwise it looks for an executable named "command".
 SHELL := $(or $(shell command -v bash 2>/dev/null),/bin/sh)
-# The last command of a pipeline must not hide a failure.
+# Fail a pipeline if any of its commands fails.
 .SHELLFLAGS := -o pipefail -c
 .DEFAULT_GOAL := help
 
@@ -16,7 +16,7 @@ export PATH := $(CURDIR)/bin/tools/bin:$(PATH):/usr/sbin:/sbin
 GOENV := CGO_ENABLED=0 GOFLAGS="$$GOFLAGS -trimpath -buildvcs=false"
 GO := $(GOENV) go
 
-# $(call need,…) stops the target unless the programs are in PATH. An argument with a slash is a path that must exist.
+# $(call need,…) fails the target unless the programs are in PATH. An argument with a slash is a path that must exist.
 need = @missing=; for tool in $(1); do \
 		case $$tool in */*) test -e $$tool;; *) command -v $$tool >/dev/null;; esac || missing="$$missing $$tool"; \
 	done; test -z "$$missing" || { echo "make $@ needs:$$missing"; echo "To install them, run: make tools"; exit 1; }
@@ -36,7 +36,7 @@ build: ## build bin/klatch (PGO=cmd/klatch/release.pgo optimizes it like a relea
 	@echo "Building $(or $(BINARY),bin/klatch). The first build downloads and compiles all dependencies: about 3 minutes on two cores. Later builds take seconds."
 	@$(GO) build -pgo=$(or $(PGO),off) -ldflags "-s -w -X main.release=$(VERSION)" -o $(or $(BINARY),bin/klatch) ./cmd/klatch
 
-# Under sudo, Go may not be in PATH, so this installs what the user has built. An existing configuration file is kept.
+# Under sudo, Go may not be in PATH, so install the binary the user already built. An existing config file is kept.
 .PHONY: install
 install: $(if $(SUDO_USER),,build) ## install the binary, manual pages, shell completion and systemd unit (PREFIX, DESTDIR)
 	install -D bin/klatch $(DESTDIR)$(PREFIX)/bin/klatch
@@ -63,7 +63,7 @@ test: ## run the fast tests, and list what was skipped
 integration: ## run the tests that wait on real time, start many processes or write a lot of data
 	@go run ./internal/testkit/runtests -integration
 
-# The output is discarded, so it need not be optimized.
+# The output is discarded, so optimization is unnecessary.
 .PHONY: cross
 cross: ## vet everything for macOS, and compile the library for Windows
 	for module in . examples test; do GOOS=darwin GOARCH=arm64 $(GO) vet -C $$module -gcflags='all=-N -l -dwarf=false' ./... || exit 1; done
@@ -98,11 +98,11 @@ lint: ## run gofmt, go vet and golangci-lint, and check that the injected bugs s
 	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
 
-# The number of clusters that the end-to-end tests run at once. They mostly wait, so it may exceed the number of CPUs.
+# How many clusters the end-to-end tests run in parallel. They are mostly idle, so this may exceed the CPU count.
 CLUSTERS ?= 4
 E2E = $(GO) test -C test -tags e2e -count=1 -parallel $(CLUSTERS)
 
-# The programs that the end-to-end tests start.
+# Binaries used by the end-to-end tests.
 .PHONY: e2e-build
 e2e-build: build
 	$(GO) build -tags clockoffset -o bin/klatch-clockoffset ./cmd/klatch
@@ -120,7 +120,7 @@ else
 	$(E2E) -timeout 15m -run '^Test(Session|Lease|Documents|StoreOperations)|HAProxy' ./e2e -args -couchbase
 endif
 
-# Debian has no Traefik and no Envoy. If they are in PATH, add them: BALANCERS="traefik envoy".
+# Debian packages neither Traefik nor Envoy. If they are in PATH, use BALANCERS="traefik envoy".
 BALANCERS ?= haproxy nginx caddy
 
 .PHONY: balancers
@@ -154,7 +154,7 @@ redis-diff: build ## send random commands to klatch and to Redis, and compare th
 	$(call need,redis-server)
 	$(E2E) -timeout 120m -run '^TestRepliesMatchRedis$$' -v ./e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
 
-# The test itself limits how many seeds run at once. ONLY is a regular expression for action names.
+# The test limits its own parallelism. ONLY is a regular expression that selects actions by name.
 .PHONY: lifecycle
 lifecycle: build ## let a random operator act on aged clusters under load (SEEDS=0-99 ACTIONS=15 ONLY=…; ARGS=-real-sizes)
 	$(call need,haproxy nft ip fsfreeze mkfs.ext4)
@@ -169,7 +169,7 @@ lifecycle-faults: ## revert each fix that the lifecycle test guards, and require
 	$(call need,nft ip fsfreeze mkfs.ext4)
 	$(GOENV) test/lifecycle/faults.sh $(FAULTS)
 
-# The release from which make chaos upgrades a cluster.
+# The release that make chaos upgrades from.
 OLD ?= $(shell git describe --tags --abbrev=0 2>/dev/null || echo HEAD~50)
 
 .PHONY: chaos
@@ -180,7 +180,7 @@ chaos: e2e-build ## run the chaos tests for long (RUNS=1000 seeds), with injecte
 	rm -rf bin/old && mkdir -p bin/old && git archive $(OLD) | tar -x -C bin/old && (cd bin/old && $(GO) build -o ../klatch-old ./cmd/klatch) && rm -rf bin/old
 	$(GO) test -C test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./e2e -args -long -old $(CURDIR)/bin/klatch-old
 
-# Where make soak and make scaling put their charts.
+# Output directory for the charts from make soak and make scaling.
 CHARTS ?= docs
 
 .PHONY: soak
@@ -240,7 +240,7 @@ sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, S
 	$(call need,ab curl nft ip)
 	timeout 30m deploy/sizes.sh $(or $(STORE),cluster) $(or $(SESSIONS),10000)
 
-# Each load generator has a time limit, 47 minutes in all. One that fails does not keep the others from running.
+# Each load generator has a timeout (47 minutes in total). If one fails, the others still run.
 .PHONY: reports
 reports: e2e-build ## run all load generators, and write pages with charts to docs/reports (45 minutes)
 	$(call need,nginx varnishd traffic_server bin/pouchdb/node_modules)
@@ -290,14 +290,15 @@ release: ## build archives and packages for Linux and macOS in bin/release, with
 	$(call need,jq)
 	PGO=cmd/klatch/release.pgo deploy/package/release.sh bin/release
 
-# The name is not default.pgo, because then each build and test of the binary would compile all dependencies again.
+# The profile is not named default.pgo, because every build and test of the binary would then recompile all
+# dependencies.
 .PHONY: profile
 profile: build ## record cmd/klatch/release.pgo, the CPU profile that optimizes releases
 	$(call need,nginx wrk curl)
 	dir=$$(mktemp -d) && cp bin/klatch $$dir && PROFILES=$$dir timeout 20m test/speed.sh $$dir/klatch && \
 		go tool pprof -proto $$dir/*.pprof > cmd/klatch/release.pgo && rm -r $$dir
 
-# The argument hides the shell's own PATH. Comments and documents name packages too, so all text files are searched.
+# The PATH argument shadows the shell's PATH. All text files are searched, since comments and docs mention import paths.
 .PHONY: module
 module: ## rename the Go module before you publish it: make module PATH=example.org/you/klatch
 	@test "$(origin PATH)" = "command line" || { echo "use: make module PATH=example.org/you/klatch"; exit 1; }

@@ -26,7 +26,7 @@ x-health: &health
 x-image: &image
   <<: *service
   image: klatch:${KLATCH_VERSION:-dev}
-  pull_policy: never # klatch-init builds it, before any container is created
+  pull_policy: never # built by klatch-init before any container is created
   read_only: true
 
 x-klatch: &klatch
@@ -41,7 +41,7 @@ x-klatch: &klatch
     KLATCH_ORIGIN: ${ORIGIN:-}
     # Docker chooses the subnet. Only this project's containers and the host can reach the proxy directly.
     KLATCH_TRUSTED_PROXIES: ${ORIGIN:+10.0.0.0/8,172.16.0.0/12,192.168.0.0/16}
-    KLATCH_GOSSIP: 0.0.0.0:7946 # a node advertises the address of its container
+    KLATCH_GOSSIP: 0.0.0.0:7946 # each node advertises its container's address
     KLATCH_JOIN: klatch:7946
     KLATCH_STORE: cluster:/var/lib/klatch
     KLATCH_STORE_VOTERS: 3
@@ -70,7 +70,7 @@ services:
   # three data volumes has been used, it does not bootstrap, so a node that has lost its volume joins the others.
   klatch-init:
     <<: *image
-    build: # only here: builds of one tag by several services conflict
+    build: # only here, because concurrent builds of one tag conflict
       context: .
       args:
         VERSION: ${KLATCH_VERSION:-dev}
@@ -132,7 +132,7 @@ services:
     environment:
       ORIGIN: ${ORIGIN:-}
       http_proxy: "" # Docker may set a proxy in all containers, which the health check must not use
-      # The published ports, for the message in the log.
+      # The published ports, for the startup message.
       PORT: ${PORT:-8080}
       STICKY_PORT: ${STICKY_PORT:-8081}
       CONSOLE_PORT: ${CONSOLE_PORT:-7071}
@@ -145,7 +145,7 @@ services:
       - 127.0.0.1:${CONSOLE_PORT:-7071}:7071
       - 127.0.0.1:${REDIS_PORT:-6380}:6380
     depends_on: [klatch1, klatch2, klatch3]
-    healthcheck: # HAProxy reaches a node that is ready
+    healthcheck: # healthy once HAProxy can reach a ready node
       <<: *health
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8080/readyz"]
     mem_limit: 256m
@@ -177,7 +177,7 @@ services:
       GF_SECURITY_ADMIN_PASSWORD__FILE: /run/secrets/grafana_password
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/klatch.json
       GF_ANALYTICS_REPORTING_ENABLED: "false"
-      GF_PLUGINS_PREINSTALL_DISABLED: "true" # the dashboard needs no plug-in
+      GF_PLUGINS_PREINSTALL_DISABLED: "true" # the dashboard needs no plugins
     volumes:
       - ./deploy/grafana/datasources.yml:/etc/grafana/provisioning/datasources/klatch.yml:ro
       - ./deploy/grafana/dashboards.yml:/etc/grafana/provisioning/dashboards/klatch.yml:ro
@@ -185,7 +185,7 @@ services:
       - grafana-data:/var/lib/grafana
       - secrets:/run/secrets:ro
     ports:
-      - 127.0.0.1:${GRAFANA_PORT:-3001}:3000 # 3000 of this machine is for your server
+      - 127.0.0.1:${GRAFANA_PORT:-3001}:3000 # leave host port 3000 free for your server
     depends_on: [prometheus]
     healthcheck:
       <<: *health

@@ -23,7 +23,7 @@ STICKY=:8081 NONSTICKY=:8082 NODE1=127.0.0.1:8011 NODE2=127.0.0.1:8021 NODE3=127
 
 echo "== Prometheus alerts"
 promtool test rules deploy/prometheus/alerts_test.yml
-# A chart can read only its own files.
+# A chart can only read files in its own directory, so it has a copy of the rules.
 cmp deploy/prometheus/alerts.yml deploy/helm/klatch/alerts.yml ||
 	{ echo "run: cp deploy/prometheus/alerts.yml deploy/helm/klatch"; exit 1; }
 

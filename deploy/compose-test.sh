@@ -40,7 +40,7 @@ has() { # TEXT COMMAND…
 	[[ $("${@:2}" 2>&1) = *"$1"* ]]
 }
 
-# served_by PORT COUNT visits the page ten times, and succeeds if COUNT nodes served it. A lost session ends the test.
+# served_by PORT COUNT loads the page ten times and succeeds if COUNT nodes served it. A lost session fails the test.
 session=
 served_by() {
 	local page nodes=()

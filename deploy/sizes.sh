@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Measures what a number of sessions of 1 KiB need: the figures of docs/reference/sizing.md. Run it as root.
-# Use: sizes.sh sqlite|cluster SESSIONS. sqlite is one node, cluster is three nodes that keep the data themselves.
+# Measures the resources used by a given number of 1 KiB sessions, for docs/reference/sizing.md. Requires root.
+# Usage: sizes.sh sqlite|cluster SESSIONS. sqlite runs one node; cluster runs three with embedded storage.
 set -euo pipefail
-# In a network of its own, all ports are free, and all packets are from this measurement.
+# In a private network namespace, all ports are free and no unrelated traffic is counted.
 [ -n "${ISOLATED:-}" ] || ISOLATED=yes exec unshare --net "$0" "$@"
 cd "$(dirname "$0")/.."
 store=$1 sessions=$2 nodes=(1) pids=()

@@ -1,5 +1,5 @@
-// Package examples tests the programs in this directory. It runs each program as a process, and calls it with a browser that
-// keeps cookies.
+// Package examples tests the example programs. Each one runs as a subprocess and is driven by an HTTP client with a
+// cookie jar.
 package examples
 
 import (
@@ -67,7 +67,7 @@ func useLogin(t *testing.T, site string) {
 	for _, browser := range []*browser{phone, laptop} {
 		browser.post(site+"/login", "name=ann&password=correct+horse", "Welcome back!")
 		if page := browser.get(site, "Hello ann"); strings.Contains(page, "Welcome") {
-			t.Error("the message is shown twice")
+			t.Error("flash message shown twice, want once")
 		}
 	}
 
@@ -82,7 +82,7 @@ func useLogin(t *testing.T, site string) {
 	}
 	_ = response.Body.Close()
 	if response.StatusCode != http.StatusForbidden {
-		t.Errorf("a form of another site gets %s", response.Status)
+		t.Errorf("cross-site POST /logout = %s, want 403", response.Status)
 	}
 	phone.get(site, "Hello ann")
 
@@ -111,7 +111,7 @@ func useCart(t *testing.T, site string) {
 	}
 	tabs.Wait()
 	if _, ok := orders.Load("Ordered: 22\n"); !ok {
-		t.Error("no tab has ordered the whole cart")
+		t.Error("no concurrent checkout ordered all 22 items, want one")
 	}
 	ann.post(site+"/order", "", "Ordered: 0")
 }
@@ -142,8 +142,8 @@ func useHouse(t *testing.T, site string) {
 	ann.post(site+"/play", "do=hit&oid=1", "Your session has ended.")
 }
 
-// build compiles all examples into one binary, because linking is the slowest step of this test. The first argument of the
-// binary selects the example. Each example listens on a free address instead of :8080.
+// build compiles all examples into one binary, because linking dominates the test's run time. The binary's first
+// argument selects the example. Each example listens on a free port instead of :8080.
 func build(t *testing.T) (binary string, addresses map[string]string) {
 	t.Helper()
 	sources, err := filepath.Glob("*/main.go")
@@ -167,11 +167,14 @@ func build(t *testing.T) (binary string, addresses map[string]string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		replace(source, strings.NewReplacer("package main", "package "+name, "func main()", "func Main()", ":8080", addresses[name]).Replace(string(text)))
+		rewrite := strings.NewReplacer(
+			"package main", "package "+name, "func main()", "func Main()", ":8080", addresses[name])
+		replace(source, rewrite.Replace(string(text)))
 		imports += fmt.Sprintf("import %q\n", "klatch/examples/"+name)
 		cases += fmt.Sprintf("case %q: %s.Main()\n", name, name)
 	}
-	replace("all/main.go", "package main\nimport \"os\"\n"+imports+"func main() {\nswitch os.Args[1] {\n"+cases+"}\n}\n")
+	replace("all/main.go",
+		"package main\nimport \"os\"\n"+imports+"func main() {\nswitch os.Args[1] {\n"+cases+"}\n}\n")
 	overlay, err := json.Marshal(map[string]any{"Replace": replaced})
 	if err != nil {
 		t.Fatal(err)
@@ -179,8 +182,9 @@ func build(t *testing.T) (binary string, addresses map[string]string) {
 	replace("overlay.json", string(overlay))
 
 	binary = filepath.Join(directory, "all")
-	command := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags", "-s -w", "-overlay", filepath.Join(directory, "overlay.json"), "-o", binary, "./all")
-	command.Env = append(os.Environ(), "CGO_ENABLED=0") // the same as in make build, so that Go can reuse the compiled packages
+	command := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags", "-s -w",
+		"-overlay", filepath.Join(directory, "overlay.json"), "-o", binary, "./all")
+	command.Env = append(os.Environ(), "CGO_ENABLED=0") // as in make build, to share the build cache
 	if output, err := command.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}
@@ -210,7 +214,7 @@ func start(t *testing.T, binary, name, address string) {
 		_ = process.Process.Signal(syscall.SIGTERM)
 		_ = process.Wait()
 		if name == "chi" && !process.ProcessState.Success() {
-			t.Errorf("told to stop, the program ends with %v", process.ProcessState)
+			t.Errorf("exit after SIGTERM = %v, want success", process.ProcessState)
 		}
 	})
 	testkit.Eventually(t, 30*time.Second, func() error {
@@ -236,14 +240,14 @@ func newBrowser(t *testing.T) *browser {
 	return &browser{t: t, client: http.Client{Jar: jar, Timeout: 30 * time.Second}}
 }
 
-// get opens a page and returns it. The test fails if the page does not contain the text want.
+// get fetches a page and returns its body. It fails the test unless the body contains want.
 func (b *browser) get(address, want string) string {
 	b.t.Helper()
 	response, err := b.client.Get(address)
 	return b.expect(response, err, want)
 }
 
-// post sends a form and returns the page that follows. The test fails if the page does not contain the text want.
+// post submits a form and returns the resulting page. It fails the test unless the page contains want.
 func (b *browser) post(address, form, want string) string {
 	b.t.Helper()
 	response, err := b.client.Post(address, "application/x-www-form-urlencoded", strings.NewReader(form))

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Measures builds of klatch with wrk: hits of the proxy beside nginx, and reads and saves of sessions on SQLite.
+# Benchmarks klatch builds with wrk: proxy cache hits compared with nginx, and session reads and writes on SQLite.
 #
 #   test/speed.sh bin/klatch [OTHER BUILD...]
 #
-# The speed of a shared machine changes, so all servers run from the start and have the load in turns of a second. The ratios are
-# medians over the rounds. For hits, the server has processor 0 and wrk has processor 1; for sessions they share all processors.
-# With SENDFILE=off, nginx copies each body, which is its default.
+# A shared machine's speed fluctuates, so all servers run throughout and take the load in alternating one-second slices.
+# Ratios are medians over the rounds. For cache hits, the server is pinned to CPU 0 and wrk to CPU 1; for sessions they
+# share all CPUs. With SENDFILE=off, nginx copies each body, as it does by default.
 set -euo pipefail
 rounds=${ROUNDS:-15} loads=${LOADS:-hit-1k hit-16k hit-64k read save} port=${PORT:-19600}
 dir=$(mktemp -d) && chmod 755 "$dir"
@@ -14,7 +14,7 @@ declare -A pids ports
 
 await() { curl -sf --retry 30 --retry-all-errors --retry-delay 1 -o /dev/null "$1"; }
 
-# One nginx is the origin on $port, and a cache of itself on the next port.
+# One nginx serves as the origin on $port and as a cache for that origin on the next port.
 start_nginx() {
 	for size in 1k 16k 64k; do head -c $size /dev/urandom >"$dir/hit-$size"; done
 	cat >"$dir/nginx.conf" <<-END
@@ -43,7 +43,7 @@ start_klatch() {
 	await "http://$at:$port/readyz"
 	curl -sf -d "{\"attributes\": {\"cart\": \"$(printf %01000d 0)\"}}" "http://$at:$port/v1/sessions#[1-1000]" |
 		grep -o '"id": *"[^"]*' | cut -d'"' -f4 >"$dir/ids-$port"
-	if [[ -n ${PROFILES:-} ]]; then # a directory for processor profiles
+	if [[ -n ${PROFILES:-} ]]; then # output directory for CPU profiles
 		curl -sf -o "$PROFILES/$2.pprof" "http://$at:$((port + 2))/debug/pprof/profile?seconds=$rounds" &
 	fi
 }
@@ -64,7 +64,7 @@ END
 
 ticks() { awk '{ print $14 + $15 }' "/proc/${pids[$1]}/stat"; }
 
-# turn SERVER LOAD prints the requests a second, and the server's processor time for a request in µs.
+# turn SERVER LOAD prints requests per second and the server's CPU time per request in µs.
 turn() {
 	local url=http://127.0.0.1:${ports[$1]} before out
 	before=$(ticks "$1")

@@ -91,13 +91,13 @@ else
 fi
 
 npm_install bin/openapi @redocly/cli@2.83.0 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
-npm_install bin/pouchdb pouchdb-server@4 # a server with the API of CouchDB
+npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
 npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps
 npm_install test/redis
 
-# Debian 12 has no Helm and no golangci-lint, and only version 1 of Compose.
+# Debian 12 lacks Helm and golangci-lint, and only has Compose v1.
 if command -v micromamba >/dev/null; then
 	if [ ! -x bin/tools/bin/helm ] || [ ! -x bin/tools/bin/golangci-lint ]; then
 		rm -rf bin/tools

@@ -23,7 +23,7 @@ services:
       - couchbase-data:/opt/couchbase/var
     ports:
       - 127.0.0.1:${COUCHBASE_CONSOLE_PORT:-8091}:8091
-    healthcheck: # this page needs no password, before and after couchbase-init
+    healthcheck: # this endpoint is unauthenticated, both before and after couchbase-init
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8091/ui/index.html"]
       interval: 5s
       timeout: 3s
@@ -36,7 +36,7 @@ services:
     stop_grace_period: 60s
     restart: unless-stopped
 
-  # Runs once at each "up" and ends; it makes only what is missing.
+  # Runs once on every "up" and creates whatever is missing.
   couchbase-init:
     image: curlimages/curl:8.11.1
     entrypoint: ["/bin/sh", "/init.sh"]

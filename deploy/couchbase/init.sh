@@ -1,10 +1,9 @@
 #!/bin/sh
-# Prepares a Couchbase node for klatch by its REST API: cluster, bucket, scope, collection, and a user who may do no
-# more than klatch needs. It may run again at any time: it makes what is missing, leaves what is there, and gives the
-# user the current password and rights.
+# Provisions a Couchbase node for klatch through the REST API: cluster, bucket, scope, collection and a least-privilege
+# user. The script is idempotent. It creates whatever is missing and resets the user's password and roles.
 #
 # Environment: COUCHBASE_URL, BUCKET, SCOPE, COLLECTION, STORE_USER, ADMIN_USER, ADMIN_PASSWORD_FILE,
-# STORE_PASSWORD_FILE, MEMORY_MB (of the node), BUCKET_MB, REPLICAS, PATIENCE (seconds).
+# STORE_PASSWORD_FILE, MEMORY_MB (node quota), BUCKET_MB, REPLICAS, PATIENCE (timeout in seconds).
 set -eu
 
 url=${COUCHBASE_URL:-http://couchbase:8091}
@@ -29,7 +28,7 @@ fail() {
 	exit 1
 }
 
-# Passwords go to curl by files and standard input: the list of processes would show its arguments.
+# Pass passwords to curl through files and stdin, because arguments are visible in the process list.
 read_secret() { # FILE
 	secret=$(cat "$1") || fail "cannot read $1"
 	[ -n "$secret" ] || fail "$1 is empty"
@@ -37,13 +36,13 @@ read_secret() { # FILE
 }
 read_secret "${ADMIN_PASSWORD_FILE:-/run/secrets/couchbase_admin_password}" >"$work/admin"
 read_secret "${STORE_PASSWORD_FILE:-/run/secrets/store_password}" >"$work/store"
-login() { # USER FILE: a configuration of curl
+login() { # USER FILE: prints a curl config
 	printf 'user = "%s:%s"\n' "$1" "$(sed 's/[\\"]/\\&/g' "$2")"
 }
 login "$admin_user" "$work/admin" >"$work/as-admin"
 login "$store_user" "$work/store" >"$work/as-store"
 
-# call METHOD PATH [curl's arguments]: sets $status, and the answer in $work/answer. No answer is status 000.
+# call METHOD PATH [curl arguments] sets $status (000 if there is no response) and saves the body to $work/answer.
 call() {
 	method=$1 path=$2
 	shift 2
@@ -52,7 +51,7 @@ call() {
 }
 answer() { cat "$work/answer" 2>/dev/null || true; }
 
-# until_true WHAT COMMAND…: repeats the command each second until it succeeds.
+# until_true WHAT COMMAND… retries the command every second until it succeeds.
 deadline=$(($(date +%s) + patience))
 until_true() {
 	what=$1
@@ -67,7 +66,7 @@ listening() {
 	call GET /pools
 	[ "$status" = 200 ] || [ "$status" = 401 ]
 }
-# Before there is a cluster, nobody is asked for a password, and there is no pool "default".
+# An uninitialized node requires no authentication and has no "default" pool.
 cluster_known() {
 	call GET /pools/default
 	case $status in
@@ -80,8 +79,8 @@ healthy() { # PATH
 	call GET "$1"
 	[ "$status" = 200 ] && grep -q '"status" *: *"healthy"' "$work/answer"
 }
-# A node that has just got a new task refuses the next for a moment, by a status of 500 or more, or none.
-made() { # METHOD PATH [curl's arguments]: true if made now or before
+# Right after a configuration change, a node may briefly reject requests with a 5xx status or not respond at all.
+made() { # METHOD PATH [curl arguments]: true if created or already present
 	call "$@"
 	case $status in
 	200 | 201 | 202) return 0 ;;
@@ -114,8 +113,7 @@ scopes=/pools/default/buckets/$bucket/scopes
 [ "$collection" = _default ] ||
 	until_true "collection $collection is made" made POST "$scopes/$scope/collections" --data "name=$collection"
 
-# Rights on one collection are a matter of the Enterprise Edition. The least that the Community Edition has is all
-# data of one bucket.
+# Collection-level roles require the Enterprise Edition. The Community Edition's narrowest role covers a whole bucket.
 call GET /pools
 if grep -q '"isEnterprise" *: *true' "$work/answer"; then
 	where=[$bucket:$scope:$collection]

@@ -1,7 +1,8 @@
-# Envoy before a klatch cluster: port 8001 is sticky, port 8002 is not. Put in your addresses, and copy the file to /etc/envoy.
-# Name the address of Envoy in --trusted-proxies of the nodes. docs/how-to/high-availability.md compares the load balancers.
+# Envoy in front of a klatch cluster. Port 8001 is sticky; port 8002 is not. Fill in your addresses, copy the file to
+# /etc/envoy, and add Envoy's address to the nodes' --trusted-proxies. See docs/how-to/high-availability.md for a
+# comparison of load balancers.
 #
-# This file has never been run. Try it first: make balancers BALANCERS=envoy
+# This file has never been run. Test it first with: make balancers BALANCERS=envoy
 static_resources:
   listeners:
     - name: sticky
@@ -22,7 +23,7 @@ static_resources:
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
                 route_config:
-                  # Clients must not set these headers. Add all others that your application trusts.
+                  # Strip headers that clients could spoof. Add any others that your application trusts.
                   request_headers_to_remove: &forged
                     - Klatch-Session
                     - Klatch-Tenant
@@ -49,7 +50,7 @@ static_resources:
                   virtual_hosts:
                     - name: all
                       domains: ["*"]
-                      # Envoy repeats a request on another server if it got no connection.
+                      # Retry on another server if the connection fails.
                       retry_policy: &retry
                         retry_on: connect-failure
                         num_retries: 3
@@ -68,7 +69,7 @@ static_resources:
                           route:
                             cluster: nodes
                             timeout: 60s
-                            # With ttl 0s, Envoy makes a cookie that lasts until the browser is closed.
+                            # A ttl of 0s produces a session cookie, which lasts until the browser closes.
                             hash_policy: [{cookie: {name: klatch-server, path: /, ttl: 0s}}]
 
     - name: nonsticky
@@ -104,9 +105,9 @@ static_resources:
       connect_timeout: 2s
       lb_policy: RING_HASH # a request without a hash_policy goes to a random server
       common_lb_config:
-        healthy_panic_threshold: {value: 0} # by default, Envoy uses dead servers too if most are dead
+        healthy_panic_threshold: {value: 0} # by default, Envoy routes to unhealthy hosts once most are down
       circuit_breakers:
-        thresholds: [{max_retries: 1024}] # by default, Envoy repeats only three requests at a time
+        thresholds: [{max_retries: 1024}] # the default allows only three concurrent retries
       health_checks:
         - http_health_check: {path: /readyz}
           interval: 0.25s

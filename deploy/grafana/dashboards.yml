@@ -1,4 +1,4 @@
-# Tells Grafana where docker-compose.yml has mounted klatch.json.
+# Provisions the klatch.json dashboard mounted by docker-compose.yml.
 apiVersion: 1
 providers:
   - name: klatch

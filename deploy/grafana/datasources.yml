@@ -1,4 +1,4 @@
-# Tells Grafana where the Prometheus of docker-compose.yml is.
+# Provisions the Prometheus service in docker-compose.yml as a data source.
 apiVersion: 1
 datasources:
   - name: Prometheus
@@ -8,4 +8,4 @@ datasources:
     url: http://prometheus:9090
     isDefault: true
     jsonData:
-      timeInterval: 5s # scrape_interval of prometheus.yml
+      timeInterval: 5s # matches scrape_interval in prometheus.yml

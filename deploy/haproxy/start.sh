@@ -13,7 +13,7 @@ export NODES DNS NONSTICKY=:8080 STICKY=:8081
 
 announce() {
 	until wget -q -O /dev/null http://127.0.0.1:8080/readyz 2>/dev/null; do sleep 1; done
-	sleep 5 # until the startup messages of the other nodes have passed
+	sleep 5 # let the other nodes' startup messages pass first
 	cat <<-END
 
 		klatch is ready. $site

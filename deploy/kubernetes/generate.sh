@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Prints klatch.yaml, the manifests of the Helm chart for users of kubectl alone.
+# Renders the Helm chart as klatch.yaml, for use with plain kubectl.
 set -euo pipefail
 echo "# Generated from deploy/helm/klatch by: make kubernetes. See docs/how-to/kubernetes.md."
-# Helm releases differ in the blank lines between documents.
+# Helm versions differ in the blank lines they emit between documents.
 helm template klatch "$(dirname "$0")/../helm/klatch" --namespace default \
 	--set secret=klatch,image.repository=klatch,image.tag=dev | grep -v -e '^# Source: ' -e '^$'

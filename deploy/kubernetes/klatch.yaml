@@ -1,6 +1,6 @@
 # Generated from deploy/helm/klatch by: make kubernetes. See docs/how-to/kubernetes.md.
 ---
-# When machines are emptied for an upgrade, klatch loses one node at a time.
+# Evict at most one klatch node at a time when Kubernetes nodes are drained.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -36,7 +36,7 @@ data:
     log-format: json
     store: cluster:/var/lib/klatch
 ---
-# For applications and browsers: the ready nodes.
+# Routes applications and browsers to ready nodes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -52,7 +52,7 @@ spec:
   ports:
     - {name: http, port: 7070, targetPort: http}
 ---
-# For the nodes, which find each other by this name before they are ready, and for Prometheus.
+# Used for peer discovery, which must work before nodes are ready, and by Prometheus.
 apiVersion: v1
 kind: Service
 metadata:
@@ -88,7 +88,7 @@ spec:
     matchLabels:
       app.kubernetes.io/name: klatch
       app.kubernetes.io/instance: klatch
-  # All nodes start at once, because a node is ready only when most of those with the data run. An upgrade still takes one after the other.
+  # Start all nodes in parallel, because readiness requires a quorum. Upgrades still roll one node at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   template:
@@ -101,7 +101,7 @@ spec:
         checksum/settings: 2480fac9be2b6682eade2483ce07a48fbdcb3803c1383a5bdff1125bafd7ea17
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # their variables begin with KLATCH_, as settings do
+      enableServiceLinks: false # the injected KLATCH_* variables would collide with settings
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -109,8 +109,8 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # After SIGTERM a node serves for drain-grace, until balancers have noticed. It then has 10 s for its requests, 5 s to leave,
-      # and 30 s to hand over the store.
+      # After SIGTERM, a node keeps serving for drain-grace so that load balancers notice. It then has 10 s to finish
+      # requests, 5 s to leave the cluster and 30 s to hand over the store.
       terminationGracePeriodSeconds: 60
       topologySpreadConstraints:
         - maxSkew: 1
@@ -125,7 +125,7 @@ spec:
           image: "klatch:dev"
           imagePullPolicy: IfNotPresent
           args: [serve, --config, /etc/klatch/klatch.yaml]
-          env: # also for commands: kubectl exec klatch-0 -- /klatch status
+          env: # also used by the CLI: kubectl exec klatch-0 -- /klatch status
             - {name: KLATCH_SECRET_FILE, value: /run/secrets/klatch/cluster_secret}
             - {name: KLATCH_TOKEN_FILE, value: /run/secrets/klatch/admin_token}
             - name: KLATCH_ADVERTISE

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds what users install, for each platform an archive, and for Linux also a .deb and an .rpm. Two builds of one
-# commit give the same bytes. Use: build.sh DIRECTORY OS/ARCH…
+# Builds an archive for each platform, plus a .deb and an .rpm for Linux. The builds are reproducible.
+# Usage: build.sh DIRECTORY OS/ARCH…
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 out=$(realpath -m "$1")
@@ -10,13 +10,13 @@ NFPM=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
 
 : "${VERSION:=$(git describe --tags --always --dirty)}"
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
-# Packages need a version that begins with a number and grows. A commit after v1.2.0 is 1.2.0+5.gabcdef0.
+# Package versions must start with a digit and increase monotonically. A commit after v1.2.0 becomes 1.2.0+5.gabcdef0.
 PACKAGE_VERSION=$(sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-dirty$/.dirty/' <<<"$VERSION")
 [[ $PACKAGE_VERSION =~ ^[0-9]+\. ]] || PACKAGE_VERSION=0.0.0+$(git rev-list --count HEAD).g$PACKAGE_VERSION
 export VERSION SOURCE_DATE_EPOCH PACKAGE_VERSION LC_ALL=C TZ=UTC
 umask 022
 
-# licenses prints the licenses and notices of Go and of all libraries in the program.
+# licenses prints the licenses and notices of Go and of every linked library.
 licenses() {
 	shopt -s nullglob nocaseglob
 	printf 'klatch contains these libraries, unchanged. To get the source of one, run: go mod download NAME@VERSION\n\n==== %s\n\n' "$(go env GOVERSION)"
@@ -50,7 +50,7 @@ cp README.md CHANGELOG.md SECURITY.md "$doc"
 cp -R docs/README.md docs/getting-started docs/how-to docs/reference docs/design docs/openapi.yaml "$doc/docs"
 cp LICENSE "$doc/copyright"
 licenses >"$doc/libraries"
-chmod -R u=rwX,go=rX "$common" # whatever the modes in the working tree are
+chmod -R u=rwX,go=rX "$common" # regardless of the modes in the working tree
 
 host=$(go env GOHOSTOS)/$(go env GOHOSTARCH)
 for platform in "$@"; do
@@ -66,7 +66,7 @@ for platform in "$@"; do
 			go run "$NFPM" package --config deploy/package/nfpm.yaml --packager $format --target "$out/$name.$format" >/dev/null
 		done
 	fi
-	# The archive is for any directory, such as /usr/local.
+	# The archive can be unpacked under any prefix, such as /usr/local.
 	install -m 644 deploy/package/klatch.yaml "$ROOT/usr/share/doc/klatch"
 	sed -i 's|/usr/bin/klatch|/usr/local/bin/klatch|' "$ROOT/usr/lib/systemd/system/klatch.service"
 	[ "$os" = linux ] || rm -r "$ROOT/usr/lib"

@@ -1,4 +1,4 @@
-# The .deb and .rpm packages. build.sh makes the files below ROOT, and sets the variables.
+# Defines the .deb and .rpm packages. build.sh populates ROOT and sets the variables.
 name: klatch
 arch: ${ARCH}
 version: ${PACKAGE_VERSION}
@@ -15,7 +15,7 @@ contents:
     dst: /usr
     type: tree
     expand: true
-  - src: ${ROOT}/usr/share/zsh/site-functions/_klatch # where zsh of Debian looks
+  - src: ${ROOT}/usr/share/zsh/site-functions/_klatch # Debian's zsh completion directory
     dst: /usr/share/zsh/vendor-completions/_klatch
     packager: deb
     expand: true
@@ -27,7 +27,7 @@ scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh
   postremove: deploy/package/postremove.sh
-# What the scripts run. rpmbuild would find these by itself; nfpm does not.
+# Dependencies of the maintainer scripts. Unlike rpmbuild, nfpm does not detect them.
 overrides:
   deb:
     depends: [passwd]

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Runs after the package was installed or upgraded. dpkg passes "configure" and the old version, rpm the number of packages.
+# Runs after install or upgrade. dpkg passes "configure" and the old version; rpm passes the number of installed
+# instances.
 set -e
 
 case "$1:$2" in
@@ -11,7 +12,7 @@ getent passwd klatch >/dev/null ||
 	useradd --system --user-group --home-dir /var/lib/klatch --no-create-home --shell /usr/sbin/nologin klatch
 install -d -o klatch -g klatch -m 700 /var/lib/klatch
 
-# Debian starts new services at once, by a tool that respects the policy of the machine. Elsewhere the administrator starts them.
+# Debian starts new services immediately, subject to local policy. On other systems the administrator starts them.
 running=
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs after the package was removed. Only "apt-get purge" deletes the data. The user stays, because files elsewhere may belong to it.
+# Runs after removal. Only "apt-get purge" deletes the data. The user is kept, because it may own files elsewhere.
 set -e
 
 [ ! -d /run/systemd/system ] || systemctl daemon-reload

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the files of a release: the archives and packages of build.sh for all platforms, a software bill of materials for each
-# platform, and the checksums. Use: release.sh DIRECTORY
+# Builds a release: the archives and packages from build.sh, an SBOM for each platform, and checksums.
+# Usage: release.sh DIRECTORY
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export LC_ALL=C
@@ -9,8 +9,8 @@ export LC_ALL=C
 : "${VERSION:=$(git describe --tags --always)}"
 export VERSION
 
-# bill prints the modules that the linker has put into a program, in the format CycloneDX. It has no random serial number, and
-# the time of the commit, so that two builds give the same bytes.
+# bill prints a CycloneDX SBOM of the modules linked into a binary. For reproducibility, it omits the serial number and
+# uses the commit timestamp.
 bill() {
 	go version -m -json "$1" | jq --arg version "$VERSION" --argjson time "$(git log -1 --format=%ct)" '{
 		bomFormat: "CycloneDX", specVersion: "1.6", version: 1,

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Installs the .deb on a small Debian with systemd, upgrades, removes and purges it, and shows what is left. The Debian runs in namespaces
-# of this machine, with a network of its own. Needs root. Use: test.sh PACKAGE.deb
+# Installs, upgrades, removes and purges the .deb on a minimal Debian system with systemd, and shows what is left
+# behind. The guest runs in its own namespaces, with an isolated network. Requires root.
+# Usage: test.sh PACKAGE.deb
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 package=$(realpath "$1")
@@ -11,13 +12,13 @@ base=$PWD/bin/debian
 work=$(mktemp -d)
 system=
 cleanup() {
-	[ -z "$system" ] || kill -9 "$system" 2>/dev/null || true # all other processes of its namespace end with it
+	[ -z "$system" ] || kill -9 "$system" 2>/dev/null || true # this also kills everything else in its PID namespace
 	wait 2>/dev/null || true
 	umount -l "$work" 2>/dev/null || true
 	rmdir "$work"
 }
 trap cleanup EXIT
-mount -t tmpfs tmpfs "$work" # the Debian itself stays clean
+mount -t tmpfs tmpfs "$work" # keep the base system unmodified
 mkdir "$work"/{upper,overlay,root}
 mount -t overlay overlay -o "lowerdir=$base,upperdir=$work/upper,workdir=$work/overlay" "$work/root"
 
@@ -27,7 +28,7 @@ fail() {
 	inside journalctl --no-pager -n 30 -u klatch
 	exit 1
 }
-# inside runs a command in the Debian. nearby runs one of this machine in the network of the Debian.
+# inside runs a command in the guest. nearby runs a host command in the guest's network namespace.
 inside() { timeout 100 nsenter -t "$system" -a -r -w env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive "$@"; }
 nearby() { timeout 100 nsenter -t "$system" -n "$@"; }
 await() {

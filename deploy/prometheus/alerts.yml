@@ -1,9 +1,9 @@
-# What operators of klatch should be woken for. docs/reference/alerts.md says what each alert means and what to do.
+# Alerting rules for klatch. See docs/reference/alerts.md for what each alert means and how to respond.
 groups:
   - name: klatch
     rules:
-      # All other rules read metrics of the nodes, so they are silent when no node is scraped. With service discovery,
-      # the series up disappears together with the nodes.
+      # All other rules depend on node metrics, so none of them fires when no node is scraped. With service discovery,
+      # the "up" series disappears along with the nodes.
       - alert: KlatchAllNodesDown
         expr: absent(up{job="klatch"} == 1)
         for: 1m
@@ -20,7 +20,7 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}, so no other alert covers it."
           runbook: docs/reference/alerts.md#klatchscrapefails
 
-      # Load balancers then send no requests, so KlatchErrors is silent.
+      # Load balancers send no requests in this state, so KlatchErrors does not fire.
       - alert: KlatchNoNodeReady
         expr: max by (job) (klatch_ready) == 0
         for: 1m
@@ -29,7 +29,8 @@ groups:
           summary: "No klatch node is ready."
           runbook: docs/reference/alerts.md#klatchnonodeready
 
-      # A node that starts without a quorum reports store-waiting. One that is only partitioned from a leader is no outage.
+      # A node that starts without a quorum reports store-waiting. A node merely partitioned from the leader is not an
+      # outage.
       - alert: KlatchNoQuorum
         expr: >
           max by (job) (klatch_problem{problem=~"no-quorum|store-waiting"}) == 1
@@ -93,7 +94,7 @@ groups:
           summary: "Requests to {{ $labels.instance }} wait long for locked sessions."
           runbook: docs/reference/alerts.md#klatchlockswait
 
-      # Compares the last 15 minutes with the last day, for tenants with at least one request a second.
+      # Compares the last 15 minutes with the last day, for tenants with at least one request per second.
       - alert: KlatchHitRateFallen
         expr: >
           sum by (job, tenant) (rate(klatch_http_cache_hits_total[15m]))

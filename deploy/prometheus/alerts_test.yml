@@ -7,9 +7,9 @@ tests:
     input_series: # healthy
       - {series: 'up{job="klatch",instance="n1"}', values: "1x60"}
       - {series: 'klatch_ready{job="klatch",instance="n1"}', values: "1x60"}
-      - {series: 'klatch_ready{job="klatch",instance="n2"}', values: "0x60"} # it drains
+      - {series: 'klatch_ready{job="klatch",instance="n2"}', values: "0x60"} # draining
       - {series: 'klatch_cluster_members{job="klatch",instance="n1",state="ready"}', values: "3x60"}
-      - {series: 'process_start_time_seconds{job="klatch",instance="n1"}', values: "100x10 700x50"} # one restart is no flapping
+      - {series: 'process_start_time_seconds{job="klatch",instance="n1"}', values: "100x10 700x50"} # a single restart is not flapping
       - {series: 'klatch_problem{job="klatch",instance="n1",problem="store-down"}', values: "0x60"}
       - {series: 'klatch_problem{job="klatch",instance="n1",problem="clock-off"}', values: "0x60"}
       - {series: 'klatch_problem{job="klatch",instance="n1",problem="disk-low"}', values: "0x60"}

@@ -1,4 +1,4 @@
-# Scrapes the admin listener of every klatch node that DNS knows at the moment.
+# Scrapes the admin listener of every klatch node, discovered through DNS.
 global:
   scrape_interval: 5s
   scrape_timeout: 4s

@@ -1,4 +1,4 @@
-# The routes for traefik.yml. Traefik reads this file again when it changes.
+# Routes for traefik.yml. Traefik reloads this file when it changes.
 http:
   routers:
     sticky: &router
@@ -26,11 +26,12 @@ http:
           cookie: {name: klatch-server, httpOnly: true, sameSite: lax}
 
   middlewares:
-    # Traefik repeats a request only if it has not sent it. A sticky request goes to the same server until the health check has failed,
-    # so the attempts must last longer than that.
+    # Traefik retries only unsent requests. A sticky request keeps going to the same server until its health check
+    # fails, so the retries must outlast that.
     retry:
       retry: {attempts: 8, initialInterval: 100ms}
-    # Clients must not set these headers. Add all others that your application trusts. Traefik sets X-Forwarded-* and X-Real-IP itself.
+    # Strip headers that clients could spoof. Add any others that your application trusts. Traefik sets X-Forwarded-*
+    # and X-Real-IP itself.
     outside:
       headers:
         customRequestHeaders:

@@ -1,5 +1,6 @@
-# Traefik 3 before a klatch cluster: port 8001 is sticky, port 8002 is not. Put in your addresses, here and in klatch.yml, and copy both
-# files to /etc/traefik. Name the address of Traefik in --trusted-proxies of the nodes. docs/how-to/high-availability.md compares the load balancers.
+# Traefik 3 in front of a klatch cluster. Port 8001 is sticky; port 8002 is not. Fill in your addresses here and in
+# klatch.yml, copy both files to /etc/traefik, and add Traefik's address to the nodes' --trusted-proxies. See
+# docs/how-to/high-availability.md for a comparison of load balancers.
 global:
   checkNewVersion: false
   sendAnonymousUsage: false

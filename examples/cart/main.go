@@ -1,4 +1,4 @@
-// Cart is a shop with a shopping cart. No click is lost, even if a visitor uses several tabs at once.
+// Cart is a shopping cart that loses no updates when a visitor uses several tabs concurrently.
 package main
 
 import (
@@ -59,17 +59,17 @@ func show(w http.ResponseWriter, r *http.Request) {
 func add(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 4096)
 	product := r.PostFormValue("product")
-	if !slices.Contains(products, product) { // otherwise visitors could store any text in the session
+	if !slices.Contains(products, product) { // keep arbitrary input out of the session
 		http.Error(w, "We do not have this product.", http.StatusBadRequest)
 		return
 	}
-	session.From(r).Add(product, 1) // Add counts both clicks if two tabs click at once; Set would lose one
+	session.From(r).Add(product, 1) // Add is atomic; with Set, concurrent clicks could overwrite each other
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
 func order(w http.ResponseWriter, r *http.Request) {
 	s := session.From(r)
-	if err := s.Lock(r.Context()); err != nil { // if two tabs order at once, the second one finds an empty cart
+	if err := s.Lock(r.Context()); err != nil { // serialize checkouts: the second tab sees an empty cart
 		log.Print(err)
 		http.Error(w, "Please try again.", session.Status(err))
 		return

@@ -1,4 +1,4 @@
-// Chi is a program with the router github.com/go-chi/chi. When it stops, it first answers all running requests.
+// Chi shows klatch sessions with the github.com/go-chi/chi router, and graceful shutdown.
 package main
 
 import (
@@ -25,7 +25,7 @@ func main() {
 	}
 
 	router := chi.NewRouter()
-	router.Get("/readyz", func(w http.ResponseWriter, _ *http.Request) { // for load balancers; it needs no session
+	router.Get("/readyz", func(w http.ResponseWriter, _ *http.Request) { // health check; needs no session
 		if !node.Ready() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
@@ -35,7 +35,7 @@ func main() {
 		site.Get("/{page:[a-z]{1,32}}", func(w http.ResponseWriter, r *http.Request) {
 			s, page := session.From(r), chi.URLParam(r, "page")
 			last := s.String("page")
-			if err := s.Set("page", page); err != nil { // call Set before the response begins; later changes are lost
+			if err := s.Set("page", page); err != nil { // changes made after the response starts are lost
 				log.Print(err)
 			}
 			fmt.Fprintf(w, "This is %s. Your last page was %q.\n", page, last)
@@ -52,7 +52,7 @@ func main() {
 	case <-stop.Done():
 		ends, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		err = server.Shutdown(ends) // waits for running requests
+		err = server.Shutdown(ends) // waits for in-flight requests
 	}
 	if err = errors.Join(err, node.Close()); err != nil {
 		log.Print(err)

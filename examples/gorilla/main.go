@@ -1,4 +1,4 @@
-// Gorilla is a program that uses github.com/gorilla/sessions and keeps its sessions in klatch.
+// Gorilla uses klatch as the store for github.com/gorilla/sessions.
 package main
 
 import (
@@ -19,7 +19,7 @@ func main() {
 	}
 	defer node.Close()
 
-	store := gorilla.New(node.Sessions(), []byte(os.Getenv("SESSION_KEY"))) // this line stores the sessions in klatch
+	store := gorilla.New(node.Sessions(), []byte(os.Getenv("SESSION_KEY"))) // store sessions in klatch
 
 	http.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		session, err := store.Get(r, "visitor")

@@ -1,5 +1,5 @@
-// House is a blackjack casino that survives its servers. Several servers share the players, the tables and the chips. When one
-// dies, the others go on with the game.
+// House is a blackjack casino that survives server crashes. Players, tables and chips are shared by all servers, so
+// when one fails the game continues on the others.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Login lets users log in, and log out on all their devices at once.
+// Login demonstrates logging in, and logging out on all devices at once.
 package main
 
 import (
@@ -51,17 +51,19 @@ func main() {
 	})
 	mux.HandleFunc("POST /login", form(login))
 	mux.HandleFunc("POST /logout", form(func(r *http.Request) error { return session.From(r).Logout(r.Context()) }))
-	mux.HandleFunc("POST /logout-everywhere", form(func(r *http.Request) error { return session.From(r).LogoutEverywhere(r.Context()) }))
+	mux.HandleFunc("POST /logout-everywhere", form(func(r *http.Request) error {
+		return session.From(r).LogoutEverywhere(r.Context())
+	}))
 
 	server := http.Server{
 		Addr:        ":8080",
-		Handler:     http.NewCrossOriginProtection().Handler(node.Middleware(mux)), // other sites cannot send the forms (CSRF)
+		Handler:     http.NewCrossOriginProtection().Handler(node.Middleware(mux)), // CSRF protection
 		ReadTimeout: 10 * time.Second,
 	}
 	log.Fatal(server.ListenAndServe())
 }
 
-// form returns a handler that calls do for a submitted form, and then shows the page again.
+// form returns a handler that passes a submitted form to do and then redirects to the home page.
 func form(do func(*http.Request) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, 4096)
@@ -85,16 +87,15 @@ func login(r *http.Request) error {
 	return s.Login(r.Context(), name)
 }
 
-// attempts limits how many passwords can be tried per second. This slows down guessing, and saves processor time.
+// attempts rate-limits logins, which slows down password guessing and bounds the CPU time spent on hashing.
 var attempts = rate.NewLimiter(5, 20)
 
-// users takes the place of your database. The password of ann is "correct horse".
+// users stands in for your database. The password for ann is "correct horse".
 var users = map[string]struct{ salt, hash string }{
 	"ann": {"c7a2f40e91d85b36", "225b2211a11efeac6f4d7020af09d6dc050737130ea95ad05f97264d50baa432"},
 }
 
-// authenticate checks a password. It takes the same time for unknown names, so that an attacker cannot find out which names
-// exist.
+// authenticate verifies a password. Unknown names take just as long, which prevents user enumeration by timing.
 func authenticate(name, password string) bool {
 	user := users[name]
 	hash, err := pbkdf2.Key(sha256.New, password, []byte(user.salt), 600_000, 32)

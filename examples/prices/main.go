@@ -1,4 +1,4 @@
-// Prices answers from the memory of every node, and is never wrong after a change.
+// Prices caches a database query in every node's memory and invalidates it across the cluster on update.
 package main
 
 import (
@@ -27,7 +27,7 @@ func main() {
 	if _, err := db.Exec("CREATE TABLE IF NOT EXISTS prices (sku TEXT PRIMARY KEY, cents INTEGER)"); err != nil {
 		log.Fatal(err)
 	}
-	node, err := klatch.Open(klatch.Config{Gossip: "127.0.0.1:0"}) // programs with the same store find each other
+	node, err := klatch.Open(klatch.Config{Gossip: "127.0.0.1:0"}) // nodes sharing a store discover each other
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -58,13 +58,13 @@ func main() {
 			http.Error(w, "cents must be a whole number", http.StatusBadRequest)
 			return
 		}
-		ctx, sku := context.WithoutCancel(r.Context()), r.PathValue("sku") // go on if the client leaves
+		ctx, sku := context.WithoutCancel(r.Context()), r.PathValue("sku") // finish even if the client disconnects
 		_, err = db.ExecContext(ctx, "INSERT OR REPLACE INTO prices VALUES (?, ?)", sku, cents)
-		forgot := prices.Invalidate(ctx, sku) // also after an error, because the database may have lost only its answer
-		if stale, ok := errors.AsType[*klatch.StaleError](forgot); ok {
+		invalidateErr := prices.Invalidate(ctx, sku) // even on error: the write may have committed anyway
+		if stale, ok := errors.AsType[*klatch.StaleError](invalidateErr); ok {
 			log.Print(stale) // a node has probably just crashed
 		} else {
-			err = errors.Join(err, forgot)
+			err = errors.Join(err, invalidateErr)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)

@@ -1,4 +1,4 @@
-// Scs is a program that uses github.com/alexedwards/scs and keeps its sessions in klatch.
+// Scs uses klatch as the store for github.com/alexedwards/scs.
 package main
 
 import (
@@ -22,7 +22,7 @@ func main() {
 
 	sessions := scs.New()
 	sessions.Lifetime = 24 * time.Hour
-	sessions.Store = klatchscs.New(node.Sessions(), klatchscs.Options{}) // this line stores the sessions in klatch
+	sessions.Store = klatchscs.New(node.Sessions(), klatchscs.Options{}) // store sessions in klatch
 	sessions.ErrorFunc = klatchscs.ErrorFunc
 
 	mux := http.NewServeMux()

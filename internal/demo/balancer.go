@@ -18,16 +18,16 @@ import (
 // sessionCookie has the value <secret>~<version>.<route>.
 const sessionCookie = "klatch"
 
-// policy is how a balancer chooses a node.
+// policy determines how a balancer picks a node.
 type policy int
 
 const (
 	// roundRobin rotates through the ready nodes.
 	roundRobin policy = iota
-	// sticky prefers the node that the session cookie names as its route, and otherwise rotates.
+	// sticky prefers the node named by the route in the session cookie and falls back to round-robin.
 	sticky
-	// failover uses the ready node that has run longest. If none is ready it uses any node, because the console is
-	// needed most then.
+	// failover picks the oldest ready node. If none is ready it tries any node, since that is when the console is
+	// needed most.
 	failover
 )
 
@@ -38,24 +38,24 @@ type balancer struct {
 	turn   atomic.Uint64
 }
 
-// newBalancer returns a handler that forwards to the nodes of p. It keeps the Host header, which the nodes check to
-// reject cross-origin requests and DNS rebinding.
+// newBalancer returns a reverse proxy for the nodes of p. It preserves the Host header, which nodes check to reject
+// cross-origin requests and DNS rebinding.
 func newBalancer(p *pool, policy policy) http.Handler {
 	return &httputil.ReverseProxy{
 		Rewrite:      func(r *httputil.ProxyRequest) { r.SetXForwarded() },
 		Transport:    &balancer{pool: p, policy: policy},
 		BufferPool:   &buffers{},
-		ErrorHandler: answerFailure,
-		ErrorLog:     log.New(io.Discard, "", 0), // the answer says what went wrong
+		ErrorHandler: writeFailure,
+		ErrorLog:     log.New(io.Discard, "", 0), // errors are reported in the response
 	}
 }
 
-// errNoNode means that no node has received the request.
+// errNoNode means that the request was not delivered to any node.
 var errNoNode = errors.New("no node is ready")
 
-// RoundTrip implements http.RoundTripper. It tries the nodes one after the other until a node answers. If a node
-// refuses the connection, nothing was sent, so RoundTrip tries the next node. If the connection breaks later, the node
-// may have handled the request. RoundTrip then tries the next node only for safe methods.
+// RoundTrip implements http.RoundTripper. It tries each candidate until one responds. A dial error is always retried,
+// because nothing was sent. If the connection breaks later, the node may have processed the request, so only safe
+// methods are retried.
 func (b *balancer) RoundTrip(r *http.Request) (*http.Response, error) {
 	body := &heldBody{ReadCloser: r.Body}
 	for _, node := range b.candidates(r) {
@@ -66,7 +66,7 @@ func (b *balancer) RoundTrip(r *http.Request) (*http.Response, error) {
 		case r.Context().Err() != nil:
 			return nil, err
 		case isDialError(err):
-			if !isTimeout(err) { // a slow node may still be ready, so the health checks decide
+			if !isTimeout(err) { // a slow node may still be ready; leave that to the health checks
 				node.ready.Store(false)
 			}
 		case !isSafe(r.Method) || isTimeout(err) || body.touched.Load():
@@ -76,8 +76,8 @@ func (b *balancer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, errNoNode
 }
 
-// attempt returns a copy of the request for one node. Each attempt needs its own copy, because a transport may still
-// read the request of a failed attempt.
+// attempt returns a shallow copy of r addressed to node. Attempts cannot share a request, because the transport may
+// still be reading it after a failure.
 func attempt(r *http.Request, node *backend, body *heldBody) *http.Request {
 	out := r.WithContext(r.Context())
 	target := *r.URL
@@ -89,7 +89,7 @@ func attempt(r *http.Request, node *backend, body *heldBody) *http.Request {
 	return out
 }
 
-// candidates returns the nodes in the order in which to try them.
+// candidates returns the nodes to try, in order.
 func (b *balancer) candidates(r *http.Request) []*backend {
 	all := b.pool.all()
 	if len(all) == 0 {
@@ -130,8 +130,7 @@ func readyFirst(all []*backend) []*backend {
 	return append(ready, others...)
 }
 
-// routeOf returns the name of the node that served the session last. It is the part of the session cookie after the
-// last dot.
+// routeOf returns the name of the node that last served the session: the part of the cookie after the last dot.
 func routeOf(r *http.Request) string {
 	cookie, err := r.Cookie(sessionCookie)
 	if err != nil {
@@ -144,11 +143,11 @@ func routeOf(r *http.Request) string {
 	return cookie.Value[dot+1:]
 }
 
-// answerFailure sends an error to the client if no node has answered its request.
-func answerFailure(w http.ResponseWriter, r *http.Request, err error) {
+// writeFailure writes the error response for a request that no node responded to.
+func writeFailure(w http.ResponseWriter, r *http.Request, err error) {
 	switch {
 	case errors.Is(err, context.Canceled) && r.Context().Err() != nil:
-		panic(http.ErrAbortHandler) // the client has left: end its connection without an answer
+		panic(http.ErrAbortHandler) // the client is gone; drop the connection
 	case errors.Is(err, errNoNode):
 		problem.Problem{
 			Name: "no-node", Status: http.StatusServiceUnavailable, Title: "No node is ready", RetryAfter: 1,
@@ -157,12 +156,13 @@ func answerFailure(w http.ResponseWriter, r *http.Request, err error) {
 	default:
 		problem.Problem{
 			Name: "node-lost", Status: http.StatusBadGateway, Title: "The node was lost",
-			Detail: "The connection to the node broke after the request was sent. It may have been carried out: read the session to see.",
+			Detail: "The connection to the node broke after the request was sent. " +
+				"It may have been carried out: read the session to see.",
 		}.Write(w)
 	}
 }
 
-// buffers is a pool of buffers for ReverseProxy, which would otherwise allocate 32 KiB for each answer.
+// buffers is a buffer pool for ReverseProxy, which otherwise allocates 32 KiB per response.
 type buffers struct{ free sync.Pool }
 
 const bufferSize = 16 << 10

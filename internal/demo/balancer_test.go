@@ -15,18 +15,18 @@ import (
 	"klatch/internal/testkit"
 )
 
-// never is an interval for the health checks. It is longer than any test, so no check runs.
+// never is a health check interval that no test outlasts.
 const never = time.Hour
 
-// backendApp is the application of a fake node. The test controls its faults.
+// backendApp is a fake node's application, with injectable faults.
 type backendApp struct {
 	server   *httptest.Server
-	requests atomic.Int32 // number of requests, without health checks
+	requests atomic.Int32 // excludes health checks
 	notReady atomic.Bool
 	broken   atomic.Bool // close the connection after reading a request
 }
 
-// startBackends starts n applications, named n1, n2, …, and returns a pool with them.
+// startBackends starts n applications, named n1, n2, …, and returns a pool of them.
 func startBackends(t *testing.T, interval time.Duration, n int) (*pool, []*backendApp) {
 	t.Helper()
 	p := newPool(interval)
@@ -65,8 +65,8 @@ func startBalancer(t *testing.T, p *pool, policy policy) string {
 	return server.URL
 }
 
-// ask sends one request and returns the answer's status and text.
-func ask(t *testing.T, method, url, cookie, body string) (status int, text string) {
+// fetch sends a request and returns the response's status and body.
+func fetch(t *testing.T, method, url, cookie, body string) (status int, text string) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	if err != nil {
@@ -87,15 +87,15 @@ func ask(t *testing.T, method, url, cookie, body string) (status int, text strin
 	return response.StatusCode, string(said)
 }
 
-// askNode returns the name of the node that answered.
-func askNode(t *testing.T, url, cookie string) string {
+// servedBy returns the name of the node that serves a request.
+func servedBy(t *testing.T, url, cookie string) string {
 	t.Helper()
-	_, text := ask(t, http.MethodGet, url+"/app", cookie, "")
+	_, text := fetch(t, http.MethodGet, url+"/app", cookie, "")
 	name, _, _ := strings.Cut(text, " ")
 	return name
 }
 
-// expectProblem fails the test unless the answer is a problem document with a detail.
+// expectProblem checks that the response is a problem document with a non-empty detail.
 func expectProblem(t *testing.T, status int, text string, wantStatus int, wantType string) {
 	t.Helper()
 	var document struct{ Type, Detail string }
@@ -111,7 +111,7 @@ func TestRequestsAreSpreadInTurn(t *testing.T) {
 	p, apps := startBackends(t, never, 3)
 	url := startBalancer(t, p, roundRobin)
 	for range 30 {
-		ask(t, http.MethodGet, url+"/app", "id~1.n2", "") // only a sticky balancer uses the route
+		fetch(t, http.MethodGet, url+"/app", "id~1.n2", "") // only a sticky balancer uses the route
 	}
 	for i, app := range apps {
 		if n := app.requests.Load(); n != 10 {
@@ -123,7 +123,7 @@ func TestRequestsAreSpreadInTurn(t *testing.T) {
 func TestARequestArrivesWhole(t *testing.T) {
 	p, _ := startBackends(t, never, 1)
 	url := startBalancer(t, p, roundRobin)
-	status, text := ask(t, http.MethodPut, url+"/app?name=a%20b&value=%2F", "", "the body")
+	status, text := fetch(t, http.MethodPut, url+"/app?name=a%20b&value=%2F", "", "the body")
 	if want := "n1 PUT /app?name=a%20b&value=%2F the body"; status != http.StatusOK || text != want {
 		t.Errorf("status %d, %q; want %q", status, text, want)
 	}
@@ -134,7 +134,7 @@ func TestASessionStaysOnTheNodeOfItsRoute(t *testing.T) {
 	url := startBalancer(t, p, sticky)
 	for _, route := range []string{"n1", "n2", "n3"} {
 		for range 10 {
-			if name := askNode(t, url, "id~117.2~9."+route); name != route { // the route is the text after the last dot
+			if name := servedBy(t, url, "id~117.2~9."+route); name != route { // the route is the text after the last dot
 				t.Fatalf("%s's session was served by %s", route, name)
 			}
 		}
@@ -147,7 +147,7 @@ func TestRequestsWithoutAKnownRouteAreSpread(t *testing.T) {
 			p, apps := startBackends(t, never, 3)
 			url := startBalancer(t, p, sticky)
 			for range 9 {
-				askNode(t, url, cookie)
+				servedBy(t, url, cookie)
 			}
 			for i, app := range apps {
 				if n := app.requests.Load(); n != 3 {
@@ -162,8 +162,8 @@ func TestASessionMovesWhenItsNodeIsNotReady(t *testing.T) {
 	p, _ := startBackends(t, never, 3)
 	url := startBalancer(t, p, sticky)
 	p.all()[1].ready.Store(false)
-	if name := askNode(t, url, "id~1.n2"); name == "n2" || name == "" {
-		t.Errorf("served by %q", name)
+	if name := servedBy(t, url, "id~1.n2"); name == "n2" || name == "" {
+		t.Errorf("served by %q, want n1 or n3", name)
 	}
 }
 
@@ -177,16 +177,16 @@ func TestWithoutAnyNodeTheAnswerSaysWhatToDo(t *testing.T) {
 			p, apps := startBackends(t, never, 1)
 			url := startBalancer(t, p, roundRobin)
 			prepare(p, apps)
-			status, text := ask(t, http.MethodPost, url+"/app", "", "body")
+			status, text := fetch(t, http.MethodPost, url+"/app", "", "body")
 			expectProblem(t, status, text, http.StatusServiceUnavailable, "urn:klatch:error:no-node")
 			if !strings.Contains(text, "klatch demo add") {
-				t.Errorf("it does not say what to do: %s", text)
+				t.Errorf("body = %s, want a hint to run klatch demo add", text)
 			}
 		})
 	}
 }
 
-// If a client closes its connection, the node has not failed. The balancer must not mark it as not ready.
+// A client disconnect is not a node failure, so the node must stay in rotation.
 func TestAClientThatLeavesMarksNoNode(t *testing.T) {
 	p, _ := startBackends(t, never, 2)
 	handler := newBalancer(p, roundRobin)
@@ -198,7 +198,7 @@ func TestAClientThatLeavesMarksNoNode(t *testing.T) {
 		defer close(left)
 		defer func() {
 			if gone := recover(); gone != http.ErrAbortHandler {
-				t.Errorf("ended with %v, want an aborted answer", gone)
+				t.Errorf("recover() = %v, want http.ErrAbortHandler", gone)
 			}
 		}()
 		handler.ServeHTTP(httptest.NewRecorder(), request)
@@ -206,7 +206,7 @@ func TestAClientThatLeavesMarksNoNode(t *testing.T) {
 	<-left
 	for _, b := range p.all() {
 		if !b.ready.Load() {
-			t.Errorf("%s was taken out", b.name)
+			t.Errorf("%s is marked not ready, want ready", b.name)
 		}
 	}
 }
@@ -236,8 +236,9 @@ func TestManyClientsWhileNodesComeAndGo(t *testing.T) {
 		url := []string{stickyURL, nonstickyURL}[i%2]
 		clients.Go(func() {
 			for range 50 {
-				if status, text := ask(t, http.MethodPut, url+"/app", "id~1.n3", "x"); status != http.StatusOK || !strings.HasSuffix(text, "PUT /app x") {
-					t.Errorf("status %d, %q", status, text)
+				status, text := fetch(t, http.MethodPut, url+"/app", "id~1.n3", "x")
+				if status != http.StatusOK || !strings.HasSuffix(text, "PUT /app x") {
+					t.Errorf("PUT /app = %d, %q; want 200 and the echoed request", status, text)
 				}
 			}
 		})
@@ -247,7 +248,7 @@ func TestManyClientsWhileNodesComeAndGo(t *testing.T) {
 	changes.Wait()
 }
 
-// BenchmarkBalancer measures the time that a sticky balancer needs to choose a node.
+// BenchmarkBalancer measures node selection under the sticky policy.
 func BenchmarkBalancer(b *testing.B) {
 	p := newPool(never)
 	defer p.close()
@@ -273,7 +274,7 @@ func TestFailoverPrefersOldestReadyNode(t *testing.T) {
 	expect := func(when, want string) {
 		t.Helper()
 		for range 3 {
-			if got := askNode(t, url, ""); got != want {
+			if got := servedBy(t, url, ""); got != want {
 				t.Fatalf("%s: served by %q, want %s", when, got, want)
 			}
 		}

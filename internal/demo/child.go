@@ -19,7 +19,7 @@ import (
 	"time"
 )
 
-// NodeInfo says where a node is. API, App and Admin are URLs, Gossip and Redis are host:port.
+// NodeInfo holds a node's addresses. API, App and Admin are URLs; Gossip and Redis are host:port pairs.
 type NodeInfo struct {
 	Name   string `json:"name"`
 	PID    int    `json:"pid"`
@@ -30,20 +30,20 @@ type NodeInfo struct {
 	Redis  string `json:"redis"`
 }
 
-// child is one node process that this demo has started.
+// child is a node process started by the demo.
 type child struct {
 	info      NodeInfo
 	logPath   string
 	process   *exec.Cmd
-	expected  atomic.Bool   // true after the demo has told this process to end
-	terminate sync.Once     // sends SIGTERM once, because a second one would end the node without a drain
-	ended     chan struct{} // closed when the process has ended
+	expected  atomic.Bool   // set once the demo has signaled the process to exit
+	terminate sync.Once     // sends SIGTERM only once; a second one would abort the drain
+	ended     chan struct{} // closed when the process exits
 	err       error         // the result of process.Wait; set before ended is closed
 }
 
-// spawn starts a node. lifeline is the read end of a pipe. The node ends when this process ends, because the pipe is
-// then closed; see WatchParent.
-func spawn(opts Options, dir string, number int, at layout, seeds []string, lifeline *os.File) (*child, error) {
+// spawn starts a node. parentPipe is the read end of a pipe that closes when this process exits, which makes the node
+// exit too; see WatchParent.
+func spawn(opts Options, dir string, number int, at layout, seeds []string, parentPipe *os.File) (*child, error) {
 	name := nodeName(number)
 	c := &child{logPath: filepath.Join(dir, name+".log"), ended: make(chan struct{})}
 	log, err := os.OpenFile(c.logPath, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -58,9 +58,9 @@ func spawn(opts Options, dir string, number int, at layout, seeds []string, life
 		"--http", at.api, "--admin", at.admin, "--app", at.app, "--gossip", at.gossip, "--redis", at.redis,
 		"--join", strings.Join(seeds, ","), "--store", storeURL(opts, dir, name)}, opts.Settings)...)
 	c.process.Stdout, c.process.Stderr = log, log
-	// The child gets this file as descriptor 3.
-	c.process.ExtraFiles = []*os.File{lifeline}
-	// The last value of a variable counts. So the user can name another secret file in the environment of the demo.
+	// The child inherits the pipe as descriptor 3.
+	c.process.ExtraFiles = []*os.File{parentPipe}
+	// The last duplicate wins, so the user's environment can override the secret file.
 	c.process.Env = append([]string{"KLATCH_SECRET_FILE=" + secretPath(nodeDir(opts, dir, name))}, os.Environ()...)
 	c.process.Env = append(c.process.Env, parentEnv+"=3")
 	c.process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C in the terminal must reach only the parent
@@ -69,43 +69,43 @@ func spawn(opts Options, dir string, number int, at layout, seeds []string, life
 	}
 	c.info = NodeInfo{
 		Name: name, PID: c.process.Process.Pid,
-		API: "http://" + at.api, App: "http://" + at.app, Admin: "http://" + at.admin, Gossip: at.gossip, Redis: at.redis,
+		API: "http://" + at.api, App: "http://" + at.app, Admin: "http://" + at.admin,
+		Gossip: at.gossip, Redis: at.redis,
 	}
-	go func() { // ends with the process
+	go func() { // exits with the process
 		c.err = c.process.Wait()
 		close(c.ended)
 	}()
 	return c, nil
 }
 
-// waitReady waits until the node is ready. It returns an error if the process ends, or if the node is not ready in
-// time.
-func (c *child) waitReady(ctx context.Context, patience time.Duration) error {
-	waiting, cancel := context.WithTimeout(ctx, patience)
+// waitReady blocks until the node is ready. It returns an error if the process exits or the wait times out.
+func (c *child) waitReady(ctx context.Context, timeout time.Duration) error {
+	waiting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	client := &http.Client{Transport: &http.Transport{DialContext: (&net.Dialer{}).DialContext}}
 	defer client.CloseIdleConnections()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		if ready, _ := askReady(waiting, client, c.info.API); ready { // an error means that the node does not answer yet
+		if ready, _ := probeReady(waiting, client, c.info.API); ready { // errors are expected during startup
 			return nil
 		}
 		select {
 		case <-c.ended:
-			return fmt.Errorf("%s ended before it was ready (%s)%s", c.info.Name, c.howItEnded(), c.lastWords())
+			return fmt.Errorf("%s ended before it was ready (%s)%s", c.info.Name, c.exitStatus(), c.logTail())
 		case <-waiting.Done():
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			return fmt.Errorf("%s was not ready within %s%s", c.info.Name, patience, c.lastWords())
+			return fmt.Errorf("%s was not ready within %s%s", c.info.Name, timeout, c.logTail())
 		case <-tick.C:
 		}
 	}
 }
 
-// hasEnded reports whether the process has exited.
-func (c *child) hasEnded() bool {
+// hasExited reports whether the process has exited.
+func (c *child) hasExited() bool {
 	select {
 	case <-c.ended:
 		return true
@@ -114,11 +114,11 @@ func (c *child) hasEnded() bool {
 	}
 }
 
-// howItEnded returns the exit status. Call it after ended is closed.
-func (c *child) howItEnded() string { return c.process.ProcessState.String() }
+// exitStatus returns the exit status. It must not be called before c.ended is closed.
+func (c *child) exitStatus() string { return c.process.ProcessState.String() }
 
-// lastWords returns the end of the node's log.
-func (c *child) lastWords() string {
+// logTail returns the last lines of the node's log, formatted as an error suffix.
+func (c *child) logTail() string {
 	const most = 4096
 	file, err := os.Open(c.logPath)
 	if err != nil {
@@ -128,12 +128,12 @@ func (c *child) lastWords() string {
 	if info, err := file.Stat(); err == nil && info.Size() > most {
 		_, _ = file.Seek(-most, io.SeekEnd) // if this fails, the whole log is read
 	}
-	text, _ := io.ReadAll(file) // after an error, show the part that was read
+	text, _ := io.ReadAll(file) // on error, show whatever was read
 	lines := bytes.Split(bytes.TrimSpace(text), []byte("\n"))
 	return fmt.Sprintf("; the end of %s:\n%s", c.logPath, bytes.Join(lines[max(0, len(lines)-5):], []byte("\n")))
 }
 
-// drain makes the node leave the cluster and end.
+// drain starts a graceful shutdown of the node.
 func (c *child) drain() error {
 	var err error
 	c.terminate.Do(func() {
@@ -143,7 +143,7 @@ func (c *child) drain() error {
 	return err
 }
 
-// kill ends the process as a crash would, and waits for its end.
+// kill simulates a crash with SIGKILL and waits for the process to exit.
 func (c *child) kill() error {
 	c.expected.Store(true)
 	if err := c.signal(syscall.SIGKILL); err != nil {
@@ -153,7 +153,7 @@ func (c *child) kill() error {
 	return nil
 }
 
-// signal sends a signal to the process. It does nothing if the process has ended.
+// signal sends s to the process, unless it has already exited.
 func (c *child) signal(s syscall.Signal) error {
 	err := c.process.Process.Signal(s)
 	if err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -162,17 +162,18 @@ func (c *child) signal(s syscall.Signal) error {
 	return nil
 }
 
-// stop drains the node, and kills it if this takes longer than patience.
-func (c *child) stop(patience time.Duration) error {
+// stop drains the node and kills it if it has not exited within timeout.
+func (c *child) stop(timeout time.Duration) error {
 	if err := c.drain(); err != nil {
 		return err
 	}
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-c.ended:
 		return nil
 	case <-timer.C:
-		return errors.Join(fmt.Errorf("%s did not end within %s of SIGTERM and was killed", c.info.Name, patience), c.kill())
+		err := fmt.Errorf("%s did not end within %s of SIGTERM and was killed", c.info.Name, timeout)
+		return errors.Join(err, c.kill())
 	}
 }

@@ -16,10 +16,10 @@ import (
 
 // Client controls a running demo from another terminal.
 type Client struct {
-	BasePort int // the demo's --base-port; zero: DefaultBasePort
+	BasePort int // the demo's --base-port; defaults to DefaultBasePort
 }
 
-// clientTimeout limits one request. It is longer than a node takes to become ready.
+// clientTimeout bounds each request. It exceeds the time a node needs to become ready.
 const clientTimeout = time.Minute
 
 // Nodes returns the running nodes.
@@ -42,7 +42,7 @@ func (c Client) Add(ctx context.Context) (NodeInfo, error) {
 	return info, err
 }
 
-// Kill kills a node, as a crash would, and waits until its process has ended.
+// Kill simulates a crash of the named node and waits for its process to exit.
 func (c Client) Kill(ctx context.Context, name string) error {
 	return c.call(ctx, http.MethodDelete, "/nodes/"+url.PathEscape(name), nil)
 }
@@ -62,7 +62,8 @@ func (c Client) call(ctx context.Context, method, path string, result any) error
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("no demo runs on port %d: start one with klatch demo, or name its port by --base-port", port)
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-		return fmt.Errorf("the demo on port %d ended, or it is no demo: start one with klatch demo, or name its port by --base-port", port)
+		return fmt.Errorf("the demo on port %d ended, or it is no demo: "+
+			"start one with klatch demo, or name its port by --base-port", port)
 	case err != nil:
 		return err
 	}
@@ -85,5 +86,6 @@ func (c Client) call(ctx context.Context, method, path string, result any) error
 }
 
 func notDemo(port int, said string) error {
-	return fmt.Errorf("port %d answered %s, but is not the control port of a demo: name the demo's port by --base-port", port, said)
+	return fmt.Errorf("port %d answered %s, but is not the control port of a demo: "+
+		"name the demo's port by --base-port", port, said)
 }

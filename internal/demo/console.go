@@ -11,14 +11,14 @@ import (
 	"klatch/internal/telemetry/output"
 )
 
-// console prints the addresses of the demo at the start, and notes about events later. It never waits, and has no errors, because
-// the cluster must continue if nothing reads its output.
+// console prints the demo's addresses at startup and status messages afterwards. It never blocks or fails, because the
+// cluster must keep running even if its output is not read.
 type console struct {
 	out   *output.Writer
 	notes *output.Writer // may be the same as out
 }
 
-// newConsole returns a console. With the option JSON it prints notes to Stderr, otherwise to Stdout.
+// newConsole returns a console that writes status messages to Stdout, or to Stderr in JSON mode.
 func newConsole(opts Options) *console {
 	c := &console{out: output.New(opts.Stdout, nil)}
 	c.notes = c.out
@@ -28,22 +28,22 @@ func newConsole(opts Options) *console {
 	return c
 }
 
-// say prints a note.
+// say prints a status message.
 func (c *console) say(format string, args ...any) { fmt.Fprintf(c.notes, format, args...) }
 
-// flush waits for a short time until everything is read.
+// flush waits briefly for buffered output to be written.
 func (c *console) flush() {
 	c.out.Flush(time.Second)
 	c.notes.Flush(time.Second)
 }
 
-// Cluster has the addresses of a running demo. Sticky, Nonsticky and Admin are the URLs of the balancers.
+// Cluster holds the addresses of a running demo. Sticky, Nonsticky and Admin are the load balancers' URLs.
 type Cluster struct {
 	Sticky    string     `json:"sticky"`
 	Nonsticky string     `json:"nonsticky"`
 	Admin     string     `json:"admin"`
 	Nodes     []NodeInfo `json:"nodes"`
-	dir       string     // the directory of the store and the logs
+	dir       string     // holds the store and the logs
 }
 
 // announce prints the addresses.
@@ -55,7 +55,7 @@ func (c *console) announce(opts Options, a Cluster) error {
 	return err
 }
 
-// text returns the addresses, and commands to try, for people.
+// text returns the human-readable banner: addresses and commands to try.
 func (a Cluster) text(opts Options) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Play blackjack at %s, and pull the plug on the server that deals.\n", a.Nonsticky)
@@ -70,7 +70,8 @@ func (a Cluster) text(opts Options) string {
 	klatch := opts.program()
 	steps := [][2]string{
 		{fmt.Sprintf("curl -c jar -b jar -X POST '%s/app?attributes=3'", a.Nonsticky), "make a session"},
-		{fmt.Sprintf("curl -c jar -b jar -X PUT '%s/app?name=a0&value=hello'", a.Nonsticky), "change it: see node and version"},
+		{fmt.Sprintf("curl -c jar -b jar -X PUT '%s/app?name=a0&value=hello'", a.Nonsticky),
+			"change it: see node and version"},
 		{fmt.Sprintf("curl -c jar -b jar '%s/app?name=a0'", a.Nonsticky), "read it, on any node"},
 		{fmt.Sprintf("%s bench sessions -b %s -t 16 -ct 2 -i 5 -ci 20 -ts 5", klatch, a.Nonsticky), "load"},
 		{fmt.Sprintf("redis-cli -u redis://%s set greeting hello", a.Nodes[0].Redis), "klatch in place of Redis"},

@@ -11,38 +11,47 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// control returns the handler of the control port:
+// control returns the handler for the control port:
 //
-//	GET    /             says what this port is
+//	GET    /             describes this port
 //	GET    /console      redirects to the console
 //	GET    /nodes        lists the running nodes
-//	POST   /nodes        restarts a stopped node, or else starts a new one, and waits until it is ready
-//	DELETE /nodes/NAME   kills a node, as a crash would
+//	POST   /nodes        restarts a stopped node or starts a new one, and waits until it is ready
+//	DELETE /nodes/NAME   kills a node to simulate a crash
 func control(s *supervisor) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, http.StatusOK, map[string]string{"title": "Control of klatch demo", "detail": "The commands klatch demo add and kill use this address.", "nodes": "/nodes"}, nil)
+		respond(w, http.StatusOK, map[string]string{
+			"title":  "Control of klatch demo",
+			"detail": "The commands klatch demo add and kill use this address.",
+			"nodes":  "/nodes",
+		}, nil)
 	})
 	mux.Handle("GET /console", http.RedirectHandler(adminURL(s.opts.BasePort), http.StatusFound))
-	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, s.nodes(), nil) })
+	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, _ *http.Request) {
+		respond(w, http.StatusOK, s.nodes(), nil)
+	})
 	mux.HandleFunc("POST /nodes", func(w http.ResponseWriter, r *http.Request) {
 		// Finish this even if the client disconnects.
 		info, err := s.add(context.WithoutCancel(r.Context()))
-		answer(w, http.StatusCreated, info, err)
+		respond(w, http.StatusCreated, info, err)
 	})
 	mux.HandleFunc("DELETE /nodes/{name}", func(w http.ResponseWriter, r *http.Request) {
 		name := r.PathValue("name")
-		answer(w, http.StatusOK, map[string]string{"killed": name}, s.kill(name))
+		respond(w, http.StatusOK, map[string]string{"killed": name}, s.kill(name))
 	})
-	// Web pages must not control the demo, so only requests to a loopback address are allowed.
+	// Accept only requests addressed to loopback, so that other websites cannot control the demo.
 	noOther := func(string) bool { return false }
 	return readable.Handler(inbound.Check(inbound.LocalOnly(noOther, http.NewCrossOriginProtection().Handler(mux))))
 }
 
-// answer answers with the body or, if there is an error, with a problem document.
-func answer(w http.ResponseWriter, status int, body any, err error) {
+// respond writes body as JSON, or a problem document if err is non-nil.
+func respond(w http.ResponseWriter, status int, body any, err error) {
 	if err != nil {
-		p := problem.Problem{Name: "demo-failed", Status: http.StatusInternalServerError, Title: "That did not work", Detail: err.Error()}
+		p := problem.Problem{
+			Name: "demo-failed", Status: http.StatusInternalServerError,
+			Title: "That did not work", Detail: err.Error(),
+		}
 		if errors.Is(err, errNoSuchNode) {
 			p.Name, p.Status, p.Title = "no-such-node", http.StatusNotFound, "No such node"
 		}

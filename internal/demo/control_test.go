@@ -23,7 +23,7 @@ func TestNodesAreAddedAndKilledLive(t *testing.T) {
 		t.Fatal(err)
 	}
 	if names := r.names(t); names != "n2" {
-		t.Errorf("after the kill the nodes are %s", names)
+		t.Errorf("nodes after Kill = %s, want n2", names)
 	}
 	for i, want := range []NodeInfo{{Name: "n1", App: r.url(11)}, {Name: "n3", App: r.url(31)}} {
 		got, err := r.client().Add(t.Context())
@@ -32,18 +32,19 @@ func TestNodesAreAddedAndKilledLive(t *testing.T) {
 		}
 	}
 	if names := r.names(t); names != "n1 n2 n3" {
-		t.Errorf("after the addition the nodes are %s", names)
+		t.Errorf("nodes after Add = %s, want n1 n2 n3", names)
 	}
 	for _, route := range []string{"n1", "n2", "n3"} {
-		if name := askNode(t, r.url(1), "id~1."+route); name != route {
+		if name := servedBy(t, r.url(1), "id~1."+route); name != route {
 			t.Errorf("%s's session was served by %s", route, name)
 		}
 	}
-	if log, _ := os.ReadFile(filepath.Join(dir, "n1.log")); !strings.Contains(string(log), "n1 joins "+loopback(r.opts.BasePort+23)+"\n") {
-		t.Errorf("a new node joins those that live; its log is %s", log)
+	log, _ := os.ReadFile(filepath.Join(dir, "n1.log"))
+	if !strings.Contains(string(log), "n1 joins "+loopback(r.opts.BasePort+23)+"\n") {
+		t.Errorf("n1.log = %s, want n2 as the seed", log)
 	}
 	if said := r.stdout.String(); !strings.Contains(said, "n1 was killed") || strings.Contains(said, "by itself") {
-		t.Errorf("the console says\n%s", said)
+		t.Errorf("output does not report n1 as killed:\n%s", said)
 	}
 }
 
@@ -58,7 +59,7 @@ func TestAdminAddressSurvivesAnyNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, url := range []string{admin, r.url(controlPort) + "/console"} {
-			if _, got := ask(t, http.MethodGet, url, "", ""); got != step.want {
+			if _, got := fetch(t, http.MethodGet, url, "", ""); got != step.want {
 				t.Errorf("GET %s after killing %s = %q, want %s", url, step.kill, got, step.want)
 			}
 		}
@@ -96,15 +97,15 @@ func TestANodeThatDiesByItselfIsReportedAndNotStartedAgain(t *testing.T) {
 	}
 	testkit.Eventually(t, maxWait, func() error {
 		if said := r.stdout.String(); !strings.Contains(said, "n1 has ended by itself (signal: killed); its log is ") {
-			return fmt.Errorf("the console says\n%s", said)
+			return fmt.Errorf("output does not report the exit of n1:\n%s", said)
 		}
 		return nil
 	})
 	if names := r.names(t); names != "n2" {
-		t.Errorf("the nodes are %s", names)
+		t.Errorf("nodes = %s, want n2", names)
 	}
-	if name := askNode(t, r.url(1), "id~1.n1"); name != "n2" {
-		t.Errorf("its sessions are served by %q", name)
+	if name := servedBy(t, r.url(1), "id~1.n1"); name != "n2" {
+		t.Errorf("n1's session served by %q, want n2", name)
 	}
 }
 
@@ -113,16 +114,16 @@ func TestANewNodeThatNeverGetsReadyIsTakenAwayAgain(t *testing.T) {
 	r := startUp(t, Options{Nodes: 1})
 	_, err := r.client().Add(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "n2 was not ready within 100ms") {
-		t.Errorf("it says %v", err)
+		t.Errorf("Add() = %v, want a readiness timeout", err)
 	}
 	testkit.Eventually(t, maxWait, func() error {
 		if names := r.names(t); names != "n1" {
-			return fmt.Errorf("the nodes are %s", names)
+			return fmt.Errorf("nodes = %s, want n1", names)
 		}
 		return nil
 	})
 	if err := layoutOf(r.opts.BasePort, 2).free(); err != nil {
-		t.Errorf("it still runs: %v", err)
+		t.Errorf("n2's ports are still in use: %v", err)
 	}
 }
 
@@ -131,11 +132,11 @@ func TestAnUnknownNodeIsNotKilled(t *testing.T) {
 	for _, name := range []string{"n7", "../n1", "a b"} {
 		err := r.client().Kill(t.Context(), name)
 		if err == nil || !strings.Contains(err.Error(), "no such node runs: klatch demo nodes") {
-			t.Errorf("%s: it says %v", name, err)
+			t.Errorf("Kill(%q) = %v, want no such node", name, err)
 		}
 	}
 	if names := r.names(t); names != "n1" {
-		t.Errorf("the nodes are %s", names)
+		t.Errorf("nodes = %s, want n1", names)
 	}
 }
 
@@ -146,11 +147,13 @@ func TestNoWebPageSteersTheDemo(t *testing.T) {
 		t.Fatal(err)
 	}
 	request.Header.Set("Origin", "https://evil.example")
-	// A DNS rebinding attack: the name of the attacker's site resolves to this machine.
+	// DNS rebinding: the attacker's hostname resolves to this machine.
 	rebound := request.Clone(t.Context())
 	rebound.Host = "evil.example"
 	rebound.Header.Del("Origin")
-	for want, request := range map[int]*http.Request{http.StatusForbidden: request, http.StatusMisdirectedRequest: rebound} {
+	for want, request := range map[int]*http.Request{
+		http.StatusForbidden: request, http.StatusMisdirectedRequest: rebound,
+	} {
 		response, err := http.DefaultClient.Do(request)
 		if err != nil {
 			t.Fatal(err)
@@ -165,8 +168,9 @@ func TestNoWebPageSteersTheDemo(t *testing.T) {
 func TestWithoutADemoTheClientSaysHowToStartOne(t *testing.T) {
 	base := reserveBase(t)
 	err := Client{BasePort: base}.Kill(t.Context(), "n1")
-	if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("no demo runs on port %d: start one with klatch demo", base)) {
-		t.Errorf("it says %v", err)
+	want := fmt.Sprintf("no demo runs on port %d: start one with klatch demo", base)
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("Kill() = %v, want %q", err, want)
 	}
 }
 
@@ -181,8 +185,9 @@ func TestSomethingElseOnThePortIsNoDemo(t *testing.T) {
 			defer other.Close()
 			address, _ := url.Parse(other.URL)
 			port, _ := strconv.Atoi(address.Port())
-			if _, err := (Client{BasePort: port}).Nodes(t.Context()); err == nil || !strings.Contains(err.Error(), "--base-port") {
-				t.Errorf("it says %v", err)
+			_, err := Client{BasePort: port}.Nodes(t.Context())
+			if err == nil || !strings.Contains(err.Error(), "--base-port") {
+				t.Errorf("Nodes() = %v, want an error that mentions --base-port", err)
 			}
 		})
 	}
@@ -206,10 +211,10 @@ func TestAnAdditionEndsWithTheDemo(t *testing.T) {
 	})
 	r.stop()
 	if err := r.wait(t); err != nil {
-		t.Errorf("the demo ended with %v", err)
+		t.Errorf("Run() = %v, want nil", err)
 	}
 	if err := <-added; err == nil {
-		t.Error("the addition of a node that was never ready went well")
+		t.Error("Add() of a node that never became ready succeeded, want an error")
 	}
 	expectFree(t, r.opts.BasePort)
 }

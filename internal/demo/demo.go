@@ -21,23 +21,22 @@ var ErrOptions = errors.New("demo options")
 // Options configure [Run].
 type Options struct {
 	Nodes    int    // number of nodes to start, 1 to 64
-	Dir      string // directory of the store and the logs; empty: a temporary directory, removed at the end
-	BasePort int    // control port; +1 sticky, +2 non-sticky, +3 admin, +10i node i; zero: DefaultBasePort
+	Dir      string // directory for the store and logs; defaults to a temporary one, removed on exit
+	BasePort int    // control port (default DefaultBasePort); +1 sticky, +2 non-sticky, +3 admin, +10i node i
 	JSON     bool   // print the addresses as one line of JSON
-	Binary   string // the klatch executable; empty: the executable of this process
+	Binary   string // path of the klatch executable; defaults to the current one
 
-	Store    string   // the URL of the nodes' store; empty: a SQLite file in Dir; "cluster:": the nodes keep the data in Dir
-	Settings []string // more flags of klatch serve for each node; the nodes also read the environment variables KLATCH_*
+	Store    string   // store URL; defaults to a SQLite file in Dir; "cluster:" is embedded storage in Dir
+	Settings []string // extra klatch serve flags for every node; nodes also inherit KLATCH_* variables
 
-	Stdout io.Writer // gets the addresses and, without JSON, notes about events; nil: no output
-	Stderr io.Writer // gets the notes if JSON is set; nil: os.Stderr
+	Stdout io.Writer // receives the addresses and, unless JSON is set, status messages; nil discards them
+	Stderr io.Writer // receives status messages if JSON is set; defaults to os.Stderr
 
-	// StopWait is how long a node may take to drain. After this time, the demo kills it. Zero: 15 s, which is longer
-	// than a node needs.
+	// StopWait is how long a node may drain before it is killed. The default of 15 s is more than a node needs.
 	StopWait time.Duration
 
-	subcommand []string                   // the subcommand that runs a node; nil: serve
-	readyWait  func(*child) time.Duration // how long a node may take to become ready; nil: 30 s
+	subcommand []string                   // subcommand that runs a node; defaults to serve
+	readyWait  func(*child) time.Duration // readiness timeout; defaults to 30 s
 }
 
 func (o Options) withDefaults() (Options, error) {
@@ -46,7 +45,8 @@ func (o Options) withDefaults() (Options, error) {
 		return o, fmt.Errorf("%w: --nodes %d: use 1 to %d", ErrOptions, o.Nodes, maxNodes)
 	}
 	if most := 65535 - 10*maxNodes - 4; o.BasePort < 1 || o.BasePort > most {
-		return o, fmt.Errorf("%w: --base-port %d: use 1024 to %d, since node i takes the ports from +10i to +10i+4", ErrOptions, o.BasePort, most)
+		return o, fmt.Errorf("%w: --base-port %d: use 1024 to %d, since node i takes the ports from +10i to +10i+4",
+			ErrOptions, o.BasePort, most)
 	}
 	if err := checkStore(o.Store); err != nil {
 		return o, err
@@ -74,8 +74,8 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// Run starts the cluster, prints its addresses, and serves until ctx ends. Then it drains all nodes, and removes its
-// temporary files. It returns nil if ctx ended and every node ended in time.
+// Run starts the cluster, prints its addresses and serves until ctx is done. It then drains all nodes and removes its
+// temporary files. It returns nil if every node shut down in time.
 func Run(ctx context.Context, opts Options) error {
 	opts, err := opts.withDefaults()
 	if err != nil {
@@ -95,19 +95,19 @@ func Run(ctx context.Context, opts Options) error {
 	})
 }
 
-// ControlURL returns the URL of the control port of the demo with this base port.
+// ControlURL returns the control URL of the demo at basePort.
 func ControlURL(basePort int) *url.URL {
 	return &url.URL{Scheme: "http", Host: loopback(basePort + controlPort)}
 }
 
-// During starts a cluster like Run, calls use, and stops the cluster when use returns. It prints only problems, to
-// Stderr. If ctx ends before the nodes are ready, During does not call use.
+// During starts a cluster like Run, calls use, and stops the cluster when use returns. It prints nothing but problems,
+// to Stderr. If ctx is done before the nodes are ready, use is not called.
 func During(ctx context.Context, opts Options, use func(Cluster) error) error {
 	opts, err := opts.withDefaults()
 	if err != nil {
 		return err
 	}
-	opts.Stdout, opts.JSON = io.Discard, true // notes go to Stderr
+	opts.Stdout, opts.JSON = io.Discard, true // status messages go to Stderr
 	out := newConsole(opts)
 	defer out.flush()
 	return serveDuring(ctx, opts, out, use)
@@ -118,13 +118,13 @@ func serveDuring(ctx context.Context, opts Options, out *console, use func(Clust
 	if err != nil {
 		return err
 	}
-	defer closeAll(sockets) // needed if an error occurs before a server uses the sockets
+	defer closeAll(sockets) // in case we fail before the servers take them over
 	dir, removeDir, err := workDir(opts.Dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, removeDir()) }()
-	if err := found(opts, dir); err != nil {
+	if err := bootstrap(opts, dir); err != nil {
 		return fmt.Errorf("make the secret of the nodes: %w", err)
 	}
 	apps, admins := newPool(checkInterval), newPool(checkInterval)
@@ -137,7 +137,7 @@ func serveDuring(ctx context.Context, opts Options, out *console, use func(Clust
 	if err := nodes.startFirst(ctx); err != nil {
 		stopErr := nodes.stop()
 		if ctx.Err() != nil {
-			return stopErr // the user has ended the demo during the start
+			return stopErr // interrupted during startup
 		}
 		return errors.Join(err, stopErr)
 	}
@@ -155,10 +155,10 @@ func serveDuring(ctx context.Context, opts Options, out *console, use func(Clust
 		Nodes:     nodes.nodes(),
 		dir:       dir,
 	})
-	return errors.Join(err, nodes.stop()) // the balancers still serve while the nodes stop
+	return errors.Join(err, nodes.stop()) // the balancers keep serving while the nodes drain
 }
 
-// workDir creates the directory of the demo. remove deletes it if it is temporary.
+// workDir creates the demo's directory. If it is temporary, remove deletes it.
 func workDir(dir string) (path string, remove func() error, err error) {
 	if dir == "" {
 		path, err = os.MkdirTemp("", "klatch-demo-")
@@ -170,15 +170,14 @@ func workDir(dir string) (path string, remove func() error, err error) {
 	return dir, func() error { return nil }, nil
 }
 
-// serve serves each handler on a socket. The key of a handler is the index of its socket. closeAll stops all servers and
-// waits for them.
+// serve serves handlers[i] on sockets[i]. The returned function shuts the servers down and waits for them.
 func serve(sockets []net.Listener, handlers map[int]http.Handler) (closeAll func()) {
 	var servers []*http.Server
 	var running sync.WaitGroup
 	for i, handler := range handlers {
 		server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 		servers = append(servers, server)
-		running.Go(func() { _ = server.Serve(sockets[i]) }) // always ends with ErrServerClosed
+		running.Go(func() { _ = server.Serve(sockets[i]) }) // always returns ErrServerClosed
 	}
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -186,7 +185,7 @@ func serve(sockets []net.Listener, handlers map[int]http.Handler) (closeAll func
 		for _, server := range servers {
 			running.Go(func() {
 				if server.Shutdown(ctx) != nil {
-					server.Close() // disconnect clients that have not finished
+					server.Close() // drop the remaining connections
 				}
 			})
 		}

@@ -23,20 +23,24 @@ func TestTheDemoSaysWhereEverythingIsAndLeavesNothingBehind(t *testing.T) {
 	if first, _, _ := strings.Cut(text, "\n"); !strings.Contains(first, r.url(2)) {
 		t.Errorf("the first line is %q, want the address of the casino", first)
 	}
-	for _, part := range []string{r.url(1), r.url(2), r.url(10), r.url(21), r.url(32), "bench sessions -b " + r.url(2), "demo kill n3", "demo add", "--base-port", "n1.log"} {
+	for _, part := range []string{
+		r.url(1), r.url(2), r.url(10), r.url(21), r.url(32), "bench sessions -b " + r.url(2),
+		"demo kill n3", "demo add", "--base-port", "n1.log",
+	} {
 		if !strings.Contains(text, part) {
 			t.Errorf("no %q in\n%s", part, text)
 		}
 	}
 	for offset := 1; offset <= 2; offset++ {
-		if status, name := ask(t, http.MethodPost, r.url(offset)+"/app", "", ""); status != http.StatusOK || !strings.HasPrefix(name, "n") {
+		status, name := fetch(t, http.MethodPost, r.url(offset)+"/app", "", "")
+		if status != http.StatusOK || !strings.HasPrefix(name, "n") {
 			t.Errorf("balancer %d: status %d, %q", offset, status, name)
 		}
 	}
 	http.DefaultClient.CloseIdleConnections()
 	r.stop()
 	if err := r.wait(t); err != nil {
-		t.Errorf("the demo ended with %v", err)
+		t.Errorf("Run() = %v, want nil", err)
 	}
 	expectFree(t, r.opts.BasePort)
 	if left, err := os.ReadDir(os.Getenv("TMPDIR")); err != nil || len(left) > 0 {
@@ -57,19 +61,23 @@ func TestWithJSONTheDemoPrintsOneLine(t *testing.T) {
 		Sticky, Nonsticky string
 		Nodes             []NodeInfo
 	}
-	if err := json.Unmarshal([]byte(r.stdout.String()), &line); err != nil || strings.Count(r.stdout.String(), "\n") != 1 {
+	err := json.Unmarshal([]byte(r.stdout.String()), &line)
+	if err != nil || strings.Count(r.stdout.String(), "\n") != 1 {
 		t.Fatalf("%v: %q", err, r.stdout.String())
 	}
 	if line.Sticky != r.url(1) || line.Nonsticky != r.url(2) || len(line.Nodes) != 2 {
-		t.Errorf("%+v", line)
+		t.Errorf("output = %+v, want both balancers and 2 nodes", line)
 	}
 	second := line.Nodes[1]
-	want := NodeInfo{Name: "n2", PID: second.PID, API: r.url(20), App: r.url(21), Admin: r.url(22), Gossip: loopback(r.opts.BasePort + 23), Redis: loopback(r.opts.BasePort + 24)}
+	want := NodeInfo{
+		Name: "n2", PID: second.PID, API: r.url(20), App: r.url(21), Admin: r.url(22),
+		Gossip: loopback(r.opts.BasePort + 23), Redis: loopback(r.opts.BasePort + 24),
+	}
 	if second != want || second.PID == 0 {
 		t.Errorf("got %+v, want %+v", second, want)
 	}
 	if !strings.Contains(r.stderr.String(), "n3 has joined") {
-		t.Errorf("what happens later goes to the error output, which is %q", r.stderr.String())
+		t.Errorf("stderr = %q, want it to report that n3 joined", r.stderr.String())
 	}
 }
 
@@ -111,11 +119,12 @@ func TestAPortInUseIsFoundBeforeAnythingStarts(t *testing.T) {
 			}
 			dir := t.TempDir()
 			err := startRun(t, Options{BasePort: base, Dir: dir}).wait(t)
-			if err == nil || !strings.Contains(err.Error(), "port "+strconv.Itoa(port)+" is in use") || !strings.Contains(err.Error(), "--base-port") {
-				t.Errorf("it says %v", err)
+			if err == nil || !strings.Contains(err.Error(), "port "+strconv.Itoa(port)+" is in use") ||
+				!strings.Contains(err.Error(), "--base-port") {
+				t.Errorf("Run() = %v, want a port-in-use error that mentions --base-port", err)
 			}
 			if started, _ := filepath.Glob(filepath.Join(dir, "*.log")); len(started) > 0 {
-				t.Errorf("it has started %v", started)
+				t.Errorf("node logs = %v, want none", started)
 			}
 		})
 	}
@@ -142,8 +151,9 @@ func TestANodeThatNeverGetsReadyEndsTheStart(t *testing.T) {
 	t.Setenv(faultEnv, "n2=never ready")
 	r := startRun(t, Options{})
 	err := r.wait(t)
-	if err == nil || !strings.Contains(err.Error(), "n2 was not ready within 100ms") || !strings.Contains(err.Error(), "n2 joins") {
-		t.Errorf("it says %v; want the node, the time and the end of its log", err)
+	if err == nil || !strings.Contains(err.Error(), "n2 was not ready within 100ms") ||
+		!strings.Contains(err.Error(), "n2 joins") {
+		t.Errorf("Run() = %v; want the node, the time and the end of its log", err)
 	}
 	expectFree(t, r.opts.BasePort)
 }
@@ -152,8 +162,9 @@ func TestANodeThatDiesAtTheStartEndsIt(t *testing.T) {
 	t.Setenv(faultEnv, "n1=dies")
 	r := startRun(t, Options{})
 	err := r.wait(t)
-	if err == nil || !strings.Contains(err.Error(), "n1 ended before it was ready (exit status 1)") || !strings.Contains(err.Error(), "the disk is full") {
-		t.Errorf("it says %v", err)
+	if err == nil || !strings.Contains(err.Error(), "n1 ended before it was ready (exit status 1)") ||
+		!strings.Contains(err.Error(), "the disk is full") {
+		t.Errorf("Run() = %v, want n1's exit status and log tail", err)
 	}
 	expectFree(t, r.opts.BasePort)
 }
@@ -171,7 +182,7 @@ func TestAStartMayBeInterrupted(t *testing.T) {
 	})
 	r.stop()
 	if err := r.wait(t); err != nil {
-		t.Errorf("the demo ended with %v", err)
+		t.Errorf("Run() = %v, want nil", err)
 	}
 	expectFree(t, r.opts.BasePort)
 }
@@ -181,7 +192,7 @@ func TestANodeThatDoesNotDrainIsKilled(t *testing.T) {
 	r := startUp(t, Options{StopWait: time.Second})
 	r.stop()
 	if err := r.wait(t); err == nil || !strings.Contains(err.Error(), "n2 did not end within 1s") {
-		t.Errorf("the demo ended with %v", err)
+		t.Errorf("Run() = %v, want a shutdown timeout for n2", err)
 	}
 	expectFree(t, r.opts.BasePort)
 }
@@ -191,10 +202,11 @@ func TestANodeThatDrainsBadlyIsReported(t *testing.T) {
 	r := startUp(t, Options{})
 	r.stop()
 	if err := r.wait(t); err != nil {
-		t.Errorf("the demo ended with %v", err)
+		t.Errorf("Run() = %v, want nil", err)
 	}
-	if said := r.stdout.String(); !strings.Contains(said, "n2 has ended with an error (exit status 1)") || !strings.Contains(said, "the store did not close") {
-		t.Errorf("it says\n%s", said)
+	if said := r.stdout.String(); !strings.Contains(said, "n2 has ended with an error (exit status 1)") ||
+		!strings.Contains(said, "the store did not close") {
+		t.Errorf("output lacks n2's exit status or log tail:\n%s", said)
 	}
 }
 
@@ -203,10 +215,14 @@ func TestAClusterMayServeForOneUseAlone(t *testing.T) {
 	base := reserveBase(t)
 	dir := t.TempDir()
 	failure := errors.New("the use has failed")
-	opts := Options{Nodes: 2, BasePort: base, Dir: dir, Stderr: &said, Store: "memory:", Settings: []string{"--session.mode", "sticky"}}
+	opts := Options{
+		Nodes: 2, BasePort: base, Dir: dir, Stderr: &said,
+		Store: "memory:", Settings: []string{"--session.mode", "sticky"},
+	}
 	err := During(t.Context(), opts, func(c Cluster) error {
 		for _, balancer := range []string{c.Sticky, c.Nonsticky} {
-			if status, name := ask(t, http.MethodPost, balancer+"/app", "", ""); status != http.StatusOK || !strings.HasPrefix(name, "n") {
+			status, name := fetch(t, http.MethodPost, balancer+"/app", "", "")
+			if status != http.StatusOK || !strings.HasPrefix(name, "n") {
 				t.Errorf("%s: status %d, %q", balancer, status, name)
 			}
 		}
@@ -214,10 +230,11 @@ func TestAClusterMayServeForOneUseAlone(t *testing.T) {
 	})
 	http.DefaultClient.CloseIdleConnections()
 	if !errors.Is(err, failure) || said.String() != "" {
-		t.Errorf("it returned %v and said %q", err, said.String())
+		t.Errorf("During() = %v with output %q; want use's error and no output", err, said.String())
 	}
 	log, err := os.ReadFile(filepath.Join(dir, "n2.log"))
-	if err != nil || !strings.Contains(string(log), `store "memory:", mode "sticky"`) || !strings.Contains(string(log), "n2 drains") {
+	if err != nil || !strings.Contains(string(log), `store "memory:", mode "sticky"`) ||
+		!strings.Contains(string(log), "n2 drains") {
 		t.Errorf("the log is %q, %v", log, err)
 	}
 	expectFree(t, base)

@@ -1,7 +1,7 @@
-// Package demo runs a cluster on this machine for the command klatch demo. The nodes are processes that share one
-// SQLite file. Requests reach them through two load balancers: one is sticky, the other is not. A third balancer serves
-// the console and the admin API of a running node. A control port starts and kills nodes.
+// Package demo runs the local cluster behind klatch demo. The nodes are subprocesses that share a SQLite file. They sit
+// behind two load balancers, one sticky and one not; a third fronts the console and the admin API. A control port
+// starts and kills nodes.
 //
-// [Run] runs the demo. [During] runs a cluster only while a function runs, for example a measurement. [Client] uses the
-// control port. [WatchParent] ends a node process when the demo has ended, even after a crash.
+// [Run] runs the demo. [During] runs a cluster for the duration of a function, such as a benchmark. [Client] talks to
+// the control port. [WatchParent] lets a node exit when the demo does, even if the demo crashes.
 package demo

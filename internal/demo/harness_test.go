@@ -23,11 +23,11 @@ import (
 	"klatch/internal/testkit"
 )
 
-// maxWait limits every wait. It is long, because test machines may be busy.
+// maxWait bounds every wait. It is generous because test machines may be busy.
 const maxWait = 30 * time.Second
 
-// The test binary also runs as a node if its first argument is serve or demo, and as a demo if demoEnv is set. faultEnv has the
-// form NAME=FAULT and makes the node NAME misbehave.
+// The test binary doubles as a node when its first argument is serve or demo, and as a demo when demoEnv is set.
+// faultEnv has the form NAME=FAULT and injects a fault into the named node.
 const (
 	demoEnv  = "KLATCH_TEST_DEMO"
 	faultEnv = "KLATCH_TEST_FAULT"
@@ -52,7 +52,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) { os.Exit(code) }))
 }
 
-// fakeNode reads the flags of klatch serve and answers like a node.
+// fakeNode accepts the flags of klatch serve and imitates a node.
 func fakeNode(args []string) int {
 	flags := flag.NewFlagSet("serve", flag.ExitOnError)
 	name := flags.String("name", "", "")
@@ -95,7 +95,7 @@ func fakeNode(args []string) int {
 			fmt.Println(err)
 			return 1
 		}
-		go func() { _ = http.Serve(socket, handler) }() // ends with the process
+		go func() { _ = http.Serve(socket, handler) }() // runs until the process exits
 	}
 	<-ctx.Done()
 	fmt.Printf("%s drains\n", *name)
@@ -109,7 +109,7 @@ func fakeNode(args []string) int {
 	return 0
 }
 
-// printed collects what a demo prints. Tests can read it while the demo runs.
+// printed captures a demo's output. It is safe to read while the demo runs.
 type printed struct {
 	mu   sync.Mutex // guards text
 	text bytes.Buffer
@@ -127,17 +127,17 @@ func (o *printed) String() string {
 	return o.text.String()
 }
 
-// running is a demo that runs in this process.
+// running is an in-process demo.
 type running struct {
 	opts   Options
 	stdout printed
 	stderr printed
 	stop   context.CancelFunc
 	done   chan struct{} // closed when Run has returned
-	err    error         // the error that Run returned
+	err    error         // result of Run
 }
 
-// startRun runs a demo with fake nodes, and stops the demo when the test ends.
+// startRun runs a demo with fake nodes until the test ends.
 func startRun(t *testing.T, opts Options) *running {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -158,19 +158,19 @@ func startRun(t *testing.T, opts Options) *running {
 	return r
 }
 
-// readyWait lets only a node with the fault "never ready" time out, and only after it has written to its log. So no test
-// depends on how fast a process starts.
+// readyWait returns a short timeout only for a node with the "never ready" fault, and only once that node has logged
+// something. This keeps tests independent of process startup time.
 func readyWait(c *child) time.Duration {
 	if os.Getenv(faultEnv) != c.info.Name+"=never ready" {
 		return maxWait
 	}
-	for end := time.Now().Add(maxWait); !strings.Contains(c.lastWords(), " joins") && time.Now().Before(end); {
+	for end := time.Now().Add(maxWait); !strings.Contains(c.logTail(), " joins") && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
 	return 100 * time.Millisecond
 }
 
-// startUp runs a demo and waits until the demo has printed that it is up.
+// startUp runs a demo and waits for its startup banner.
 func startUp(t *testing.T, opts Options) *running {
 	t.Helper()
 	r := startRun(t, opts)
@@ -216,7 +216,7 @@ func (r *running) names(t *testing.T) string {
 	return strings.Join(names, " ")
 }
 
-// expectFree fails the test if a port of the demo or of its first nodes stays in use.
+// expectFree checks that the ports of the demo and its first nodes are eventually released.
 func expectFree(t *testing.T, basePort int) {
 	t.Helper()
 	testkit.Eventually(t, maxWait, func() error {

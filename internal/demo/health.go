@@ -13,35 +13,34 @@ import (
 )
 
 const (
-	// checkInterval is the time between two health checks of a node. A draining node still serves for 3 s, so the
-	// balancers notice it before it refuses requests.
+	// checkInterval is the health check period. A draining node keeps serving for 3 s, so the balancers take it out of
+	// rotation before it refuses requests.
 	checkInterval = 250 * time.Millisecond
-	// checkTimeout is how long a check waits for an answer. After patientChecks time-outs in a row, the node counts as
-	// not ready. One time-out is not enough: on a busy machine all nodes may be slow at once, and then no node would be
-	// left.
-	checkTimeout  = 2 * time.Second
-	patientChecks = 3
+	// checkTimeout bounds a health check. A node is marked not ready after maxTimeouts consecutive timeouts. A single
+	// one is not enough, because on a busy machine all nodes may be slow at once, which would empty the pool.
+	checkTimeout = 2 * time.Second
+	maxTimeouts  = 3
 )
 
-// backend is one node as the balancers see it.
+// backend is a node in a balancer's pool.
 type backend struct {
 	name   string
 	url    *url.URL
 	ready  atomic.Bool
-	remove context.CancelFunc // stops the health checks of this node
+	remove context.CancelFunc // stops this node's health checks
 }
 
-// pool has one address of each node, and knows which of them are ready. It checks each node regularly. If a node
-// refuses a connection, the balancer marks the node as not ready at once.
+// pool tracks one address per node and its readiness, using periodic health checks. The balancer also marks a node not
+// ready as soon as it refuses a connection.
 type pool struct {
 	interval  time.Duration
-	transport *http.Transport // for requests
+	transport *http.Transport // for proxied requests
 	checker   *http.Client
 	life      context.Context // canceled by close
 	end       context.CancelFunc
-	checks    sync.WaitGroup // the goroutines that check the backends; close waits for them
+	checks    sync.WaitGroup // health check goroutines; close waits for them
 
-	mu       sync.Mutex // held while backends is replaced
+	mu       sync.Mutex // serializes updates to backends
 	backends atomic.Pointer[[]*backend]
 }
 
@@ -52,10 +51,10 @@ func newPool(interval time.Duration) *pool {
 		transport: &http.Transport{
 			DialContext:         dialer.DialContext,
 			MaxIdleConnsPerHost: 512,
-			// This must be shorter than the idle limit of the nodes, two minutes. If it is longer, the balancer may send
-			// a request on a connection that the node is just closing.
+			// Stay below the nodes' two-minute idle timeout, or a request could be sent on a connection that the node
+			// is about to close.
 			IdleConnTimeout: 30 * time.Second,
-			// This must be longer than the longest sleep of the test application, one minute.
+			// Must exceed the test application's maximum sleep of one minute.
 			ResponseHeaderTimeout: 90 * time.Second,
 			DisableCompression:    true,
 		},
@@ -66,7 +65,7 @@ func newPool(interval time.Duration) *pool {
 	return p
 }
 
-// all returns the nodes in the order in which they were added. The caller must not change the slice.
+// all returns the nodes in insertion order. The caller must not modify the slice.
 func (p *pool) all() []*backend { return *p.backends.Load() }
 
 // add adds a ready node. It does nothing after close.
@@ -89,7 +88,7 @@ func (p *pool) add(name, base string) error {
 	return nil
 }
 
-// remove removes a node.
+// remove removes the named node and stops its health checks.
 func (p *pool) remove(name string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,33 +101,33 @@ func (p *pool) remove(name string) {
 	p.backends.Store(&without)
 }
 
-// check keeps a node's readiness up to date until ctx ends.
+// check polls b's readiness until ctx is done.
 func (p *pool) check(ctx context.Context, b *backend) {
 	tick := time.NewTicker(p.interval)
 	defer tick.Stop()
-	target, unanswered := b.url.String(), 0
+	target, timeouts := b.url.String(), 0
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			ready, err := askReady(ctx, p.checker, target)
+			ready, err := probeReady(ctx, p.checker, target)
 			if ctx.Err() != nil {
 				return
 			}
 			if err != nil && isTimeout(err) {
-				if unanswered++; unanswered < patientChecks {
+				if timeouts++; timeouts < maxTimeouts {
 					continue
 				}
 			} else {
-				unanswered = 0
+				timeouts = 0
 			}
 			b.ready.Store(ready)
 		}
 	}
 }
 
-// close ends the checks and the idle connections.
+// close stops the health checks and closes idle connections.
 func (p *pool) close() {
 	p.mu.Lock()
 	p.end()
@@ -138,8 +137,8 @@ func (p *pool) close() {
 	p.checker.CloseIdleConnections()
 }
 
-// askReady asks the node at the URL base whether it is ready. It returns an error if there is no answer.
-func askReady(ctx context.Context, client *http.Client, base string) (ready bool, err error) {
+// probeReady queries the readiness endpoint of the node at base. It returns an error if the node does not respond.
+func probeReady(ctx context.Context, client *http.Client, base string) (ready bool, err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/readyz", nil)
 	if err != nil {
 		return false, err
@@ -149,6 +148,6 @@ func askReady(ctx context.Context, client *http.Client, base string) (ready bool
 		return false, err
 	}
 	defer response.Body.Close()
-	_, _ = io.CopyN(io.Discard, response.Body, 4096) // the connection can only be used again after the whole body was read
+	_, _ = io.CopyN(io.Discard, response.Body, 4096) // drain the body so the connection can be reused
 	return response.StatusCode == http.StatusOK, nil
 }

@@ -19,14 +19,14 @@ func TestANodeThatIsNotReadyIsTakenOutAndBroughtBack(t *testing.T) {
 	url := startBalancer(t, p, sticky)
 	apps[0].notReady.Store(true)
 	testkit.Eventually(t, maxWait, func() error {
-		if name := askNode(t, url, "id~1.n1"); name != "n2" {
+		if name := servedBy(t, url, "id~1.n1"); name != "n2" {
 			return fmt.Errorf("served by %s, want n2 while n1 is not ready", name)
 		}
 		return nil
 	})
 	apps[0].notReady.Store(false)
 	testkit.Eventually(t, maxWait, func() error {
-		if name := askNode(t, url, "id~1.n1"); name != "n1" {
+		if name := servedBy(t, url, "id~1.n1"); name != "n1" {
 			return fmt.Errorf("served by %s, want n1 again", name)
 		}
 		return nil
@@ -73,15 +73,15 @@ func TestANodeThatHangsDelaysNoOthersCheck(t *testing.T) {
 	})
 }
 
-// A node that is slow for a moment stays in use. After several checks without an answer, the node counts as not ready.
+// A briefly slow node stays in rotation. Only consecutive timeouts mark it not ready.
 func TestANodeIsTakenOutOnlyAfterSeveralChecksWithoutAnAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := simulatedPool(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "n1")
 		time.Sleep(checkInterval)
-		for timeouts := 1; timeouts <= patientChecks; timeouts++ {
+		for timeouts := 1; timeouts <= maxTimeouts; timeouts++ {
 			time.Sleep(checkTimeout)
 			synctest.Wait()
-			if got, want := p.all()[0].ready.Load(), timeouts < patientChecks; got != want {
+			if got, want := p.all()[0].ready.Load(), timeouts < maxTimeouts; got != want {
 				t.Errorf("ready after %d timeouts = %t, want %t", timeouts, got, want)
 			}
 		}
@@ -92,6 +92,6 @@ func TestAPoolThatIsClosedTakesNoMoreNodes(t *testing.T) {
 	p := newPool(fast)
 	p.close()
 	if err := p.add("n1", "http://127.0.0.1:1"); err != nil || len(p.all()) != 0 {
-		t.Errorf("%v, %d nodes", err, len(p.all()))
+		t.Errorf("add() after close = %v with %d nodes; want nil and 0", err, len(p.all()))
 	}
 }

@@ -8,15 +8,15 @@ import (
 	"syscall"
 )
 
-// parentEnv is the environment variable with the file descriptor of the pipe to the parent.
+// parentEnv names the environment variable that holds the descriptor of the pipe to the parent.
 const parentEnv = "KLATCH_PARENT_FD"
 
-// WatchParent calls onGone when the parent process has ended, even after a crash. It does nothing in a process that was
-// not started by a demo.
+// WatchParent calls onGone when the parent process exits or crashes. It does nothing in a process that was not started
+// by a demo.
 //
-// The parent has the write end of a pipe open and never writes. When the parent ends, the kernel closes the pipe. The
-// parent-death signal of Linux cannot be used: it is sent when the thread that started the child ends, and Go may end
-// threads earlier.
+// The parent holds the write end of a pipe and never writes to it; the kernel closes it when the parent exits. Linux's
+// PR_SET_PDEATHSIG is not an option, because it fires when the spawning thread exits, and the Go runtime may terminate
+// threads at any time.
 func WatchParent(getenv func(string) string, onGone func()) error {
 	text := getenv(parentEnv)
 	if text == "" {
@@ -32,9 +32,9 @@ func WatchParent(getenv func(string) string, onGone func()) error {
 	}
 	syscall.CloseOnExec(int(fd))
 	pipe := os.NewFile(uintptr(fd), "parent")
-	go func() { // ends with the parent
+	go func() { // exits with the parent
 		defer pipe.Close()
-		_, _ = io.Copy(io.Discard, pipe) // after an error the parent counts as ended too
+		_, _ = io.Copy(io.Discard, pipe) // treat a read error like EOF
 		onGone()
 	}()
 	return nil

@@ -21,30 +21,30 @@ func environment(value string) func(string) string {
 }
 
 func TestAChildHearsThatItsParentHasEnded(t *testing.T) {
-	lifeline, pulse, err := os.Pipe()
+	parentPipe, parentEnd, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The watcher closes its descriptor, so give it a copy.
-	fd, err := dup(lifeline)
+	// WatchParent closes its descriptor, so pass it a duplicate.
+	fd, err := dup(parentPipe)
 	if err != nil {
 		t.Fatal(err)
 	}
-	lifeline.Close()
+	parentPipe.Close()
 	gone := make(chan struct{})
 	if err := WatchParent(environment(strconv.Itoa(fd)), func() { close(gone) }); err != nil {
 		t.Fatal(err)
 	}
 	select {
 	case <-gone:
-		t.Fatal("heard while the parent lives")
+		t.Fatal("onGone called while the pipe is open")
 	default:
 	}
-	pulse.Close()
+	parentEnd.Close()
 	select {
 	case <-gone:
 	case <-time.After(maxWait):
-		t.Fatal("not heard")
+		t.Fatal("onGone not called after the pipe was closed")
 	}
 }
 
@@ -63,12 +63,12 @@ func TestAnythingButAPipeIsRefused(t *testing.T) {
 	for _, value := range []string{"x", "-1", "60000", "70000", strconv.Itoa(int(file.Fd()))} {
 		err := WatchParent(environment(value), func() { t.Error("called") })
 		if err == nil || !strings.Contains(err.Error(), "unset it") {
-			t.Errorf("%s: it says %v", value, err)
+			t.Errorf("WatchParent(%q) = %v, want a hint to unset the variable", value, err)
 		}
 	}
 }
 
-// A killed demo cannot stop its nodes. So the nodes must notice that the demo has ended, and then end by themselves.
+// A killed demo cannot stop its nodes, so they must detect its exit and shut down on their own.
 func TestTheNodesEndWithADemoThatWasKilled(t *testing.T) {
 	opts := Options{Nodes: 3, BasePort: reserveBase(t), Dir: t.TempDir(), JSON: true}
 	setting, err := json.Marshal(opts)
@@ -87,7 +87,7 @@ func TestTheNodesEndWithADemoThatWasKilled(t *testing.T) {
 	}
 	line := firstLine(t, out)
 	if !strings.Contains(line, `"n3"`) {
-		t.Errorf("it says %s", line)
+		t.Errorf("first line = %s, want it to list n3", line)
 	}
 	if err := middle.Process.Kill(); err != nil {
 		t.Fatal(err)

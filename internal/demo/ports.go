@@ -8,10 +8,10 @@ import (
 	"syscall"
 )
 
-// DefaultBasePort is the default of the first port that a demo uses.
+// DefaultBasePort is the first port that a demo uses by default.
 const DefaultBasePort = 8000
 
-// The ports of the control server and the balancers, relative to the base port.
+// Offsets of the control and balancer ports from the base port.
 const (
 	controlPort = iota
 	stickyPort
@@ -20,20 +20,23 @@ const (
 	ownPorts
 )
 
-// layout has the addresses of a node. Each node has ten ports above the base port, and uses five of them.
+// layout holds a node's addresses. Each node is assigned a block of ten ports and uses five.
 type layout struct{ api, app, admin, gossip, redis string }
 
 func layoutOf(basePort, number int) layout {
 	port := basePort + 10*number
-	return layout{api: loopback(port), app: loopback(port + 1), admin: loopback(port + 2), gossip: loopback(port + 3), redis: loopback(port + 4)}
+	return layout{
+		api: loopback(port), app: loopback(port + 1), admin: loopback(port + 2),
+		gossip: loopback(port + 3), redis: loopback(port + 4),
+	}
 }
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// adminURL returns the address of the console and the admin API that works as long as any node runs.
+// adminURL returns the URL of the console and admin API, which works as long as any node is running.
 func adminURL(basePort int) string { return "http://" + loopback(basePort+adminPort) }
 
-// bind listens on the ports of the control and of the balancers.
+// bind listens on the control and balancer ports.
 func bind(basePort int) (sockets []net.Listener, err error) {
 	for offset := range ownPorts {
 		socket, err := listen(loopback(basePort + offset))
@@ -52,7 +55,7 @@ func closeAll(sockets []net.Listener) {
 	}
 }
 
-// free returns an error if a port of the node is in use. Gossip needs both TCP and UDP.
+// free returns an error if any of the node's ports is in use. Gossip needs both TCP and UDP.
 func (l layout) free() error {
 	for _, address := range []string{l.api, l.app, l.admin, l.gossip, l.redis} {
 		socket, err := listen(address)
@@ -83,7 +86,8 @@ func explain(address string, err error) error {
 	_, port, _ := net.SplitHostPort(address)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("port %s is in use: end what listens there (another demo?), or choose other ports by --base-port", port)
+		return fmt.Errorf("port %s is in use: end what listens there (another demo?), "+
+			"or choose other ports by --base-port", port)
 	case errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("port %s is not allowed to this user: choose other ports by --base-port", port)
 	}

@@ -8,16 +8,17 @@ import (
 	"sync/atomic"
 )
 
-// heldBody is the body of a client's request. A transport closes the body even if it could not connect, but the next
-// node still needs it. So heldBody ignores Close until the first Read.
+// heldBody keeps a request body open for retries. A transport closes the body even when it fails to connect, so
+// heldBody ignores Close until the first Read.
 type heldBody struct {
 	io.ReadCloser
 	touched atomic.Bool
 	ended   bool
 }
 
-// Read remembers the end of the body. A transport reads once more after the last byte. If the answer has begun by then, the server has
-// closed the body. The transport would take that error for a broken request, and cut the answer off.
+// Read makes EOF sticky. The transport reads once more after the last byte, and if the response has started by then,
+// the server has already closed the body. The transport would treat that error as a failed request and truncate the
+// response.
 func (b *heldBody) Read(p []byte) (int, error) {
 	if b.ended {
 		return 0, io.EOF
@@ -30,7 +31,7 @@ func (b *heldBody) Read(p []byte) (int, error) {
 
 func (b *heldBody) Close() error {
 	if !b.touched.Load() {
-		return nil // ReverseProxy closes the client's body at the end
+		return nil // ReverseProxy closes the original body when it is done
 	}
 	return b.ReadCloser.Close()
 }
@@ -41,8 +42,7 @@ func isDialError(err error) bool {
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-// isTimeout reports whether the node was too slow. The balancer then tries no other node, because the client has waited
-// long enough.
+// isTimeout reports whether err is a timeout. Such requests are not retried, since the client has waited long enough.
 func isTimeout(err error) bool {
 	var timeout net.Error
 	return errors.As(err, &timeout) && timeout.Timeout()

@@ -10,10 +10,10 @@ import (
 	"klatch/store/embedded"
 )
 
-// peered is the URL with which the nodes of a demo keep the data themselves. Each has a directory of its own.
+// peered is the store URL that selects embedded storage, with a separate directory per node.
 const peered = "cluster:"
 
-// nodeDir returns the directory for the store and the secret of a node.
+// nodeDir returns the directory that holds a node's store and secret.
 func nodeDir(opts Options, dir, node string) string {
 	if opts.Store == peered {
 		return filepath.Join(dir, node)
@@ -33,8 +33,8 @@ func storeURL(opts Options, dir, node string) string {
 	}
 }
 
-// found makes what the nodes need before the first of them starts.
-func found(opts Options, dir string) error {
+// bootstrap initializes the embedded store or creates the cluster secret. It runs before the first node starts.
+func bootstrap(opts Options, dir string) error {
 	if opts.Store == peered {
 		_, err := embedded.Bootstrap(nodeDir(opts, dir, nodeName(1)), "")
 		return err
@@ -43,7 +43,7 @@ func found(opts Options, dir string) error {
 	return err
 }
 
-// shareSecret copies the secret of the first node to another one, as an operator does it between machines.
+// shareSecret copies the first node's secret to node, as an operator would between machines.
 func shareSecret(opts Options, dir, node string) error {
 	from, to := secretPath(nodeDir(opts, dir, nodeName(1))), secretPath(nodeDir(opts, dir, node))
 	if from == to {
@@ -59,15 +59,16 @@ func shareSecret(opts Options, dir, node string) error {
 	return os.WriteFile(to, text, 0o600)
 }
 
-// secretPath returns the file with the secret of the cluster.
+// secretPath returns the path of the cluster secret file.
 func secretPath(nodeDir string) string { return filepath.Join(nodeDir, secret.FileName) }
 
 func nodeName(number int) string { return fmt.Sprintf("n%d", number) }
 
-// checkStore refuses a directory in the URL, because each node needs its own.
+// checkStore rejects a cluster: URL that names a directory, because each node needs its own.
 func checkStore(url string) error {
 	if url != peered && strings.HasPrefix(url, peered) {
-		return fmt.Errorf("%w: --store %s: use --store cluster: and --dir %s", ErrOptions, url, strings.TrimPrefix(url, peered))
+		return fmt.Errorf("%w: --store %s: use --store cluster: and --dir %s",
+			ErrOptions, url, strings.TrimPrefix(url, peered))
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// maxNodes limits the nodes that run at the same time.
+// maxNodes is the maximum number of running nodes.
 const maxNodes = 64
 
 var (
@@ -19,36 +19,36 @@ var (
 	errStopping   = errors.New("the demo is stopping")
 )
 
-// supervisor starts, watches and ends the node processes.
+// supervisor starts, monitors and stops the node processes.
 type supervisor struct {
-	opts     Options
-	dir      string
-	apps     *pool // the application addresses of the nodes
-	admins   *pool // their admin addresses
-	console  *console
-	lifeline *os.File // read end of a pipe; every child inherits it, and ends when the pipe is closed
-	pulse    *os.File // write end of this pipe; closed when this process ends, even after a crash; see WatchParent
-	watchers sync.WaitGroup
+	opts       Options
+	dir        string
+	apps       *pool // the nodes' application addresses
+	admins     *pool // their admin addresses
+	console    *console
+	parentPipe *os.File // read end of a pipe that every child inherits; a child exits on EOF
+	parentEnd  *os.File // write end of the pipe; closed when this process exits or crashes (see WatchParent)
+	watchers   sync.WaitGroup
 
 	mu       sync.Mutex // guards the fields below
 	children []*child
-	inUse    map[string]bool // the names of the children, and of nodes whose processes are being started
-	joined   map[string]bool // the names of the nodes that have ever been ready
+	inUse    map[string]bool // names of running and starting nodes
+	joined   map[string]bool // names of nodes that have been ready at least once
 	stopping bool
 }
 
 func newSupervisor(opts Options, dir string, apps, admins *pool, c *console) (*supervisor, error) {
-	lifeline, pulse, err := os.Pipe()
+	parentPipe, parentEnd, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
 	return &supervisor{
-		opts: opts, dir: dir, apps: apps, admins: admins, console: c, lifeline: lifeline, pulse: pulse,
+		opts: opts, dir: dir, apps: apps, admins: admins, console: c, parentPipe: parentPipe, parentEnd: parentEnd,
 		inUse: map[string]bool{}, joined: map[string]bool{},
 	}, nil
 }
 
-// startFirst starts the first nodes together and waits until all are ready.
+// startFirst starts the initial nodes concurrently and waits until all are ready.
 func (s *supervisor) startFirst(ctx context.Context) error {
 	var seeds []string
 	for number := range s.opts.Nodes {
@@ -106,7 +106,7 @@ func (s *supervisor) add(ctx context.Context) (NodeInfo, error) {
 func (s *supervisor) isRestarting(c *child) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.joined[c.info.Name] && !c.hasEnded()
+	return s.joined[c.info.Name] && !c.hasExited()
 }
 
 // reserve takes the lowest node number that is not in use. A stopped node thus gets its name, ports and data back.
@@ -125,7 +125,7 @@ func (s *supervisor) reserve() (int, error) {
 	return 0, errNoMore
 }
 
-// start starts the process of the first node that is not running.
+// start spawns the lowest-numbered node that is not running.
 func (s *supervisor) start(seeds []string) (*child, error) {
 	number, err := s.reserve()
 	if err != nil {
@@ -133,11 +133,11 @@ func (s *supervisor) start(seeds []string) (*child, error) {
 	}
 	at := layoutOf(s.opts.BasePort, number)
 	if len(seeds) == 0 {
-		seeds = []string{at.gossip} // no other node runs
+		seeds = []string{at.gossip} // no other node is running
 	}
 	var c *child
 	if err = at.free(); err == nil {
-		c, err = spawn(s.opts, s.dir, number, at, seeds, s.lifeline)
+		c, err = spawn(s.opts, s.dir, number, at, seeds, s.parentPipe)
 	}
 	if err == nil {
 		if err = s.adopt(c); err != nil {
@@ -179,23 +179,24 @@ func (s *supervisor) admit(c *child) error {
 	return s.apps.add(c.info.Name, c.info.App)
 }
 
-// watch waits until a node exits, and removes it. It prints a note if the exit was unexpected or an error.
+// watch waits for a node to exit and removes it, reporting unexpected exits and failures.
 func (s *supervisor) watch(c *child) {
 	<-c.ended
 	s.forget(c)
 	switch {
 	case !c.expected.Load():
-		s.console.say("%s has ended by itself (%s); its log is %s\n%s", c.info.Name, c.howItEnded(), c.logPath, s.hint())
+		s.console.say("%s has ended by itself (%s); its log is %s\n%s",
+			c.info.Name, c.exitStatus(), c.logPath, s.hint())
 	case c.process.ProcessState.ExitCode() > 0:
-		s.console.say("%s has ended with an error (%s)%s\n", c.info.Name, c.howItEnded(), c.lastWords())
+		s.console.say("%s has ended with an error (%s)%s\n", c.info.Name, c.exitStatus(), c.logTail())
 	}
 }
 
-// hint returns the line that says how to restart a node.
+// hint returns a line that explains how to restart a node.
 func (s *supervisor) hint() string { return "  start it again with: " + s.opts.command("add") + "\n" }
 
-// forget removes a node that has exited, and frees its name. A second call does nothing: by then the name may belong to
-// another process.
+// forget removes an exited node and releases its name. Repeated calls do nothing, since the name may have been reused
+// by then.
 func (s *supervisor) forget(c *child) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,7 +210,7 @@ func (s *supervisor) forget(c *child) {
 	delete(s.inUse, c.info.Name)
 }
 
-// discard kills a process. When it returns, the name is free.
+// discard kills c and releases its name before returning.
 func (s *supervisor) discard(c *child) error {
 	if err := c.kill(); err != nil {
 		return err
@@ -218,7 +219,7 @@ func (s *supervisor) discard(c *child) error {
 	return nil
 }
 
-// kill kills a node, as a crash would.
+// kill simulates a crash of the named node.
 func (s *supervisor) kill(name string) error {
 	c, err := s.find(name)
 	if err != nil {
@@ -256,7 +257,7 @@ func (s *supervisor) nodes() []NodeInfo {
 	return infos
 }
 
-// stop drains all nodes at the same time, and kills each node that takes too long. After stop, no node can be started.
+// stop drains all nodes concurrently and kills those that take too long. No node can be started afterwards.
 func (s *supervisor) stop() error {
 	s.mu.Lock()
 	s.stopping = true
@@ -269,5 +270,5 @@ func (s *supervisor) stop() error {
 	}
 	ending.Wait()
 	s.watchers.Wait()
-	return errors.Join(append(failures, s.pulse.Close(), s.lifeline.Close())...)
+	return errors.Join(append(failures, s.parentEnd.Close(), s.parentPipe.Close())...)
 }

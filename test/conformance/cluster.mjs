@@ -1,4 +1,4 @@
-// Starts the origin of the test suite, and klatch nodes in front of it. All listen on loopback.
+// Starts the test suite's origin server and klatch nodes in front of it, all on loopback.
 import { spawn } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { createSocket } from 'node:dgram'
@@ -7,7 +7,7 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-const maxWait = 20_000 // milliseconds for a process to answer
+const maxWait = 20_000 // process startup timeout in milliseconds
 
 /** Reserves ports until the process exits. It uses the pool and the locks of the Go package internal/sys/reserve. */
 export async function reservePorts (count) {
@@ -32,7 +32,7 @@ export async function reservePorts (count) {
 
 const listens = socket => once(socket, 'listening').then(() => true, () => false)
 
-/** Starts an origin and nodes that share one store. Returns their addresses, and a function that ends them. */
+/** Starts an origin and nodes that share one store. Returns their addresses and a stop function. */
 export async function start ({ klatch, suite, nodes, directory, flags }) {
   const children = []
   const ended = []
@@ -70,7 +70,7 @@ export async function start ({ klatch, suite, nodes, directory, flags }) {
   }
 }
 
-/** Waits until a URL answers without an error. */
+/** Waits until a URL responds successfully. */
 export async function answers (url) {
   for (const end = Date.now() + maxWait; ; await sleep(20)) {
     const response = await fetch(url).catch(() => undefined)

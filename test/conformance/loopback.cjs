@@ -1,4 +1,4 @@
-// The origin of the suite would listen on all addresses. This makes it listen on loopback only.
+// Restricts the suite's origin server, which would listen on all interfaces, to loopback.
 const { Server } = require('node:net')
 
 const listen = Server.prototype.listen

@@ -1,11 +1,11 @@
-// Runs the public tests for HTTP caches, https://cache-tests.fyi, against klatch. It scores the results by the rules of
-// the suite. docs/reference/conformance.md must explain every failure.
+// Runs the public HTTP cache test suite (https://cache-tests.fyi) against klatch and scores it by the suite's rules.
+// Every failure must be explained in docs/reference/conformance.md.
 //
 //   node run.mjs SUITE KLATCH [NODES [FLAG...]]
 //
-// SUITE is the directory of the npm package http-cache-tests, and KLATCH is the binary. With several nodes, the requests of
-// a test alternate between two nodes. A response may then be fetched again, but must not be reused wrongly. The nodes get the
-// flags.
+// SUITE is the directory of the http-cache-tests npm package, KLATCH is the binary, and the flags are passed to the
+// nodes. With several nodes, each test's requests alternate between two of them. Extra misses are then allowed, but
+// incorrect reuse is not.
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
@@ -43,7 +43,7 @@ function alternate ({ origin, proxies }, refused) {
   }
 }
 
-/** Runs all tests. Returns each with the mark that the suite gives it, and with what went wrong. */
+/** Runs all tests. Returns each with its score and failure details. */
 async function run (cluster) {
   const [{ default: suites }, { default: surrogate }, { runTests, getResults }, { testUUIDs }, { determineTestResult }] = await Promise.all(
     ['tests/index.mjs', 'tests/surrogate-control.mjs', 'client/runner.mjs', 'client/test.mjs', 'lib/display.mjs'].map(load))
@@ -60,13 +60,13 @@ async function run (cluster) {
   }))
 }
 
-/** Prints what one node fails, and the sums. Returns the failures. */
+/** Prints a single node's failures and totals. Returns the failures. */
 function score (tests) {
   const failures = []
   for (const kind of ['required', 'optimal', 'check']) {
     const all = tests.filter(test => test.kind === kind)
     const failed = all.filter(({ mark }) => mark !== '✅' && mark !== 'Y')
-    if (kind !== 'check') { // a check only describes the cache, so no result is wrong
+    if (kind !== 'check') { // checks are informational and cannot fail
       failed.forEach(({ id, wrong }) => console.log(`${kind} ${id}: ${wrong ?? 'a test that it rests on failed'}`))
       failures.push(...failed)
     }
@@ -75,7 +75,7 @@ function score (tests) {
   return failures
 }
 
-/** Prints what several nodes do not reuse of what they might. Returns the tests in which they reuse what they must not. */
+/** Prints a cluster's missed opportunities for reuse. Returns the tests with incorrect reuse. */
 function scoreCluster (tests) {
   const reused = tests.filter(({ kind, wrong, refused }) => kind !== 'check' && wrong?.includes('comes from cache') && !refused)
   const fetched = tests.filter(({ kind, wrong }) => kind === 'optimal' && wrong && !wrong.includes('comes from cache'))
@@ -90,7 +90,7 @@ const cluster = await start({ klatch, suite, nodes, directory, flags })
 let failures
 try {
   const tests = await run(cluster)
-  // With several nodes only wrong reuse is a failure, so a run in which nothing worked would pass.
+  // With several nodes only incorrect reuse fails, so guard against a run that cached nothing.
   const reused = tests.some(({ kind, mark }) => kind === 'optimal' && mark === '✅')
   if (!reused) throw new Error('no test of cache reuse passed')
   failures = nodes === 1 ? score(tests) : scoreCluster(tests)

@@ -1,4 +1,4 @@
-# Draws bin/soak.csv, which TestSoak writes, to docs/images/soak.svg.
+# Plots bin/soak.csv, written by TestSoak, as docs/images/soak.svg.
 set datafile separator ","
 set terminal svg size 900,900 background "white" font "sans-serif,13"
 set output chart

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Reverts one fix after another in a copy of the source, and requires that the lifecycle test reports a violation.
-# The arguments name patches in testdata/faults; the default is all. The header of each patch has the seeds to try, in
-# order, and the actions to draw. Run it through make lifecycle-faults.
+# Reverts each fix in turn in a copy of the source, and checks that the lifecycle test reports a violation. Arguments
+# name patches in testdata/faults (default: all). Each patch's header lists the seeds to try, in order, and the actions
+# to choose from. Run it with make lifecycle-faults.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 faults=$PWD/test/lifecycle/testdata/faults
@@ -27,7 +27,7 @@ for name; do
 		tried=$((tried + 1))
 		TMPDIR=$work "$work/lifecycle.test" -test.run '^TestLifecycle$' -test.timeout 15m -bin "$work/bin" \
 			-seeds "$seed" -actions 3 -only "$(sed -n 's/^Actions: //p' "$patch")" >"$work/log" 2>&1 && continue
-		# A violation before the first action has another cause.
+		# Ignore violations before the first action, which have some other cause.
 		found=$(sed -n '/ action 1:/,$s/.*VIOLATION: //p' "$work/log" | sed -n 1p | cut -c1-200)
 		[ -z "$found" ] || break
 		tail -n 20 "$work/log"

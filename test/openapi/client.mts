@@ -1,4 +1,5 @@
-// Uses the client that openapi-typescript makes of docs/openapi.yaml. It compiles only if the file describes what is used here.
+// Exercises the client that openapi-typescript generates from docs/openapi.yaml. It compiles only if the spec covers
+// everything used here.
 import createClient from 'openapi-fetch'
 import type { paths } from './schema.js'
 

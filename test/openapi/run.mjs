@@ -1,4 +1,4 @@
-// Starts a node, and lets a client use it: node run.mjs KLATCH CLIENT
+// Starts a node and runs a client against it. Usage: node run.mjs KLATCH CLIENT
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { resolve } from 'node:path'

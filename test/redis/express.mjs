@@ -1,4 +1,4 @@
-// The application of main.go on Express: node express.mjs PORT REDIS-PORT MILLISECONDS KEY-PREFIX
+// An Express port of the application in main.go. Usage: node express.mjs PORT REDIS-PORT MILLISECONDS KEY-PREFIX
 import { setTimeout as sleep } from 'node:timers/promises'
 import { RedisStore } from 'connect-redis'
 import express from 'express'
@@ -9,7 +9,7 @@ const [port, redis, thinking, prefix] = process.argv.slice(2)
 const client = await createClient({ url: `redis://127.0.0.1:${redis}` }).connect()
 const app = express()
 app.use(session({ store: new RedisStore({ client, prefix }), secret: 'test', resave: false, saveUninitialized: false }))
-// express-session adds the member cookie, and klatch adds ~v.
+// Skip the "cookie" field added by express-session and the "~v" field added by klatch.
 const values = request => Object.keys(request.session).filter(name => name !== 'cookie' && name !== '~v')
 app.get('/set', async (request, response) => {
   await sleep(Number(thinking))

@@ -1,7 +1,7 @@
 #!/bin/bash
-# Runs the tests of Redis and of libraries for Redis against one klatch node: suites.sh [SUITE...]. It prints a table, and exits 1 if a
-# test fails that is not in suites.txt, or if a test in suites.txt passes.
-# Each suite has a limit of time. The logs are in bin/redis-suites.
+# Runs the test suites of Redis and its client libraries against one klatch node and prints a summary. It exits 1 if the
+# failures differ from those listed in suites.txt. Each suite has a timeout. Logs go to bin/redis-suites.
+# Usage: suites.sh [SUITE...]
 set -u
 cd "$(dirname "$0")/../.."
 klatch=$PWD/bin/klatch dir=$PWD/bin/redis-suites list=$PWD/test/redis/suites.txt port=${PORT:-27380}
@@ -11,20 +11,20 @@ redis='string incr hash bitops expire keyspace multi scan protocol scripting qui
 modules='github.com/alexedwards/scs/redisstore@v0.0.0-20251002162104-209de6e426de github.com/boj/redistore@v1.4.1 github.com/bsm/redislock@v0.9.4'
 [ $# -gt 0 ] || set -- $redis phpredis django redisstore redistore redislock
 
-# require exits unless make tools has unpacked the source of a Debian package here.
+# require exits unless make tools has unpacked the Debian source package.
 require() { # PACKAGE
 	[ -d "$1" ] || { echo "The source of $1 is missing. To fetch it, run: make tools ALL=1" >&2; exit 1; }
 }
 
-# Each function below runs a suite, and prints a line for each test: ok, err or skip, and its name.
+# Each function below runs a suite and prints one line per test: ok, err or skip, followed by the name.
 
 run_redis() { # SUITE
 	require redis
-	# The test program calls FUNCTION FLUSH before each file, and stops if the server does not know it. CONFIG SET mostly chooses how
-	# Redis keeps a value in memory, which makes no difference here.
+	# The test runner calls FUNCTION FLUSH before each file and aborts if it is unsupported. CONFIG SET mostly selects
+	# Redis's in-memory encodings, which are irrelevant here.
 	sed -i 's/^    r function flush$/    catch {r function flush}/; s/^\( *\)r config set \$param \$val$/\1catch {r config set $param $val}/' redis/tests/support/server.tcl
 	sed -i 's/^    \(\[srv \$level "client"\] {\*}\$args\)$/    if {[string match -nocase "config set *" $args]} {catch {\1}} else {\1}/' redis/tests/test_helper.tcl
-	# These tests run twice: as scripts and as functions, which klatch does not have.
+	# These tests run both as scripts and as functions. klatch does not support functions.
 	sed -i 's/^foreach is_eval {0 1} {/foreach is_eval {1} {/' redis/tests/unit/scripting.tcl
 	local unit=unit/$1
 	[ -e "redis/tests/$unit.tcl" ] || unit=unit/type/$1
@@ -69,7 +69,7 @@ run() { # SUITE
 	case $1 in phpredis | django) "run_$1" ;; *) run_module "$1" ;; esac
 }
 
-# unexpected prints the tests of a suite that should pass and fail, or should fail and pass. Two tests can have the same name.
+# unexpected prints a suite's unexpected failures and unexpected passes. Test names are not unique.
 unexpected() { # SUITE
 	local failed
 	failed=$(sed -n 's/^err //p' "$1.results" | sort -u)
@@ -90,7 +90,7 @@ for suite; do
 	SECONDS=0
 	run "$suite" >"$suite.results"
 	wrong=$(unexpected "$suite")
-	if [ -n "$wrong" ]; then # some tests measure time, which a busy machine can spoil
+	if [ -n "$wrong" ]; then # some tests are timing-sensitive and can flake on a busy machine
 		run "$suite" >"$suite.results"
 		wrong=$(comm -12 <(sort <<<"$wrong") <(unexpected "$suite" | sort))
 	fi

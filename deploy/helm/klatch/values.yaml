@@ -1,31 +1,33 @@
-# The number of nodes. Three survive the loss of one, five that of two. If it is not set, an installation has three, and
-# an upgrade keeps the current number.
+# Number of nodes. Three tolerate one failure; five tolerate two. If unset, a new install has three and an upgrade keeps
+# the current count.
 replicas: null
 
-# Both are required: there is no public image, and a default would replace yours in an upgrade without these values.
+# Both are required. There is no public image, and a default would replace yours on an upgrade that omits these values.
 image:
   repository: ""
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Settings of the nodes, as in klatch.yaml; docs/reference/settings.md lists them. The Service gets the ports of proxy and redis. For example:
+# Node settings, as in klatch.yaml (see docs/reference/settings.md). The Service exposes the proxy and redis ports. For
+# example:
 #   proxy: 0.0.0.0:8080
 #   origin: http://shop
 #   session.idle: 2h
 settings: {}
 
-# A Secret with cluster_secret, api_tokens, admin_token, metrics_token and app_token, as docs/how-to/kubernetes.md makes it. By default the
-# chart makes one, and keeps it. Name one if a tool such as Argo CD renders the chart: it would make new secrets each time.
+# An existing Secret with cluster_secret, api_tokens, admin_token, metrics_token and app_token (see
+# docs/how-to/kubernetes.md). By default the chart generates one and keeps it. Set this if a tool such as Argo CD
+# renders the chart, or every render will generate new secrets.
 secret: ""
 
-# A Secret of the type kubernetes.io/tls with the certificate of the nodes. Without it, they use HTTP inside the cluster.
+# A kubernetes.io/tls Secret with the nodes' certificate. Without it, they serve plain HTTP inside the cluster.
 tls: ""
 
 # An upgrade does not change existing volumes. If you raise the size, it prints the commands that grow them.
 storage:
-  size: 8Gi # a node has up to 2 GiB of records, and needs room to compact them
-  class: "" # default: the one of the cluster
+  size: 8Gi # a node holds up to 2 GiB of records and needs headroom for compaction
+  class: "" # default: the cluster's default storage class
 
 # Scheduled backups; see docs/how-to/kubernetes.md.
 backup:
@@ -40,7 +42,7 @@ resources:
     cpu: 250m
     memory: 512Mi
   limits:
-    memory: 2Gi # near.max-bytes and cache.max-bytes, twice because of Go's garbage collector, and the store
+    memory: 2Gi # twice near.max-bytes plus cache.max-bytes (GC headroom), plus the store
 
 # Scheduling, as in a pod's spec.
 nodeSelector: {}

@@ -1,17 +1,19 @@
-// Package casino is a blackjack casino that survives its servers. This is how it keeps a bet safe:
+// Package casino implements a blackjack casino that survives server crashes.
 //
-// Players and tables are documents in the store that all servers share. A bet takes chips from the document of the player and adds
-// them to the document of the table. [klatch.Node.Once] writes both documents in one step, so the chips are always in exactly one
-// place. In the same step, the store remembers the name of the operation. If the server dies before this step, nothing has happened.
-// If it dies after this step, the bet is placed, but the client does not know it. In both cases the client sends the operation again,
-// to any other server. If the store remembers the name of the operation, that server does not take the chips again. If two players
-// change the table at the same moment, klatch repeats the step of one of them with the new table. So anyone can count the chips with
-// [Casino.Chips] at any time, and none are missing.
+// Players and tables are documents in the shared store. A bet moves chips from the player's document to the table's.
+// [klatch.Node.Once] commits both documents atomically, together with an idempotency record for the operation, so every
+// chip is always in exactly one place.
 //
-// To follow a bet through the code, read PlaceBet, then game.bet, which notes in the seat what the player must pay, and then changeTable,
-// which takes it from the player.
+// If the server crashes before the commit, nothing has happened. If it crashes after the commit, the bet is placed but
+// the client does not know. Either way the client retries on another server, and the idempotency record keeps the chips
+// from being taken twice. If two players update a table concurrently, klatch retries one of the transactions against
+// the new state. [Casino.Chips] can audit the total at any time.
 //
-// rules.go has the cards and their values, table.go one table, service.go the operations, and this file the documents.
+// To trace a bet through the code, start at PlaceBet. It calls game.bet, which records the amount due on the seat;
+// changeTable then debits the player.
+//
+// Cards and scoring are in rules.go, the table logic in table.go, the operations in service.go, and the documents in
+// this file.
 package casino
 
 import (
@@ -26,25 +28,27 @@ import (
 	"klatch"
 )
 
-// Casino is the casino as one server sees it. All servers of a cluster have the same players and tables. A Casino is safe for
-// concurrent use.
+// Casino is one server's handle on the casino. All servers in a cluster share the same players and tables. A Casino is
+// safe for concurrent use.
 type Casino struct {
 	node *klatch.Node
-	once func(ctx context.Context, key string, change func(*klatch.Tx) error) error // node.Once; tests replace it by a wrong one
+	// Once is node.Once. Tests substitute a broken implementation, to verify that they detect it.
+	once func(ctx context.Context, key string, change func(*klatch.Tx) error) error
 }
 
-// New returns the casino of the cluster to which the node belongs.
+// New returns the casino hosted by node's cluster.
 func New(node *klatch.Node) *Casino { return &Casino{node: node, once: node.Once} }
 
-// player is a player as the store has it.
+// player is the stored form of a player.
 type player struct {
 	Name    string `json:"name"`
 	Balance int    `json:"balance"`
-	Issued  int    `json:"issued"` // the chips that the player got from SavePlayer, AdjustBalance and Refill
-	Table   string `json:"table"`  // where the player sat down last
+	Issued  int    `json:"issued"` // net chips from SavePlayer, AdjustBalance and Refill
+	Table   string `json:"table"`  // most recently joined table
 }
 
-// One transaction may use 60 documents. So that it can read the whole casino, the players share 32 documents.
+// A transaction is limited to 60 documents. Players are sharded across 32, so that one transaction can read the whole
+// casino.
 const (
 	playerDocuments = 32
 	maxTables       = 24
@@ -56,9 +60,9 @@ func playersID(player string) string {
 
 func tableID(name string) string { return "casino/table/" + name }
 
-const tablesID = "casino/tables" // the names of all tables
+const tablesID = "casino/tables" // lists all table names
 
-// decode returns the content of a document. If there is no document, it returns the zero value.
+// decode unmarshals a document. A missing document yields the zero value.
 func decode[T any](document *klatch.Document, err error) (content T, _ error) {
 	if errors.Is(err, klatch.ErrNotFound) || err == nil && document.Body == nil {
 		return content, nil
@@ -75,7 +79,7 @@ func put(tx *klatch.Tx, id string, content any) error {
 	return err
 }
 
-// changePlayer changes a player. A new player is empty at first.
+// changePlayer applies change to a player. A new player starts as the zero value.
 func changePlayer(tx *klatch.Tx, id string, change func(*player)) error {
 	players, err := decode[map[string]player](tx.Get(playersID(id)))
 	if err != nil {
@@ -95,7 +99,7 @@ func changePlayer(tx *klatch.Tx, id string, change func(*player)) error {
 	return put(tx, playersID(id), players)
 }
 
-// changeTable changes a table, and moves the chips that the change costs or pays from or to the players.
+// changeTable applies change to a table and settles the resulting stakes and payouts with the players.
 func (c *Casino) changeTable(tx *klatch.Tx, name string, change func(*game) error) error {
 	g, err := decode[game](tx.Get(tableID(name)))
 	if err != nil {
@@ -105,7 +109,7 @@ func (c *Casino) changeTable(tx *klatch.Tx, name string, change func(*game) erro
 		return errNoTable
 	}
 	g.now, g.server = time.Now(), c.node.Name()
-	g.goOn()
+	g.advance()
 	if err := change(&g); err != nil {
 		return err
 	}
@@ -132,8 +136,8 @@ func (c *Casino) changeTable(tx *klatch.Tx, name string, change func(*game) erro
 	return put(tx, tableID(name), g)
 }
 
-// Table returns a table. If the players are late, Table first lets the table go on without them. So the game goes on while any
-// server shows it, and no server is needed for it.
+// Table returns the named table, first advancing the game if its deadline has passed. The game thus progresses as long
+// as any server displays it, and no server has to own it.
 func (c *Casino) Table(ctx context.Context, name string) (Table, error) {
 	g, err := decode[game](c.node.Documents().Get(ctx, tableID(name)))
 	if err == nil && g.Name == "" {
@@ -170,16 +174,17 @@ func readGames(tx *klatch.Tx) ([]game, error) {
 	return games, nil
 }
 
-// Chips says where the chips of the casino are.
+// Chips is an audit of the casino's chips.
 type Chips struct {
-	Issued  int `json:"issued"`  // what SavePlayer, AdjustBalance and Refill have put into the casino
-	Players int `json:"players"` // what the players have
-	Bets    int `json:"bets"`    // what lies on the tables
-	House   int `json:"house"`   // what the house has won; negative if it has lost
-	Missing int `json:"missing"` // what was issued and is nowhere. It is always zero
+	Issued  int `json:"issued"`  // net chips from SavePlayer, AdjustBalance and Refill
+	Players int `json:"players"` // sum of player balances
+	Bets    int `json:"bets"`    // chips on the tables
+	House   int `json:"house"`   // house winnings; negative for a loss
+	Missing int `json:"missing"` // issued but unaccounted for; always zero
 }
 
-// Chips counts all chips. It reads all players and tables in one step, so the result is right also while people play.
+// Chips audits all chips. It reads every player and table in one transaction, so the result is consistent even during
+// play.
 func (c *Casino) Chips(ctx context.Context) (Chips, error) {
 	var chips Chips
 	err := c.node.Documents().Transact(ctx, func(tx *klatch.Tx) error {

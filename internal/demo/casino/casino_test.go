@@ -15,7 +15,7 @@ import (
 	"klatch"
 )
 
-// tester calls the methods of a casino over HTTP. Each operation gets a new oid.
+// tester calls a casino over HTTP, with a fresh oid for each operation.
 type tester struct {
 	*testing.T
 	casino     *Casino
@@ -40,13 +40,14 @@ func open(t *testing.T) *tester {
 	return &tester{T: t, casino: c, address: strings.TrimPrefix(server.URL, "http://")}
 }
 
-// do applies an operation of the client "web". It sends it twice, and expects the same answer.
+// do sends an operation twice as client "web" and checks that both results match.
 func (t *tester) do(method string, a arguments) error {
 	t.Helper()
 	t.operations++
 	a.Operation = Operation{UID: "web", OID: fmt.Sprint(t.operations)}
 	_, err := call[any](t.address, method, a)
-	if _, again := call[any](t.address, method, a); again != err && (again == nil || err == nil || again.Error() != err.Error()) {
+	_, again := call[any](t.address, method, a)
+	if again != err && (again == nil || err == nil || again.Error() != err.Error()) {
 		t.Errorf("%s: first %v, then %v", method, err, again)
 	}
 	return err
@@ -59,7 +60,7 @@ func (t *tester) must(method string, a arguments) {
 	}
 }
 
-// expect reads something and compares it.
+// expect calls a read-only method and checks that it returns want.
 func expect[T comparable](t *tester, method string, a arguments, want T) {
 	t.Helper()
 	if got, err := call[T](t.address, method, a); got != want || err != nil {
@@ -67,7 +68,7 @@ func expect[T comparable](t *tester, method string, a arguments, want T) {
 	}
 }
 
-// stack changes the table as the test needs it.
+// stack rigs a table by modifying its stored state.
 func (t *tester) stack(table string, change func(*game)) {
 	t.Helper()
 	err := t.casino.node.Documents().Transact(t.Context(), func(tx *klatch.Tx) error {
@@ -118,7 +119,7 @@ func TestARefusedOperationChangesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for method, a := range map[string]arguments{
-		"placeBet":      {PlayerID: "ann", Bet: 20}, // with the chips of the first bet there are only 15
+		"placeBet":      {PlayerID: "ann", Bet: 20}, // she has only 15, including the first bet
 		"startGame":     {PlayerID: "ann", TableName: "Rome"},
 		"joinTable":     {PlayerID: "ann", TableName: "Rome"},
 		"dealPlayer":    {PlayerID: "ann"},
@@ -133,7 +134,7 @@ func TestARefusedOperationChangesNothing(t *testing.T) {
 		}
 	}
 	if after, err := c.casino.Table(t.Context(), "Paris"); after.Step != before.Step || err != nil {
-		t.Errorf("%+v, %v", after, err)
+		t.Errorf("Table() = %+v, %v; want it unchanged", after, err)
 	}
 	expect(c, "chips", arguments{}, Chips{Issued: 15, Players: 5, Bets: 10})
 }
@@ -147,7 +148,7 @@ func TestAPlayerWhoJoinsAnotherTableTakesTheBetBack(t *testing.T) {
 		c.must("placeBet", arguments{PlayerID: "ann", Bet: 30})
 	}
 	if paris, err := c.casino.Table(t.Context(), "Paris"); len(paris.Seats) != 0 || err != nil {
-		t.Errorf("%+v, %v", paris, err)
+		t.Errorf("Table(Paris) = %+v, %v; want no seats", paris, err)
 	}
 	expect(c, "chips", arguments{}, Chips{Issued: 100, Players: 70, Bets: 30})
 }
@@ -164,11 +165,11 @@ func TestAnyServerThatShowsATableLetsItGoOn(t *testing.T) {
 	})
 	table, err := c.casino.Table(t.Context(), "Paris")
 	if err != nil || table.Turn == nil || table.DealtBy != c.casino.node.Name() || time.Until(table.Until) <= 0 {
-		t.Fatalf("%+v, %v", table, err)
+		t.Fatalf("Table() after the betting deadline = %+v, %v; want a round dealt by this node", table, err)
 	}
 	c.stack("Paris", func(g *game) { g.Until = time.Now().Add(-time.Second) })
 	if table, err = c.casino.Table(t.Context(), "Paris"); err != nil || table.Turn != nil {
-		t.Errorf("%+v, %v", table, err)
+		t.Errorf("Table() after the turn deadline = %+v, %v; want the round finished", table, err)
 	}
 	expect(c, "readBalance", arguments{PlayerID: "ann"}, 100) // 19 against 19
 }

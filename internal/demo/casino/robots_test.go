@@ -24,7 +24,7 @@ var (
 
 var browser = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 100}}
 
-// call calls a method of one server.
+// call invokes a method on the server at address.
 func call[T any](address, method string, a arguments) (result T, _ error) {
 	body, err := json.Marshal(a)
 	if err != nil {
@@ -35,30 +35,30 @@ func call[T any](address, method string, a arguments) (result T, _ error) {
 		return result, err
 	}
 	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
+	text, err := io.ReadAll(response.Body)
 	switch {
 	case err != nil:
 		return result, err
 	case response.StatusCode == http.StatusConflict:
-		return result, Refusal(answer)
+		return result, Refusal(text)
 	case response.StatusCode != http.StatusOK:
-		return result, fmt.Errorf("%s: %s", response.Status, answer)
+		return result, fmt.Errorf("%s: %s", response.Status, text)
 	}
-	return result, json.Unmarshal(answer, &result)
+	return result, json.Unmarshal(text, &result)
 }
 
-// robot is a player that knows which balance it must have.
+// robot is an automated player that tracks its expected balance.
 type robot struct {
 	servers     *servers
 	server      int
 	id, table   string
 	operations  int
-	repetitions int // because a server gave no answer
+	repetitions int // retries after a server failed to respond
 	balance     int
-	round       int // the last one that balance contains
+	round       int // last round included in balance
 }
 
-// try calls a method until a server answers. After an error it sends the same operation to the next server.
+// try calls a method, retrying the same operation on the next server until one accepts or refuses it.
 func try[T any](r *robot, method string, a arguments) (T, error) {
 	r.operations++
 	a.Operation = Operation{UID: r.id, OID: fmt.Sprint(r.operations)}
@@ -80,7 +80,7 @@ func (r *robot) do(t *testing.T, method string, a arguments) {
 	}
 }
 
-// play plays until the table has finished a round with this robot.
+// play plays one full round.
 func (r *robot) play(t *testing.T) {
 	r.do(t, "adjustBalance", arguments{Adjust: 1})
 	r.balance++
@@ -96,7 +96,7 @@ func (r *robot) play(t *testing.T) {
 				seat = s
 			}
 		}
-		// The servers may refuse an operation, because the robot has seen an old state of the table. Then it looks again.
+		// The robot may act on a stale table and be refused. It then rereads the table.
 		switch turn := table.Turn; {
 		case seat.Player == "":
 			_, _ = try[any](r, "joinTable", arguments{})
@@ -118,10 +118,10 @@ func (r *robot) play(t *testing.T) {
 	}
 }
 
-// result is what is wrong after a game of the robots.
+// result holds the chip discrepancies found after a game.
 type result struct{ twice, lost, missing int }
 
-// playRobots lets robots play while servers die.
+// playRobots runs a game while killing servers.
 func playRobots(t *testing.T, s *servers, game string, rounds int) (wrong result) {
 	const tables, perTable, start = 4, 2, 1_000_000
 	var robots []*robot
@@ -129,7 +129,10 @@ func playRobots(t *testing.T, s *servers, game string, rounds int) (wrong result
 	var done atomic.Bool
 	began := time.Now()
 	for i := range tables * perTable {
-		r := &robot{servers: s, server: i % 3, id: fmt.Sprint(game, "-", i), table: fmt.Sprint("table ", i/perTable), balance: start}
+		r := &robot{
+			servers: s, server: i % 3, id: fmt.Sprint(game, "-", i),
+			table: fmt.Sprint("table ", i/perTable), balance: start,
+		}
 		robots = append(robots, r)
 		playing.Go(func() {
 			r.do(t, "savePlayer", arguments{ID: r.id, Name: r.id, Balance: start})
@@ -146,10 +149,10 @@ func playRobots(t *testing.T, s *servers, game string, rounds int) (wrong result
 			time.Sleep(*killEvery)
 			chips, err := call[Chips](s.addresses[victim], "chips", arguments{})
 			if err != nil {
-				continue // it is starting
+				continue // the server is still starting
 			}
 			if chips.Missing != 0 {
-				t.Errorf("during the game: %+v", chips)
+				t.Errorf("chips during the game = %+v, want none missing", chips)
 			}
 			_ = s.processes[victim].Load().Kill()
 		}
@@ -161,7 +164,7 @@ func playRobots(t *testing.T, s *servers, game string, rounds int) (wrong result
 	operations, repetitions := 0, 0
 	for _, r := range robots {
 		operations, repetitions = operations+r.operations, repetitions+r.repetitions
-		r.do(t, "adjustBalance", arguments{}) // so that this server does not answer from an old copy
+		r.do(t, "adjustBalance", arguments{}) // a write refreshes this server's cache entry
 		balance, err := try[int](r, "readBalance", arguments{})
 		if err != nil {
 			t.Error(err)
@@ -174,7 +177,8 @@ func playRobots(t *testing.T, s *servers, game string, rounds int) (wrong result
 		t.Error(err)
 	}
 	wrong.missing = chips.Missing
-	t.Logf("%d rounds in %s: %d operations, %d deaths, %d operations sent again, %+v, %+v", rounds, time.Since(began).Round(time.Second),
+	t.Logf("%d rounds in %s: %d operations, %d deaths, %d operations sent again, %+v, %+v",
+		rounds, time.Since(began).Round(time.Second),
 		operations, s.deaths.Load(), repetitions, chips, wrong)
 	return wrong
 }
@@ -182,11 +186,11 @@ func playRobots(t *testing.T, s *servers, game string, rounds int) (wrong result
 func TestRobotsLoseNothingWhenServersDie(t *testing.T) {
 	testkit.Integration(t)
 	if wrong := playRobots(t, startServers(t, "together"), "robot", *rounds); wrong != (result{}) {
-		t.Errorf("%+v", wrong)
+		t.Errorf("playRobots() = %+v, want no discrepancies", wrong)
 	}
 }
 
-// If servers do not remember an operation in the same step as its changes, the robots must notice it.
+// The robots must detect an idempotency record that is not committed atomically with the write.
 func TestRobotsNoticeAMemoryThatIsWrittenApart(t *testing.T) {
 	testkit.Integration(t)
 	s := startServers(t, "apart")

@@ -11,7 +11,7 @@ import (
 // Card is a playing card: its rank and its suit, such as "A♠" or "10♥".
 type Card string
 
-// value returns what the card counts. An ace counts 1 here.
+// value returns the card's point value, counting an ace as 1.
 func (c Card) value() int {
 	switch rank := strings.TrimRight(string(c), "♠♥♦♣"); rank {
 	case "A":
@@ -27,7 +27,7 @@ func (c Card) value() int {
 // decks is the number of decks in a shoe.
 const decks = 6
 
-// newShoe returns the shuffled cards of all decks. No player can guess their order.
+// newShoe returns a full shoe, shuffled with a cryptographically secure generator.
 func newShoe() []Card {
 	var shoe []Card
 	for range decks {
@@ -43,7 +43,7 @@ func newShoe() []Card {
 	return shoe
 }
 
-// total returns the value of a hand. One ace counts 11 if the hand stays within 21.
+// total returns the value of a hand. One ace counts as 11 unless that would bust the hand.
 func total(cards []Card) int {
 	sum := 0
 	for _, card := range cards {
@@ -55,13 +55,13 @@ func total(cards []Card) int {
 	return sum
 }
 
-// isBlackjack reports whether the first two cards are worth 21.
+// isBlackjack reports whether cards is a two-card 21.
 func isBlackjack(cards []Card) bool { return len(cards) == 2 && total(cards) == 21 }
 
-// Result is how a hand has ended.
+// Result is the outcome of a hand.
 type Result string
 
-// The results of a hand.
+// Possible results.
 const (
 	Blackjack Result = "blackjack" // pays 3:2
 	Win       Result = "win"       // pays 1:1
@@ -69,7 +69,7 @@ const (
 	Lose      Result = "lose"
 )
 
-// compare returns the result of a player's hand. After a split, 21 with two cards is no blackjack.
+// compare returns the result of a player's hand. A two-card 21 after a split is not a blackjack.
 func compare(player, dealer []Card, split bool) Result {
 	mine, others := total(player), total(dealer)
 	natural := isBlackjack(player) && !split
@@ -90,7 +90,7 @@ func compare(player, dealer []Card, split bool) Result {
 	return Lose
 }
 
-// pays returns the chips that a player gets for a bet, with the bet itself.
+// pays returns the payout for a bet, including the stake.
 func (r Result) pays(bet int) int {
 	switch r {
 	case Blackjack:

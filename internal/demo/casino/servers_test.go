@@ -21,7 +21,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// TestMain runs the tests, or one server for the robots.
+// TestMain runs the tests or, in a subprocess, a casino server.
 func TestMain(m *testing.M) {
 	if config := os.Getenv("CASINO_SERVER"); config != "" {
 		log.Fatal(serve(strings.Fields(config)))
@@ -29,14 +29,16 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// serve runs a server until its standard input ends, so that it never outlives the test.
+// serve runs a server until stdin is closed, so that it never outlives the test.
 func serve(config []string) error {
 	store, memory, address, gossip := config[0], config[1], config[2], config[3]
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		os.Exit(0)
 	}()
-	node, err := klatch.Open(klatch.Config{Store: store, Gossip: gossip, Join: config[4:], Logger: slog.New(slog.DiscardHandler)})
+	node, err := klatch.Open(klatch.Config{
+		Store: store, Gossip: gossip, Join: config[4:], Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		return err
 	}
@@ -53,15 +55,15 @@ func serve(config []string) error {
 	return http.ListenAndServe(address, c.Handler())
 }
 
-// dieOnceIn ends the server in one of n operations. It is called at the worst moment: the operation is applied, and the client does
-// not know it.
+// dieOnceIn exits the process with probability 1/n. It is called at the worst moment, after an operation is applied but
+// before it is acknowledged.
 func dieOnceIn(n int) {
 	if rand.IntN(n) == 0 {
 		os.Exit(0)
 	}
 }
 
-// rememberApart is a wrong node.Once. It remembers the operation in a step of its own, after the change.
+// rememberApart is a broken node.Once that writes the idempotency record separately, after the change.
 func rememberApart(node *klatch.Node) func(context.Context, string, func(*klatch.Tx) error) error {
 	return func(ctx context.Context, key string, change func(*klatch.Tx) error) error {
 		documents := node.Documents()
@@ -76,14 +78,15 @@ func rememberApart(node *klatch.Node) func(context.Context, string, func(*klatch
 	}
 }
 
-// servers are three server processes of one casino.
+// servers is a casino of three server processes.
 type servers struct {
 	addresses [3]string
 	processes [3]atomic.Pointer[os.Process]
 	deaths    atomic.Int64
 }
 
-// startServers starts servers that remember operations "together" with their changes, or "apart". A server that dies starts again.
+// startServers starts the servers and restarts any that exit. memory selects whether the idempotency record is written
+// "together" with the change or "apart" from it.
 func startServers(t *testing.T, memory string) *servers {
 	t.Helper()
 	s, directory := &servers{}, t.TempDir()
@@ -93,7 +96,7 @@ func startServers(t *testing.T, memory string) *servers {
 		gossip = append(gossip, testkit.ReserveAddress(t))
 	}
 	var running sync.WaitGroup
-	t.Cleanup(running.Wait) // t.Context has ended then
+	t.Cleanup(running.Wait) // t.Context is canceled before cleanups run
 	for i, address := range s.addresses {
 		config := []string{"sqlite:" + directory + "/klatch.db", memory, address, gossip[i]}
 		others := slices.Delete(slices.Clone(gossip), i, i+1)
@@ -109,7 +112,8 @@ func startServers(t *testing.T, memory string) *servers {
 				config = append(config[:4:4], others...)
 			}
 		})
-		for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) { // the first server makes the secret of the cluster
+		// Start the servers one at a time, because the first one creates the cluster secret.
+		for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 			if _, err := call[Chips](address, "chips", arguments{}); err == nil {
 				break
 			} else if time.Now().After(deadline) {
@@ -120,7 +124,7 @@ func startServers(t *testing.T, memory string) *servers {
 	return s
 }
 
-// run runs a server until it dies. It returns an error if the server has ended by itself because of an error.
+// run runs server i until it exits. It returns an error if the server failed rather than being killed.
 func (s *servers) run(ctx context.Context, i int, config []string) error {
 	process := exec.CommandContext(ctx, os.Args[0])
 	process.Env = append(os.Environ(), "CASINO_SERVER="+strings.Join(config, " "))

@@ -14,14 +14,14 @@ const (
 	errNoTable  = Refusal("there is no such table")
 )
 
-// Operation names one operation of one client. If a client gets no answer, it sends the operation again with the same UID and OID, to
-// any server. The casino applies it only once.
+// Operation is an idempotency key. A client that gets no response retries with the same UID and OID on any server, and
+// the casino applies the operation only once.
 type Operation struct {
-	UID string `json:"uid"` // the client
-	OID string `json:"oid"` // the operation; new for each operation of this client
+	UID string `json:"uid"` // client ID
+	OID string `json:"oid"` // operation ID, unique per client
 }
 
-// apply makes the changes of an operation in one step, and remembers the operation in the same step.
+// apply commits change atomically with the idempotency record for op.
 func (c *Casino) apply(ctx context.Context, op Operation, change func(*klatch.Tx) error) error {
 	if op.UID == "" || op.OID == "" || len(op.UID)+len(op.OID) > 200 {
 		return Refusal("an operation needs a uid and an oid, of at most 200 bytes together")
@@ -29,8 +29,10 @@ func (c *Casino) apply(ctx context.Context, op Operation, change func(*klatch.Tx
 	return c.once(ctx, fmt.Sprintf("casino %q %q", op.UID, op.OID), change)
 }
 
-// applyAtSeat applies an operation of a player who sits at a table.
-func (c *Casino) applyAtSeat(ctx context.Context, op Operation, playerID string, change func(*game, *Seat) error) error {
+// applyAtSeat applies an operation on behalf of a seated player.
+func (c *Casino) applyAtSeat(
+	ctx context.Context, op Operation, playerID string, change func(*game, *Seat) error,
+) error {
 	return c.apply(ctx, op, func(tx *klatch.Tx) error {
 		players, err := decode[map[string]player](tx.Get(playersID(playerID)))
 		if err != nil {
@@ -46,7 +48,7 @@ func (c *Casino) applyAtSeat(ctx context.Context, op Operation, playerID string,
 	})
 }
 
-// SavePlayer saves a player. The casino issues the chips of the balance.
+// SavePlayer creates or updates a player, issuing chips to match balance.
 func (c *Casino) SavePlayer(ctx context.Context, op Operation, id, name string, balance int) error {
 	if id == "" || len(id)+len(name) > 200 {
 		return Refusal("a player needs an id and a name, of at most 200 bytes together")
@@ -59,7 +61,7 @@ func (c *Casino) SavePlayer(ctx context.Context, op Operation, id, name string, 
 	})
 }
 
-// AdjustBalance issues chips to a player. If adjust is negative, it takes them out of the casino.
+// AdjustBalance issues chips to a player, or withdraws them if adjust is negative.
 func (c *Casino) AdjustBalance(ctx context.Context, op Operation, playerID string, adjust int) error {
 	return c.apply(ctx, op, func(tx *klatch.Tx) error {
 		return changePlayer(tx, playerID, func(p *player) {
@@ -73,7 +75,7 @@ func (c *Casino) AdjustBalance(ctx context.Context, op Operation, playerID strin
 // change are one transaction, so only one of several parallel refills succeeds.
 func (c *Casino) Refill(ctx context.Context, op Operation, playerID string, chips int) error {
 	return c.apply(ctx, op, func(tx *klatch.Tx) error {
-		games, err := readGames(tx) // all of them: a hand stays in play after its player has moved to another table
+		games, err := readGames(tx) // check every table: a hand stays in play after its player moves on
 		if err != nil {
 			return err
 		}
@@ -97,15 +99,15 @@ func (c *Casino) Refill(ctx context.Context, op Operation, playerID string, chip
 	})
 }
 
-// client is what the casino knows of a client.
+// client is the stored state of an API client.
 type client struct {
-	Table  string `json:"table"` // the table that it has created or joined last
+	Table  string `json:"table"` // most recently created or joined table
 	Player string `json:"player"`
 }
 
 func clientID(uid string) string { return "casino/client/" + uid }
 
-// CreateTable opens a table. If there is a table with this name, it stays as it is.
+// CreateTable opens a table. It does nothing if the table already exists.
 func (c *Casino) CreateTable(ctx context.Context, op Operation, name string) error {
 	if name == "" || len(name) > 100 {
 		return Refusal("a table needs a name of at most 100 bytes")
@@ -130,7 +132,7 @@ func (c *Casino) CreateTable(ctx context.Context, op Operation, name string) err
 	})
 }
 
-// JoinTable gives a player a seat. A player who sits at another table leaves it.
+// JoinTable seats a player, who leaves any other table first.
 func (c *Casino) JoinTable(ctx context.Context, op Operation, playerID, tableName string) error {
 	return c.apply(ctx, op, func(tx *klatch.Tx) error {
 		var before player
@@ -155,18 +157,18 @@ func (c *Casino) JoinTable(ctx context.Context, op Operation, playerID, tableNam
 	})
 }
 
-// LeaveTable frees the player's seat. The bet of a running round stays on the table, and what it wins goes to the player.
+// LeaveTable frees the player's seat. A hand in progress stays in play, and any winnings are still paid out.
 func (c *Casino) LeaveTable(ctx context.Context, op Operation, playerID string) error {
 	return c.applyAtSeat(ctx, op, playerID, func(g *game, seat *Seat) error { g.leave(seat); return nil })
 }
 
-// PlaceBet moves chips from the player to the table, for the next round. A second bet replaces the first one.
+// PlaceBet stakes chips on the next round, replacing any earlier bet.
 func (c *Casino) PlaceBet(ctx context.Context, op Operation, playerID string, bet int) error {
 	return c.applyAtSeat(ctx, op, playerID, func(g *game, seat *Seat) error { return g.bet(seat, bet) })
 }
 
-// StartGame says that the player does not want to wait for other bets. The round begins when all players at the table have said so,
-// or some seconds after the first bet.
+// StartGame marks the player as ready. The round starts once all seated players are ready, or betTime after the first
+// bet.
 func (c *Casino) StartGame(ctx context.Context, op Operation, playerID, tableName string) error {
 	return c.applyAtSeat(ctx, op, playerID, func(g *game, seat *Seat) error {
 		if g.Name != tableName {
@@ -176,7 +178,7 @@ func (c *Casino) StartGame(ctx context.Context, op Operation, playerID, tableNam
 	})
 }
 
-// Play makes a move with the player's hand whose turn it is.
+// Play makes a move on the player's active hand.
 func (c *Casino) Play(ctx context.Context, op Operation, playerID string, move Move) error {
 	return c.applyAtSeat(ctx, op, playerID, func(g *game, seat *Seat) error { return g.play(seat, move) })
 }
@@ -186,7 +188,7 @@ func (c *Casino) DealPlayer(ctx context.Context, op Operation, playerID string) 
 	return c.Play(ctx, op, playerID, Hit)
 }
 
-// DealDealer says that the player of this client takes no more cards. After the last player, the dealer takes cards and pays.
+// DealDealer makes this client's player stand. After the last player, the dealer draws and settles the bets.
 func (c *Casino) DealDealer(ctx context.Context, op Operation, tableName string) error {
 	who, err := decode[client](c.node.Documents().Get(ctx, clientID(op.UID)))
 	if err == nil && who.Table != tableName {
@@ -198,7 +200,7 @@ func (c *Casino) DealDealer(ctx context.Context, op Operation, tableName string)
 	return c.Play(ctx, op, who.Player, Stand)
 }
 
-// LastDealtCard returns the last card of the hand that the player plays, or has played last.
+// LastDealtCard returns the last card of the player's current or most recent hand.
 func (c *Casino) LastDealtCard(ctx context.Context, playerID string) (Card, error) {
 	p, err := c.player(ctx, playerID)
 	if err != nil {
@@ -208,7 +210,8 @@ func (c *Casino) LastDealtCard(ctx context.Context, playerID string) (Card, erro
 	var cards []Card
 	for _, seat := range table.Seats {
 		for i, hand := range seat.Hands {
-			if played := table.Turn == nil || table.Turn.Player != playerID || i <= table.Turn.Hand; played && seat.Player == playerID {
+			played := table.Turn == nil || table.Turn.Player != playerID || i <= table.Turn.Hand
+			if played && seat.Player == playerID {
 				cards = hand.Cards
 			}
 		}
@@ -216,7 +219,7 @@ func (c *Casino) LastDealtCard(ctx context.Context, playerID string) (Card, erro
 	return last(cards, err)
 }
 
-// LastDealtDealerCard returns the last card that the dealer of a table has taken.
+// LastDealtDealerCard returns the dealer's most recent card at a table.
 func (c *Casino) LastDealtDealerCard(ctx context.Context, tableName string) (Card, error) {
 	table, err := c.Table(ctx, tableName)
 	return last(table.Dealer.Cards, err)
@@ -237,19 +240,19 @@ func (c *Casino) player(ctx context.Context, id string) (player, error) {
 	return players[id], err
 }
 
-// ReadBalance returns the chips of a player, without the bets on tables.
+// ReadBalance returns a player's balance, excluding open bets.
 func (c *Casino) ReadBalance(ctx context.Context, playerID string) (int, error) {
 	p, err := c.player(ctx, playerID)
 	return p.Balance, err
 }
 
-// GetPlayerName returns the name of a player.
+// GetPlayerName returns a player's name.
 func (c *Casino) GetPlayerName(ctx context.Context, id string) (string, error) {
 	p, err := c.player(ctx, id)
 	return p.Name, err
 }
 
-// GetTableName returns the name of the table that a client has created or joined last. It is empty if there is none.
+// GetTableName returns the table that a client most recently created or joined, or "" if there is none.
 func (c *Casino) GetTableName(ctx context.Context, uid string) (string, error) {
 	who, err := decode[client](c.node.Documents().Get(ctx, clientID(uid)))
 	return who.Table, err

@@ -6,37 +6,37 @@ import (
 	"time"
 )
 
-// Table is what everyone may see of a table.
+// Table is the publicly visible state of a table.
 type Table struct {
 	Name   string `json:"name"`
-	Step   int    `json:"step"`  // grows with each change
-	Round  int    `json:"round"` // grows with each deal
+	Step   int    `json:"step"`  // incremented on every change
+	Round  int    `json:"round"` // incremented on every deal
 	Seats  []Seat `json:"seats"`
 	Dealer Hand   `json:"dealer"`
 	Turn   *Turn  `json:"turn"` // nil between rounds
 
-	// Until is when the table goes on without its players: it deals, ends a turn, or frees the seats.
+	// Until is the deadline after which the table advances on its own: it deals, ends the turn or frees the seats.
 	Until   time.Time `json:"until"`
 	DealtBy string    `json:"dealtBy"` // the server that dealt the last card
-	House   int       `json:"house"`   // chips that the house has won at this table; negative if it has lost
+	House   int       `json:"house"`   // house winnings at this table; negative for a loss
 }
 
-// Seat is the place of one player.
+// Seat is a player's position at a table.
 type Seat struct {
-	Player string `json:"player"` // the player's id
+	Player string `json:"player"` // player ID
 	Name   string `json:"name"`
 	Bet    int    `json:"bet"`    // for the next round
-	Ready  bool   `json:"ready"`  // does not want to wait for other bets
-	Hands  []Hand `json:"hands"`  // two after a split. After a round they show its result
+	Ready  bool   `json:"ready"`  // ready to start without waiting for other bets
+	Hands  []Hand `json:"hands"`  // two after a split; kept after the round to show the result
 	Missed int    `json:"missed"` // rounds without a bet
-	Left   bool   `json:"left"`   // has left during the round
+	Left   bool   `json:"left"`   // left mid-round
 
-	due   int // chips that the player must still get from the table, or pay if it is negative
-	needs int // the balance that covers the player's stakes before they win anything
+	due   int // unsettled chips owed to the player; negative if the player owes them
+	needs int // minimum balance that covers the player's stakes, ignoring winnings
 }
 
-// stake moves chips from the player to the table. The player must have them now: if winnings of the same move counted,
-// only a losing move would be refused.
+// stake moves chips from the player to the table. The balance must cover them up front: if winnings from the same move
+// counted, only losing moves would be refused.
 func (s *Seat) stake(chips int) {
 	s.due -= chips
 	s.needs = max(s.needs, -s.due)
@@ -53,60 +53,60 @@ func (s *Seat) bets() int {
 	return sum
 }
 
-// Hand is the cards of the dealer, or the cards of a player for one bet.
+// Hand holds the dealer's cards, or a player's cards for one bet.
 type Hand struct {
 	Cards  []Card `json:"cards"`
 	Total  int    `json:"total"`
 	Bet    int    `json:"bet"`
 	Result Result `json:"result"` // empty until the round has ended
-	Paid   int    `json:"paid"`   // what the player got back, with the bet
+	Paid   int    `json:"paid"`   // payout, including the stake
 }
 
-// Turn says who plays now.
+// Turn identifies the active hand.
 type Turn struct {
 	Player string `json:"player"`
 	Hand   int    `json:"hand"`
-	Moves  []Move `json:"moves"` // what the player may do
+	Moves  []Move `json:"moves"` // legal moves
 }
 
-// Move is what a player does with a hand.
+// Move is a player's action on a hand.
 type Move string
 
-// The moves of blackjack.
+// Possible moves.
 const (
 	Hit    Move = "hit"    // take a card
 	Stand  Move = "stand"  // take no more cards
 	Double Move = "double" // double the bet and take exactly one more card
-	Split  Move = "split"  // play two cards of the same value as two hands, each with the bet
+	Split  Move = "split"  // split a pair of equal value into two hands, each with the original bet
 )
 
-// The limits of a table.
+// Table limits.
 const (
-	MinBet   = 10 // bets are multiples of it, so that 3:2 is a whole number
+	MinBet   = 10 // bets are multiples of MinBet, so 3:2 payouts are integers
 	MaxBet   = 500
 	MaxSeats = 5
 
 	betTime   = 15 * time.Second // from the first bet until the cards are dealt
 	turnTime  = 20 * time.Second
-	idleTime  = 2 * time.Minute // after which a table without bets frees its seats
-	maxMissed = 2               // rounds that a player may miss before the seat is free
+	idleTime  = 2 * time.Minute // a table without bets frees its seats after this long
+	maxMissed = 2               // rounds a player may sit out before losing the seat
 )
 
-// Refusal is the error for an operation that the rules do not allow. Nothing was changed.
+// Refusal is the error returned for an operation that breaks the rules. The operation has no effect.
 type Refusal string
 
 func (r Refusal) Error() string { return string(r) }
 
-// game is a table as the store has it. Only its Table leaves the server, because no player may see the next cards.
+// game is the stored form of a table. Only the embedded Table is sent to clients, which must not see the shoe.
 type game struct {
 	Table
 	Shoe []Card `json:"shoe"`
 
-	now    time.Time // the time and the server of the change that is made
+	now    time.Time // time and server of the current change
 	server string
 }
 
-// seat returns the seat of a player, or nil.
+// seat returns the player's seat, or nil.
 func (g *game) seat(player string) *Seat {
 	for i := range g.Seats {
 		if seat := &g.Seats[i]; seat.Player == player && !seat.Left {
@@ -129,7 +129,7 @@ func (g *game) join(player, name string) error {
 	return nil
 }
 
-// leave returns the bet for the next round. The hands of a running round stand, and the seat is free after the round.
+// leave refunds the bet on the next round. Hands in progress stand, and the seat is freed after the round.
 func (g *game) leave(seat *Seat) {
 	seat.due += seat.Bet
 	seat.Bet, seat.Left = 0, true
@@ -163,7 +163,7 @@ func (g *game) start(seat *Seat) error {
 	return nil
 }
 
-// deal begins a round. The dealer takes the second card after the players, so there is no hidden card.
+// deal starts a round. There is no hole card: the dealer draws the second card after the players have acted.
 func (g *game) deal() {
 	if len(g.Shoe) < decks*52/4 {
 		g.Shoe = newShoe()
@@ -193,7 +193,7 @@ func (g *game) draw(hand *Hand) {
 	g.Shoe, g.DealtBy = g.Shoe[1:], g.server
 }
 
-// play makes a move with the hand whose turn it is.
+// play makes a move on the active hand.
 func (g *game) play(seat *Seat, move Move) error {
 	if g.Turn == nil || g.Turn.Player != seat.Player || !slices.Contains(g.Turn.Moves, move) {
 		return Refusal(fmt.Sprintf("you cannot %s now", move))
@@ -232,7 +232,7 @@ func (g *game) giveTurn(seat *Seat, hand int) {
 	g.Until = g.now.Add(turnTime)
 }
 
-// next ends the turn, and gives it to the next hand that can take a card. After the last hand, it ends the round.
+// next passes the turn to the next hand that can take a card, or finishes the round if there is none.
 func (g *game) next() {
 	passed := g.Turn == nil
 	for i := range g.Seats {
@@ -248,7 +248,7 @@ func (g *game) next() {
 	g.finish()
 }
 
-// finish lets the dealer take cards up to 17, and pays the bets. The dealer stands on all 17, also with an ace that counts 11.
+// finish plays the dealer's hand and settles the bets. The dealer stands on all 17s, including soft 17.
 func (g *game) finish() {
 	for g.Dealer.Total < 17 {
 		g.draw(&g.Dealer)
@@ -271,8 +271,8 @@ func (g *game) finish() {
 
 func (g *game) isLate() bool { return len(g.Seats) > 0 && g.now.After(g.Until) }
 
-// goOn does what the players did not do in time.
-func (g *game) goOn() {
+// advance moves the game forward if its deadline has passed.
+func (g *game) advance() {
 	switch {
 	case !g.isLate():
 	case g.Turn != nil:
@@ -284,7 +284,7 @@ func (g *game) goOn() {
 	}
 }
 
-// bets returns the chips that lie on the table.
+// bets returns the total chips on the table.
 func (g *game) bets() int {
 	sum := 0
 	for _, seat := range g.Seats {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// newGame returns a table with players who have bet 10 chips each. The shoe begins with these cards.
+// newGame returns a table whose players have bet 10 chips each and whose shoe starts with the given cards.
 func newGame(t *testing.T, shoe string, players ...string) *game {
 	t.Helper()
 	g := &game{Shoe: append(cards(shoe), newShoe()...), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
@@ -21,7 +21,7 @@ func newGame(t *testing.T, shoe string, players ...string) *game {
 	return g
 }
 
-// start lets all players be ready.
+// start marks all players as ready.
 func start(t *testing.T, g *game) {
 	t.Helper()
 	for i := range g.Seats {
@@ -31,7 +31,7 @@ func start(t *testing.T, g *game) {
 	}
 }
 
-// dues returns what the players have got from the table.
+// dues returns each seat's net winnings.
 func (g *game) dues() (chips []int) {
 	for _, seat := range g.Seats {
 		chips = append(chips, seat.due)
@@ -41,9 +41,9 @@ func (g *game) dues() (chips []int) {
 
 func TestMoves(t *testing.T) {
 	for _, test := range []struct {
-		name, shoe string // the dealer's first card, two cards of the player, and what is dealt then
+		name, shoe string // the dealer's first card, the player's two, then subsequent draws
 		moves      []Move
-		pays       int // with the bet of 10
+		pays       int // net of the bet of 10
 	}{
 		{"a blackjack needs no move", "9 A K 8", nil, 15},
 		{"hit until 21", "9 5 6 10 8", []Move{Hit}, 10},
@@ -75,31 +75,31 @@ func TestMoves(t *testing.T) {
 func TestMovesThatAreNotAllowed(t *testing.T) {
 	g := newGame(t, "9 10 6 10 5 2", "ann", "ben")
 	if err := g.play(g.seat("ann"), Hit); err == nil {
-		t.Error("a card before the round")
+		t.Error("play(Hit) before the deal succeeded, want a refusal")
 	}
 	start(t, g)
 	if err := g.play(g.seat("ben"), Hit); err == nil {
-		t.Error("a card for ben when it is ann's turn")
+		t.Error("play(Hit) out of turn succeeded, want a refusal")
 	}
 	if err := g.play(g.seat("ann"), Split); err == nil {
-		t.Error("10 and 6 were split")
+		t.Error("play(Split) on 10 and 6 succeeded, want a refusal")
 	}
 	if err := g.play(g.seat("ann"), Hit); err != nil {
 		t.Error(err)
 	}
 	if err := g.play(g.seat("ann"), Double); err == nil {
-		t.Error("doubled with three cards")
+		t.Error("play(Double) on three cards succeeded, want a refusal")
 	}
 	for _, bet := range []int{-10, 0, 5, 15, MaxBet + 10} {
 		if err := g.bet(g.seat("ann"), bet); err == nil {
-			t.Errorf("a bet of %d", bet)
+			t.Errorf("bet(%d) succeeded, want a refusal", bet)
 		}
 	}
 }
 
 func TestATableGoesOnWithoutItsPlayers(t *testing.T) {
 	g := newGame(t, "9 10 9 10 8 8", "ann", "ben")
-	wait := func(d time.Duration) { g.now = g.now.Add(d + 1); g.goOn() }
+	wait := func(d time.Duration) { g.now = g.now.Add(d + 1); g.advance() }
 	wait(betTime)
 	if g.Turn == nil || g.Turn.Player != "ann" {
 		t.Fatalf("no cards after the time for bets: %+v", g.Table)
@@ -123,7 +123,7 @@ func TestAPlayerLeavesDuringARound(t *testing.T) {
 	start(t, g)
 	g.leave(g.seat("ann"))
 	if g.Turn.Player != "ben" {
-		t.Fatalf("%+v", g.Turn)
+		t.Fatalf("Turn = %+v, want ben's", g.Turn)
 	}
 	g.leave(g.seat("ben"))
 	if dues := g.dues(); g.Turn != nil || !slices.Equal(dues, []int{10, 0}) {
@@ -141,7 +141,7 @@ func TestAPlayerWhoMissesRoundsLosesTheSeat(t *testing.T) {
 		if err := g.bet(g.seat("ann"), 10); err != nil {
 			t.Fatal(err)
 		}
-		for ann := g.seat("ann"); ann.Bet > 0 || g.Turn != nil; g.goOn() {
+		for ann := g.seat("ann"); ann.Bet > 0 || g.Turn != nil; g.advance() {
 			g.now = g.Until.Add(1)
 		}
 	}

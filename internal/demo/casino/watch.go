@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Watch returns all tables now and after each change, also if they change only because the time of a player is over. The loop ends
-// when ctx ends, after an error, or when the node stops.
+// Watch yields all tables immediately and again after every change, including those caused by an expired deadline.
+// Iteration stops when ctx is done, after an error, or when the node shuts down.
 func (c *Casino) Watch(ctx context.Context) iter.Seq2[[]Table, error] {
 	return func(yield func([]Table, error) bool) {
 		for more := true; more && ctx.Err() == nil; {
@@ -16,7 +16,7 @@ func (c *Casino) Watch(ctx context.Context) iter.Seq2[[]Table, error] {
 	}
 }
 
-// watchOnce returns all tables, and then waits until one of them changes.
+// watchOnce yields all tables and then waits for one of them to change.
 func (c *Casino) watchOnce(ctx context.Context, yield func([]Table, error) bool) (more bool) {
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
@@ -29,7 +29,7 @@ func (c *Casino) watchOnce(ctx context.Context, yield func([]Table, error) bool)
 	for _, name := range names {
 		topics = append(topics, "document:"+tableID(name))
 	}
-	changes, err := c.node.Events(waiting, topics...) // before the tables are read, so that no change is missed
+	changes, err := c.node.Events(waiting, topics...) // subscribe before reading, so no change is missed
 	if err != nil {
 		yield(nil, err)
 		return false

@@ -1,4 +1,5 @@
-// Package web is the web site of the casino: one page, the events that keep it up to date, and the actions of its visitors.
+// Package web serves the casino's website: a single page, an event stream that keeps it current, and the players'
+// actions.
 package web
 
 import (
@@ -26,7 +27,7 @@ import (
 //go:embed page
 var files embed.FS
 
-// gift is what a visitor gets to play with.
+// gift is a new player's starting balance.
 const gift = 1000
 
 type site struct {
@@ -35,15 +36,15 @@ type site struct {
 	demo   bool
 }
 
-// Handler returns the web site. Every server of the cluster has the same tables.
+// Handler returns the website. Every server in the cluster shows the same tables.
 //
-// control is the URL of the control port of klatch demo. With it, visitors can kill and start servers, and open the
-// console. It is nil everywhere else.
+// control is the control URL of klatch demo, which lets visitors kill and start servers and open the console. It is nil
+// outside the demo.
 func Handler(node *klatch.Node, control *url.URL) http.Handler {
 	s := site{node, casino.New(node), control != nil}
 	page, err := fs.Sub(files, "page")
 	if err != nil {
-		panic(err) // the name is wrong
+		panic(err) // the directory is embedded
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", http.FileServerFS(page))
@@ -51,8 +52,11 @@ func Handler(node *klatch.Node, control *url.URL) http.Handler {
 	mux.HandleFunc("GET /chips", s.chips)
 	mux.HandleFunc("POST /play", s.play)
 	if control != nil {
-		// The control port refuses requests from other sites. So it needs the original Host.
-		proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(control); r.Out.Host = r.In.Host }}
+		// Preserve Host, which the control port needs to reject cross-origin requests.
+		proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+			r.SetURL(control)
+			r.Out.Host = r.In.Host
+		}}
 		mux.Handle("/console", proxy)
 		mux.Handle("/nodes", proxy)
 		mux.Handle("/nodes/", proxy)
@@ -60,7 +64,7 @@ func Handler(node *klatch.Node, control *url.URL) http.Handler {
 	return http.NewCrossOriginProtection().Handler(secure(node.Middleware(mux)))
 }
 
-// secure lets browsers load nothing from other sites, and lets no other site show the page in a frame.
+// secure sets a Content Security Policy that blocks third-party resources and framing.
 func secure(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Security-Policy", "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'")
@@ -68,7 +72,7 @@ func secure(next http.Handler) http.Handler {
 	})
 }
 
-// player returns the id of the visitor. A new visitor gets a name and chips.
+// player returns the visitor's player ID, creating a player with a name and chips on the first visit.
 func (s site) player(r *http.Request) (string, error) {
 	visitor := session.From(r)
 	if id := visitor.String("player"); id != "" {
@@ -84,7 +88,7 @@ func (s site) player(r *http.Request) (string, error) {
 	return id, errors.Join(visitor.Set("player", id), visitor.Set("name", name))
 }
 
-// open makes the tables when the first visitor comes.
+// open creates the tables if there are none yet.
 func (s site) open(ctx context.Context) error {
 	tables, err := s.casino.Tables(ctx)
 	if err != nil || len(tables) > 0 {
@@ -99,24 +103,26 @@ func (s site) open(ctx context.Context) error {
 }
 
 func newName() string {
-	first := strings.Fields("Amber Brave Calm Clever Coral Gentle Golden Happy Ivory Jolly Lucky Merry Olive Quiet Ruby Silver Sunny Velvet")
-	second := strings.Fields("Badger Crane Falcon Fox Hare Heron Ibis Koala Lark Lynx Magpie Otter Owl Panda Raven Robin Seal Swan Tiger Wren")
+	first := strings.Fields("Amber Brave Calm Clever Coral Gentle Golden Happy Ivory " +
+		"Jolly Lucky Merry Olive Quiet Ruby Silver Sunny Velvet")
+	second := strings.Fields("Badger Crane Falcon Fox Hare Heron Ibis Koala Lark Lynx " +
+		"Magpie Otter Owl Panda Raven Robin Seal Swan Tiger Wren")
 	return first[random.IntN(len(first))] + " " + second[random.IntN(len(second))]
 }
 
-// news is what the page gets after each change.
-type news struct {
-	Server string         `json:"server"` // that answers
+// update is the state sent to the page after every change.
+type update struct {
+	Server string         `json:"server"` // name of the serving node
 	Demo   bool           `json:"demo"`   // whether the page can kill and start servers
-	Player string         `json:"player"` // the visitor's id
+	Player string         `json:"player"` // the visitor's player ID
 	Name   string         `json:"name"`
 	Chips  int            `json:"chips"`
 	Now    time.Time      `json:"now"`
 	Tables []casino.Table `json:"tables"`
 }
 
-// events sends the tables now and after each change. If this server dies, the browser connects to another one, and gets the newest
-// state from there.
+// events streams the tables, immediately and after every change. If this server crashes, the browser reconnects to
+// another one and receives the current state.
 func (s site) events(w http.ResponseWriter, r *http.Request) {
 	player, err := s.player(r)
 	if err != nil {
@@ -125,7 +131,7 @@ func (s site) events(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
-	fmt.Fprint(w, "retry: 100\n\n") // milliseconds until the browser connects again
+	fmt.Fprint(w, "retry: 100\n\n") // reconnection delay in milliseconds
 	stream := http.NewResponseController(w)
 	for tables, err := range s.casino.Watch(r.Context()) {
 		if err != nil {
@@ -135,7 +141,8 @@ func (s site) events(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return
 		}
-		data, err := json.Marshal(news{s.node.Name(), s.demo, player, session.From(r).String("name"), chips, time.Now(), tables})
+		name := session.From(r).String("name")
+		data, err := json.Marshal(update{s.node.Name(), s.demo, player, name, chips, time.Now(), tables})
 		if err != nil {
 			return
 		}
@@ -145,12 +152,14 @@ func (s site) events(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// play does what the visitor has chosen. If a server dies, the page sends the same oid again, and the casino applies it only once.
+// play performs the visitor's action. If a server crashes, the page retries with the same oid, and the casino applies
+// the action only once.
 func (s site) play(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 4096)
 	player, ctx, table := session.From(r).String("player"), r.Context(), r.PostFormValue("table")
 	if player == "" {
-		http.Error(w, "Your session has ended.", http.StatusUnauthorized) // the page reloads, and the visitor gets new chips
+		// The page responds by reloading, which creates a new player with a fresh balance.
+		http.Error(w, "Your session has ended.", http.StatusUnauthorized)
 		return
 	}
 	op := casino.Operation{UID: player, OID: r.PostFormValue("oid")}
@@ -177,7 +186,7 @@ func (s site) play(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// chips says where all chips are.
+// chips serves the chip audit.
 func (s site) chips(w http.ResponseWriter, r *http.Request) {
 	chips, err := s.casino.Chips(r.Context())
 	if err != nil {
@@ -185,10 +194,10 @@ func (s site) chips(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(chips) // fails only if the visitor is gone
+	_ = json.NewEncoder(w).Encode(chips) // fails only if the client has disconnected
 }
 
-// fail answers with 409 if the rules do not allow an action. After 503 the page sends the action again.
+// fail responds with 409 if the action breaks the rules, and otherwise with 503, which the page retries.
 func fail(w http.ResponseWriter, err error) {
 	if refusal := casino.Refusal(""); errors.As(err, &refusal) {
 		http.Error(w, refusal.Error(), http.StatusConflict)

@@ -13,7 +13,7 @@ import (
 	"klatch"
 )
 
-// visitor is a browser that shows the page.
+// visitor simulates a browser with the page open.
 type visitor struct {
 	t      *testing.T
 	site   string
@@ -37,15 +37,15 @@ func visit(t *testing.T, site string) *visitor {
 	return v
 }
 
-// until returns the first news for which the condition is true.
-func (v *visitor) until(condition func(news) bool) news {
+// until returns the first update that satisfies condition.
+func (v *visitor) until(condition func(update) bool) update {
 	v.t.Helper()
 	for v.events.Scan() {
 		data, found := strings.CutPrefix(v.events.Text(), "data: ")
 		if !found {
 			continue
 		}
-		var n news
+		var n update
 		if err := json.Unmarshal([]byte(data), &n); err != nil {
 			v.t.Fatal(err)
 		}
@@ -53,11 +53,11 @@ func (v *visitor) until(condition func(news) bool) news {
 			return n
 		}
 	}
-	v.t.Fatal("the events have ended")
-	return news{}
+	v.t.Fatal("event stream closed before the expected update")
+	return update{}
 }
 
-// play returns the status of an action.
+// play sends an action and returns the response status.
 func (v *visitor) play(oid, do string, more ...string) int {
 	v.t.Helper()
 	form := url.Values{"oid": {oid}, "do": {do}, "table": {"Lisbon"}}
@@ -92,11 +92,11 @@ func open(t *testing.T) string {
 func TestVisitorsPlayAtOnceAndSeeEachOther(t *testing.T) {
 	site := open(t)
 	ann, bob := visit(t, site), visit(t, site)
-	first := ann.until(func(news) bool { return true })
+	first := ann.until(func(update) bool { return true })
 	if first.Name == "" || first.Chips != gift || len(first.Tables) != 3 || first.Demo {
-		t.Fatalf("a new visitor gets %+v", first)
+		t.Fatalf("first update = %+v, want a name, the starting balance and 3 tables", first)
 	}
-	for range 2 { // the page has got no answer, and sends the actions again
+	for range 2 { // retry as if the responses were lost
 		if status := ann.play("1", "join"); status != http.StatusNoContent {
 			t.Fatalf("join: status %d", status)
 		}
@@ -104,10 +104,10 @@ func TestVisitorsPlayAtOnceAndSeeEachOther(t *testing.T) {
 			t.Fatalf("bet: status %d", status)
 		}
 	}
-	if now := ann.until(func(n news) bool { return n.Chips != gift }); now.Chips != gift-50 {
+	if now := ann.until(func(n update) bool { return n.Chips != gift }); now.Chips != gift-50 {
 		t.Errorf("after a bet of 50 the player has %d chips", now.Chips)
 	}
-	bob.until(func(n news) bool { return len(n.Tables[0].Seats) == 1 && n.Tables[0].Seats[0].Bet == 50 })
+	bob.until(func(n update) bool { return len(n.Tables[0].Seats) == 1 && n.Tables[0].Seats[0].Bet == 50 })
 	if status := bob.play("1", "hit"); status != http.StatusConflict {
 		t.Errorf("a move without a seat: status %d", status)
 	}
@@ -126,7 +126,7 @@ func TestNoOtherSitePlaysForAVisitor(t *testing.T) {
 	}
 	response.Body.Close()
 	if response.StatusCode != http.StatusForbidden {
-		t.Errorf("status %d", response.StatusCode)
+		t.Errorf("cross-site POST /play = %d, want 403", response.StatusCode)
 	}
 }
 
@@ -137,13 +137,13 @@ func TestOnlyADemoHasPlugs(t *testing.T) {
 	}
 	response.Body.Close()
 	if response.StatusCode != http.StatusNotFound {
-		t.Errorf("status %d", response.StatusCode)
+		t.Errorf("GET /nodes outside the demo = %d, want 404", response.StatusCode)
 	}
 }
 
 func TestPlayRefusesRefillWhilePlayerHasChips(t *testing.T) {
 	ann := visit(t, open(t))
-	ann.until(func(news) bool { return true })
+	ann.until(func(update) bool { return true })
 	if got := ann.play("1", "refill"); got != http.StatusConflict {
 		t.Errorf("refill with %d chips: status %d, want %d", gift, got, http.StatusConflict)
 	}

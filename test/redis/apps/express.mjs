@@ -1,4 +1,4 @@
-// The application on Express, once for each generation of connect-redis: node express.mjs PORT REDIS-PORT
+// The test application on Express, for each generation of connect-redis. Usage: node express.mjs PORT REDIS-PORT
 import { setTimeout as sleep } from 'node:timers/promises'
 import RedisStore7 from 'connect-redis-7'
 import { RedisStore as RedisStore8 } from 'connect-redis-8'
@@ -13,7 +13,7 @@ const [port, redis] = process.argv.slice(2)
 const url = `redis://127.0.0.1:${redis}`
 
 async function connect(client) {
-  client.on('error', () => {}) // the client connects again by itself
+  client.on('error', () => {}) // the client reconnects automatically
   return client.connect()
 }
 
@@ -37,7 +37,7 @@ function application(store) {
     const { name, work } = request.query
     await sleep(Number(work))
     request.session[name] = (request.session[name] ?? 0) + 1
-    // Without this call, express-session answers 200 although it could not save the session.
+    // Without an explicit save, express-session responds with 200 even if saving fails.
     request.session.save(error => error ? next(error) : response.end(String(request.session[name])))
   })
   app.get('/look', (request, response) => response.end(`${request.session[request.query.name] ?? 0} ${request.session.user ?? ''}`))
@@ -46,7 +46,7 @@ function application(store) {
   return app
 }
 
-// Each application has three connections and uses them in turn, like three processes behind a load balancer.
+// Each application rotates through three connections, like three processes behind a load balancer.
 const site = express()
 for (const [generation, store] of Object.entries(generations)) {
   for (const [path, prefix] of [[`/${generation}`, `express${generation}:`], [`/${generation}-json`, 'sess:']]) {

@@ -1,4 +1,4 @@
-# The application on Rack, whose sessions Rails and Sinatra use too: ruby rack.rb PORT REDIS-PORT
+# The test application on Rack sessions, which Rails and Sinatra also use. Usage: ruby rack.rb PORT REDIS-PORT
 require "rack"
 require "rack/session/redis"
 require "webrick"

@@ -1,6 +1,6 @@
 <?php
-// The application on PHP's own sessions: REDIS=PORT php -S 127.0.0.1:PORT session.php
-// The path /locked uses the locks of the Redis extension, and /plain does not.
+// The test application on native PHP sessions. Usage: REDIS=PORT php -S 127.0.0.1:PORT session.php
+// /locked enables the Redis extension's session locking; /plain does not.
 [, $kind, $action] = explode('/', parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH));
 
 ini_set('display_errors', '0');

@@ -21,7 +21,7 @@ app.kubernetes.io/version: {{ include "klatch.tag" . | splitList "@" | first | q
 {{ if .Values.tls }}https{{ else }}http{{ end }}
 {{- end }}
 
-{{- /* The settings of all nodes. Those of the values win. */}}
+{{- /* Settings shared by all nodes. User-supplied values take precedence. */}}
 {{- define "klatch.settings" -}}
 {{- $settings := dict
   "http" "0.0.0.0:7070"

@@ -1,4 +1,4 @@
-{{- /* The installed StatefulSet. It is empty in an installation, and in helm template. */}}
+{{- /* The installed StatefulSet. Empty on first install and under helm template. */}}
 {{- $installed := (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name).spec | default dict }}
 {{- $replicas := .Values.replicas }}
 {{- if kindIs "invalid" $replicas }}
@@ -18,7 +18,7 @@ spec:
   serviceName: {{ .Release.Name }}-nodes
   selector:
     matchLabels: {{- include "klatch.selector" . | nindent 6 }}
-  # All nodes start at once, because a node is ready only when most of those with the data run. An upgrade still takes one after the other.
+  # Start all nodes in parallel, because readiness requires a quorum. Upgrades still roll one node at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   template:
@@ -28,7 +28,7 @@ spec:
         checksum/settings: {{ include "klatch.settings" . | sha256sum }}
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # their variables begin with KLATCH_, as settings do
+      enableServiceLinks: false # the injected KLATCH_* variables would collide with settings
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -44,8 +44,8 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # After SIGTERM a node serves for drain-grace, until balancers have noticed. It then has 10 s for its requests, 5 s to leave,
-      # and 30 s to hand over the store.
+      # After SIGTERM, a node keeps serving for drain-grace so that load balancers notice. It then has 10 s to finish
+      # requests, 5 s to leave the cluster and 30 s to hand over the store.
       {{- $drain := get (include "klatch.settings" . | fromYaml) "drain-grace" | toString }}
       terminationGracePeriodSeconds: {{ toDate "2006-01-02Z07:00" "1970-01-01Z" | mustDateModify $drain | unixEpoch | add 50 }}
       topologySpreadConstraints:
@@ -59,7 +59,7 @@ spec:
           image: "{{ required "image.repository is not set; in an upgrade, pass all your values again, or use --reset-then-reuse-values" .Values.image.repository }}:{{ include "klatch.tag" . }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve, --config, /etc/klatch/klatch.yaml]
-          env: # also for commands: kubectl exec {{ .Release.Name }}-0 -- /klatch status
+          env: # also used by the CLI: kubectl exec {{ .Release.Name }}-0 -- /klatch status
             - {name: KLATCH_SECRET_FILE, value: /run/secrets/klatch/cluster_secret}
             - {name: KLATCH_TOKEN_FILE, value: /run/secrets/klatch/admin_token}
             - name: KLATCH_ADVERTISE
@@ -140,7 +140,7 @@ spec:
           requests:
             storage: {{ $size }}
 ---
-# When machines are emptied for an upgrade, klatch loses one node at a time.
+# Evict at most one klatch node at a time when Kubernetes nodes are drained.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -6,7 +6,7 @@ metadata:
   name: {{ .Release.Name }}
   labels: {{- include "klatch.labels" . | nindent 4 }}
   annotations:
-    helm.sh/resource-policy: keep # the volumes stay too, and their data belongs to this secret
+    helm.sh/resource-policy: keep # the volumes are kept too, and their data is tied to this secret
 data:
   {{- if $present }}
   {{- toYaml $present | nindent 2 }}

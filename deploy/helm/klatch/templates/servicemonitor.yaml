@@ -15,7 +15,7 @@ spec:
       authorization:
         credentials: {name: {{ include "klatch.secret" . }}, key: metrics_token}
       {{- if .Values.tls }}
-      tlsConfig: {insecureSkipVerify: true} # a node has no name of its own in the certificate
+      tlsConfig: {insecureSkipVerify: true} # the certificate does not name individual nodes
       {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1

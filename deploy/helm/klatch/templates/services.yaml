@@ -1,4 +1,4 @@
-# For applications and browsers: the ready nodes.
+# Routes applications and browsers to ready nodes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
     {{- end }}
     {{- end }}
 ---
-# For the nodes, which find each other by this name before they are ready, and for Prometheus.
+# Used for peer discovery, which must work before nodes are ready, and by Prometheus.
 apiVersion: v1
 kind: Service
 metadata:

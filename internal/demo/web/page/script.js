@@ -1,31 +1,31 @@
-// The page shows what the casino sends, and sends what the player does. It decides nothing about the game.
+// The page renders the server's state and sends the player's actions. It contains no game logic.
 
 const $ = selector => document.querySelector(selector);
 const chips = count => count.toLocaleString("en") + (count === 1 ? " chip" : " chips");
 const sleep = time => new Promise(done => setTimeout(done, time));
 
-let news; // the newest state from the casino
-let onNews; // called after each change
-let action = ""; // the last one, while it has no answer
-let answered = Promise.resolve(); // when the last action has its answer
+let latest; // latest state from the server
+let onUpdate; // called after each change
+let action = ""; // the most recent action, while it is in flight
+let answered = Promise.resolve(); // resolves when the most recent action completes
 
-// ---- talk to the casino
+// ---- server communication
 
-// Any server can send the events. When one dies, the browser connects to another one.
+// Any server can stream the events. If it crashes, the browser reconnects to another one.
 function follow() {
 	const stream = new EventSource("events");
 	stream.onmessage = event => {
-		news = JSON.parse(event.data);
-		for (const table of news.tables) table.seats ??= [];
+		latest = JSON.parse(event.data);
+		for (const table of latest.tables) table.seats ??= [];
 		render();
-		onNews();
+		onUpdate();
 	};
 	stream.onerror = () => {
-		if (stream.readyState === EventSource.CLOSED) setTimeout(follow, 300); // the balancer had no server
+		if (stream.readyState === EventSource.CLOSED) setTimeout(follow, 300); // no server was available
 	};
 }
 
-// send repeats a request until a server answers. Each action has an id, so the casino applies it only once.
+// send retries a request until a server responds. Actions carry an ID, so retries are idempotent.
 async function send(method, path, body) {
 	const slow = setTimeout(() => $("#offline").textContent = "The casino does not answer. Trying again …", 1500);
 	try {
@@ -33,7 +33,7 @@ async function send(method, path, body) {
 			try {
 				const response = await fetch(path, {method, body, signal: AbortSignal.timeout(5000)});
 				if (response.status < 500) return response;
-			} catch { /* the server has died */ }
+			} catch { /* the server is down; retry */ }
 			await sleep(wait);
 		}
 	} finally {
@@ -42,7 +42,7 @@ async function send(method, path, body) {
 	}
 }
 
-// act sends one action after the other. A double click counts once.
+// act sends actions sequentially. A double click counts once.
 function act(what) {
 	const form = new URLSearchParams(what).toString();
 	if (form !== action) answered = answered.then(async () => {
@@ -60,14 +60,14 @@ function act(what) {
 
 const names = {A: "ace", J: "jack", Q: "queen", K: "king", "♠": "spades", "♥": "hearts", "♦": "diamonds", "♣": "clubs"};
 
-// Where the symbols of the cards 2 to 10 are: column 0 to 2, and height from 0 to 1.
+// Pip positions for the cards 2 to 10, as column (0 to 2) and height (0 to 1).
 const pips = {
 	2: "1,0 1,1", 3: "1,0 1,.5 1,1", 4: "0,0 2,0 0,1 2,1", 5: "0,0 2,0 1,.5 0,1 2,1", 6: "0,0 2,0 0,.5 2,.5 0,1 2,1",
 	7: "0,0 2,0 1,.25 0,.5 2,.5 0,1 2,1", 8: "0,0 2,0 1,.25 0,.5 2,.5 1,.75 0,1 2,1",
 	9: "0,0 2,0 0,.33 2,.33 1,.5 0,.67 2,.67 0,1 2,1", 10: "0,0 2,0 1,.17 0,.33 2,.33 0,.67 2,.67 1,.83 0,1 2,1",
 };
 
-// draw returns a card as a picture. It needs no fonts, which differ between systems.
+// draw renders a card as an image. It avoids fonts, which vary between systems.
 function draw(card) {
 	const suit = card.at(-1), rank = card.slice(0, -1);
 	const symbol = (x, y, size, turned) => `<use href="#${suit}" x="${x - size / 2}" y="${y - size / 2}" width="${size}" height="${size}"${turned ? ` transform="rotate(180 ${x} ${y})"` : ""}/>`;
@@ -89,9 +89,10 @@ function draw(card) {
 	return picture;
 }
 
-// ---- show the state
+// ---- rendering
 
-// list gives parent one child for each item. Children that are still right stay, so only new cards move, and the focus is kept.
+// list syncs parent's children with items. It reuses unchanged children, so only new cards animate and focus is
+// preserved.
 function list(parent, items, create, update = () => {}) {
 	while (parent.children.length > items.length) parent.lastElementChild.remove();
 	items.forEach((item, i) => {
@@ -120,7 +121,7 @@ function showSeat(element, seat, table) {
 		hand.classList.toggle("turn", table.turn?.player === seat.player && table.turn.hand === i);
 		if (value.result) hand.querySelector(".total").textContent += " · " + results[value.result];
 	});
-	const me = seat.player === news.player;
+	const me = seat.player === latest.player;
 	element.classList.toggle("me", me);
 	element.classList.toggle("turn", table.turn?.player === seat.player);
 	element.querySelector("span").textContent = me ? "You" : seat.name;
@@ -129,10 +130,10 @@ function showSeat(element, seat, table) {
 	element.querySelector("b").setAttribute("aria-label", bet ? `bets ${bet}` : "");
 }
 
-// say returns the sentence in the middle of the table, which screen readers read out.
+// say returns the status message shown on the table and announced by screen readers.
 function say(table, seat) {
 	const dealer = table.dealer.total, turn = table.turn;
-	if (turn?.player === news.player) {
+	if (turn?.player === latest.player) {
 		const which = seat.hands.length > 1 ? [", first hand", ", second hand"][turn.hand] : "";
 		return `Your turn${which}: ${seat.hands[turn.hand].total} against the dealer’s ${dealer}`;
 	}
@@ -151,20 +152,20 @@ function say(table, seat) {
 const here = () => decodeURIComponent(location.hash.slice(1));
 
 function render() {
-	if (!news) return;
+	if (!latest) return;
 	$("#you").hidden = false;
-	$("#name").textContent = news.name;
-	$("#hint").hidden = !news.demo;
-	$("#purse").textContent = chips(news.chips);
-	const table = news.tables.find(table => table.name === here());
+	$("#name").textContent = latest.name;
+	$("#hint").hidden = !latest.demo;
+	$("#purse").textContent = chips(latest.chips);
+	const table = latest.tables.find(table => table.name === here());
 	$("#lobby").hidden = !!table;
 	$("#table").hidden = !table;
-	list($("#tables"), news.tables, () => {
+	list($("#tables"), latest.tables, () => {
 		const item = document.createElement("li");
 		item.innerHTML = `<a><div class="cards" aria-hidden="true"></div><strong></strong><span></span></a>`;
 		return item;
 	}, (item, table) => {
-		const link = item.firstChild, players = table.seats.map(seat => seat.player === news.player ? "you" : seat.name);
+		const link = item.firstChild, players = table.seats.map(seat => seat.player === latest.player ? "you" : seat.name);
 		showCards(link.firstChild, table.dealer.cards?.length ? table.dealer.cards : ["A♠", "J♥"]);
 		link.href = "#" + encodeURIComponent(table.name);
 		link.dataset.table = table.name;
@@ -176,7 +177,7 @@ function render() {
 }
 
 function showTable(table) {
-	const seat = table.seats.find(seat => seat.player === news.player && !seat.left);
+	const seat = table.seats.find(seat => seat.player === latest.player && !seat.left);
 	$("#table-title").textContent = table.name;
 	list($("#dealer"), [table.dealer], copy("#hand"), showHand);
 	list($("#seats"), table.seats, copy("#seat"), (element, seat) => showSeat(element, seat, table));
@@ -184,8 +185,8 @@ function showTable(table) {
 	if ($("#status").textContent !== status) $("#status").textContent = status;
 	showClock(table);
 
-	const moves = table.turn?.player === news.player ? table.turn.moves : [];
-	const purse = news.chips + (seat?.bet ?? 0), open = seat && !table.turn;
+	const moves = table.turn?.player === latest.player ? table.turn.moves : [];
+	const purse = latest.chips + (seat?.bet ?? 0), open = seat && !table.turn;
 	const allowed = {
 		join: !seat && table.seats.length < 5, leave: true, deal: open && seat.bet > 0 && !seat.ready,
 		bet: open && purse >= 10, refill: open && purse < 10,
@@ -194,7 +195,7 @@ function showTable(table) {
 	for (const button of document.querySelectorAll("#table [data-do]")) {
 		button.hidden = !(allowed[button.dataset.do] || moves.includes(button.dataset.do));
 		if (["double", "split"].includes(button.dataset.do) && !button.hidden) {
-			button.disabled = news.chips < seat.hands[table.turn.hand].bet;
+			button.disabled = latest.chips < seat.hands[table.turn.hand].bet;
 		}
 		if (button.dataset.bet) {
 			button.disabled = purse < button.dataset.bet;
@@ -202,14 +203,14 @@ function showTable(table) {
 		}
 	}
 	$("#bets").hidden = !allowed.bet;
-	// Whoever plays by keyboard finds the next move under the same key.
+	// Move the focus to the next available action, for keyboard users.
 	if (focused?.closest("#controls") && focused.hidden) $("#controls button:not([hidden], :disabled, .chip), #controls .chip:not([hidden], :disabled)")?.focus();
 }
 
-// showClock shows how much time is left until the table goes on by itself.
+// showClock shows the time left until the table's deadline.
 function showClock(table) {
 	const waits = table.turn || table.seats.some(seat => seat.bet);
-	const left = waits ? new Date(table.until) - new Date(news.now) : 0;
+	const left = waits ? new Date(table.until) - new Date(latest.now) : 0;
 	const bar = $("#clock i");
 	if (bar.dataset.until === table.until + waits) return;
 	bar.dataset.until = table.until + waits;
@@ -217,15 +218,15 @@ function showClock(table) {
 	if (left > 0) bar.animate([{width: `${left / 200}%`}, {width: 0}], left);
 }
 
-// ---- the servers, and their plugs
+// ---- server controls
 
-const servers = new Map(); // name → whether it runs
+const servers = new Map(); // name → whether it is running
 
 function showServers(table) {
 	const last = table?.dealtBy;
 	$("#dealt").innerHTML = last ? "Server <strong></strong> dealt the last card." : "Server <strong></strong> answers you.";
-	$("#dealt strong").textContent = last || news.server;
-	if (!news.demo) return;
+	$("#dealt strong").textContent = last || latest.server;
+	if (!latest.demo) return;
 	$("#plug").hidden = false;
 	list($("#servers"), [...servers.keys()], () => document.createElement("li"), (item, name) => {
 		item.textContent = name;
@@ -233,7 +234,7 @@ function showServers(table) {
 		item.setAttribute("aria-label", `${name} ${servers.get(name) ? "runs" : "is dead"}`);
 		item.classList.toggle("dealt", name === last);
 	});
-	const victim = servers.get(last) ? last : news.server;
+	const victim = servers.get(last) ? last : latest.server;
 	$("#kill").dataset.name = victim;
 	$("#kill").textContent = `Pull the plug of ${victim}`;
 	$("#kill").disabled = [...servers.values()].filter(Boolean).length < 2;
@@ -255,24 +256,24 @@ async function countChips() {
 	return missing ? `${chips(missing)} are missing!` : `All ${chips(sum.issued)} are there.`;
 }
 
-// lookAround repeats what no event reports: other visitors also kill servers.
+// lookAround polls for state that has no events, such as servers killed by other visitors.
 async function lookAround() {
 	if (!document.hidden) {
-		if (news.demo) await countServers();
+		if (latest.demo) await countServers();
 		await countChips();
 	}
 	setTimeout(lookAround, 3000);
 }
 
-// The pause lasts until this page has received a change that was made after the server's death.
+// Measure the pause from the kill until this page receives a change made after it.
 $("#kill").onclick = async () => {
 	const name = $("#kill").dataset.name, table = here();
 	$("#kill").disabled = true;
 	const began = performance.now();
-	await send("DELETE", "nodes/" + name); // 404 says that it is dead already
-	if (news.tables.some(t => t.name === table && t.seats.some(seat => seat.player === news.player))) {
-		const seen = new Promise(done => onNews = done);
-		await Promise.all([seen, act({do: "join", table})]); // keeps the seat, which is a change like any other
+	await send("DELETE", "nodes/" + name); // 404 means it is already down
+	if (latest.tables.some(t => t.name === table && t.seats.some(seat => seat.player === latest.player))) {
+		const seen = new Promise(done => onUpdate = done);
+		await Promise.all([seen, act({do: "join", table})]); // rejoining keeps the seat but counts as a change
 	}
 	const pause = (performance.now() - began) / 1000;
 	$("#outcome").textContent = `${name} is dead. The game went on after ${pause.toFixed(2)} s. ${await countChips()}`;
@@ -288,7 +289,7 @@ $("#add").onclick = async () => {
 	await countServers();
 };
 
-// ---- what the player does
+// ---- player actions
 
 document.addEventListener("click", event => {
 	const button = event.target.closest("[data-do]"), link = event.target.closest("#tables a");
@@ -304,5 +305,5 @@ $("#table").addEventListener("keydown", event => {
 });
 
 addEventListener("hashchange", render);
-onNews = () => { onNews = () => {}; lookAround(); };
+onUpdate = () => { onUpdate = () => {}; lookAround(); };
 follow();
