@@ -107,7 +107,7 @@ func expectProblem(t *testing.T, status int, text string, wantStatus int, wantTy
 	}
 }
 
-func TestRequestsAreSpreadInTurn(t *testing.T) {
+func TestBalancerRoundRobin(t *testing.T) {
 	p, apps := startBackends(t, never, 3)
 	url := startBalancer(t, p, roundRobin)
 	for range 30 {
@@ -120,7 +120,7 @@ func TestRequestsAreSpreadInTurn(t *testing.T) {
 	}
 }
 
-func TestARequestArrivesWhole(t *testing.T) {
+func TestBalancerForwardsRequestUnchanged(t *testing.T) {
 	p, _ := startBackends(t, never, 1)
 	url := startBalancer(t, p, roundRobin)
 	status, text := fetch(t, http.MethodPut, url+"/app?name=a%20b&value=%2F", "", "the body")
@@ -129,7 +129,7 @@ func TestARequestArrivesWhole(t *testing.T) {
 	}
 }
 
-func TestASessionStaysOnTheNodeOfItsRoute(t *testing.T) {
+func TestStickyFollowsRoute(t *testing.T) {
 	p, _ := startBackends(t, never, 3)
 	url := startBalancer(t, p, sticky)
 	for _, route := range []string{"n1", "n2", "n3"} {
@@ -141,7 +141,7 @@ func TestASessionStaysOnTheNodeOfItsRoute(t *testing.T) {
 	}
 }
 
-func TestRequestsWithoutAKnownRouteAreSpread(t *testing.T) {
+func TestStickyFallsBackToRoundRobin(t *testing.T) {
 	for name, cookie := range map[string]string{"none": "", "unknown": "id~1.n9", "no dot": "n1", "empty": "id~1."} {
 		t.Run(name, func(t *testing.T) {
 			p, apps := startBackends(t, never, 3)
@@ -158,7 +158,7 @@ func TestRequestsWithoutAKnownRouteAreSpread(t *testing.T) {
 	}
 }
 
-func TestASessionMovesWhenItsNodeIsNotReady(t *testing.T) {
+func TestStickySkipsUnreadyNode(t *testing.T) {
 	p, _ := startBackends(t, never, 3)
 	url := startBalancer(t, p, sticky)
 	p.all()[1].ready.Store(false)
@@ -167,7 +167,7 @@ func TestASessionMovesWhenItsNodeIsNotReady(t *testing.T) {
 	}
 }
 
-func TestWithoutAnyNodeTheAnswerSaysWhatToDo(t *testing.T) {
+func TestBalancerReportsNoReadyNode(t *testing.T) {
 	for name, prepare := range map[string]func(*pool, []*backendApp){
 		"none ready":   func(p *pool, _ []*backendApp) { p.all()[0].ready.Store(false) },
 		"all refuse":   func(_ *pool, apps []*backendApp) { apps[0].server.Close() },
@@ -187,7 +187,7 @@ func TestWithoutAnyNodeTheAnswerSaysWhatToDo(t *testing.T) {
 }
 
 // A client disconnect is not a node failure, so the node must stay in rotation.
-func TestAClientThatLeavesMarksNoNode(t *testing.T) {
+func TestBalancerIgnoresClientDisconnect(t *testing.T) {
 	p, _ := startBackends(t, never, 2)
 	handler := newBalancer(p, roundRobin)
 	left := make(chan struct{})
@@ -211,7 +211,7 @@ func TestAClientThatLeavesMarksNoNode(t *testing.T) {
 	}
 }
 
-func TestManyClientsWhileNodesComeAndGo(t *testing.T) {
+func TestBalancerConcurrentPoolChanges(t *testing.T) {
 	p, apps := startBackends(t, time.Millisecond, 3)
 	stickyURL, nonstickyURL := startBalancer(t, p, sticky), startBalancer(t, p, roundRobin)
 	stop := make(chan struct{})

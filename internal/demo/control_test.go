@@ -16,7 +16,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-func TestNodesAreAddedAndKilledLive(t *testing.T) {
+func TestClientAddAndKill(t *testing.T) {
 	dir := t.TempDir()
 	r := startUp(t, Options{Nodes: 2, Dir: dir})
 	if err := r.client().Kill(t.Context(), "n1"); err != nil {
@@ -86,7 +86,7 @@ func TestAddKeepsRestartedNodeThatIsNotReady(t *testing.T) {
 	}
 }
 
-func TestANodeThatDiesByItselfIsReportedAndNotStartedAgain(t *testing.T) {
+func TestSupervisorReportsCrashWithoutRestart(t *testing.T) {
 	r := startUp(t, Options{Nodes: 2})
 	nodes, err := r.client().Nodes(t.Context())
 	if err != nil {
@@ -109,7 +109,7 @@ func TestANodeThatDiesByItselfIsReportedAndNotStartedAgain(t *testing.T) {
 	}
 }
 
-func TestANewNodeThatNeverGetsReadyIsTakenAwayAgain(t *testing.T) {
+func TestAddDiscardsNewNodeThatIsNotReady(t *testing.T) {
 	t.Setenv(faultEnv, "n2=never ready")
 	r := startUp(t, Options{Nodes: 1})
 	_, err := r.client().Add(t.Context())
@@ -127,7 +127,7 @@ func TestANewNodeThatNeverGetsReadyIsTakenAwayAgain(t *testing.T) {
 	}
 }
 
-func TestAnUnknownNodeIsNotKilled(t *testing.T) {
+func TestKillUnknownNode(t *testing.T) {
 	r := startUp(t, Options{Nodes: 1})
 	for _, name := range []string{"n7", "../n1", "a b"} {
 		err := r.client().Kill(t.Context(), name)
@@ -140,7 +140,7 @@ func TestAnUnknownNodeIsNotKilled(t *testing.T) {
 	}
 }
 
-func TestNoWebPageSteersTheDemo(t *testing.T) {
+func TestControlRejectsCrossOriginRequests(t *testing.T) {
 	r := startUp(t, Options{Nodes: 1})
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, r.url(0)+"/nodes", nil)
 	if err != nil {
@@ -165,7 +165,7 @@ func TestNoWebPageSteersTheDemo(t *testing.T) {
 	}
 }
 
-func TestWithoutADemoTheClientSaysHowToStartOne(t *testing.T) {
+func TestClientReportsMissingDemo(t *testing.T) {
 	base := reserveBase(t)
 	err := Client{BasePort: base}.Kill(t.Context(), "n1")
 	want := fmt.Sprintf("no demo runs on port %d: start one with klatch demo", base)
@@ -174,7 +174,7 @@ func TestWithoutADemoTheClientSaysHowToStartOne(t *testing.T) {
 	}
 }
 
-func TestSomethingElseOnThePortIsNoDemo(t *testing.T) {
+func TestClientDetectsForeignServer(t *testing.T) {
 	for name, handler := range map[string]http.HandlerFunc{
 		"page":      func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) },
 		"not found": http.NotFound,
@@ -193,7 +193,7 @@ func TestSomethingElseOnThePortIsNoDemo(t *testing.T) {
 	}
 }
 
-func TestAnAdditionEndsWithTheDemo(t *testing.T) {
+func TestAddAbortsOnShutdown(t *testing.T) {
 	t.Setenv(faultEnv, "n2=never ready")
 	dir := t.TempDir()
 	r := startUp(t, Options{Nodes: 1, Dir: dir})

@@ -16,7 +16,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-func TestTheDemoSaysWhereEverythingIsAndLeavesNothingBehind(t *testing.T) {
+func TestRunPrintsAddressesAndCleansUp(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	r := startUp(t, Options{Nodes: 3})
 	text := r.stdout.String()
@@ -48,7 +48,7 @@ func TestTheDemoSaysWhereEverythingIsAndLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-func TestWithJSONTheDemoPrintsOneLine(t *testing.T) {
+func TestRunJSONOutput(t *testing.T) {
 	r := startUp(t, Options{Nodes: 2, JSON: true})
 	if _, err := r.client().Add(t.Context()); err != nil {
 		t.Fatal(err)
@@ -81,7 +81,7 @@ func TestWithJSONTheDemoPrintsOneLine(t *testing.T) {
 	}
 }
 
-func TestADirectoryThatWasNamedIsKept(t *testing.T) {
+func TestRunKeepsExplicitDir(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new", "demo")
 	r := startUp(t, Options{Nodes: 1, Dir: dir})
 	r.stop()
@@ -94,7 +94,7 @@ func TestADirectoryThatWasNamedIsKept(t *testing.T) {
 	}
 }
 
-func TestAPortInUseIsFoundBeforeAnythingStarts(t *testing.T) {
+func TestRunDetectsPortConflictEarly(t *testing.T) {
 	for name, c := range map[string]struct {
 		network string
 		offset  int
@@ -130,7 +130,7 @@ func TestAPortInUseIsFoundBeforeAnythingStarts(t *testing.T) {
 	}
 }
 
-func TestOptionsOutOfBoundsAreRefused(t *testing.T) {
+func TestRunRejectsInvalidOptions(t *testing.T) {
 	for says, opts := range map[string]Options{
 		"--nodes -1":          {Nodes: -1},
 		"--nodes 65":          {Nodes: 65},
@@ -147,7 +147,7 @@ func TestOptionsOutOfBoundsAreRefused(t *testing.T) {
 	}
 }
 
-func TestANodeThatNeverGetsReadyEndsTheStart(t *testing.T) {
+func TestRunFailsOnReadinessTimeout(t *testing.T) {
 	t.Setenv(faultEnv, "n2=never ready")
 	r := startRun(t, Options{})
 	err := r.wait(t)
@@ -158,7 +158,7 @@ func TestANodeThatNeverGetsReadyEndsTheStart(t *testing.T) {
 	expectFree(t, r.opts.BasePort)
 }
 
-func TestANodeThatDiesAtTheStartEndsIt(t *testing.T) {
+func TestRunFailsOnEarlyNodeExit(t *testing.T) {
 	t.Setenv(faultEnv, "n1=dies")
 	r := startRun(t, Options{})
 	err := r.wait(t)
@@ -169,7 +169,7 @@ func TestANodeThatDiesAtTheStartEndsIt(t *testing.T) {
 	expectFree(t, r.opts.BasePort)
 }
 
-func TestAStartMayBeInterrupted(t *testing.T) {
+func TestRunCanceledDuringStartup(t *testing.T) {
 	t.Setenv(faultEnv, "n1=never ready")
 	dir := t.TempDir()
 	r := startRun(t, Options{Dir: dir})
@@ -187,7 +187,7 @@ func TestAStartMayBeInterrupted(t *testing.T) {
 	expectFree(t, r.opts.BasePort)
 }
 
-func TestANodeThatDoesNotDrainIsKilled(t *testing.T) {
+func TestRunKillsHungNode(t *testing.T) {
 	t.Setenv(faultEnv, "n2=hangs")
 	r := startUp(t, Options{StopWait: time.Second})
 	r.stop()
@@ -197,7 +197,7 @@ func TestANodeThatDoesNotDrainIsKilled(t *testing.T) {
 	expectFree(t, r.opts.BasePort)
 }
 
-func TestANodeThatDrainsBadlyIsReported(t *testing.T) {
+func TestRunReportsFailedDrain(t *testing.T) {
 	t.Setenv(faultEnv, "n2=drains badly")
 	r := startUp(t, Options{})
 	r.stop()
@@ -210,7 +210,7 @@ func TestANodeThatDrainsBadlyIsReported(t *testing.T) {
 	}
 }
 
-func TestAClusterMayServeForOneUseAlone(t *testing.T) {
+func TestDuringStopsClusterAfterUse(t *testing.T) {
 	var said printed
 	base := reserveBase(t)
 	dir := t.TempDir()

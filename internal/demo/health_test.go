@@ -14,7 +14,7 @@ import (
 
 const fast = 5 * time.Millisecond
 
-func TestANodeThatIsNotReadyIsTakenOutAndBroughtBack(t *testing.T) {
+func TestPoolTracksReadiness(t *testing.T) {
 	p, apps := startBackends(t, fast, 2)
 	url := startBalancer(t, p, sticky)
 	apps[0].notReady.Store(true)
@@ -33,7 +33,7 @@ func TestANodeThatIsNotReadyIsTakenOutAndBroughtBack(t *testing.T) {
 	})
 }
 
-func TestANodeThatRefusesIsTakenOut(t *testing.T) {
+func TestPoolMarksUnreachableNode(t *testing.T) {
 	p, apps := startBackends(t, fast, 2)
 	apps[0].server.Close()
 	testkit.Eventually(t, maxWait, func() error {
@@ -57,7 +57,7 @@ func simulatedPool(t *testing.T, handler http.HandlerFunc, names ...string) *poo
 	return p
 }
 
-func TestANodeThatHangsDelaysNoOthersCheck(t *testing.T) {
+func TestPoolChecksNodesIndependently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := simulatedPool(t, func(w http.ResponseWriter, r *http.Request) {
 			if r.Host == "n1" {
@@ -74,7 +74,7 @@ func TestANodeThatHangsDelaysNoOthersCheck(t *testing.T) {
 }
 
 // A briefly slow node stays in rotation. Only consecutive timeouts mark it not ready.
-func TestANodeIsTakenOutOnlyAfterSeveralChecksWithoutAnAnswer(t *testing.T) {
+func TestPoolToleratesBriefTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := simulatedPool(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "n1")
 		time.Sleep(checkInterval)
@@ -88,7 +88,7 @@ func TestANodeIsTakenOutOnlyAfterSeveralChecksWithoutAnAnswer(t *testing.T) {
 	})
 }
 
-func TestAPoolThatIsClosedTakesNoMoreNodes(t *testing.T) {
+func TestPoolAddAfterClose(t *testing.T) {
 	p := newPool(fast)
 	p.close()
 	if err := p.add("n1", "http://127.0.0.1:1"); err != nil || len(p.all()) != 0 {

@@ -20,7 +20,7 @@ func environment(value string) func(string) string {
 	}
 }
 
-func TestAChildHearsThatItsParentHasEnded(t *testing.T) {
+func TestWatchParentDetectsExit(t *testing.T) {
 	parentPipe, parentEnd, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -48,13 +48,13 @@ func TestAChildHearsThatItsParentHasEnded(t *testing.T) {
 	}
 }
 
-func TestAProcessWithoutAParentWatchesNothing(t *testing.T) {
+func TestWatchParentWithoutParent(t *testing.T) {
 	if err := WatchParent(environment(""), func() { t.Error("called") }); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestAnythingButAPipeIsRefused(t *testing.T) {
+func TestWatchParentRejectsNonPipe(t *testing.T) {
 	file, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func TestAnythingButAPipeIsRefused(t *testing.T) {
 }
 
 // A killed demo cannot stop its nodes, so they must detect its exit and shut down on their own.
-func TestTheNodesEndWithADemoThatWasKilled(t *testing.T) {
+func TestNodesExitWhenDemoIsKilled(t *testing.T) {
 	opts := Options{Nodes: 3, BasePort: reserveBase(t), Dir: t.TempDir(), JSON: true}
 	setting, err := json.Marshal(opts)
 	if err != nil {

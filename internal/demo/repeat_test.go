@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestARefusedRequestGoesToAnotherNodeWithItsBody(t *testing.T) {
+func TestBalancerRetriesDialErrorWithBody(t *testing.T) {
 	for _, method := range []string{http.MethodPost, http.MethodPut, http.MethodDelete, http.MethodGet} {
 		t.Run(method, func(t *testing.T) {
 			p, apps := startBackends(t, never, 2)
@@ -24,7 +24,7 @@ func TestARefusedRequestGoesToAnotherNodeWithItsBody(t *testing.T) {
 	}
 }
 
-func TestABrokenRequestIsRepeatedIfItsMethodIsSafe(t *testing.T) {
+func TestBalancerRetriesSafeMethods(t *testing.T) {
 	for _, method := range []string{http.MethodGet, http.MethodOptions} {
 		p, apps := startBackends(t, never, 2)
 		url := startBalancer(t, p, sticky)
@@ -36,7 +36,7 @@ func TestABrokenRequestIsRepeatedIfItsMethodIsSafe(t *testing.T) {
 	}
 }
 
-func TestABrokenRequestIsNotRepeatedIfTheNodeMayHaveDoneIt(t *testing.T) {
+func TestBalancerDoesNotRetryUnsafeMethods(t *testing.T) {
 	for _, c := range []struct{ method, body string }{
 		{http.MethodPost, "body"}, {http.MethodPost, ""}, {http.MethodPut, ""},
 		{http.MethodDelete, ""}, {http.MethodPatch, "body"},
@@ -54,7 +54,7 @@ func TestABrokenRequestIsNotRepeatedIfTheNodeMayHaveDoneIt(t *testing.T) {
 	}
 }
 
-func TestABodyThatWasReadIsNotSentHalf(t *testing.T) {
+func TestBalancerDoesNotRetryConsumedBody(t *testing.T) {
 	p, apps := startBackends(t, never, 2)
 	url := startBalancer(t, p, sticky)
 	apps[0].broken.Store(true)

@@ -19,10 +19,10 @@ const flags = process.argv.slice(5)
 const load = name => import(pathToFileURL(join(suite, name)))
 
 /**
- * Returns a fetch that sends the requests of one test to two nodes in turn, under one host name: the URL is the same. It
- * adds to refused the tests that a node has answered by an error of its own, which the suite takes for a stored response.
- * Requests that only prepare a test go directly to the origin. Some tests let the origin send more than it has announced, which
- * breaks the next request on that connection.
+ * Returns a fetch that alternates each test's requests between two nodes, using the same host name and URL. If a node
+ * generates an error response, which the suite would mistake for a cached one, the test is added to refused.
+ * Setup requests go directly to the origin. Some tests make the origin send more bytes than it declared, which breaks
+ * the next request on that connection.
  */
 function alternate ({ origin, proxies }, refused) {
   const fetch = createRequire(join(suite, 'cli.mjs'))('node-fetch')

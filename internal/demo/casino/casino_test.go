@@ -84,7 +84,7 @@ func (t *tester) stack(table string, change func(*game)) {
 	}
 }
 
-func TestARoundWithTheThirteenMethods(t *testing.T) {
+func TestHandlerPlaysFullRound(t *testing.T) {
 	c := open(t)
 	ann, paris := arguments{PlayerID: "ann", TableName: "Paris"}, arguments{TableName: "Paris"}
 	c.must("savePlayer", arguments{ID: "ann", Name: "Ann", Balance: 100})
@@ -108,7 +108,7 @@ func TestARoundWithTheThirteenMethods(t *testing.T) {
 	expect(c, "getTableName", arguments{Operation: Operation{UID: "web"}}, "Paris")
 }
 
-func TestARefusedOperationChangesNothing(t *testing.T) {
+func TestRefusalHasNoEffect(t *testing.T) {
 	c := open(t)
 	c.must("savePlayer", arguments{ID: "ann", Name: "Ann", Balance: 15})
 	c.must("createTable", arguments{Name: "Paris"})
@@ -139,7 +139,7 @@ func TestARefusedOperationChangesNothing(t *testing.T) {
 	expect(c, "chips", arguments{}, Chips{Issued: 15, Players: 5, Bets: 10})
 }
 
-func TestAPlayerWhoJoinsAnotherTableTakesTheBetBack(t *testing.T) {
+func TestJoinTableRefundsPreviousBet(t *testing.T) {
 	c := open(t)
 	c.must("savePlayer", arguments{ID: "ann", Name: "Ann", Balance: 100})
 	for _, table := range []string{"Paris", "Rome"} {
@@ -153,7 +153,7 @@ func TestAPlayerWhoJoinsAnotherTableTakesTheBetBack(t *testing.T) {
 	expect(c, "chips", arguments{}, Chips{Issued: 100, Players: 70, Bets: 30})
 }
 
-func TestAnyServerThatShowsATableLetsItGoOn(t *testing.T) {
+func TestTableAdvancesAfterDeadline(t *testing.T) {
 	c := open(t)
 	c.must("savePlayer", arguments{ID: "ann", Name: "Ann", Balance: 100})
 	c.must("createTable", arguments{Name: "Paris"})

@@ -183,7 +183,7 @@ func playRobots(t *testing.T, s *servers, game string, rounds int) (wrong result
 	return wrong
 }
 
-func TestRobotsLoseNothingWhenServersDie(t *testing.T) {
+func TestRobotsSurviveServerCrashes(t *testing.T) {
 	testkit.Integration(t)
 	if wrong := playRobots(t, startServers(t, "together"), "robot", *rounds); wrong != (result{}) {
 		t.Errorf("playRobots() = %+v, want no discrepancies", wrong)
@@ -191,7 +191,7 @@ func TestRobotsLoseNothingWhenServersDie(t *testing.T) {
 }
 
 // The robots must detect an idempotency record that is not committed atomically with the write.
-func TestRobotsNoticeAMemoryThatIsWrittenApart(t *testing.T) {
+func TestRobotsDetectNonAtomicIdempotency(t *testing.T) {
 	testkit.Integration(t)
 	s := startServers(t, "apart")
 	for game := range 20 {

@@ -55,7 +55,7 @@ func TestResults(t *testing.T) {
 	}
 }
 
-func TestAShoeHasAllCardsInARandomOrder(t *testing.T) {
+func TestNewShoeIsCompleteAndShuffled(t *testing.T) {
 	count := map[Card]int{}
 	for _, card := range newShoe() {
 		count[card]++

@@ -72,7 +72,7 @@ func TestMoves(t *testing.T) {
 	}
 }
 
-func TestMovesThatAreNotAllowed(t *testing.T) {
+func TestGameRefusesIllegalMoves(t *testing.T) {
 	g := newGame(t, "9 10 6 10 5 2", "ann", "ben")
 	if err := g.play(g.seat("ann"), Hit); err == nil {
 		t.Error("play(Hit) before the deal succeeded, want a refusal")
@@ -97,7 +97,7 @@ func TestMovesThatAreNotAllowed(t *testing.T) {
 	}
 }
 
-func TestATableGoesOnWithoutItsPlayers(t *testing.T) {
+func TestGameAdvancesOnTimeout(t *testing.T) {
 	g := newGame(t, "9 10 9 10 8 8", "ann", "ben")
 	wait := func(d time.Duration) { g.now = g.now.Add(d + 1); g.advance() }
 	wait(betTime)
@@ -118,7 +118,7 @@ func TestATableGoesOnWithoutItsPlayers(t *testing.T) {
 	}
 }
 
-func TestAPlayerLeavesDuringARound(t *testing.T) {
+func TestLeaveDuringRound(t *testing.T) {
 	g := newGame(t, "9 10 9 10 7 8", "ann", "ben")
 	start(t, g)
 	g.leave(g.seat("ann"))
@@ -131,7 +131,7 @@ func TestAPlayerLeavesDuringARound(t *testing.T) {
 	}
 }
 
-func TestAPlayerWhoMissesRoundsLosesTheSeat(t *testing.T) {
+func TestDealUnseatsIdlePlayer(t *testing.T) {
 	g := newGame(t, "", "ann", "ben")
 	for round := range maxMissed + 1 {
 		if g.seat("ben") == nil {

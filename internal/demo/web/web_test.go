@@ -89,7 +89,7 @@ func open(t *testing.T) string {
 	return server.URL
 }
 
-func TestVisitorsPlayAtOnceAndSeeEachOther(t *testing.T) {
+func TestEventsShowOtherPlayers(t *testing.T) {
 	site := open(t)
 	ann, bob := visit(t, site), visit(t, site)
 	first := ann.until(func(update) bool { return true })
@@ -113,7 +113,7 @@ func TestVisitorsPlayAtOnceAndSeeEachOther(t *testing.T) {
 	}
 }
 
-func TestNoOtherSitePlaysForAVisitor(t *testing.T) {
+func TestPlayRejectsCrossSiteRequests(t *testing.T) {
 	site := open(t)
 	request, err := http.NewRequest(http.MethodPost, site+"/play", strings.NewReader("do=join&table=Lisbon&oid=1"))
 	if err != nil {
@@ -130,7 +130,7 @@ func TestNoOtherSitePlaysForAVisitor(t *testing.T) {
 	}
 }
 
-func TestOnlyADemoHasPlugs(t *testing.T) {
+func TestHandlerHidesControlsOutsideDemo(t *testing.T) {
 	response, err := http.Get(open(t) + "/nodes")
 	if err != nil {
 		t.Fatal(err)
