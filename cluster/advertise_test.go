@@ -20,7 +20,7 @@ func TestAdvertised(t *testing.T) {
 		name            string
 		bind, advertise string
 		host            interfaces
-		want            string // the address, or a part of the error
+		want            string // the address, or a substring of the error
 	}{
 		{"bound address", "10.0.0.5:7946", "", interfaces{}, "10.0.0.5:7946"},
 		{"loopback", "127.0.0.1:0", "", interfaces{}, "127.0.0.1:0"},
@@ -29,9 +29,16 @@ func TestAdvertised(t *testing.T) {
 		{"explicit v6", "[::]:7946", "[fd00::1]:7946", interfaces{}, "[fd00::1]:7946"},
 		{"only private", "0.0.0.0:7946", "", addrs("", "127.0.0.1", "10.0.0.5", "203.0.113.9"), "10.0.0.5:7946"},
 		{"no host in bind", ":7946", "", addrs("", "10.0.0.5"), "10.0.0.5:7946"},
-		{"bridge beside the default route", "0.0.0.0:7946", "", addrs("10.0.0.5", "172.17.0.1", "10.0.0.5"), "10.0.0.5:7946"},
+		{
+			"bridge beside the default route", "0.0.0.0:7946", "", addrs("10.0.0.5", "172.17.0.1", "10.0.0.5"),
+			"10.0.0.5:7946",
+		},
 
-		{"the network of the seeds", "0.0.0.0:7946", "", interfaces{route: netip.MustParseAddr("10.0.0.5"), toSeed: netip.MustParseAddr("203.0.113.9")}, "203.0.113.9:7946"},
+		{
+			"the network of the seeds", "0.0.0.0:7946", "", interfaces{
+				route: netip.MustParseAddr("10.0.0.5"), toSeed: netip.MustParseAddr("203.0.113.9"),
+			}, "203.0.113.9:7946",
+		},
 
 		{"unspecified", "10.0.0.5:7946", "0.0.0.0:7946", interfaces{}, "set the IP address"},
 		{"unspecified v6", "10.0.0.5:7946", "[::]:7946", interfaces{}, "set the IP address"},
@@ -40,7 +47,10 @@ func TestAdvertised(t *testing.T) {
 		{"IPv4 without a port", "0.0.0.0:7900", "10.0.0.2", interfaces{}, "10.0.0.2:7900"},
 		{"IPv6 without a port", "0.0.0.0:7900", "fd00::2", interfaces{}, "[fd00::2]:7900"},
 		{"nothing private", "0.0.0.0:7946", "", addrs("203.0.113.9", "127.0.0.1", "203.0.113.9"), "set --advertise"},
-		{"two private, neither routed", "0.0.0.0:7946", "", addrs("203.0.113.9", "172.17.0.1", "10.0.0.5", "203.0.113.9"), "set --advertise"},
+		{
+			"two private, neither routed", "0.0.0.0:7946", "",
+			addrs("203.0.113.9", "172.17.0.1", "10.0.0.5", "203.0.113.9"), "set --advertise",
+		},
 		{"no interface", "[::]:7946", "", interfaces{}, "set --advertise"},
 	}
 	for _, tt := range tests {
@@ -60,8 +70,8 @@ func TestAdvertised(t *testing.T) {
 	}
 }
 
-func TestBindMustBeAnAddress(t *testing.T) {
-	// If memberlist gets "localhost", it listens on all interfaces.
+func TestParseBindRejectsInvalid(t *testing.T) {
+	// Given "localhost", memberlist would listen on all interfaces.
 	for _, bind := range []string{"localhost:7946", "127.0.0.1", "127.0.0.1:x", ""} {
 		if _, err := parseBind(bind); !errors.Is(err, ErrInvalid) {
 			t.Errorf("bind %q: got %v, want ErrInvalid", bind, err)

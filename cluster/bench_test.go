@@ -11,7 +11,7 @@ import (
 	"klatch/proto"
 )
 
-// arrivals is a Handler that puts each item into a channel.
+// arrivals is a Handler that sends each notification to a channel.
 type arrivals chan arrived
 
 type arrived struct {
@@ -24,7 +24,7 @@ func (a arrivals) Apply(_ proto.Sender, item proto.Notification) {
 }
 func (a arrivals) Fence(string) {}
 
-// benchCluster starts one node that publishes and several peers, on loopback. loss is the share of packets that are lost.
+// benchCluster starts a publisher and its peers on loopback. loss is the fraction of packets dropped.
 func benchCluster(b *testing.B, peers int, loss float64) (publisher *testNode, applied arrivals) {
 	b.Helper()
 	applied = make(arrivals, 1<<16)
@@ -51,13 +51,13 @@ func benchCluster(b *testing.B, peers int, loss float64) (publisher *testNode, a
 
 var benchKey = proto.NewKey("tenant", proto.KindSession, "0123456789abcdefghijklmnopqrstu")
 
-// urgent returns an item that is sent at once. So the benchmark does not measure how long an item waits for other items.
+// urgent returns a notification that bypasses batching, to keep the linger delay out of the measurement.
 func urgent(version proto.Version) proto.Notification {
 	return proto.Invalidate{Key: benchKey, Version: version, Dead: true}
 }
 
-// BenchmarkPropagation measures the time from Publish until a peer has applied the item. It reports this time for each peer,
-// and for the last peer. Items that do not arrive within one second count as missed.
+// BenchmarkPropagation measures the latency from Publish to Apply, per peer and for the slowest peer. Notifications
+// that take over a second count as missed.
 func BenchmarkPropagation(b *testing.B) {
 	for _, peers := range []int{2, 9, 29} {
 		for _, loss := range []float64{0, 0.2} {
@@ -110,16 +110,16 @@ func report(b *testing.B, what string, delays []time.Duration) {
 	b.ReportMetric(float64(delays[len(delays)*99/100].Microseconds()), what+"-p99-µs")
 }
 
-// BenchmarkNewsCost measures the processor time for one item and one peer. It includes sending, receiving and heartbeats. It
-// measures items that are sent one by one, and items that share datagrams.
-func BenchmarkNewsCost(b *testing.B) {
+// BenchmarkNotificationCPU measures CPU time per notification and peer, including sending, receiving and heartbeats,
+// with and without batching.
+func BenchmarkNotificationCPU(b *testing.B) {
 	for _, peers := range []int{2, 9} {
 		for _, batch := range []int{1, 10, 100} {
 			b.Run(fmt.Sprintf("peers=%d/batch=%d", peers, batch), func(b *testing.B) {
 				publisher, applied := benchCluster(b, peers, 0)
 				items := make([]proto.Notification, batch)
 				var version proto.Version
-				begun := processorTime(b)
+				begun := cpuTime(b)
 				for b.Loop() {
 					version++
 					for i := range items {
@@ -128,15 +128,15 @@ func BenchmarkNewsCost(b *testing.B) {
 					publisher.Publish(items...)
 					applied.await(version, peers*batch, time.Now())
 				}
-				spent := processorTime(b) - begun
+				spent := cpuTime(b) - begun
 				b.ReportMetric(float64(spent.Microseconds())/float64(b.N*batch*peers), "cpu-µs/item/peer")
 			})
 		}
 	}
 }
 
-// processorTime returns the processor time that the process has used so far.
-func processorTime(b *testing.B) time.Duration {
+// cpuTime returns the CPU time used by the process so far.
+func cpuTime(b *testing.B) time.Duration {
 	b.Helper()
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {

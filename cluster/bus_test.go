@@ -18,9 +18,9 @@ import (
 func TestLostBatchIsRepaired(t *testing.T) {
 	for _, tt := range []struct {
 		name string
-		next string // an item after the lost one; if it is empty, only a heartbeat can show that a batch was lost
+		next string // published after the lost batch; if empty, only a heartbeat reveals the loss
 	}{
-		{"with news after it", "next"},
+		{"followed by another batch", "next"},
 		{"the last one", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -36,16 +36,16 @@ func TestLostBatchIsRepaired(t *testing.T) {
 				if tt.next != "" {
 					a.say(tt.next)
 				}
-				testkit.WaitFor(t, maxWait, "b hears what was lost", func() bool { return b.heard("a", "lost") })
+				testkit.WaitFor(t, maxWait, "b receives the lost batch", func() bool { return b.heard("a", "lost") })
 				if stats := b.Stats(); stats.Repairs != 1 || b.fenced(FenceGap) != 0 {
-					t.Errorf("%d repairs and fences %v, want one repair and no fence", stats.Repairs, b.allFences())
+					t.Errorf("%d repairs and barriers %v, want one repair and no barrier", stats.Repairs, b.allFences())
 				}
 			})
 		})
 	}
 }
 
-func TestLostLastBatchBeforeTheLeaveIsRepairedOrBehindTheFence(t *testing.T) {
+func TestLeaveRepairsLastBatchOrRaisesBarrier(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.start(t, "a", func(o *Options) { o.syncInterval = time.Hour })
 		b := network.start(t, "b", func(o *Options) { seeds(a)(o); o.syncInterval = time.Hour })
@@ -56,14 +56,16 @@ func TestLostLastBatchBeforeTheLeaveIsRepairedOrBehindTheFence(t *testing.T) {
 		if err := a.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		testkit.WaitFor(t, maxWait, "b has it again or raises the fence", func() bool { return b.heard("a", "lost") || b.fenced(FenceGap) == 1 })
+		testkit.WaitFor(t, maxWait, "b has it again or raises the barrier", func() bool {
+			return b.heard("a", "lost") || b.fenced(FenceGap) == 1
+		})
 		if a.faults.dropped.Load() == 0 {
 			t.Error("dropped 0 packets, want at least 1")
 		}
 	})
 }
 
-func TestOverflowingQueueMakesPeersRaiseTheFence(t *testing.T) {
+func TestQueueOverflowRaisesPeerBarrier(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.start(t, "a", nil)
 		b := network.start(t, "b", seeds(a))
@@ -75,20 +77,20 @@ func TestOverflowingQueueMakesPeersRaiseTheFence(t *testing.T) {
 		}
 		release := a.faults.hold()
 		a.say("held up")
-		time.Sleep(linger) // the sender takes the item from the queue, and blocks
+		time.Sleep(linger) // the broadcaster dequeues the item and blocks
 		synctest.Wait()
 		a.Publish(items...)
 		a.say("one too many")
 		release()
 
-		testkit.WaitFor(t, maxWait, "b raises the fence", func() bool { return b.fenced(FenceGap) > 0 })
+		testkit.WaitFor(t, maxWait, "b raises the barrier", func() bool { return b.fenced(FenceGap) > 0 })
 		if drops := a.Stats().SendDrops; drops != 1 {
 			t.Errorf("%d items were dropped, want 1", drops)
 		}
 	})
 }
 
-// quietReceiver returns a receiver without a running goroutine. The test calls the receiver's methods itself.
+// quietReceiver returns a receiver with no goroutine, for tests to drive directly.
 func quietReceiver(handler Handler) *receiver {
 	opts := Options{Handler: handler, Mux: new(Mux), Logger: zap.NewNop(), Now: func() time.Time { return start }}
 	r := newCluster(opts, self).receiver
@@ -98,8 +100,8 @@ func quietReceiver(handler Handler) *receiver {
 	return r
 }
 
-func TestFullInboxRaisesTheFence(t *testing.T) {
-	rec := &recorder{news: map[string]int{}}
+func TestInboxOverflowRaisesBarrier(t *testing.T) {
+	rec := &recorder{applied: map[string]int{}}
 	r := quietReceiver(rec)
 	heartbeat := proto.EncodeMessage(proto.Heartbeat{Sender: alice, Last: 1})
 	for range maxInbox + 1 {
@@ -108,7 +110,7 @@ func TestFullInboxRaisesTheFence(t *testing.T) {
 
 	stop, done := make(chan struct{}), make(chan struct{})
 	go func() { r.run(stop); close(done) }()
-	testkit.WaitFor(t, maxWait, "the fence is raised", func() bool { return rec.fenced(FenceDropped) == 1 })
+	testkit.WaitFor(t, maxWait, "the barrier is raised", func() bool { return rec.fenced(FenceDropped) == 1 })
 	close(stop)
 	<-done
 	if got := r.stats.ReceiveDrops; got != 1 {
@@ -117,20 +119,21 @@ func TestFullInboxRaisesTheFence(t *testing.T) {
 }
 
 func batchOf(from proto.Sender, seq uint64, id string) []byte {
-	message, _ := proto.PackBatch(from, seq, [][]byte{proto.EncodeNotification(invalidate(id))}, false, proto.MaxMessageBytes)
+	message, _ := proto.PackBatch(from, seq, [][]byte{proto.EncodeNotification(invalidate(id))}, false,
+		proto.MaxMessageBytes)
 	return message
 }
 
-// News is applied when it arrives, in any order. This also applies to a batch whose number has arrived before.
-func TestNewsIsAppliedOnArrival(t *testing.T) {
-	rec := &recorder{news: map[string]int{}}
+// Notifications are applied on arrival in any order, even if the batch number is a duplicate.
+func TestReceiverAppliesOnArrival(t *testing.T) {
+	rec := &recorder{applied: map[string]int{}}
 	r := quietReceiver(rec)
 	for _, n := range []uint64{7, 9, 8, 9, 3} {
 		r.receive(batchOf(alice, n, fmt.Sprint(n)), start)
 	}
 	r.receive(batchOf(alice, 9, "the true ninth"), start)
 	for _, id := range []string{"7", "9", "8", "3", "the true ninth"} {
-		if rec.news["alice "+id] == 0 {
+		if rec.applied["alice "+id] == 0 {
 			t.Errorf("item %s was not applied", id)
 		}
 	}
@@ -139,11 +142,11 @@ func TestNewsIsAppliedOnArrival(t *testing.T) {
 	}
 }
 
-func TestWhatArrivedInTimeIsNotMissed(t *testing.T) {
-	// If the missing batch arrives in time, later calls of repairGaps must neither ask for the batch nor raise the fence.
+func TestReceiverToleratesLateBatch(t *testing.T) {
+	// Once the missing batch has arrived in time, repairGaps must neither request it nor raise the barrier.
 	tests := []struct {
 		name      string
-		filled    time.Duration // how long after the other batches the missing batch arrives
+		filled    time.Duration // delay of the missing batch
 		requested uint64
 		fences    int
 	}{
@@ -153,7 +156,7 @@ func TestWhatArrivedInTimeIsNotMissed(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			rec := &recorder{news: map[string]int{}}
+			rec := &recorder{applied: map[string]int{}}
 			r := quietReceiver(rec)
 			r.streams.tasks.Close()
 			r.members.put(&peer{sender: alice, node: &memberlist.Node{}})
@@ -164,20 +167,20 @@ func TestWhatArrivedInTimeIsNotMissed(t *testing.T) {
 			r.repairGaps(start.Add(repairWithin))
 			r.repairGaps(start.Add(time.Hour))
 			if got := r.stats.RepairRequests; got != tt.requested && tt.fences == 0 {
-				t.Errorf("asked %d times, want %d", got, tt.requested)
+				t.Errorf("got %d repair requests, want %d", got, tt.requested)
 			}
 			if got := rec.fenced(FenceGap); got != tt.fences {
-				t.Errorf("%d fences for the gap, want %d", got, tt.fences)
+				t.Errorf("%d barriers for the gap, want %d", got, tt.fences)
 			}
-			if rec.news["alice 2"] != 1 {
-				t.Error("late news was not applied")
+			if rec.applied["alice 2"] != 1 {
+				t.Error("the late batch was not applied exactly once")
 			}
 		})
 	}
 }
 
-func TestWhatCannotBeReadIsCounted(t *testing.T) {
-	r := quietReceiver(&recorder{news: map[string]int{}})
+func TestReceiverCountsUndecodableMessages(t *testing.T) {
+	r := quietReceiver(&recorder{applied: map[string]int{}})
 	r.receive([]byte{proto.WireVersion, 0x92, 0x63, 0xc0}, start) // type 99
 	r.receive([]byte{proto.WireVersion + 1}, start)
 	r.receive([]byte("gossip"), start)
@@ -187,7 +190,7 @@ func TestWhatCannotBeReadIsCounted(t *testing.T) {
 	}
 }
 
-func TestEveryTypeOfMessageIsHandled(t *testing.T) {
+func TestReceiverHandlesAllMessageTypes(t *testing.T) {
 	for _, message := range proto.Messages() {
 		r := quietReceiver(discard{})
 		r.receive(proto.EncodeMessage(message), start)
@@ -202,9 +205,15 @@ func FuzzReceive(f *testing.F) {
 	f.Add(proto.EncodeMessage(proto.Heartbeat{Sender: alice, Last: 1 << 63}))
 	f.Add(proto.EncodeMessage(proto.Leave{Sender: self, Last: 3}))
 	f.Add(proto.EncodeMessage(proto.State{Point: proto.Point{Sender: alice, Last: 1}}))
-	f.Add(proto.EncodeMessage(proto.Heartbeat{Sender: alice, Last: 7, To: self.Incarnation, Sent: 5, Reply: proto.ReplyStream}))
-	f.Add(proto.EncodeMessage(proto.RepairRequest{From: alice, To: self.Incarnation, Missing: []proto.Range{{First: 0, Last: 1 << 63}}}))
-	f.Add(proto.EncodeMessage(proto.RepairReply{Sender: alice, Batches: [][]byte{batchOf(alice, 6, "6")}, Gone: []proto.Range{{First: 7, Last: 7}}}))
+	f.Add(proto.EncodeMessage(proto.Heartbeat{
+		Sender: alice, Last: 7, To: self.Incarnation, Sent: 5, Reply: proto.ReplyStream,
+	}))
+	f.Add(proto.EncodeMessage(proto.RepairRequest{
+		From: alice, To: self.Incarnation, Missing: []proto.Range{{First: 0, Last: 1 << 63}},
+	}))
+	f.Add(proto.EncodeMessage(proto.RepairReply{
+		Sender: alice, Batches: [][]byte{batchOf(alice, 6, "6")}, Gone: []proto.Range{{First: 7, Last: 7}},
+	}))
 	f.Add(proto.EncodeMessage(proto.Request{From: alice, ID: 1, Method: "none"}))
 	f.Add(proto.EncodeMessage(proto.Request{From: alice, ID: 1, Method: "none", Reply: proto.ReplyDatagram}))
 	f.Add([]byte{proto.WireVersion, 0x92, 0x63, 0xc0})
@@ -220,9 +229,9 @@ func FuzzReceive(f *testing.F) {
 	})
 }
 
-// A faulty member may send heartbeats with impossible numbers. They must not confirm batches that this node never sent.
-// Later correct heartbeats must work again.
-func TestWildHeartbeatsEndByThemselves(t *testing.T) {
+// Impossible numbers in a faulty member's heartbeats must not acknowledge unsent batches, and valid heartbeats must
+// work again afterwards.
+func TestReceiverRecoversFromBogusHeartbeats(t *testing.T) {
 	r := quietReceiver(discard{})
 	r.members.put(&peer{sender: alice, node: &memberlist.Node{}})
 	send := func(at time.Time, m proto.Heartbeat) {
@@ -230,22 +239,26 @@ func TestWildHeartbeatsEndByThemselves(t *testing.T) {
 		r.handle(arrival{at: at, message: proto.EncodeMessage(m)})
 	}
 	for _, wild := range []proto.Heartbeat{
-		{Last: math.MaxUint64, Applied: math.MaxUint64, Sent: math.MaxUint64, Echo: math.MaxUint64, Held: time.Duration(math.MaxInt64)},
+		{
+			Last: math.MaxUint64, Applied: math.MaxUint64, Sent: math.MaxUint64, Echo: math.MaxUint64,
+			Held: time.Duration(math.MaxInt64),
+		},
 		{Last: 1, Applied: 1 << 40, Sent: 7}, {Last: maxNumber, Sent: math.MaxUint64}, {Sent: math.MaxUint64 - 1},
 	} {
 		send(start, wild)
 	}
 	link := r.health.known[alice]
 	if link.acked != 0 {
-		t.Errorf("%d batches are acknowledged, but none was sent", link.acked)
+		t.Errorf("acked = %d, want 0", link.acked)
 	}
 	send(start.Add(2*time.Second), proto.Heartbeat{Last: 3, Sent: 8})
 	if link.lastSent != 8 {
-		t.Errorf("the next heartbeats echo %d, which was never sent", link.lastSent)
+		t.Errorf("lastSent = %d, want 8", link.lastSent)
 	}
-	send(start.Add(3*time.Second), proto.Heartbeat{Last: 3, Sent: 9}) // raises the fence, because batches 1 to 3 are overdue
+	// Batches 1 to 3 are now overdue, which raises the barrier.
+	send(start.Add(3*time.Second), proto.Heartbeat{Last: 3, Sent: 9})
 	if last := r.senders.contiguous(alice); last != 3 {
-		t.Errorf("no batch is missing up to %d, want 3", last)
+		t.Errorf("contiguous() = %d, want 3", last)
 	}
 }
 
@@ -254,7 +267,7 @@ type discard struct{}
 func (discard) Apply(proto.Sender, proto.Notification) {}
 func (discard) Fence(string)                           {}
 
-func TestConfirmWaitsForEveryPeerAndNamesThoseThatAreSilent(t *testing.T) {
+func TestConfirmReportsSilentPeers(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.start(t, "a", nil)
 		b := network.start(t, "b", seeds(a))
@@ -262,7 +275,7 @@ func TestConfirmWaitsForEveryPeerAndNamesThoseThatAreSilent(t *testing.T) {
 		introduced(t, a, b, c)
 
 		if unconfirmed := a.Confirm(t.Context(), invalidate("1")); len(unconfirmed) != 0 {
-			t.Fatalf("unconfirmed by %v, want none", unconfirmed)
+			t.Fatalf("Confirm() = %v, want none", unconfirmed)
 		}
 		if !b.heard("a", "1") || !c.heard("a", "1") {
 			t.Error("confirmed by a peer that has not applied it")
@@ -272,12 +285,12 @@ func TestConfirmWaitsForEveryPeerAndNamesThoseThatAreSilent(t *testing.T) {
 		unconfirmed := a.Confirm(t.Context(), invalidate("2"))
 		release()
 		if !slices.Equal(unconfirmed, []string{"c"}) {
-			t.Errorf("unconfirmed by %v, want c", unconfirmed)
+			t.Errorf("Confirm() = %v, want c", unconfirmed)
 		}
 	})
 }
 
-func TestConfirmedBatchThatWasLostIsRepairedMeanwhile(t *testing.T) {
+func TestConfirmRepairsLostBatch(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.start(t, "a", func(o *Options) { o.syncInterval = time.Hour })
 		b := network.start(t, "b", func(o *Options) { seeds(a)(o); o.syncInterval = time.Hour })
@@ -286,7 +299,7 @@ func TestConfirmedBatchThatWasLostIsRepairedMeanwhile(t *testing.T) {
 		a.faults.drop("s/lost")
 		unconfirmed := a.Confirm(t.Context(), invalidate("lost"))
 		if len(unconfirmed) != 0 || !b.heard("a", "lost") {
-			t.Errorf("unconfirmed by %v; b has heard it: %v", unconfirmed, b.heard("a", "lost"))
+			t.Errorf("Confirm() = %v, received by b: %v; want none, true", unconfirmed, b.heard("a", "lost"))
 		}
 		if a.faults.dropped.Load() == 0 {
 			t.Error("dropped 0 packets, want at least 1")
@@ -294,11 +307,11 @@ func TestConfirmedBatchThatWasLostIsRepairedMeanwhile(t *testing.T) {
 	})
 }
 
-func TestFullExchangeCarriesRecentNews(t *testing.T) {
+func TestPushPullCarriesRecentNotifications(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", func(o *Options) {
 		o.Recent = func() []proto.Notification { return []proto.Notification{invalidate("long ago")} }
 	})
 	b := startNode(t, "b", seeds(a))
-	testkit.WaitFor(t, maxWait, "b hears it", func() bool { return b.heard("a", "long ago") })
+	testkit.WaitFor(t, maxWait, "b receives it", func() bool { return b.heard("a", "long ago") })
 }

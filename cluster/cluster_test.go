@@ -17,7 +17,7 @@ import (
 	"klatch/proto"
 )
 
-func TestOneNodeIsAWorkingCluster(t *testing.T) {
+func TestClusterSingleNode(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
 	a.say("no peer hears this")
@@ -30,7 +30,7 @@ func TestOneNodeIsAWorkingCluster(t *testing.T) {
 	}
 }
 
-func TestNewsReachesEveryoneInBothDirections(t *testing.T) {
+func TestPublishReachesAllPeers(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
 	b := startNode(t, "b", seeds(a))
@@ -44,16 +44,18 @@ func TestNewsReachesEveryoneInBothDirections(t *testing.T) {
 	for _, n := range nodes {
 		for _, from := range nodes {
 			if n != from {
-				testkit.WaitFor(t, maxWait, n.name+" hears "+from.name, func() bool { return n.heard(from.name, "by "+from.name) })
+				testkit.WaitFor(t, maxWait, n.name+" receives from "+from.name, func() bool {
+					return n.heard(from.name, "by "+from.name)
+				})
 			}
 		}
 		if n.heard(n.name, "by "+n.name) {
-			t.Errorf("%s heard itself", n.name)
+			t.Errorf("%s received its own notification", n.name)
 		}
 	}
 }
 
-func TestNewsThatDoesNotFitOneDatagramComesInSeveral(t *testing.T) {
+func TestPublishSplitsLargeBatches(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.start(t, "a", nil)
 		b := network.start(t, "b", seeds(a))
@@ -65,15 +67,17 @@ func TestNewsThatDoesNotFitOneDatagramComesInSeveral(t *testing.T) {
 		}
 		a.Publish(items...)
 		for i := range items {
-			testkit.WaitFor(t, maxWait, "all items arrive", func() bool { return b.heard("a", fmt.Sprintf("%0100d", i)) })
+			testkit.WaitFor(t, maxWait, "all items arrive", func() bool {
+				return b.heard("a", fmt.Sprintf("%0100d", i))
+			})
 		}
 		if sent := a.Stats().BatchesSent; sent < 10 {
-			t.Errorf("%d items were sent in %d datagrams, but so many do not fit", len(items), sent)
+			t.Errorf("%d items were sent in %d datagrams, want at least 10", len(items), sent)
 		}
 	})
 }
 
-func TestFirstContactRaisesTheFenceOnce(t *testing.T) {
+func TestFirstContactRaisesBarrierOnce(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.start(t, "a", nil)
 		a.say("before b was there")
@@ -83,17 +87,19 @@ func TestFirstContactRaisesTheFenceOnce(t *testing.T) {
 			a.say(fmt.Sprint(i))
 			b.say(fmt.Sprint(i))
 		}
-		testkit.WaitFor(t, maxWait, "the last news arrives", func() bool { return a.heard("b", "19") && b.heard("a", "19") })
+		testkit.WaitFor(t, maxWait, "the last notification arrives", func() bool {
+			return a.heard("b", "19") && b.heard("a", "19")
+		})
 
 		for _, n := range []*testNode{a, b} {
 			if got := n.allFences(); !slices.Equal(got, []string{FenceFirstContact}) {
-				t.Errorf("%s raised fences %v, want one first contact", n.name, got)
+				t.Errorf("%s raised barriers %v, want one first contact", n.name, got)
 			}
 		}
 	})
 }
 
-func TestMembersThatHaveNotExchangedStatesGreetEachOther(t *testing.T) {
+func TestFirstContactWithoutPushPull(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		rarely := func(o *Options) { o.syncInterval = time.Hour }
 		a := network.start(t, "a", rarely)
@@ -102,12 +108,12 @@ func TestMembersThatHaveNotExchangedStatesGreetEachOther(t *testing.T) {
 		c := network.start(t, "c", func(o *Options) { rarely(o); seeds(b)(o) })
 		introduced(t, a, b, c)
 		if got := a.fenced(FenceFirstContact); got != 2 {
-			t.Errorf("a raised %d fences for first contacts, want one for each peer", got)
+			t.Errorf("a raised %d barriers for first contacts, want one for each peer", got)
 		}
 	})
 }
 
-func TestStateSpreads(t *testing.T) {
+func TestSetStatePropagates(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
 	b := startNode(t, "b", seeds(a))
@@ -117,12 +123,14 @@ func TestStateSpreads(t *testing.T) {
 	for _, n := range []*testNode{a, b} {
 		testkit.WaitFor(t, maxWait, n.name+" sees a draining", func() bool {
 			m, ok := n.sees("a")
-			return ok && m.Meta == proto.NodeMeta{Release: "test", HTTP: "127.0.0.1:7070", State: proto.Draining, Started: m.Meta.Started}
+			return ok && m.Meta == proto.NodeMeta{
+				Release: "test", HTTP: "127.0.0.1:7070", State: proto.Draining, Started: m.Meta.Started,
+			}
 		})
 	}
 }
 
-func TestLeaveRaisesNoFence(t *testing.T) {
+func TestLeaveRaisesNoBarrier(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.start(t, "a", nil)
 		b := network.start(t, "b", seeds(a))
@@ -137,7 +145,7 @@ func TestLeaveRaisesNoFence(t *testing.T) {
 			t.Error("what was queued before the leave did not arrive")
 		}
 		if got := a.allFences(); !slices.Equal(got, []string{FenceFirstContact}) {
-			t.Errorf("a raised fences %v, want none when a member leaves", got)
+			t.Errorf("a raised barriers %v, want none when a member leaves", got)
 		}
 		if _, err := b.Join(t.Context(), a.address()); !errors.Is(err, ErrClosed) {
 			t.Errorf("join after leave: %v, want ErrClosed", err)
@@ -145,20 +153,20 @@ func TestLeaveRaisesNoFence(t *testing.T) {
 	})
 }
 
-func TestVanishedMemberRaisesTheFence(t *testing.T) {
+func TestMemberFailureRaisesBarrier(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
 	b := startNode(t, "b", seeds(a))
 	introduced(t, a, b)
 
 	b.Close()
-	testkit.WaitFor(t, maxWait, "a raises the fence", func() bool { return a.fenced(FenceNodeFailed) == 1 })
+	testkit.WaitFor(t, maxWait, "a raises the barrier", func() bool { return a.fenced(FenceNodeFailed) == 1 })
 	if _, alive := a.sees("b"); alive || len(a.Members()) != 2 {
 		t.Errorf("members are %+v, want b among them, not alive", a.Members())
 	}
 }
 
-func TestRestartedNodeComesBackUnderANewAddress(t *testing.T) {
+func TestRestartRejoinsAtNewAddress(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
 	b := startNode(t, "b", seeds(a))
@@ -173,20 +181,22 @@ func TestRestartedNodeComesBackUnderANewAddress(t *testing.T) {
 		return ok && seen && m.Address == b.address() && m.Address != old
 	})
 	b.say("back")
-	testkit.WaitFor(t, maxWait, "a hears b", func() bool { return a.heard("b", "back") })
+	testkit.WaitFor(t, maxWait, "a receives from b", func() bool { return a.heard("b", "back") })
 	a.say("welcome")
-	testkit.WaitFor(t, maxWait, "b hears a", func() bool { return b.heard("a", "welcome") })
-	// Node a raises the fence when it notices that the old b has ended, or when it first hears the new b. Either may happen
+	testkit.WaitFor(t, maxWait, "b receives from a", func() bool { return b.heard("a", "welcome") })
+	// Node a raises the barrier when it detects the old b's exit or on first contact with the new b, whichever comes
 	// first.
-	testkit.WaitFor(t, maxWait, "a raises the fence", func() bool { return len(a.allFences()) > fences })
+	testkit.WaitFor(t, maxWait, "a raises the barrier", func() bool { return len(a.allFences()) > fences })
 }
 
-func TestSecondNodeOfOneNameIsReportedOnce(t *testing.T) {
+func TestNameClashIsReportedOnce(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.start(t, "a", nil)
 		b := network.start(t, "b", seeds(a))
-		// If two live nodes have the same name, the node that was heard first keeps the name. So wait until a has heard b.
-		testkit.WaitFor(t, maxWait, "a has a heartbeat from b", func() bool { return a.InSync(time.Now()) && len(a.Members()) == 2 })
+		// The first node seen keeps a contested name, so wait until a has a heartbeat from b.
+		testkit.WaitFor(t, maxWait, "a has a heartbeat from b", func() bool {
+			return a.InSync(time.Now()) && len(a.Members()) == 2
+		})
 		second := network.start(t, "b", seeds(a))
 
 		clashes := func() int { return a.logs.FilterMessageSnippet("two live nodes have the same name").Len() }
@@ -197,7 +207,7 @@ func TestSecondNodeOfOneNameIsReportedOnce(t *testing.T) {
 			}
 		}
 		if clashes() != 1 {
-			t.Errorf("a reported the clash %d times", clashes())
+			t.Errorf("a reported the clash %d times, want 1", clashes())
 		}
 		testkit.WaitFor(t, maxWait, "the name stands for the earlier node again", func() bool {
 			m, _ := a.sees("b")
@@ -206,7 +216,7 @@ func TestSecondNodeOfOneNameIsReportedOnce(t *testing.T) {
 	})
 }
 
-func TestStrangersDoNotMerge(t *testing.T) {
+func TestJoinRejectsWrongLabelOrKey(t *testing.T) {
 	t.Parallel()
 	key := func(k string) func(*Options) { return func(o *Options) { o.Keys = [][]byte{[]byte(k)} } }
 	label := func(l string) func(*Options) { return func(o *Options) { o.Label = l } }
@@ -214,7 +224,7 @@ func TestStrangersDoNotMerge(t *testing.T) {
 		name       string
 		a, b       func(*Options)
 		want       error
-		byStream   string // the reason that the seed counts in Stats.Rejected after it has refused a TCP message
+		byStream   string // the Stats.Rejected reason that the seed counts for a TCP message
 		byDatagram string
 	}{
 		{"other label", label("one"), label("two"), ErrOtherCluster, rejectLabel, rejectLabel},
@@ -235,20 +245,21 @@ func TestStrangersDoNotMerge(t *testing.T) {
 			}
 			<-b.Searched()
 			if refused := b.Refused(); errors.Is(refused, ErrOtherKey) != (tt.want == ErrOtherKey) {
-				t.Errorf("the first search was refused by %v", refused)
+				t.Errorf("Refused() = %v, want ErrOtherKey only for a key mismatch", refused)
 			}
 			for _, n := range []*testNode{a, b} {
 				if len(n.Members()) != 1 {
-					t.Errorf("%s has members %+v", n.name, n.Members())
+					t.Errorf("%s has members %+v, want only itself", n.name, n.Members())
 				}
 			}
 			if refusals() != 1 {
-				t.Errorf("b said %d times that its seed was not joined", refusals())
+				t.Errorf("b logged the failed join %d times, want 1", refusals())
 			}
 
 			before, streams := a.Stats().Rejected[tt.byDatagram], a.Stats().Rejected[tt.byStream]
 			if streams < 3 {
-				t.Errorf("a counted %d refused TCP messages for %s, want at least the three joins", streams, tt.byStream)
+				t.Errorf("a counted %d refused TCP messages for %s, want at least the three joins",
+					streams, tt.byStream)
 			}
 			const datagrams = 50
 			to := memberlist.Address{Addr: a.address()}
@@ -257,51 +268,57 @@ func TestStrangersDoNotMerge(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			testkit.WaitFor(t, maxWait, "a counts the datagrams", func() bool { return a.Stats().Rejected[tt.byDatagram] >= before+datagrams })
+			testkit.WaitFor(t, maxWait, "a counts the datagrams", func() bool {
+				return a.Stats().Rejected[tt.byDatagram] >= before+datagrams
+			})
 			lines := map[string]int{}
 			for _, line := range a.logs.FilterMessageSnippet("refused a message").All() {
 				lines[line.ContextMap()["reason"].(string)]++
 			}
 			want := map[string]int{tt.byStream: 1, tt.byDatagram: 1}
 			if !maps.Equal(lines, want) {
-				t.Errorf("a logged strangers %v, want once each: %v", lines, want)
+				t.Errorf("a logged rejections %v, want once each: %v", lines, want)
 			}
 		})
 	}
 }
 
-func TestANodeWithoutASecretIsNeitherHeardNorLetIn(t *testing.T) {
+func TestClusterRejectsUnencryptedNode(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
 	conf := memberlist.DefaultLocalConfig()
-	conf.Name, conf.Label, conf.Logger = memberName(proto.Sender{Node: "x", Incarnation: 1}), defaultLabel, log.New(io.Discard, "", 0)
+	conf.Name, conf.Label, conf.Logger =
+		memberName(proto.Sender{Node: "x", Incarnation: 1}), defaultLabel, log.New(io.Discard, "", 0)
 	conf.BindAddr, conf.BindPort, conf.AdvertisePort = "127.0.0.1", 0, 0
-	conf.DelegateProtocolVersion, conf.DelegateProtocolMin, conf.DelegateProtocolMax = delegateProtocolMax, delegateProtocolMin, delegateProtocolMax
-	stranger, err := memberlist.Create(conf)
+	conf.DelegateProtocolVersion, conf.DelegateProtocolMin, conf.DelegateProtocolMax =
+		delegateProtocolMax, delegateProtocolMin, delegateProtocolMax
+	outsider, err := memberlist.Create(conf)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer stranger.Shutdown()
-	if n, err := stranger.Join([]string{a.address()}); n != 0 || err == nil {
-		t.Errorf("the stranger joined %d nodes, %v", n, err)
+	defer outsider.Shutdown()
+	if n, err := outsider.Join([]string{a.address()}); n != 0 || err == nil {
+		t.Errorf("Join() without a key = %d, %v, want 0 and an error", n, err)
 	}
 	forged := proto.EncodeMessage(proto.State{Items: []proto.Notification{invalidate("forged")}})
 	before := a.Stats().Rejected[rejectKey]
 	const datagrams = 20
 	for range datagrams {
-		if err := stranger.SendToAddress(memberlist.Address{Addr: a.address()}, forged); err != nil {
+		if err := outsider.SendToAddress(memberlist.Address{Addr: a.address()}, forged); err != nil {
 			t.Fatal(err)
 		}
 	}
-	testkit.WaitFor(t, maxWait, "a refuses the datagrams", func() bool { return a.Stats().Rejected[rejectKey] >= before+datagrams })
+	testkit.WaitFor(t, maxWait, "a refuses the datagrams", func() bool {
+		return a.Stats().Rejected[rejectKey] >= before+datagrams
+	})
 	a.recorder.mu.Lock()
 	defer a.recorder.mu.Unlock()
-	if members := a.Members(); len(members) != 1 || len(a.news) > 0 {
-		t.Errorf("a has the members %+v and has heard %v", members, a.news)
+	if members := a.Members(); len(members) != 1 || len(a.applied) > 0 {
+		t.Errorf("got members %+v and notifications %v, want only a and none", members, a.applied)
 	}
 }
 
-func TestStartRefusesWhatCannotWork(t *testing.T) {
+func TestStartRejectsInvalidOptions(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*Options)
@@ -310,7 +327,7 @@ func TestStartRefusesWhatCannotWork(t *testing.T) {
 		{"no name", func(o *Options) { o.Name = "" }, ErrInvalid},
 		{"bad name", func(o *Options) { o.Name = "Node_1" }, ErrInvalid},
 		{"long name", func(o *Options) { o.Name = strings.Repeat("a", 33) }, ErrInvalid},
-		{"no boot", func(o *Options) { o.Incarnation = 0 }, ErrInvalid},
+		{"no incarnation", func(o *Options) { o.Incarnation = 0 }, ErrInvalid},
 		{"no handler", func(o *Options) { o.Handler = nil }, ErrInvalid},
 		{"long label", func(o *Options) { o.Label = strings.Repeat("a", 65) }, ErrInvalid},
 		{"no key", func(o *Options) { o.Keys = nil }, ErrInvalid},
@@ -323,7 +340,9 @@ func TestStartRefusesWhatCannotWork(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			opts := Options{Name: "a", Incarnation: 1, Bind: "127.0.0.1:0", Handler: &recorder{}, Keys: [][]byte{testKey}}
+			opts := Options{
+				Name: "a", Incarnation: 1, Bind: "127.0.0.1:0", Handler: &recorder{}, Keys: [][]byte{testKey},
+			}
 			tt.change(&opts)
 			c, err := Start(t.Context(), opts)
 			if !errors.Is(err, tt.want) {

@@ -9,13 +9,13 @@ import (
 	"klatch/proto"
 )
 
-// printer prints the news.
+// printer is a Handler that prints what it receives.
 type printer struct{}
 
 func (printer) Apply(from proto.Sender, item proto.Notification) {
 	fmt.Println(from, "says", item.(proto.Invalidate).Key.ID, "has changed")
 }
-func (printer) Fence(reason string) { fmt.Println("check copies before their next use:", reason) }
+func (printer) Fence(reason string) { fmt.Println("revalidate the cache:", reason) }
 
 func ExampleStart() {
 	ctx := context.Background()

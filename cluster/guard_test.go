@@ -13,7 +13,7 @@ import (
 	"klatch/proto"
 )
 
-// packed returns a message in memberlist's compressed form, which is a map with the keys Algo and Buf.
+// packed returns message in memberlist's compressed format, a map with the keys Algo and Buf.
 func packed(t *testing.T, message []byte) []byte {
 	t.Helper()
 	var small bytes.Buffer
@@ -37,7 +37,7 @@ func compound(parts ...[]byte) []byte {
 	return append(p, bytes.Join(parts, nil)...)
 }
 
-// sealed encrypts a message in the way that members do.
+// sealed encrypts a message as a member would.
 func sealed(t testing.TB, key, message, authenticated []byte) []byte {
 	t.Helper()
 	block, err := aes.NewCipher(key)
@@ -52,14 +52,15 @@ func sealed(t testing.TB, key, message, authenticated []byte) []byte {
 	return append(append([]byte{1}, nonce...), gcm.Seal(nil, nonce, message, authenticated)...)
 }
 
-// TestNothingIsUnpacked sends compressed messages that are encrypted with the key of the cluster. Without the guard,
-// memberlist would unpack them.
-func TestNothingIsUnpacked(t *testing.T) {
+// Compressed messages must be rejected even if encrypted with the cluster's key. Without the guard, memberlist would
+// decompress them.
+func TestGuardRejectsCompressedMessages(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
 	n := startNode(t, "a", func(o *Options) { o.Keys = [][]byte{key} })
 	label := append([]byte{kindLabelled, byte(len(defaultLabel))}, defaultLabel...)
 	user := func(id string) []byte {
-		message, _ := proto.PackBatch(proto.Sender{Node: "b", Incarnation: 2}, 1, [][]byte{proto.EncodeNotification(invalidate(id))}, false, proto.MaxMessageBytes)
+		message, _ := proto.PackBatch(proto.Sender{Node: "b", Incarnation: 2}, 1,
+			[][]byte{proto.EncodeNotification(invalidate(id))}, false, proto.MaxMessageBytes)
 		return append([]byte{8}, message...)
 	}
 	udp, err := net.Dial("udp", n.address())
@@ -76,7 +77,8 @@ func TestNothingIsUnpacked(t *testing.T) {
 		"packed behind checksum": append([]byte{kindChecked, 0, 0, 0, 0}, packed(t, user("checked"))...),
 	} {
 		before := refused()
-		if _, err := udp.Write(append(bytes.Clone(label), sealed(t, key, message, []byte(defaultLabel))...)); err != nil {
+		packet := append(bytes.Clone(label), sealed(t, key, message, []byte(defaultLabel))...)
+		if _, err := udp.Write(packet); err != nil {
 			t.Fatal(err)
 		}
 		testkit.WaitFor(t, maxWait, name+" is refused as a packet", func() bool { return refused() > before })
@@ -87,14 +89,16 @@ func TestNothingIsUnpacked(t *testing.T) {
 			t.Fatal(err)
 		}
 		header := binary.BigEndian.AppendUint32([]byte{kindEncrypted}, uint32(len(sealed(t, key, message, nil))))
-		stream := append(append(bytes.Clone(label), header...), sealed(t, key, message, append(bytes.Clone(header), defaultLabel...))...)
+		stream := append(append(bytes.Clone(label), header...),
+			sealed(t, key, message, append(bytes.Clone(header), defaultLabel...))...)
 		if _, err := tcp.Write(stream); err != nil {
 			t.Fatal(err)
 		}
 		testkit.WaitFor(t, maxWait, name+" is refused as a stream", func() bool { return refused() > before })
 		tcp.Close()
 	}
-	// The same packet without compression is accepted, so the others were not refused for their encryption or format.
+	// Control: the same packet is accepted uncompressed, so the others were not rejected for their encryption or
+	// format.
 	plain := append(bytes.Clone(label), sealed(t, key, user("plain"), []byte(defaultLabel))...)
 	if _, err := udp.Write(plain); err != nil {
 		t.Fatal(err)
@@ -102,13 +106,13 @@ func TestNothingIsUnpacked(t *testing.T) {
 	testkit.WaitFor(t, maxWait, "the uncompressed packet is applied", func() bool { return n.heard("b", "plain") })
 	n.recorder.mu.Lock()
 	defer n.recorder.mu.Unlock()
-	if len(n.news) != 1 {
-		t.Errorf("applied %v, want only the uncompressed packet", n.news)
+	if len(n.applied) != 1 {
+		t.Errorf("applied %v, want only the uncompressed packet", n.applied)
 	}
 }
 
-// TestAStreamIsBounded sends the header of a message that is larger than the limit.
-func TestAStreamIsBounded(t *testing.T) {
+// The header alone must be enough to reject an oversized message.
+func TestGuardRejectsOversizedStream(t *testing.T) {
 	n := startNode(t, "a", func(o *Options) { o.Keys = [][]byte{bytes.Repeat([]byte{7}, 32)} })
 	tcp, err := net.Dial("tcp", n.address())
 	if err != nil {
@@ -119,12 +123,13 @@ func TestAStreamIsBounded(t *testing.T) {
 	if _, err := tcp.Write(binary.BigEndian.AppendUint32(append(label, kindEncrypted), maxStreamBytes+1)); err != nil {
 		t.Fatal(err)
 	}
-	testkit.WaitFor(t, maxWait, "the message is refused before all of it has arrived", func() bool { return n.Stats().Rejected[rejectUnreadable] > 0 })
+	testkit.WaitFor(t, maxWait, "the message is refused before all of it has arrived", func() bool {
+		return n.Stats().Rejected[rejectUnreadable] > 0
+	})
 }
 
-// TestStrangersThatSayNothingKeepNoMemberOut opens twice as many connections as a node keeps, and sends nothing on them. A
-// member must still be able to join.
-func TestStrangersThatSayNothingKeepNoMemberOut(t *testing.T) {
+// A member must be able to join while twice the limit of idle, unauthenticated connections are open.
+func TestJoinSucceedsDespiteIdleConnections(t *testing.T) {
 	a, b := startNode(t, "a", nil), startNode(t, "b", nil)
 	for range 2 * maxUnproven {
 		tcp, err := net.Dial("tcp", a.address())
@@ -134,11 +139,11 @@ func TestStrangersThatSayNothingKeepNoMemberOut(t *testing.T) {
 		defer tcp.Close()
 	}
 	if joined, err := b.Join(t.Context(), a.address()); joined != 1 || err != nil {
-		t.Errorf("joined %d nodes: %v", joined, err)
+		t.Errorf("Join() = %d, %v, want 1, nil", joined, err)
 	}
 }
 
-// BenchmarkGuard measures the check of a full packet. For comparison: receiving a packet takes about 50 µs.
+// BenchmarkGuard measures checking a full packet. For comparison, receiving one takes about 50 µs.
 func BenchmarkGuard(b *testing.B) {
 	key := bytes.Repeat([]byte{7}, 32)
 	ring, err := newKeyring([][]byte{key})

@@ -24,8 +24,8 @@ import (
 
 var testKey = []byte("the key of clusters in all tests")
 
-// TestMain fails if a goroutine is still running after the tests. memberlist does not wait for its goroutines, and a running
-// probe ends only at its time-out. So TestMain repeats the check for up to 20 seconds.
+// TestMain checks for leaked goroutines. It retries for up to 20 seconds, because memberlist does not wait for its
+// goroutines and a probe in flight runs until its timeout.
 func TestMain(m *testing.M) {
 	code := m.Run()
 	if code == 0 {
@@ -46,17 +46,17 @@ func TestMain(m *testing.M) {
 // maxWait is how long a test waits for an event before it fails.
 const maxWait = 30 * time.Second
 
-// recorder is a Handler that records the news and the fences.
+// recorder is a Handler that records notifications and staleness barriers.
 type recorder struct {
-	mu     sync.Mutex // guards all below
-	news   map[string]int
-	fences []string
+	mu      sync.Mutex // guards the fields below
+	applied map[string]int
+	fences  []string
 }
 
 func (r *recorder) Apply(from proto.Sender, item proto.Notification) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.news[from.Node+" "+item.(proto.Invalidate).Key.ID]++
+	r.applied[from.Node+" "+item.(proto.Invalidate).Key.ID]++
 }
 
 func (r *recorder) Fence(reason string) {
@@ -68,7 +68,7 @@ func (r *recorder) Fence(reason string) {
 func (r *recorder) heard(from, id string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.news[from+" "+id] > 0
+	return r.applied[from+" "+id] > 0
 }
 
 func (r *recorder) fenced(reason string) int {
@@ -116,7 +116,7 @@ func invalidate(id string) proto.Invalidate {
 func startNode(t testing.TB, name string, change func(*Options)) *testNode {
 	t.Helper()
 	core, logs := observer.New(zap.InfoLevel)
-	n := &testNode{recorder: &recorder{news: map[string]int{}}, name: name, logs: logs}
+	n := &testNode{recorder: &recorder{applied: map[string]int{}}, name: name, logs: logs}
 	opts := Options{
 		Name:           name,
 		Incarnation:    uint64(time.Now().UnixNano()),
@@ -158,7 +158,7 @@ func (n *testNode) sees(name string) (Member, bool) {
 	return members[i], true
 }
 
-// introduced waits until all nodes are members for each other and have raised the fences for their first contacts.
+// introduced waits until all nodes see each other and have raised their first-contact barriers.
 func introduced(t testing.TB, nodes ...*testNode) {
 	t.Helper()
 	for _, n := range nodes {
@@ -206,7 +206,7 @@ type testNetwork struct {
 // start is like startNode, but on the simulated network.
 func (s *testNetwork) start(t *testing.T, name string, change func(*Options)) *testNode {
 	t.Helper()
-	time.Sleep(time.Millisecond) // so that the nodes differ in their incarnations and start times
+	time.Sleep(time.Millisecond) // give each node a distinct incarnation and start time
 	s.nodes++
 	transport, err := s.Transport(netsim.Addr(s.nodes))
 	if err != nil {

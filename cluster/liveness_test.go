@@ -10,28 +10,31 @@ import (
 	"klatch/proto"
 )
 
-// withoutProbes keeps memberlist from noticing that a member is dead.
+// withoutProbes disables memberlist's failure detector.
 func withoutProbes(o *Options) { o.probeInterval = time.Hour }
 
-func TestAnEndedProcessIsKnownAtOnce(t *testing.T) {
+func TestLivenessDetectsProcessExit(t *testing.T) {
 	t.Parallel()
-	now := time.Now() // a's clock stands still, so no heartbeat is ever overdue: only the liveness connection can tell
+	// Freeze a's clock, so that no heartbeat is ever overdue and only the liveness connection can detect the exit.
+	now := time.Now()
 	a := startNode(t, "a", func(o *Options) { withoutProbes(o); o.Now = func() time.Time { return now } })
 	b := startNode(t, "b", func(o *Options) { seeds(a)(o); withoutProbes(o) })
 	introduced(t, a, b)
-	testkit.WaitFor(t, maxWait, "both have a lifeline", func() bool { return a.livenessConnsHeld() == 1 && b.livenessConnsHeld() == 1 })
+	testkit.WaitFor(t, maxWait, "both have a liveness connection", func() bool {
+		return a.livenessConnsHeld() == 1 && b.livenessConnsHeld() == 1
+	})
 
 	b.Close()
-	testkit.WaitFor(t, maxWait, "b has vanished", func() bool { _, alive := a.sees("b"); return !alive })
+	testkit.WaitFor(t, maxWait, "b has failed", func() bool { _, alive := a.sees("b"); return !alive })
 	if unconfirmed := a.Confirm(t.Context(), invalidate("1")); len(unconfirmed) != 1 {
-		t.Errorf("unconfirmed are %v, want b", unconfirmed)
+		t.Errorf("Confirm() = %v, want b", unconfirmed)
 	}
 	if _, err := Call(t.Context(), a, "b", echoOverTCP, "hello"); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("Call(b) = %v, want %v", err, ErrUnreachable)
 	}
 }
 
-func TestAProcessIsKnownToHaveEndedIfAnotherHasItsAddress(t *testing.T) {
+func TestLivenessDetectsAddressReuse(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", withoutProbes)
 	b := startNode(t, "b", func(o *Options) { seeds(a)(o); withoutProbes(o) })
@@ -39,32 +42,36 @@ func TestAProcessIsKnownToHaveEndedIfAnotherHasItsAddress(t *testing.T) {
 	old := a.members.named("b")
 	b.Close()
 	c := startNode(t, "c", func(o *Options) { o.Bind = old.address().String() })
-	testkit.WaitFor(t, maxWait, "a has c for a member, without a seed, and b no more", func() bool {
+	testkit.WaitFor(t, maxWait, "a sees c instead of b, without a seed", func() bool {
 		_, ended := a.sees("b")
 		_, alive := a.sees(c.name)
 		return !ended && alive
 	})
 }
 
-// livenessConnsHeld returns how many other nodes have a lifeline to this one.
+// livenessConnsHeld returns the number of inbound liveness connections.
 func (n *testNode) livenessConnsHeld() int { return int(n.transport.livenessConns.Load()) }
 
-func TestANodeLearnsThatItsAddressIsWrong(t *testing.T) {
+func TestUnreachedReportsWrongAdvertiseAddress(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
 	b := startNode(t, "b", func(o *Options) { seeds(a)(o); o.Advertise = "127.0.0.1:1" })
-	testkit.WaitFor(t, maxWait, "b knows that a cannot reach it", func() bool { return slices.Equal(b.Unreached(), []string{"a"}) })
+	testkit.WaitFor(t, maxWait, "b knows that a cannot reach it", func() bool {
+		return slices.Equal(b.Unreached(), []string{"a"})
+	})
 	if got := a.Unreached(); len(got) > 0 {
-		t.Errorf("a is said to be out of reach of %v", got)
+		t.Errorf("a.Unreached() = %v, want none", got)
 	}
 	c := startNode(t, "c", seeds(a))
-	testkit.WaitFor(t, maxWait, "a and c reach each other", func() bool { return a.livenessSays("c") && c.livenessSays("a") })
+	testkit.WaitFor(t, maxWait, "a and c reach each other", func() bool {
+		return a.livenessSays("c") && c.livenessSays("a")
+	})
 	if got := c.Unreached(); len(got) > 0 {
-		t.Errorf("c is said to be out of reach of %v", got)
+		t.Errorf("c.Unreached() = %v, want none", got)
 	}
 }
 
-// livenessSays reports whether a peer has said that it reaches this node.
+// livenessSays reports whether peer has confirmed that it can reach this node.
 func (n *testNode) livenessSays(peer string) bool {
 	n.livenessConns.mu.Lock()
 	defer n.livenessConns.mu.Unlock()
@@ -76,7 +83,7 @@ func (n *testNode) livenessSays(peer string) bool {
 	return false
 }
 
-func TestAFalseAlarmEndsWithTheNextAnswer(t *testing.T) {
+func TestSilentPeerRecoversOnReply(t *testing.T) {
 	p := newPair()
 	late := p.send(true, 0)
 	p.now = p.now.Add(10 * time.Millisecond)
@@ -86,27 +93,27 @@ func TestAFalseAlarmEndsWithTheNextAnswer(t *testing.T) {
 	p.receive(late, 0)
 	p.receive(p.send(false, 0), 0)
 	if !p.self.isSilent(alice) {
-		t.Error("an answer that was under way counts as a sign of life")
+		t.Error("isSilent() after a reply to an old heartbeat = false, want true")
 	}
 	p.now = p.now.Add(10 * time.Millisecond)
 	p.receive(p.send(true, 0), 0)
 	if first := p.self.onHeartbeat(p.send(false, 0), p.now); !first || p.self.isSilent(alice) {
-		t.Error("alice answers, and still counts as vanished")
+		t.Error("alice is still marked as failed after a fresh reply")
 	}
 }
 
-// After a node was frozen, all peers seem to be silent. The node must ask them before it takes them for dead.
-func TestANodeThatWasFrozenAsksBeforeItTakesPeersForDead(t *testing.T) {
+// After a pause, all peers appear silent. The node must poll them before declaring them dead.
+func TestPausedNodePollsBeforeFailingPeers(t *testing.T) {
 	p := newPair()
 	p.receive(p.send(true, 0), 0)
 	p.receive(p.send(false, 0), 0)
 	p.now = p.now.Add(time.Minute)
 	if _, silent := p.self.wants(alice, p.now); silent {
-		t.Error("alice is taken for dead, but was not asked")
+		t.Error("silent before any poll = true, want false")
 	}
 	ask := p.self.draft(p.peerOf, proto.ReplyDatagram)
 	p.self.complete(&ask, p.now)
 	if _, silent := p.self.wants(alice, p.now.Add(time.Second)); !silent {
-		t.Error("alice has not answered for a second, and is not taken for dead")
+		t.Error("silent a second after the poll = false, want true")
 	}
 }

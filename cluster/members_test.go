@@ -11,8 +11,8 @@ import (
 	"klatch/proto"
 )
 
-// Every live peer must have a link, no matter in which order peers join and vanish. Without a link, the node would not
-// notice that the peer is silent.
+// Every live peer must have a link, whatever the order of joins and failures. Otherwise its silence would go
+// undetected.
 func TestEveryLivePeerHasALink(t *testing.T) {
 	earlier, later := proto.Sender{Node: "bob", Incarnation: 1}, proto.Sender{Node: "bob", Incarnation: 2}
 	type event func(r *receiver)
@@ -29,14 +29,31 @@ func TestEveryLivePeerHasALink(t *testing.T) {
 	tests := []struct {
 		name   string
 		events []event
-		named  proto.Sender // the boot that members.named returns at the end
+		named  proto.Sender // the incarnation that members.named returns at the end
 	}{
-		{"lost and back before depart runs", []event{join(earlier), lose(earlier), join(earlier), depart(earlier)}, earlier},
-		{"lost and back after depart has run", []event{join(earlier), lose(earlier), depart(earlier), join(earlier)}, earlier},
-		{"restarted", []event{join(earlier), speak(earlier), join(later), speak(later), lose(earlier), depart(earlier)}, later},
-		{"the last heartbeat of the dead boot is late", []event{join(earlier), speak(earlier), join(later), speak(later), speak(earlier)}, later},
-		{"memberlist reports the dead boot last", []event{join(later), join(earlier), speak(later)}, later},
-		{"a second node with the same name comes and goes", []event{join(earlier), speak(earlier), join(later), speak(later), speak(earlier), lose(later), depart(later)}, earlier},
+		{
+			"lost and back before depart runs", []event{join(earlier), lose(earlier), join(earlier), depart(earlier)},
+			earlier,
+		},
+		{
+			"lost and back after depart has run", []event{join(earlier), lose(earlier), depart(earlier), join(earlier)},
+			earlier,
+		},
+		{
+			"restarted", []event{
+				join(earlier), speak(earlier), join(later), speak(later), lose(earlier), depart(earlier),
+			}, later,
+		},
+		{
+			"the last heartbeat of the dead incarnation is late",
+			[]event{join(earlier), speak(earlier), join(later), speak(later), speak(earlier)}, later,
+		},
+		{"memberlist reports the dead incarnation last", []event{join(later), join(earlier), speak(later)}, later},
+		{
+			"a second node with the same name comes and goes", []event{
+				join(earlier), speak(earlier), join(later), speak(later), speak(earlier), lose(later), depart(later),
+			}, earlier,
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -53,7 +70,7 @@ func TestEveryLivePeerHasALink(t *testing.T) {
 				t.Errorf("bob is %+v, want %v", p, tt.named)
 			}
 			if r.health.inSync(start) {
-				t.Error("copies are trusted although no heartbeat was answered")
+				t.Error("inSync() without a heartbeat reply = true, want false")
 			}
 		})
 	}
@@ -85,7 +102,7 @@ func TestMembersDropFailedApplicationNodes(t *testing.T) {
 
 // Found by make lifecycle: a node crashed, restarted and left before memberlist had removed the crashed process. It
 // stayed listed as failed, which blocked secret rotation.
-func TestMembersDropACrashedProcessWhoseSuccessorHasLeft(t *testing.T) {
+func TestMembersDropCrashedPredecessorOnLeave(t *testing.T) {
 	first, second := proto.Sender{Node: "bob", Incarnation: 1}, proto.Sender{Node: "bob", Incarnation: 2}
 	for _, c := range []struct {
 		crashes, leaves proto.Sender
@@ -102,7 +119,8 @@ func TestMembersDropACrashedProcessWhoseSuccessorHasLeft(t *testing.T) {
 			r.depart(id, start)
 		}
 		if got := r.members.list(); (len(got) > 0) != c.wantListed {
-			t.Errorf("members after %v crashed and %v left = %v, want listed: %t", c.crashes, c.leaves, got, c.wantListed)
+			t.Errorf("members after %v crashed and %v left = %v, want listed: %t",
+				c.crashes, c.leaves, got, c.wantListed)
 		}
 	}
 }

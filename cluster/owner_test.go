@@ -19,10 +19,10 @@ func TestOwnerSpreadsKeysEvenly(t *testing.T) {
 	}
 	for _, name := range members {
 		if owned[name] < keys/4 || owned[name] > keys/2 {
-			t.Errorf("%s owns %d of %d", name, owned[name], keys)
+			t.Errorf("%s owns %d of %d keys, want about a third", name, owned[name], keys)
 		}
 	}
 	if moved > 0 {
-		t.Errorf("%d keys have moved between members that stayed", moved)
+		t.Errorf("%d keys moved between the remaining members, want 0", moved)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"klatch/proto"
 )
 
-// pair simulates two nodes, each with its own clock. The test carries the heartbeats from one node to the other.
+// pair simulates two nodes with separate clocks. The test delivers their heartbeats by hand.
 type pair struct {
 	self, peer     *peerHealth
 	selfOf, peerOf *peer
@@ -24,7 +24,7 @@ func newPair() *pair {
 	return p
 }
 
-// live returns a map of peers with these origins, as follow expects it.
+// live returns a peer map for peerHealth.track.
 func live(senders ...proto.Sender) map[proto.Sender]*peer {
 	peers := map[proto.Sender]*peer{}
 	for _, o := range senders {
@@ -35,7 +35,8 @@ func live(senders ...proto.Sender) map[proto.Sender]*peer {
 
 func (p *pair) peerNow() time.Time { return p.now.Add(p.ahead) }
 
-// send returns a heartbeat from this node if own is true, otherwise from the peer. last is the sender's last batch number.
+// send returns a heartbeat from this node if own is true, or else from the peer. last is the sender's last batch
+// number.
 func (p *pair) send(own bool, last uint64) proto.Heartbeat {
 	from, to, now, sender := p.self, p.peerOf, p.now, self
 	if !own {
@@ -47,8 +48,7 @@ func (p *pair) send(own bool, last uint64) proto.Heartbeat {
 	return out.heartbeat
 }
 
-// receive gives a heartbeat to the other node. contiguous is the number up to which the receiving node has all batches of
-// the sender.
+// receive delivers a heartbeat to the other node, which has all of the sender's batches up to contiguous.
 func (p *pair) receive(m proto.Heartbeat, contiguous uint64) {
 	to, now := p.self, p.now
 	if m.Sender == self {
@@ -58,10 +58,10 @@ func (p *pair) receive(m proto.Heartbeat, contiguous uint64) {
 	to.progress(func(proto.Sender) uint64 { return contiguous })
 }
 
-func TestTrustLastsThreeSecondsFromTheOwnHeartbeatThatWasEchoed(t *testing.T) {
+func TestInSyncExpiresAfterEchoedHeartbeat(t *testing.T) {
 	p := newPair()
 	if p.self.inSync(p.now) {
-		t.Fatal("a peer that has not answered is trusted")
+		t.Fatal("inSync() before any reply = true, want false")
 	}
 	own := p.send(true, 0)
 	p.now = p.now.Add(40 * time.Millisecond)
@@ -72,49 +72,49 @@ func TestTrustLastsThreeSecondsFromTheOwnHeartbeatThatWasEchoed(t *testing.T) {
 	p.receive(onHeartbeat, 0)
 
 	if !p.self.inSync(start.Add(MaxLag - 1)) {
-		t.Error("not trusted although the peer has answered")
+		t.Error("inSync() after a reply = false, want true")
 	}
 	if p.self.inSync(start.Add(MaxLag)) {
-		t.Error("trusted three seconds after the heartbeat was sent; only its time counts, not the time of the answer")
+		t.Error("inSync() MaxLag after the echoed heartbeat was sent = true, want false")
 	}
 }
 
-func TestHeartbeatWithoutEchoGivesNoTrust(t *testing.T) {
+func TestInSyncRequiresEcho(t *testing.T) {
 	p := newPair()
 	p.receive(p.send(false, 0), 0)
 	if p.self.inSync(p.now) {
-		t.Error("trusted after a heartbeat that may be old, because it echoes none")
+		t.Error("inSync() after a heartbeat without an echo = true, want false")
 	}
 }
 
-func TestHeartbeatWhoseNumbersHaveNotArrivedGivesNoTrust(t *testing.T) {
+func TestInSyncRequiresAllBatches(t *testing.T) {
 	p := newPair()
 	p.receive(p.send(true, 0), 0)
 	p.receive(p.send(false, 7), 6)
 	if p.self.inSync(p.now) {
-		t.Error("trusted although number 7 is missing")
+		t.Error("inSync() with batch 7 missing = true, want false")
 	}
 	p.self.progress(func(proto.Sender) uint64 { return 7 })
 	if !p.self.inSync(p.now) {
-		t.Error("not trusted although number 7 has arrived")
+		t.Error("inSync() after batch 7 arrived = false, want true")
 	}
 }
 
-func TestTrustEndsByTheClockThatHasAdvancedFurther(t *testing.T) {
+func TestInSyncExpiresAfterSuspend(t *testing.T) {
 	p := newPair()
 	p.now = time.Now()
 	p.receive(p.send(true, 0), 0)
 	p.receive(p.send(false, 0), 0)
-	slept := p.now.Add(time.Hour).Round(0) // only the wall clock advances, as when the machine sleeps
+	slept := p.now.Add(time.Hour).Round(0) // only the wall clock advances, as during system suspend
 	if p.self.inSync(slept) {
-		t.Error("trusted after the machine slept")
+		t.Error("inSync() after a suspend = true, want false")
 	}
 	if !p.self.inSync(p.now.Add(time.Second)) {
-		t.Error("not trusted a second later")
+		t.Error("inSync() a second later = false, want true")
 	}
 }
 
-func TestHeartbeatsMeasureTheWayAndTheClocks(t *testing.T) {
+func TestHeartbeatsMeasureRTTAndClockOffset(t *testing.T) {
 	p := newPair()
 	p.self.track(live(alice, bob), p.now)
 	p.ahead = 5 * time.Second
@@ -131,7 +131,7 @@ func TestHeartbeatsMeasureTheWayAndTheClocks(t *testing.T) {
 		t.Errorf("got a round trip of %v and a peer that is %v ahead, want 60ms and %v", link.rtt, link.offset, p.ahead)
 	}
 	if _, delays := p.self.measured(); delays.Count != 1 || delays.Sum != 30*time.Millisecond {
-		t.Errorf("measured %+v", delays)
+		t.Errorf("measured() = %+v, want one sample of 30ms", delays)
 	}
 	if ahead, clocks := p.self.clock(); clocks != 2 || ahead != -p.ahead {
 		t.Errorf("ahead by %v of %d clocks, want -5s of 2", ahead, clocks)
@@ -153,7 +153,8 @@ func TestClockIsComparedWithTheMedian(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			l := newPeerHealth(self, false, start)
 			for i, offset := range tt.offsets {
-				l.known[proto.Sender{Node: "n", Incarnation: uint64(i + 1)}] = &link{rtt: time.Millisecond, offset: offset}
+				l.known[proto.Sender{Node: "n", Incarnation: uint64(i + 1)}] =
+					&link{rtt: time.Millisecond, offset: offset}
 			}
 			if ahead, clocks := l.clock(); clocks != len(tt.offsets)+1 || ahead != tt.ahead {
 				t.Errorf("ahead by %v (%d clocks), want %v", ahead, clocks, tt.ahead)
@@ -162,7 +163,7 @@ func TestClockIsComparedWithTheMedian(t *testing.T) {
 	}
 }
 
-func TestPeerThatIsNotHeardIsAsked(t *testing.T) {
+func TestPeerHealthPollsQuietPeer(t *testing.T) {
 	p := newPair()
 	steps := []struct {
 		after time.Duration
@@ -177,18 +178,18 @@ func TestPeerThatIsNotHeardIsAsked(t *testing.T) {
 	p.receive(p.send(false, 0), 0)
 	for _, step := range steps {
 		if got, _ := p.self.wants(alice, start.Add(step.after)); got != step.want {
-			t.Errorf("after %v it is asked by %d, want %d", step.after, got, step.want)
+			t.Errorf("wants() after %v = %d, want %d", step.after, got, step.want)
 		}
 	}
 	p.now = start.Add(streamAfter + 1)
 	out := p.self.draft(p.peerOf, proto.ReplyStream)
 	p.self.complete(&out, p.now)
 	if got, _ := p.self.wants(alice, p.now.Add(pollEvery-1)); got != proto.NoReply {
-		t.Errorf("the peer is asked again at once, by %d", got)
+		t.Errorf("wants() within pollEvery of a poll = %d, want NoReply", got)
 	}
 }
 
-func TestUnheardNodesTakeTrustAway(t *testing.T) {
+func TestInSyncWithUnreachableNodes(t *testing.T) {
 	look := func(after time.Duration, alive ...proto.Sender) records {
 		return records{at: start.Add(after), alive: alive}
 	}
@@ -197,21 +198,24 @@ func TestUnheardNodesTakeTrustAway(t *testing.T) {
 		name    string
 		happens func(l *peerHealth)
 		inSync  bool
-		lapses  bool // what lapsed must return after ten seconds, when no other node has a record
+		lapses  bool // expected lapsed result after ten seconds with no other records
 	}{
 		{"before the first search for records", func(l *peerHealth) {}, false, false},
 		{"no other node", func(l *peerHealth) { l.present(look(1, self), onlySelf) }, true, false},
-		{"a node that was never a member", func(l *peerHealth) { l.present(look(1, self, bob), onlySelf) }, false, true},
+		{
+			"a node that was never a member", func(l *peerHealth) { l.present(look(1, self, bob), onlySelf) }, false,
+			true,
+		},
 		{"one whose record is known to be out of date", func(l *peerHealth) {
 			l.present(look(1, self, bob), func(proto.Sender) bool { return true })
 		}, true, false},
-		{"a member that vanished", func(l *peerHealth) {
+		{"a member that failed", func(l *peerHealth) {
 			l.track(live(bob), start)
 			l.track(live(), start)
 			l.depart(bob, false, start.Add(1))
 			l.present(look(2, self, bob), onlySelf)
 		}, false, true},
-		{"a member that vanished after the search began", func(l *peerHealth) {
+		{"a member that failed after the search began", func(l *peerHealth) {
 			l.track(live(bob), start)
 			l.track(live(), start)
 			l.depart(bob, false, start.Add(2))
@@ -229,22 +233,22 @@ func TestUnheardNodesTakeTrustAway(t *testing.T) {
 			l := newPeerHealth(self, true, start)
 			tt.happens(l)
 			if got := l.inSync(start.Add(time.Second)); got != tt.inSync {
-				t.Errorf("trusted: %v, want %v", got, tt.inSync)
+				t.Errorf("inSync() = %v, want %v", got, tt.inSync)
 			}
 			later := look(10*time.Second, self)
 			if got := l.lapsed(later); got != tt.lapses {
-				t.Errorf("lapsed: %v, want %v", got, tt.lapses)
+				t.Errorf("lapsed() = %v, want %v", got, tt.lapses)
 			}
 			if l.present(later, onlySelf); !l.inSync(start.Add(10 * time.Second)) {
-				t.Error("not trusted although no other node is left")
+				t.Error("inSync() with no other node left = false, want true")
 			}
 		})
 	}
 }
 
-// Two live nodes have the same name. On a busy machine, memberlist may remove the later node for a short time. When the
-// later node is a member again, the earlier node must still get the name back.
-func TestAnEarlierNodeKeepsItsNameWhenTheLaterOneComesBack(t *testing.T) {
+// Two live nodes share a name, and memberlist briefly removes the later one, as can happen on a busy machine. The
+// earlier node must regain the name after the later one rejoins.
+func TestNameClashEarlierNodeKeepsName(t *testing.T) {
 	p := newPair()
 	later := proto.Sender{Node: alice.Node, Incarnation: alice.Incarnation + 1}
 	both := live(alice, later)
@@ -253,7 +257,9 @@ func TestAnEarlierNodeKeepsItsNameWhenTheLaterOneComesBack(t *testing.T) {
 		p.now = p.now.Add(time.Second)
 		own := p.self.draft(both[from], proto.NoReply)
 		p.self.complete(&own, p.now)
-		return p.self.onHeartbeat(proto.Heartbeat{Sender: from, Sent: uint64(p.now.UnixMicro()), Echo: own.heartbeat.Sent}, p.now)
+		return p.self.onHeartbeat(proto.Heartbeat{
+			Sender: from, Sent: uint64(p.now.UnixMicro()), Echo: own.heartbeat.Sent,
+		}, p.now)
 	}
 	for _, what := range []string{"at first", "after it was taken for dead"} {
 		if !touch(later) {
@@ -267,7 +273,7 @@ func TestAnEarlierNodeKeepsItsNameWhenTheLaterOneComesBack(t *testing.T) {
 	}
 }
 
-func TestConfirmationsAreCollected(t *testing.T) {
+func TestWaiterCollectsAcks(t *testing.T) {
 	p := newPair()
 	p.self.track(live(alice, bob), p.now)
 	w := newWaiter()
@@ -277,11 +283,11 @@ func TestConfirmationsAreCollected(t *testing.T) {
 	}
 	select {
 	case <-w.done:
-		t.Fatal("done without bob")
+		t.Fatal("the waiter finished without bob's ack")
 	default:
 	}
 	if got := p.self.removeWaiter(w); !slices.Equal(got, []string{"bob"}) {
-		t.Errorf("unconfirmed are %v, want bob", got)
+		t.Errorf("removeWaiter() = %v, want bob", got)
 	}
 
 	w = newWaiter()
@@ -290,11 +296,11 @@ func TestConfirmationsAreCollected(t *testing.T) {
 	p.self.depart(bob, true, p.now)
 	<-w.done
 	if got := p.self.removeWaiter(w); len(got) != 0 {
-		t.Errorf("unconfirmed are %v, want none once bob has left", got)
+		t.Errorf("removeWaiter() = %v, want none once bob has left", got)
 	}
 }
 
-func TestSilentPeerIsNotWaitedForButNamed(t *testing.T) {
+func TestWaiterSkipsAndReportsSuspectedPeer(t *testing.T) {
 	p := newPair()
 	p.receive(p.send(true, 0), 0)
 	p.receive(p.send(false, 0), 0)
@@ -304,16 +310,16 @@ func TestSilentPeerIsNotWaitedForButNamed(t *testing.T) {
 	p.self.addWaiter(w, 1, p.now.Add(suspectAfter))
 	<-w.done
 	if got := p.self.removeWaiter(w); !slices.Equal(got, []string{"alice"}) {
-		t.Errorf("unconfirmed are %v, want alice", got)
+		t.Errorf("removeWaiter() = %v, want alice", got)
 	}
 }
 
-func TestTimeWithoutTrustIsCounted(t *testing.T) {
+func TestPeerHealthCountsTimeOutOfSync(t *testing.T) {
 	l := newPeerHealth(self, true, start)
 	l.account(start.Add(2 * time.Second))
 	l.present(records{at: start.Add(4 * time.Second)}, nil)
 	l.account(start.Add(5 * time.Second))
 	if bypassed, _ := l.measured(); bypassed != 2*time.Second {
-		t.Errorf("%v, want 2s", bypassed)
+		t.Errorf("bypassed = %v, want 2s", bypassed)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"klatch/proto"
 )
 
-func TestRingGivesWhatItHasAndSaysWhatIsGone(t *testing.T) {
+func TestRingCollect(t *testing.T) {
 	tests := []struct {
 		name    string
 		fill    func(r *ring)
@@ -21,8 +21,14 @@ func TestRingGivesWhatItHasAndSaysWhatIsGone(t *testing.T) {
 		{"everything", packs(3), spans(0, 1<<64-1), []uint64{1, 2, 3}, nil},
 		{"upside down", packs(3), spans(3, 1), nil, nil},
 		{"nothing was sent", func(*ring) {}, spans(1, 5), nil, nil},
-		{"skipped", func(r *ring) { packs(1)(r); r.skip(); r.skip(); packs(1)(r) }, spans(1, 4), []uint64{1, 4}, spans(2, 3)},
-		{"skipped at the end", func(r *ring) { packs(1)(r); r.skip(); r.skip() }, spans(1, 3), []uint64{1}, spans(2, 3)},
+		{
+			"skipped", func(r *ring) { packs(1)(r); r.skip(); r.skip(); packs(1)(r) }, spans(1, 4), []uint64{1, 4},
+			spans(2, 3),
+		},
+		{
+			"skipped at the end", func(r *ring) { packs(1)(r); r.skip(); r.skip() }, spans(1, 3), []uint64{1},
+			spans(2, 3),
+		},
 		{"skipped alone", func(r *ring) { r.skip() }, spans(1, 1), nil, spans(1, 1)},
 		{"overrun", packs(maxRecent + 2), spans(1, 3), []uint64{3}, spans(1, 2)},
 		{"overrun by skips", func(r *ring) {
@@ -31,7 +37,8 @@ func TestRingGivesWhatItHasAndSaysWhatIsGone(t *testing.T) {
 				r.skip()
 			}
 			packs(1)(r)
-		}, spans(1, 2, 2*maxRecent+2, 2*maxRecent+3), []uint64{2*maxRecent + 3}, spans(1, 2, 2*maxRecent+2, 2*maxRecent+2)},
+		}, spans(1, 2, 2*maxRecent+2, 2*maxRecent+3), []uint64{2*maxRecent + 3},
+			spans(1, 2, 2*maxRecent+2, 2*maxRecent+2)},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -53,7 +60,7 @@ func TestRingGivesWhatItHasAndSaysWhatIsGone(t *testing.T) {
 	}
 }
 
-// spans returns ranges. Each pair of numbers is the first and the last number of a range.
+// spans builds ranges from first, last pairs.
 func spans(numbers ...uint64) []proto.Range {
 	var ranges []proto.Range
 	for i := 0; i < len(numbers); i += 2 {
@@ -83,9 +90,11 @@ func TestRingIsBounded(t *testing.T) {
 		}
 	}
 	if size > maxRecentBytes || size != r.bytes || kept == 0 {
-		t.Errorf("the ring has %d batches of %d bytes and counts %d bytes, want at most %d", kept, size, r.bytes, maxRecentBytes)
+		t.Errorf("the ring has %d batches of %d bytes and counts %d bytes, want at most %d",
+			kept, size, r.bytes, maxRecentBytes)
 	}
-	if batches, _ := r.collect([]proto.Range{{First: 1, Last: 1 << 40}}, maxReplyBytes); len(batches) == 0 || len(batches)*4000 > maxReplyBytes {
-		t.Errorf("%d batches in one reply", len(batches))
+	if batches, _ := r.collect([]proto.Range{{First: 1, Last: 1 << 40}}, maxReplyBytes); len(batches) == 0 ||
+		len(batches)*4000 > maxReplyBytes {
+		t.Errorf("collect() returned %d batches, want at least one and at most maxReplyBytes", len(batches))
 	}
 }

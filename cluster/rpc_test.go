@@ -28,7 +28,7 @@ func echo(_ context.Context, text string) (string, error) {
 	return text, nil
 }
 
-// rpcPair starts the client a and the server b. runs counts the runs of the handler of longSleep.
+// rpcPair starts client a and server b. runs counts the invocations of longSleep's handler.
 func rpcPair(t *testing.T, network *testNetwork) (a, b *testNode, runs *atomic.Int32) {
 	mux, runs := new(Mux), new(atomic.Int32)
 	Handle(mux, echoOverTCP, echo)

@@ -15,17 +15,21 @@ func TestDeadSeedIsJoinedWhenItAppears(t *testing.T) {
 	t.Parallel()
 	address := testkit.ReserveAddress(t)
 	a := startNode(t, "a", func(o *Options) { o.Seeds = []string{address} })
-	testkit.WaitFor(t, maxWait, "a says that its seed is dead", func() bool { return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1 })
+	testkit.WaitFor(t, maxWait, "a says that its seed is dead", func() bool {
+		return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1
+	})
 	b := startNode(t, "b", func(o *Options) { o.Bind = address })
 	introduced(t, a, b)
-	testkit.WaitFor(t, maxWait, "a says that its seed was joined", func() bool { return a.logs.FilterMessageSnippet("seed joined").Len() == 1 })
+	testkit.WaitFor(t, maxWait, "a says that its seed was joined", func() bool {
+		return a.logs.FilterMessageSnippet("seed joined").Len() == 1
+	})
 }
 
 func TestJoinLive(t *testing.T) {
 	t.Parallel()
 	a, b := startNode(t, "a", nil), startNode(t, "b", nil)
 	if n, err := a.Join(t.Context(), b.address()); n != 1 || err != nil {
-		t.Fatalf("joined %d, %v", n, err)
+		t.Fatalf("Join() = %d, %v, want 1, nil", n, err)
 	}
 	introduced(t, a, b)
 	if _, err := a.Join(t.Context(), "127.0.0.1:1"); !errors.Is(err, ErrUnreachable) {
@@ -33,7 +37,7 @@ func TestJoinLive(t *testing.T) {
 	}
 }
 
-func TestANodeDoesNotJoinItself(t *testing.T) {
+func TestJoinRejectsSelf(t *testing.T) {
 	t.Parallel()
 	// As behind NAT, the node is also reachable at an address that it does not advertise.
 	bound, advertised := testkit.ReserveAddress(t), testkit.ReserveAddress(t)
@@ -45,7 +49,7 @@ func TestANodeDoesNotJoinItself(t *testing.T) {
 	}
 }
 
-func TestNodesThatShareAStoreNeedNoSeed(t *testing.T) {
+func TestSeekJoinsWithoutSeeds(t *testing.T) {
 	t.Parallel()
 	a, b := startNode(t, "a", nil), startNode(t, "b", nil)
 	a.Seek([]string{"127.0.0.1:0", "no address", b.address()})
@@ -73,7 +77,7 @@ func (d *fakeDNS) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, 
 	return nil, fmt.Errorf("no such host %s", host)
 }
 
-func TestDNSSeedIsResolvedAnew(t *testing.T) {
+func TestJoinerReresolvesDNSSeed(t *testing.T) {
 	t.Parallel()
 	dns := &fakeDNS{hosts: map[string][]netip.Addr{}}
 	b := startNode(t, "b", nil)
@@ -82,14 +86,16 @@ func TestDNSSeedIsResolvedAnew(t *testing.T) {
 		o.resolver = dns
 		o.Seeds = []string{fmt.Sprintf("klatch.internal:%d", at.Port())}
 	})
-	testkit.WaitFor(t, maxWait, "a says that its seed is unknown", func() bool { return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1 })
+	testkit.WaitFor(t, maxWait, "a says that its seed is unknown", func() bool {
+		return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1
+	})
 
-	// One of the two addresses is dead, with or without IPv6. The other one is enough to join.
+	// One of the two addresses is dead, with or without IPv6. The other suffices to join.
 	dns.set("klatch.internal", netip.IPv6Loopback(), at.Addr())
 	introduced(t, a, b)
 }
 
-func TestVanishedMemberIsFoundAgainWithoutSeeds(t *testing.T) {
+func TestJoinerRejoinsFailedMember(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
 	b := startNode(t, "b", seeds(a))
@@ -98,7 +104,7 @@ func TestVanishedMemberIsFoundAgainWithoutSeeds(t *testing.T) {
 	b.Close()
 	testkit.WaitFor(t, maxWait, "b is dead", func() bool { _, alive := a.sees("b"); return !alive })
 
-	// b starts again at the same address, but without seeds. So a must find b.
+	// Restart b at the same address without seeds, so that a has to find it.
 	b = startNode(t, "b", func(o *Options) { o.Bind = address })
 	introduced(t, a, b)
 }

@@ -15,26 +15,26 @@ var (
 	start = time.Unix(1000, 0)
 )
 
-func TestFirstContactOncePerOrigin(t *testing.T) {
+func TestSendersReportFirstContactOnce(t *testing.T) {
 	o := newSenders(self)
 	if first := o.batch(alice, 17, start); !first {
-		t.Error("an unknown origin was not reported as a first contact")
+		t.Error("an unknown sender was not reported as a first contact")
 	}
 	if first := o.batch(alice, 18, start); first {
-		t.Error("a known origin was reported as a first contact")
+		t.Error("a known sender was reported as a first contact")
 	}
 	if first := o.setHighWater(proto.Sender{Node: "alice", Incarnation: 2}, 0, start); !first {
-		t.Error("a new boot was not reported as a first contact")
+		t.Error("a new incarnation was not reported as a first contact")
 	}
 	if first := o.batch(alice, 19, start); first {
-		t.Error("a late datagram from the old boot was reported as a first contact")
+		t.Error("a late datagram from the old incarnation was reported as a first contact")
 	}
 	if _, missing := o.next(); missing {
 		t.Error("batches are missing, but there was no gap")
 	}
 }
 
-func TestGapIsAskedForAfterTheGraceAndGivenUpAfterTheTimeForRepair(t *testing.T) {
+func TestSendersRequestThenAbandonGap(t *testing.T) {
 	tests := []struct {
 		name   string
 		arrive func(o *senders)
@@ -44,7 +44,7 @@ func TestGapIsAskedForAfterTheGraceAndGivenUpAfterTheTimeForRepair(t *testing.T)
 		{"batch skipped", func(o *senders) { o.batch(alice, 12, start) }, true},
 		{"batch late", func(o *senders) { o.batch(alice, 12, start); o.batch(alice, 11, start) }, false},
 		{"last batch lost, then a heartbeat", func(o *senders) { o.setHighWater(alice, 11, start) }, true},
-		{"last batch lost, then the origin left", func(o *senders) { o.leave(alice, 11, start) }, true},
+		{"last batch lost, then the sender left", func(o *senders) { o.leave(alice, 11, start) }, true},
 		{"covered by a fence", func(o *senders) { o.batch(alice, 12, start); o.closeGaps() }, false},
 	}
 	for _, tt := range tests {
@@ -54,7 +54,7 @@ func TestGapIsAskedForAfterTheGraceAndGivenUpAfterTheTimeForRepair(t *testing.T)
 			tt.arrive(o)
 
 			if ask, giveUp := o.due(start.Add(grace - 1)); len(ask) > 0 || giveUp {
-				t.Error("batches are asked for during the grace")
+				t.Error("due() during the grace period reported work, want none")
 			}
 			if ask, giveUp := o.due(start.Add(grace)); giveUp || len(ask) > 0 != tt.want {
 				t.Errorf("after the grace: got ask %v and giveUp %v, want a request: %v", ask, giveUp, tt.want)
@@ -66,13 +66,13 @@ func TestGapIsAskedForAfterTheGraceAndGivenUpAfterTheTimeForRepair(t *testing.T)
 	}
 }
 
-func TestWhatCannotBeRepairedIsGivenUpAfterTheGrace(t *testing.T) {
+func TestSendersAbandonUnrepairableGap(t *testing.T) {
 	tests := []struct {
 		name   string
 		arrive func(o *senders)
 		after  time.Duration
 	}{
-		{"the origin has ended", func(o *senders) { o.leave(alice, 11, start); o.depart(alice) }, grace},
+		{"the sender is gone", func(o *senders) { o.leave(alice, 11, start); o.depart(alice) }, grace},
 		{"too many numbers", func(o *senders) { o.setHighWater(alice, 11+maxMissing, start) }, 0},
 		{"too many gaps", func(o *senders) {
 			for i := range uint64(maxGaps + 1) {
@@ -92,7 +92,7 @@ func TestWhatCannotBeRepairedIsGivenUpAfterTheGrace(t *testing.T) {
 	}
 }
 
-func TestRepairIsAskedForWithGrowingPauses(t *testing.T) {
+func TestSendersBackOffRepairRequests(t *testing.T) {
 	o := newSenders(self)
 	o.setHighWater(alice, 10, start)
 	o.setHighWater(alice, 12, start)
@@ -103,11 +103,12 @@ func TestRepairIsAskedForWithGrowingPauses(t *testing.T) {
 		}
 	}
 	if len(requested) != 7 || requested[0] != grace {
-		t.Fatalf("asked after %v, want seven requests, the first after %v", requested, grace)
+		t.Fatalf("requested after %v, want seven requests, the first after %v", requested, grace)
 	}
 	for i := 2; i < len(requested); i++ {
 		if before, pause := requested[i-1]-requested[i-2], requested[i]-requested[i-1]; pause <= before {
-			t.Errorf("asked after %v: the pause of %v is not longer than the one before, %v", requested, pause, before)
+			t.Errorf("requested after %v: the pause of %v is not longer than the one before, %v",
+				requested, pause, before)
 		}
 	}
 }
@@ -126,12 +127,12 @@ func TestDepart(t *testing.T) {
 			o.leave(alice, 2, start)
 			o.batch(alice, 2, start)
 		}, true},
-		{"news after the leave message", func(o *senders) {
+		{"batch after the leave message", func(o *senders) {
 			o.batch(alice, 1, start)
 			o.leave(alice, 1, start)
 			o.batch(alice, 2, start)
 		}, false},
-		{"news after the leave message overtook it", func(o *senders) {
+		{"batch after the leave message overtook it", func(o *senders) {
 			o.batch(alice, 2, start)
 			o.leave(alice, 1, start)
 		}, false},
@@ -147,19 +148,19 @@ func TestDepart(t *testing.T) {
 	}
 }
 
-func TestReturnedOriginGoesOnWhereItWas(t *testing.T) {
+func TestSendersResumeAfterRejoin(t *testing.T) {
 	o := newSenders(self)
 	o.batch(alice, 1, start)
 	o.depart(alice)
 	if o.batch(alice, 2, start) {
-		t.Error("a known origin was reported as a first contact")
+		t.Error("a known sender was reported as a first contact")
 	}
 	if last := o.contiguous(alice); last != 2 || o.departed(alice) {
 		t.Errorf("contiguous up to %d, want 2", last)
 	}
 }
 
-func TestOriginsAreBounded(t *testing.T) {
+func TestSendersAreBounded(t *testing.T) {
 	o := newSenders(self)
 	o.batch(alice, 1, start)
 	for i := range 2 * maxSenders {
@@ -168,30 +169,29 @@ func TestOriginsAreBounded(t *testing.T) {
 		o.depart(proto.Sender{Node: name, Incarnation: 1})
 	}
 	if len(o.known) > maxSenders {
-		t.Errorf("%d origins are remembered, at most %d should be", len(o.known), maxSenders)
+		t.Errorf("tracking %d senders, want at most %d", len(o.known), maxSenders)
 	}
 	if first := o.batch(alice, 2, start); first {
 		t.Error("a live member was forgotten before the ended ones")
 	}
 }
 
-// A faulty node may send a number that the origin has never used. After that, this node must still notice missing batches
-// of the origin.
-func TestWildNumbersAreForgotten(t *testing.T) {
+// After a faulty node forges a batch number that the sender never used, real gaps must still be detected.
+func TestSendersRecoverFromBogusNumbers(t *testing.T) {
 	for _, wild := range []uint64{1 << 20, maxNumber} {
 		o := newSenders(self)
 		o.setHighWater(alice, 10, start)
 		o.setHighWater(alice, wild, start)
 		if _, giveUp := o.due(start); !giveUp {
-			t.Errorf("%d: no fence for the batches that seem to be missing", wild)
+			t.Errorf("%d: no barrier for the batches that seem to be missing", wild)
 		}
 		o.closeGaps()
 		if first := o.setHighWater(alice, 11, start); !first {
-			t.Errorf("%d: no fence for the batches that were not tracked", wild)
+			t.Errorf("%d: no barrier for the batches that were not tracked", wild)
 		}
 		o.batch(alice, 13, start)
 		if ask, _ := o.due(start.Add(grace)); len(ask) != 1 {
-			t.Errorf("%d: %v is asked for, want 12", wild, ask)
+			t.Errorf("%d: due() requests %v, want 12", wild, ask)
 		}
 	}
 }

@@ -17,7 +17,7 @@ func listenOnLoopback(t *testing.T) *Socket {
 	return s
 }
 
-// dial opens a connection that begins with the given bytes.
+// dial opens a connection and writes the given bytes.
 func dial(t *testing.T, s *Socket, begin ...byte) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", s.Address())
@@ -31,9 +31,9 @@ func dial(t *testing.T, s *Socket, begin ...byte) net.Conn {
 	return conn
 }
 
-func TestTheStoreGetsTheTLSConnectionsBeforeTheBusStarts(t *testing.T) {
+func TestSocketAcceptsTLSWithoutCluster(t *testing.T) {
 	s := listenOnLoopback(t)
-	dial(t, s) // says nothing, and must not hold up the next one
+	dial(t, s) // an idle connection must not block the next one
 	dial(t, s, tlsHandshake, 3, 1)
 	conn, err := s.TLS().Accept()
 	if err != nil {
@@ -41,13 +41,13 @@ func TestTheStoreGetsTheTLSConnectionsBeforeTheBusStarts(t *testing.T) {
 	}
 	got := make([]byte, 3)
 	if _, err := io.ReadFull(conn, got); err != nil || got[0] != tlsHandshake || got[1] != 3 || got[2] != 1 {
-		t.Errorf("read %v, %v", got, err)
+		t.Errorf("ReadFull() = %v, %v, want the three bytes sent", got, err)
 	}
 
 	a := startNode(t, "a", func(o *Options) { o.Socket = s })
 	b := startNode(t, "b", nil)
 	if joined, err := b.Join(t.Context(), a.address()); joined != 1 || err != nil {
-		t.Errorf("joined %d nodes: %v", joined, err)
+		t.Errorf("Join() = %d, %v, want 1, nil", joined, err)
 	}
 	a.Close()
 	dial(t, s, tlsHandshake)
@@ -56,9 +56,9 @@ func TestTheStoreGetsTheTLSConnectionsBeforeTheBusStarts(t *testing.T) {
 	}
 }
 
-func TestStrangersDoNotCloseTheConnectionsOfMembers(t *testing.T) {
+func TestSocketEvictsOnlyUnauthenticatedConnections(t *testing.T) {
 	s := listenOnLoopback(t)
-	member, stranger := dial(t, s, tlsHandshake), dial(t, s, tlsHandshake)
+	member, outsider := dial(t, s, tlsHandshake), dial(t, s, tlsHandshake)
 	for range 2 {
 		conn, err := s.TLS().Accept()
 		if err != nil {
@@ -66,25 +66,25 @@ func TestStrangersDoNotCloseTheConnectionsOfMembers(t *testing.T) {
 		}
 		if conn.RemoteAddr().String() == member.LocalAddr().String() {
 			conn.(interface{ Proven() }).Proven()
-			go func() { _, _ = io.Copy(conn, conn) }() // ends when the test closes its side
+			go func() { _, _ = io.Copy(conn, conn) }() // exits when the test closes its side
 		}
 	}
 	for range maxUnproven {
 		dial(t, s)
 	}
-	if _, err := stranger.Read(make([]byte, 1)); err == nil {
-		t.Error("the oldest connection of a stranger is still open")
+	if _, err := outsider.Read(make([]byte, 1)); err == nil {
+		t.Error("the oldest unauthenticated connection is still open")
 	}
-	answer := make([]byte, 2)
+	reply := make([]byte, 2)
 	if _, err := member.Write([]byte{1}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.ReadFull(member, answer); err != nil {
+	if _, err := io.ReadFull(member, reply); err != nil {
 		t.Errorf("the connection of a member is closed: %v", err)
 	}
 }
 
-func TestTLSConnectionsThatNoPartNeedsAreClosed(t *testing.T) {
+func TestSocketClosesUnwantedTLSConnections(t *testing.T) {
 	a := startNode(t, "a", nil)
 	conn, err := net.Dial("tcp", a.address())
 	if err != nil {
@@ -95,6 +95,6 @@ func TestTLSConnectionsThatNoPartNeedsAreClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("%v, want the end of the connection", err)
+		t.Errorf("Read() = %v, want EOF", err)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-func TestTrackerKnowsWhatIsMissing(t *testing.T) {
-	const heartbeatOf = -1 // a negative number in arrivals is a heartbeat: with -3, the origin says that its last batch is 3
+func TestTrackerGaps(t *testing.T) {
+	const heartbeatOf = -1 // in arrivals, -n is a heartbeat announcing last batch n
 	tests := []struct {
 		name       string
 		baseline   uint64
@@ -25,8 +25,14 @@ func TestTrackerKnowsWhatIsMissing(t *testing.T) {
 		{name: "duplicate behind a gap", arrivals: []int64{1, 3, 1}, contiguous: 1, gaps: [][2]uint64{{2, 2}}},
 		{name: "fill in the middle splits", arrivals: []int64{5, 3}, contiguous: 0, gaps: [][2]uint64{{1, 2}, {4, 4}}},
 		{name: "fill at the edges shrinks", arrivals: []int64{5, 1, 4}, contiguous: 1, gaps: [][2]uint64{{2, 3}}},
-		{name: "a big jump is one gap", arrivals: []int64{1, 1 << 60}, contiguous: 1, gaps: [][2]uint64{{2, 1<<60 - 1}}},
-		{name: "a higher heartbeat reveals that the last batch was lost", arrivals: []int64{1, 3 * heartbeatOf}, contiguous: 1, gaps: [][2]uint64{{2, 3}}},
+		{
+			name: "a big jump is one gap", arrivals: []int64{1, 1 << 60}, contiguous: 1,
+			gaps: [][2]uint64{{2, 1<<60 - 1}},
+		},
+		{
+			name: "a higher heartbeat reveals that the last batch was lost", arrivals: []int64{1, 3 * heartbeatOf},
+			contiguous: 1, gaps: [][2]uint64{{2, 3}},
+		},
 		{name: "a lower heartbeat changes nothing", arrivals: []int64{1, 2, 1 * heartbeatOf}, contiguous: 2},
 		{name: "heartbeat first, then the batches", arrivals: []int64{2 * heartbeatOf, 1, 2}, contiguous: 2},
 	}
@@ -56,12 +62,12 @@ func TestTrackerKnowsWhatIsMissing(t *testing.T) {
 	}
 }
 
-func TestTrackerAgesGapsFromWhenTheyWereKnown(t *testing.T) {
+func TestTrackerKeepsGapDetectionTime(t *testing.T) {
 	first, second := time.Unix(10, 0), time.Unix(20, 0)
 	tr := trackerFrom(0)
 	tr.observe(5, first)
 	tr.observe(9, second)
-	tr.observe(3, second) // splits the first gap; both parts keep the time when the gap was noticed
+	tr.observe(3, second) // splits the first gap; both halves keep its timestamp
 
 	if since := tr.gaps[0].since; !since.Equal(first) {
 		t.Errorf("missing since %v, want %v", since, first)
@@ -74,7 +80,7 @@ func TestTrackerAgesGapsFromWhenTheyWereKnown(t *testing.T) {
 	}
 }
 
-func TestTrackerContinuesFromTheTopAfterClosingItsGaps(t *testing.T) {
+func TestTrackerCloseGaps(t *testing.T) {
 	tr := trackerFrom(0)
 	tr.observe(3, time.Unix(0, 0))
 	tr.observe(7, time.Unix(0, 0))

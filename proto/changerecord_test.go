@@ -32,19 +32,19 @@ func FuzzDecodeChangeRecord(f *testing.F) {
 	})
 }
 
-func TestChangeRecordsSurviveTheCodec(t *testing.T) {
+func TestChangeRecordRoundTrip(t *testing.T) {
 	want := sampleChanges()
 	if got, err := DecodeChangeRecord(want.Encode()); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
 }
 
-func TestAChangeRecordOfAnEarlierReleaseHasNoTimeOfCreation(t *testing.T) {
+func TestChangeRecordDecodesOlderFormat(t *testing.T) {
 	want := sampleChanges()
 	want.Created = ""
 	older := want.Encode()
-	older = older[:len(older)-1] // without the empty text at the end
-	older[0]--                   // the number of elements
+	older = older[:len(older)-1] // drop the trailing empty string
+	older[0]--                   // fix the array length
 	if got, err := DecodeChangeRecord(older); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}

@@ -17,7 +17,7 @@ func sampleDocument() *Document {
 	}
 }
 
-func TestDocumentRecordSurvivesTheCodec(t *testing.T) {
+func TestDocumentRoundTrip(t *testing.T) {
 	for name, want := range map[string]*Document{
 		"full":      sampleDocument(),
 		"empty":     {Writes: []Write{}, ID: "a", Body: []byte{}},
@@ -33,7 +33,7 @@ func TestDocumentRecordSurvivesTheCodec(t *testing.T) {
 	}
 }
 
-func TestElementsOfALaterReleaseStayInADocument(t *testing.T) {
+func TestDocumentPreservesUnknownFields(t *testing.T) {
 	later := []byte{0x92, 0x01, 0xa1, 'x', 0xc0} // encodes [1,"x"], nil
 	record := sampleDocument()
 	record.newer = newerElements{2, later}
@@ -51,10 +51,10 @@ func TestElementsOfALaterReleaseStayInADocument(t *testing.T) {
 	}
 }
 
-func TestTheEndOfADocumentIsNotForEver(t *testing.T) {
+func TestEventDeadOnlyWithoutVersion(t *testing.T) {
 	for _, cause := range []Cause{Destroyed, Expired} {
 		if !(Event{Cause: cause}).Dead() || (Event{Cause: cause, Version: 1}).Dead() {
-			t.Errorf("%s: a session must be dead for ever, a document must not", cause)
+			t.Errorf("%s: want Dead() for a session but not for a document", cause)
 		}
 	}
 }
@@ -80,11 +80,11 @@ func FuzzDecodeDocument(f *testing.F) {
 	})
 }
 
-func TestADocumentOfAReleaseWithoutLeasesIsRead(t *testing.T) {
+func TestDocumentDecodesWithoutReadLeases(t *testing.T) {
 	old := (&Document{Body: []byte("tea")}).Encode()
 	old = old[:len(old)-readLeaseFields] // each empty field is one byte
 	old[0] -= readLeaseFields
 	if got, err := DecodeDocument(old); err != nil || string(got.Body) != "tea" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("DecodeDocument() = %+v, %v, want the body tea", got, err)
 	}
 }

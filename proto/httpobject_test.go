@@ -17,7 +17,7 @@ func someHTTPObject() HTTPObject {
 	}
 }
 
-func TestAnHTTPObjectSurvivesTheCodec(t *testing.T) {
+func TestHTTPObjectRoundTrip(t *testing.T) {
 	want := someHTTPObject()
 	got, err := DecodeHTTPObject(want.Encode())
 	if err != nil || !reflect.DeepEqual(got, want) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestKeyWireFormAndBack(t *testing.T) {
+func TestKeyRoundTrip(t *testing.T) {
 	for _, key := range []Key{
 		NewKey("default", KindSession, "abc"),
 		NewKey("t", KindDocument, "with/slashes//in it"),
@@ -14,7 +14,7 @@ func TestKeyWireFormAndBack(t *testing.T) {
 	} {
 		wire := key.Wire()
 		if len(wire) > MaxKeyBytes {
-			t.Errorf("%d bytes on the wire", len(wire))
+			t.Errorf("len(Wire()) = %d, want at most %d", len(wire), MaxKeyBytes)
 		}
 		if back, err := ParseKey(wire); err != nil || back != key {
 			t.Errorf("ParseKey(%q) = %v, %v", wire, back, err)
@@ -22,7 +22,7 @@ func TestKeyWireFormAndBack(t *testing.T) {
 	}
 }
 
-func TestIDsThatDoNotFitAreHashedWithoutCollision(t *testing.T) {
+func TestNewKeyHashesUnsafeIDs(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	hashed := NewKey("t", KindDocument, long)
 	if hashed != NewKey("t", KindDocument, long) {
@@ -39,7 +39,7 @@ func TestIDsThatDoNotFitAreHashedWithoutCollision(t *testing.T) {
 	}
 }
 
-func TestKeysShowTheIDsOfSessionsAlone(t *testing.T) {
+func TestKeyStringShowsOnlySessionIDs(t *testing.T) {
 	const id = "connect.sid:of-another-application"
 	if shown := NewKey("t", KindValue, id).String(); strings.Contains(shown, id) {
 		t.Errorf("String() = %q shows what a client may keep secret", shown)
@@ -49,11 +49,11 @@ func TestKeysShowTheIDsOfSessionsAlone(t *testing.T) {
 	}
 }
 
-func TestMakingAKeyDoesNotAllocate(t *testing.T) {
+func TestNewKeyDoesNotAllocate(t *testing.T) {
 	id := strings.Repeat("a", 27)
 	var key Key
 	if n := testing.AllocsPerRun(100, func() { key = NewKey("default", KindSession, id) }); n != 0 {
-		t.Errorf("%.0f allocations", n)
+		t.Errorf("NewKey() made %.0f allocations, want 0", n)
 	}
 	_ = key
 }

@@ -17,7 +17,7 @@ import (
 
 var sender = Sender{Node: "n1", Incarnation: 1 << 60}
 
-// filled returns a value of the given type. All fields are set, except Unknown, which is not sent.
+// filled returns a value of the given type with every encoded field set.
 func filled(t testing.TB, of reflect.Type) reflect.Value {
 	switch reflect.Zero(of).Interface().(type) {
 	case Key:
@@ -31,13 +31,13 @@ func filled(t testing.TB, of reflect.Type) reflect.Value {
 	switch of.Kind() {
 	case reflect.Struct:
 		for i := range of.NumField() {
-			if of.Field(i).Name != "Unknown" { // the encoded form has no Unknown
+			if of.Field(i).Name != "Unknown" { // Unknown is not encoded
 				v.Field(i).Set(filled(t, of.Field(i).Type))
 			}
 		}
 	case reflect.Slice:
 		v.Set(reflect.Append(v, filled(t, of.Elem())))
-	case reflect.Interface: // an Notification is the only interface in a message
+	case reflect.Interface: // Notification is the only interface in a message
 		v.Set(filled(t, reflect.TypeFor[Purge]()))
 	case reflect.String:
 		v.SetString("text")
@@ -51,7 +51,7 @@ func filled(t testing.TB, of reflect.Type) reflect.Value {
 	return v
 }
 
-// allItems returns one item of every type, with all fields set.
+// allItems returns a fully populated notification of every type.
 func allItems(t testing.TB) (all []Notification) {
 	for _, item := range Notifications() {
 		all = append(all, filled(t, reflect.TypeOf(item)).Interface().(Notification))
@@ -59,7 +59,7 @@ func allItems(t testing.TB) (all []Notification) {
 	return all
 }
 
-// allMessages returns one message of every type, with all fields set.
+// allMessages returns a fully populated message of every type.
 func allMessages(t testing.TB) (all []Message) {
 	for _, message := range Messages() {
 		all = append(all, filled(t, reflect.TypeOf(message)).Interface().(Message))
@@ -67,26 +67,28 @@ func allMessages(t testing.TB) (all []Message) {
 	return all
 }
 
-func TestEveryItemSurvivesTheCodec(t *testing.T) {
+func TestNotificationRoundTrip(t *testing.T) {
 	for _, want := range allItems(t) {
 		message := EncodeMessage(Batch{Sender: sender, Seq: 1, Items: []Notification{want}})
-		if got, err := DecodeMessage(message); err != nil || !reflect.DeepEqual(got.(Batch).Items, []Notification{want}) {
-			t.Errorf("encoded %#v and decoded %+v, %v: do kind, encode and decode of %T name the same fields in the same order?", want, got, err, want)
+		if got, err := DecodeMessage(message); err != nil ||
+			!reflect.DeepEqual(got.(Batch).Items, []Notification{want}) {
+			t.Errorf("encoded %#v and decoded %+v, %v: "+
+				"do kind, encode and decode of %T name the same fields in the same order?", want, got, err, want)
 		}
 	}
 }
 
-func TestEveryMessageSurvivesTheCodec(t *testing.T) {
+func TestMessageRoundTrip(t *testing.T) {
 	for _, want := range allMessages(t) {
 		if got, err := DecodeMessage(EncodeMessage(want)); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("encoded %#v and decoded %#v, %v: do kind, encode and decode of %T name the same fields in the same order?", want, got, err, want)
+			t.Errorf("encoded %#v and decoded %#v, %v: "+
+				"do kind, encode and decode of %T name the same fields in the same order?", want, got, err, want)
 		}
 	}
 }
 
-// The lists in Items and Messages must contain every type. The compiler cannot check this, so this test reads the source
-// code.
-func TestEveryTypeIsListedAndHasItsOwnNumber(t *testing.T) {
+// Notifications and Messages must list every type. The compiler cannot check that, so this test scans the source.
+func TestTypesAreListedWithUniqueNumbers(t *testing.T) {
 	listed, numbers := map[string]bool{}, map[string]string{}
 	note := func(value any, list string, number int) {
 		name := reflect.TypeOf(value).Name()
@@ -117,7 +119,8 @@ func TestEveryTypeIsListedAndHasItsOwnNumber(t *testing.T) {
 		}
 		for _, match := range declared.FindAllStringSubmatch(string(source), -1) {
 			if !listed[match[1]] {
-				t.Errorf("%s declares %s, but neither Items nor Messages lists it: add it there", file, match[1])
+				t.Errorf("%s declares %s, but neither Notifications nor Messages lists it: add it there",
+					file, match[1])
 			}
 			delete(listed, match[1])
 		}
@@ -127,7 +130,7 @@ func TestEveryTypeIsListedAndHasItsOwnNumber(t *testing.T) {
 	}
 }
 
-func TestPackBatchMakesABatch(t *testing.T) {
+func TestPackBatchMatchesEncodeMessage(t *testing.T) {
 	items := allItems(t)
 	var encoded [][]byte
 	for _, item := range items {
@@ -140,8 +143,10 @@ func TestPackBatchMakesABatch(t *testing.T) {
 	}
 }
 
-func TestBatchesStayWithinTheirBound(t *testing.T) {
-	item := EncodeNotification(Invalidate{Key: NewKey("default", KindDocument, strings.Repeat("k", 240)), Version: MaxVersion})
+func TestPackBatchRespectsLimit(t *testing.T) {
+	item := EncodeNotification(Invalidate{
+		Key: NewKey("default", KindDocument, strings.Repeat("k", 240)), Version: MaxVersion,
+	})
 	long := Sender{Node: strings.Repeat("n", 32), Incarnation: 1<<64 - 1}
 	items := slicesRepeat(item, 100)
 	sent := 0
@@ -154,7 +159,7 @@ func TestBatchesStayWithinTheirBound(t *testing.T) {
 		sent += packed
 	}
 	if sent != 100 {
-		t.Errorf("%d items were packed", sent)
+		t.Errorf("%d items were packed, want 100", sent)
 	}
 }
 
@@ -166,11 +171,11 @@ func slicesRepeat(p []byte, n int) [][]byte {
 	return all
 }
 
-func TestItemsOfALaterReleaseAreSkippedAndCounted(t *testing.T) {
+func TestBatchSkipsUnknownNotifications(t *testing.T) {
 	known := Invalidate{Key: NewKey("default", KindSession, "abc"), Version: 42}
 	unknown := []byte{0x93, 0x63, 0xa1, 'x', 0x92, 0x01, 0x02} // encodes [99, "x", [1, 2]]
 	longer := append([]byte{0x95}, EncodeNotification(known)[1:]...)
-	longer = append(longer, 0xa1, 'y') // adds an element that this release does not know to an Invalidate
+	longer = append(longer, 0xa1, 'y') // append an unknown element to the Invalidate
 	message, _ := PackBatch(sender, 1, [][]byte{unknown, longer}, false, MaxMessageBytes)
 	got, err := DecodeMessage(message)
 	if err != nil {
@@ -182,12 +187,12 @@ func TestItemsOfALaterReleaseAreSkippedAndCounted(t *testing.T) {
 	}
 }
 
-func TestMessagesOfALaterReleaseAreKnownAsSuch(t *testing.T) {
+func TestDecodeMessageReportsNewerFormats(t *testing.T) {
 	if _, err := DecodeMessage([]byte{WireVersion, 0x92, 0x63, 0x01}); !errors.Is(err, ErrUnknownMessage) {
-		t.Errorf("an unknown kind: %v", err)
+		t.Errorf("DecodeMessage(unknown type) = %v, want ErrUnknownMessage", err)
 	}
 	if _, err := DecodeMessage([]byte{WireVersion + 1, 0x90}); !errors.Is(err, ErrSchema) {
-		t.Errorf("an unknown wire version: %v", err)
+		t.Errorf("DecodeMessage(unknown wire version) = %v, want ErrSchema", err)
 	}
 }
 
@@ -223,19 +228,22 @@ func FuzzDecodeMessage(f *testing.F) {
 	})
 }
 
-func TestNodeMetaSurvivesTheCodecWithinItsBound(t *testing.T) {
-	want := NodeMeta{Release: "v1.2.3-rc.1", HTTP: "[2001:db8::1234:5678]:7070", Admin: "192.168.100.200:7071", State: Draining, Started: 1_700_000_000_000,
-		Application: true, StoreID: rand.Text() + "@0123456789abcdef", Store: "sqlite:/srv/" + strings.Repeat("x", maxStoreBytes-12)}
+func TestNodeMetaRoundTripWithinLimit(t *testing.T) {
+	want := NodeMeta{
+		Release: "v1.2.3-rc.1", HTTP: "[2001:db8::1234:5678]:7070", Admin: "192.168.100.200:7071",
+		State: Draining, Started: 1_700_000_000_000, Application: true,
+		StoreID: rand.Text() + "@0123456789abcdef", Store: "sqlite:/srv/" + strings.Repeat("x", maxStoreBytes-12),
+	}
 	encoded := want.Encode()
 	if len(encoded) > MaxNodeMetaBytes {
-		t.Errorf("%d bytes", len(encoded))
+		t.Errorf("len(Encode()) = %d, want at most %d", len(encoded), MaxNodeMetaBytes)
 	}
 	if got, err := DecodeNodeMeta(encoded); err != nil || got != want {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("DecodeNodeMeta() = %+v, %v, want %+v", got, err, want)
 	}
 }
 
-func TestTheNodeMetaOfTheReleaseBeforeIsRead(t *testing.T) {
+func TestNodeMetaDecodesOlderFormat(t *testing.T) {
 	e := newRecord(WireVersion, olderMetaFields, newerElements{})
 	e.string("v1")
 	e.string("127.0.0.1:7070")
@@ -244,15 +252,15 @@ func TestTheNodeMetaOfTheReleaseBeforeIsRead(t *testing.T) {
 	e.uint(42)
 	want := NodeMeta{Release: "v1", HTTP: "127.0.0.1:7070", Admin: "127.0.0.1:7071", State: Ready, Started: 42}
 	if got, err := DecodeNodeMeta(e.finish()); err != nil || got != want {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("DecodeNodeMeta() = %+v, %v, want %+v", got, err, want)
 	}
 }
 
-func TestALongURLOfAStoreIsShortenedInTheMiddle(t *testing.T) {
+func TestNodeMetaElidesLongStoreURL(t *testing.T) {
 	got, err := DecodeNodeMeta(NodeMeta{Store: "sqlite:/" + strings.Repeat("ä/", 300) + "klatch.db"}.Encode())
 	if err != nil || len(got.Store) > maxStoreBytes || !utf8.ValidString(got.Store) ||
 		!strings.HasPrefix(got.Store, "sqlite:/") || !strings.HasSuffix(got.Store, "/klatch.db") {
-		t.Errorf("%q, %v", got.Store, err)
+		t.Errorf("Store = %q, %v, want valid UTF-8 with the middle elided", got.Store, err)
 	}
 }
 

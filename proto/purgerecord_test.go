@@ -14,7 +14,7 @@ func samplePurges() PurgeRecord {
 	}}
 }
 
-func TestStampRecordSurvivesTheCodec(t *testing.T) {
+func TestPurgeRecordRoundTrip(t *testing.T) {
 	for _, want := range []PurgeRecord{samplePurges(), {Generations: []Generation{}}} {
 		got, err := DecodePurgeRecord(want.Encode())
 		if err != nil || !reflect.DeepEqual(got, want) {

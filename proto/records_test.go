@@ -16,7 +16,10 @@ func FuzzDecodeRecords(f *testing.F) {
 		&User{Version: 3, Epoch: 2, Sessions: []UserSession{{ID: "a", Label: "phone"}}},
 		&TenantShard{Through: 9, Tenants: sampleTenantLog().Recent},
 		sampleTenantLog().Recent[0],
-		&Value{Version: 3, Writes: []Write{{Version: 3, Writer: 7}}, Name: "k", Type: HashValue, Lock: true, Changes: []MemberChange{{3, 1, 2, 4}}, Slack: time.Second, Members: [][]byte{{'f'}, {}}},
+		&Value{
+			Version: 3, Writes: []Write{{Version: 3, Writer: 7}}, Name: "k", Type: HashValue, Lock: true,
+			Changes: []MemberChange{{3, 1, 2, 4}}, Slack: time.Second, Members: [][]byte{{'f'}, {}},
+		},
 		Intent{Commit: Key{"t", KindCommit, "x"}, CAS: 7, Exists: true, Value: []byte("old")},
 		Commit{Done: true, Changes: []CommitChange{{Key: Key{"t", KindDocument, "a"}, Verb: 2, Value: []byte("new")}}},
 	} {
@@ -35,7 +38,7 @@ func FuzzDecodeRecords(f *testing.F) {
 	})
 }
 
-// survives decodes p, and encodes and decodes the result again. It fails the test if this changes the record.
+// survives checks that p, if it decodes, survives another round trip unchanged.
 func survives[R interface{ Encode() []byte }](t *testing.T, p []byte, decode func([]byte) (R, error)) {
 	t.Helper()
 	record, err := decode(p)

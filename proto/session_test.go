@@ -27,7 +27,7 @@ func sampleSession() *Session {
 	}
 }
 
-func TestSessionRecordSurvivesTheCodec(t *testing.T) {
+func TestSessionRoundTrip(t *testing.T) {
 	for name, want := range map[string]*Session{
 		"full":  sampleSession(),
 		"empty": {Created: time.UnixMilli(0), LastAccess: time.UnixMilli(0), Writes: []Write{}},
@@ -42,8 +42,9 @@ func TestSessionRecordSurvivesTheCodec(t *testing.T) {
 	}
 }
 
-func TestElementsOfALaterReleaseAreWrittenBackByteForByte(t *testing.T) {
-	later := []byte{0x93, 0x01, 0xa1, 'x', 0xc0, 0xcb, 0x40, 0x09, 0x21, 0xfb, 0x54, 0x44, 0x2d, 0x18} // [1,"x",nil], 3.14…
+func TestSessionPreservesUnknownFields(t *testing.T) {
+	// Encodes [1,"x",nil], 3.14…
+	later := []byte{0x93, 0x01, 0xa1, 'x', 0xc0, 0xcb, 0x40, 0x09, 0x21, 0xfb, 0x54, 0x44, 0x2d, 0x18}
 	record := sampleSession()
 	record.newer = newerElements{2, later}
 	encoded := record.Encode()
@@ -62,15 +63,15 @@ func TestElementsOfALaterReleaseAreWrittenBackByteForByte(t *testing.T) {
 	}
 }
 
-func TestRecordsOfANewerSchemaAreRefused(t *testing.T) {
+func TestDecodeSessionRejectsNewerSchema(t *testing.T) {
 	encoded := sampleSession().Encode()
-	encoded[3] = sessionSchema + 1 // the schema number follows the array length, which takes three bytes
+	encoded[3] = sessionSchema + 1 // the schema number follows the 3-byte array header
 	if _, err := DecodeSession(encoded); !errors.Is(err, ErrSchema) {
 		t.Errorf("error %v, want ErrSchema", err)
 	}
 }
 
-func TestDamagedRecordsAreErrorsNotPanics(t *testing.T) {
+func TestDecodeSessionRejectsCorruptInput(t *testing.T) {
 	encoded := sampleSession().Encode()
 	for n := range encoded {
 		if _, err := DecodeSession(encoded[:n]); err == nil {
@@ -78,31 +79,31 @@ func TestDamagedRecordsAreErrorsNotPanics(t *testing.T) {
 		}
 	}
 	if _, err := DecodeSession(append(encoded, 0xc0)); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("a byte after the end: %v", err)
+		t.Errorf("DecodeSession(trailing byte) = %v, want ErrCorrupt", err)
 	}
 	deep := append([]byte{0xdc, 0x00, sessionFields + 1}, encoded[3:]...)
 	deep = append(deep, bytes.Repeat([]byte{0x91}, 1<<20)...)
 	if _, err := DecodeSession(deep); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("a million nested arrays: %v", err)
+		t.Errorf("DecodeSession(a million nested arrays) = %v, want ErrCorrupt", err)
 	}
 }
 
-func TestADamagedLengthAllocatesNothing(t *testing.T) {
+func TestDecodeSessionDoesNotAllocateCorruptLength(t *testing.T) {
 	whole := sampleSession()
 	whole.Attributes = Attributes{}.With(map[string]Attribute{"x": {Data: []byte("data")}}, nil)
 	encoded := whole.Encode()
-	claim := []byte{0xc6, 0xff, 0xff, 0xff, 0xf0} // a byte string that claims to have almost 4 GiB
-	damaged := append(encoded[:len(encoded)-len("\xc4\x04data")], claim...)
+	claim := []byte{0xc6, 0xff, 0xff, 0xff, 0xf0} // a byte string header claiming almost 4 GiB
+	corrupt := append(encoded[:len(encoded)-len("\xc4\x04data")], claim...)
 
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	_, err := DecodeSession(damaged)
+	_, err := DecodeSession(corrupt)
 	runtime.ReadMemStats(&after)
 	if !errors.Is(err, ErrCorrupt) {
 		t.Errorf("error %v, want ErrCorrupt", err)
 	}
 	if n := after.TotalAlloc - before.TotalAlloc; n > 1<<20 {
-		t.Errorf("%d bytes were allocated for %d", n, len(damaged))
+		t.Errorf("%d bytes were allocated for %d", n, len(corrupt))
 	}
 }
 
@@ -116,14 +117,15 @@ func TestStampKeepsTheLastWriteOfEachNode(t *testing.T) {
 		}
 	}
 	if len(s.Writes) != MaxWrites || s.Writes[0].Version != 25 || s.Writes[MaxWrites-1].Version != 40 {
-		t.Errorf("writes %v", s.Writes)
+		t.Errorf("Writes = %v, want versions 25 to 40", s.Writes)
 	}
 	if first[0].Version != 1 {
 		t.Error("an earlier list of writes was changed in place")
 	}
 	s.Stamp(41, 30)
-	if len(s.Writes) != MaxWrites || s.Writes[0].Version != 25 || slices.Contains(s.Writes, Write{30, 30}) || s.Writes[MaxWrites-1] != (Write{41, 30}) {
-		t.Errorf("after one more write of a node: %v", s.Writes)
+	if len(s.Writes) != MaxWrites || s.Writes[0].Version != 25 || slices.Contains(s.Writes, Write{30, 30}) ||
+		s.Writes[MaxWrites-1] != (Write{41, 30}) {
+		t.Errorf("Writes = %v, want writer 30's entry replaced and last", s.Writes)
 	}
 }
 
@@ -158,10 +160,12 @@ func FuzzDecodeSession(f *testing.F) {
 	})
 }
 
-func TestUserSurvivesTheCodec(t *testing.T) {
+func TestUserRoundTrip(t *testing.T) {
 	want := &User{
 		Version: 12, Epoch: 3,
-		Sessions: []UserSession{{ID: "a", Label: "phone", Bound: time.UnixMilli(1_700_000_000_000)}, {ID: "b", Bound: time.UnixMilli(0)}},
+		Sessions: []UserSession{
+			{ID: "a", Label: "phone", Bound: time.UnixMilli(1_700_000_000_000)}, {ID: "b", Bound: time.UnixMilli(0)},
+		},
 	}
 	got, err := DecodeUser(want.Encode())
 	if err != nil {

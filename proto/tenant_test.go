@@ -9,7 +9,8 @@ import (
 func sampleTenant() *Tenant {
 	return &Tenant{
 		Name: "shop", Made: 40, Version: 42, State: TenantRemoved,
-		Hosts: []string{"shop.example.com", "*.shop.example.com"}, Settings: map[string]string{"session.idle": "5m", "of.a.later.release": "x"},
+		Hosts:    []string{"shop.example.com", "*.shop.example.com"},
+		Settings: map[string]string{"session.idle": "5m", "of.a.later.release": "x"},
 	}
 }
 
@@ -17,7 +18,7 @@ func sampleTenantLog() *TenantLog {
 	return (&TenantLog{Compacted: 30}).With(42, 7, sampleTenant())
 }
 
-func TestTenantRecordsSurviveTheCodec(t *testing.T) {
+func TestTenantRecordsRoundTrip(t *testing.T) {
 	log := sampleTenantLog()
 	if got, err := DecodeTenantLog(log.Encode()); err != nil || !reflect.DeepEqual(got, log) {
 		t.Errorf("got %+v, %v, want %+v", got, err, log)
@@ -34,7 +35,7 @@ func TestTenantRecordsSurviveTheCodec(t *testing.T) {
 	}
 }
 
-func TestWhatALaterReleaseAddsToATenantIsKept(t *testing.T) {
+func TestTenantPreservesUnknownFields(t *testing.T) {
 	later := sampleTenant()
 	later.newer = newerElements{2, []byte{0xa1, 'x', 0x07}} // encodes "x", 7
 	got, err := decodeTenant(later.Encode())
@@ -43,10 +44,10 @@ func TestWhatALaterReleaseAddsToATenantIsKept(t *testing.T) {
 	}
 }
 
-func TestATenantMadeAnewHasAnotherSpace(t *testing.T) {
+func TestTenantSpaceIsUnique(t *testing.T) {
 	first, second := &Tenant{Name: "shop", Made: 40}, &Tenant{Name: "shop", Made: 41}
 	if first.Space() == second.Space() {
-		t.Errorf("both are %q", first.Space())
+		t.Errorf("Space() = %q for both tenants, want different spaces", first.Space())
 	}
 	longest := &Tenant{Name: string(make([]byte, 63)), Made: MaxVersion}
 	if n := len(longest.Space()); n > MaxTenantBytes {

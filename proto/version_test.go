@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestVersionsOfOneClockGrowHoweverTimeBehaves(t *testing.T) {
+func TestClockIsMonotonic(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	clock := NewClock(func() time.Time { return now })
 	last := Version(0)
@@ -26,14 +26,14 @@ func TestNextIsAboveThePreviousVersion(t *testing.T) {
 	for range 100 {
 		v := clock.Next(prev)
 		if v <= prev || v > prev+2 {
-			t.Fatalf("Next(%d) = %d", prev, v)
+			t.Fatalf("Next(%d) = %d, want a version just above it", prev, v)
 		}
 		prev = v
 	}
 }
 
-// If a node with a wrong clock writes one record, the versions of other records must stay normal.
-func TestAVersionFromTheFutureStaysInItsRecord(t *testing.T) {
+// A future version on one record, from a node with a bad clock, must not affect the versions of other records.
+func TestClockIsolatesFutureVersion(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	clock := NewClock(func() time.Time { return now })
 	clock.Next(VersionAt(now.Add(time.Hour)))
@@ -42,8 +42,8 @@ func TestAVersionFromTheFutureStaysInItsRecord(t *testing.T) {
 	}
 }
 
-// The test issues one version before the clock has reached the future version, and one after. The two versions must differ.
-func TestNoVersionIsIssuedTwiceWhenTheClockReachesTheFuture(t *testing.T) {
+// Versions must stay unique as wall time catches up with a future version.
+func TestClockUniqueWhileCatchingUp(t *testing.T) {
 	begin := time.UnixMilli(1_700_000_000_000)
 	base := VersionAt(begin.Add(maxLead + 2*time.Millisecond))
 	now := begin
@@ -73,7 +73,7 @@ func TestObserveMovesTheClockAtMostOneSecondAhead(t *testing.T) {
 	}
 }
 
-func TestConcurrentCallersGetDistinctVersions(t *testing.T) {
+func TestClockUniqueUnderConcurrency(t *testing.T) {
 	clock := NewClock(time.Now)
 	var mu sync.Mutex
 	seen := map[Version]bool{}
@@ -100,7 +100,9 @@ func TestParseVersion(t *testing.T) {
 			t.Errorf("ParseVersion(%q) = %d, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "-1", "+1", " 1", "1 ", "0x1", "1e3", "9223372036854775808", "99999999999999999999"} {
+	for _, text := range []string{
+		"", "-1", "+1", " 1", "1 ", "0x1", "1e3", "9223372036854775808", "99999999999999999999",
+	} {
 		if got, err := ParseVersion(text); err == nil {
 			t.Errorf("ParseVersion(%q) = %d, want an error", text, got)
 		}

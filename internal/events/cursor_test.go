@@ -9,7 +9,7 @@ import (
 	"klatch/proto"
 )
 
-// hears publishes an event on the second node. The test fails if a follower on the first node does not get this event.
+// hears publishes an event on the second node and checks that subscriber f receives it.
 func (c *cluster) hears(f *Subscriber, id string) {
 	c.t.Helper()
 	version := c.publish(1, id, 0)
@@ -20,8 +20,8 @@ func (c *cluster) hears(f *Subscriber, id string) {
 	}
 }
 
-// A wrong cursor may cause a reset, but no event is lost.
-func TestAWrongCursorDoesNotStopTheEventsOfANode(t *testing.T) {
+// A bogus cursor may cause a reset, but must not lose events.
+func TestJoinToleratesBogusCursor(t *testing.T) {
 	for _, number := range []uint64{0, 1, 2, 1000, maxNumber, maxNumber + 1, math.MaxUint64} {
 		for _, before := range []bool{true, false} {
 			onVirtualTime(t, func(t *testing.T, c *cluster) {
@@ -29,23 +29,27 @@ func TestAWrongCursorDoesNotStopTheEventsOfANode(t *testing.T) {
 				if before {
 					c.hears(f, "a")
 				}
-				for _, incarnation := range []uint64{feed, c.incarnations[0].Incarnation, c.incarnations[1].Incarnation, 77} {
-					c.logs[0].Join(proto.EventCursor{Incarnation: incarnation, Number: number, LastSeen: time.Now().Add(1000 * time.Hour)})
+				for _, incarnation := range []uint64{
+					feed, c.incarnations[0].Incarnation, c.incarnations[1].Incarnation, 77,
+				} {
+					c.logs[0].Join(proto.EventCursor{
+						Incarnation: incarnation, Number: number, LastSeen: time.Now().Add(1000 * time.Hour),
+					})
 				}
 				time.Sleep(2 * maxWait)
 				c.hears(f, "b")
 				c.hears(f, "c")
 				own := c.publish(0, "d", 0)
 				if got, _ := received(t, f); !slices.Equal(got, []proto.Version{own}) {
-					t.Errorf("after the cursor %d, the follower got %v for the node's own event", number, got)
+					t.Errorf("after the cursor %d, the subscriber got %v for the node's own event", number, got)
 				}
 			})
 		}
 	}
 }
 
-// A node sends wrong numbers and versions for a while. Later events are still delivered.
-func TestEventsWithWrongNumbersHideNoLaterEvents(t *testing.T) {
+// Events must still be delivered after a node has sent bogus numbers and versions.
+func TestReceiveToleratesBogusEvents(t *testing.T) {
 	key := proto.NewKey("default", proto.KindSession, "a")
 	for name, wild := range map[string]proto.Event{
 		"no number":          {Key: key, Version: 1},
@@ -55,34 +59,35 @@ func TestEventsWithWrongNumbersHideNoLaterEvents(t *testing.T) {
 		"a far one before":   {Number: 1, Key: key, Cause: proto.Changed, Version: 5, Previous: proto.MaxVersion},
 		"a false end":        {Number: 1, Key: key, Cause: proto.Destroyed, User: "ann"},
 		"nothing at all":     {Number: 1},
-		"a far feed":         {Number: 1, Key: proto.NewKey("default", proto.KindOrigin, "x"), Cause: proto.Changed, Version: proto.MaxVersion},
+		"a far feed": {Number: 1, Key: proto.NewKey("default", proto.KindOrigin, "x"), Cause: proto.Changed,
+			Version: proto.MaxVersion},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, c *cluster) {
 				f := c.subscribe(0, "")
 				from := c.incarnations[1]
 				if wild.Number == 1 {
-					from = c.incarnations[2] // use another origin, because one origin does not use a number twice
+					from = c.incarnations[2] // use another sender, because a sender never reuses a number
 				}
 				c.logs[0].Receive(from, wild)
 				time.Sleep(2 * maxWait)
 				c.hears(f, "a")
 				c.hears(f, "b")
 				if far := c.logs[0].reached[feed]; far > uint64(proto.VersionAt(time.Now().Add(maxSkew))) {
-					t.Errorf("a follower that comes back gets no event of the feed before %v", proto.Version(far).Time())
+					t.Errorf("feed position = %v, want no future time", proto.Version(far).Time())
 				}
 			})
 		})
 	}
 }
 
-func TestTheNumberOfOriginsFromCursorsIsLimited(t *testing.T) {
+func TestJoinLimitsSenders(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		for incarnation := range uint64(100_000) {
 			c.logs[0].Join(proto.EventCursor{Incarnation: 100 + incarnation, Number: 1, LastSeen: time.Now()})
 		}
 		if n := len(c.logs[0].senders); n > maxSenders {
-			t.Errorf("%d origins are part of each id", n)
+			t.Errorf("tracking %d senders, want at most %d", n, maxSenders)
 		}
 		c.hears(c.subscribe(0, ""), "a")
 	})

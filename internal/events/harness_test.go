@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// cluster has the logs of three nodes. Events between the nodes wait in sent until the test delivers them.
+// cluster holds the logs of three nodes. Broadcast events queue in sent until the test delivers them.
 type cluster struct {
 	t            *testing.T
 	incarnations []proto.Sender
@@ -53,12 +53,13 @@ func (c *cluster) publish(node int, id string, previous proto.Version) proto.Ver
 		cause = proto.Created
 	}
 	c.logs[node].Publish(proto.Event{
-		Key: proto.NewKey("default", proto.KindSession, id), Cause: cause, Version: version, Previous: previous, User: "ann",
+		Key: proto.NewKey("default", proto.KindSession, id), Cause: cause, Version: version, Previous: previous,
+		User: "ann",
 	}, func(e proto.Event) { c.sent = append(c.sent, sent{node, e}) })
 	return version
 }
 
-// deliver delivers all events to all nodes, in the order in which they were sent.
+// deliver delivers all queued events to all nodes, in send order.
 func (c *cluster) deliver() {
 	for _, s := range c.sent {
 		c.deliverTo(s, 0, 1, 2)
@@ -94,8 +95,7 @@ func (c *cluster) subscribe(node int, lastID string, topics ...string) *Subscrib
 	return f
 }
 
-// received returns the versions of the events that wait for a follower. A reset counts as version 0. lastID is the id of the last
-// event.
+// received drains a subscriber and returns the event versions, with 0 for a reset, and the last event ID.
 func received(t *testing.T, f *Subscriber) (versions []proto.Version, lastID string) {
 	t.Helper()
 	for len(f.missed) > 0 || len(f.events) > 0 {
@@ -112,7 +112,7 @@ func expect(t *testing.T, f *Subscriber, want ...proto.Version) (lastID string) 
 	t.Helper()
 	got, lastID := received(t, f)
 	if !slices.Equal(got, want) {
-		t.Errorf("heard %v, want %v", got, want)
+		t.Errorf("received versions %v, want %v", got, want)
 	}
 	return lastID
 }

@@ -13,8 +13,8 @@ import (
 	"klatch/proto"
 )
 
-// Two nodes change one session in turn. A third node gets the events in the wrong order, and each of them twice.
-func TestEventsOfASessionComeOnceAndInOrder(t *testing.T) {
+// Two nodes take turns changing a session. A third receives the events shuffled and duplicated.
+func TestLogOrdersAndDeduplicatesEvents(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		f := c.subscribe(2, "")
 		var want []proto.Version
@@ -24,8 +24,8 @@ func TestEventsOfASessionComeOnceAndInOrder(t *testing.T) {
 			want = append(want, previous)
 		}
 		all := append(slices.Clone(c.sent), c.sent...)
-		// Deliver the first event of each origin first. If the node got a later event first, it would conclude that it has missed
-		// events, and reset the follower.
+		// Deliver each sender's first event first. Starting with a later one would look like loss and reset the
+		// subscriber.
 		c.deliverTo(c.sent[0], 2)
 		c.deliverTo(c.sent[1], 2)
 		rand.New(rand.NewPCG(1, 1)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
@@ -36,7 +36,7 @@ func TestEventsOfASessionComeOnceAndInOrder(t *testing.T) {
 	})
 }
 
-func TestASubscriberContinuesOnAnotherNode(t *testing.T) {
+func TestSubscriberResumesOnAnotherNode(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		first := c.publish(0, "s", 0)
 		second := c.publish(1, "other", 0)
@@ -48,7 +48,7 @@ func TestASubscriberContinuesOnAnotherNode(t *testing.T) {
 		f.Close()
 
 		fourth := c.publish(0, "s", third)
-		late := c.sent // node 2 gets this event after the follower has connected to it
+		late := c.sent // reaches node 2 after the subscriber has connected there
 		c.sent = nil
 		fifth := c.publish(2, "other", second)
 		f = c.subscribe(2, id)
@@ -64,8 +64,8 @@ func TestASubscriberContinuesOnAnotherNode(t *testing.T) {
 	})
 }
 
-// The second node gets an event that the follower has already seen on the first node.
-func TestASubscriberGetsNoEventTwice(t *testing.T) {
+// The second node receives an event that the subscriber has already seen on the first.
+func TestSubscriberSkipsSeenEvents(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		previous := c.publish(0, "s", 0)
 		c.deliver()
@@ -81,8 +81,8 @@ func TestASubscriberGetsNoEventTwice(t *testing.T) {
 	})
 }
 
-// A client has seen events on one node. Then it follows on another node, which has not received all of these events.
-func TestASubscriberIsAheadOfItsNode(t *testing.T) {
+// A client resumes on a node that has not yet received all the events it has seen.
+func TestSubscriberAheadOfNode(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		for _, item := range c.logs[0].Cursors() {
 			c.logs[2].Join(item.(proto.EventCursor))
@@ -99,9 +99,8 @@ func TestASubscriberIsAheadOfItsNode(t *testing.T) {
 	})
 }
 
-// A node that joins late learns from the cursors how many events it has missed. A client that has not seen these events gets a
-// reset.
-func TestANodeThatJoinsKnowsThePositionsOfTheOthers(t *testing.T) {
+// A late joiner learns from the cursors how many events it missed, and resets clients that have not seen them.
+func TestJoinLearnsPeerPositions(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		f := c.subscribe(0, "")
 		first := c.publish(0, "s", 0)
@@ -115,13 +114,13 @@ func TestANodeThatJoinsKnowsThePositionsOfTheOthers(t *testing.T) {
 		expect(t, c.subscribe(2, id), 0)
 		third := c.publish(0, "s", second)
 		c.deliver()
-		time.Sleep(maxWait) // the event waits for the previous event of the session, which may still arrive
+		time.Sleep(maxWait) // the event waits for its predecessor, which may still arrive
 		synctest.Wait()
 		expect(t, fresh, third)
 	})
 }
 
-func TestALostEventCausesAReset(t *testing.T) {
+func TestLogResetsOnLostEvent(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		previous := c.publish(0, "s", 0)
 		c.deliver()
@@ -137,11 +136,11 @@ func TestALostEventCausesAReset(t *testing.T) {
 		f.Close()
 		expect(t, c.subscribe(1, id))
 		expect(t, c.subscribe(1, "nonsense"), 0)
-		expect(t, c.subscribe(1, position{77: 1}.String()), 0) // a boot that this node does not know
+		expect(t, c.subscribe(1, position{77: 1}.String()), 0) // an unknown incarnation
 	})
 }
 
-func TestAnOldIDGetsAReset(t *testing.T) {
+func TestSubscribeResetsOldID(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		f := c.subscribe(0, "", "session:a")
 		previous := c.publish(0, "a", 0)
@@ -158,7 +157,7 @@ func TestAnOldIDGetsAReset(t *testing.T) {
 	})
 }
 
-func TestASlowSubscriberIsCutOff(t *testing.T) {
+func TestLogDropsSlowSubscriber(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		slow, quick := c.subscribe(0, "", "tenant"), c.subscribe(0, "", "session:x")
 		for range maxAhead + 1 {
@@ -170,7 +169,7 @@ func TestASlowSubscriberIsCutOff(t *testing.T) {
 			_, err = slow.Next(t.Context())
 		}
 		if !errors.Is(err, ErrSlow) || told != maxAhead+1 {
-			t.Errorf("after %d events: %v", told-1, err)
+			t.Errorf("Next() = %v after %d events, want ErrSlow after %d", err, told-1, maxAhead)
 		}
 		expect(t, quick)
 		c.logs[0].Close()
@@ -180,7 +179,7 @@ func TestASlowSubscriberIsCutOff(t *testing.T) {
 	})
 }
 
-func TestADeadSessionHasNoMoreEvents(t *testing.T) {
+func TestLogIgnoresEventsAfterDestroy(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		f := c.subscribe(0, "", "tenant")
 		version := c.publish(0, "s", 0)
@@ -193,18 +192,20 @@ func TestADeadSessionHasNoMoreEvents(t *testing.T) {
 	})
 }
 
-// The node that reads the database's feed delivers a change to its own followers, and then dies. Another node publishes the same
-// change again.
-func TestARepeatedChangeOfTheFeedIsDeliveredOnce(t *testing.T) {
+// The feed's consumer delivers a change to its own subscribers and then dies. Its successor publishes the change again.
+func TestLogDeduplicatesFeedReplay(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		c.publish(0, "s", 0)
 		c.publish(1, "other", 0)
 		c.deliver()
 		change := func(id string) proto.Event {
-			return proto.Event{Key: proto.NewKey("default", proto.KindOrigin, id), Cause: proto.Changed, Version: c.clock.Next(0), User: "ann"}
+			return proto.Event{
+				Key: proto.NewKey("default", proto.KindOrigin, id), Cause: proto.Changed, Version: c.clock.Next(0),
+				User: "ann",
+			}
 		}
 		f, first, second := c.subscribe(0, ""), change("cart"), change("list")
-		c.logs[0].Publish(first, func(proto.Event) {}) // the other nodes do not get this event
+		c.logs[0].Publish(first, func(proto.Event) {}) // never reaches the other nodes
 		id := expect(t, f, first.Version)
 		f.Close()
 
@@ -221,14 +222,17 @@ func TestARepeatedChangeOfTheFeedIsDeliveredOnce(t *testing.T) {
 
 func TestTopics(t *testing.T) {
 	for _, s := range []string{"", "session:", "session", "tenant:x", "url:x", "principal:"} {
-		if _, err := ParseTopic("default", s); !errors.Is(err, ErrTopic) || !strings.Contains(err.Error(), "session:ID") {
-			t.Errorf("%q: %v", s, err)
+		if _, err := ParseTopic("default", s); !errors.Is(err, ErrTopic) ||
+			!strings.Contains(err.Error(), "session:ID") {
+			t.Errorf("ParseTopic(%q) = %v, want ErrTopic with a usage hint", s, err)
 		}
 	}
 	e := proto.Event{Key: proto.NewKey("default", proto.KindDocument, "d:1"), User: "ann"}
-	for s, want := range map[string]bool{"document:d:1": true, "session:d:1": false, "principal:ann": true, "principal:bob": false, "tenant": true} {
+	for s, want := range map[string]bool{
+		"document:d:1": true, "session:d:1": false, "principal:ann": true, "principal:bob": false, "tenant": true,
+	} {
 		if topic, err := ParseTopic("default", s); err != nil || topic.covers(e) != want {
-			t.Errorf("%s: %v, %v", s, topic.covers(e), err)
+			t.Errorf("topic %s: covers() = %v, %v, want %v", s, topic.covers(e), err, want)
 		}
 		if topic, _ := ParseTopic("other", s); topic.covers(e) {
 			t.Errorf("%s of another tenant covers it", s)
@@ -236,7 +240,7 @@ func TestTopics(t *testing.T) {
 	}
 }
 
-func TestTopicsOfURLs(t *testing.T) {
+func TestTopicMatchesURLs(t *testing.T) {
 	for name, c := range map[string]struct {
 		topic   string
 		changed string
@@ -253,13 +257,13 @@ func TestTopicsOfURLs(t *testing.T) {
 		topic, err := ParseTopic("default", c.topic)
 		e := proto.Event{Key: proto.NewKey("default", proto.KindOrigin, "x"), URLs: []string{"/other", c.changed}}
 		if err != nil || topic.covers(e) != c.want {
-			t.Errorf("%s: %v, %v", name, topic.covers(e), err)
+			t.Errorf("%s: covers() = %v, %v, want %v", name, topic.covers(e), err, c.want)
 		}
 	}
 }
 
-// Browsers, Go and CouchDB's clients escape different characters. A topic must match all forms of the same URL.
-func TestAURLMatchesInAnyFormOfEscaping(t *testing.T) {
+// Browsers, Go and CouchDB clients escape different characters. A topic must match every encoding of a URL.
+func TestTopicNormalizesURLEscaping(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		for _, followed := range []string{"/shop/ann:it's", "/shop/ann%3Ait%27s", "/shop/ann%3ai*"} {
 			topic, err := ParseTopic("default", "url:"+followed)
@@ -272,10 +276,11 @@ func TestAURLMatchesInAnyFormOfEscaping(t *testing.T) {
 			}
 			for i, changed := range []string{"/shop/ann:it's", "/shop/ann%3Ait%27s", "/shop/ann%2Fit%27s"} {
 				c.logs[0].Publish(proto.Event{
-					Key: proto.NewKey("default", proto.KindOrigin, followed+changed), Cause: proto.Changed, Version: 1, URLs: []string{changed},
+					Key: proto.NewKey("default", proto.KindOrigin, followed+changed), Cause: proto.Changed, Version: 1,
+					URLs: []string{changed},
 				}, func(proto.Event) {})
 				if received := len(f.events) == 1; received != (i < 2) {
-					t.Errorf("who follows %s hears of %s: %t", followed, changed, received)
+					t.Errorf("topic %s matches %s = %t, want %t", followed, changed, received, i < 2)
 				}
 				if len(f.events) > 0 {
 					<-f.events
@@ -299,8 +304,8 @@ func FuzzPosition(f *testing.F) {
 	})
 }
 
-// A document is deleted, and a new document gets the same id. The events of both arrive in reverse order.
-func TestEventsOfARecreatedDocumentComeInOrder(t *testing.T) {
+// A document is deleted and recreated under the same ID, and the events arrive in reverse order.
+func TestLogOrdersRecreatedDocumentEvents(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		c.publish(0, "first contact", 0)
 		c.publish(1, "first contact too", 0)
@@ -308,8 +313,13 @@ func TestEventsOfARecreatedDocumentComeInOrder(t *testing.T) {
 		subscriber := c.subscribe(2, "", "document:a")
 		var want []proto.Version
 		last := proto.Version(0)
-		for round, cause := range []proto.Cause{proto.Created, proto.Destroyed, proto.Created, proto.Expired, proto.Created} {
-			event := proto.Event{Key: proto.NewKey("default", proto.KindDocument, "a"), Cause: cause, Version: c.clock.Next(last), Previous: last}
+		for round, cause := range []proto.Cause{
+			proto.Created, proto.Destroyed, proto.Created, proto.Expired, proto.Created,
+		} {
+			event := proto.Event{
+				Key: proto.NewKey("default", proto.KindDocument, "a"), Cause: cause, Version: c.clock.Next(last),
+				Previous: last,
+			}
 			node := round % 2
 			c.logs[node].Publish(event, func(e proto.Event) { c.sent = append(c.sent, sent{node, e}) })
 			last = event.Version
@@ -318,12 +328,12 @@ func TestEventsOfARecreatedDocumentComeInOrder(t *testing.T) {
 		slices.Reverse(c.sent)
 		c.deliver()
 		if got, _ := received(t, subscriber); !slices.Equal(got, want) {
-			t.Errorf("heard %v, want %v", got, want)
+			t.Errorf("received versions %v, want %v", got, want)
 		}
 	})
 }
 
-// exchange sends the cursors of all nodes to all nodes.
+// exchange sends every node's cursors to every node.
 func (c *cluster) exchange() {
 	for _, from := range c.logs {
 		for _, to := range c.logs {
@@ -334,8 +344,7 @@ func (c *cluster) exchange() {
 	}
 }
 
-// restart replaces a node by a new boot of the same node. The new boot gets the cursors of another node before it publishes
-// events.
+// restart replaces a node with a new incarnation, which receives a peer's cursors before publishing anything.
 func (c *cluster) restart(node int) {
 	c.logs[node].Close()
 	c.incarnations[node].Incarnation += 100
@@ -345,9 +354,8 @@ func (c *cluster) restart(node int) {
 	}
 }
 
-// A client is away while all nodes are replaced. No node knows which events the client has missed, so the client must get a
-// reset.
-func TestASubscriberIsResetAfterAllNodesWereReplaced(t *testing.T) {
+// All nodes are replaced while a client is disconnected. None knows which events it missed, so it must be reset.
+func TestSubscriberResetAfterFullRestart(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		f := c.subscribe(0, "")
 		first := c.publish(0, "s", 0)
@@ -387,14 +395,14 @@ func TestIDsDoNotGrowWithEachRestart(t *testing.T) {
 		}
 		for node, l := range c.logs {
 			if len(l.reached) > 2*len(c.logs) {
-				t.Errorf("node %d names %d origins in its ids", node, len(l.reached))
+				t.Errorf("node %d names %d senders in its IDs, want at most %d", node, len(l.reached), 2*len(c.logs))
 			}
 		}
 	})
 }
 
-// A node may publish nothing for hours. Its next event must not cause a reset.
-func TestAQuietNodeIsNotForgotten(t *testing.T) {
+// A node's first event after hours of silence must not cause a reset.
+func TestLogKeepsQuietSender(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		first := c.publish(2, "s", 0)
 		c.deliver()
@@ -413,9 +421,9 @@ func TestAQuietNodeIsNotForgotten(t *testing.T) {
 	})
 }
 
-// Each new session is changed half a second later. Even if there are many sessions, the second event must not wait, because the
-// first one was already released.
-func TestEventsDoNotWaitIfThereAreManyRecords(t *testing.T) {
+// Each session is changed half a second after its creation. However many sessions there are, the change must not be
+// held, because the creation has already been released.
+func TestLogDoesNotStallWithManyRecords(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		for i := range 2 * maxRecent {
 			c.publish(0, fmt.Sprint("old", i), 0)
@@ -435,8 +443,8 @@ func TestEventsDoNotWaitIfThereAreManyRecords(t *testing.T) {
 	})
 }
 
-// A follower gets at most maxAhead missed events, which limits its memory. If there are more, it gets a reset.
-func TestASubscriberThatMissedManyEventsIsReset(t *testing.T) {
+// A subscriber's backlog is capped at maxAhead events to bound its memory. Beyond that, it is reset.
+func TestSubscriberResetOnLargeBacklog(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		f := c.subscribe(0, "", "tenant")
 		id := expect(t, f, c.publish(0, "s", 0))
@@ -455,8 +463,8 @@ func TestASubscriberThatMissedManyEventsIsReset(t *testing.T) {
 	})
 }
 
-// A node that has published nothing before sends several events at once. They arrive in reverse order.
-func TestTheFirstEventsOfANodeMayArriveInAnyOrder(t *testing.T) {
+// A node's first events arrive in reverse order.
+func TestReceiveReorderedFirstEvents(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, c *cluster) {
 		c.exchange()
 		f := c.subscribe(2, "")
@@ -470,9 +478,11 @@ func TestTheFirstEventsOfANodeMayArriveInAnyOrder(t *testing.T) {
 	})
 }
 
-// A third node sends a cursor for an event that has not arrived yet.
-func TestACursorMayArriveBeforeTheEvents(t *testing.T) {
-	for name, known := range map[string]bool{"of a node that had told nothing": true, "of one that was not known": false} {
+// A third node's cursor refers to an event that has not arrived yet.
+func TestJoinCursorBeforeEvents(t *testing.T) {
+	for name, known := range map[string]bool{
+		"of a node that had told nothing": true, "of one that was not known": false,
+	} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, c *cluster) {
 				if known {
@@ -490,9 +500,8 @@ func TestACursorMayArriveBeforeTheEvents(t *testing.T) {
 	}
 }
 
-// A new node may have followers before all other nodes know the new node. Until then, the other nodes do not send their events to
-// it. The cursors show that it has missed events.
-func TestEventsThatWereNotSentToANewNodeCauseAReset(t *testing.T) {
+// A new node may have subscribers before all peers know of it and send it their events. The cursors reveal the loss.
+func TestJoinResetsOnUnsentEvents(t *testing.T) {
 	for name, told := range map[string]int{"the first ones": 0, "later ones": 1} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, c *cluster) {
@@ -541,6 +550,8 @@ func BenchmarkPublishTo1000Subscribers(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		version++
-		l.Publish(proto.Event{Key: proto.NewKey("default", proto.KindSession, "s"), Cause: proto.Changed, Version: version}, func(proto.Event) {})
+		l.Publish(proto.Event{
+			Key: proto.NewKey("default", proto.KindSession, "s"), Cause: proto.Changed, Version: version,
+		}, func(proto.Event) {})
 	}
 }

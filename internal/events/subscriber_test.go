@@ -12,7 +12,7 @@ func TestSubscribeLimitsSubscribers(t *testing.T) {
 			last = c.subscribe(0, "")
 		}
 		if _, err := c.logs[0].Subscribe(last.topics, ""); !errors.Is(err, ErrBusy) {
-			t.Errorf("Follow() beyond the limit = %v, want ErrBusy", err)
+			t.Errorf("Subscribe() beyond the limit = %v, want ErrBusy", err)
 		}
 		last.Close()
 		c.subscribe(0, "")

@@ -56,7 +56,7 @@ func BenchmarkFind(b *testing.B) {
 	}
 }
 
-// BenchmarkTableApply measures how long it takes to make a new table for one change.
+// BenchmarkTableApply measures cloning the table and applying one change.
 func BenchmarkTableApply(b *testing.B) {
 	for _, n := range []int{1, 100, 10_000} {
 		known := many(n)
@@ -64,7 +64,9 @@ func BenchmarkTableApply(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				next := known.clone()
-				next.apply(&proto.Tenant{Name: "t0", Made: 1, Version: proto.Version(i + 2), Hosts: []string{"t0.example.com"}}, nil)
+				next.apply(&proto.Tenant{
+					Name: "t0", Made: 1, Version: proto.Version(i + 2), Hosts: []string{"t0.example.com"},
+				}, nil)
 			}
 		})
 	}
@@ -85,7 +87,7 @@ func BenchmarkLimiterAcquire(b *testing.B) {
 	}
 }
 
-// BenchmarkMemory reports how much memory a node needs for each tenant that is not used.
+// BenchmarkMemory reports the memory used per idle tenant.
 func BenchmarkMemory(b *testing.B) {
 	const n = 10_000
 	for b.Loop() {

@@ -10,12 +10,12 @@ import (
 	"klatch/store/memory"
 )
 
-// nodes are registries on one store that send each other news of changes.
+// nodes is a set of registries that share a store and notify each other.
 type nodes struct {
 	store *memory.Store
-	mu    sync.Mutex // guards all below
+	mu    sync.Mutex // guards the fields below
 	all   []*Registry[string]
-	deaf  bool // all news is lost
+	deaf  bool // drop all notifications
 }
 
 // publisher returns the bus of node self. It delivers synchronously.
@@ -39,7 +39,7 @@ func newNodes(t testing.TB, n int) *nodes {
 	return all
 }
 
-// start adds a node and waits until it knows the tenants.
+// start adds a node and waits until it has loaded the tenants.
 func (n *nodes) start(t testing.TB) *Registry[string] {
 	t.Helper()
 	return n.startOn(t, n.store)

@@ -37,7 +37,7 @@ func TestFindNormalizesHosts(t *testing.T) {
 		"other.example.com":      "all",
 		"OTHER.example.com:1":    "all",
 		"x.a.example.com":        "deep",
-		"x.y.example.com":        "", // a wildcard stands for one label only
+		"x.y.example.com":        "", // a wildcard matches exactly one label
 		"example.com":            "",
 		".example.com":           "",
 		"*.example.com":          "",
@@ -60,7 +60,11 @@ func TestFindNormalizesHosts(t *testing.T) {
 }
 
 func TestParseHostRejectsInvalid(t *testing.T) {
-	for _, text := range []string{"", "*", "*.", "a b", "https://shop.example.com", "a/b", "*.*.example.com", "a..b", strings.Repeat("a.", 200), strings.Repeat("a", 64) + ".com", "*.192.0.2.7:80:1", "192.0.2.7:http", "[::1]8080", "*.::1", "*.192.0.2.7"} {
+	for _, text := range []string{
+		"", "*", "*.", "a b", "https://shop.example.com", "a/b", "*.*.example.com", "a..b",
+		strings.Repeat("a.", 200), strings.Repeat("a", 64) + ".com",
+		"*.192.0.2.7:80:1", "192.0.2.7:http", "[::1]8080", "*.::1", "*.192.0.2.7",
+	} {
 		if host, err := ParseHost(text); !errors.Is(err, ErrInvalid) {
 			t.Errorf("ParseHost(%.40q) = %q, %v, want ErrInvalid", text, host, err)
 		}
@@ -95,7 +99,8 @@ func TestCheckName(t *testing.T) {
 		"default": "reserved", "other": "reserved", "klatch": "reserved",
 	} {
 		err := CheckName(name)
-		if (err == nil) != (reason == "") || err != nil && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), reason)) {
+		if (err == nil) != (reason == "") || err != nil &&
+			(!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), reason)) {
 			t.Errorf("CheckName(%.20q) = %v, want %q", name, err, reason)
 		}
 	}

@@ -17,13 +17,13 @@ func TestLimiterEnforcesLimits(t *testing.T) {
 		leave bool
 		want  error
 	}{
-		{0, false, nil}, // the second request at the same time
+		{0, false, nil}, // second concurrent request
 		{0, false, ConcurrentExceeded},
 		{0, true, nil},
 		{0, true, nil}, // the third request of the burst
 		{0, true, RateExceeded},
 		{99 * time.Millisecond, false, RateExceeded},
-		{time.Millisecond, false, nil}, // the next request is allowed after a tenth of a second
+		{time.Millisecond, false, nil}, // a token is added every 100 ms
 		{10 * time.Second, true, nil},
 	}
 	for i, step := range steps {

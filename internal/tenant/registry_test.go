@@ -29,7 +29,8 @@ func TestRegistryPropagatesChanges(t *testing.T) {
 		synctest.Wait()
 		later := all.start(t)
 		for i, r := range all.all {
-			if site := r.Find("shop.example.com:443"); site == nil || site.Version != made.Version || *site.Value() != "shop " {
+			if site := r.Find("shop.example.com:443"); site == nil || site.Version != made.Version ||
+				*site.Value() != "shop " {
 				t.Errorf("node %d: Find() = %+v, want the tenant shop", i, site)
 			}
 		}
@@ -69,7 +70,9 @@ func TestPutKeepsHostsUnique(t *testing.T) {
 	for i := range 16 {
 		adding.Go(func() {
 			name := fmt.Sprintf("t%d", i)
-			_, err := all.all[i%2].Put(t.Context(), Condition{}, Draft{Name: name, Hosts: []string{name + ".example.com", "the-one.example.com"}})
+			_, err := all.all[i%2].Put(t.Context(), Condition{}, Draft{
+				Name: name, Hosts: []string{name + ".example.com", "the-one.example.com"},
+			})
 			var taken *HostTakenError
 			switch {
 			case err == nil:
@@ -153,11 +156,13 @@ func TestSweepDeletesRecords(t *testing.T) {
 		all := newNodes(t, 2)
 		made := put(t, all.all[0], "shop")
 		keys := []proto.Key{
-			proto.NewKey(made.Space(), proto.KindSession, "a"), proto.NewKey(made.Space(), proto.KindDocument, "b"), proto.NewKey("default", proto.KindDocument, "b"),
+			proto.NewKey(made.Space(), proto.KindSession, "a"), proto.NewKey(made.Space(), proto.KindDocument, "b"),
+			proto.NewKey("default", proto.KindDocument, "b"),
 			proto.ChangeKey(made.Space(), "http://couch/shop"),
 		}
 		write := func(key proto.Key) {
-			if _, err := all.store.Put(t.Context(), key, []byte("x"), store.PutOptions{TTL: store.Forever}); err != nil {
+			if _, err := all.store.Put(t.Context(), key, []byte("x"),
+				store.PutOptions{TTL: store.Forever}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	"klatch/store"
 )
 
-// News alone does not remove a tenant. The node removes it only if the log says so.
+// A notification alone does not remove a tenant; the log must confirm it.
 func TestApplyDoesNotTrustRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newNodes(t, 1).all[0]
@@ -31,8 +31,7 @@ func TestApplyDoesNotTrustRemoval(t *testing.T) {
 	})
 }
 
-// News says that a tenant was removed, but the store does not answer. Then the node does not serve this tenant, but it serves all
-// others.
+// If a removal is announced while the store is unavailable, the node stops serving that tenant but serves all others.
 func TestRemovalPendingUntilStoreRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newNodes(t, 1)

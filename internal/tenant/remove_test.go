@@ -8,8 +8,7 @@ import (
 	"klatch/store"
 )
 
-// TestRemoveOvertakesSlowRefresh removes a tenant while another node reads the log. The answer to this read still
-// has the tenant.
+// A tenant is removed while another node's read of the log is in flight, so that read still returns the tenant.
 func TestRemoveOvertakesSlowRefresh(t *testing.T) {
 	all := newNodes(t, 1)
 	put(t, all.all[0], "blog") // so that the store has a log
@@ -26,7 +25,7 @@ func TestRemoveOvertakesSlowRefresh(t *testing.T) {
 			select {
 			case read <- struct{}{}:
 				<-arrive
-			case <-op.Context.Done(): // the sweep of a removed tenant can cause a read that the test does not wait for
+			case <-op.Context.Done(): // the sweep may trigger a read that the test does not wait for
 			}
 		}
 		return err
@@ -44,8 +43,7 @@ func TestRemoveOvertakesSlowRefresh(t *testing.T) {
 	}
 }
 
-// TestRemoveCallsOnRemove uses a tenant, then changes it, and then removes it. The tenant is not used after the change.
-// Options.OnRemove must still be called.
+// Options.OnRemove must be called even if the tenant's latest definition was never used.
 func TestRemoveCallsOnRemove(t *testing.T) {
 	ended := make(chan string, 1)
 	all := newNodes(t, 1)
@@ -65,7 +63,7 @@ func TestRemoveCallsOnRemove(t *testing.T) {
 	}
 }
 
-// TestRefreshAfterRestore removes a tenant, and then restores an older log that still has the tenant.
+// Restoring an older log must bring back a removed tenant.
 func TestRefreshAfterRestore(t *testing.T) {
 	all := newNodes(t, 1)
 	r, key := all.all[0], proto.TenantLogKey("default")

@@ -9,10 +9,9 @@ import (
 	"klatch/proto"
 )
 
-// TestLinearizableAgreesWithTryingAllOrders compares the checker with a simple one that tries every order. The real
-// checker does not try every position of an operation with an unknown outcome, so it could miss an order. The histories
-// are small, and about half of them are wrong.
-func TestLinearizableAgreesWithTryingAllOrders(t *testing.T) {
+// The checker does not try every position of an indeterminate operation, so it could miss a valid order. Compare it
+// with a brute-force search on small histories, about half of which are not linearizable.
+func TestLinearizableMatchesBruteForce(t *testing.T) {
 	wrong := 0
 	for seed := range uint64(6000) {
 		h := smallHistory(rand.New(rand.NewPCG(seed, 0)))
@@ -32,8 +31,8 @@ func TestLinearizableAgreesWithTryingAllOrders(t *testing.T) {
 	}
 }
 
-// plain converts operations into steps and adds all versions that can be known. Unlike newSteps, it sets no limit to
-// the time of a step.
+// plain converts operations to steps, filling in every version that can be inferred. Unlike newSteps, it does not
+// narrow any step's time window.
 func plain(h History) []step {
 	seen, owned := sightings(h)
 	var steps []step
@@ -52,8 +51,7 @@ func plain(h History) []step {
 	return steps
 }
 
-// possible reports whether some order of the remaining steps is possible. The order may leave out steps with an unknown
-// outcome.
+// possible reports whether the remaining steps have a legal order, which may omit indeterminate ones.
 func possible(r register, steps []step, done map[int]bool) bool {
 	end, certain := time.Duration(1<<62), false
 	for i, s := range steps {
@@ -79,8 +77,8 @@ func possible(r register, steps []step, done map[int]bool) bool {
 	return false
 }
 
-// smallHistory returns a history of three clients and a correct register. Many answers are lost. In half of the
-// histories, one answer is wrong.
+// smallHistory returns a history of three clients on a correct register, with many lost responses. In half of the
+// histories, one response is falsified.
 func smallHistory(random *rand.Rand) History {
 	var h History
 	var r register
@@ -95,7 +93,10 @@ func smallHistory(random *rand.Rand) History {
 		}
 		end := moment + 1 + random.IntN(40)
 		free[client] = end
-		o := Operation{ID: len(h), Client: fmt.Sprint("c", client), Key: "k", Start: time.Duration(start), End: time.Duration(end), Outcome: OK}
+		o := Operation{
+			ID: len(h), Client: fmt.Sprint("c", client), Key: "k", Start: time.Duration(start), End: time.Duration(end),
+			Outcome: OK,
+		}
 		o.Kind = []Kind{Read, Read, Read, Write, Write, CAS, CAS, CAS, Delete}[random.IntN(9)]
 		if r.phase == unborn {
 			o.Kind = Create
@@ -153,12 +154,13 @@ func smallHistory(random *rand.Rand) History {
 	return h
 }
 
-// falsify changes one answer.
+// falsify corrupts one response.
 func falsify(random *rand.Rand, h History) {
 	for range 20 {
 		o, other := &h[random.IntN(len(h))], h[random.IntN(len(h))]
 		switch {
-		case o.Kind == Read && o.Outcome == OK && other.Kind == Read && other.Outcome == OK && other.Version != o.Version:
+		case o.Kind == Read && o.Outcome == OK && other.Kind == Read && other.Outcome == OK &&
+			other.Version != o.Version:
 			o.Version, o.Value = other.Version, other.Value
 			return
 		case o.Kind == Read && o.Outcome == OK && random.IntN(4) == 0:

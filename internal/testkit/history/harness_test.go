@@ -9,7 +9,7 @@ import (
 	"klatch/proto"
 )
 
-// change modifies an operation of a test.
+// change is an option that modifies a test operation.
 type change func(*history.Operation)
 
 // operation returns a successful operation of client c on key k. start and end are in milliseconds.
@@ -61,7 +61,7 @@ func rev(version proto.Version) change {
 	return func(o *history.Operation) { o.Version, o.Value = version, "value "+version.String() }
 }
 
-// value sets a value but no version. Use it for a write without an answer.
+// value sets a value but no version, for an unacknowledged write.
 func value(of proto.Version) change {
 	return func(o *history.Operation) { o.Value = "value " + of.String() }
 }
@@ -101,13 +101,13 @@ var (
 	conflict = outcome(history.Conflict)
 )
 
-// example has a history, and says whether the checker must find a violation.
+// example is a history with the checker's expected verdict.
 type example struct {
 	name     string
 	checker  history.Checker
 	broken   bool
 	history  history.History
-	evidence []int // the operations that the violation must name, if a promise is broken
+	evidence []int // IDs of the operations that a violation must cite
 }
 
 func try(t *testing.T, examples []example) {

@@ -31,7 +31,8 @@ func TestLinearizable(t *testing.T) {
 			create(0, 1, rev(1)), write(2, 3, rev(2)), read(latest, 4, 5, rev(1)),
 		}, []int{1, 2}},
 		{"an old value at another level", c, false, history.History{
-			create(0, 1, rev(1)), write(2, 3, rev(2)), read(history.Session, 4, 5, rev(1)), read(history.Local, 4, 5, absent),
+			create(0, 1, rev(1)), write(2, 3, rev(2)), read(history.Session, 4, 5, rev(1)),
+			read(history.Local, 4, 5, absent),
 		}, nil},
 		{"a value with another's version", c, true, history.History{
 			create(0, 1, rev(1)), write(2, 3, rev(2)), read(latest, 4, 5, version(1), value(2)),
@@ -67,16 +68,20 @@ func TestLinearizable(t *testing.T) {
 			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), cas(1, 4, 5, conflict),
 		}, nil},
 		{"a CAS over a write without an answer, whose version a conflict showed", c, false, history.History{
-			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), cas(1, 4, 5, conflict, version(2)), cas(2, 6, 7, rev(3)),
+			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), cas(1, 4, 5, conflict, version(2)),
+			cas(2, 6, 7, rev(3)),
 		}, nil},
 		{"unknown and never done", c, false, history.History{
-			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), read(latest, 4, 5, rev(1)), read(latest, 6, 7, rev(1)),
+			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), read(latest, 4, 5, rev(1)),
+			read(latest, 6, 7, rev(1)),
 		}, nil},
 		{"unknown and done late", c, false, history.History{
-			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), read(latest, 4, 5, rev(1)), read(latest, 6, 7, rev(2)),
+			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), read(latest, 4, 5, rev(1)),
+			read(latest, 6, 7, rev(2)),
 		}, nil},
 		{"unknown, done and undone", c, true, history.History{
-			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), read(latest, 4, 5, rev(2)), read(latest, 6, 7, rev(1)),
+			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), read(latest, 4, 5, rev(2)),
+			read(latest, 6, 7, rev(1)),
 		}, []int{2, 3}},
 		{"never answered and done", c, false, history.History{
 			create(0, 1, rev(1)), remove(2, 0, unknown), read(latest, 4, 5, rev(1)), read(latest, 6, 7, absent),
@@ -95,7 +100,8 @@ func TestLinearizable(t *testing.T) {
 			write(6, 7, adds("y"), unknown), read(latest, 8, 9, version(3), value(1)), cas(3, 10, 11, rev(4)),
 		}, nil},
 		{"an unknown value under a write of something else", c, false, history.History{
-			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), write(4, 5, adds("x"), version(3)), read(latest, 6, 7, version(3), value(2)),
+			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), write(4, 5, adds("x"), version(3)),
+			read(latest, 6, 7, version(3), value(2)),
 		}, nil},
 		{"a lost write of something else", c, true, history.History{
 			create(0, 1, rev(1)), write(2, 3, adds("x"), version(2)), read(latest, 4, 5, rev(1)),
@@ -106,10 +112,9 @@ func TestLinearizable(t *testing.T) {
 	})
 }
 
-// TestLinearizableFindsOneWrongAnswer creates histories of a correct register, which must pass. Then it changes one
-// read in each history: the read returns an old value. The checker must find this read. In every second history, a
-// third of the writes have no answer.
-func TestLinearizableFindsOneWrongAnswer(t *testing.T) {
+// Histories of a correct register must pass, and must fail once a single read returns a stale value. In every other
+// history, a third of the writes are indeterminate.
+func TestLinearizableFindsStaleRead(t *testing.T) {
 	for seed := range uint64(30) {
 		h := registerHistory(seed, 400)
 		for i := range h {
@@ -123,13 +128,13 @@ func TestLinearizableFindsOneWrongAnswer(t *testing.T) {
 		broken, wrong := goBack(h, seed)
 		err := history.Check(broken, history.Linearizable{})
 		if !errors.Is(err, history.ErrViolated) {
-			t.Fatalf("seed %d: the wrong answer of operation #%d is not found: %v", seed, wrong, err)
+			t.Fatalf("seed %d: Check() with stale read #%d = %v, want ErrViolated", seed, wrong, err)
 		}
 	}
 }
 
-// registerHistory returns what eight clients could record of one correct register. Each operation is done at a moment
-// between its start and its end. Some answers are lost, and some operations are not done.
+// registerHistory generates a linearizable history of eight clients on one register. Some responses are lost, and some
+// operations never take effect.
 func registerHistory(seed uint64, count int) history.History {
 	random := rand.New(rand.NewPCG(seed, 0))
 	var h history.History
@@ -175,15 +180,16 @@ func registerHistory(seed uint64, count int) history.History {
 	return h
 }
 
-// goBack changes one read in the second half of the history. The read then returns the value of an earlier read,
-// although a newer value was acknowledged before the read started.
+// goBack makes one read in the second half of the history stale: it returns an earlier read's value, although a newer
+// write was acknowledged before it began.
 func goBack(h history.History, seed uint64) (history.History, int) {
 	broken := append(history.History{}, h...)
 	from := len(h)/2 + int(seed)
 	for i := from; i < len(h); i++ {
 		for j := i - 1; j > 0; j-- {
 			for k := j + 1; k < i; k++ {
-				if h[i].Kind == history.Read && h[j].Kind == history.Read && h[k].Kind == history.Write && h[k].Outcome == history.OK &&
+				if h[i].Kind == history.Read && h[j].Kind == history.Read && h[k].Kind == history.Write &&
+					h[k].Outcome == history.OK &&
 					h[j].End < h[k].Start && h[k].End < h[i].Start {
 					broken[i].Version, broken[i].Value = h[j].Version, h[j].Value
 					return broken, i
@@ -194,7 +200,7 @@ func goBack(h history.History, seed uint64) (history.History, int) {
 	panic("no such read")
 }
 
-func TestLinearizableSaysWhenItIsUndecided(t *testing.T) {
+func TestLinearizableReportsTimeout(t *testing.T) {
 	h := history.History{create(0, 1, rev(1))}
 	for i := range 200 {
 		h = append(h, write(2, 1000, by(fmt.Sprint(i)), rev(proto.Version(1000-i))))
@@ -202,7 +208,7 @@ func TestLinearizableSaysWhenItIsUndecided(t *testing.T) {
 	h = append(h, read(history.Latest, 2000, 2001, rev(5)))
 	err := history.Check(h, history.Linearizable{Timeout: time.Millisecond})
 	if !errors.Is(err, history.ErrUndecided) || errors.Is(err, history.ErrViolated) {
-		t.Errorf("got %v", err)
+		t.Errorf("Check() = %v, want ErrUndecided only", err)
 	}
 }
 

@@ -57,7 +57,8 @@ func TestMonotonicReads(t *testing.T) {
 	c, session := history.MonotonicReads{}, history.Session
 	try(t, []example{
 		{"forward", c, false, history.History{
-			read(session, 0, 1, rev(1)), read(session, 2, 3, token(1), at("n2"), rev(2)), read(session, 4, 5, token(2), rev(2)),
+			read(session, 0, 1, rev(1)), read(session, 2, 3, token(1), at("n2"), rev(2)),
+			read(session, 4, 5, token(2), rev(2)),
 		}, nil},
 		{"back", c, true, history.History{
 			read(session, 0, 1, rev(2)), read(session, 2, 3, token(2), at("n2"), rev(1)),
@@ -136,7 +137,8 @@ func TestNoResurrection(t *testing.T) {
 			create(0, 1, rev(1)), take("a", 2, 3, rev(1)), remove(4, 5), free("a", 6, 7),
 		}, nil},
 		{"ended, and written again", strict, false, history.History{
-			create(0, 1, rev(1)), write(2, 3, ends, version(2)), read(session, 4, 5, version(2)), write(6, 7, rev(3)), read(session, 8, 9, rev(3)),
+			create(0, 1, rev(1)), write(2, 3, ends, version(2)), read(session, 4, 5, version(2)), write(6, 7, rev(3)),
+			read(session, 8, 9, rev(3)),
 		}, nil},
 		{"ended, and found as it was before", strict, true, history.History{
 			create(0, 1, rev(1)), write(2, 3, ends, version(2)), read(session, 4, 5, rev(1)),
@@ -203,10 +205,12 @@ func TestNothingLost(t *testing.T) {
 	}
 	gone := history.NothingLost{}
 	increments := history.History{
-		create(0, 1, rev(1)), cas(1, 2, 3, rev(2), counts(1)), cas(2, 4, 5, unknown, counts(1)), cas(2, 6, 7, conflict, counts(1)),
+		create(0, 1, rev(1)), cas(1, 2, 3, rev(2), counts(1)), cas(2, 4, 5, unknown, counts(1)),
+		cas(2, 6, 7, conflict, counts(1)),
 	}
 	elements := history.History{
-		create(0, 1, rev(1)), write(2, 3, version(2), adds("a")), write(4, 5, unknown, adds("b")), write(6, 7, failed, adds("c")),
+		create(0, 1, rev(1)), write(2, 3, version(2), adds("a")), write(4, 5, unknown, adds("b")),
+		write(6, 7, failed, adds("c")),
 	}
 	both := history.History{
 		create(0, 1, rev(1)), cas(1, 2, 3, unknown, counts(1), adds("a")), cas(1, 4, 5, rev(3), counts(1), adds("b")),
@@ -223,14 +227,32 @@ func TestNothingLost(t *testing.T) {
 		{"the record lost", gone, true, increments, []int{1}},
 
 		{"elements there", final(history.Final{Version: 2, Elements: []string{"a"}}), false, elements, nil},
-		{"the unknown element too", final(history.Final{Version: 3, Elements: []string{"b", "a"}}), false, elements, nil},
+		{
+			"the unknown element too", final(history.Final{Version: 3, Elements: []string{"b", "a"}}), false, elements,
+			nil,
+		},
 		{"an element lost", final(history.Final{Version: 3, Elements: []string{"b"}}), true, elements, []int{1}},
-		{"an element that failed", final(history.Final{Version: 3, Elements: []string{"a", "c"}}), true, elements, []int{3}},
-		{"an element that was never written", final(history.Final{Version: 3, Elements: []string{"a", "z"}}), true, elements, nil},
+		{
+			"an element that failed", final(history.Final{Version: 3, Elements: []string{"a", "c"}}), true, elements,
+			[]int{3},
+		},
+		{
+			"an element that was never written", final(history.Final{Version: 3, Elements: []string{"a", "z"}}), true,
+			elements, nil,
+		},
 
-		{"an unknown increment with its element", final(history.Final{Version: 3, Elements: []string{"a", "b"}, Counter: 2}), false, both, nil},
-		{"an unknown increment undone", final(history.Final{Version: 3, Elements: []string{"a", "b"}, Counter: 1}), true, both, nil},
-		{"an unknown increment that was not done", final(history.Final{Version: 3, Elements: []string{"b"}, Counter: 1}), false, both, nil},
+		{
+			"an unknown increment with its element",
+			final(history.Final{Version: 3, Elements: []string{"a", "b"}, Counter: 2}), false, both, nil,
+		},
+		{
+			"an unknown increment undone", final(history.Final{Version: 3, Elements: []string{"a", "b"}, Counter: 1}),
+			true, both, nil,
+		},
+		{
+			"an unknown increment that was not done",
+			final(history.Final{Version: 3, Elements: []string{"b"}, Counter: 1}), false, both, nil,
+		},
 
 		{"deleted and gone", gone, false, deleted, nil},
 		{"deleted and there", final(history.Final{Version: 1}), true, deleted, []int{1}},
@@ -268,7 +290,8 @@ func TestMutualExclusion(t *testing.T) {
 			created, first, write(4, 5, by("d"), rev(3)), cas(1, 6, 7, turn("a"), rev(4)),
 		}, []int{2, 3}},
 		{"an update without an answer that another client has read", c, true, history.History{
-			created, first, write(4, 5, by("d"), unknown, value(3)), read(history.Latest, 6, 7, by("e"), rev(3)), cas(1, 8, 9, turn("a"), rev(4)),
+			created, first, write(4, 5, by("d"), unknown, value(3)), read(history.Latest, 6, 7, by("e"), rev(3)),
+			cas(1, 8, 9, turn("a"), rev(4)),
 		}, []int{3, 4}},
 		{"two save without a known token", c, true, history.History{
 			created, take("a", 2, 3, rev(1)), take("b", 2, 4, by("d"), rev(1)),
@@ -281,7 +304,8 @@ func TestMutualExclusion(t *testing.T) {
 			created, first, free("a", 4, 5, failed), cas(1, 6, 7, turn("a"), rev(3)),
 		}, nil},
 		{"passed on within a node", c, false, history.History{
-			created, first, cas(1, 4, 5, turn("a"), rev(3)), take("b", 6, 7, by("d"), rev(3), lease(2)), cas(3, 8, 9, by("d"), turn("b"), rev(4)),
+			created, first, cas(1, 4, 5, turn("a"), rev(3)), take("b", 6, 7, by("d"), rev(3), lease(2)),
+			cas(3, 8, 9, by("d"), turn("b"), rev(4)),
 		}, nil},
 		{"passed on within a node and used by both", c, true, history.History{
 			created, first, take("b", 6, 7, by("d"), rev(1), lease(2)), cas(1, 8, 9, turn("a"), rev(3)),

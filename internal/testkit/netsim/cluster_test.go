@@ -15,17 +15,17 @@ import (
 	"klatch/proto"
 )
 
-// listener is a cluster.Handler that records the news and the fences.
+// listener is a cluster.Handler that records notifications and staleness barriers.
 type listener struct {
-	mu     sync.Mutex // guards all below
-	news   map[string]int
-	fences int
+	mu      sync.Mutex // guards the fields below
+	applied map[string]int
+	fences  int
 }
 
 func (l *listener) Apply(from proto.Sender, item proto.Notification) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.news[from.Node+" "+item.(proto.Invalidate).Key.ID]++
+	l.applied[from.Node+" "+item.(proto.Invalidate).Key.ID]++
 }
 
 func (l *listener) Fence(string) {
@@ -37,7 +37,7 @@ func (l *listener) Fence(string) {
 func (l *listener) heard(from, id string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.news[from+" "+id] > 0
+	return l.applied[from+" "+id] > 0
 }
 
 var testKey = []byte("the key of clusters in all tests")
@@ -55,7 +55,7 @@ func start(t testing.TB, network *netsim.Network, i int) *member {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &member{listener: &listener{news: map[string]int{}}, name: fmt.Sprintf("n%d", i), addr: netsim.Addr(i)}
+	m := &member{listener: &listener{applied: map[string]int{}}, name: fmt.Sprintf("n%d", i), addr: netsim.Addr(i)}
 	m.Cluster, err = cluster.Start(t.Context(), cluster.Options{
 		Name:        m.name,
 		Incarnation: uint64(i),
@@ -71,8 +71,8 @@ func start(t testing.TB, network *netsim.Network, i int) *member {
 	return m
 }
 
-// stop closes the members. Then it sleeps until memberlist's goroutines have ended. A goroutine that is probing another node
-// ends only at its time-out.
+// stop closes the members and sleeps until memberlist's goroutines have exited. A probe in flight runs until its
+// timeout.
 func stop(members ...*member) {
 	for _, m := range members {
 		m.Close()
@@ -90,7 +90,7 @@ func (m *member) alive() int {
 	return n
 }
 
-func TestThreeNodesFormAClusterPartAndHeal(t *testing.T) {
+func TestClusterHealsPartition(t *testing.T) {
 	const seed = 1
 	t.Logf("seed %d", seed)
 	opts := netsim.Options{Seed: seed, Conditions: netsim.Conditions{Delay: time.Millisecond, Jitter: time.Millisecond}}
@@ -112,7 +112,7 @@ func TestThreeNodesFormAClusterPartAndHeal(t *testing.T) {
 		for _, from := range members {
 			from.Publish(proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "news"), Version: 1})
 		}
-		testkit.WaitFor(t, time.Second, "the news is everywhere", func() bool {
+		testkit.WaitFor(t, time.Second, "all notifications are delivered", func() bool {
 			for _, at := range members {
 				for _, from := range members {
 					if at != from && !at.heard(from.name, "news") {
@@ -129,12 +129,12 @@ func TestThreeNodesFormAClusterPartAndHeal(t *testing.T) {
 		testkit.WaitFor(t, time.Minute, "all are members again", allSee(3))
 
 		if c := network.Counts(); c.PacketsSent == 0 || c.StreamsDialled == 0 || c.PacketsLost == 0 {
-			t.Errorf("the counts are %+v", c)
+			t.Errorf("Counts() = %+v, want sent and lost packets, and dials", c)
 		}
 	})
 }
 
-func TestANodeThatIsCutOffVanishesWithinFiveSeconds(t *testing.T) {
+func TestClusterDetectsPartitionWithinFiveSeconds(t *testing.T) {
 	opts := netsim.Options{Seed: 1, Conditions: netsim.Conditions{Delay: time.Millisecond}}
 	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 		members := []*member{start(t, network, 1), start(t, network, 2), start(t, network, 3)}
@@ -154,10 +154,11 @@ func TestANodeThatIsCutOffVanishesWithinFiveSeconds(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			network.Partition([]netip.AddrPort{one, two}, []netip.AddrPort{three})
 			parted := time.Now()
-			var waited []time.Duration // by log-outs
+			var waited []time.Duration // latency of each logout
 			for time.Since(parted) < 5*time.Second {
 				began := time.Now()
-				if unconfirmed := a.Confirm(t.Context(), proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "s"), Version: 1}); len(unconfirmed) != 1 {
+				logout := proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "s"), Version: 1}
+				if unconfirmed := a.Confirm(t.Context(), logout); len(unconfirmed) != 1 {
 					t.Errorf("unconfirmed by %v, want n3", unconfirmed)
 				}
 				waited = append(waited, time.Since(began))
@@ -167,7 +168,7 @@ func TestANodeThatIsCutOffVanishesWithinFiveSeconds(t *testing.T) {
 				t.Errorf("log-outs waited for %v, want only the first one to wait", waited)
 			}
 			if a.alive() != 2 || cut.alive() != 1 {
-				t.Errorf("after five seconds, n1 sees %d nodes alive, and n3 %d", a.alive(), cut.alive())
+				t.Errorf("after five seconds, n1 sees %d nodes alive, and n3 %d; want 2 and 1", a.alive(), cut.alive())
 			}
 			network.Heal()
 			testkit.WaitFor(t, 2*time.Second, "all are members again", whole)
@@ -175,21 +176,22 @@ func TestANodeThatIsCutOffVanishesWithinFiveSeconds(t *testing.T) {
 	})
 }
 
-func TestALostBatchComesAgainByDatagramAndByStreamWhereThatIsInVain(t *testing.T) {
+func TestRepairFallsBackToTCP(t *testing.T) {
 	const seed = 1
 	for _, blocked := range []bool{false, true} {
 		opts := netsim.Options{Seed: seed, Conditions: netsim.Conditions{Delay: time.Millisecond}}
 		simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 			a, b := start(t, network, 1), start(t, network, 2)
 			defer stop(a, b)
-			testkit.WaitFor(t, 30*time.Second, "both trust each other", func() bool {
+			testkit.WaitFor(t, 30*time.Second, "both are in sync", func() bool {
 				return a.alive() == 2 && b.alive() == 2 && a.InSync(time.Now()) && b.InSync(time.Now())
 			})
 			time.Sleep(5 * time.Second)
 
 			lost := 0
 			network.Lose(func(from, _ netip.AddrPort, packet []byte) bool {
-				hit := from == a.addr && bytes.Contains(netsim.Decrypt(testKey, packet), []byte("s/lost")) && (blocked || lost == 0)
+				hit := from == a.addr && bytes.Contains(netsim.Decrypt(testKey, packet), []byte("s/lost")) &&
+					(blocked || lost == 0)
 				if hit {
 					lost++
 				}
@@ -197,26 +199,28 @@ func TestALostBatchComesAgainByDatagramAndByStreamWhereThatIsInVain(t *testing.T
 			})
 			streams := network.Counts().StreamsDialled
 			a.Publish(proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "lost"), Version: 1})
-			testkit.WaitFor(t, 100*time.Millisecond, "b has heard what was lost", func() bool { return b.heard("n1", "lost") })
+			testkit.WaitFor(t, 100*time.Millisecond, "b receives the lost batch", func() bool {
+				return b.heard("n1", "lost")
+			})
 			if used := network.Counts().StreamsDialled > streams; used != blocked {
 				t.Errorf("got blocked %v, TCP used %v; want both", blocked, used)
 			}
 			if stats := b.Stats(); stats.Repairs != 1 || stats.Fences[cluster.FenceGap] != 0 {
-				t.Errorf("%d repairs, fences %v", stats.Repairs, stats.Fences)
+				t.Errorf("got %d repairs and barriers %v, want 1 and none for a gap", stats.Repairs, stats.Fences)
 			}
 		})
 	}
 }
 
-// When a node joins, the other nodes raise the fence. For near caches the missing batches are then no longer needed. But
-// clients that follow events need them, so the repair must continue.
-func TestLostBatchesComeAgainWhileANodeJoins(t *testing.T) {
+// A join raises the staleness barrier, after which near caches no longer need the missing batches. Event subscribers
+// still do, so the repair must continue.
+func TestRepairContinuesDuringJoin(t *testing.T) {
 	opts := netsim.Options{Seed: 1, Conditions: netsim.Conditions{Delay: time.Millisecond}}
 	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 		a, b := start(t, network, 1), start(t, network, 2)
 		members := []*member{a, b}
 		defer func() { stop(members...) }()
-		testkit.WaitFor(t, 30*time.Second, "both trust each other", func() bool {
+		testkit.WaitFor(t, 30*time.Second, "both are in sync", func() bool {
 			return a.alive() == 2 && b.alive() == 2 && a.InSync(time.Now()) && b.InSync(time.Now())
 		})
 
@@ -236,33 +240,39 @@ func TestLostBatchesComeAgainWhileANodeJoins(t *testing.T) {
 			if i == batches/4 {
 				members = append(members, start(t, network, 3))
 			}
-			a.Publish(proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, fmt.Sprintf("lost%03d", i)), Version: 1})
+			a.Publish(proto.Invalidate{
+				Key: proto.NewKey("t", proto.KindSession, fmt.Sprintf("lost%03d", i)), Version: 1,
+			})
 			time.Sleep(25 * time.Millisecond)
 		}
 		time.Sleep(time.Second)
 		for i := range batches {
 			if id := fmt.Sprintf("lost%03d", i); !b.heard("n1", id) {
-				t.Errorf("b has not heard %s", id)
+				t.Errorf("b did not receive %s", id)
 			}
 		}
 		if fences := b.Stats().Fences; fences[cluster.FenceFirstContact] != 2 || fences[cluster.FenceGap] != 0 {
-			t.Errorf("fences %v", fences)
+			t.Errorf("barriers = %v, want two for first contact and none for a gap", fences)
 		}
 	})
 }
 
-func TestMembersThatLeaveDoNotWaitForEachOther(t *testing.T) {
+func TestLeaveConcurrently(t *testing.T) {
 	const members = 5
 	for _, leaving := range []int{1, members - 1, members} {
-		opts := netsim.Options{Seed: uint64(leaving), Conditions: netsim.Conditions{Delay: time.Millisecond, Jitter: time.Millisecond}}
+		opts := netsim.Options{
+			Seed: uint64(leaving), Conditions: netsim.Conditions{Delay: time.Millisecond, Jitter: time.Millisecond},
+		}
 		simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 			var all []*member
 			for i := range members {
 				all = append(all, start(t, network, i+1))
 			}
 			defer stop(all...)
-			testkit.WaitFor(t, 30*time.Second, "all trust each other", func() bool {
-				return !slices.ContainsFunc(all, func(m *member) bool { return m.alive() != members || !m.InSync(time.Now()) })
+			testkit.WaitFor(t, 30*time.Second, "all are in sync", func() bool {
+				return !slices.ContainsFunc(all, func(m *member) bool {
+					return m.alive() != members || !m.InSync(time.Now())
+				})
 			})
 			fences := all[members-1].Stats().Fences[cluster.FenceNodeFailed]
 
@@ -271,18 +281,20 @@ func TestMembersThatLeaveDoNotWaitForEachOther(t *testing.T) {
 			for _, m := range all[:leaving] {
 				left.Go(func() {
 					if err := m.Leave(t.Context()); err != nil {
-						t.Errorf("%s: %v", m.name, err)
+						t.Errorf("%s: Leave() = %v", m.name, err)
 					}
 				})
 			}
 			left.Wait()
 			if took := time.Since(begin); took > 200*time.Millisecond {
-				t.Errorf("%d of %d members left, which took %v", leaving, members, took)
+				t.Errorf("%d of %d members left, which took %v, want at most 200ms", leaving, members, took)
 			}
 			for _, m := range all[leaving:] {
-				testkit.WaitFor(t, time.Second, m.name+" knows who has left", func() bool { return len(m.Members()) == members-leaving })
+				testkit.WaitFor(t, time.Second, m.name+" knows who has left", func() bool {
+					return len(m.Members()) == members-leaving
+				})
 				if now := m.Stats().Fences[cluster.FenceNodeFailed]; now != fences {
-					t.Errorf("%s treats a member that left as vanished", m.name)
+					t.Errorf("%s treats a member that left as failed", m.name)
 				}
 			}
 		})

@@ -12,7 +12,7 @@ import (
 	"klatch/internal/testkit/netsim"
 )
 
-func TestPacketsTakeTheirDelay(t *testing.T) {
+func TestPacketDelay(t *testing.T) {
 	opts := netsim.Options{Conditions: netsim.Conditions{Delay: 10 * time.Millisecond, Jitter: 5 * time.Millisecond}}
 	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 		a, b := transport(t, network, one), transport(t, network, two)
@@ -21,7 +21,7 @@ func TestPacketsTakeTheirDelay(t *testing.T) {
 			send(t, a, two, "hello")
 			p := <-b.PacketCh()
 			if took := time.Since(sent); took < 10*time.Millisecond || took >= 15*time.Millisecond {
-				t.Fatalf("a packet took %v", took)
+				t.Fatalf("a packet took %v, want 10ms to 15ms", took)
 			}
 			if string(p.Buf) != "hello" || p.From.String() != one.String() || !p.Timestamp.Equal(time.Now()) {
 				t.Fatalf("got %q from %v at %v", p.Buf, p.From, p.Timestamp)
@@ -73,7 +73,7 @@ func TestJitterReordersPackets(t *testing.T) {
 		sendMany(t, a, two, 100)
 		ordered := received(b)
 		if len(ordered) != 100 {
-			t.Fatalf("%d packets arrived", len(ordered))
+			t.Fatalf("%d packets arrived, want 100", len(ordered))
 		}
 		if slices.IsSorted(ordered) {
 			t.Error("all packets arrived in order, want some that overtake others")
@@ -81,9 +81,11 @@ func TestJitterReordersPackets(t *testing.T) {
 	})
 }
 
-func TestFateDependsOnTheSeedAndNotOnOtherLinks(t *testing.T) {
+func TestPacketFateDependsOnlyOnSeed(t *testing.T) {
 	run := func(seed uint64, others bool) (arrived []string) {
-		opts := netsim.Options{Seed: seed, Conditions: netsim.Conditions{Loss: 0.3, Duplicate: 0.2, Jitter: 4 * time.Millisecond}}
+		opts := netsim.Options{
+			Seed: seed, Conditions: netsim.Conditions{Loss: 0.3, Duplicate: 0.2, Jitter: 4 * time.Millisecond},
+		}
 		simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 			a, b := transport(t, network, one), transport(t, network, two)
 			for range 200 {
@@ -106,7 +108,7 @@ func TestFateDependsOnTheSeedAndNotOnOtherLinks(t *testing.T) {
 	}
 }
 
-func TestWhatGetsThrough(t *testing.T) {
+func TestFaultsBlockPackets(t *testing.T) {
 	tests := []struct {
 		name                          string
 		fault                         func(network *netsim.Network)
@@ -115,8 +117,14 @@ func TestWhatGetsThrough(t *testing.T) {
 		{"no fault", func(*netsim.Network) {}, true, true, true},
 		{"cut", func(n *netsim.Network) { n.Cut(one, two) }, false, true, true},
 		{"cut both", func(n *netsim.Network) { n.Cut(one, two); n.Cut(two, one) }, false, false, true},
-		{"partition", func(n *netsim.Network) { n.Partition([]netip.AddrPort{one, three}, []netip.AddrPort{two}) }, false, false, true},
-		{"the other nodes are a group", func(n *netsim.Network) { n.Partition([]netip.AddrPort{two}) }, false, false, true},
+		{
+			"partition", func(n *netsim.Network) { n.Partition([]netip.AddrPort{one, three}, []netip.AddrPort{two}) },
+			false, false, true,
+		},
+		{
+			"the other nodes are a group", func(n *netsim.Network) { n.Partition([]netip.AddrPort{two}) }, false, false,
+			true,
+		},
 		{"another partition", func(n *netsim.Network) {
 			n.Partition([]netip.AddrPort{two})
 			n.Partition([]netip.AddrPort{three})
@@ -130,7 +138,9 @@ func TestWhatGetsThrough(t *testing.T) {
 		{"thawed", func(n *netsim.Network) { n.Freeze(two); n.Thaw(two) }, true, true, true},
 		{"crashed", func(n *netsim.Network) { n.Crash(two) }, false, false, true},
 		{"filtered", func(n *netsim.Network) {
-			n.Lose(func(from, to netip.AddrPort, p []byte) bool { return to == two && strings.HasPrefix(string(p), "one") })
+			n.Lose(func(from, to netip.AddrPort, p []byte) bool {
+				return to == two && strings.HasPrefix(string(p), "one")
+			})
 		}, false, true, true},
 	}
 	for _, test := range tests {
@@ -151,7 +161,7 @@ func TestWhatGetsThrough(t *testing.T) {
 	}
 }
 
-func TestWhatIsUnderWayDoesNotCrossACut(t *testing.T) {
+func TestCutDropsPacketsInFlight(t *testing.T) {
 	opts := netsim.Options{Conditions: netsim.Conditions{Delay: 10 * time.Millisecond}}
 	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 		a, b := transport(t, network, one), transport(t, network, two)
@@ -159,7 +169,7 @@ func TestWhatIsUnderWayDoesNotCrossACut(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		network.Cut(one, two)
 		if got := received(b); len(got) > 0 {
-			t.Errorf("%q arrived", got)
+			t.Errorf("received %q, want nothing", got)
 		}
 	})
 }
@@ -169,10 +179,10 @@ func TestBacklogIsBounded(t *testing.T) {
 		a, b := transport(t, network, one), transport(t, network, two)
 		sendMany(t, a, two, 8)
 		if got := received(b); len(got) != 5 {
-			t.Errorf("%d packets arrived", len(got))
+			t.Errorf("%d packets arrived, want 5", len(got))
 		}
 		if c := network.Counts(); c.PacketsDropped != 3 {
-			t.Errorf("the counts are %+v", c)
+			t.Errorf("Counts() = %+v, want 3 dropped packets", c)
 		}
 	})
 }
@@ -189,7 +199,7 @@ func TestSenderMayReuseItsBuffer(t *testing.T) {
 		first, second := <-b.PacketCh(), <-b.PacketCh()
 		first.Buf[0] = 'f'
 		if string(second.Buf) != "mine" {
-			t.Errorf("got %q", second.Buf)
+			t.Errorf("duplicate packet = %q, want mine", second.Buf)
 		}
 	})
 }
@@ -197,20 +207,20 @@ func TestSenderMayReuseItsBuffer(t *testing.T) {
 func TestAddresses(t *testing.T) {
 	simulate(t, netsim.Options{}, func(t *testing.T, network *netsim.Network) {
 		if _, err := network.Transport(netip.AddrPort{}); !errors.Is(err, netsim.ErrInvalid) {
-			t.Errorf("no address: %v", err)
+			t.Errorf("Transport(zero address) = %v, want ErrInvalid", err)
 		}
 		first := transport(t, network, one)
 		if _, err := network.Transport(one); !errors.Is(err, netsim.ErrInUse) {
-			t.Errorf("address in use: %v", err)
+			t.Errorf("Transport(used address) = %v, want ErrInUse", err)
 		}
 		if _, err := first.WriteTo(nil, "localhost:7946"); !errors.Is(err, netsim.ErrInvalid) {
-			t.Errorf("to a name: %v", err)
+			t.Errorf("WriteTo(host name) = %v, want ErrInvalid", err)
 		}
 		if err := first.Shutdown(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := first.WriteTo(nil, two.String()); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("after shutdown: %v", err)
+			t.Errorf("WriteTo() after Shutdown = %v, want net.ErrClosed", err)
 		}
 		second := transport(t, network, one)
 		network.Crash(one)
@@ -219,11 +229,11 @@ func TestAddresses(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := network.Transport(one); !errors.Is(err, netsim.ErrInUse) {
-			t.Errorf("the crashed transport still blocks the address of the new one: %v", err)
+			t.Errorf("Transport() after shutting down a crashed predecessor = %v, want ErrInUse", err)
 		}
 		network.Close()
 		if _, err := network.Transport(two); !errors.Is(err, netsim.ErrClosed) {
-			t.Errorf("network closed: %v", err)
+			t.Errorf("Transport() after Close = %v, want ErrClosed", err)
 		}
 	})
 }

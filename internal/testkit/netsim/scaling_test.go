@@ -19,31 +19,34 @@ import (
 )
 
 var (
-	scalingNodes = flag.String("scaling.nodes", "5", "sizes of the clusters that TestScaling simulates, with commas between them")
-	scalingRates = flag.String("scaling.rates", "0,10,100,1000", "changes a second of the whole cluster that it simulates")
+	scalingNodes = flag.String("scaling.nodes", "5", "comma-separated cluster sizes for TestScaling")
+	scalingRates = flag.String("scaling.rates", "0,10,100,1000", "comma-separated cluster-wide writes per second")
 	scalingTable = flag.String("scaling.table", "", "file to which TestScaling writes its table")
 )
 
 // measureFor is how long the test measures each write rate, in virtual time.
 const measureFor = 4 * time.Second
 
-// logoutEvery says how many writes there are for each logout. A logout waits until all nodes have confirmed it.
+// logoutEvery is the number of writes per logout. A logout waits for all nodes to acknowledge it.
 const logoutEvery = 25
 
-// TestScaling simulates clusters of different sizes in virtual time. For each size it prints the number of messages and
-// bytes, the delay of the news, and the staleness that the nodes report (see cluster.Stats). It does not measure processor
-// time.
+// TestScaling simulates clusters of several sizes in virtual time. For each, it prints message and byte rates,
+// propagation latency, and the staleness reported by cluster.Stats. It does not measure CPU time.
 func TestScaling(t *testing.T) {
 	testkit.Integration(t)
 	rows := []string{
-		"| nodes | loss | writes/s | datagrams/s per node | KiB/s per node | to a peer: p50 | p99 | by a fence | bound: p50 | highest | no trust |",
+		"| nodes | loss | writes/s | datagrams/s per node | KiB/s per node | to a peer: p50 | p99 | " +
+			"by a fence | bound: p50 | highest | no trust |",
 		"|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|",
 	}
 	rates := numbers(t, *scalingRates)
 	for _, nodes := range numbers(t, *scalingNodes) {
 		for _, loss := range []float64{0, 0.2} {
 			const seed = 1
-			opts := netsim.Options{Seed: seed, Conditions: netsim.Conditions{Delay: 100 * time.Microsecond, Jitter: 200 * time.Microsecond}}
+			opts := netsim.Options{
+				Seed:       seed,
+				Conditions: netsim.Conditions{Delay: 100 * time.Microsecond, Jitter: 200 * time.Microsecond},
+			}
 			simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 				s := newScaled(t, network, nodes)
 				defer s.stop()
@@ -54,7 +57,8 @@ func TestScaling(t *testing.T) {
 					rows = append(rows, m.row(nodes, loss, rate))
 					t.Log(rows[len(rows)-1])
 					if m.open > 0 || loss == 0 && (m.fenced > 0 || m.untrusted > 0) {
-						t.Errorf("%d nodes, loss %v, %d writes a second: of %d deliveries, %d were covered by a fence, and %d were missed; copies were not trusted in %d of %d samples",
+						t.Errorf("%d nodes, loss %v, %d writes/s: of %d deliveries, %d were covered by a barrier "+
+							"and %d were missed; out of sync in %d of %d samples",
 							nodes, loss, rate, len(m.took), m.fenced, m.open, m.untrusted, len(m.bounds))
 					}
 				}
@@ -70,7 +74,7 @@ func TestScaling(t *testing.T) {
 	}
 }
 
-// A node that confirms a logout must not send its own news early. Otherwise each logout costs a datagram for each pair of nodes.
+// Acknowledging a logout must not flush a node's own queue, or each logout would cost a datagram per pair of nodes.
 func TestConfirmationsDoNotBreakUpBatches(t *testing.T) {
 	simulate(t, netsim.Options{Seed: 1}, func(t *testing.T, network *netsim.Network) {
 		s := newScaled(t, network, 3)
@@ -99,13 +103,13 @@ func numbers(t *testing.T, list string) (all []int) {
 	return all
 }
 
-// witness is a cluster.Handler that measures how long each item takes until it arrives or a fence covers it. The version of
-// an item is the time when the item was published.
+// witness is a cluster.Handler that measures the time until each notification arrives or is covered by a staleness
+// barrier. A notification's version is its publication time.
 type witness struct {
-	mu     sync.Mutex // guards all below
+	mu     sync.Mutex // guards the fields below
 	due    map[proto.Version]bool
 	took   []time.Duration
-	fenced int // how many of the items were covered by a fence
+	fenced int // notifications covered by a barrier
 }
 
 func (w *witness) expect(v proto.Version) {
@@ -138,7 +142,8 @@ func (w *witness) Fence(string) {
 
 func age(v proto.Version) time.Duration { return time.Since(time.Unix(0, int64(v))) }
 
-// take returns the delays since the last call, how many items a fence covered, and how many items are still missing.
+// take returns the latencies since the last call, and how many notifications were covered by a barrier or are still
+// missing.
 func (w *witness) take() (took []time.Duration, fenced, open int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -150,11 +155,11 @@ func (w *witness) take() (took []time.Duration, fenced, open int) {
 
 // scaled is a simulated cluster.
 type scaled struct {
-	t        *testing.T
-	network  *netsim.Network
-	clusters []*cluster.Cluster
-	news     []*witness // one for each node
-	rand     *rand.Rand
+	t         *testing.T
+	network   *netsim.Network
+	clusters  []*cluster.Cluster
+	witnesses []*witness // one for each node
+	rand      *rand.Rand
 }
 
 func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
@@ -166,7 +171,7 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 			t.Fatal(err)
 		}
 		w := &witness{due: map[proto.Version]bool{}}
-		s.news = append(s.news, w)
+		s.witnesses = append(s.witnesses, w)
 		c, err := cluster.Start(t.Context(), cluster.Options{
 			Name:        fmt.Sprint("n", i+1),
 			Incarnation: uint64(i + 1),
@@ -182,7 +187,7 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 		s.clusters = append(s.clusters, c)
 		time.Sleep(10 * time.Millisecond)
 	}
-	testkit.WaitFor(t, 2*time.Minute, "all are members and trust each other", func() bool {
+	testkit.WaitFor(t, 2*time.Minute, "all are members and in sync", func() bool {
 		for _, c := range s.clusters {
 			if len(c.Members()) != nodes || !c.InSync(time.Now()) {
 				return false
@@ -204,13 +209,13 @@ func (s *scaled) stop() {
 type measured struct {
 	nodes        int
 	sent         netsim.Counts
-	took         []time.Duration // the delay of each item to each peer
-	fenced, open int             // how many items a fence covered, and how many never arrived
-	bounds       []time.Duration // the staleness of each node, measured several times
-	untrusted    int             // how many of the measurements in bounds found that copies were not trusted
+	took         []time.Duration // latency per notification and peer
+	fenced, open int             // notifications covered by a barrier, and never delivered
+	bounds       []time.Duration // staleness samples from all nodes
+	untrusted    int             // samples in which the node was out of sync
 }
 
-// measure publishes items at the given rate, each on a random node. It returns the results.
+// measure publishes from random nodes at the given rate and returns the results.
 func (s *scaled) measure(rate int) (m measured) {
 	time.Sleep(3 * time.Second)
 	before := s.network.Counts()
@@ -219,7 +224,8 @@ func (s *scaled) measure(rate int) (m measured) {
 	written := 0
 	for i := range int(measureFor / tick) {
 		for ; written < rate*i/int(time.Second/tick); written++ {
-			s.publish(s.rand.IntN(m.nodes), proto.Version(time.Now().UnixNano()+int64(written%1000)), written%logoutEvery == 0)
+			s.publish(s.rand.IntN(m.nodes), proto.Version(time.Now().UnixNano()+int64(written%1000)),
+				written%logoutEvery == 0)
 		}
 		if i%250 == 0 {
 			s.sample(&m)
@@ -227,8 +233,8 @@ func (s *scaled) measure(rate int) (m measured) {
 		time.Sleep(tick)
 	}
 	m.sent = difference(s.network.Counts(), before)
-	time.Sleep(6 * time.Second) // enough time to repair all lost batches, even the last batch of a node
-	for _, w := range s.news {
+	time.Sleep(6 * time.Second) // long enough to repair every lost batch, including a node's last
+	for _, w := range s.witnesses {
 		took, fenced, open := w.take()
 		m.took, m.fenced, m.open = append(m.took, took...), m.fenced+fenced, m.open+open
 	}
@@ -239,14 +245,16 @@ func (s *scaled) measure(rate int) (m measured) {
 
 // publish publishes an item on a node.
 func (s *scaled) publish(node int, v proto.Version, logout bool) {
-	for i, w := range s.news {
+	for i, w := range s.witnesses {
 		if i != node {
 			w.expect(v)
 		}
 	}
-	item := proto.Invalidate{Key: proto.NewKey("tenant", proto.KindSession, "0123456789abcdefghijklmnopqrstu"), Version: v, Dead: logout}
+	item := proto.Invalidate{
+		Key: proto.NewKey("tenant", proto.KindSession, "0123456789abcdefghijklmnopqrstu"), Version: v, Dead: logout,
+	}
 	if logout {
-		go s.clusters[node].Confirm(s.t.Context(), item) // ends within a second
+		go s.clusters[node].Confirm(s.t.Context(), item) // returns within a second
 	} else {
 		s.clusters[node].Publish(item)
 	}

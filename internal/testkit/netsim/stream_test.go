@@ -15,7 +15,7 @@ import (
 	"klatch/internal/testkit/netsim"
 )
 
-func TestStreamCarriesAllInOrder(t *testing.T) {
+func TestStreamDeliversInOrder(t *testing.T) {
 	sent := make([]byte, 3<<20)
 	source := rand.NewChaCha8([32]byte{1})
 	source.Read(sent)
@@ -37,29 +37,31 @@ func TestStreamCarriesAllInOrder(t *testing.T) {
 				t.Errorf("%+v: got %d of %d bytes, %v", conditions, len(got), len(sent), err)
 			}
 			accepted.Close()
-			if c := network.Counts(); c.StreamsDialled != 1 || c.StreamBytesSent != uint64(len(sent)) || c.StreamBytesReceived != uint64(len(sent)) {
-				t.Errorf("the counts are %+v", c)
+			if c := network.Counts(); c.StreamsDialled != 1 || c.StreamBytesSent != uint64(len(sent)) ||
+				c.StreamBytesReceived != uint64(len(sent)) {
+				t.Errorf("Counts() = %+v, want one dial and every byte counted once", c)
 			}
 		})
 	}
 }
 
-func TestStreamTakesItsDelay(t *testing.T) {
+func TestStreamDelay(t *testing.T) {
 	opts := netsim.Options{Conditions: netsim.Conditions{Delay: 10 * time.Millisecond}}
 	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 		a, b := transport(t, network, one), transport(t, network, two)
 		begin := time.Now()
 		dialled, err := dial(a, two)
 		if err != nil || time.Since(begin) != 20*time.Millisecond {
-			t.Fatalf("dialled after %v, %v", time.Since(begin), err)
+			t.Fatalf("dial took %v with error %v, want 20ms and nil", time.Since(begin), err)
 		}
 		dialled.Write([]byte("x"))
 		accepted := <-b.StreamCh()
 		accepted.Read(make([]byte, 1))
 		if time.Since(begin) != 30*time.Millisecond {
-			t.Errorf("read after %v", time.Since(begin))
+			t.Errorf("read after %v, want 30ms", time.Since(begin))
 		}
-		if dialled.RemoteAddr().String() != two.String() || accepted.RemoteAddr().String() != dialled.LocalAddr().String() {
+		if dialled.RemoteAddr().String() != two.String() ||
+			accepted.RemoteAddr().String() != dialled.LocalAddr().String() {
 			t.Errorf("%v to %v was accepted as %v", dialled.LocalAddr(), dialled.RemoteAddr(), accepted.RemoteAddr())
 		}
 	})
@@ -75,7 +77,7 @@ func TestStreamDeadlines(t *testing.T) {
 			err := do()
 			var timeout net.Error
 			if !errors.As(err, &timeout) || !timeout.Timeout() || time.Since(begin) != after {
-				t.Errorf("%s: %v after %v", what, err, time.Since(begin))
+				t.Errorf("%s: %v after %v, want a timeout after %v", what, err, time.Since(begin), after)
 			}
 		}
 		read := func() error { _, err := dialled.Read(make([]byte, 1)); return err }
@@ -84,7 +86,10 @@ func TestStreamDeadlines(t *testing.T) {
 		timedOut("read", time.Second, read)
 		timedOut("read after the deadline", 0, read)
 		dialled.SetWriteDeadline(time.Now().Add(2 * time.Second))
-		timedOut("write more than fits", 2*time.Second, func() error { _, err := dialled.Write(make([]byte, 1<<20)); return err })
+		timedOut("write more than fits", 2*time.Second, func() error {
+			_, err := dialled.Write(make([]byte, 1<<20))
+			return err
+		})
 
 		dialled.SetReadDeadline(time.Time{})
 		go func() {
@@ -104,7 +109,7 @@ func TestStreamDeadlines(t *testing.T) {
 	})
 }
 
-func TestStreamThroughACutTimesOutAndOutlivesAShortOne(t *testing.T) {
+func TestStreamSurvivesShortCut(t *testing.T) {
 	opts := netsim.Options{Conditions: netsim.Conditions{Delay: time.Millisecond}}
 	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 		a, b := transport(t, network, one), transport(t, network, two)
@@ -115,12 +120,12 @@ func TestStreamThroughACutTimesOutAndOutlivesAShortOne(t *testing.T) {
 		}
 		accepted.SetDeadline(time.Now().Add(2 * time.Second))
 		if _, err := accepted.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("read: %v", err)
+			t.Errorf("Read() = %v, want a timeout", err)
 		}
 		if _, err := dial(a, two); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("dial: %v", err)
+			t.Errorf("dial() = %v, want a timeout", err)
 		}
-		// In the other direction the request arrives. But its answer is lost in the cut, so this dial fails too.
+		// In the reverse direction the SYN arrives, but the SYN-ACK is lost, so this dial fails too.
 		if _, err := dial(b, one); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("dial against the cut: %v", err)
 		}
@@ -144,16 +149,17 @@ func TestStreamGivesUp(t *testing.T) {
 		network.Cut(two, one)
 		dialled.Write([]byte("x"))
 		if _, err := dialled.Read(make([]byte, 1)); !errors.Is(err, syscall.ETIMEDOUT) {
-			t.Errorf("read: %v", err)
+			t.Errorf("Read() = %v, want ETIMEDOUT", err)
 		}
 		begin := time.Now()
-		if _, err := a.DialTimeout(two.String(), 0); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(begin) != time.Minute {
-			t.Errorf("dial: %v after %v", err, time.Since(begin))
+		if _, err := a.DialTimeout(two.String(), 0); !errors.Is(err, os.ErrDeadlineExceeded) ||
+			time.Since(begin) != time.Minute {
+			t.Errorf("DialTimeout() = %v after %v, want a timeout after 1m", err, time.Since(begin))
 		}
 	})
 }
 
-func TestDialIsRefusedWhereNothingListens(t *testing.T) {
+func TestDialRefusedWithoutListener(t *testing.T) {
 	opts := netsim.Options{Conditions: netsim.Conditions{Delay: time.Millisecond}}
 	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
 		a, b := transport(t, network, one), transport(t, network, two)
@@ -186,7 +192,7 @@ func TestCloseEndsAStream(t *testing.T) {
 		dialled.Write([]byte("bye"))
 		dialled.Close()
 		if got, err := io.ReadAll(accepted); string(got) != "bye" || err != nil {
-			t.Errorf("got %q, %v", got, err)
+			t.Errorf("ReadAll() = %q, %v, want bye", got, err)
 		}
 		accepted.Write([]byte("too late"))
 		time.Sleep(time.Second)
@@ -207,7 +213,7 @@ func TestCloseEndsAStream(t *testing.T) {
 	})
 }
 
-func TestCrashResetsStreamsAndAFreezeDoesNot(t *testing.T) {
+func TestStreamResetByCrashNotFreeze(t *testing.T) {
 	simulate(t, netsim.Options{}, func(t *testing.T, network *netsim.Network) {
 		a, b := transport(t, network, one), transport(t, network, two)
 		dialled, accepted := connect(t, a, b)
@@ -237,7 +243,7 @@ func TestCrashResetsStreamsAndAFreezeDoesNot(t *testing.T) {
 	})
 }
 
-func TestCloseOfTheNetworkWakesAll(t *testing.T) {
+func TestNetworkCloseUnblocksCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := netsim.New(netsim.Options{})
 		a, b := transport(t, network, one), transport(t, network, two)
@@ -251,7 +257,7 @@ func TestCloseOfTheNetworkWakesAll(t *testing.T) {
 		network.Close()
 		for range 2 {
 			if err := <-ended; err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("ended with %v", err)
+				t.Errorf("blocked call returned %v, want an error other than a timeout", err)
 			}
 		}
 	})
