@@ -10,34 +10,34 @@ import (
 	"klatch/internal/cache"
 )
 
-// CacheOptions configure a [Cache]. The zero value works.
+// CacheOptions configures a [Cache]. The zero value is valid.
 type CacheOptions[K comparable, V any] struct {
-	// TTL is how long the cache uses a value. In the last fifth of this time, the next read loads the value again in the background.
-	// Default: until the value is invalidated, for at most 30 days.
+	// TTL is how long a value stays fresh. A read in the last fifth of the TTL refreshes the value in the background.
+	// By default, a value is kept until it is invalidated, for at most 30 days.
 	TTL time.Duration
-	// StaleIfError is how long after TTL the cache still uses a value, if the load of a new one fails or takes more than three seconds.
-	// Default five minutes, at most 15 days. A negative StaleIfError means not at all.
+	// StaleIfError is how long past its TTL a value may be served if reloading it fails or takes more than three
+	// seconds. The default is five minutes and the maximum is 15 days. A negative value disables stale reads.
 	StaleIfError time.Duration
-	// ErrorTTL is how long the cache repeats an error of the function load, including ErrNotFound, before it calls load again.
-	// Default: not at all.
+	// ErrorTTL is how long load errors, including [ErrNotFound], are cached. By default, errors are not cached.
 	ErrorTTL time.Duration
 
-	// Tags returns the tags of a value, for [Cache.InvalidateTag]. Default: none.
+	// Tags, if set, returns the tags of a value for [Cache.InvalidateTag].
 	Tags func(key K, value V) []string
-	// LoadMany loads several values at once, for [Cache.GetMany]. A key that is not in the result has no value. Default: GetMany
-	// calls the function load for each key.
+	// LoadMany, if set, loads a batch of keys for [Cache.GetMany]. Keys missing from the result are treated as not
+	// found. If it is nil, GetMany calls load for each key.
 	LoadMany func(ctx context.Context, keys []K) (map[K]V, error)
 
-	// Marshal and Unmarshal are the codec in which nodes send values to each other. Marshal gets a V, and Unmarshal a *V. Set both or
-	// none. If one fails, each node loads the value itself. Default: msgpack.
+	// Marshal and Unmarshal encode the values that nodes exchange. Marshal receives a V and Unmarshal a *V. Set both or
+	// neither; the default is msgpack. If either fails, each node loads the value itself.
 	//
-	// The codec must keep the whole value: json.Marshal drops unexported fields, unless the type has its own methods for JSON. You can
-	// add or remove a codec while other nodes run, but do not run two different ones at the same time.
+	// The codec must be lossless: json.Marshal, for example, drops unexported fields unless the type implements its own
+	// marshaling. A codec can be added or removed in a running cluster, but two different custom codecs must not be in
+	// use at the same time.
 	Marshal   func(value any) ([]byte, error)
 	Unmarshal func(data []byte, value any) error
 
-	// MaxBytes limits the memory of the cache on each node. Default 64 MiB. What a value keeps behind pointers and in maps counts only
-	// if the fields are exported.
+	// MaxBytes limits the cache's memory on each node. The default is 64 MiB. Data behind pointers and in maps is
+	// counted only if it is in exported fields.
 	MaxBytes uint64
 }
 
@@ -45,50 +45,50 @@ type CacheOptions[K comparable, V any] struct {
 // the whole cluster. After changing the underlying data, call [Cache.Invalidate]. A Cache is safe for concurrent use.
 type Cache[K comparable, V any] struct{ cache *cache.Cache[K, V] }
 
-// NewCache returns a cache for the results of load, which may read a database. Programs on different nodes share the cache if they give
-// it the same name. load should return [ErrNotFound] if there is no value for the key. It may be called for a request of another node,
-// so its result must depend only on the key, and not on values in ctx.
+// NewCache returns a read-through cache in front of load, which typically queries a database. Caches with the same name
+// on different nodes are shared. load should return [ErrNotFound] if the key has no value. It may be called on behalf
+// of another node, so its result must depend only on the key and not on values in ctx.
 //
-// All readers get the same value, so they must not change it. Nodes send values to each other in msgpack, which has only exported
-// fields. If K or V has other fields or interfaces, or refers to its own type, each node loads its values itself. For such a V, set
-// [CacheOptions.Marshal]. Nodes share up to 200 KiB for one call, and nothing with a release of the program that has another K or V.
+// Cached values are shared by all readers and must not be modified. Nodes exchange values as msgpack, which encodes
+// only exported fields. If K or V has unexported fields, contains interfaces or is recursive, each node loads its own
+// values; for such a V, set [CacheOptions.Marshal]. Nodes share at most 200 KiB per call, and share nothing with a
+// build of the program whose K or V differs.
 //
-// NewCache panics if the node already has a cache of this name, or if only one of Marshal and Unmarshal is set.
+// NewCache panics if the node already has a cache with this name, or if only one of Marshal and Unmarshal is set.
 func NewCache[K comparable, V any](
 	node *Node, name string, load func(ctx context.Context, key K) (V, error), opts CacheOptions[K, V],
 ) *Cache[K, V] {
 	return &Cache[K, V]{cache.New(node.node().Caches(), name, load, cache.Options[K, V](opts))}
 }
 
-// Get returns the value for the key, from memory if possible. Otherwise it loads the value, and returns the error of
-// load.
+// Get returns the value for key. On a miss it loads the value and returns any error from load.
 func (c *Cache[K, V]) Get(ctx context.Context, key K) (V, error) { return c.cache.Get(ctx, key) }
 
-// GetMany returns the values for the keys. It loads the misses with one call of [CacheOptions.LoadMany] for each node.
-// The result has no entry for a key without a value. If some values cannot be loaded, GetMany returns the others and
-// an error.
+// GetMany returns the values for keys, loading the misses with one [CacheOptions.LoadMany] call per node. Keys that are
+// not found are omitted from the result. If some values fail to load, GetMany returns the rest along with an error.
 func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 	return c.cache.GetMany(ctx, keys)
 }
 
-// Invalidate drops the values for the keys on all nodes. Call it after each change to the data that load reads, even a
-// failed one: the database may have committed it and lost only the acknowledgement.
+// Invalidate removes keys from the cache on all nodes. Call it after every write to the underlying data, even a failed
+// one: the database may have committed the write and lost only the acknowledgement.
 //
-// If Invalidate returns nil, no read that begins afterwards returns an old value, on any node. If some nodes have not
-// confirmed in time, it returns a [*StaleError]. After any other error, call Invalidate again.
+// Once Invalidate returns nil, no subsequent read on any node returns a stale value. If some nodes do not acknowledge
+// in time, it returns a [*StaleError]. On any other error, the caller should retry.
 //
-// Invalidate also drops the values of keys that differ from these only in pointers, or in times in unexported fields.
+// Keys that differ from the given ones only in pointers, or in times held in unexported fields, are invalidated as
+// well.
 func (c *Cache[K, V]) Invalidate(ctx context.Context, keys ...K) error {
 	return staleError(c.cache.Invalidate(ctx, keys))
 }
 
-// InvalidateTag is like [Cache.Invalidate] for all values with one of the tags. It also drops all cached errors and
-// missing values, because their tags are unknown.
+// InvalidateTag is like [Cache.Invalidate] for all values that have any of the tags. It also drops all cached errors
+// and not-found results, whose tags are unknown.
 func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags ...string) error {
 	return staleError(c.cache.InvalidateTag(ctx, tags))
 }
 
-// InvalidateAll is like [Cache.Invalidate] for all values of the cache.
+// InvalidateAll is like [Cache.Invalidate] for the entire cache.
 func (c *Cache[K, V]) InvalidateAll(ctx context.Context) error {
 	return staleError(c.cache.InvalidateAll(ctx))
 }
@@ -100,11 +100,11 @@ func staleError(unconfirmed []string, err error) error {
 	return &StaleError{Nodes: unconfirmed, Until: time.Now().Add(cluster.MaxLag)}
 }
 
-// StaleError reports that some nodes have not confirmed an invalidation, and may serve old values for a short time.
-// Such a node is probably partitioned or has just crashed. The caller need not retry.
+// StaleError reports that some nodes did not acknowledge an invalidation and may briefly serve stale values. Such nodes
+// are usually partitioned or have just crashed. The caller need not retry.
 type StaleError struct {
-	Nodes []string  // the names of the nodes
-	Until time.Time // from then on, these nodes do not use the old values either
+	Nodes []string  // the nodes that did not acknowledge
+	Until time.Time // when they stop serving the stale values
 }
 
 // Error implements error.

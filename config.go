@@ -21,52 +21,52 @@ import (
 	"klatch/session"
 )
 
-// Config configures the node that a program runs. The zero value works: it is a single node that opens no port.
+// Config configures an embedded node. The zero value runs a standalone node that opens no ports.
 type Config struct {
-	// Store is the URL of the store. Use sqlite:PATH for programs on one machine, and memory: for tests. For several machines,
-	// use couchbase://USER:PASSWORD@HOST/BUCKET and import klatch/store/couchbase. Logs and errors do not show the password.
-	// Default "sqlite:klatch-data/klatch.db".
+	// Store is the store URL. Use sqlite:PATH for programs on a single host and memory: for tests. For multiple hosts,
+	// use couchbase://USER:PASSWORD@HOST/BUCKET and import klatch/store/couchbase. The password is redacted in logs and
+	// errors. The default is "sqlite:klatch-data/klatch.db".
 	Store string
 
-	// Join lists the machines of other nodes, such as "web2", or their Gossip addresses, such as "web2:7900". All nodes of a cluster need the same secret. The first node
-	// writes it into the file secret beside its store. Copy this file to the other machines. Default: none.
+	// Join lists seed nodes by host, such as "web2", or by gossip address, such as "web2:7900". All nodes of a cluster
+	// must share one secret. The first node writes it to a file named "secret" next to its store; copy that file to the
+	// other hosts.
 	Join []string
-	// Gossip is the address where this node receives messages from other nodes, by TCP and UDP. The default depends on Join. If
-	// Join is empty, the node opens no port. If all nodes in Join are on this machine, it opens a free port for this machine
-	// only. Otherwise it uses "0.0.0.0:7946".
+	// Gossip is the TCP and UDP listen address for peer traffic. The default depends on Join: no listener if Join is
+	// empty, an ephemeral loopback port if all seeds are on this host, and "0.0.0.0:7946" otherwise.
 	Gossip string
-	// Name is the name of this node: 1 to 32 of the characters a-z, 0-9 and -. Each node of a cluster needs its own name.
-	// Default: a new name at each start.
+	// Name is the node's name, which must be unique in the cluster: 1 to 32 characters from a-z, 0-9 and "-". By
+	// default, a random name is generated at each start.
 	Name string
 
-	// Servers adds the HTTP API, the console, the caching proxy and the Redis port: use New of package klatch/server.
-	// Origin and the settings that open a listener require it. Default: none.
+	// Servers, if set, adds the HTTP API, the console, the caching proxy and the Redis port; see New in package
+	// klatch/server. It is required by Origin and by any setting that opens a listener.
 	Servers Servers
-	// Origin is the URL of the server behind the proxy of Servers, such as "http://127.0.0.1:3000". Default: none.
+	// Origin is the URL of the caching proxy's origin server, such as "http://127.0.0.1:3000". It is optional.
 	Origin string
 
-	// Idle is the time after which an unused session ends. Default half an hour. [session.Never] means no limit.
+	// Idle is the session idle timeout. The default is 30 minutes; [session.Never] disables it.
 	Idle time.Duration
 
-	// Settings holds any other settings of docs/reference/settings.md by their names, such as "cookie.secure": "always" or
-	// "session.max-bytes": "4MiB".
+	// Settings holds any other settings by name, such as "cookie.secure": "always" or "session.max-bytes": "4MiB". See
+	// docs/reference/settings.md.
 	Settings map[string]string
 
-	// Logger receives the log of the node. Default: warnings and errors go to slog.Default().
+	// Logger receives the node's logs. By default, warnings and errors go to [slog.Default].
 	Logger *slog.Logger
-	// Zap receives the log instead of Logger, if it is set.
+	// Zap, if set, is used instead of Logger.
 	Zap *zap.Logger
 }
 
-// Servers is implemented by the Server of package klatch/server.
+// Servers is implemented by the Server type in package klatch/server.
 type Servers interface {
 	Hooks() node.Servers
 }
 
-// node returns the configuration of the node. The error names all wrong settings.
+// node converts c to a node configuration. The error lists every invalid setting.
 func (c *Config) node() (config.Config, error) {
 	store, user, password := splitUser(c.Store)
-	// The node opens no HTTP listeners, because the program has its own.
+	// The host program has its own HTTP listeners, so the node opens none.
 	texts := map[string]string{
 		"name": "go-" + strings.ToLower(rand.Text()[:10]), "http": "", "admin": "", "gossip": "", "drain-grace": "0s",
 		"near.max-bytes": "64MiB",
@@ -104,21 +104,21 @@ func (c *Config) node() (config.Config, error) {
 	return cfg, err
 }
 
-// isElsewhere reports whether an address may be on another machine.
+// isElsewhere reports whether address may refer to another host.
 func isElsewhere(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
-		host = address // it has no port
+		host = address // no port
 	}
 	return host != "localhost" && !net.ParseIP(host).IsLoopback()
 }
 
-// splitUser removes the user and the password from the URL of a store, because a node gets them separately. If it cannot parse
-// the URL, it returns the URL unchanged, and the driver reports the error.
+// splitUser extracts the credentials from a store URL, since the node takes them separately. A malformed URL is
+// returned unchanged, for the driver to reject.
 func splitUser(store string) (rest, user string, password config.Secret) {
 	scheme, address, _ := strings.Cut(store, "://")
 	login, host, found := strings.Cut(address, "@")
-	parsed, err := url.Parse("//" + login + "@host") // url.Parse does not accept several hosts, so it gets only the login
+	parsed, err := url.Parse("//" + login + "@host") // url.Parse rejects multiple hosts, so parse only the credentials.
 	if !found || err != nil || parsed.User == nil || parsed.Host != "host" {
 		return store, "", ""
 	}
@@ -126,7 +126,7 @@ func splitUser(store string) (rest, user string, password config.Secret) {
 	return scheme + "://" + host, parsed.User.Username(), config.Secret(text)
 }
 
-// openError is the error of [Open]. Its text names the fields of [Config] instead of the flags of klatch serve.
+// openError wraps an error from [Open], replacing the flags of klatch serve in its message with [Config] fields.
 type openError struct{ cause error }
 
 // fields maps the flags of klatch serve to the fields of Config.
@@ -147,7 +147,7 @@ func (e openError) Error() string {
 
 func (e openError) Unwrap() error { return e.cause }
 
-// logger returns the logger of the node.
+// logger returns the logger that c selects.
 func (c *Config) logger() *zap.Logger {
 	switch {
 	case c.Zap != nil:
@@ -159,7 +159,7 @@ func (c *Config) logger() *zap.Logger {
 	}
 }
 
-// slogCore writes the entries of a zap.Logger to a slog.Handler.
+// slogCore adapts a slog.Handler to zapcore.Core.
 type slogCore struct{ handler slog.Handler }
 
 var _ zapcore.Core = slogCore{}
@@ -192,7 +192,7 @@ func (c slogCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 // Sync implements zapcore.Core.
 func (slogCore) Sync() error { return nil }
 
-// slogLevel converts a level of zap to a level of slog. Info, warning and error are 0, 1 and 2 in zap, and 0, 4 and 8 in slog.
+// slogLevel converts a zap level to a slog level. Info, warn and error are 0, 1 and 2 in zap, and 0, 4 and 8 in slog.
 func slogLevel(level zapcore.Level) slog.Level { return slog.Level(4 * level) }
 
 func attributes(fields []zapcore.Field) []slog.Attr {

@@ -17,31 +17,34 @@ var (
 	// ErrNotFound is returned for a document that does not exist.
 	ErrNotFound = document.ErrNotFound
 
-	// ErrConflict is returned by [Documents.Put] if the document has changed since it was read. Nothing was written.
+	// ErrConflict is returned by [Documents.Put] if the document was modified since it was read. The write is not
+	// applied.
 	ErrConflict = document.ErrConflict
 )
 
-// Documents gives access to small records that all nodes share, such as prices or feature flags. Every node reads them from its
-// memory. Programs in other languages use the same documents through the HTTP API. Documents is safe for concurrent use.
+// Documents provides access to small records shared by all nodes, such as prices or feature flags. Every node serves
+// reads from memory. Programs in other languages can access the same documents through the HTTP API. Documents is safe
+// for concurrent use.
 type Documents struct{ manager *document.Manager }
 
-// Document is one record of [Documents].
+// Document is a single record in [Documents].
 type Document struct {
 	Body        []byte    // at most 1 MiB
-	ContentType string    // the HTTP API sends it to clients. Default "application/octet-stream"
-	Expires     time.Time // when the document ends. The zero time means never
+	ContentType string    // served by the HTTP API; defaults to "application/octet-stream"
+	Expires     time.Time // zero if the document never expires
 
-	// Version grows with each write. Zero means that there is no document yet.
+	// Version increases with each write. It is zero if the document does not exist yet.
 	Version proto.Version
 }
 
-// Get returns a copy of the document with this id, or ErrNotFound. The caller may change the copy.
+// Get returns the document with the given ID, or [ErrNotFound]. The caller may modify the result.
 func (d *Documents) Get(ctx context.Context, id string) (*Document, error) {
 	return d.get(ctx, id, record.Session)
 }
 
-// GetLatest is like Get, but linearizable: it never returns an older document than any program has written or read before. A document
-// that is read often still comes from memory. Its next write then waits for this node, or for a second if this node does not answer.
+// GetLatest is like Get but linearizable: it never returns a version older than one that any client has already written
+// or read. A frequently read document is still served from memory; the next write to it then waits for this node's
+// acknowledgement, or for one second if this node is unresponsive.
 func (d *Documents) GetLatest(ctx context.Context, id string) (*Document, error) {
 	return d.get(ctx, id, record.Latest)
 }
@@ -54,7 +57,7 @@ func (d *Documents) get(ctx context.Context, id string, level record.Level) (*Do
 	return private(found), nil
 }
 
-// private returns a copy that the program may change.
+// private returns a deep copy of d that the caller may modify.
 func private(d *document.Document) *Document {
 	return &Document{Body: bytes.Clone(d.Body), ContentType: d.ContentType, Expires: d.Expires, Version: d.Version}
 }
@@ -65,9 +68,9 @@ func (doc *Document) clone() *Document {
 	return &clone
 }
 
-// Put writes a document if it has not changed in the store since it was read. Leave doc.Version as Get has returned it, or use
-// zero for a new document. If the store has another version, Put returns ErrConflict. After a successful write, doc.Version is
-// the new version. To change the newest version, use Update.
+// Put writes doc with a compare-and-swap on doc.Version, which must be the version that Get returned, or zero to create
+// the document. If the stored version differs, Put returns [ErrConflict]. On success, it sets doc.Version to the new
+// version. For a read-modify-write with retries, use [Documents.Update].
 func (d *Documents) Put(ctx context.Context, id string, doc *Document) error {
 	written, _, err := d.manager.Put(ctx, id, *doc.draft(), document.Condition{Version: doc.Version, Absent: doc.Version == 0})
 	if err != nil {
@@ -80,14 +83,14 @@ func (d *Documents) Put(ctx context.Context, id string, doc *Document) error {
 func (doc *Document) draft() *document.Draft {
 	draft := &document.Draft{Body: bytes.Clone(doc.Body), ContentType: cmp.Or(doc.ContentType, "application/octet-stream")}
 	if !doc.Expires.IsZero() {
-		draft.TTL = max(time.Until(doc.Expires), time.Second) // a document lives at least one second
+		draft.TTL = max(time.Until(doc.Expires), time.Second) // the minimum TTL is one second
 	}
 	return draft
 }
 
-// Update changes a document without losing the changes of other programs. It calls change with the newest document and writes
-// the result. If the document does not exist, change gets an empty one. If another program has written in the meantime, Update
-// calls change again. If change returns an error, Update writes nothing and returns this error.
+// Update performs an atomic read-modify-write. It calls change with the current document, or an empty one if none
+// exists, and writes the result. On a conflict with a concurrent write, it calls change again. If change returns an
+// error, Update writes nothing and returns that error.
 func (d *Documents) Update(ctx context.Context, id string, change func(*Document) error) error {
 	for {
 		doc, err := d.Get(ctx, id)
@@ -106,31 +109,31 @@ func (d *Documents) Update(ctx context.Context, id string, change func(*Document
 	}
 }
 
-// Delete removes the document with this id. It returns no error if the document does not exist.
+// Delete deletes the document with the given ID. Deleting a nonexistent document is not an error.
 func (d *Documents) Delete(ctx context.Context, id string) error {
 	_, _, err := d.manager.Delete(ctx, id, document.Condition{})
 	return err
 }
 
-// Tx is a transaction: it reads and writes documents in one step. The function that gets a Tx may run several times, because it
-// starts again if another program has changed a document that it has read. So the function must change nothing else. A Tx must not
-// be used after the function has returned, or by several goroutines.
+// Tx is an optimistic transaction that reads and writes documents atomically. The function that receives a Tx is
+// retried if a document it has read is modified concurrently, so it must have no other side effects. A Tx is not safe
+// for concurrent use and must not be used after that function returns.
 type Tx struct {
 	ctx       context.Context
 	documents *Documents
-	ids       []string // in the order in which the transaction has used them
+	ids       []string // in order of first use
 	used      map[string]*txDocument
 }
 
-// txDocument is a document that a transaction has used.
+// txDocument is a document's state within a transaction.
 type txDocument struct {
-	condition document.Condition // the version that the transaction has read
-	now       *Document          // with the changes of the transaction; nil if it deletes the document
+	condition document.Condition // the version that was read
+	now       *Document          // includes pending writes; nil if deleted
 	written   bool
 }
 
-// Get returns a copy of the document with this id, with the changes that the transaction has made before. If there is no document,
-// Get returns an empty one, whose Version is zero.
+// Get returns a copy of the document with the given ID, reflecting the transaction's earlier writes. If the document
+// does not exist, Get returns an empty one with Version zero.
 func (tx *Tx) Get(id string) (*Document, error) {
 	d := tx.used[id]
 	if d == nil {
@@ -150,13 +153,13 @@ func (tx *Tx) Get(id string) (*Document, error) {
 	return d.now.clone(), nil
 }
 
-// Put writes the document with this id at the end of the transaction. It ignores doc.Version.
+// Put writes the document when the transaction commits. It ignores doc.Version.
 func (tx *Tx) Put(id string, doc *Document) {
 	d := tx.use(id)
 	d.now, d.written = doc.clone(), true
 }
 
-// Delete deletes the document with this id at the end of the transaction, if there is one.
+// Delete deletes the document, if it exists, when the transaction commits.
 func (tx *Tx) Delete(id string) {
 	d := tx.use(id)
 	d.now, d.written = nil, true
@@ -171,8 +174,8 @@ func (tx *Tx) use(id string) *txDocument {
 	return d
 }
 
-// changes returns what the store must check and write. If the transaction was refused, it only checks that the refusal was based on
-// the newest documents.
+// changes returns the conditions and writes to commit. For an aborted transaction it returns only the conditions, to
+// verify that the abort was not based on stale reads.
 func (tx *Tx) changes(refused bool) []document.Change {
 	changes := make([]document.Change, len(tx.ids))
 	for i, id := range tx.ids {
@@ -187,14 +190,15 @@ func (tx *Tx) changes(refused bool) []document.Change {
 	return changes
 }
 
-// Transact calls change, and then makes all changes of the transaction in one step. If another program has changed a document that
-// the transaction has read, Transact calls change again. If change returns an error, Transact writes nothing and returns this error,
-// after the store has confirmed that the documents are current. A transaction may use 60 documents.
+// Transact calls change and commits its writes atomically. If a document that the transaction has read is modified
+// concurrently, Transact calls change again. If change returns an error, Transact writes nothing and returns that error
+// once the store has confirmed that the reads were current. A transaction may access at most 60 documents.
 func (d *Documents) Transact(ctx context.Context, change func(*Tx) error) error {
 	return d.transact(ctx, nil, change)
 }
 
-// transact remembers the operation in the same step, unless change returns an error. operation may be nil.
+// transact implements Transact. If operation is non-nil, its idempotency record is committed atomically with the
+// writes.
 func (d *Documents) transact(ctx context.Context, operation *record.Operation, change func(*Tx) error) error {
 	for {
 		tx := &Tx{ctx: ctx, documents: d, used: map[string]*txDocument{}}
@@ -204,7 +208,8 @@ func (d *Documents) transact(ctx context.Context, operation *record.Operation, c
 		}
 		switch _, _, err := d.manager.Transact(commit, tx.changes(refused != nil)); {
 		case errors.Is(err, ErrConflict):
-		case refused != nil && errors.Is(err, store.ErrUnavailable) && len(tx.ids) > 0: // it may rest on stale documents
+		case refused != nil && errors.Is(err, store.ErrUnavailable) && len(tx.ids) > 0:
+			// The abort may be based on stale reads.
 			return err
 		case refused != nil:
 			return refused
@@ -214,13 +219,13 @@ func (d *Documents) transact(ctx context.Context, operation *record.Operation, c
 	}
 }
 
-// Once is like [Documents.Transact], but it applies the operation with this key only once. The key may have 1 to 1024 bytes. The
-// cluster remembers it in the same step as the changes, for 24 hours. If you call Once again with the same key, on any node, it does
-// not call change and returns nil. So a client that got no answer can send its request again. If change returns an error, the key is
-// not remembered.
+// Once is like [Documents.Transact], but applies the transaction at most once per idempotency key. The key must be 1 to
+// 1024 bytes long. It is committed atomically with the writes and retained for 24 hours. A repeated call with the same
+// key, on any node, returns nil without calling change, so a client can safely retry a request whose response was lost.
+// If change returns an error, the key is not recorded.
 //
-// If Once runs twice at the same time, both may call change, but only the changes of one are made. So do not keep results in variables
-// of your own: let change write them to a document, and read this document after Once.
+// Concurrent calls with the same key may both run change, but only one commits. Do not pass results out through
+// captured variables: write them to a document in change, and read it after Once returns.
 func (n *Node) Once(ctx context.Context, key string, change func(*Tx) error) error {
 	if err := record.CheckOperationKey(key); err != nil {
 		return err
@@ -231,7 +236,7 @@ func (n *Node) Once(ctx context.Context, key string, change func(*Tx) error) err
 		return err
 	}
 	err := documents.transact(ctx, operation, change)
-	if err != nil { // also if another call with this key has changed what this one needs
+	if err != nil { // a concurrent call with the same key may have caused the failure
 		if done, _ := operation.Find(ctx); done != nil {
 			return nil
 		}

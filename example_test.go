@@ -12,7 +12,7 @@ import (
 	"klatch/session"
 )
 
-// This handler tells a page when another device of the same user changes something.
+// This example streams server-sent events to a page whenever another of the user's devices makes a change.
 func ExampleNode_Events() {
 	node, err := klatch.Open(klatch.Config{Store: "memory:"})
 	if err != nil {
@@ -39,7 +39,7 @@ func ExampleNode_Events() {
 	})
 }
 
-// Every node reads the prices from its memory. If two programs change the prices at the same time, Update keeps both changes.
+// Every node serves the prices from memory. Update retries on conflict, so concurrent changes are not lost.
 func ExampleNode_Documents() {
 	node, err := klatch.Open(klatch.Config{Store: "memory:"})
 	if err != nil {
@@ -62,7 +62,7 @@ func ExampleNode_Documents() {
 	// <nil>
 }
 
-// The money is either on the one account or on the other, even if the node dies during the transfer.
+// The transfer is atomic, even if the node crashes partway through.
 func ExampleDocuments_Transact() {
 	node, err := klatch.Open(klatch.Config{Store: "memory:"})
 	if err != nil {
@@ -92,7 +92,7 @@ func ExampleDocuments_Transact() {
 	// Output: <nil> <nil> not enough money
 }
 
-// The client sends its order again, because it got no answer. It pays only once.
+// The client retries an order whose response was lost, and the order is applied only once.
 func ExampleNode_Once() {
 	node, err := klatch.Open(klatch.Config{Store: "memory:"})
 	if err != nil {

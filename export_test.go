@@ -7,7 +7,7 @@ import (
 	"klatch/internal/testkit/netsim"
 )
 
-// Members returns the names of the nodes that serve requests.
+// Members returns the names of the ready nodes.
 func Members(n *Node) []string { return cluster.Ready(n.node().Peers()) }
 
 // OpenOn is like Open, but the node gossips on a simulated network.
@@ -20,10 +20,10 @@ func OpenOn(transport *netsim.Transport, config Config) (*Node, error) {
 	return config.start(settings)
 }
 
-// GossipAddress returns the address at which other nodes join n.
+// GossipAddress returns the address that peers use to join n.
 func GossipAddress(n *Node) string { return n.node().Address("gossip") }
 
-func TestUserAndPasswordAreTakenOutOfTheURLOfAStore(t *testing.T) {
+func TestSplitUser(t *testing.T) {
 	for url, want := range map[string][3]string{
 		"couchbase://app:hunter2@db1:1,db2/shop?scope=s": {"couchbase://db1:1,db2/shop?scope=s", "app", "hunter2"},
 		"couchbase://app:p%40ss%2F@db1/shop":             {"couchbase://db1/shop", "app", "p@ss/"},
@@ -32,7 +32,7 @@ func TestUserAndPasswordAreTakenOutOfTheURLOfAStore(t *testing.T) {
 		"sqlite:///data/me@home/klatch.db":               {"sqlite:///data/me@home/klatch.db"},
 	} {
 		if rest, user, password := splitUser(url); [3]string{rest, user, string(password)} != want {
-			t.Errorf("%s: %q, %q, %q", url, rest, user, string(password))
+			t.Errorf("splitUser(%q) = %q, %q, %q, want %q", url, rest, user, string(password), want)
 		}
 	}
 }

@@ -1,15 +1,15 @@
-// Package klatch gives Go programs shared sessions, documents and caches. You need no extra server, because each program
-// runs a node of the cluster.
+// Package klatch provides distributed sessions, documents and caches for Go programs. Each program embeds a cluster
+// node, so there is no separate server to run.
 //
 //	node, err := klatch.Open(klatch.Config{})
 //	...
 //	defer node.Close()
 //	http.ListenAndServe(":8080", node.Middleware(handler))
 //
-// In a handler, session.From returns the session of the visitor. See the package session.
+// In a handler, [session.From] returns the request's session.
 //
-// The program has its own HTTP listeners. The node opens only one port, for the messages of other nodes, and only if you set
-// Gossip or Join in [Config]. Package klatch/server adds the HTTP API, the console, the caching proxy and the Redis port.
+// The program keeps its own HTTP listeners. The node opens a single port, for peer traffic, and only if Gossip or Join
+// is set in [Config]. Package klatch/server adds the HTTP API, the console, the caching proxy and the Redis port.
 package klatch
 
 import (
@@ -25,13 +25,14 @@ import (
 	"klatch/session"
 )
 
-// Node is the node that runs in this program. It is safe for concurrent use.
+// Node is a cluster node embedded in this process. It is safe for concurrent use.
 type Node node.Node
 
 func (n *Node) node() *node.Node { return (*node.Node)(n) }
 
-// Open starts a node. With the zero Config, the node is alone and keeps its data in the directory klatch-data. An error names
-// every wrong field and says how to correct it. Call Close before the program ends.
+// Open starts a node. With the zero Config, the node runs standalone and stores its data in the klatch-data directory.
+// If the configuration is invalid, the error lists every offending field and how to fix it. The caller must call Close
+// before exiting.
 func Open(config Config) (*Node, error) {
 	settings, err := config.node()
 	if err != nil {
@@ -54,61 +55,61 @@ func (c *Config) start(settings config.Config) (*Node, error) {
 	return (*Node)(started), nil
 }
 
-// Middleware gives each request its session, and then calls next. Handlers get the session from [session.From]. Middleware saves
-// the session before it sends the response.
+// Middleware attaches a session to each request and calls next. Handlers access the session with [session.From]. It is
+// saved before the response is sent.
 func (n *Node) Middleware(next http.Handler) http.Handler { return n.node().Middleware(next) }
 
-// Sessions gives access to all sessions by their ids, for work outside of requests. Use Load, Update and Delete for one session,
-// and Devices and RevokeAll for all sessions of a user. The adapters for other session packages also need the result.
+// Sessions returns the session manager, for access to sessions outside of a request. Load, Update and Delete operate on
+// one session by ID; Devices and RevokeAll operate on all of a user's sessions. The adapters for third-party session
+// packages also take a manager.
 func (n *Node) Sessions() *session.Manager { return (*session.Manager)(n.node().Sessions()) }
 
-// Documents gives access to small records that all nodes share. The program chooses their ids.
+// Documents returns the documents: small records with caller-chosen IDs, shared by all nodes.
 func (n *Node) Documents() *Documents { return &Documents{n.node().Documents()} }
 
-// Name returns the name of this node in the cluster.
+// Name returns the node's name in the cluster.
 func (n *Node) Name() string { return n.node().Name() }
 
-// Ready reports whether the node has joined its cluster and its store has answered. Use it for the health check of your load
-// balancer.
+// Ready reports whether the node has joined its cluster and reached its store. Use it for load balancer health checks.
 func (n *Node) Ready() bool {
 	ready, _ := n.node().Ready()
 	return ready
 }
 
-// Drain makes Ready return false. The node still serves requests. To stop a program without losing requests, call Drain, wait
-// until your load balancer sends no more requests, and then call Close.
+// Drain makes Ready return false while the node keeps serving requests. For a graceful shutdown, call Drain, wait until
+// the load balancer stops sending traffic, and then call Close.
 func (n *Node) Drain() { n.node().BeginDrain() }
 
-// Close waits for running requests, saves all remaining changes and leaves the cluster. It waits for requests for at most ten
-// seconds, and takes at most half a minute in total. Before Close, call Shutdown of your http.Server, because requests that
-// arrive later fail. Further calls return the same error.
+// Close waits up to ten seconds for in-flight requests, flushes pending writes and leaves the cluster. It takes at most
+// 30 seconds in total. Shut down the http.Server first, because requests that arrive after Close fail. Subsequent calls
+// return the same result.
 //
-// A program that imports klatch/store/embedded takes up to 30 s more to hand over its data. If Close returns an error,
-// keep the directory and start the program again.
+// With klatch/store/embedded, handing over the node's data takes up to 30 seconds more. If Close then returns an error,
+// keep the data directory and restart the program.
 func (n *Node) Close() error { return n.node().Close() }
 
-// Event reports a change on any node of the cluster.
+// Event describes a change made on any node in the cluster.
 type Event struct {
-	// Cause is "created", "changed", "destroyed", "expired" or "rotated". The cause "reset" means that events may be missing.
-	// Then read the sessions and documents that you follow again.
+	// Cause is "created", "changed", "destroyed", "expired" or "rotated". The special cause "reset" means that events
+	// may have been lost; the subscriber should reload the sessions and documents that it is watching.
 	Cause string
 
-	Session  string // the id of the changed session; empty for other events
-	User     string // the user whose data has changed; empty if there is none
-	Document string // the id of the changed document; empty for other events
+	Session  string // ID of the changed session, if any
+	User     string // the user whose data changed, if any
+	Document string // ID of the changed document, if any
 
-	// Version is the version of the session or document after the change. It is zero if the session or document was removed.
+	// Version is the new version of the session or document, or zero if it was deleted.
 	Version proto.Version
 
 	URLs []string // paths whose cached responses have changed
 }
 
-// Events returns the changes on all nodes from now on. A topic is "session:ID", "principal:USER" for all sessions of a user,
-// "document:ID", "url:/PATH", or "tenant" for all changes. Range over the result. The loop ends when ctx ends or the node
-// closes. Events returns an error if a topic is unknown or there are too many followers.
+// Events subscribes to subsequent changes on all nodes. A topic is "session:ID", "principal:USER" for all of a user's
+// sessions, "document:ID", "url:/PATH", or "tenant" for everything. The returned iterator ends when ctx is done or the
+// node is closed. Events returns an error if a topic is invalid or there are too many subscribers.
 //
-// The events of a session contain its id. The id gives no access to the session. But before you pass events on to a client, check
-// that this client may see them.
+// Session events include the session ID. The ID is not a credential, but check that a client is authorized to see
+// events before forwarding them to it.
 func (n *Node) Events(ctx context.Context, topics ...string) (iter.Seq[Event], error) {
 	if len(topics) == 0 {
 		return nil, errors.New("klatch: Events needs a topic, such as principal:ann")
@@ -117,7 +118,7 @@ func (n *Node) Events(ctx context.Context, topics ...string) (iter.Seq[Event], e
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, subscriber.Close) // also if the caller never ranges over the result
+	stop := context.AfterFunc(ctx, subscriber.Close) // in case the caller never iterates
 	return func(yield func(Event) bool) {
 		defer func() {
 			stop()
@@ -125,7 +126,7 @@ func (n *Node) Events(ctx context.Context, topics ...string) (iter.Seq[Event], e
 		}()
 		for {
 			e, err := subscriber.Next(ctx)
-			if errors.Is(err, events.ErrSlow) { // follow again from now, and report the missing events as a reset
+			if errors.Is(err, events.ErrSlow) { // resubscribe, and report the gap as a reset
 				var again *events.Subscriber
 				if again, err = n.node().Subscribe(topics...); err == nil {
 					subscriber, e = again, events.Event{Reset: true}

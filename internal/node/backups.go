@@ -12,7 +12,7 @@ import (
 	"klatch/store"
 )
 
-// WriteBackup writes a backup of the store, and logs its warning.
+// WriteBackup writes a backup of the store to out and logs any warning.
 func (n *Node) WriteBackup(ctx context.Context, out io.Writer) error {
 	if n.problems.Has(health.StoreLost) || n.storeWatch.lost.absent { // an empty backup would replace a good one
 		return errStoreLost
@@ -37,7 +37,7 @@ func (n *Node) scheduleBackups() error {
 	n.backups = &backup.Schedule{
 		Dir: cfg.Dir, Cluster: n.config.Cluster, Every: cfg.Every, Keep: cfg.Keep,
 		Write: n.WriteBackup, Problems: n.problems, Logger: n.logger,
-		// A node that is not ready may have a wrong or empty store, whose backups must not displace the good ones.
+		// A node that is not ready may have the wrong store or an empty one; its backups must not rotate out good ones.
 		Ready: func() bool { ready, _ := n.Ready(); return ready },
 	}
 	return nil
@@ -46,7 +46,7 @@ func (n *Node) scheduleBackups() error {
 var (
 	backupNewest = metrics.New("klatch_backup_last_success_timestamp_seconds",
 		"Unix time of the newest complete backup in backup.dir, or 0 if there is none.")
-	backupInterval = metrics.New("klatch_backup_interval_seconds", "The setting backup.every.")
+	backupInterval = metrics.New("klatch_backup_interval_seconds", "Configured backup interval (backup.every).")
 )
 
 func (n *Node) writeBackupMetrics(out metrics.Writer) {

@@ -10,14 +10,14 @@ import (
 	"klatch/internal/config"
 )
 
-// Check returns an error that names everything in the configuration that would keep a node from starting, with the files that it
-// names. It changes nothing.
+// Check validates the configuration and the files that it references, and returns an error listing everything that
+// would prevent a node from starting. It has no side effects.
 func Check(c *config.Config, servers Servers) error {
 	return config.Invalid(slices.DeleteFunc(
 		slices.Concat(c.Problems(), servers.Check(c), fileProblems(c)), func(err error) bool { return err == nil }))
 }
 
-// fileProblems reads the files that the node itself needs. The result may contain nil errors.
+// fileProblems checks the files that the node itself needs. The result may contain nil errors.
 func fileProblems(c *config.Config) []error {
 	_, err := c.ReadStorePassword()
 	all := []error{err}
@@ -28,7 +28,8 @@ func fileProblems(c *config.Config) []error {
 		if others := c.Others(); errors.Is(err, fs.ErrNotExist) && len(others) > 0 && !c.Peered() && !slices.ContainsFunc(others, config.IsLoopback) {
 			err = missingSecret(file, others, "start the first one without --join")
 		}
-		// The first node makes the file, and others on its machine wait for it, as all nodes do that keep the data themselves. If its directory is a file, the store says so better.
+		// A missing file is fine: the first node creates it, and nodes on the same host or with embedded storage wait
+		// for it. For ENOTDIR, the store reports a clearer error.
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 			all = append(all, fmt.Errorf("the secret of the cluster: %w", err))
 		}

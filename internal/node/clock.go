@@ -4,5 +4,5 @@ package node
 
 import "time"
 
-// now returns the time for all parts of a node. Test builds use clock_offset.go instead of this file.
+// now is the clock for all node components. Test builds replace it; see clock_offset.go.
 func now() time.Time { return time.Now() }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// now returns a time that is wrong by TEST_CLOCK_OFFSET, such as 5s or -5s. Tests use it to see what a node with a wrong clock
-// does. The build tag of this file is never set for a release.
+// now returns the current time shifted by TEST_CLOCK_OFFSET, such as 5s or -5s, to simulate clock skew in tests.
+// Release builds never set this build tag.
 func now() time.Time { return time.Now().Add(clockOffset()) }
 
 var clockOffset = sync.OnceValue(func() time.Duration {

@@ -20,7 +20,7 @@ func (c *closers) pushFunc(step func()) {
 	c.push(func(context.Context) error { step(); return nil })
 }
 
-// close runs all steps, the last one first, and empties the stack. A failed step does not skip the others.
+// close runs the steps in reverse order and empties the stack. It continues past failed steps.
 func (c *closers) close(ctx context.Context) error {
 	var errs []error
 	for _, step := range slices.Backward(*c) {

@@ -18,8 +18,8 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// loadSecrets returns the secrets of the cluster, and the file that keeps them. If the file does not exist and this node joins no
-// other node, loadSecrets creates the first secret. If the configuration has no file, the secret is lost when the process ends.
+// loadSecrets returns the cluster secrets and the file that persists them. If the file is missing and the node has no
+// seeds, it generates the first secret. If no file is configured, the secret is ephemeral.
 func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([]secret.Secret, keyring.Keeper, error) {
 	file, others := cfg.SecretPath(), cfg.Others()
 	if file == "" {
@@ -52,8 +52,8 @@ func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([
 	return secrets, file, nil
 }
 
-// makeSecret creates the secret of a new cluster. If another node on this machine has just created the file, makeSecret returns
-// the secret in that file.
+// makeSecret generates the secret for a new cluster. If another local node wins the race to create the file, makeSecret
+// returns that node's secret.
 func makeSecret(file secret.File, logger *zap.Logger) ([]secret.Secret, error) {
 	made, err := file.Make()
 	if err != nil {
@@ -69,8 +69,8 @@ func makeSecret(file secret.File, logger *zap.Logger) ([]secret.Secret, error) {
 	return file.Load()
 }
 
-// secretWait limits how long a node waits for the secret file if it joins a node on the same machine. That other node may still
-// be writing the file.
+// secretWait is how long a node waits for the secret file when joining a node on the same host, which may still be
+// writing it.
 const secretWait = 2 * time.Second
 
 func awaitSecrets(ctx context.Context, file secret.File, others []string) ([]secret.Secret, error) {
@@ -87,11 +87,11 @@ func awaitSecrets(ctx context.Context, file secret.File, others []string) ([]sec
 	return nil, missingSecret(file, others, "start the first one without --join")
 }
 
-// copyPoll is how often a node without a secret looks for the file. If it cannot use the file, it looks once more, because the copy
-// may not be complete.
+// copyPoll is the polling interval for a missing secret file. An unusable file is retried once, in case it is still
+// being copied.
 const copyPoll = time.Second
 
-// awaitCopy waits until the operator has copied the secret to this machine.
+// awaitCopy blocks until the operator has copied the secret file to this host.
 func awaitCopy(ctx context.Context, file secret.File, others []string, logger *zap.Logger) ([]secret.Secret, error) {
 	logger.Warn("waiting for the secret of the cluster: " + missingSecret(file, others, "run klatch init on one machine").Error())
 	for found := false; ; {
@@ -106,9 +106,10 @@ func awaitCopy(ctx context.Context, file secret.File, others []string, logger *z
 	}
 }
 
-// missingSecret says how to get the secret file from another node. found says how to found a cluster.
+// missingSecret returns an error that explains how to copy the secret file from a peer. found is the advice for
+// bootstrapping a new cluster instead.
 func missingSecret(file secret.File, others []string, found string) error {
-	host, _, _ := net.SplitHostPort(others[0]) // Validate has checked the address
+	host, _, _ := net.SplitHostPort(others[0]) // the address has been validated
 	if config.IsLoopback(others[0]) {
 		host = "HOST"
 	}

@@ -14,10 +14,10 @@ import (
 	"klatch/internal/web/traffic"
 )
 
-// describeTimeout limits how long the store may take to describe itself.
+// describeTimeout bounds the call to DescribeStore.
 const describeTimeout = 300 * time.Millisecond
 
-// responder answers the web consoles of all nodes.
+// responder returns the handlers for the web console's RPCs.
 func (n *Node) responder() inspect.Responder {
 	return inspect.Responder{
 		Report: n.report, Drain: func() { n.Drain(true) }, SetLogLevel: n.setLogLevel,
@@ -25,7 +25,7 @@ func (n *Node) responder() inspect.Responder {
 	}
 }
 
-// report says how the node is. It has the samples with numbers above after.
+// report returns the node's status, including the samples with sequence numbers greater than after.
 func (n *Node) report(after int64) inspect.Report {
 	ready, state := n.Ready()
 	ahead, _ := n.cluster.Clock()
@@ -55,7 +55,7 @@ func (n *Node) setLogLevel(text string) error {
 	return nil
 }
 
-// counts reads what the node has counted since its start.
+// counts returns the node's cumulative counters.
 func (n *Node) counts() vitals.Counts {
 	near := n.records.Stats()
 	c := vitals.Counts{
@@ -67,7 +67,7 @@ func (n *Node) counts() vitals.Counts {
 		c.Store = c.Store.With(times)
 	}
 	for _, t := range n.tenants.traffic.Counts() {
-		if t.Tenant != traffic.Nobody { // else it is a health check, or a page of the console
+		if t.Tenant != traffic.Nobody { // skip health checks and console pages
 			c.Requests = c.Requests.With(t.Latency)
 		}
 	}
@@ -83,7 +83,7 @@ func (n *Node) counts() vitals.Counts {
 	return c
 }
 
-// memoryUsed returns how many bytes of memory the Go runtime uses.
+// memoryUsed returns the memory held by the Go runtime, in bytes.
 func memoryUsed() uint64 {
 	read := []runtime.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	runtime.Read(read)

@@ -9,7 +9,7 @@ import (
 	"klatch/proto"
 )
 
-// storeReportMethod returns how well the store works for a node.
+// storeReportMethod is the RPC that returns a node's view of the store's health.
 var storeReportMethod = cluster.Method[struct{}, monitor.Report]{Name: "store.report", Idempotent: true}
 
 // storeReport serves storeReportMethod.
@@ -23,7 +23,7 @@ func (n *Node) storeReport(context.Context, struct{}) (monitor.Report, error) {
 // storePeers implements monitor.Peers.
 type storePeers struct{ cluster *cluster.Cluster }
 
-// Names implements monitor.Peers. The list begins after this node, so that nodes query different peers.
+// Names implements monitor.Peers. The list is rotated to start after this node, so that nodes query different peers.
 func (p storePeers) Names() []string {
 	var before, after []string
 	for _, m := range p.cluster.Members() {

@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// minDescriptors is how many files and connections a node must be able to open. Alone and without clients it has about 25.
+	// minDescriptors is the lowest file descriptor limit that a node accepts. An idle standalone node uses about 25.
 	minDescriptors = 64
-	// descriptorsInterval is how often a node counts its open files and connections.
+	// descriptorsInterval is how often open file descriptors are counted.
 	descriptorsInterval = 2 * time.Second
 	moreDescriptors     = "raise the limit by ulimit -n 65536, by LimitNOFILE=65536 in the unit of systemd, or by ulimits in the compose file"
 )
 
-// checkDescriptors refuses to start a node that could not open its files. The errors of its parts would give wrong advice, such as
-// to change the permissions of the store's file.
+// checkDescriptors fails if the file descriptor limit is too low. Otherwise components would fail later with misleading
+// advice, such as to fix the store file's permissions.
 func checkDescriptors() error {
 	if limit, err := platform.DescriptorLimit(); err == nil && limit < minDescriptors {
 		return fmt.Errorf("this process may have only %d files and connections open, and a node needs at least %d: %s", limit, minDescriptors, moreDescriptors)
@@ -30,7 +30,7 @@ func checkDescriptors() error {
 	return nil
 }
 
-// watchDescriptors reports a problem while the process has nearly as many files and connections open as it may have.
+// watchDescriptors reports a problem while the process is close to its file descriptor limit.
 func watchDescriptors(ctx context.Context, problems *health.Problems) {
 	for {
 		if limit, err := platform.DescriptorLimit(); err == nil {
@@ -42,8 +42,8 @@ func watchDescriptors(ctx context.Context, problems *health.Problems) {
 	}
 }
 
-// descriptorProblem returns the text of the problem, or an empty text. It begins when 85 % of the limit are open, and ends below
-// 75 %, so that a node near the limit does not fill its log.
+// descriptorProblem returns the problem text, or "" if there is none. The problem is raised at 85% of the limit and
+// cleared below 75%; the hysteresis keeps it from flapping in the log.
 func descriptorProblem(open, limit int, had bool) string {
 	most := limit * 85 / 100
 	if had {
@@ -55,17 +55,16 @@ func descriptorProblem(open, limit int, had bool) string {
 	return fmt.Sprintf("%d of at most %d files and connections are open, and at the limit the node refuses clients; %s", open, limit, moreDescriptors)
 }
 
-// openDescriptors returns how many files and connections this process has open. If it cannot open one more to count them, it
-// returns the limit.
+// openDescriptors returns the number of open file descriptors, or limit if none is left to count them with.
 func openDescriptors(limit int) int {
-	dir, err := os.Open("/dev/fd") // on Linux a link to /proc/self/fd
+	dir, err := os.Open("/dev/fd") // a symlink to /proc/self/fd on Linux
 	if errors.Is(err, syscall.EMFILE) {
 		return limit
 	}
 	if err != nil {
-		return 0 // this system cannot count them
+		return 0 // not supported on this platform
 	}
 	defer dir.Close()
-	names, _ := dir.Readdirnames(-1) // after an error, count those that were read
+	names, _ := dir.Readdirnames(-1) // on error, use the partial result
 	return len(names)
 }

@@ -13,7 +13,8 @@ import (
 // durabilityInterval is how often a node checks that its store can make writes durable.
 const durabilityInterval = 2 * time.Second
 
-// watchDurability reports a missing synchronous standby until ctx ends. It returns at once for a store that needs no barrier.
+// watchDurability reports a missing synchronous standby until ctx is done. It returns immediately if the store needs no
+// barrier.
 func (n *Node) watchDurability(ctx context.Context) {
 	for stalled := false; store.NewBarrier(n.store) != nil && clock.Sleep(ctx, durabilityInterval) == nil; {
 		err := store.NewBarrier(n.store)(ctx)
@@ -26,7 +27,7 @@ func (n *Node) watchDurability(ctx context.Context) {
 		case errors.Is(err, store.ErrNoStandby), errors.Is(err, store.ErrAmbiguous):
 			stalled = true
 		case err == nil && stalled:
-			// The commits that waited for the standby have become visible now, long after their invalidations.
+			// Commits that were blocked on the standby have just become visible, long after their invalidations.
 			stalled = false
 			n.receiver().Fence("standby")
 		}

@@ -28,8 +28,7 @@ import (
 	"klatch/store"
 )
 
-// engine is a node without its listeners. It holds the sessions, documents, tenants and cached responses of the node, and its
-// connection to the cluster.
+// engine is a node without its listeners: the sessions, documents, tenants, cached responses and cluster membership.
 type engine struct {
 	opts        engineOptions
 	events      *events.Log
@@ -41,8 +40,8 @@ type engine struct {
 	values      *keyspace.Manager
 	purges      *purge.Register
 	tenants     *Tenants
-	onPlainHTTP func(*http.Request) // logs a warning about cookies without Secure, only once for all tenants
-	requestLog  *zap.Logger         // for the middleware of all tenants; at most 10 equal messages a minute
+	onPlainHTTP func(*http.Request) // warns about non-Secure cookies, once across all tenants
+	requestLog  *zap.Logger         // shared by all middleware; sampled to 10 identical messages a minute
 	proxy       ResponseCache       // nil if the node has none
 	caches      *cache.Hub
 	mux         cluster.Mux
@@ -58,29 +57,28 @@ type engine struct {
 
 type engineOptions struct {
 	config      *config.Config
-	incarnation uint64 // a random number that identifies this start of the node
+	incarnation uint64 // random; unique to this run of the node
 	secrets     []secret.Secret
-	keeper      keyring.Keeper // saves the secrets; nil: the secrets are lost when the process ends
+	keeper      keyring.Keeper // persists the secrets; nil if they are ephemeral
 	meta        proto.NodeMeta
-	store       store.Store          // for sessions, documents and purge stamps
-	records     store.Store          // for the records of nodes; may be the same as store
-	down        func() bool          // reports whether the store is down; nil: the store is never down
-	voters      func() []string      // names the nodes that vote on writes; nil: the nodes do not hold the store
+	store       store.Store          // for sessions, documents and purges
+	records     store.Store          // for node records; may be the same as store
+	down        func() bool          // reports whether the store is down; optional
+	voters      func() []string      // returns the voting members; nil unless the store is embedded
 	restarting  func() bool          // see keyring.Options
-	socket      *cluster.Socket      // nil: the node has no network, or transport replaces it
-	transport   cluster.Transport    // nil: the network of socket
-	paused      func() bool          // reports whether this node must not use the store now; nil: never
-	sameStore   func(time.Time) bool // reports whether cached state belongs to the records of the store; nil: always
+	socket      *cluster.Socket      // nil if there is no network or transport is set
+	transport   cluster.Transport    // if nil, socket is used
+	paused      func() bool          // reports whether store access is suspended; optional
+	sameStore   func(time.Time) bool // reports whether cached state matches the store's ID; optional
 	now         func() time.Time
 	logger      *zap.Logger
-	problems    *health.Problems   // nil: the node keeps no list
-	servers     Servers            // nil: none
-	register    func(*cluster.Mux) // adds further RPC handlers once the cluster has started; nil: none
-	refuse      func(error)        // ends the node, because it must not be in this cluster; nil: the node goes on
+	problems    *health.Problems   // optional
+	servers     Servers            // optional
+	register    func(*cluster.Mux) // adds RPC handlers once the cluster has started; optional
+	refuse      func(error)        // stops the node if the cluster rejects it; optional
 }
 
-// start starts the parts in this order, because most parts need earlier ones. If a part fails, the caller has to stop the parts
-// that have started.
+// start starts the components in dependency order. On error, the caller must stop those that have started.
 func (e *engine) start(ctx context.Context, opts engineOptions) error {
 	e.opts = opts
 	e.joined = make(chan struct{})
@@ -104,7 +102,7 @@ func (e *engine) start(ctx context.Context, opts engineOptions) error {
 	return nil
 }
 
-// self identifies this start of this node.
+// self returns this incarnation's sender ID.
 func (e *engine) self() proto.Sender {
 	return proto.Sender{Node: e.opts.config.Name, Incarnation: e.opts.incarnation}
 }
@@ -155,12 +153,12 @@ func (e *engine) startPurging(context.Context) (err error) {
 	}
 	e.services.pushFunc(e.purges.Close)
 	if e.opts.config.StoreReplaced && e.opts.config.Cache.Disk != "" {
-		e.purges.PurgeBefore(e.opts.now()) // an older copy of the store has the same ID, but lacks purges
+		e.purges.PurgeBefore(e.opts.now()) // an older copy of the store has the same ID but lacks recent purges
 	}
 	return nil
 }
 
-// joinCluster connects this node with its peers, and begins to answer their requests.
+// joinCluster connects to the peers and starts serving their RPCs.
 func (e *engine) joinCluster(ctx context.Context) (err error) {
 	cfg, transport := e.opts.config, e.opts.transport
 	if transport == nil && e.opts.socket == nil {
@@ -189,7 +187,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		return err
 	}
 	e.closers.pushCloser(e.cluster.Close)
-	e.closers.push(e.services.close) // for a close without leave
+	e.closers.push(e.services.close) // in case close is called without leave
 	e.keys = keyring.New(keyring.Options{
 		Secrets: e.opts.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.opts.keeper, Restarting: e.opts.restarting,
 	})
@@ -223,7 +221,7 @@ func (e *engine) registerHandlers() {
 	}
 }
 
-// startLiveness writes the record of this node to the store, and begins to read the records of the other nodes.
+// startLiveness registers this node in the store and starts polling the other nodes' records.
 func (e *engine) startLiveness(context.Context) (err error) {
 	e.liveness, err = liveness.Start(liveness.Options{
 		Store:       e.opts.records,
@@ -250,8 +248,8 @@ func (e *engine) startLiveness(context.Context) (err error) {
 	return err
 }
 
-// raiseEpochs stores a new epoch with each valid cached response of a tenant. It is called before one stamp replaces many old
-// purge stamps. Otherwise the proxy would have to fetch these responses again.
+// raiseEpochs advances the epoch of a tenant's valid cache entries. It is called before old purges are compacted into
+// one, which would otherwise invalidate those entries.
 func (e *engine) raiseEpochs(tenant string, epoch uint64) {
 	if p := e.startedProxy(); p != nil {
 		p.RaiseEpochs(tenant, epoch)
@@ -259,8 +257,8 @@ func (e *engine) raiseEpochs(tenant string, epoch uint64) {
 	e.caches.Renew(tenant, epoch)
 }
 
-// startedProxy returns the proxy. It returns nil if the node has no proxy or is still starting. In both cases there are no
-// cached responses.
+// startedProxy returns the proxy, or nil if the node has none or is still starting. In either case there are no cached
+// responses.
 func (e *engine) startedProxy() ResponseCache {
 	select {
 	case <-e.joined:
@@ -270,12 +268,12 @@ func (e *engine) startedProxy() ResponseCache {
 	}
 }
 
-// leaveTimeout limits how long a node takes to tell the others that it leaves. This time begins after the listeners have closed,
-// so slow requests cannot use it up. If the others do not get the message, they treat the node as crashed.
+// leaveTimeout bounds the leave announcement. It starts after the listeners have closed, so slow requests cannot
+// consume it. Peers that miss the announcement treat the node as failed.
 const leaveTimeout = 5 * time.Second
 
-// leaveTogether limits how long a node that has finished waits for others that leave at the same time, because they may need its part
-// of the store to save their last changes.
+// leaveTogether is how long a node waits for peers that are leaving concurrently, which may need its share of the
+// embedded store to flush their last writes.
 const leaveTogether = 2 * time.Second
 
 func (e *engine) isLeaving(node string) bool {
@@ -284,15 +282,15 @@ func (e *engine) isLeaving(node string) bool {
 	})
 }
 
-// leave saves all remaining changes, and tells the others that this node leaves. It updates the store first, while the other
-// members still hear this node by gossip.
+// leave flushes pending writes and announces the node's departure. It updates the store first, while the node is still
+// reachable by gossip.
 func (e *engine) leave(logger *zap.Logger) error {
 	failed := e.services.close(context.Background())
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	if e.liveness != nil {
 		err := e.liveness.Leave(ctx)
-		if err != nil && e.opts.config.Peered() { // the others have ended first, and the store with them
+		if err != nil && e.opts.config.Peered() { // the peers exited first and took the store with them
 			logger.Warn("the store does not know that this node has left", zap.Error(err))
 			err = nil
 		}

@@ -2,6 +2,6 @@
 
 package node
 
-// gossip is false in a build that measures the cost of gossip. Nodes of this build may serve old copies for ever. The build tag
-// of this file is never set for a release.
+// gossip is disabled in this build to measure its overhead. Nodes may serve stale entries indefinitely, so release
+// builds never set this build tag.
 const gossip = false

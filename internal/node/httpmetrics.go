@@ -9,19 +9,19 @@ import (
 
 var (
 	requestsTotal = metrics.New("klatch_http_requests_total",
-		"Requests by listener, tenant and class of the status. The first 20 tenants with requests have a name, the rest are other; none is for requests that no tenant has.",
+		"HTTP requests by listener, tenant and status class. Tenants after the first 20 with traffic are labeled other; requests without a tenant are labeled none.",
 		"listener", "tenant", "code")
 	requestSeconds = metrics.New("klatch_http_request_duration_seconds",
-		"Time from the request until its answer began.", "listener", "tenant")
+		"Time from receiving a request to starting the response.", "listener", "tenant")
 	requestBytes = metrics.New("klatch_http_received_bytes_total",
-		"Bytes in the bodies of requests, without chunked ones.", "listener", "tenant")
+		"Request body bytes, excluding chunked bodies.", "listener", "tenant")
 	responseBytes = metrics.New("klatch_http_sent_bytes_total",
-		"Bytes in the bodies of answers.", "listener", "tenant")
+		"Response body bytes.", "listener", "tenant")
 	requestsLimited = metrics.New("klatch_http_limited_total",
-		"Requests that got 429, because they were over a limit of their tenant.", "tenant")
+		"Requests rejected with 429 for exceeding a tenant limit.", "tenant")
 )
 
-// writeTraffic writes the metrics of the requests.
+// writeTraffic writes the request metrics.
 func writeTraffic(meter *traffic.Meter, out metrics.Writer) {
 	for _, c := range meter.Counts() {
 		for class, n := range c.Classes {
@@ -44,10 +44,10 @@ var (
 		"Redis commands, by outcome: ok, failed in the node or store, or rate limited.",
 		"tenant", "outcome")
 	commandSeconds = metrics.New("klatch_redis_command_duration_seconds",
-		"Time until the answer to a command was ready. A command takes as long as its pipeline.", "tenant")
+		"Redis command latency. Pipelined commands report the latency of the whole pipeline.", "tenant")
 )
 
-// writeCommands writes the metrics of a tenant's Redis clients, if it has had any.
+// writeCommands writes a tenant's Redis metrics, if it has had any Redis traffic.
 func writeCommands(t *traffic.Tenant, out metrics.Writer) {
 	if latency := t.Redis.Latency.Read(); latency.Count > 0 {
 		out.Counter(commandsTotal, float64(t.Redis.Answered.Load()), t.Name, "ok")

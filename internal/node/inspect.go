@@ -13,7 +13,7 @@ import (
 	"klatch/store"
 )
 
-// This file tells the consoles what only this node knows about a tenant: see inspect.Responder.
+// This file serves the console's queries for node-local tenant state; see inspect.Responder.
 
 func (n *Node) lockQueue(_ context.Context, about inspect.Subject) (inspect.Queue, error) {
 	found, err := n.tenants.ByName(about.Tenant)
@@ -63,7 +63,7 @@ func (n *Node) tenantUse(_ context.Context, about inspect.Subject) (use inspect.
 	return use, nil
 }
 
-// CountSessions returns how many sessions the tenant with this space has in the store.
+// CountSessions returns the number of stored sessions in a tenant's space.
 func (n *Node) CountSessions(ctx context.Context, space string) (int, error) {
 	counter, ok := n.store.(store.Counter)
 	if !ok || n.observed.Refuses() {

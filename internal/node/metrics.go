@@ -7,20 +7,26 @@ import (
 )
 
 var (
-	storeOperations = metrics.New("klatch_store_operations_total", "Operations on the store, by kind of record, verb and outcome.", "kind", "verb", "outcome")
-	storeSeconds    = metrics.New("klatch_store_operation_duration_seconds", "Time that operations took which have reached the store.", "verb")
-	storeDamaged    = metrics.New("klatch_store_corrupt_total",
+	storeOperations = metrics.New("klatch_store_operations_total",
+		"Store operations by record kind, verb and outcome.", "kind", "verb", "outcome")
+	storeSeconds = metrics.New("klatch_store_operation_duration_seconds",
+		"Latency of operations that reached the store.", "verb")
+	storeDamaged = metrics.New("klatch_store_corrupt_total",
 		"Operations that encountered a corrupt record, by record kind.", "kind")
-	storeRollbacks = metrics.New("klatch_store_rollbacks_total", "Times that the store was found to have lost acknowledged writes.")
-	storeUp        = metrics.New("klatch_store_up",
+	storeRollbacks = metrics.New("klatch_store_rollbacks_total",
+		"Detected store rollbacks, in which acknowledged writes were lost.")
+	storeUp = metrics.New("klatch_store_up",
 		"Whether the store is available: 1 or 0.")
-	readyNow        = metrics.New("klatch_ready", "Whether the node is ready, as /readyz reports it: 1 or 0.")
-	problemNow      = metrics.New("klatch_problem", "Whether the node has this problem now: 1 or 0. /readyz says what to do about it.", "problem")
-	storeBytes      = metrics.New("klatch_store_bytes", "Size of the data that this node keeps for the cluster: of the file, and of its part in use.", "part")
-	storeLeads      = metrics.New("klatch_store_leader", "1 if this node leads the nodes that keep the data.")
-	storeVoters     = metrics.New("klatch_store_voters", "Nodes that decide about writes. Most of them must live.")
-	storeDiskFree   = metrics.New("klatch_store_disk_free_bytes", "Room that is left on the disk of the store's file.")
-	nearReads       = metrics.New("klatch_near_reads_total", "Reads of the near cache: hits, and misses that needed the store; joined ones shared a read under way.", "result")
+	readyNow   = metrics.New("klatch_ready", "Whether the node is ready, as /readyz reports it: 1 or 0.")
+	problemNow = metrics.New("klatch_problem",
+		"Whether the problem is active: 1 or 0. See /readyz for the remedy.", "problem")
+	storeBytes = metrics.New("klatch_store_bytes",
+		"Size of this node's embedded store: the whole file, and the part in use.", "part")
+	storeLeads    = metrics.New("klatch_store_leader", "Whether this node is the embedded store's leader: 1 or 0.")
+	storeVoters   = metrics.New("klatch_store_voters", "Voting members of the embedded store. Writes need a majority.")
+	storeDiskFree = metrics.New("klatch_store_disk_free_bytes", "Free space on the store's disk.")
+	nearReads     = metrics.New("klatch_near_reads_total",
+		"Near-cache reads by result: hit, miss, or joined (shared an in-flight store read).", "result")
 	nearInvalidated = metrics.New("klatch_near_invalidated_total",
 		"Near-cache entries invalidated by peers.")
 	nearDiscarded = metrics.New("klatch_near_discarded_fills_total",
@@ -31,48 +37,63 @@ var (
 		"Memory used by the near cache.")
 	nearEntries = metrics.New("klatch_near_entries",
 		"Entries in the near cache.")
-	leasesTotal     = metrics.New("klatch_leases_total", "Leases on sessions: taken in the store; waits for one that another node or a client has; requests refused after waiting; leases lost before their requests had ended.", "event")
-	leaseSeconds    = metrics.New("klatch_lease_wait_duration_seconds", "Time that requests have waited for a locked session, by who had locked it: a request of this node, or another node or a client.", "holder")
-	leaseQueue      = metrics.New("klatch_lease_queue", "Requests of this node that wait for others of this node to end with a session.")
-	sessionsAlive   = metrics.New("klatch_sessions_alive", "Sessions that have not ended, each on the node that has written it last. A node that starts again finds them as they are used.")
-	sessionsCreated = metrics.New("klatch_sessions_created_total", "New sessions that this node has saved.")
-	unsaved         = metrics.New("klatch_sessions_unsaved", "Sessions with write-behind changes that the store does not have yet.")
-	reverted        = metrics.New("klatch_sessions_reverted_total", "Times that such changes could not be saved and are lost.")
-	corrupt         = metrics.New("klatch_sessions_corrupt_total", "Reads of sessions, and of users' lists of them, whose stored record cannot be decoded.")
-	stampsTotal     = metrics.New("klatch_purges_total",
+	leasesTotal = metrics.New("klatch_leases_total",
+		"Session lease events: taken in the store, waited for (held by another node or a client), refused after waiting, or lost before the request finished.", "event")
+	leaseSeconds = metrics.New("klatch_lease_wait_duration_seconds",
+		"Time spent waiting for a session lock, by holder: a local request, or another node or client.", "holder")
+	leaseQueue = metrics.New("klatch_lease_queue",
+		"Requests waiting for a session lock that another local request holds.")
+	sessionsAlive = metrics.New("klatch_sessions_alive",
+		"Live sessions, each counted by the node that last wrote it. A restarted node rediscovers them as they are used.")
+	sessionsCreated = metrics.New("klatch_sessions_created_total", "Sessions created by this node.")
+	unsaved         = metrics.New("klatch_sessions_unsaved", "Sessions with unflushed write-behind changes.")
+	reverted        = metrics.New("klatch_sessions_reverted_total",
+		"Write-behind changes that were lost because they could not be saved.")
+	corrupt = metrics.New("klatch_sessions_corrupt_total",
+		"Reads of session or user records that could not be decoded.")
+	stampsTotal = metrics.New("klatch_purges_total",
 		"Purges issued here, applied from peers, or compacted.", "event")
 	stampsReads = metrics.New("klatch_purge_reads_total",
 		"Reloads of a tenant's purges from the store after a possible gap.")
-	tenants         = metrics.New("klatch_tenants", "Tenants that this node knows, besides the default one.")
-	coherenceServed = metrics.New("klatch_coherence_checked_total", "Copies looked at by coherence checks a time after the store was read, that would be served from memory.", "after")
-	coherenceStale  = metrics.New("klatch_coherence_stale_total", "Of those, copies older than the store was that long before. Above three seconds there should be none.", "after")
-	busItems        = metrics.New("klatch_bus_notifications_total",
+	tenants         = metrics.New("klatch_tenants", "Tenants known to this node, excluding the default tenant.")
+	coherenceServed = metrics.New("klatch_coherence_checked_total",
+		"Servable cache entries examined by the coherence checker, by delay after the store read.", "after")
+	coherenceStale = metrics.New("klatch_coherence_stale_total",
+		"Examined entries that were older than the store read. Should be zero for delays above three seconds.", "after")
+	busItems = metrics.New("klatch_bus_notifications_total",
 		"Notifications, each counted once regardless of the number of peers.", "direction")
 	busBatches = metrics.New("klatch_bus_batches_total",
 		"Batches of notifications.", "direction")
 	busDrops = metrics.New("klatch_bus_drops_total",
 		"Messages dropped from a full queue; each raises a staleness barrier.", "direction")
-	busErrors     = metrics.New("klatch_bus_errors_total", "Datagrams that were not sent, not readable, or of a kind that this release does not know.", "kind")
-	busHeartbeats = metrics.New("klatch_bus_heartbeats_total", "Heartbeats sent. They show peers which news they lack, and how recent their knowledge is.")
-	busGaps       = metrics.New("klatch_bus_gaps_total",
+	busErrors = metrics.New("klatch_bus_errors_total",
+		"Datagrams that could not be sent or decoded, or were of an unknown kind.", "kind")
+	busHeartbeats = metrics.New("klatch_bus_heartbeats_total",
+		"Heartbeats sent. Peers use them to detect missed notifications and to bound staleness.")
+	busGaps = metrics.New("klatch_bus_gaps_total",
 		"Sequence gaps covered by a staleness barrier.")
 	busRepairs = metrics.New("klatch_bus_repairs_total",
 		"Retransmissions of lost batches, requested and done.", "step")
-	busStaleness = metrics.New("klatch_bus_staleness_bound_seconds", "How old the knowledge of the peer heard least is: no copy that is served is staler.")
-	busTrusted   = metrics.New("klatch_bus_in_sync",
+	busStaleness = metrics.New("klatch_bus_staleness_bound_seconds",
+		"Upper bound on the staleness of served cache entries, set by the most lagging peer.")
+	busTrusted = metrics.New("klatch_bus_in_sync",
 		"Whether cache entries are served without revalidation: 1 or 0.")
-	busBypass      = metrics.New("klatch_bus_bypass_seconds_total", "Time during which every read was checked against the store, because a node was not heard.")
-	busPropagation = metrics.New("klatch_bus_propagation_seconds", "Time that packets take to a peer: half of the way there and back, measured by marks. News may have waited up to 20 ms for others before it left.")
-	clockAhead     = metrics.New("klatch_clock_ahead_seconds", "How far this node's clock is ahead of the median of all members', with two peers or more.")
-	busFences      = metrics.New("klatch_bus_barriers_total",
+	busBypass = metrics.New("klatch_bus_bypass_seconds_total",
+		"Time during which every read was revalidated against the store because a peer was unreachable.")
+	busPropagation = metrics.New("klatch_bus_propagation_seconds",
+		"One-way latency to peers, estimated as half the round-trip time. Excludes up to 20 ms of batching delay.")
+	clockAhead = metrics.New("klatch_clock_ahead_seconds",
+		"Offset of this node's clock from the cluster median. Reported with two or more peers.")
+	busFences = metrics.New("klatch_bus_barriers_total",
 		"Staleness barriers raised by the bus, by reason.", "reason")
 	busStrangers = metrics.New("klatch_bus_rejected_total",
 		"Rejected messages, by reason: wrong cluster, key, name or release, or malformed.", "reason")
-	filesRefused = metrics.New("klatch_files_refused", "Whether what the files of a setting say now is not in force, because it makes no sense: 1 or 0. See the log.", "setting")
-	members      = metrics.New("klatch_cluster_members", "Members of the cluster, by state.", "state")
+	filesRefused = metrics.New("klatch_files_refused",
+		"Whether the current contents of a setting's files were rejected: 1 or 0. See the log.", "setting")
+	members = metrics.New("klatch_cluster_members", "Cluster members by state.", "state")
 )
 
-// WriteMetrics writes the counts of the node's parts.
+// WriteMetrics writes the metrics of all node components.
 func (n *Node) WriteMetrics(out metrics.Writer) {
 	counter := func(m *metrics.Metric, count uint64, labels ...string) { out.Counter(m, float64(count), labels...) }
 	gauge := out.Gauge

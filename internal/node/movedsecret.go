@@ -17,20 +17,20 @@ import (
 	"klatch/store"
 )
 
-// The default location of the secret file depends on the store. So klatch store copy records in the new store where the
-// file was, and a node that starts with the new store copies it from there. The secret itself never enters a store.
+// The secret file's default location depends on the store. "klatch store copy" therefore records the old location in
+// the new store, and a node that starts on the new store copies the file from there. The secret itself is never stored.
 
-// formerSecretKey is the record with the fingerprint of the secret, a space and the path of its file.
+// formerSecretKey is the key of a record that holds the secret's fingerprint and file path, separated by a space.
 var formerSecretKey = proto.NodeKey(idKey.Tenant, "#former-secret-file")
 
-// RecordSecretFile writes into the target of a copy where nodes with this configuration keep their secret.
+// RecordSecretFile records the configured secret file's location in target, the destination of a store copy.
 func RecordSecretFile(ctx context.Context, c *config.Config, target store.Store) error {
 	file, fingerprint := c.SecretPath(), "-"
-	if secrets, err := file.Load(); err == nil { // the command may run on another machine, or as another user
+	if secrets, err := file.Load(); err == nil { // the command may run on another host or as another user
 		fingerprint = secrets[0].Fingerprint()
 	}
 	path := string(file)
-	if dir, _ := c.StoreDir(); dir != "" { // otherwise it is relative to the working directory of each node
+	if dir, _ := c.StoreDir(); dir != "" { // otherwise the path is relative to each node's working directory
 		var err error
 		if path, err = filepath.Abs(path); err != nil {
 			return err
@@ -43,14 +43,14 @@ func RecordSecretFile(ctx context.Context, c *config.Config, target store.Store)
 	return nil
 }
 
-// usesDefaultSecret reports whether the secret file is at a default location that a move can have changed. A cluster:
-// store has its own secret.
+// usesDefaultSecret reports whether the secret file is at a default location, which a store migration may have changed.
+// An embedded store has its own secret.
 func usesDefaultSecret(c *config.Config) bool {
 	return c.SecretFile == "" && c.SecretPath() != "" && !c.Peered()
 }
 
-// inheritMissingSecret calls inheritSecret before the start of a node that joins others and has no secret file, which
-// [Check] would refuse. It leaves all errors to the start.
+// inheritMissingSecret calls inheritSecret early for a joining node without a secret file, which [Check] would
+// otherwise reject. It ignores errors; startup reports them.
 func inheritMissingSecret(ctx context.Context, c *config.Config, logger *zap.Logger) {
 	if !usesDefaultSecret(c) || len(c.Others()) == 0 {
 		return
@@ -64,8 +64,8 @@ func inheritMissingSecret(ctx context.Context, c *config.Config, logger *zap.Log
 	}
 }
 
-// inheritSecret copies the secret file that the node had with its former store, if the default file is missing. It also
-// replaces an older default file, which is left from before an earlier move and may hold a retired secret.
+// inheritSecret copies the secret file used with the previous store if the default file is missing. It also replaces an
+// older default file, which predates an earlier migration and may hold a retired secret.
 func inheritSecret(ctx context.Context, c *config.Config, s store.Store, logger *zap.Logger) error {
 	if !usesDefaultSecret(c) {
 		return nil
@@ -76,7 +76,7 @@ func inheritSecret(ctx context.Context, c *config.Config, s store.Store, logger 
 	fingerprint, former, _ := strings.Cut(string(record.Value), " ")
 	secrets, err := secret.File(former).Load()
 	if err != nil {
-		return nil // this machine has never had the file, or no longer
+		return nil // the file is not on this host
 	}
 	file := c.SecretPath()
 	switch own, err := file.Load(); {

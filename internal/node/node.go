@@ -28,26 +28,26 @@ import (
 	"klatch/store"
 )
 
-// shutdownTimeout limits how long a node waits for the requests under way when it stops.
+// shutdownTimeout is how long a stopping node waits for in-flight requests.
 const shutdownTimeout = 10 * time.Second
 
-// lockTimeout limits how long requests wait for locked sessions when the node stops. So a request that gets its lock still has
-// time to finish before shutdownTimeout.
+// lockTimeout is how long requests may wait for a session lock during shutdown. It leaves a request that acquires the
+// lock time to finish within shutdownTimeout.
 const lockTimeout = shutdownTimeout / 2
 
 // Node is one running member of a cluster.
 type Node struct {
 	config config.Config
 	logger *zap.Logger
-	tail   *logtail.Ring // the last lines of logger
+	tail   *logtail.Ring // recent log lines
 
 	problems   *health.Problems
-	socket     *cluster.Socket                  // nil if the node has no address for gossip
-	rotation   atomic.Pointer[keyring.Rotation] // the field keys of the engine, for the store, which opens before the engine
+	socket     *cluster.Socket                  // nil without a gossip address
+	rotation   atomic.Pointer[keyring.Rotation] // engine.keys, for the store, which opens first
 	store      store.Conn
 	storeKeys  atomic.Pointer[encryption.Keys]
 	observed   *monitor.Store
-	damaged    *corruption.Store // encrypts values, and passes all operations to observed
+	damaged    *corruption.Store // wraps observed and adds encryption
 	disk       storeDisk
 	storeWatch storeWatch
 	rollbacks  rollbacks
@@ -57,14 +57,15 @@ type Node struct {
 	servers Servers
 	program program
 	files   Reloader
-	reload  chan struct{} // gets a value when the node must read its files now
+	reload  chan struct{} // signals an immediate file reload
 	vitals  *vitals.Recorder
-	// sessionCount is how many sessions the store has. It is nil if another node counts them, or the store cannot.
+	// sessionCount is the number of stored sessions. It is nil if another node does the counting or the store cannot
+	// count.
 	sessionCount atomic.Pointer[int]
 
 	state   atomic.Uint32 // a proto.NodeState
-	leaving chan bool     // gets a value when the API asks the node to leave; true: wait for the load balancers first
-	refused chan error    // gets an error if the cluster refuses this node
+	leaving chan bool     // receives leave requests from the API; true means wait for load balancers
+	refused chan error    // receives an error if the cluster rejects this node
 	serving sync.WaitGroup
 
 	intake    closers // stops the requests and the background tasks
@@ -95,11 +96,11 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 	n.vitals = vitals.New(n.counts, now)
 	n.setState(proto.Joining)
 	if err := n.start(ctx, release); err != nil {
-		if ctx.Err() != nil && cfg.Peered() { // a planned stop, and the store may need this node already
+		if ctx.Err() != nil && cfg.Peered() { // a requested shutdown; the store may already depend on this node
 			n.setState(proto.Draining)
 			return nil, cmp.Or(n.stop(context.WithoutCancel(ctx)), err)
 		}
-		n.logger = zap.NewNop() // the caller reports the error; log lines about stopping would distract from it
+		n.logger = zap.NewNop() // the caller reports the error; shutdown logs would obscure it
 		_ = n.stop(ctx)
 		return nil, err
 	}
@@ -113,7 +114,9 @@ func (n *Node) start(ctx context.Context, release string) error {
 	var secrets []secret.Secret
 	var keeper keyring.Keeper
 	var err error
-	if n.config.Peered() { // the store needs the secret, and no client may hang while the node waits for it; for other stores, the errors of the store are clearer
+	// The embedded store needs the secret, and waiting for it after binding would leave clients hanging. Other stores
+	// are opened first, because their errors are clearer.
+	if n.config.Peered() {
 		if secrets, keeper, err = loadSecrets(ctx, &n.config, n.logger); err != nil {
 			return err
 		}
@@ -193,9 +196,9 @@ func (n *Node) start(ctx context.Context, release string) error {
 	return nil
 }
 
-// becomeReady waits in the background until the node has tried to join the cluster, the store has answered, and the node knows
-// the live nodes and the tenants, and has the same store as they. Then it makes the node ready. If the cluster refuses the node, becomeReady makes Run return an
-// error. becomeReady also starts to watch the configured files and the disk of the store.
+// becomeReady starts the background monitors and marks the node ready once it has tried to join the cluster, reached
+// the store, loaded the live nodes and the tenants, and confirmed that its peers use the same store. It does not block.
+// If the cluster rejects the node, Run returns an error.
 func (n *Node) becomeReady(ctx context.Context) {
 	n.serving.Go(func() { n.files.run(ctx, n.reload, n.logger) })
 	n.serving.Go(func() { watchDescriptors(ctx, n.problems) })
@@ -226,7 +229,7 @@ func (n *Node) becomeReady(ctx context.Context) {
 		n.checkCluster()
 		if n.state.CompareAndSwap(uint32(proto.Joining), uint32(proto.Ready)) {
 			n.cluster.SetState(proto.Ready)
-			if s := proto.NodeState(n.state.Load()); s != proto.Ready { // the node has begun to drain
+			if s := proto.NodeState(n.state.Load()); s != proto.Ready { // draining began concurrently
 				n.cluster.SetState(s)
 				return
 			}
@@ -235,16 +238,16 @@ func (n *Node) becomeReady(ctx context.Context) {
 	})
 }
 
-// refuse makes Run return an error, because the cluster does not accept this node.
+// refuse makes Run return err, the reason why the cluster rejected this node.
 func (n *Node) refuse(err error) {
 	select {
 	case n.refused <- err:
-	default: // it ends already
+	default: // already stopping
 	}
 }
 
-// Address returns the host:port address that the node has bound for a setting: gossip, or an HTTP listener such as
-// admin. If the setting has port 0, it shows the port that the kernel chose. It is empty if there is no such listener.
+// Address returns the bound host:port for a setting, either gossip or an HTTP listener such as admin. Port 0 is
+// resolved to the actual port. It returns "" if there is no such listener.
 func (n *Node) Address(setting string) string {
 	if setting == "gossip" && n.socket != nil {
 		return n.socket.Address()
@@ -270,12 +273,12 @@ func (n *Node) DescribeStore(ctx context.Context) string {
 func (n *Node) Drain(waitForBalancers bool) {
 	select {
 	case n.leaving <- waitForBalancers:
-	default: // the node is leaving already
+	default: // already leaving
 	}
 }
 
-// Run serves until ctx ends or the API asks the node to leave. Then it drains and stops the node. It returns an error if the
-// cluster refuses this node, or if a part fails to stop.
+// Run serves until ctx is done or a leave is requested through the API, then drains and stops the node. It returns an
+// error if the cluster rejects the node or a component fails to stop.
 func (n *Node) Run(ctx context.Context) error {
 	waitForBalancers := true
 	select {
@@ -289,7 +292,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.logger.Info("draining: /readyz says not-ready, and the node still serves until load balancers have noticed", zap.Stringer("grace", n.config.DrainGrace))
 		select {
 		case <-time.After(n.config.DrainGrace):
-		case <-n.leaving: // a second request to leave ends the wait
+		case <-n.leaving: // a second leave request skips the grace period
 		}
 	}
 	return n.stop(context.WithoutCancel(ctx))
@@ -332,8 +335,8 @@ func (n *Node) stop(ctx context.Context) error {
 	return n.stopped
 }
 
-// interruptWaiters ends the requests that would hold up the shutdown: event streams at once, and waits for a session
-// lock after lockTimeout.
+// interruptWaiters cancels requests that would delay shutdown: event streams immediately, and session lock waits after
+// lockTimeout.
 func (n *Node) interruptWaiters(ctx context.Context) error {
 	n.events.Close()
 	timer := time.AfterFunc(lockTimeout, n.sessions.Locker().StopWaiting)

@@ -19,9 +19,9 @@ import (
 // a publisher and the cluster needs the services. Until the cluster has started, it sends nothing.
 type publisher struct {
 	events  *events.Log
-	records store.Store // the store with the records of the nodes
+	records store.Store // holds the node records
 	cluster atomic.Pointer[cluster.Cluster]
-	ended   sync.Map // the boots for which Gone has returned true
+	ended   sync.Map // incarnations for which Gone has returned true
 
 	sameStore func(time.Time) bool // see engineOptions
 }
@@ -50,7 +50,7 @@ func (p *publisher) Confirm(ctx context.Context, items ...proto.Notification) (u
 	for _, item := range items {
 		if event, ok := item.(proto.Event); ok {
 			p.Publish(event)
-			item = event.Invalidate() // a peer that confirms this item has also received the event, which was sent before
+			item = event.Invalidate() // the event was sent first, so acknowledging this implies receiving it
 		}
 		confirmed = append(confirmed, item)
 	}
@@ -60,7 +60,7 @@ func (p *publisher) Confirm(ctx context.Context, items ...proto.Notification) (u
 	return c.Confirm(ctx, confirmed...)
 }
 
-// InSync reports whether copies may be used without checking them with the store.
+// InSync reports whether cache entries may be served without revalidation.
 func (p *publisher) InSync(now time.Time) bool {
 	if p.sameStore != nil && !p.sameStore(now) {
 		return false
@@ -69,8 +69,8 @@ func (p *publisher) InSync(now time.Time) bool {
 	return !gossip || c != nil && c.InSync(now)
 }
 
-// Gone reports whether a boot (one start of a node) has certainly ended. It returns true only if the cluster knows that the boot
-// has ended and the store has no record of the boot.
+// Gone reports whether an incarnation has definitely exited: the cluster must know that it is gone, and the store must
+// have no record of it.
 func (p *publisher) Gone(incarnation proto.Sender) bool {
 	if _, known := p.ended.Load(incarnation); known {
 		return true
@@ -105,7 +105,7 @@ func (p *publisher) Serving(node string) bool {
 	return c == nil || c.Serving(node)
 }
 
-// receiver dispatches the notifications of peers. The record engine handles those of every record kind.
+// receiver dispatches notifications from peers. The record engine handles them for all record kinds.
 type receiver struct {
 	records *record.Engine
 	tenants *Tenants
@@ -137,7 +137,7 @@ func (r receiver) Fence(reason string) {
 	r.records.RaiseBarrier()
 	r.tenants.RaiseBarrier()
 	r.purges.Fence()
-	if reason != cluster.FenceFirstContact { // after the first contact with a node, the event log finds missing events itself
+	if reason != cluster.FenceFirstContact { // on first contact, the event log detects gaps itself
 		r.events.Fence()
 	}
 }

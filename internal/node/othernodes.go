@@ -12,8 +12,8 @@ import (
 	"klatch/proto"
 )
 
-// claimName returns an error if another live node has the name of this node. The record of a node in the store says where it is. If
-// its process has crashed, it does not answer there, so it can be started again at once.
+// claimName returns an error if another live node has this node's name. It probes the address in that node's record. A
+// crashed process does not respond, so it can be restarted immediately.
 func (e *engine) claimName(ctx context.Context) error {
 	config := e.opts.config
 	if config.Gossip == "" || e.opts.transport != nil {
@@ -26,8 +26,8 @@ func (e *engine) claimName(ctx context.Context) error {
 	return e.nameTaken(other)
 }
 
-// awaitRegistration waits briefly until the store lists this node, so that the others learn of it even if it is killed right
-// after its first write. It does not wait for a store that is known to be down.
+// awaitRegistration waits briefly for this node's record to be stored, so that peers learn of the node even if it is
+// killed right after its first write. It returns immediately if the store is known to be down.
 func (n *Node) awaitRegistration(ctx context.Context) {
 	if n.storeWatch.known.id == "" {
 		return
@@ -45,7 +45,8 @@ func (e *engine) nameTaken(other proto.NodeRecord) error {
 		health.NameTaken.Name, other.Address, e.opts.config.Name)
 }
 
-// seekUnreachable looks for the nodes that use the same store but are not members. A node that stays unheard is a problem.
+// seekUnreachable tries to contact nodes that share the store but are not members, and reports those that remain
+// unreachable.
 func (e *engine) seekUnreachable(nodes []liveness.Node) {
 	var addresses, living []string
 	for _, n := range nodes {

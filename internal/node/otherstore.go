@@ -11,14 +11,14 @@ import (
 	"klatch/proto"
 )
 
-// sharedStore is the flag for a store that nodes on several machines can share. Texts for operators suggest it.
+// sharedStore is the flag that error messages suggest for a store shared across hosts.
 const sharedStore = "--store=cluster:/var/lib/klatch"
 
-// otherStore compares the store of this node with the store of its cluster. If they differ, each node would know only its own
-// sessions, and otherStore returns the text of this problem.
+// otherStore returns a problem text if this node's store differs from the cluster's, in which case each node would see
+// only its own sessions.
 //
-// The store of the cluster is the store of its longest-serving node. So a node that joins with a wrong store stays not ready, and
-// the nodes that already have users go on.
+// The cluster's store is that of its longest-serving node, so a node that joins with the wrong store never becomes
+// ready and the established nodes keep serving.
 func otherStore(members []cluster.Member) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool {
 		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining || backup.Restoring(m.Meta.StoreID) || backup.Moved(m.Meta.StoreID) ||
@@ -39,7 +39,7 @@ func otherStore(members []cluster.Member) string {
 		own.Name, own.Meta.Store, first.Name, first.Address, first.Meta.Store, sameStore(first.Meta))
 }
 
-// joinedLast sorts nodes that were never ready behind the others.
+// joinedLast is a sort key that orders ready nodes first.
 func joinedLast(m cluster.Member) int {
 	if m.Meta.State == proto.Ready {
 		return 0
@@ -47,14 +47,14 @@ func joinedLast(m cluster.Member) int {
 	return 1
 }
 
-// sameStore says how an operator gives this node the store of another one.
+// sameStore returns instructions for pointing this node at another node's store.
 func sameStore(other proto.NodeMeta) string {
 	if !isFile(other.StoreID) {
 		return "start it with --store=" + other.Store
 	}
 	file := other.Store
 	if strings.HasSuffix(other.StoreID, fileMark) {
-		file = "sqlite:PATH" // no other node can use a store in memory
+		file = "sqlite:PATH" // an in-memory store cannot be shared
 	}
 	return fmt.Sprintf("start all nodes with one store that they all reach, such as %s (klatch init founds it, and klatch store copy brings the data there), or on one machine with --store=%s", sharedStore, file)
 }

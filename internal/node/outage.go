@@ -9,7 +9,7 @@ import (
 	"klatch/store"
 )
 
-// storeDown notifies the cluster that a read of the node records, which began at that time, has failed or stalled.
+// storeDown notifies the cluster that a read of the node records, started at the given time, has failed or stalled.
 func (e *engine) storeDown(at time.Time) {
 	var voters []string
 	if e.opts.voters != nil {
@@ -18,7 +18,7 @@ func (e *engine) storeDown(at time.Time) {
 	e.cluster.StoreDown(at, voters)
 }
 
-// voters returns the names of the nodes that vote on writes, or nil if the nodes do not hold the store.
+// voters returns the names of the voting members, or nil unless the store is embedded.
 func (n *Node) voters() []string {
 	if peered, ok := n.store.(store.Peered); ok {
 		return peered.Voters()

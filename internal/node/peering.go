@@ -17,7 +17,7 @@ import (
 	"klatch/store"
 )
 
-// openSocket opens the address for gossip before the store, because the store may use it too.
+// openSocket binds the gossip address. It must precede opening the store, which may share the socket.
 func (n *Node) openSocket() (err error) {
 	if n.config.Gossip == "" || n.config.Transport != nil {
 		return nil
@@ -35,22 +35,22 @@ func (n *Node) openSocket() (err error) {
 	}
 	n.resources.pushCloser(n.socket.Close)
 	if !n.config.Peered() {
-		return n.socket.TLS().Close() // no other part of the node uses TLS at this address
+		return n.socket.TLS().Close() // only the embedded store uses TLS on this address
 	}
 	return nil
 }
 
-// handoverTimeout limits how long a stopping node hands over its part of the store. With drain-grace and
-// shutdownTimeout it fits into the 60 s that the Compose file, the chart and the systemd unit allow.
+// handoverTimeout bounds the handover of a stopping node's share of the store. Together with drain-grace and
+// shutdownTimeout, it fits in the 60 s that the Compose file, the chart and the systemd unit allow.
 const handoverTimeout = 30 * time.Second
 
-// handOver returns when the store no longer depends on this node. It must follow the node's last write.
+// handOver blocks until the store no longer depends on this node. It must be called after the node's last write.
 func (n *Node) handOver(ctx context.Context) error {
 	leaver, ok := n.store.(store.Leaver)
-	if !ok || proto.NodeState(n.state.Load()) != proto.Draining { // a failed start is no planned departure
+	if !ok || proto.NodeState(n.state.Load()) != proto.Draining { // a failed start is not a planned departure
 		return nil
 	}
-	if n.problems.Has(health.StoreMoved) { // no data depends on this member, and its peers may run another store by now
+	if n.problems.Has(health.StoreMoved) { // nothing to hand over, and the peers may already run another store
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handoverTimeout)
@@ -58,7 +58,7 @@ func (n *Node) handOver(ctx context.Context) error {
 	return leaver.Leave(ctx)
 }
 
-// Membership is the cluster as operators manage it.
+// Membership exposes the cluster's administrative operations.
 type Membership struct {
 	*cluster.Cluster
 	Keys    *keyring.Rotation
@@ -66,7 +66,7 @@ type Membership struct {
 	store   store.Conn
 }
 
-// Forget implements api.Membership. If the node had data of the store, the store forgets it too.
+// Forget implements api.Membership. It also removes the node from the embedded store, if it was a member.
 func (m Membership) Forget(ctx context.Context, name string) error {
 	err := m.Cluster.Forget(ctx, name)
 	members, ok := m.store.(store.Peered)
@@ -75,12 +75,12 @@ func (m Membership) Forget(ctx context.Context, name string) error {
 	}
 	removed, failed := members.RemoveMember(ctx, name)
 	if removed || failed != nil {
-		return failed // the store may know a node that the others no longer miss
+		return failed // the store may still list a node that the cluster has dropped
 	}
 	return err
 }
 
-// peering returns what the store needs to work with the stores of other nodes. It returns nil if the store is of another kind.
+// peering returns the embedded store's peer configuration, or nil for any other store.
 func (n *Node) peering(secrets []secret.Secret) *store.Peering {
 	if !n.config.Peered() {
 		return nil
@@ -116,7 +116,7 @@ func (n *Node) gossiped() (addresses []string) {
 	return addresses
 }
 
-// AddressInUse returns the error for the address of a setting that another process has bound.
+// AddressInUse returns the error for a setting whose address is bound by another process.
 func AddressInUse(key, address string) error {
 	return fmt.Errorf("--%s %s is in use by another process: stop it or choose another address", key, address)
 }

@@ -25,7 +25,7 @@ type program struct {
 // maxRequestWait is how long Close waits for the requests in flight.
 const maxRequestWait = 10 * time.Second
 
-// RunInBackground runs the node until Close is called, or until the node stops by itself.
+// RunInBackground runs the node until Close is called or the node stops on its own.
 func (n *Node) RunInBackground() {
 	ctx, leave := context.WithCancel(context.Background())
 	result := make(chan error, 1)
@@ -45,13 +45,13 @@ func (n *Node) RunInBackground() {
 	})
 }
 
-// Close waits for the requests in Middleware and stops a node that runs in the background.
+// Close waits for in-flight Middleware requests and stops a node started with RunInBackground.
 func (n *Node) Close() error { return n.program.close() }
 
 // Documents returns the documents of the default tenant.
 func (n *Node) Documents() *document.Manager { return n.documents }
 
-// Subscribe follows topics of the default tenant. events.ParseTopic explains their form.
+// Subscribe subscribes to topics of the default tenant. See events.ParseTopic for the syntax.
 func (n *Node) Subscribe(topics ...string) (*events.Subscriber, error) {
 	parsed := make([]events.Topic, len(topics))
 	for i, topic := range topics {
@@ -63,7 +63,7 @@ func (n *Node) Subscribe(topics ...string) (*events.Subscriber, error) {
 	return n.events.Subscribe(parsed, "")
 }
 
-// BeginDrain makes the node not ready, and tells the other nodes. The node still answers requests until Run stops it.
+// BeginDrain marks the node not ready and notifies its peers. The node keeps serving requests until Run stops it.
 func (n *Node) BeginDrain() {
 	n.setState(proto.Draining)
 	n.cluster.SetState(proto.Draining)
@@ -75,5 +75,5 @@ func (n *Node) BeginDrain() {
 // Caches returns the hub of the program's caches.
 func (n *Node) Caches() *cache.Hub { return n.caches }
 
-// Peers returns the nodes of the cluster.
+// Peers returns the cluster's members and RPC transport.
 func (n *Node) Peers() cluster.Peers { return n.publisher }

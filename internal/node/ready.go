@@ -11,12 +11,12 @@ import (
 	"klatch/proto"
 )
 
-// maxClockError is how much the clock of a node may differ from the median of all clocks. If the difference is larger, the node
-// is not ready. The limit is needed because each node uses its own clock to check deadlines and to make the versions of records.
+// maxClockError is the maximum skew from the cluster's median clock; beyond it, a node is not ready. Skew matters
+// because each node checks deadlines and generates record versions with its own clock.
 const maxClockError = time.Second
 
-// Ready implements api.Node. A node that has joined is ready unless it has a problem that other nodes do not have. The state is
-// then the name of this problem. Ready takes no lock and does no I/O, so /readyz responds whatever else hangs.
+// Ready implements api.Node. A joined node is ready unless it has a node-local problem, in which case state is the
+// problem's name. Ready takes no locks and does no I/O, so /readyz responds even if the rest of the node hangs.
 func (n *Node) Ready() (ready bool, state string) {
 	s := proto.NodeState(n.state.Load())
 	if s == proto.Draining {
@@ -33,14 +33,14 @@ func (n *Node) Ready() (ready bool, state string) {
 // clusterInterval is how often a node runs checkCluster.
 const clusterInterval = 250 * time.Millisecond
 
-// watchCluster runs checkCluster until ctx ends.
+// watchCluster runs checkCluster periodically until ctx is done.
 func (n *Node) watchCluster(ctx context.Context) {
 	for clock.Sleep(ctx, clusterInterval) == nil {
 		n.checkCluster()
 	}
 }
 
-// checkCluster updates the problems that concern the other nodes.
+// checkCluster updates the peer-related problems.
 func (n *Node) checkCluster() {
 	n.checkName()
 	n.checkClock()
@@ -48,7 +48,7 @@ func (n *Node) checkCluster() {
 	n.checkIsolation()
 }
 
-// checkName looks for another live node that has the same name and started earlier than this node.
+// checkName reports a problem if an older live node has the same name.
 func (n *Node) checkName() {
 	text := ""
 	if n.cluster.NameTaken() {
@@ -71,7 +71,7 @@ func (n *Node) checkClock() {
 	n.problems.Set(health.ClocksDiffer, both)
 }
 
-// checkAddress asks whether the other nodes reach this node. If they do not, this node learns from the store alone what they change.
+// checkAddress reports a problem if peers cannot reach this node, which then sees their changes only through the store.
 func (n *Node) checkAddress() {
 	text := ""
 	if names := n.cluster.Unreached(); len(names) > 0 {

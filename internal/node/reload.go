@@ -13,20 +13,20 @@ import (
 // reloadInterval is how often the node checks its files for changes.
 const reloadInterval = 2 * time.Second
 
-// File is a file that a setting names.
+// File is a file referenced by a setting.
 type File struct {
 	Path string
 	Read func(path string) ([]byte, error)
 }
 
-// reloaded holds the files that one setting names. The node reads them again when they change.
+// reloaded tracks the files of one setting, which are reloaded when they change.
 type reloaded struct {
 	key   string
 	files []File
-	use   func(texts [][]byte) error // applies the contents; it changes nothing if it returns an error
+	use   func(texts [][]byte) error // applies the contents; has no effect on error
 
-	seen, used [sha256.Size]byte      // checksums of the contents at the last check, and of the contents in use
-	problem    atomic.Pointer[string] // why the node cannot use the present contents; nil: no problem
+	seen, used [sha256.Size]byte      // checksums of the last read and of the contents in use
+	problem    atomic.Pointer[string] // why the current contents were rejected, or nil
 }
 
 func (f *reloaded) read() (texts [][]byte, sum [sha256.Size]byte, err error) {
@@ -42,7 +42,7 @@ func (f *reloaded) read() (texts [][]byte, sum [sha256.Size]byte, err error) {
 	return texts, [sha256.Size]byte(all.Sum(nil)), nil
 }
 
-// check reads the files again, and applies them if they have changed. If that fails, the previous contents stay in use.
+// check rereads the files and applies any change. On error, the previous contents remain in effect.
 func (f *reloaded) check() (changed bool, err error) {
 	texts, sum, err := f.read()
 	if err != nil {
@@ -50,7 +50,7 @@ func (f *reloaded) check() (changed bool, err error) {
 	}
 	if sum != f.seen {
 		f.seen = sum
-		return false, nil // another program may still be writing, so wait until two checks see the same contents
+		return false, nil // a write may be in progress; wait for two identical reads
 	}
 	if sum == f.used && f.problem.Load() == nil {
 		return false, nil
@@ -62,10 +62,10 @@ func (f *reloaded) check() (changed bool, err error) {
 	return true, nil
 }
 
-// Reloader reads the files with tokens and certificates again while the node runs, and applies their changes.
+// Reloader hot-reloads token and certificate files.
 type Reloader []*reloaded
 
-// Add reads the files of a setting for the first time, and applies them.
+// Add loads and applies a setting's files, and watches them for changes.
 func (l *Reloader) Add(key string, use func(texts [][]byte) error, files ...File) error {
 	f := &reloaded{key: key, files: files, use: use}
 	texts, sum, err := f.read()
@@ -80,7 +80,7 @@ func (l *Reloader) Add(key string, use func(texts [][]byte) error, files ...File
 	return nil
 }
 
-// run applies changes until ctx ends. After a value from asked it applies them at once.
+// run polls for changes until ctx is done. A value on asked triggers an immediate reload.
 func (l Reloader) run(ctx context.Context, asked <-chan struct{}, logger *zap.Logger) {
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
@@ -89,19 +89,19 @@ func (l Reloader) run(ctx context.Context, asked <-chan struct{}, logger *zap.Lo
 		case <-ctx.Done():
 			return
 		case <-asked:
-			l.Check(logger) // the next check sees the same contents, and applies them
+			l.Check(logger) // the second check, below, applies what this one sees
 		case <-tick.C:
 		}
 		l.Check(logger)
 	}
 }
 
-// Reload makes the node read its certificates, its tokens and the secret of the cluster again now.
+// Reload immediately reloads the node's certificates, tokens and cluster secret.
 func (n *Node) Reload() {
 	n.logger.Info("reading certificates, tokens and the secret of the cluster again")
 	select {
 	case n.reload <- struct{}{}:
-	default: // the node is about to read them
+	default: // a reload is already pending
 	}
 	if err := n.keys.Reload(); err != nil {
 		n.logger.Error("the file with the secret of the cluster cannot be used; the node still uses the previous secrets", zap.Error(err))
@@ -125,7 +125,7 @@ func (l Reloader) Check(logger *zap.Logger) {
 	}
 }
 
-// Refused returns a map by setting. The value is true if the node cannot use the present contents of the setting's files.
+// Refused reports, by setting, whether the current contents of its files were rejected.
 func (l Reloader) Refused() map[string]bool {
 	all := make(map[string]bool, len(l))
 	for _, f := range l {

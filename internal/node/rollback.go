@@ -15,11 +15,11 @@ import (
 // rollbackWarning is how long a node reports a rollback of its store as a problem.
 const rollbackWarning = 15 * time.Minute
 
-// rollbacks is what a node knows about rollbacks of its store.
+// rollbacks tracks detected store rollbacks.
 type rollbacks struct {
 	*rollback.Monitor
 	count atomic.Uint64
-	last  atomic.Pointer[time.Time] // when this node handled the last one
+	last  atomic.Pointer[time.Time] // when the last one was handled
 }
 
 func (n *Node) newRollbackMonitor() *rollback.Monitor {
@@ -28,13 +28,13 @@ func (n *Node) newRollbackMonitor() *rollback.Monitor {
 	})
 }
 
-// resetCachedState drops everything that this node has cached from its store, before it returns, and warns that the store has gone
-// back in time. The other nodes follow within two seconds. Call it when the contents of the store were replaced.
+// resetCachedState synchronously drops all cached state and reports a store rollback. Peers follow within two seconds.
+// Call it after the store's contents have been replaced.
 func (n *Node) resetCachedState() { n.rollbacks.Report() }
 
 func (n *Node) handleRollback(event rollback.Event) {
 	if !event.Lost.IsZero() {
-		// The Go caches and the proxy's memory and disk are valid only with the purge generations.
+		// The Go caches and the proxy's memory and disk caches are validated only by purge generations.
 		n.purges.PurgeBefore(event.Lost)
 	}
 	if event.Past {
@@ -59,7 +59,7 @@ func (n *Node) dropCachedRecords() {
 	n.receiver().Fence("rollback") // also notifies subscribers and clients that cache Redis keys
 }
 
-// expireRollbackWarning ends the problem of each rollback after rollbackWarning, until ctx ends.
+// expireRollbackWarning clears the rollback problem after rollbackWarning. It runs until ctx is done.
 func (n *Node) expireRollbackWarning(ctx context.Context) {
 	for clock.Sleep(ctx, time.Minute) == nil {
 		if last := n.rollbacks.last.Load(); last != nil && clock.Elapsed(*last, now()) >= rollbackWarning {

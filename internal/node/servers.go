@@ -32,8 +32,8 @@ type Servers interface {
 	Serve(Membership) error
 	// Address returns the bound address of a listener, or an empty string.
 	Address(setting string) string
-	// Shutdown closes the listeners and waits for the requests in flight, until ctx ends. It is called whenever Bind has
-	// been called, even if the start fails.
+	// Shutdown closes the listeners and waits for in-flight requests until ctx is done. It is always called after Bind,
+	// even if startup fails.
 	Shutdown(ctx context.Context) error
 }
 
@@ -54,7 +54,7 @@ type Services struct {
 	OnStop func(func())
 }
 
-// Bus connects a node with its peers. It drops messages until the node has joined the cluster.
+// Bus connects a node to its peers. It drops messages until the node has joined the cluster.
 type Bus interface {
 	cluster.Peers
 	Publish(...proto.Notification)
@@ -83,7 +83,7 @@ func (e *engine) startServers(context.Context) (err error) {
 	return err
 }
 
-// noServers stands in for the servers of a program that does not import package server.
+// noServers is the Servers implementation for programs that do not import package server.
 type noServers struct{}
 
 func (noServers) Check(c *config.Config) (problems []error) {

@@ -12,10 +12,10 @@ import (
 	"klatch/store"
 )
 
-// countShare limits the work of counting: a node waits this many times as long as the last count took.
+// countShare throttles counting: the pause between counts is this multiple of the last count's duration.
 const countShare = 200
 
-// countSessions counts the sessions in the store, for the web console. Only the first ready node does so.
+// countSessions periodically counts the stored sessions for the web console. Only the first ready node counts.
 func (n *Node) countSessions(ctx context.Context) {
 	counter, ok := n.store.(store.Counter)
 	for wait := vitals.Interval; ok && clock.Sleep(ctx, wait) == nil; {
@@ -24,7 +24,7 @@ func (n *Node) countSessions(ctx context.Context) {
 			n.sessionCount.Store(nil)
 			continue
 		}
-		if count, err := n.count(ctx, counter); err == nil { // else the store is down, which others report
+		if count, err := n.count(ctx, counter); err == nil { // store outages are reported elsewhere
 			n.sessionCount.Store(&count)
 		}
 		wait = max(vitals.Interval, countShare*time.Since(began))
@@ -46,7 +46,7 @@ func (n *Node) count(ctx context.Context, counter store.Counter) (sum int, err e
 	return sum, nil
 }
 
-// isFirst reports whether this node is the first one of the ready nodes, by name.
+// isFirst reports whether this node sorts first by name among the ready nodes.
 func (n *Node) isFirst() bool {
 	members := n.cluster.Members()
 	i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Alive && m.Meta.State == proto.Ready })

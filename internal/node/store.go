@@ -17,18 +17,17 @@ import (
 	_ "klatch/store/sqlite"
 )
 
-// OpenStore opens the store of a node without the node. If there is no store, it creates one.
+// OpenStore opens the configured store without starting a node, creating the store if necessary.
 func OpenStore(ctx context.Context, cfg config.Config, logger *zap.Logger) (store.Conn, error) {
 	return openStore(ctx, &cfg, store.OpenOptions{Now: now, Logger: logger})
 }
 
-// OpenExistingStore is like [OpenStore], and fails if there is no store.
+// OpenExistingStore is like [OpenStore] but fails if the store does not exist.
 func OpenExistingStore(ctx context.Context, cfg config.Config, logger *zap.Logger) (store.Conn, error) {
 	return openStore(ctx, &cfg, store.OpenOptions{Now: now, Logger: logger, MustExist: true})
 }
 
-// openStore opens the store that the configuration names. The scheme of its URL selects the driver. openStore adds the user and the
-// password to the options.
+// openStore opens the configured store, adding the credentials to opts. The URL scheme selects the driver.
 func openStore(ctx context.Context, cfg *config.Config, opts store.OpenOptions) (store.Conn, error) {
 	connector, err := store.Parse(cfg.Store)
 	if err != nil {
@@ -60,7 +59,7 @@ func (n *Node) wrapStore(ctx context.Context) error {
 	n.damaged = corruption.New(corruption.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
 	n.resources.pushFunc(n.observed.Close)
 	n.resources.pushFunc(n.damaged.Close)
-	if found, err := n.identifyStore(ctx); err == nil { // else watchStore does it when the store answers
+	if found, err := n.identifyStore(ctx); err == nil { // on failure, watchStore retries once the store is up
 		n.storeWatch.known = found
 		n.storePin.set(found)
 		if err := n.checkUsableAtStart(ctx, found.id); errors.Is(err, encryption.ErrNoKey) {

@@ -13,15 +13,15 @@ import (
 	"klatch/internal/telemetry/health"
 )
 
-// diskInterval is how often a node checks the free space on the disk of its store.
+// diskInterval is how often free space on the store's disk is checked.
 const diskInterval = 5 * time.Second
 
-// storeDisk watches the disk of a store that is a file on this machine.
+// storeDisk monitors the disk of a local, file-backed store.
 type storeDisk struct {
-	space atomic.Pointer[disk.Space] // nil: not known yet
+	space atomic.Pointer[disk.Space] // nil until the first check
 }
 
-// watch checks the disk until ctx ends.
+// watch polls the disk until ctx is done.
 func (d *storeDisk) watch(ctx context.Context, cfg *config.Config, problems *health.Problems) {
 	dir, _ := cfg.StoreDir()
 	if dir == "" {
@@ -29,7 +29,7 @@ func (d *storeDisk) watch(ctx context.Context, cfg *config.Config, problems *hea
 	}
 	for {
 		problems.Set(health.NetworkFile, onNetwork(dir))
-		if space, err := disk.SpaceAt(dir); err == nil { // if this fails, the store fails too, and reports why
+		if space, err := disk.SpaceAt(dir); err == nil { // on failure, the store reports its own error
 			d.space.Store(&space)
 			text := ""
 			if minFree := cfg.MinFree(space); space.Free < minFree {
@@ -44,7 +44,7 @@ func (d *storeDisk) watch(ctx context.Context, cfg *config.Config, problems *hea
 	}
 }
 
-// onNetwork returns the text of the problem that dir is on a network file system.
+// onNetwork returns a problem text if dir is on a network file system.
 func onNetwork(dir string) string {
 	full, err := filepath.Abs(dir)
 	kind := disk.NetworkAt(full)

@@ -16,14 +16,13 @@ import (
 
 var idKey = proto.StoreIDKey(proto.DefaultTenant)
 
-// storeID returns the random ID of a store, or store.ErrNotFound if it has none. With a first ID, it writes that one
-// instead of failing. The files on a node's own disk are valid only with one store, and the ID shows the node whether
-// the store has been replaced.
+// storeID returns the store's random ID. If the store has none, it writes first, or returns store.ErrNotFound if first
+// is empty. A node's local files are valid for one store only, and the ID lets it detect a replacement.
 func storeID(ctx context.Context, s store.Store, first string) (string, error) {
 	next := first
 	ids := record.Uncached[string]{
 		Store: s, Decode: func(b []byte) (string, error) { return string(b), nil },
-		Corrupt: func() string { next = rand.Text(); return "" }, // the store was not emptied, so nodes follow this ID
+		Corrupt: func() string { next = rand.Text(); return "" }, // the store was not emptied, so nodes adopt this ID
 	}
 	id, err := record.Update(ctx, ids, idKey, func(known string) (*record.Write[string], error) {
 		if known != "" {
@@ -40,8 +39,8 @@ func storeID(ctx context.Context, s store.Store, first string) (string, error) {
 	return id, nil
 }
 
-// birth is the part of an ID that says when and where a node initialized an empty store by itself. IDs from the
-// commands of an operator have none.
+// birth is the part of an ID that records when and where a node automatically initialized an empty store. IDs written
+// by operator commands have none.
 type birth struct {
 	at    int64  // Unix milliseconds
 	place uint32 // see identity.place
@@ -54,34 +53,34 @@ func parseAutomaticID(id string) (b birth, ok bool) {
 	return b, err == nil
 }
 
-// replaces reports whether found was initialized in the place of the expected store. A file that was initialized
-// elsewhere was put there by an operator.
+// replaces reports whether found was initialized in place of the expected store. A file initialized elsewhere must have
+// been moved there by an operator.
 func (b birth) replaces(expected expectedStore, found identity) bool {
 	return b.at > expected.since && b.place == found.place()
 }
 
-// identity says which store a node has. Two nodes share their store only if their identities have the same id.
+// identity identifies a store. Two nodes share a store only if their ids are equal.
 type identity struct {
-	id  string // empty: not known yet
-	url string // for people, without a password
+	id  string // empty if not yet known
+	url string // for display; password redacted
 }
 
-// fileMark separates the id of a store from the identity of its file. A store in memory has an id that ends with fileMark.
+// fileMark separates a store's ID from its file identity. The ID of an in-memory store ends with fileMark.
 const fileMark = "@"
 
-// file returns the part of the ID that identifies the file of the store. It is empty if there is none.
+// file returns the file identity part of the ID, if any.
 func (i identity) file() string {
 	_, file, _ := strings.Cut(i.id, fileMark)
 	return file
 }
 
-// bare returns the ID that is in the store.
+// bare returns the ID as stored, without the file identity.
 func (i identity) bare() string {
 	id, _, _ := strings.Cut(i.id, fileMark)
 	return id
 }
 
-// place is a hash of the path and the identity of the store's file. It is 0 if there is no file.
+// place returns a hash of the store file's path and identity, or 0 if there is no file.
 func (i identity) place() uint32 {
 	_, file, _ := strings.Cut(i.id, fileMark)
 	if file == "" {
@@ -90,11 +89,12 @@ func (i identity) place() uint32 {
 	return crc32.ChecksumIEEE([]byte(i.url + file))
 }
 
-// errFileChanged is returned by identify if the open file is no longer the one at the path of the store.
+// errFileChanged is returned by identify if the store's path no longer refers to the open file.
 var errFileChanged = errors.New("the file of the store has changed")
 
-// identify returns the identity of an open store. A copy of a file has the same random id as the original. So for a file, the
-// identity includes the file itself. If the store has no ID, identify gives it one, or returns store.ErrNotFound.
+// identify returns the identity of an open store. It includes the file identity, because a copied file has the same
+// random ID as the original. If the store has no ID, identify assigns one if initialize is set, and otherwise returns
+// store.ErrNotFound.
 func identify(ctx context.Context, cfg *config.Config, s store.Conn, initialize bool) (identity, error) {
 	found := identity{url: store.Redact(cfg.Store)}
 	file, isFile := s.(store.FileConn)
@@ -105,7 +105,7 @@ func identify(ctx context.Context, cfg *config.Config, s store.Conn, initialize 
 		}
 		found.url, found.id = url, fileMark+itself
 	} else if _, local := cfg.StoreDir(); local {
-		found.id = fileMark // the store is in the memory of this process
+		found.id = fileMark // in-memory store
 	}
 	first := ""
 	if initialize {
@@ -119,5 +119,5 @@ func identify(ctx context.Context, cfg *config.Config, s store.Conn, initialize 
 	return found, nil
 }
 
-// isFile reports whether the id is from a store that only the nodes of one machine can share.
+// isFile reports whether storeID belongs to a store that is local to one host.
 func isFile(storeID string) bool { return strings.Contains(storeID, fileMark) }

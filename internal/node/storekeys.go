@@ -9,7 +9,7 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// watchStoreKeys reads the key file, and makes the node follow its changes.
+// watchStoreKeys loads the key file and registers it for hot reloading.
 func (n *Node) watchStoreKeys() error {
 	if n.config.StoreKeyFile == "" {
 		n.storeKeys.Store(new(encryption.Off()))
@@ -17,7 +17,7 @@ func (n *Node) watchStoreKeys() error {
 	}
 	return n.files.Add("store-key-file", func(texts [][]byte) error {
 		keys, err := encryption.Parse(texts[0])
-		if err == nil && n.storeKeys.Load() != nil { // checkStoreKeys registers the first keys, when the store answers
+		if err == nil && n.storeKeys.Load() != nil { // checkStoreKeys registers the initial keys once the store is up
 			ctx, cancel := context.WithTimeout(context.Background(), record.WriteTimeout)
 			defer cancel()
 			err = keys.Register(ctx, n.store, n.config.Name)
@@ -29,8 +29,8 @@ func (n *Node) watchStoreKeys() error {
 	}, File{n.config.StoreKeyFile, secret.ReadFile})
 }
 
-// checkStoreKeys returns an error if the store has records that this node cannot read. The node repeats the check while it runs, because
-// another node may begin to use a new key. If the store fails, its probes say so.
+// checkStoreKeys returns an error if the store has records that this node cannot decrypt. It runs periodically, because
+// a peer may start using a new key. Store failures are left to the health probes.
 func (n *Node) checkStoreKeys(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
@@ -38,6 +38,6 @@ func (n *Node) checkStoreKeys(ctx context.Context) error {
 	if err := keys.Register(ctx, n.store, n.config.Name); errors.Is(err, encryption.ErrNoKey) {
 		return err
 	}
-	_ = keys.Announce(ctx, n.store, n.config.Name) // the next check tries again
+	_ = keys.Announce(ctx, n.store, n.config.Name) // retried by the next check
 	return nil
 }

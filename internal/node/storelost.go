@@ -21,29 +21,29 @@ import (
 	"klatch/store/sqlite"
 )
 
-// A store is lost if it has no ID, or if a node that knew nothing of it has initialized an empty one in its place. A
-// node learns which store to expect from its own past (see storememory.go), and from peers that have lost it.
+// A store is lost if it has no ID, or if a node unaware of it has initialized an empty store in its place. A node
+// learns which store to expect from its own history (see storememory.go) and from peers that have lost the store.
 
 const (
-	// lostPrefix begins the store ID that a node announces while its store is lost. An [expectedStore] follows.
+	// lostPrefix prefixes the [expectedStore] that a node announces as its store ID while the store is lost.
 	lostPrefix = "lost "
 	// lostInterval is how often a node looks for a lost store.
 	lostInterval = time.Second
-	// missInterval is how long one read of the store's ID vouches for the records that were not found.
+	// missInterval is how long a successful read of the store's ID validates not-found results.
 	missInterval = 100 * time.Millisecond
 )
 
 var errStoreLost = &store.RefusedError{Reason: "the store is missing or was replaced by an empty one", Cause: errUnusable}
 
-// lostStore is the state of the search for a lost store. Only the goroutine of watchStore uses it.
+// lostStore is the state of lost-store detection. It is owned by the watchStore goroutine.
 type lostStore struct {
 	expected expectedStore // zero if the node has never used a store
 	absent   bool          // the store's file did not exist when the node started
 	checked  time.Time     // when the store was last found lost; zero if it is not lost
 }
 
-// openNodeStore opens the store of the node. It does not create a file in the place of a known store. The node then
-// starts with a placeholder that it never uses, so that it can report the problem and wait for the file.
+// openNodeStore opens the node's store. If a known store's file is missing, it returns an unused placeholder instead of
+// creating a new file, so that the node can start, report the problem and wait for the file.
 func (n *Node) openNodeStore(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
 	l := &n.storeWatch.lost
 	l.expected = recallStore(&n.config)
@@ -57,8 +57,8 @@ func (n *Node) openNodeStore(ctx context.Context, opts store.OpenOptions) (store
 	return opened, err
 }
 
-// identifyStore returns the identity of the store that is at the configured URL now. If the store is lost, it makes the
-// node refuse all operations and returns errStoreLost.
+// identifyStore returns the identity of the store currently at the configured URL. If the store is lost, it blocks all
+// store operations and returns errStoreLost.
 func (n *Node) identifyStore(ctx context.Context) (identity, error) {
 	l := &n.storeWatch.lost
 	wasLost := !l.checked.IsZero()
@@ -74,18 +74,18 @@ func (n *Node) identifyStore(ctx context.Context) (identity, error) {
 		return identity{}, errStoreLost
 	}
 	if err == nil && wasLost {
-		l.checked = time.Time{} // checkStore ends the problem when the node can write again
+		l.checked = time.Time{} // checkStore clears the problem once the node can write again
 		n.dropCachedRecords()
 	}
 	return found, err
 }
 
-// lostError says why the store counts as lost.
+// lostError explains why the store is considered lost.
 type lostError struct{ reason string }
 
 func (e *lostError) Error() string { return e.reason }
 
-// findInPath identifies the file that is at the store's path now, which is not the one that the node has open.
+// findInPath identifies the file currently at the store's path, as opposed to the one that the node has open.
 func (n *Node) findInPath(ctx context.Context) (identity, error) {
 	opened, err := openStore(ctx, &n.config, store.OpenOptions{Now: now, Logger: n.logger, MustExist: true})
 	if errors.Is(err, fs.ErrNotExist) {
@@ -138,8 +138,7 @@ func (n *Node) findStore(ctx context.Context, s store.Conn) (identity, error) {
 	return found, err
 }
 
-// learnFromPeers makes the node expect the store that a peer has lost, if found has taken its place. It reports whether
-// a ready peer uses found.
+// learnFromPeers adopts a peer's expected store if found has replaced it. It reports whether a ready peer uses found.
 func (n *Node) learnFromPeers(found identity, born birth) (usedByPeer bool) {
 	if n.cluster == nil {
 		return false
@@ -151,7 +150,7 @@ func (n *Node) learnFromPeers(found identity, born birth) (usedByPeer bool) {
 	for _, peer := range peers {
 		text, lost := strings.CutPrefix(peer.Meta.StoreID, lostPrefix)
 		expected := parseExpectedStore(text)
-		// A peer that was down for long and remembers an old store must not stop a working cluster.
+		// A peer that returns from a long downtime expecting an old store must not halt a healthy cluster.
 		credible := int64(peer.Meta.Started) < born.at || !usedByPeer && !closed(n.storeWatch.agreed)
 		if own := n.storeWatch.lost.expected; lost && credible && expected.id != "" && expected.id != found.bare() &&
 			born.replaces(expected, found) && (own.id == "" || own.id == found.bare()) {
@@ -161,7 +160,7 @@ func (n *Node) learnFromPeers(found identity, born birth) (usedByPeer bool) {
 	return usedByPeer
 }
 
-// isEmpty reports whether a store has no records of clients. A store that cannot list its records is not empty.
+// isEmpty reports whether a store has no client records. A store that cannot be listed is assumed not to be empty.
 func isEmpty(ctx context.Context, s store.Store) (bool, error) {
 	errFound := errors.New("found")
 	err := store.Snapshot(ctx, s, func(key proto.Key, _ []byte, _ time.Time) error {
@@ -218,9 +217,9 @@ func shellWord(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// confirmedMisses returns "not found" only from a store that has its ID. Otherwise users of an emptied store would lose
-// their cookies before the next check of the store, and stay logged out when the store is back. Once that check has
-// seen another ID, it decides whether the store may be read.
+// confirmedMisses trusts "not found" only while the store still has its ID. Otherwise, if the store were emptied, users
+// would lose their cookies before the next store check and stay logged out after it is restored. Once that check has
+// seen a different ID, the check decides whether the store may be read.
 type confirmedMisses struct {
 	*monitor.Store
 	raw  store.Store
@@ -246,7 +245,7 @@ func (c *confirmedMisses) GetMany(ctx context.Context, keys []proto.Key) ([]stor
 	return records, err
 }
 
-// lost reports whether the store has lost its ID. It reads the ID at most once per missInterval while it is there.
+// lost reports whether the store has lost its ID. While the ID is present, it is read at most once per missInterval.
 func (c *confirmedMisses) lost(ctx context.Context) bool {
 	began := now()
 	if next := c.next.Load(); c.pin.foreign.Load() || next != nil && began.Before(*next) {
@@ -259,7 +258,7 @@ func (c *confirmedMisses) lost(ctx context.Context) bool {
 	switch pinned := c.pin.id.Load(); {
 	case errors.Is(failed, store.ErrNotFound), failed == nil && automatic && pinned != nil && *pinned != string(id.Value):
 		return true
-	case failed != nil: // only the server with the ID may be down
+	case failed != nil: // possibly only the server that holds the ID is down
 		c.next.Store(new(now().Add(storeWatchInterval)))
 	default:
 		c.next.Store(new(began.Add(missInterval)))

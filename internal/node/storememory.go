@@ -16,13 +16,13 @@ import (
 
 // expectedStore is the store that a cluster has used.
 type expectedStore struct {
-	id    string // without the identity of a file
+	id    string // without the file identity
 	since int64  // when a node first used it, in Unix milliseconds
 }
 
 func (e expectedStore) String() string { return fmt.Sprintf("%s %d", e.id, e.since) }
 
-// parseExpectedStore reads the result of String. It returns the zero value for any other text.
+// parseExpectedStore is the inverse of String. It returns the zero value for malformed input.
 func parseExpectedStore(text string) (e expectedStore) {
 	if _, err := fmt.Sscanf(text, "%s %d", &e.id, &e.since); err != nil {
 		return expectedStore{}
@@ -33,8 +33,8 @@ func parseExpectedStore(text string) (e expectedStore) {
 // fileStore reports whether the store is a SQLite file.
 func fileStore(c *config.Config) bool { return strings.HasPrefix(c.Store, "sqlite:") }
 
-// memoryFile returns the file in which nodes remember their store across restarts. It is empty if the node has no
-// directory. The name does not begin like the store's file, so that "mv klatch.db*" leaves it in place.
+// memoryFile returns the path of the file that persists the expected store across restarts, or "" if the node has no
+// directory. Its name shares no prefix with the store file, so "mv klatch.db*" leaves it in place.
 func memoryFile(c *config.Config) string {
 	dir, local := c.StoreDir()
 	name := store.Redact(c.Store)
@@ -51,13 +51,13 @@ func memoryFile(c *config.Config) string {
 	return filepath.Join(dir, fmt.Sprintf("known-store-%08x", crc32.ChecksumIEEE([]byte(name))))
 }
 
-// recallStore returns the store that nodes with this configuration have used, or the zero value.
+// recallStore returns the store previously used with this configuration, or the zero value.
 func recallStore(c *config.Config) expectedStore {
-	text, _ := os.ReadFile(memoryFile(c)) // without the file, the node is new
+	text, _ := os.ReadFile(memoryFile(c)) // a missing file means a new node
 	return parseExpectedStore(string(text))
 }
 
-// rememberStore makes the node expect a store that it has begun to use.
+// rememberStore records found as the expected store.
 func (n *Node) rememberStore(found identity) {
 	if n.storeWatch.lost.expected.id != found.bare() {
 		n.expectStore(expectedStore{found.bare(), now().UnixMilli()})

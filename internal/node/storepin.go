@@ -13,12 +13,12 @@ import (
 	"klatch/store"
 )
 
-// storePin ties the writes and the cached state of a node to one ID of its store. A restore or a move changes the ID.
-// The store then refuses the node's writes, and the node stops serving from memory within [backup.NoticeTime].
+// storePin ties a node's writes and cached state to one store ID. A restore or migration changes the ID; the store then
+// rejects the node's writes, and the node stops serving from memory within [backup.NoticeTime].
 type storePin struct {
 	id      atomic.Pointer[string]    // the ID that writes require; nil until the node has read it
 	checked atomic.Pointer[time.Time] // when the last check of the ID began; nil before the first one
-	foreign atomic.Bool               // the store has another ID than the one that the cached state belongs to
+	foreign atomic.Bool               // the cached state belongs to a different store ID
 }
 
 // set pins all later writes to a store.
@@ -27,8 +27,8 @@ func (p *storePin) set(to identity) {
 	p.id.Store(&id)
 }
 
-// holds reports whether cached state may be served. It is false after a pause of the process, until the next check.
-// A check that fails counts too, because outages of the store have their own rules.
+// holds reports whether cached state may be served. After a process pause it is false until the next check. Failed
+// checks count too, because store outages are handled separately.
 func (p *storePin) holds(now time.Time) bool {
 	checked := p.checked.Load()
 	return !p.foreign.Load() && (checked == nil || clock.Elapsed(*checked, now) < backup.NoticeTime)
@@ -51,28 +51,28 @@ func (n *Node) pin(ctx context.Context) (store.Pin, error) {
 	return pin, nil
 }
 
-// restoredInPlace reports whether the store has new records behind the connection that the node has open.
+// restoredInPlace reports whether the store's contents were replaced behind the node's open connection.
 func restoredInPlace(known, found identity) bool {
 	return !backup.Restoring(found.id) && !backup.Moved(found.id) && found.file() == known.file()
 }
 
-// adoptRestoredStore changes over to a restored store without a restart. Writes stay pinned to the old ID until the
-// node has dropped all state that belongs to the replaced records.
+// adoptRestoredStore switches to a restored store without a restart. Writes stay pinned to the old ID until all state
+// derived from the replaced records has been dropped.
 func (n *Node) adoptRestoredStore(ctx context.Context, found identity) error {
-	n.observed.Refuse(nil) // for the tenants; the node stays not ready
+	n.observed.Refuse(nil) // lets the tenants reload; the node stays not ready
 	w := &n.storeWatch
 	n.tenants.Reset()
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
 	if err := n.tenants.Refresh(ctx); err != nil {
-		_ = n.checkUsable(ctx, found.id) // names a missing key
+		_ = n.checkUsable(ctx, found.id) // reports a missing key
 		return err
 	}
 	n.sessions.DiscardUnsaved()
 	switch {
 	case backup.Restoring(w.known.id) || backup.Moved(w.known.id):
-		n.dropCachedRecords() // this node has served nothing, so it has seen no write get lost
-	case backup.Copied(found.id): // no write is lost, but the purge generations are now those of another store
+		n.dropCachedRecords() // this node served nothing, so it observed no lost write
+	case backup.Copied(found.id): // no writes were lost, but the purge generations come from another store
 		n.purges.PurgeBefore(now())
 		n.dropCachedRecords()
 	default:

@@ -16,32 +16,32 @@ import (
 )
 
 const (
-	// storeWatchInterval is how often a node checks that its store is still the same one, and the store of the other nodes. A node
-	// that joins checks it every joinWatchInterval, because it becomes ready only after that.
+	// storeWatchInterval is how often a node verifies that its store is unchanged and matches its peers'. A joining
+	// node uses joinWatchInterval instead, because its readiness depends on the check.
 	storeWatchInterval = 2 * time.Second
 	joinWatchInterval  = 200 * time.Millisecond
-	// identifyTimeout limits one of these checks. It also limits how long the start of a node waits for a store that is down.
+	// identifyTimeout bounds each check, and the wait for an unavailable store during startup.
 	identifyTimeout = time.Second
 )
 
-// storeWatch notices when the store of this node is not the store of its cluster, or is replaced while the node runs.
+// storeWatch detects when the node's store differs from the cluster's or is replaced at run time.
 type storeWatch struct {
-	known    identity // the store that the state of the node belongs to
+	known    identity // the store that the node's state belongs to
 	former   string   // the ID before the last restore
 	lost     lostStore
 	agreed   chan struct{} // closed once the other nodes have the same store
-	replaced chan struct{} // closed when another store has taken the place of the known one
+	replaced chan struct{} // closed when the known store has been replaced
 }
 
 func newStoreWatch() storeWatch {
 	return storeWatch{agreed: make(chan struct{}), replaced: make(chan struct{})}
 }
 
-// StoreReplaced returns a channel that is closed when the store was replaced by another one, which works. Everything in the
-// memory of the node belongs to the old store. So the caller has to stop this node and start a new one.
+// StoreReplaced returns a channel that is closed when a different, working store has replaced the node's. All in-memory
+// state belongs to the old store, so the caller must stop this node and start a new one.
 func (n *Node) StoreReplaced() <-chan struct{} { return n.storeWatch.replaced }
 
-// watchStore checks the store until ctx ends.
+// watchStore checks the store periodically until ctx is done.
 func (n *Node) watchStore(ctx context.Context) {
 	for _, done := range []<-chan struct{}{n.observed.Up(), n.cluster.Searched()} {
 		select {
@@ -73,12 +73,11 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// checkStore compares the store with the one that the node knows, and with the store of the other nodes. It reports
-// whether it could read the ID of the store.
+// checkStore compares the store's ID with the known one and with the peers'. It reports whether the ID could be read.
 func (n *Node) checkStore(ctx context.Context) (identified bool) {
 	w := &n.storeWatch
 	found, err := n.identifyStore(ctx)
-	if err != nil { // the probes of the store find out why, and say so
+	if err != nil { // the health probes report the cause
 		return false
 	}
 	if w.known.id == "" {
@@ -96,20 +95,20 @@ func (n *Node) checkStore(ctx context.Context) (identified bool) {
 	n.storePin.foreign.Store(false)
 	n.cluster.SetStore(found.id, found.url)
 	n.problems.Set(health.StoreReplaced, "")
-	if n.checkUsable(ctx, found.id) == nil { // else the node waits for a new id of the store, or for a new key file
+	if n.checkUsable(ctx, found.id) == nil { // otherwise wait for a new store ID or key file
 		n.compareWithPeers()
 	}
 	n.problems.Set(health.StoreLost, "")
 	return true
 }
 
-// followStore handles a new ID of the store. It reports whether the node can use the store now.
+// followStore handles a change of store ID. It reports whether the store is usable now.
 func (n *Node) followStore(ctx context.Context, found identity) bool {
 	w := &n.storeWatch
 	if backup.Leaving(found.id) {
-		n.storePin.set(found) // the node saves its last changes, and klatch store copy waits for that
+		n.storePin.set(found) // klatch store copy waits for the node to flush its last writes
 	} else if !n.storePin.foreign.Swap(true) && restoredInPlace(w.known, found) {
-		// The node has missed the restore. It pauses for one interval, so that its operations in flight fail.
+		// The node missed the restore. Pause for one interval so that in-flight operations fail.
 		n.observed.Refuse(errRestoring)
 		n.problems.Set(health.StoreRestoring, "the store was restored: this node becomes ready in a moment")
 		return false
@@ -121,14 +120,14 @@ func (n *Node) followStore(ctx context.Context, found identity) bool {
 	case restoredInPlace(w.known, found):
 		return n.adoptRestoredStore(ctx, found) == nil
 	case !closed(w.replaced) && n.checkReplacement(ctx):
-		n.cluster.SetStore("", found.url) // a program that does not restart must not keep other nodes from the new store
+		n.cluster.SetStore("", found.url) // a program that never restarts must not keep peers from the new store
 		close(w.replaced)
 	}
 	return false
 }
 
-// compareWithPeers checks that the other nodes have the same store. A node that still has the former ID is about to
-// follow the same restore.
+// compareWithPeers checks that the peers use the same store. It ignores peers that still have the former ID, which are
+// about to adopt the same restore.
 func (n *Node) compareWithPeers() {
 	w := &n.storeWatch
 	text := otherStore(slices.DeleteFunc(slices.Clone(n.cluster.Members()), func(m cluster.Member) bool {
@@ -156,8 +155,8 @@ func (n *Node) checkUsableAtStart(ctx context.Context, id string) error {
 	}
 }
 
-// checkUsable returns an error if this node must not use a store with this id. Then all its operations fail. Being not ready is not
-// enough: programs on this machine may not ask for that.
+// checkUsable returns an error, and blocks all store operations, if this node must not use the store with the given ID.
+// Failing readiness is not enough, because local clients may never check it.
 func (n *Node) checkUsable(ctx context.Context, id string) error {
 	restoring, moved, key := "", "", ""
 	var refusal *store.RefusedError
@@ -184,12 +183,12 @@ func (n *Node) checkUsable(ctx context.Context, id string) error {
 	return nil
 }
 
-// errUnusable is the cause of errors while nodes must not use their store.
+// errUnusable is the cause of errors returned while the store must not be used.
 var errUnusable = errors.New("no node can use it")
 
 var errRestoring = &store.RefusedError{Reason: "records are being copied into the store", Cause: errUnusable}
 
-// checkReplacement reports whether the new store can be used. It may still be incomplete, for example while it is copied.
+// checkReplacement reports whether the new store is usable. It may be incomplete, for example while still being copied.
 func (n *Node) checkReplacement(ctx context.Context) bool {
 	text := "another store has taken the place of " + n.storeWatch.known.url
 	opened, err := openStore(ctx, &n.config, store.OpenOptions{Now: now, Logger: n.logger, MustExist: true})

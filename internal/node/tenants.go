@@ -26,17 +26,17 @@ import (
 	"klatch/store"
 )
 
-// Tenant has the sessions and documents of one tenant. Every request reads the first fields, so they are next to each other in
-// memory: see tenant.Site.
+// Tenant holds one tenant's sessions and documents. The leading fields are read on every request and are grouped for
+// cache locality; see tenant.Site.
 type Tenant struct {
-	Middleware  *session.Middleware // makes the cookies
-	Limiter     *tenant.Limiter     // limits the requests to this tenant; nil means no limit
-	Sessions    session.Manager     // not a pointer, so that it is in memory next to the other fields
-	Consistency record.Level        // for reads without the parameter consistency
+	Middleware  *session.Middleware // issues the cookies
+	Limiter     *tenant.Limiter     // nil if unlimited
+	Sessions    session.Manager     // held by value for cache locality
+	Consistency record.Level        // default for reads that specify none
 	Documents   *document.Manager
 	Name        string
 	Space       string          // prefix of the tenant's keys, purges and events
-	Traffic     *traffic.Tenant // counts the requests; nil: they are not counted
+	Traffic     *traffic.Tenant // request counters; may be nil
 	Values      *keyspace.Manager
 	Upstream    Upstream
 }
@@ -44,11 +44,11 @@ type Tenant struct {
 // Upstream identifies the origin of a tenant.
 type Upstream struct {
 	Tenant string   // the tenant's space
-	Origin *url.URL // nil: none
+	Origin *url.URL // nil if there is none
 }
 
-// Admit reports whether the tenant may get one more request now. If not, Admit sends an error. If it returns true, call
-// Limiter.Release when the request has ended.
+// Admit reports whether the tenant's limits allow another request, and writes an error response if not. If it returns
+// true, the caller must call Limiter.Release when the request completes.
 func (t *Tenant) Admit(w http.ResponseWriter) bool {
 	traffic.Of(w, t.Traffic, t.Space)
 	err := t.Limiter.Acquire(time.Now())
@@ -61,23 +61,23 @@ func (t *Tenant) Admit(w http.ResponseWriter) bool {
 	return err == nil
 }
 
-// Tenants finds the tenant of a request.
+// Tenants resolves requests to tenants.
 type Tenants struct {
 	*tenant.Registry[Tenant]
-	unknown *Tenant      // the default tenant; it gets the requests for hosts that belong to no other tenant
-	hosts   tenant.Hosts // the only hosts of the default tenant; empty: any host that belongs to no other tenant
+	unknown *Tenant      // the default tenant; serves hosts that no other tenant claims
+	hosts   tenant.Hosts // if not empty, restricts the default tenant to these hosts
 	traffic *traffic.Meter
 	paused  func() bool // see engineOptions
 }
 
-// Has reports whether a tenant has the host. If the tenants cannot be read, has returns true. Then the request continues, and a
-// later step answers with the error.
+// Has reports whether a tenant serves host. If the tenants cannot be read, it returns true so that a later stage
+// reports the error.
 func (s *Tenants) Has(host string) bool {
 	known, err := s.find(s.Find, host)
 	return known != nil || err != nil || s.hosts.Has(host)
 }
 
-// ByHost returns the tenant of a host. The host must be in the form that authority.Parse returns.
+// ByHost returns the tenant for host, which must be normalized by authority.Parse.
 func (s *Tenants) ByHost(host string) (*Tenant, error) {
 	known, err := s.find(s.Find, host)
 	switch {
@@ -92,14 +92,14 @@ func (s *Tenants) ByHost(host string) (*Tenant, error) {
 	}
 }
 
-// tenantsTimeout limits how long a request waits until the tenants are loaded, or until the removal of its tenant is confirmed.
+// tenantsTimeout is how long a request waits for the tenants to load, or for its tenant's removal to be confirmed.
 const tenantsTimeout = 2 * time.Second
 
 var errTenantsUnknown = fmt.Errorf("the tenants are not loaded yet: %w", store.ErrUnavailable)
 
-// find returns a tenant, or nil if there is none. Before it returns nil, it waits until the tenants are loaded: the default
-// tenant must not get the requests of another tenant. If a peer reports that the tenant was removed, find waits until this node
-// has checked the removal in the store.
+// find returns a tenant, or nil if there is none. On a miss it first waits for the tenants to load, so that another
+// tenant's requests never fall through to the default tenant. If a peer has reported the tenant's removal, find waits
+// until the removal is verified in the store.
 func (s *Tenants) find(look func(string) *tenant.Site[Tenant], what string) (*tenant.Site[Tenant], error) {
 	certain := s.Loaded()
 	if known := look(what); known != nil {
@@ -147,15 +147,15 @@ func (s *Tenants) Default() *Tenant { return s.unknown }
 // Traffic returns the request counters of all tenants.
 func (s *Tenants) Traffic() *traffic.Meter { return s.traffic }
 
-// startTenants loads the tenants and follows their changes.
+// startTenants loads the tenants and watches them for changes.
 func (e *engine) startTenants(context.Context) (err error) {
 	config, logger := e.opts.config, e.opts.logger
-	lister, _ := e.opts.records.(store.Lister) // nil: the records of removed tenants stay until they expire
+	lister, _ := e.opts.records.(store.Lister) // if nil, removed tenants' records remain until they expire
 	limiter := &tenant.Limiter{}
 	limiter.SetLimits(config.Limits)
 	e.onPlainHTTP = warnOnce(logger)
 	e.requestLog = logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
-		return zapcore.NewSamplerWithOptions(core, time.Minute, 10, 0) // visitors must not be able to fill the log
+		return zapcore.NewSamplerWithOptions(core, time.Minute, 10, 0) // clients must not be able to flood the log
 	}))
 	meter := traffic.New()
 	meter.TraceWith(config.Traces)
@@ -203,7 +203,8 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 	}
 	if len(t.Settings) > 0 {
 		made.Middleware = sessionMiddleware(&config, e.requestLog, e.onPlainHTTP)
-		if err := config.Cookie.CheckCookie(); err != nil { // the node's settings may have changed since the tenant was created
+		// The node's settings may have changed since the tenant was created.
+		if err := config.Cookie.CheckCookie(); err != nil {
 			logger.Warn("browsers refuse the cookie of a tenant", zap.Error(err))
 		}
 	}
@@ -211,7 +212,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 	return made
 }
 
-// closeTenant ends the event streams of a removed tenant, and frees its memory on this node.
+// closeTenant closes a removed tenant's event streams and frees its memory on this node.
 func (e *engine) closeTenant(t *Tenant) {
 	e.events.CloseTenant(t.Space)
 	e.purges.Forget(t.Space)
@@ -223,9 +224,9 @@ func (e *engine) closeTenant(t *Tenant) {
 	e.records.SetShare(t.Space, 0)
 }
 
-// Middleware gives each request its session, with the settings and the limits of its tenant. It is for Go programs that run a
-// node in their own process. Handlers get the session from session.From. A request with an invalid Host gets 400. Headers that
-// control klatch are dropped, as on the node's own listeners.
+// Middleware attaches a session to each request, applying its tenant's settings and limits. It is for Go programs that
+// embed a node; handlers access the session with session.From. As on the node's own listeners, an invalid Host is
+// rejected with 400 and klatch control headers are stripped.
 func (n *Node) Middleware(next http.Handler) http.Handler {
 	handler := inbound.Check(inbound.DropKlatchHeaders(n.SessionHandler(next)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -235,14 +236,14 @@ func (n *Node) Middleware(next http.Handler) http.Handler {
 	})
 }
 
-// SessionHandler is like Middleware, for a listener that has validated the request already.
+// SessionHandler is like Middleware, for a listener that has already validated the request.
 func (n *Node) SessionHandler(next http.Handler) http.Handler {
 	return n.ByTenant(func(s *Tenant, w http.ResponseWriter, r *http.Request) {
 		s.Middleware.Serve(&s.Sessions, next, w, r)
 	})
 }
 
-// SessionsOf returns the sessions of the tenant that has this host. If no tenant has the host, it returns tenant.ErrUnknownHost.
+// SessionsOf returns the session manager of the tenant that serves host, or tenant.ErrUnknownHost.
 func (n *Node) SessionsOf(host string) (*session.Manager, error) {
 	host, err := authority.Parse(host)
 	if err != nil {
@@ -255,10 +256,10 @@ func (n *Node) SessionsOf(host string) (*session.Manager, error) {
 	return &found.Sessions, nil
 }
 
-// Tenants returns the tenants of the node.
+// Tenants returns the node's tenants.
 func (n *Node) Tenants() *Tenants { return n.tenants }
 
-// ByTenant calls serve for each request, with the tenant of its host. It refuses requests above the limits of the tenant.
+// ByTenant returns a handler that resolves each request's tenant by host, enforces its limits and calls serve.
 func (n *Node) ByTenant(serve func(*Tenant, http.ResponseWriter, *http.Request)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		found, err := n.tenants.ByHost(r.Host)
@@ -273,7 +274,7 @@ func (n *Node) ByTenant(serve func(*Tenant, http.ResponseWriter, *http.Request))
 	})
 }
 
-// sessionMiddleware returns the middleware options for a tenant with this configuration.
+// sessionMiddleware returns the session middleware for a tenant's configuration.
 func sessionMiddleware(c *config.Config, logger *zap.Logger, onPlainHTTP func(*http.Request)) *session.Middleware {
 	opts := c.Cookie
 	opts.Level, opts.OnPlainHTTP = c.Session.Consistency, onPlainHTTP
