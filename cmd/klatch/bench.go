@@ -31,7 +31,7 @@ func newBench() *cobra.Command {
 		Use:                "sessions",
 		Short:              "Load the test application through a balancer",
 		Example:            "  klatch bench sessions -b http://127.0.0.1:8002 -t 16 -ct 2 -i 5 -ci 20 -ts 5",
-		DisableFlagParsing: true, // pflag would read -ct as -c -t
+		DisableFlagParsing: true, // pflag would parse -ct as -c -t
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if code := sessions.Main(cmd.Context(), release, args, cmd.OutOrStdout(), cmd.ErrOrStderr()); code != 0 {
 				return exitCode(code)
@@ -67,7 +67,7 @@ is one object: {"cells":[{"tenants","handlers","threads","rps","p50_ms","p99_ms"
 			"tenants": "1,10,50,100,1000,10000", "handlers": "0,10,50,100", "threads": "1,4,16", "changes": "200",
 		} {
 			if full && !flags.Changed(name) {
-				_ = flags.Set(name, value) // the values are valid
+				_ = flags.Set(name, value) // cannot fail
 			}
 		}
 		return tenants.Run(ctx, o, logf)

@@ -54,7 +54,7 @@ The exit status is 1 if an entry is still stale after three seconds, or if a nod
 	return cmd
 }
 
-// coherenceAnswer is the body of the response to GET /v1/coherence/{id}.
+// coherenceAnswer is the response body of GET /v1/coherence/{id}.
 type coherenceAnswer struct {
 	Done  bool
 	Bound string
@@ -104,7 +104,7 @@ func (c *nodeClient) checkCoherence(ctx context.Context, progress io.Writer, sam
 	return answer.verdict()
 }
 
-// served returns how many copies were compared with the store, summed over all nodes and all comparisons.
+// served returns the number of entries compared with the store, summed over all nodes and delays.
 func (a coherenceAnswer) served() (n int) {
 	for _, node := range a.Nodes {
 		for _, l := range node.Looks {
@@ -131,7 +131,7 @@ func (a coherenceAnswer) table(w io.Writer) error {
 	return nil
 }
 
-// verdict returns an error if a copy was older than the bound allows, or if a node could not check its copies.
+// verdict returns an error if an entry exceeded the staleness bound or a node could not run the check.
 func (a coherenceAnswer) verdict() error {
 	bound, err := time.ParseDuration(a.Bound)
 	if err != nil {

@@ -24,14 +24,14 @@ import (
 type nodeClient struct {
 	base       string
 	tokenFile  string
-	tenantName string // empty: the default tenant
+	tenantName string // empty for the default tenant
 	tls        tlsFiles
 	http       *http.Client
-	demo       demo.Client // where to look for a demo if the node refuses the connection
+	demo       demo.Client // used to suggest a running demo if the connection is refused
 	printer
 }
 
-// addClientFlags adds the flags of all commands that call a node.
+// addClientFlags adds the flags common to all commands that call a node.
 func addClientFlags(cmd *cobra.Command, c *nodeClient) {
 	cmd.Flags().StringVar(&c.base, "admin", "http://127.0.0.1:7071", "`URL` of the node's admin API")
 	cmd.Flags().StringVar(&c.tokenFile, "token-file", "", "`file` with the token to send (default: the one that "+tokenFileEnv+" names)")
@@ -55,11 +55,11 @@ func addClientFlags(cmd *cobra.Command, c *nodeClient) {
 	}
 }
 
-// maxAnswer limits the answers that a command reads into memory.
+// maxAnswer caps the size of a response that is read into memory.
 const maxAnswer = 64 << 20
 
-// call sends a request and returns the body of the response. Headers have the form "Name: value". If the node answers with a
-// problem document (RFC 9457), call returns its title and detail as an error.
+// call sends a request and returns the response body. Headers have the form "Name: value". An RFC 9457 problem document
+// is converted to an error with its title and detail.
 func (c *nodeClient) call(ctx context.Context, method, path string, body any, headers ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
@@ -71,7 +71,7 @@ func (c *nodeClient) call(ctx context.Context, method, path string, body any, he
 	return io.ReadAll(io.LimitReader(answer, maxAnswer))
 }
 
-// open is like call, without a time limit. The caller reads the body of the response and closes it.
+// open is like call but streams the response, with no timeout. The caller must close the body.
 func (c *nodeClient) open(ctx context.Context, method, path string, body any, headers ...string) (io.ReadCloser, error) {
 	var payload io.Reader
 	if body != nil {
@@ -124,13 +124,13 @@ func (c *nodeClient) open(ctx context.Context, method, path string, body any, he
 	if json.Unmarshal(text, &document) != nil || document.Title == "" {
 		return nil, c.notNode(response.Status, text)
 	}
-	if document.Type == "urn:klatch:error:not-found" { // also the answer of the API for applications
+	if document.Type == "urn:klatch:error:not-found" { // also returned by the application API
 		return nil, fmt.Errorf("the node at %s has no %s: is that its --admin address?", c.base, path)
 	}
 	return nil, fmt.Errorf("%s: %s", document.Title, document.Detail)
 }
 
-// refused returns the error for an address at which nothing listens. It recommends the demo only if one is running.
+// refused returns the error for a refused connection. It suggests the demo's address if a demo is running.
 func (c *nodeClient) refused(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -140,7 +140,7 @@ func (c *nodeClient) refused(ctx context.Context) error {
 	return fmt.Errorf("no node answers at %s: start one with klatch serve, or name another with --admin", c.base)
 }
 
-// notNode returns the error for a response that cannot come from the admin API of a node.
+// notNode returns the error for a response that did not come from a node's admin API.
 func (c *nodeClient) notNode(status string, text []byte) error {
 	if strings.Contains(string(text), plainToTLS) {
 		return fmt.Errorf("the node at %s speaks TLS: use https:// in --admin", c.base)
@@ -148,7 +148,7 @@ func (c *nodeClient) notNode(status string, text []byte) error {
 	return fmt.Errorf("%s answered %s; is it the admin address of a node?", c.base, status)
 }
 
-// decode reads the JSON of a response into v.
+// decode unmarshals a JSON response into v.
 func (c *nodeClient) decode(text []byte, v any) error {
 	if err := json.Unmarshal(text, v); err != nil {
 		return fmt.Errorf("%s did not answer as a node does: %w", c.base, err)
@@ -156,7 +156,7 @@ func (c *nodeClient) decode(text []byte, v any) error {
 	return nil
 }
 
-// clusterAnswer is the body of the response to GET /v1/cluster.
+// clusterAnswer is the response body of GET /v1/cluster.
 type clusterAnswer struct {
 	Node    string
 	State   string
@@ -165,7 +165,7 @@ type clusterAnswer struct {
 		Name, Address, HTTP, Admin, Release, State string
 		Self                                       bool
 	}
-	Store    string // where the data is; empty: the store does not tell
+	Store    string // the store's self-description, if any
 	Problems problems
 }
 

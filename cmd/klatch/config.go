@@ -21,14 +21,14 @@ const (
 	storePasswordEnv = "KLATCH_STORE_PASSWORD"
 )
 
-// notSettings are the environment variables that begin with KLATCH_ but are not settings.
+// notSettings lists the KLATCH_ environment variables that are not settings.
 var notSettings = map[string]bool{
-	"KLATCH_PARENT_FD": true, // klatch demo sets it for its nodes
-	tokenFileEnv:       true, // used by the commands that call a node
+	"KLATCH_PARENT_FD": true, // set by klatch demo for its nodes
+	tokenFileEnv:       true, // used by the client commands
 	storePasswordEnv:   true, // not a setting, because --print-config must not show it
 }
 
-// readConfig returns the configuration of a node, and the texts of the settings that are given.
+// readConfig returns the node configuration and the raw values of the explicitly given settings.
 func readConfig(flags *pflag.FlagSet, path string) (config.Config, map[string]string, error) {
 	texts, problems := readSettings(flags, path, os.Environ())
 	cfg, err := config.Parse(texts, problems...)
@@ -36,8 +36,8 @@ func readConfig(flags *pflag.FlagSet, path string) (config.Config, map[string]st
 	return cfg, texts, err
 }
 
-// readSettings returns the settings from the flags, the environment and a file, as texts by key. A flag wins over the
-// environment, and the environment wins over the file. Errors in these sources are returned as problems.
+// readSettings merges raw settings from the flags, the environment and a file, in that order of precedence. It returns
+// errors in any source as problems.
 func readSettings(flags *pflag.FlagSet, path string, environ []string) (texts map[string]string, problems []error) {
 	texts = map[string]string{}
 	keys, variables := []string{}, map[string]string{}
@@ -82,7 +82,7 @@ func readSettings(flags *pflag.FlagSet, path string, environ []string) (texts ma
 	return texts, problems
 }
 
-// readFile reads a YAML file with settings. A key can have dots, as in session.idle, or be nested.
+// readFile reads settings from a YAML file. Keys may be dotted, as in session.idle, or nested.
 func readFile(path string) (map[string]string, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -92,7 +92,7 @@ func readFile(path string) (map[string]string, error) {
 	decoder := yaml.NewDecoder(file)
 	var document, second yaml.Node
 	if err := decoder.Decode(&document); err != nil && !errors.Is(err, io.EOF) { // an empty file is valid
-		// YAML errors may have several lines.
+		// YAML errors can span several lines.
 		return nil, fmt.Errorf("%s: %s", path, strings.Join(strings.Fields(err.Error()), " "))
 	}
 	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
@@ -110,8 +110,7 @@ func readFile(path string) (map[string]string, error) {
 	return texts, nil
 }
 
-// flatten adds the settings below a YAML node to texts, and their lines to lines. The key of a nested setting has dots between
-// its parts.
+// flatten adds the settings under n to texts and their line numbers to lines, joining nested keys with dots.
 func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string]int) error {
 	if n.Kind == yaml.MappingNode && len(n.Content) > 0 {
 		for i := 0; i < len(n.Content); i += 2 {
@@ -141,7 +140,7 @@ func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string
 	return nil
 }
 
-// writeConfig writes all settings in the form of a configuration file.
+// writeConfig writes all settings in configuration file format.
 func writeConfig(out io.Writer, texts map[string]string) error {
 	var file bytes.Buffer
 	group := ""

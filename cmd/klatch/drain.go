@@ -16,7 +16,7 @@ func newLeave() *cobra.Command {
 	return newDeparture("leave", "Shut a node down as soon as its requests in flight finish")
 }
 
-// newDeparture creates the commands klatch drain and klatch leave, which both stop a node.
+// newDeparture returns the drain or leave command. Both stop a node.
 func newDeparture(verb, short string) *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{

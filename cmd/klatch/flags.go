@@ -10,8 +10,8 @@ import (
 	"klatch/internal/config"
 )
 
-// settingFlag holds the text of a setting. The flag does not check the text. The configuration of the node checks all texts
-// together, so that one error names all wrong settings.
+// settingFlag holds a setting's raw value. Validation is deferred to config.Parse, so that one error can list all
+// invalid settings.
 type settingFlag struct {
 	setting config.Setting
 	text    string
@@ -23,7 +23,7 @@ var _ pflag.Value = (*settingFlag)(nil)
 // String implements pflag.Value.
 func (f *settingFlag) String() string { return f.text }
 
-// Set implements pflag.Value. A flag for a list may be repeated.
+// Set implements pflag.Value. List flags may be repeated.
 func (f *settingFlag) Set(text string) error {
 	if f.given && f.setting.IsList {
 		text = f.text + "," + text
@@ -50,15 +50,15 @@ func addSettings(flags *pflag.FlagSet, settings []config.Setting) {
 	}
 }
 
-// addSomeSettings adds flags for the settings with these keys.
+// addSomeSettings adds flags for the given settings only.
 func addSomeSettings(flags *pflag.FlagSet, keys ...string) {
 	addSettings(flags, slices.DeleteFunc(config.Settings(), func(s config.Setting) bool { return !slices.Contains(keys, s.Key) }))
 }
 
-// helpWidth is the line width of the help on settings, in characters.
+// helpWidth is the column at which the settings help wraps.
 const helpWidth = 120
 
-// printSettings prints the usage of klatch serve, with the settings in their groups.
+// printSettings prints the usage of klatch serve, with the settings listed by group.
 func printSettings(cmd *cobra.Command) error {
 	out := cmd.OutOrStderr()
 	fmt.Fprintf(out, "Usage:\n  %s\n\nExamples:\n%s\n", cmd.UseLine(), cmd.Example)

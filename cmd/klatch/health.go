@@ -49,21 +49,21 @@ or /healthz with --live. It needs no token, and is meant for container health ch
 	return cmd
 }
 
-// healthAnswer is the body of the response to GET /readyz or GET /healthz.
+// healthAnswer is the response body of GET /readyz and GET /healthz.
 type healthAnswer struct {
 	Node     string
-	State    string // only from /readyz
-	Status   string // only from /healthz
+	State    string // /readyz only
+	Status   string // /healthz only
 	Problems problems
 }
 
-// problems are the problems that a node has now.
+// problems lists a node's active problems.
 type problems []struct {
 	Name, Text string
 	Since      time.Time
 }
 
-// String returns one line for each problem.
+// String formats the problems one per line.
 func (p problems) String() string {
 	var text strings.Builder
 	for _, one := range p {
@@ -72,10 +72,11 @@ func (p problems) String() string {
 	return text.String()
 }
 
-func (a healthAnswer) String() string { return a.State + a.Status + a.Problems.String() } // one of the first two is empty
+// String returns the state or the status, whichever is set, followed by the problems.
+func (a healthAnswer) String() string { return a.State + a.Status + a.Problems.String() }
 
-// health returns an error unless the node answers with status 200. It does not use the method call, because a node that is not
-// ready answers 503 without a problem document.
+// health returns an error unless the node responds with 200. It bypasses call because a node that is not ready returns
+// 503 without a problem document.
 func (c *nodeClient) health(ctx context.Context, path string, timeout time.Duration) (healthAnswer, []byte, error) {
 	var answer healthAnswer
 	ctx, cancel := context.WithTimeout(ctx, timeout)

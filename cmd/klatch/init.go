@@ -65,7 +65,7 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
 			if !founded {
 				title = "The cluster exists already. Nothing has changed."
 			}
-			name, _ := os.Hostname() // an example is as good
+			name, _ := os.Hostname() // only used in an example
 			if config.SecretFile != "" {
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), title)
 				return err

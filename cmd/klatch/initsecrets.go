@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// suppliedPrefix starts the environment variables by which users supply their own secrets to klatch init.
+	// suppliedPrefix is the prefix of the environment variables that supply secrets to klatch init.
 	suppliedPrefix = "KLATCH_INIT_"
 	// minSupplied is the minimum length of a supplied secret. Nodes store tokens as unsalted hashes.
 	minSupplied = 16
@@ -30,8 +30,8 @@ const (
 // deploymentSecret is a file that klatch init --secrets-dir writes.
 type deploymentSecret struct {
 	name  string
-	mode  fs.FileMode // 0644 if a container with another user reads it
-	scope string      // of an API token; empty for other secrets
+	mode  fs.FileMode // 0644 if read by a container running as another user
+	scope string      // API token scope; empty for other secrets
 }
 
 var deploymentSecrets = []deploymentSecret{
@@ -64,9 +64,9 @@ func (s deploymentSecret) check(value string) error {
 	return nil
 }
 
-// provisionSecrets writes the supplied secrets to dir, generates the missing ones, and updates the hashes of the tokens
-// in api_tokens. It is idempotent, and writes nothing if a supplied secret is invalid. It reports the names of the
-// files that it writes, never their content.
+// provisionSecrets writes the supplied secrets to dir, generates the missing ones, and updates the token hashes in
+// api_tokens. It is idempotent, and writes nothing if a supplied secret is invalid. It reports the names of the files
+// written, never their contents.
 func provisionSecrets(dir string, getenv func(string) string, report io.Writer) error {
 	type write struct {
 		name, text, verb string
@@ -78,7 +78,7 @@ func provisionSecrets(dir string, getenv func(string) string, report io.Writer) 
 		return err
 	}
 	tokens := oldTokens
-	owners := map[string]string{} // the name of the token that has each value
+	owners := map[string]string{} // token name by value
 	for _, s := range deploymentSecrets {
 		value, err := readIfExists(filepath.Join(dir, s.name))
 		if err != nil {
@@ -124,7 +124,7 @@ func provisionSecrets(dir string, getenv func(string) string, report io.Writer) 
 	return nil
 }
 
-// setTokenLine replaces the line of the same token in the text of a token file, or appends the line.
+// setTokenLine replaces the line with the same token name in a token file's text, or appends it.
 func setTokenLine(text, line string) string {
 	name := strings.Fields(line)[0]
 	lines := strings.Split(text, "\n")
@@ -139,7 +139,7 @@ func setTokenLine(text, line string) string {
 	return strings.Join(lines, "\n")
 }
 
-// readIfExists returns the text of a file without surrounding white space. It is empty if there is no such file.
+// readIfExists returns a file's contents with surrounding whitespace trimmed, or "" if it does not exist.
 func readIfExists(path string) (string, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -87,8 +87,7 @@ func newKeyringInstall() *cobra.Command {
 	return cmd
 }
 
-// private reports whether the requests to the node use TLS or stay on this machine. Otherwise another machine could read a secret
-// in a request.
+// private reports whether requests to the node use TLS or loopback, and so can safely carry a secret.
 func (c *nodeClient) private() bool {
 	u, err := url.Parse(c.base)
 	if err != nil {
@@ -98,8 +97,8 @@ func (c *nodeClient) private() bool {
 	return u.Scheme == "https" || u.Hostname() == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// readSecret reads a secret from a file, or from stdin if path is "-". The secret is not an argument of the command, because
-// every user of the machine can see the arguments of a process.
+// readSecret reads a secret from a file, or from stdin if path is "-". Secrets are never passed as arguments, which are
+// visible to all local users.
 func readSecret(path string, stdin io.Reader) (string, error) {
 	if path == "-" {
 		text, err := io.ReadAll(io.LimitReader(stdin, 4096))
@@ -131,10 +130,10 @@ func newKeyringStep(step, short string) *cobra.Command {
 	return cmd
 }
 
-// restartTimeout limits the wait for the members of a cluster: store, which restart one at a time, 5 s apart.
+// restartTimeout bounds the wait for the embedded store's rolling restart, one member every 5 s.
 const restartTimeout = 2 * time.Minute
 
-// finishKeyringStep prints the response to a step, and waits until the step has taken effect in the store.
+// finishKeyringStep prints the response to a rotation step and waits for the step to take effect in the store.
 func (c *nodeClient) finishKeyringStep(ctx context.Context, text []byte) error {
 	if err := c.printKeyring(text); err != nil {
 		return err
@@ -162,8 +161,8 @@ func (c *nodeClient) finishKeyringStep(ctx context.Context, text []byte) error {
 	}
 }
 
-// printKeyring prints the fingerprints of the secrets that each node accepts. It returns an error if a node has a problem with
-// its secrets.
+// printKeyring prints the fingerprints of the secrets that each node accepts. It returns an error if any node reports a
+// keyring problem.
 func (c *nodeClient) printKeyring(text []byte) error {
 	var answer struct {
 		Nodes []struct {

@@ -60,7 +60,7 @@ func (c *nodeClient) logs(ctx context.Context, after logtail.Positions) (page lo
 	return page, err
 }
 
-// followLogs prints new lines until ctx ends. It outlasts a restart of the node that it asks.
+// followLogs prints new lines until ctx is done. It keeps polling across restarts of the node.
 func (c *nodeClient) followLogs(ctx context.Context, after logtail.Positions, out *logPrinter) error {
 	for clock.Sleep(ctx, pollEvery) == nil {
 		page, err := c.logs(ctx, after)
@@ -78,16 +78,17 @@ func (c *nodeClient) followLogs(ctx context.Context, after logtail.Positions, ou
 	return nil
 }
 
-// logPrinter prints the lines of logs, and warns if some are missing.
+// logPrinter prints log lines and warns about gaps.
 type logPrinter struct {
 	printer
 	warnings terminal.Output
-	warning  string // the last one, which is not repeated
+	warning  string // the last warning, to suppress repeats
 }
 
 func (p *logPrinter) warn(warning string) {
 	if warning != "" && warning != p.warning {
-		_ = p.warnings.Print(terminal.Line{Style: terminal.Yellow, Text: "klatch: " + warning}) // there is no other place for an error
+		// Nowhere to report a failure.
+		_ = p.warnings.Print(terminal.Line{Style: terminal.Yellow, Text: "klatch: " + warning})
 	}
 	p.warning = warning
 }
@@ -113,7 +114,7 @@ func (p *logPrinter) printPage(page logtail.Page) error {
 	return nil
 }
 
-// logLine formats a line. names is the width of the column with the node.
+// logLine formats l. names is the width of the node column.
 func logLine(l logtail.Line, names int) terminal.Line {
 	style := terminal.Plain
 	switch {

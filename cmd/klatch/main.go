@@ -1,4 +1,4 @@
-// Command klatch runs a node. It also has the commands for operators, a demo cluster and load tools.
+// Command klatch runs a node. It also provides the operator commands, a demo cluster and benchmarks.
 package main
 
 import (
@@ -20,7 +20,7 @@ import (
 	"klatch/server"
 )
 
-// Exit codes of every command.
+// Exit codes shared by all commands.
 const (
 	exitFailed = 1
 	exitUsage  = 2
@@ -31,7 +31,7 @@ var release = "dev"
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	afterRepeats(ctx, stop) // a second signal then ends the process at once
+	afterRepeats(ctx, stop) // after that, a second signal kills the process
 	root := newRoot()
 	root.SetArgs(idsLast(os.Args[1:]))
 	err := root.ExecuteContext(ctx)
@@ -41,16 +41,17 @@ func main() {
 	}
 }
 
-// afterRepeats calls stop half a second after the first signal has ended the context. Until then, further signals are ignored:
-// programs such as timeout and sudo send one signal twice, to the process and to its group, which must not end a node without drain.
+// afterRepeats calls stop half a second after the first signal cancels ctx, ignoring further signals until then.
+// Programs such as timeout and sudo signal both the process and its group, and the duplicate must not kill a node
+// before it drains.
 func afterRepeats(ctx context.Context, stop func()) {
 	context.AfterFunc(ctx, func() { time.AfterFunc(500*time.Millisecond, stop) })
 }
 
-// maxFlush is how long the process waits at its end until its last lines are read.
+// maxFlush is how long an exiting process waits for its buffered output to be consumed.
 const maxFlush = time.Second
 
-// printError prints an error in one line and returns the exit code.
+// printError prints err and returns the exit code.
 func printError(err error) int {
 	var code exitCode
 	if errors.As(err, &code) {
@@ -66,23 +67,23 @@ func printError(err error) int {
 	return exitFailed
 }
 
-// outliveTerminal prepares a command that starts other processes, so that it ends them and removes its files. If its terminal is
-// closed, its context ends. If its output is closed, as by head, it continues.
+// outliveTerminal lets a command clean up its child processes and files when its terminal goes away. SIGHUP cancels the
+// command's context, and a closed output pipe, as with head, is ignored.
 func outliveTerminal(cmd *cobra.Command, _ []string) {
 	signal.Ignore(syscall.SIGPIPE)
-	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
+	if !signal.Ignored(syscall.SIGHUP) { // ignored under nohup
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 		afterRepeats(ctx, stop)
 		cmd.SetContext(ctx)
 	}
 }
 
-// exitCode ends the process without an error message, because the command has already printed everything.
+// exitCode is an error that sets the exit status silently, for commands that have already reported the failure.
 type exitCode int
 
 func (c exitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 
-// usageError reports wrong flags or arguments of a command.
+// usageError reports invalid flags or arguments.
 type usageError struct{ error }
 
 func newRoot() *cobra.Command {
@@ -111,7 +112,7 @@ Start with: klatch demo`,
 		return usageError{fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath())}
 	})
 	root.SetVersionTemplate(versionLine())
-	root.Flags().Bool("version", false, "print the version") // declared here, or cobra would also take -v
+	root.Flags().Bool("version", false, "print the version") // declared explicitly so that cobra does not claim -v
 	addGroup(root, "Run nodes", newDemo(), newInit(), newServe(server.Options{}))
 	addGroup(root, "Monitor a cluster", newStatus(), newTop(), newLogs(), newHealth(), newCheck())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain(), newLeave())
@@ -133,7 +134,7 @@ func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) str
 	return title
 }
 
-// noArguments returns an error if there are arguments. For a mistyped command, the error suggests the nearest command.
+// noArguments rejects positional arguments. For a mistyped subcommand, it suggests the closest match.
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -148,7 +149,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	return usageError{fmt.Errorf("%s takes no arguments (see %s --help)", cmd.CommandPath(), cmd.CommandPath())}
 }
 
-// arguments returns a check that a command has from least to most arguments.
+// arguments returns a validator that accepts between least and most arguments.
 func arguments(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < least || len(args) > most {

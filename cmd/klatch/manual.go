@@ -5,8 +5,7 @@ import (
 	"github.com/spf13/cobra/doc"
 )
 
-// newManual creates the command that writes the manual pages. make install uses it. If
-// SOURCE_DATE_EPOCH is set, the pages have this date.
+// newManual returns the command that generates the man pages for make install. It honors SOURCE_DATE_EPOCH.
 func newManual() *cobra.Command {
 	return &cobra.Command{
 		Use:    "manual DIR",

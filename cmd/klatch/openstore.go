@@ -18,7 +18,7 @@ import (
 	"klatch/store"
 )
 
-// oneStore has the settings of a command that opens a store by itself. It finds the store as klatch serve does.
+// oneStore holds the flags of a command that opens a store directly. It locates the store as klatch serve does.
 type oneStore struct{ configPath string }
 
 func (o *oneStore) addFlags(flags *pflag.FlagSet) {
@@ -31,8 +31,8 @@ func (o *oneStore) config(flags *pflag.FlagSet) (config.Config, error) {
 	return cfg, err
 }
 
-// nodesConfig is config for a command that changes the store of running nodes, and creates it if it is missing. It
-// refuses the default store outside the working directory of a node, where the command would succeed without effect.
+// nodesConfig is like config, for commands that modify the store of running nodes and create it if missing. It rejects
+// the default store outside a node's working directory, where the command would succeed with no effect.
 func (o *oneStore) nodesConfig(flags *pflag.FlagSet) (config.Config, error) {
 	cfg, texts, err := readConfig(flags, o.configPath)
 	if err != nil || texts["store"] != "" {
@@ -45,10 +45,10 @@ func (o *oneStore) nodesConfig(flags *pflag.FlagSet) (config.Config, error) {
 	return cfg, nil
 }
 
-// twoStores has the settings of a command that opens two stores. The arguments are their URLs.
+// twoStores holds the flags of a command that opens two stores, given by URL as arguments.
 type twoStores struct {
 	oneStore
-	user, passwordFile string // of the second store
+	user, passwordFile string // for the second store
 }
 
 func (t *twoStores) addFlags(flags *pflag.FlagSet) {

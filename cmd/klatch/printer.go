@@ -12,13 +12,13 @@ import (
 	"klatch/internal/sys/terminal"
 )
 
-// printer writes the result of a command in the form that the flag --output names.
+// printer writes a command's result in the format selected by --output.
 type printer struct {
 	form string
 	out  io.Writer
 }
 
-// addFlag adds the flag --output to a command that already has its RunE.
+// addFlag adds the --output flag. cmd.RunE must already be set.
 func (p *printer) addFlag(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&p.form, "output", "o", "text", "output `format`: text or json")
 	run := cmd.RunE
@@ -31,7 +31,7 @@ func (p *printer) addFlag(cmd *cobra.Command) {
 	}
 }
 
-// print writes a result: as JSON with --output json, else as the text that the function text writes.
+// print writes result if the format is JSON, and otherwise calls text.
 func (p *printer) print(result []byte, text func(w io.Writer) error) error {
 	if p.form == "json" {
 		_, err := p.out.Write(append(bytes.TrimSpace(result), '\n'))
@@ -44,7 +44,7 @@ func (p *printer) print(result []byte, text func(w io.Writer) error) error {
 	return table.Flush()
 }
 
-// printValue is like print, for a result that is not encoded yet.
+// printValue is like print but marshals result first.
 func (p *printer) printValue(result any, text func(w io.Writer) error) error {
 	encoded, err := json.Marshal(result)
 	if err != nil {
@@ -53,7 +53,7 @@ func (p *printer) printValue(result any, text func(w io.Writer) error) error {
 	return p.print(encoded, text)
 }
 
-// printLine writes one of many results at once: as a line of JSON with --output json, else as the given line.
+// printLine streams a single result, unbuffered: as a line of JSON, or else as the given line.
 func (p *printer) printLine(result any, line terminal.Line) error {
 	if p.form == "json" {
 		encoded, err := json.Marshal(result)

@@ -21,16 +21,16 @@ func bypassProxyForPeers() error {
 	return os.Setenv("NO_PROXY", cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy"))+",0.0.0.0/0,::/0")
 }
 
-// captureCouchbaseLog redirects the global log of gocb. Call it before a store is opened.
+// captureCouchbaseLog redirects gocb's global logger. Call it before opening a store.
 func captureCouchbaseLog(logger *zap.Logger) {
 	gocb.SetLogger(gocbLog{logger.Named("gocb").WithOptions(zap.WithCaller(false)).Sugar()})
 }
 
-// gocbLog writes the log lines of gocb at a lower level:
+// gocbLog forwards gocb's logs at a reduced level:
 //   - Errors become warnings.
-//   - Warnings and information become debug lines. During an outage, gocb repeats its warnings several times a second, and the
-//     store logs the outage itself.
-//   - Debug lines are dropped. They contain keys, which may be session ids.
+//   - Warnings and info messages become debug messages. During an outage, gocb repeats its warnings several times a
+//     second, and the store already logs the outage.
+//   - Debug messages are dropped because they contain keys, which may be session IDs.
 type gocbLog struct{ logger *zap.SugaredLogger }
 
 func (l gocbLog) Log(level gocb.LogLevel, _ int, format string, args ...any) error {

@@ -72,7 +72,7 @@ func recoverEmpty(cmd *cobra.Command, dir string, file secret.File) error {
 	return err
 }
 
-// explain says what a recovery does, and what may be lost.
+// explain describes the recovery and what data may be lost.
 func explain(w io.Writer, r *embedded.Recovery) {
 	fmt.Fprintf(w, "This machine has changes 1 to %d. Later ones are lost. If another machine is left, compare: go on from the highest number.\n", r.Changes)
 	if r.Corruption != nil {
@@ -86,9 +86,9 @@ Keep their machines off until they can reach this one. Else they may go on with 
 	}
 }
 
-// confirmed asks for a yes.
+// confirmed prompts for confirmation and reports whether the user typed "yes".
 func confirmed(in io.Reader, out io.Writer) bool {
 	fmt.Fprint(out, "Type yes to go on: ")
-	line, _ := bufio.NewReader(in).ReadString('\n') // without a line, the answer is no
+	line, _ := bufio.NewReader(in).ReadString('\n') // empty input means no
 	return strings.TrimSpace(line) == "yes"
 }

@@ -20,7 +20,7 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// redisPasswordEnv is the environment variable with the password of a Redis server. redis-cli uses it too.
+// redisPasswordEnv is the environment variable for the Redis password, the same one that redis-cli uses.
 const redisPasswordEnv = "REDISCLI_AUTH"
 
 func newRedis() *cobra.Command {
@@ -35,7 +35,7 @@ func newRedis() *cobra.Command {
 	return cmd
 }
 
-// redisImport has the flags of klatch redis import.
+// redisImport holds the flags of klatch redis import.
 type redisImport struct {
 	to, passwordFile, tokenFile string
 	tls                         tlsFiles
@@ -92,7 +92,7 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 		return usageError{fmt.Errorf("--to: %w", err)}
 	}
 	if strings.Trim(target.Path, "/") == "" {
-		target.Path = source.Path // applications then change only the address
+		target.Path = source.Path // keep the database number, so that applications only change the address
 	}
 	from, err := i.connect(ctx, source)
 	if err != nil {
@@ -118,7 +118,7 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 	return errors.Join(printImport(out, result), err)
 }
 
-// parseRedis returns the URL of a server. password counts if the address has none.
+// parseRedis parses a server address into a URL. It uses password unless the address includes one.
 func parseRedis(address, password string) (*url.URL, error) {
 	if !strings.Contains(address, "://") {
 		address = "redis://" + address
@@ -126,7 +126,7 @@ func parseRedis(address, password string) (*url.URL, error) {
 	u, err := url.Parse(address)
 	var wrong *url.Error
 	if errors.As(err, &wrong) {
-		err = wrong.Err // without the URL, which may have a password
+		err = wrong.Err // omit the URL, which may contain a password
 	}
 	if err == nil && (u.Host == "" || u.Scheme != "redis" && u.Scheme != "rediss") {
 		err = errors.New("use HOST:PORT, redis://HOST:PORT/DATABASE, or rediss:// for TLS")

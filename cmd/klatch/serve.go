@@ -56,7 +56,7 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
 					return err
 				}
 			}
-			signal.Ignore(syscall.SIGPIPE) // a closed log must not end the node
+			signal.Ignore(syscall.SIGPIPE) // a closed log pipe must not kill the node
 			level := zap.NewAtomicLevelAt(cfg.LogLevel)
 			cfg.LogLevels = &level
 			logger, out := newLogger(level, cfg.LogFormat)
@@ -69,7 +69,8 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
 			}
 			if traces != nil {
 				cfg.Traces = traces
-				defer func() { _ = traces.Shutdown(context.Background()) }() // sends the last ones; the error handler logs a failure
+				// Flushes; failures go to the error handler.
+				defer func() { _ = traces.Shutdown(context.Background()) }()
 			}
 			access := output.New(os.Stdout, nil)
 			defer access.Flush(maxFlush)
@@ -84,9 +85,8 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
 	return cmd
 }
 
-// heapFloor is the size of a block of memory that serve allocates but never uses. Without it, a node with little data runs the
-// garbage collector after every 4 MiB of garbage. This took a tenth of the processor time under load. The block needs no
-// physical memory, because no page of it is written.
+// heapFloor is the size of a GC ballast. Without it, a node with little data collects after every 4 MiB of garbage,
+// which cost 10% of CPU time under load. The ballast is never written, so it uses no physical memory.
 const heapFloor = 32 << 20
 
 func serve(ctx context.Context, cfg config.Config, servers server.Options, logger *zap.Logger) error {
@@ -102,7 +102,7 @@ func serve(ctx context.Context, cfg config.Config, servers server.Options, logge
 	manager := newSystemd(logger)
 	defer time.AfterFunc(maxStart, manager.started).Stop()
 	context.AfterFunc(ctx, manager.stopping)
-	defer manager.stopping() // the node may stop by itself, or before the other call has run
+	defer manager.stopping() // the node may stop on its own, or before AfterFunc runs
 	for again := true; again; {
 		var err error
 		if again, err = runNode(ctx, cfg, server.New(servers), hangups, manager, logger); err != nil {
@@ -114,15 +114,15 @@ func serve(ctx context.Context, cfg config.Config, servers server.Options, logge
 	return nil
 }
 
-// runNode runs a node until it stops. It reports whether to run another one, because the store was replaced. Everything that a node
-// has in memory belongs to one store, so only a new node can use the new store. After each hangup the node reads its files again.
+// runNode runs a node until it stops, reloading its files on each SIGHUP. It reports whether the store was replaced. A
+// node's in-memory state is tied to one store, so the caller must then start a new node.
 func runNode(
 	ctx context.Context, cfg config.Config, servers *server.Server,
 	hangups <-chan os.Signal, manager *systemd, logger *zap.Logger,
 ) (again bool, err error) {
 	n, err := node.Start(ctx, cfg, servers.Hooks(), release, logger)
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
-		return false, nil // it was stopped while it waited for its secret or its store
+		return false, nil // stopped while waiting for its secret or store
 	}
 	if err != nil {
 		return false, err
@@ -143,7 +143,7 @@ func runNode(
 				manager.reload(n.Reload)
 			case <-replaced:
 				n.Drain(false)
-				replaced = nil // it stays closed
+				replaced = nil // a closed channel would fire again
 			case <-ended:
 				return
 			}
@@ -161,7 +161,7 @@ func runNode(
 	return false, err
 }
 
-// newLogger returns the logger of a node. Call Flush of the writer before the process ends.
+// newLogger returns the node's logger and its writer, which must be flushed before exit.
 func newLogger(level zapcore.LevelEnabler, format string) (*zap.Logger, *output.Writer) {
 	config := zap.NewProductionEncoderConfig()
 	config.EncodeTime = zapcore.ISO8601TimeEncoder

@@ -17,8 +17,7 @@ import (
 	"klatch/internal/sys/terminal"
 )
 
-// idsLast moves session ids that begin with a hyphen behind "--". Otherwise they would be parsed as flags. One in 64 ids begins
-// with a hyphen.
+// idsLast moves session IDs that start with a hyphen, one in 64, after "--" so that they are not parsed as flags.
 func idsLast(args []string) []string {
 	var ids []string
 	others := slices.DeleteFunc(slices.Clone(args), func(arg string) bool {
@@ -34,7 +33,8 @@ func idsLast(args []string) []string {
 	return append(append(others, "--"), ids...)
 }
 
-// sessionID turns the value of a cookie into the id of its session, so that the secret appears in no URL. It returns other texts as they are.
+// sessionID converts a cookie value to its session ID, to keep the secret out of URLs. Other arguments are returned
+// unchanged.
 func sessionID(arg string) string {
 	if token, ok := session.ParseToken(arg[strings.Index(arg, "=")+1:]); ok && strings.Contains(arg, "~") {
 		return token.Secret.ID()

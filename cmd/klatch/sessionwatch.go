@@ -32,7 +32,8 @@ session, one user's sessions, or all. Each line has the session ID and the user;
 			case len(args) == 1 && user != "":
 				return usageError{errors.New("name a session or --user, not both")}
 			case len(args) == 1:
-				if _, err := client.session(cmd.Context(), sessionID(args[0])); err != nil { // a mistyped id would wait for ever
+				// Fail early: with a mistyped ID, the command would wait forever.
+				if _, err := client.session(cmd.Context(), sessionID(args[0])); err != nil {
 					return err
 				}
 				topic = "session:" + sessionID(args[0])
@@ -47,7 +48,7 @@ session, one user's sessions, or all. Each line has the session ID and the user;
 	return cmd
 }
 
-// sessionEvent is a line of klatch session watch.
+// sessionEvent is one line of klatch session watch output.
 type sessionEvent struct {
 	Time    time.Time `json:"time"` // when the event arrived
 	Event   string    `json:"event"`
@@ -56,7 +57,7 @@ type sessionEvent struct {
 	Version string    `json:"version,omitempty"`
 }
 
-// watch prints the events of a topic that are about sessions, until ctx ends.
+// watch prints a topic's session events until ctx is done.
 func (c *nodeClient) watch(ctx context.Context, topic string, notes io.Writer) error {
 	stream, err := c.open(ctx, http.MethodGet, "/v1/events?topic="+url.QueryEscape(topic), nil)
 	if err != nil {
@@ -91,7 +92,7 @@ func (p *printer) printEvent(e sessionEvent) error {
 	switch {
 	case e.Event == "reset":
 		what = "some events may be missing here"
-	case e.Session == "": // about a document or a page
+	case e.Session == "": // a document or URL event
 		return nil
 	}
 	styles := map[string]terminal.Style{"created": terminal.Green, "destroyed": terminal.Red, "expired": terminal.Faint, "reset": terminal.Yellow}

@@ -40,7 +40,7 @@ func newStatus() *cobra.Command {
 func statusLines(summary console.Summary, answer clusterAnswer) []terminal.Line {
 	lines := []terminal.Line{summary.Headline()}
 	for _, t := range summary.Troubles {
-		if !slices.Contains(t.Nodes, answer.Node) { // the problems of this node follow
+		if !slices.Contains(t.Nodes, answer.Node) { // this node's problems are listed below
 			lines = append(lines, terminal.Line{Text: "  " + t.String()})
 		}
 	}

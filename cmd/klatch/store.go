@@ -51,7 +51,7 @@ so the command warns about them. For Couchbase, use its own backup tools.`,
 	return cmd
 }
 
-// backup copies the store of a node into a file. The file gets its name when it is complete.
+// backup downloads a backup from the node. The file is renamed to path only once it is complete.
 func (c *nodeClient) backup(ctx context.Context, path string, report io.Writer) error {
 	saved, summary, err := backup.Save(path, func(file io.Writer) error {
 		body, err := c.open(ctx, http.MethodGet, "/v1/store/backup", nil)
@@ -78,7 +78,7 @@ func (c *nodeClient) backup(ctx context.Context, path string, report io.Writer) 
 	})
 }
 
-// streamBackup copies the store of a node to out, and verifies the copy on the way.
+// streamBackup streams a backup from the node to out, verifying it on the fly.
 func (c *nodeClient) streamBackup(ctx context.Context, out, report io.Writer) error {
 	body, err := c.open(ctx, http.MethodGet, "/v1/store/backup", nil)
 	if err != nil {
@@ -99,7 +99,7 @@ func warn(report io.Writer, summary backup.Summary) {
 	}
 }
 
-// progress reports once a second how far a command is.
+// progress prints a running count at most once a second.
 type progress struct {
 	out   io.Writer
 	what  string
@@ -120,7 +120,7 @@ func (p *progress) add(n int) {
 	}
 }
 
-// Write implements io.Writer. It counts the bytes.
+// Write implements io.Writer by counting the bytes.
 func (p *progress) Write(b []byte) (int, error) {
 	p.add(len(b))
 	return len(b), nil

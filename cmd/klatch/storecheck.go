@@ -67,13 +67,13 @@ The exit status is 1 if a record is corrupt or differs.`,
 
 // checkedStore is the result of klatch store check with one store.
 type checkedStore struct {
-	Records  int           `json:"records"` // records that were read
+	Records  int           `json:"records"` // number of records read
 	Damaged  []damagedPart `json:"damaged"`
 	Warnings []string      `json:"warnings,omitempty"`
 }
 
 type damagedPart struct {
-	Key   string `json:"key,omitempty"` // tenant/kind/id; empty for damage that belongs to no record
+	Key   string `json:"key,omitempty"` // tenant/kind/id; empty if the corruption is outside any record
 	Fault string `json:"fault"`
 }
 
@@ -91,7 +91,7 @@ func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
 	if err != nil {
 		return checked, err
 	}
-	var missing error // a record without its key is not damaged
+	var missing error // a missing encryption key is not corruption
 	visit := func(key proto.Key, value []byte, damage error) {
 		if errors.Is(damage, store.ErrSetAside) {
 			checked.Warnings = append(checked.Warnings, damage.Error())
@@ -154,7 +154,7 @@ func (c checkedStore) verdict() error {
 
 // comparedStores is the result of klatch store check with two stores.
 type comparedStores struct {
-	Records     int              `json:"records"` // records of the first store
+	Records     int              `json:"records"` // number of records in the first store
 	Differences []differentParts `json:"differences"`
 }
 

@@ -107,8 +107,8 @@ func restore(cmd *cobra.Command, r backup.Restorer, cfg config.Config, path stri
 	return r.Restore(cmd.Context(), file)
 }
 
-// openSeekable opens a backup so that it can be read twice. It copies standard input or a pipe into a temporary file.
-// That file has no name, so it disappears even if the process is killed.
+// openSeekable opens a backup so that it can be read twice. Standard input and pipes are spooled to an unlinked
+// temporary file, which disappears even if the process is killed.
 func openSeekable(in io.Reader, path, dir string) (*os.File, error) {
 	if path != "-" {
 		file, err := os.Open(path)
@@ -119,7 +119,7 @@ func openSeekable(in io.Reader, path, dir string) (*os.File, error) {
 			return file, nil
 		}
 		defer file.Close()
-		if names, err := file.Readdirnames(0); err == nil { // only for a directory; containers have no ls
+		if names, err := file.Readdirnames(0); err == nil { // a directory; list it, since containers have no ls
 			names = slices.DeleteFunc(names, func(name string) bool { return filepath.Ext(name) != ".backup" })
 			slices.Sort(names)
 			return nil, usageError{fmt.Errorf("%s is a directory: name one of its backups: %s", path, strings.Join(names, " "))}
@@ -144,8 +144,8 @@ func openSeekable(in io.Reader, path, dir string) (*os.File, error) {
 	return spool, nil
 }
 
-// replaceCommand returns the running command with --replace, for a shell. It leaves out --save-to, whose file may
-// exist by now. Drivers refuse URLs with passwords, so no flag has a secret.
+// replaceCommand returns the current command line, shell-quoted, with --replace added. It omits --save-to, whose file
+// may exist by now. Drivers reject URLs with passwords, so no flag contains a secret.
 func replaceCommand(cmd *cobra.Command, path string) string {
 	words := []string{"klatch store restore --replace"}
 	cmd.Flags().Visit(func(flag *pflag.Flag) {

@@ -18,7 +18,7 @@ import (
 	"klatch/store"
 )
 
-// maxLargest is how many of the largest records klatch store stat shows.
+// maxLargest is the number of largest records that klatch store stat lists.
 const maxLargest = 10
 
 func newStoreStat() *cobra.Command {
@@ -68,7 +68,7 @@ type storeStat struct {
 	Groups  []groupStat  `json:"groups"`
 	Largest []recordStat `json:"largest"`
 
-	before *storeStat // nil: do not show the growth
+	before *storeStat // baseline for growth; may be nil
 }
 
 // groupStat counts the records of one kind and tenant.
@@ -111,7 +111,7 @@ func (s *storeStat) add(key proto.Key, value []byte, _ time.Time) error {
 	return nil
 }
 
-// group returns the counts of a kind and tenant. The groups are in alphabetical order.
+// group returns the counters for a tenant and kind, inserting them in sorted order if missing.
 func (s *storeStat) group(tenant, kind string) *groupStat {
 	i, found := slices.BinarySearchFunc(s.Groups, groupStat{Tenant: tenant, Kind: kind}, func(a, b groupStat) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Kind, b.Kind))
@@ -127,7 +127,7 @@ func (s *storeStat) table(w io.Writer) error {
 	if s.before != nil {
 		title += fmt.Sprintf("\tRECORDS SINCE %s\tBYTES SINCE THEN", s.before.At.Local().Format("2 Jan 15:04"))
 		for _, old := range s.before.Groups {
-			s.group(old.Tenant, old.Kind) // its records may all be gone
+			s.group(old.Tenant, old.Kind) // list it even if it is now empty
 		}
 	}
 	fmt.Fprintln(w, title)

@@ -2,8 +2,8 @@ package main
 
 import "fmt"
 
-// didYouMean returns the end of an error message, which suggests the known word that is most similar to an unknown word. It
-// returns an empty text if no word is similar enough.
+// didYouMean returns an error message suffix that suggests the known word closest to unknown, or "" if none is close
+// enough.
 func didYouMean(unknown string, known []string) string {
 	best, least := "", min(3, len(unknown)/2)+1
 	for _, word := range known {
@@ -17,7 +17,7 @@ func didYouMean(unknown string, known []string) string {
 	return fmt.Sprintf("; did you mean %q?", best)
 }
 
-// editDistance returns how many letters must be added, removed or replaced to change a into b (Levenshtein distance).
+// editDistance returns the Levenshtein distance between a and b.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -8,13 +8,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// maxStart is how long systemd waits until the node is ready. It is less than the 90 s after which systemd would end the process. A
-// node that waits longer needs other nodes, and these may be started later.
+// maxStart is how long to wait for readiness before reporting startup to systemd anyway. It is below systemd's 90 s
+// start timeout. A node that takes longer is waiting for peers, which may be started later.
 const maxStart = time.Minute
 
-// systemd tells the service manager what the node does. It does nothing if systemd has not started the process.
+// systemd sends sd_notify state updates. It is a no-op unless the process was started by systemd.
 type systemd struct {
-	started, stopping func() // tell these states; only the first call of each counts
+	started, stopping func() // each notifies at most once
 	logger            *zap.Logger
 }
 
@@ -31,7 +31,7 @@ func (s *systemd) tell(state string) {
 	}
 }
 
-// reload calls read, which reads files again, and tells systemd when this begins and ends.
+// reload calls read, notifying systemd before and after.
 func (s *systemd) reload(read func()) {
 	s.tell(daemon.SdNotifyReloading)
 	read()

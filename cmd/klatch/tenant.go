@@ -33,7 +33,7 @@ docs/reference/settings.md lists the settings that a tenant can override.`,
 	return cmd
 }
 
-// tenantAnswer is a tenant in the JSON form of the API.
+// tenantAnswer is the API's JSON representation of a tenant.
 type tenantAnswer struct {
 	Name     string            `json:"name"`
 	Version  string            `json:"version,omitempty"`
@@ -88,7 +88,7 @@ func newTenantSet() *cobra.Command {
 			if err := known.set(settings); err != nil {
 				return err
 			}
-			condition := `If-Match: "` + known.Version + `"` // the request fails if another client has changed the tenant since
+			condition := `If-Match: "` + known.Version + `"` // fails on a concurrent update
 			known.Version = ""
 			return client.putTenant(cmd.Context(), args[0], known, condition)
 		},
@@ -171,7 +171,7 @@ func newTenantRemove() *cobra.Command {
 
 func tenantPath(name string) string { return "/v1/tenants/" + url.PathEscape(name) }
 
-// tenant reads one tenant.
+// tenant fetches one tenant.
 func (c *nodeClient) tenant(ctx context.Context, name string) (known tenantAnswer, text []byte, err error) {
 	if text, err = c.call(ctx, http.MethodGet, tenantPath(name), nil); err == nil {
 		err = c.decode(text, &known)
@@ -179,7 +179,7 @@ func (c *nodeClient) tenant(ctx context.Context, name string) (known tenantAnswe
 	return known, text, err
 }
 
-// tenants reads all tenants, page by page.
+// tenants fetches all tenants, following pagination.
 func (c *nodeClient) tenants(ctx context.Context) ([]tenantAnswer, error) {
 	all, after := []tenantAnswer{}, ""
 	for {
@@ -201,8 +201,7 @@ func (c *nodeClient) tenants(ctx context.Context) ([]tenantAnswer, error) {
 	}
 }
 
-// putTenant creates or changes a tenant, and prints the result. The condition is a header such as If-Match. The node refuses the
-// request if the condition is not met.
+// putTenant creates or updates a tenant and prints the result. condition is a precondition header such as If-Match.
 func (c *nodeClient) putTenant(ctx context.Context, name string, wanted tenantAnswer, condition string) error {
 	body := map[string]any{"hosts": wanted.Hosts, "settings": wanted.Settings}
 	text, err := c.call(ctx, http.MethodPut, tenantPath(name), body, condition)
@@ -227,7 +226,7 @@ func (c *nodeClient) printTenant(t tenantAnswer, text []byte) error {
 	})
 }
 
-// set changes the settings that are given in the form key=value.
+// set applies settings given as key=value.
 func (t *tenantAnswer) set(settings []string) error {
 	for _, setting := range settings {
 		key, value, ok := strings.Cut(setting, "=")

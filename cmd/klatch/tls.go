@@ -16,7 +16,7 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// tlsFiles are the files that a command needs to call a node with TLS.
+// tlsFiles holds the paths of a command's TLS client files.
 type tlsFiles struct{ authority, cert, key string }
 
 func (f *tlsFiles) addFlags(flags *pflag.FlagSet) {
@@ -25,7 +25,7 @@ func (f *tlsFiles) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&f.key, "key-file", "", "PEM `file` with the client certificate's key")
 }
 
-// config returns the TLS configuration for the connections of a command.
+// config returns the TLS client configuration.
 func (f *tlsFiles) config() (*tls.Config, error) {
 	if (f.cert == "") != (f.key == "") {
 		return nil, usageError{errors.New("--cert-file and --key-file belong together")}
@@ -54,14 +54,14 @@ func (f *tlsFiles) config() (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--cert-file %s with --key-file %s: %w", f.cert, f.key, err)
 		}
-		// Always send the certificate, even if the node accepts only other authorities. Then the node answers with the reason
-		// why it refuses the certificate.
+		// Always send the certificate, even if its CA is not one that the node advertises, so that the node reports why
+		// it is rejected.
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	return config, nil
 }
 
-// client returns the HTTP client for the requests of a command.
+// client returns an HTTP client that uses the TLS configuration.
 func (f *tlsFiles) client() (*http.Client, error) {
 	config, err := f.config()
 	if err != nil {
@@ -70,11 +70,11 @@ func (f *tlsFiles) client() (*http.Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig = config
 	transport.Protocols = new(http.Protocols)
-	transport.Protocols.SetHTTP1(true) // HTTP/2 hides why a node refuses a certificate
+	transport.Protocols.SetHTTP1(true) // HTTP/2 hides the reason for a rejected certificate
 	return &http.Client{Transport: transport}, nil
 }
 
-// explain adds to a TLS error what the user can do about it. It returns other errors unchanged.
+// explain adds a remedy to TLS errors and returns other errors unchanged.
 func (f *tlsFiles) explain(base string, err error) error {
 	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError
@@ -96,11 +96,11 @@ func (f *tlsFiles) explain(base string, err error) error {
 	}
 }
 
-// brokenOff reports whether the node has closed the connection. In TLS 1.3, a node checks the client's certificate while the
-// client already sends its request (RFC 8446, section 4.4.2). So the client may see only a closed connection, not the reason.
+// brokenOff reports whether the node closed the connection. In TLS 1.3, the client starts sending before the server has
+// verified its certificate (RFC 8446, section 4.4.2), so it may see a closed connection instead of the alert.
 func brokenOff(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// plainToTLS is the response of a Go server if a client sends a request without TLS to a port with TLS.
+// plainToTLS is part of a Go server's response to a plaintext request on a TLS port.
 const plainToTLS = "HTTP request to an HTTPS server"

@@ -14,10 +14,10 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// tokenFileEnv is the environment variable with the path of the token file. Commands use it if --token-file is not set.
+// tokenFileEnv is the environment variable that provides the default for --token-file.
 const tokenFileEnv = "KLATCH_TOKEN_FILE"
 
-// readToken returns the token in a file, or an empty token if path is empty.
+// readToken reads a token from a file. It returns "" if path is empty.
 func readToken(path string) (string, error) {
 	if path == "" {
 		return "", nil
@@ -121,8 +121,8 @@ A scope can be limited to a tenant, as in write:shop. admin:shop can change its 
 	return cmd
 }
 
-// appendToken adds a line to a token file, and creates the file if it does not exist. If the file would become invalid,
-// appendToken returns an error and changes nothing.
+// appendToken appends a line to a token file, creating the file if necessary. If the result would be invalid, it
+// returns an error and leaves the file unchanged.
 func appendToken(path, line string) error {
 	known, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// pollEvery is how often klatch top and klatch logs --follow ask the node.
+	// pollEvery is the polling interval of klatch top and klatch logs --follow.
 	pollEvery = 500 * time.Millisecond
-	// topTimeout limits how long klatch top shows old figures while its node hangs.
+	// topTimeout bounds how long klatch top shows stale data while its node is unresponsive.
 	topTimeout = 3 * time.Second
 )
 
@@ -59,7 +59,7 @@ func (c *nodeClient) overview(ctx context.Context) (summary console.Summary, tex
 	return summary, text, err
 }
 
-// top draws the overview again and again, until the user quits.
+// top redraws the overview until the user quits.
 func (c *nodeClient) top(ctx context.Context, out terminal.Output) error {
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()
@@ -76,7 +76,7 @@ func (c *nodeClient) top(ctx context.Context, out terminal.Output) error {
 		}
 		width, height := out.Size()
 		lines := summary.Top(width, height-1)
-		if err != nil { // old figures would look like a healthy cluster
+		if err != nil { // stale data would suggest a healthy cluster
 			lines = terminal.Wrap(terminal.Red, "Trying again: "+err.Error(), width)
 		}
 		screen := make([]terminal.Line, height)

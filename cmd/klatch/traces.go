@@ -16,8 +16,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// newTraces returns what sends the traces of a node to a collector. It returns nil if the variables of OpenTelemetry name none. The SDK
-// reads all other variables that begin with OTEL_ itself.
+// newTraces returns a tracer provider that exports to an OTLP collector, or nil if the environment configures none. The
+// SDK reads the remaining OTEL_* variables itself.
 func newTraces(ctx context.Context, node string, logger *zap.Logger) (*sdk.TracerProvider, error) {
 	endpoint := cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"), os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT"))
 	if endpoint == "" || os.Getenv("OTEL_SDK_DISABLED") == "true" || os.Getenv("OTEL_TRACES_EXPORTER") == "none" {

@@ -35,18 +35,18 @@ import (
 // ErrInvalid is returned for an invalid configuration.
 var ErrInvalid = errors.New("invalid configuration")
 
-// Config is the configuration of a node. Start from [Default]. The help texts in settings.go explain the fields.
+// Config is a node's configuration. Start from [Default]. The fields are documented by the help texts in settings.go.
 type Config struct {
 	Name             string
 	HTTP             string
 	Admin            string
 	Redis            string
-	RedisSessions    []string // patterns of keys with sessions in JSON
+	RedisSessions    []string // patterns of keys that hold JSON sessions
 	RedisConsistency []keyspace.Rule
 	App              string
 	DrainGrace       time.Duration
-	LogLevel         zapcore.Level    // minimum level of log lines; the caller of Start sets it in the logger
-	LogLevels        *zap.AtomicLevel // changes the level while the node runs; nil: the console cannot change it
+	LogLevel         zapcore.Level    // minimum log level; the caller of Start applies it to the logger
+	LogLevels        *zap.AtomicLevel // lets the console change the level at run time; optional
 	LogFormat        string
 	AccessLog        string // none, combined or json
 
@@ -71,12 +71,12 @@ type Config struct {
 	Insecure    []string
 
 	Session SessionConfig
-	Cookie  session.MiddlewareOptions // only the attributes of the cookie; the node sets the other fields
+	Cookie  session.MiddlewareOptions // cookie attributes only; the node sets the other fields
 	Hosts   tenant.Hosts
 	Limits  tenant.Limits
 
 	Proxy             string
-	Origin            *url.URL // nil: no origin
+	Origin            *url.URL // nil if there is none
 	OriginTimeout     time.Duration
 	OriginConnections int
 	TrustedProxies    []netip.Prefix
@@ -85,10 +85,10 @@ type Config struct {
 	Cache             CacheConfig
 	Changes           ChangesConfig
 
-	Application bool // the node runs inside a Go program; see proto.NodeMeta
+	Application bool // the node is embedded in a Go program; see proto.NodeMeta
 
-	Access io.Writer            // gets the access log; required if AccessLog is not none
-	Traces trace.TracerProvider // gets the spans of requests; nil: none are made
+	Access io.Writer            // access log destination; required unless AccessLog is none
+	Traces trace.TracerProvider // nil disables tracing
 
 	// Transport replaces the gossip socket, so that tests can run whole nodes in virtual time. It cannot be combined
 	// with the embedded store.
@@ -99,10 +99,10 @@ type Config struct {
 	Near          NearConfig
 	CoherenceRate int
 
-	// StoreReplaced is true if this node follows one that stopped because of node.Node.StoreReplaced.
+	// StoreReplaced is set when restarting after node.Node.StoreReplaced has fired.
 	StoreReplaced bool
 
-	given map[string]string // the texts that Parse got for settings that tenants can have too; see Explain
+	given map[string]string // raw values of the explicitly set per-tenant settings; see Explain
 }
 
 // SessionConfig configures sessions.
@@ -113,7 +113,7 @@ type SessionConfig struct {
 	Consistency record.Level
 }
 
-// CacheConfig configures the cache of the proxy.
+// CacheConfig configures the proxy's cache.
 type CacheConfig struct {
 	Policy         httpcache.Options
 	MaxBytes       uint64
@@ -123,11 +123,11 @@ type CacheConfig struct {
 	Details        bool
 }
 
-// ChangesConfig configures the change feed of the database behind the proxy.
+// ChangesConfig configures the origin database's change feed.
 type ChangesConfig struct {
-	Feed            *url.URL // nil: no change feed
-	CredentialsFile string   // for the feeds of all tenants
-	Match           string   // empty: all documents
+	Feed            *url.URL // nil disables the change feed
+	CredentialsFile string   // shared by all tenants' feeds
+	Match           string   // empty matches all documents
 	URLs            []string
 	User            string
 }
@@ -137,18 +137,18 @@ type NearConfig struct {
 	MaxBytes uint64
 	MaxAge   time.Duration // see record.Options
 	Outage   time.Duration // see record.Options
-	Share    uint64        // bytes that each tenant has for itself, in addition to MaxBytes
+	Share    uint64        // bytes reserved per tenant, in addition to MaxBytes
 	// PreferAvailability serves cache entries during a store outage even if other nodes may still write to the store.
 	PreferAvailability bool
 }
 
-// OutageOption returns Outage for the options of a cache, in which zero would select the default.
+// OutageOption returns Outage as a cache option. It never returns zero, which would select the default.
 func (c NearConfig) OutageOption() time.Duration { return max(c.Outage, time.Nanosecond) }
 
-// Validate returns an error that names all wrong settings and says how to correct them.
+// Validate returns an error that lists every invalid setting and how to fix it.
 func (c *Config) Validate() error { return Invalid(c.Problems()) }
 
-// Problems checks each setting, then the settings that depend on each other.
+// Problems validates the settings individually and then in combination.
 func (c *Config) Problems() (all []error) {
 	for _, s := range c.settings() {
 		if err := s.check(); err != nil {
@@ -180,7 +180,7 @@ func (c *Config) Problems() (all []error) {
 	return slices.Concat(all, c.conflicts(), c.exposed())
 }
 
-// Listener is an address of a listener, and the key of its setting.
+// Listener is a listen address and the key of its setting.
 type Listener struct{ Key, Address string }
 
 // listeners returns the TCP addresses of all listeners.
@@ -188,7 +188,7 @@ func (c *Config) listeners() []Listener {
 	return bound(append(c.ClientListeners(), Listener{"gossip", c.Gossip}))
 }
 
-// ClientListeners returns the addresses for clients, which are all but the one for other nodes.
+// ClientListeners returns the client-facing listeners, that is, all except gossip.
 func (c *Config) ClientListeners() []Listener {
 	return bound(append(c.HTTPListeners(), Listener{"redis", c.Redis}))
 }
@@ -197,13 +197,13 @@ func (c *Config) HTTPListeners() []Listener {
 	return bound([]Listener{{"http", c.HTTP}, {"admin", c.Admin}, {"app", c.App}, {"proxy", c.Proxy}})
 }
 
-// bound leaves out listeners without an address.
+// bound filters out listeners that have no address.
 func bound(all []Listener) []Listener {
 	return slices.DeleteFunc(all, func(b Listener) bool { return b.Address == "" })
 }
 
-// exposed returns an error for each listener that other machines can reach without TLS or without tokens. It does not check
-// the gossip listener, because the secret of the cluster protects it.
+// exposed returns an error for each non-loopback listener that lacks TLS or tokens. The gossip listener is exempt,
+// because the cluster secret protects it.
 func (c *Config) exposed() (problems []error) {
 	for _, l := range c.ClientListeners() {
 		if IsLoopback(l.Address) {
@@ -217,8 +217,8 @@ func (c *Config) exposed() (problems []error) {
 	return problems
 }
 
-// missingProtection returns the settings that an exposed listener lacks. It also returns the values of the setting insecure
-// that let the node start without these settings.
+// missingProtection returns the settings that an exposed listener lacks, and the --insecure values that would waive
+// them.
 func (c *Config) missingProtection(key string) (missing, waivers []string) {
 	if len(c.TLSCert) == 0 && !slices.Contains(c.Insecure, "http") {
 		missing, waivers = append(missing, "--tls-cert", "--tls-key"), append(waivers, "http")
@@ -229,11 +229,11 @@ func (c *Config) missingProtection(key string) (missing, waivers []string) {
 	return missing, waivers
 }
 
-// IsAPI reports whether a listener serves programs, which need tokens or client certificates. The clients of the other listeners are
-// browsers, which have neither.
+// IsAPI reports whether a listener serves programs, which authenticate with tokens or client certificates. The other
+// listeners serve browsers, which have neither.
 func IsAPI(key string) bool { return key == "http" || key == "admin" || key == "redis" }
 
-// everywhere is the gossip address of a node whose peers are on other machines.
+// everywhere is the default gossip address of a node with remote peers.
 const everywhere = "0.0.0.0:7946"
 
 func isElsewhere(seed string) bool { return !IsLoopback(seed) }
@@ -261,28 +261,28 @@ func (c *ChangesConfig) Mapping() (*purge.Mapping, error) {
 
 // BackupConfig configures scheduled backups.
 type BackupConfig struct {
-	Dir   string // empty: no scheduled backups
+	Dir   string // empty disables scheduled backups
 	Every time.Duration
 	Keep  int
 }
 
-// Peered reports whether the nodes hold the data of the store themselves.
+// Peered reports whether the store is embedded in the nodes.
 func (c *Config) Peered() bool { return strings.HasPrefix(c.Store, "cluster:") }
 
-// MinFree returns how many bytes should stay free on a disk that holds sessions.
+// MinFree returns the free space, in bytes, below which the store's disk is considered low.
 func (c *Config) MinFree(s disk.Space) int64 {
 	return cmp.Or(c.StoreMinFree, min(s.Total/20, 1<<30))
 }
 
-// Others returns the nodes to join, without this node. The setting may contain this node, because all nodes may use the same
+// Others returns the seeds other than this node. Join may include the node itself, so that all nodes can share one
 // list.
 func (c *Config) Others() []string {
-	_, port, _ := net.SplitHostPort(c.Gossip)                                    // Validate has checked the address
-	self := []string{c.Gossip, c.Advertise, net.JoinHostPort(c.Advertise, port)} // Advertise may have no port
+	_, port, _ := net.SplitHostPort(c.Gossip)                                    // already validated
+	self := []string{c.Gossip, c.Advertise, net.JoinHostPort(c.Advertise, port)} // Advertise may lack a port
 	return slices.DeleteFunc(slices.Clone(c.Join), func(seed string) bool { return slices.Contains(self, seed) })
 }
 
-// conflicts returns an error for each pair of valid settings that cannot work together.
+// conflicts returns an error for each incompatible combination of individually valid settings.
 func (c *Config) conflicts() (all []error) {
 	if l := c.ownListener(); l != nil {
 		all = append(all, fmt.Errorf("--origin %s is the address of --%s of this node: name the server behind the proxy", c.Origin, l.Key))
@@ -302,13 +302,13 @@ func (c *Config) conflicts() (all []error) {
 	return all
 }
 
-// ownListener returns the listener of this node that the setting origin names, or nil. Requests to the proxy would go in circles.
+// ownListener returns this node's listener that the origin points at, or nil. Such an origin would cause a proxy loop.
 func (c *Config) ownListener() *Listener {
 	if c.Origin == nil {
 		return nil
 	}
 	for _, l := range c.HTTPListeners() {
-		host, port, _ := net.SplitHostPort(l.Address) // an invalid address is a problem of its own
+		host, port, _ := net.SplitHostPort(l.Address) // invalid addresses are reported separately
 		ip := net.ParseIP(host)
 		here := IsLoopback(c.Origin.Host) && (host == "" || ip.IsUnspecified() || IsLoopback(l.Address))
 		if port == c.Origin.Port() && port != "0" && l.Key != "app" && (here || host == c.Origin.Hostname()) {
@@ -318,8 +318,7 @@ func (c *Config) ownListener() *Listener {
 	return nil
 }
 
-// InsecureRisk describes the risk that the operator accepts with a value of the setting insecure. It returns an empty
-// string for an unknown value.
+// InsecureRisk describes the risk of an --insecure value. It returns "" for an unknown value.
 func InsecureRisk(value string) string {
 	switch value {
 	case "http":

@@ -13,7 +13,7 @@ import (
 	"klatch/store"
 )
 
-// Secret is a text that fmt and the log show as (secret).
+// Secret is a string that is redacted as "(secret)" when formatted or logged.
 type Secret string
 
 // String masks the secret.
@@ -27,7 +27,7 @@ func (s Secret) String() string {
 // GoString masks the secret in %#v.
 func (s Secret) GoString() string { return strconv.Quote(s.String()) }
 
-// ReadStorePassword returns the password of the store, from KLATCH_STORE_PASSWORD or from the password file.
+// ReadStorePassword returns the store password from KLATCH_STORE_PASSWORD or the password file.
 func (c *Config) ReadStorePassword() (string, error) {
 	switch {
 	case c.StorePasswordFile == "":
@@ -46,8 +46,8 @@ func (c *Config) ReadStorePassword() (string, error) {
 	return password, nil
 }
 
-// StoreDir returns the directory that holds the data of the store. The directory is empty if the data is in memory. The second
-// result is false if the store is not on this machine.
+// StoreDir returns the store's data directory, which is empty for an in-memory store. local is false for a remote
+// store.
 func (c *Config) StoreDir() (dir string, local bool) {
 	connector, err := store.Parse(c.Store)
 	if err != nil {
@@ -63,7 +63,7 @@ func (c *Config) StoreDir() (dir string, local bool) {
 // DefaultDir holds the files of a node whose store has no directory.
 const DefaultDir = "klatch-data"
 
-// SecretPath returns the file with the secrets of the cluster. The name is empty for a single node with its store in memory.
+// SecretPath returns the path of the cluster secret file. It is empty for a standalone node with an in-memory store.
 func (c *Config) SecretPath() secret.File {
 	dir, local := c.StoreDir()
 	switch {
@@ -75,7 +75,7 @@ func (c *Config) SecretPath() secret.File {
 	return secret.File(filepath.Join(cmp.Or(dir, DefaultDir), secret.FileName))
 }
 
-// StoreKeys reads the keys with which the records of the store are encrypted.
+// StoreKeys reads the keys for encryption at rest.
 func (c *Config) StoreKeys() (keys encryption.Keys, err error) {
 	if c.StoreKeyFile == "" {
 		return encryption.Off(), nil

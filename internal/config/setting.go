@@ -10,33 +10,34 @@ import (
 	"klatch/proto"
 )
 
-// Setting describes one setting of a node. Each setting is declared once, in settings.go. The flags, the environment, the
-// configuration file, the settings of tenants, the checks and docs/reference/settings.md all use this declaration.
+// Setting describes one node setting. Each is declared once, in settings.go; flags, environment variables, the
+// configuration file, tenant overrides, validation and docs/reference/settings.md are all derived from that
+// declaration.
 type Setting struct {
-	Group   string // the heading above this setting in the help
-	Key     string // the name of the flag, and the key in the configuration file
+	Group   string // help section heading
+	Key     string // flag name and configuration file key
 	Default string
-	Help    string // one line of explanation; the word in `backquotes` stands for the value
+	Help    string // one line; the `backquoted` word names the value
 
-	Needs     []string // keys of settings; one of them must be set, else this setting has no effect and is refused
-	PerTenant bool     // a tenant may have its own value, which can change at any time
-	Reloaded  bool     // the setting names files, and the node reads them again when they change
+	Needs     []string // the setting is rejected unless one of these keys is also set
+	PerTenant bool     // tenants may override it at run time
+	Reloaded  bool     // names files that are reloaded when they change
 
 	Value
 }
 
-// Value reads and checks the text of a setting, and stores the result in a field of [Config].
+// Value parses and validates a setting and stores it in a [Config] field.
 type Value struct {
-	Accepts  string // describes the valid texts; errors say "use" and then this. Empty: any text is valid
-	Bounds   string // the smallest and the largest value; empty: no bounds
-	IsList   bool   // the text is a list with commas
-	IsSwitch bool   // the text is true or false
+	Accepts  string // completes "use ..." in errors; empty if anything is valid
+	Bounds   string // the valid range, if any
+	IsList   bool   // a comma-separated list
+	IsSwitch bool   // a boolean
 
-	set   func(text string) error // stores the text in the field; after an error, the field is unchanged
-	check func() error            // checks the present value of the field
+	set   func(text string) error // parses text into the field; no effect on error
+	check func() error            // validates the field's current value
 }
 
-// Clean removes spaces and line breaks around a text, and around each value of a list.
+// Clean trims whitespace from text, or from each element if it is a list.
 func (v Value) Clean(text string) string {
 	if !v.IsList {
 		return strings.TrimSpace(text)
@@ -48,13 +49,13 @@ func (v Value) Clean(text string) string {
 	return strings.Join(values, ",")
 }
 
-// group is a group of settings with one heading in the help.
+// group is a section of the help.
 type group struct {
 	title    string
 	settings []Setting
 }
 
-// Settings returns all settings, in the order of the help.
+// Settings returns all settings in help order.
 func Settings() []Setting { return new(Config).settings() }
 
 func (c *Config) settings() (all []Setting) {
@@ -67,17 +68,17 @@ func (c *Config) settings() (all []Setting) {
 	return all
 }
 
-// Default returns the configuration in which each setting has its default.
+// Default returns the default configuration.
 func Default() Config {
 	config, err := Parse(nil)
 	if err != nil {
-		panic(err) // a default in settings.go is wrong
+		panic(err) // invalid default in settings.go
 	}
 	return config
 }
 
-// Parse returns the configuration for texts, a map from the keys of settings to their values. A setting without a text
-// gets its default. The error names all wrong settings. It also includes found, the problems that the caller has already found.
+// Parse builds a configuration from raw values by key, using defaults for missing keys. The error lists every invalid
+// setting, along with any problems that the caller passes as found.
 func Parse(texts map[string]string, found ...error) (Config, error) {
 	config := Config{given: map[string]string{}}
 	settings, values := config.settings(), map[string]string{}
@@ -102,7 +103,7 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 		}
 	}
 	if _, given := texts["gossip"]; !given && slices.ContainsFunc(config.Join, isElsewhere) {
-		config.Gossip = everywhere // the secret of the cluster protects it
+		config.Gossip = everywhere // protected by the cluster secret
 	}
 	isOff := func(key string) bool { return values[key] == "" || values[key] == "0" }
 	for _, s := range settings {
@@ -113,7 +114,7 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 	return config, Invalid(append(found, config.Problems()...))
 }
 
-// Invalid returns an error that wraps [ErrInvalid] and all problems, each on a line of its own. Without problems it returns nil.
+// Invalid returns an error that wraps [ErrInvalid] and all problems, one per line, or nil if there are none.
 func Invalid(problems []error) error {
 	switch len(problems) {
 	case 0:
@@ -129,9 +130,9 @@ func Invalid(problems []error) error {
 	}
 }
 
-// ForTenant returns the configuration of a tenant: this configuration, changed by the settings of the tenant. The change feed
-// of this configuration belongs to the default tenant, so it is left out. Wrong settings are left out too, and err names them. The
-// result unknown lists the keys that no tenant can set in this release.
+// ForTenant returns c with a tenant's overrides applied. The change feed is not inherited, because it belongs to the
+// default tenant. Invalid overrides are skipped and reported in err. unknown lists the keys that tenants cannot set in
+// this release.
 func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []string, err error) {
 	config = *c
 	config.Changes = ChangesConfig{}
@@ -150,8 +151,8 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 	return config, slices.Sorted(maps.Keys(rest)), errors.Join(problems...)
 }
 
-// CheckTenant returns an error for settings that no tenant can have. It accepts an unknown setting that the tenant already has,
-// because a node of a later release may have set it.
+// CheckTenant validates a tenant's settings. It accepts an unknown setting that is unchanged from before, because a
+// newer release may have set it.
 func (c *Config) CheckTenant(texts, before map[string]string) error {
 	config, unknown, err := c.ForTenant(texts)
 	_, unusable := config.Changes.Mapping()
@@ -167,13 +168,13 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 	return errors.Join(problems...)
 }
 
-// Effective is the value that a setting has for one tenant.
+// Effective is a setting's effective value for one tenant.
 type Effective struct {
 	Key, Value, Help string
-	Source           string // where the value comes from, in words; empty: it is the default
+	Source           string // human-readable origin of the value; empty for the default
 }
 
-// Explain returns the settings that ForTenant gives to a tenant, each with its source. t is nil for the default tenant.
+// Explain returns a tenant's effective settings and their sources. t is nil for the default tenant.
 func (c *Config) Explain(t *proto.Tenant) (all []Effective) {
 	for _, s := range Settings() {
 		if !s.PerTenant {

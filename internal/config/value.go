@@ -21,8 +21,8 @@ import (
 	"klatch/internal/session"
 )
 
-// valueOf returns a [Value] for a field. The function parse reads the text, and valid checks the result. The text accepts
-// describes valid texts in errors.
+// valueOf returns a [Value] that parses text with parse, checks it with valid and stores it in field. accepts describes
+// the valid input in error messages.
 func valueOf[V any](field *V, accepts string, parse func(text string) (V, error), valid func(V) bool) Value {
 	return Value{
 		Accepts: accepts,
@@ -47,10 +47,10 @@ func asIs(text string) (string, error) { return text, nil }
 
 func all[V any](V) bool { return true }
 
-// text accepts any text.
+// text accepts any string.
 func text(field *string) Value { return valueOf(field, "", asIs, all) }
 
-// address accepts the address of a listener. An empty text means that there is no listener.
+// address accepts a listen address. An empty value disables the listener.
 func address(field *string) Value {
 	return valueOf(field, "host:port with a port from 0 to 65535, such as 127.0.0.1:7070", asIs, func(text string) bool {
 		_, port, err := net.SplitHostPort(text)
@@ -59,7 +59,7 @@ func address(field *string) Value {
 	})
 }
 
-// advertised accepts an address that other machines can connect to. An empty text means the address of the gossip listener.
+// advertised accepts an address that peers can dial. An empty value selects the gossip address.
 func advertised(field *string) Value {
 	const accepts = "the IP address at which the other nodes reach this one, such as 10.0.0.2 or [fd00::2]:7946"
 	return valueOf(field, accepts, asIs, func(text string) bool {
@@ -71,7 +71,7 @@ func advertised(field *string) Value {
 	})
 }
 
-// list accepts a list with commas. The function parse gets all entries at once.
+// list accepts a comma-separated list and passes all its elements to parse.
 func list[L any](field *L, accepts string, parse func(texts []string) (L, error)) Value {
 	v := valueOf(field, accepts, func(text string) (L, error) {
 		if text == "" {
@@ -83,7 +83,7 @@ func list[L any](field *L, accepts string, parse func(texts []string) (L, error)
 	return v
 }
 
-// each returns a parser for a list. The parser refuses the list if one of its texts is not valid.
+// each returns a list parser that requires every element to be valid.
 func each(valid func(text string) bool) func([]string) ([]string, error) {
 	return func(texts []string) ([]string, error) {
 		for _, text := range texts {
@@ -109,14 +109,14 @@ func seedAddresses(seeds []string) (all []string, err error) {
 
 func isText(text string) bool { return text != "" }
 
-// isCookiePattern reports whether a text is a pattern for the names of some cookies. The pattern * is not valid, because it
-// means all cookies.
+// isCookiePattern reports whether text is a valid cookie name pattern. A bare * is rejected because it matches every
+// cookie.
 func isCookiePattern(text string) bool {
 	_, err := path.Match(text, "")
 	return err == nil && text != "" && text != "*"
 }
 
-// sessionPatterns parses the patterns of keys with sessions. JSON is the only form.
+// sessionPatterns parses session key patterns such as sess:*=json. JSON is the only supported format.
 func sessionPatterns(texts []string) (patterns []string, err error) {
 	for _, text := range texts {
 		pattern, found := strings.CutSuffix(text, "=json")
@@ -141,14 +141,14 @@ func consistencyRules(texts []string) (rules []keyspace.Rule, err error) {
 	return rules, nil
 }
 
-// patterns accepts patterns of requests.
+// patterns accepts request patterns.
 func patterns(field *session.Patterns) Value {
 	return list(field, "patterns of requests such as /cart/ or POST /order/{id}", func(texts []string) (session.Patterns, error) {
 		return session.ParsePatterns(texts...)
 	})
 }
 
-// networks accepts networks and addresses. An address becomes a network with one address.
+// networks accepts CIDR prefixes and IP addresses. An address is treated as a single-host prefix.
 func networks(field *[]netip.Prefix) Value {
 	return list(field, "addresses or networks such as 10.0.0.0/8", func(texts []string) (all []netip.Prefix, err error) {
 		for _, text := range texts {
@@ -165,8 +165,8 @@ func networks(field *[]netip.Prefix) Value {
 	})
 }
 
-// httpURL accepts the URL of a server. An empty text means that there is no server. Errors do not repeat the text, because it
-// may hold a password.
+// httpURL accepts an HTTP or HTTPS URL, or an empty value for none. Errors do not echo the input, which may contain a
+// password.
 func httpURL(field **url.URL, accepts string, valid func(*url.URL) bool) Value {
 	v := valueOf(field, accepts, func(text string) (*url.URL, error) {
 		if text == "" {
@@ -207,19 +207,20 @@ func choice[V comparable](field *V, values map[string]V) Value {
 
 // requestRate accepts a number of requests per second.
 func requestRate(field *float64) Value {
-	const most = 1e9 // more than a node can answer
+	const most = 1e9 // far more than a node can serve
 	return valueOf(field, "a number of requests per second, or 0 for any number", func(text string) (float64, error) {
 		return strconv.ParseFloat(text, 64)
 	}, func(n float64) bool { return n >= 0 && n <= most })
 }
 
-// integer is the type of a field that holds a number.
+// integer is the constraint for numeric fields.
 type integer interface{ ~int | ~int64 | ~uint64 }
 
-// unbounded as the largest value means that there is no upper bound.
+// unbounded, passed as the maximum, means no upper bound.
 const unbounded = 1 << 50
 
-// bounded accepts values from least to most. Errors and docs/reference/settings.md show the two bounds in the form that format returns.
+// bounded accepts values from least to most, inclusive. format renders the bounds for errors and
+// docs/reference/settings.md.
 func bounded[N integer](field *N, kind string, least, most N, parse func(string) (N, error), format func(N) string) Value {
 	bounds := "from " + format(least)
 	if most != unbounded {
@@ -246,7 +247,7 @@ func duration(field *time.Duration, least, most time.Duration) Value {
 	})
 }
 
-// units are the units that a size can have, the largest first.
+// units lists the size suffixes, largest first.
 var units = []struct {
 	name  string
 	bytes int64
@@ -276,7 +277,7 @@ func size[N integer](field *N, least, most N) Value {
 	})
 }
 
-// lifetime accepts a duration that limits the life of a session, or never.
+// lifetime accepts a session timeout or "never".
 func lifetime(field *time.Duration) Value {
 	return valueOf(field, "a duration from 1s, such as 30m, or never", func(text string) (time.Duration, error) {
 		if text == "never" {
@@ -288,7 +289,7 @@ func lifetime(field *time.Duration) Value {
 
 var nodeNamePattern = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
 
-// nodeName accepts the name of a node. If the text is empty, the node gets the name of the machine.
+// nodeName accepts a node name. An empty value selects the host name.
 func nodeName(field *string) Value {
 	return valueOf(field, "1 to 32 of a-z, 0-9 and -, such as n1", func(text string) (string, error) {
 		return cmp.Or(text, hostName()), nil
@@ -296,7 +297,7 @@ func nodeName(field *string) Value {
 }
 
 func hostName() string {
-	host, _ := os.Hostname() // after an error the node is called "node"
+	host, _ := os.Hostname() // on error, fall back to "node"
 	host, _, _ = strings.Cut(strings.ToLower(host), ".")
 	name := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '-' {

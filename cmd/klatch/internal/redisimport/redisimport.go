@@ -1,5 +1,5 @@
-// Package redisimport copies the keys of a Redis server to a node. It writes them as any client of Redis does, so the rules of the node
-// for sessions and tenants apply to them too.
+// Package redisimport copies keys from a Redis server to a node. It writes as an ordinary Redis client, so the node's
+// session and tenant rules apply.
 package redisimport
 
 import (
@@ -14,24 +14,25 @@ import (
 )
 
 const (
-	// maxKeys is how many keys are written at once. Every store accepts a transaction of this size.
+	// maxKeys is the batch size in keys. Every store accepts a transaction of this size.
 	maxKeys = 50
-	// maxBytes is how many bytes of values are collected before they are written.
+	// maxBytes is the amount of buffered value data that triggers a write.
 	maxBytes = 4 << 20
-	// scanKeys is how many keys Redis lists at once.
+	// scanKeys is the COUNT argument of SCAN.
 	scanKeys = 1000
 )
 
-// Result counts what [Copy] has done with the keys.
+// Result counts the keys that [Copy] processed, by outcome.
 type Result struct {
 	Copied   int
-	Kept     int            // the node had them already, so they were not copied
-	TooLarge int            // for the node
-	LeftOut  map[string]int // by their types, which klatch does not have
+	Kept     int            // skipped because they already exist on the node
+	TooLarge int            // over the node's size limit
+	LeftOut  map[string]int // skipped, by unsupported type
 }
 
-// Copy copies all strings and hashes in the selected database of a Redis server, with their times to live. A key that the node has stays
-// as it is, unless replace is true. Copy calls read with the number of keys that it has read since the last call.
+// Copy copies all strings and hashes in the selected Redis database, preserving their TTLs. Existing keys are
+// overwritten only if replace is set. Copy reports progress by calling read with the number of keys read since the
+// previous call.
 func Copy(from, to redis.Conn, replace bool, read func(keys int)) (Result, error) {
 	c := copier{from: from, to: to, replace: replace, result: Result{LeftOut: map[string]int{}}}
 	for cursor := "0"; ; {
@@ -65,8 +66,8 @@ type copier struct {
 type entry struct {
 	name   string
 	isHash bool
-	parts  [][]byte // the string, or the names and values of the fields
-	ttl    int64    // milliseconds; negative: for ever
+	parts  [][]byte // the string, or alternating field names and values
+	ttl    int64    // milliseconds; negative means no expiry
 }
 
 func (e *entry) size() (bytes int) {
@@ -102,7 +103,7 @@ func (c *copier) copy(names []string) error {
 		switch {
 		case err != nil:
 			return fmt.Errorf("reading a %s from Redis: %w", map[bool]string{false: "string", true: "hash"}[e.isHash], err)
-		case len(e.parts) == 0: // it has ended in the meantime
+		case len(e.parts) == 0: // expired or deleted since the scan
 			continue
 		case e.size() > store.MaxValueBytes:
 			c.result.TooLarge++
@@ -118,7 +119,7 @@ func (c *copier) copy(names []string) error {
 	return c.write(group)
 }
 
-// describe returns the strings and hashes among these keys, without their values, and counts the others.
+// describe returns the type and TTL of the strings and hashes among names, and counts the other keys as skipped.
 func (c *copier) describe(names []string) (entries []entry, err error) {
 	for _, name := range names {
 		if err := errors.Join(c.from.Send("TYPE", name), c.from.Send("PTTL", name)); err != nil {
@@ -140,7 +141,7 @@ func (c *copier) describe(names []string) (entries []entry, err error) {
 		switch kind {
 		case "string", "hash":
 			entries = append(entries, entry{name: name, isHash: kind == "hash", ttl: ttl})
-		case "none": // it has ended in the meantime
+		case "none": // expired or deleted since the scan
 		default:
 			c.result.LeftOut[kind]++
 		}
@@ -148,7 +149,8 @@ func (c *copier) describe(names []string) (entries []entry, err error) {
 	return entries, nil
 }
 
-// write writes the keys in one transaction. It watches them, so it never replaces a key that a client sets at the same time.
+// write writes a batch in one transaction. Unless replacing, it uses WATCH so as not to overwrite a concurrently
+// created key.
 func (c *copier) write(group []entry) error {
 	if len(group) == 0 {
 		return nil
@@ -162,7 +164,7 @@ func (c *copier) write(group []entry) error {
 			}
 		}
 		answers, err := redis.Values(c.send(missing))
-		if errors.Is(err, redis.ErrNil) { // a client has changed one of the keys
+		if errors.Is(err, redis.ErrNil) { // a watched key changed
 			continue
 		}
 		c.result.Kept += len(group) - len(missing)
@@ -176,7 +178,7 @@ func (c *copier) write(group []entry) error {
 	}
 }
 
-// missing returns the entries whose keys the node does not have. It watches all keys.
+// missing watches all keys in group and returns the entries that do not exist on the node.
 func (c *copier) missing(group []entry) (missing []entry, err error) {
 	names := redis.Args{}
 	for _, e := range group {
@@ -205,7 +207,7 @@ func (c *copier) missing(group []entry) (missing []entry, err error) {
 	return missing, nil
 }
 
-// send writes the entries in a transaction, and returns the answer of EXEC.
+// send writes the entries in a transaction and returns the EXEC reply.
 func (c *copier) send(entries []entry) (any, error) {
 	errs := []error{c.to.Send("MULTI")}
 	send := func(command string, args redis.Args) { errs = append(errs, c.to.Send(command, args...)) }
@@ -230,7 +232,7 @@ func (c *copier) send(entries []entry) (any, error) {
 	return c.to.Do("EXEC")
 }
 
-// writeEach writes the entries of a transaction that the node has refused, because a value is over its limit.
+// writeEach retries a batch one entry at a time, after the node rejected it for an oversized value.
 func (c *copier) writeEach(entries []entry) error {
 	if len(entries) == 1 {
 		c.result.TooLarge++
@@ -244,7 +246,7 @@ func (c *copier) writeEach(entries []entry) error {
 	return nil
 }
 
-// count counts the entries that were written.
+// count checks the EXEC replies for errors and counts the entries as copied.
 func (c *copier) count(entries []entry, answers []any) error {
 	for _, a := range answers {
 		if refused, failed := a.(redis.Error); failed {
