@@ -29,7 +29,7 @@ type price struct {
 	Brand string
 }
 
-// nodes starts some nodes of one cluster in this process.
+// nodes starts a cluster of count nodes in this process.
 func nodes(t testing.TB, count int) []*klatch.Node {
 	t.Helper()
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
@@ -46,8 +46,8 @@ func nodes(t testing.TB, count int) []*klatch.Node {
 	return all
 }
 
-// simulatedNodes is like nodes, but on a simulated network. Call it in a synctest bubble. Tests that count loads need
-// it: in real time, a node loads a value itself if its owner is slow to reply.
+// simulatedNodes is like nodes but uses a simulated network, and must be called in a synctest bubble. Tests that count
+// loads need it: in real time, a node loads a value itself if the owner is slow to reply.
 func simulatedNodes(t *testing.T, count int) []*klatch.Node {
 	t.Helper()
 	return simulatedNodesOn(t, "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), count)
@@ -88,7 +88,7 @@ func simulatedNodesOn(t *testing.T, store string, count int) (all []*klatch.Node
 	return all
 }
 
-// source is the database behind the caches of a test.
+// source is a fake database behind the caches.
 type source struct {
 	cents atomic.Int64
 	loads atomic.Int64
@@ -106,7 +106,7 @@ func (s *source) load(_ context.Context, sku string) (price, error) {
 		return price{}, klatch.ErrNotFound
 	}
 	cents := int(s.cents.Load())
-	time.Sleep(time.Millisecond) // so that changes happen during the load
+	time.Sleep(time.Millisecond) // let writes race with the load
 	return price{cents, "acme"}, nil
 }
 
@@ -129,7 +129,7 @@ func TestTheClusterLoadsEachValueOnce(t *testing.T) {
 				for i := range 20 {
 					reading.Go(func() {
 						if got, err := cache.Get(t.Context(), fmt.Sprint("tea ", i)); err != nil || got != (price{7, "acme"}) {
-							t.Errorf("%v, %v", got, err)
+							t.Errorf("Get() = %v, %v, want {7 acme}, nil", got, err)
 						}
 						if _, err := cache.Get(t.Context(), "no tea"); !errors.Is(err, klatch.ErrNotFound) {
 							t.Error(err)
@@ -140,7 +140,7 @@ func TestTheClusterLoadsEachValueOnce(t *testing.T) {
 		}
 		reading.Wait()
 		if loads := s.loads.Load(); loads != 21 {
-			t.Errorf("%d loads for 21 keys", loads)
+			t.Errorf("got %d loads, want 21, one per key", loads)
 		}
 	})
 }
@@ -157,7 +157,7 @@ func TestNoNodeReturnsAForgottenValue(t *testing.T) {
 			t.Parallel()
 			var s source
 			all := caches(nodes(t, 3), &s, klatch.CacheOptions[string, price]{TTL: time.Minute})
-			var forgotten atomic.Int64 // older prices may not be returned any more
+			var forgotten atomic.Int64 // the lowest price that may still be returned
 			var reading sync.WaitGroup
 			stop := make(chan struct{})
 			for _, cache := range all {
@@ -171,7 +171,7 @@ func TestNoNodeReturnsAForgottenValue(t *testing.T) {
 							}
 							oldest := forgotten.Load()
 							if got, err := cache.Get(t.Context(), sku); err != nil || int64(got.Cents) < oldest {
-								t.Errorf("%v, %v after the price %d", got, err, oldest)
+								t.Errorf("Get() = %v, %v, want a price of at least %d", got, err, oldest)
 								return
 							}
 						}
@@ -181,7 +181,7 @@ func TestNoNodeReturnsAForgottenValue(t *testing.T) {
 			for i := range 100 {
 				s.cents.Add(1)
 				err := forget(all[i%3])
-				if stale := (*klatch.StaleError)(nil); errors.As(err, &stale) { // the machine is busy
+				if stale := (*klatch.StaleError)(nil); errors.As(err, &stale) { // can happen on a busy machine
 					time.Sleep(time.Until(stale.Until))
 				} else if err != nil {
 					t.Error(err)
@@ -208,7 +208,7 @@ func TestOldValuesStayWhileTheSourceIsDown(t *testing.T) {
 		before := s.loads.Load()
 		for end := time.Now().Add(300 * time.Millisecond); time.Now().Before(end); time.Sleep(time.Millisecond) {
 			if got, err := get(); err != nil || got.Cents != 7 {
-				t.Fatalf("%v, %v", got, err)
+				t.Fatalf("Get() = %v, %v, want the stale price 7", got, err)
 			}
 		}
 		if loads := s.loads.Load() - before; loads != 1 {
@@ -225,7 +225,7 @@ func TestOldValuesStayWhileTheSourceIsDown(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := get(); !errors.Is(err, errDown) {
-			t.Errorf("a forgotten value came back: %v, %v", got, err)
+			t.Errorf("Get() after Invalidate = %v, %v, want errDown", got, err)
 		}
 	})
 }
@@ -254,11 +254,11 @@ func TestManyValuesAreLoadedTogether(t *testing.T) {
 		for _, cache := range []*klatch.Cache[int, string]{first, second} {
 			got, err := cache.GetMany(t.Context(), append(slices.Clone(wanted), 7))
 			if err != nil || len(got) != 100 || got[99] != "99" {
-				t.Errorf("%d values, %v", len(got), err)
+				t.Errorf("GetMany() = %d values, %v, want 100, nil", len(got), err)
 			}
 		}
-		if batches.Load() > 4 || loaded.Load() > 103 { // key 100 has no value, so both nodes look for it
-			t.Errorf("%d values in %d batches", loaded.Load(), batches.Load())
+		if batches.Load() > 4 || loaded.Load() > 103 { // key 100 does not exist, so both nodes try to load it
+			t.Errorf("loaded %d keys in %d batches, want at most 103 in 4", loaded.Load(), batches.Load())
 		}
 	})
 }
@@ -301,11 +301,11 @@ func TestMistakesOfTheProgramAreErrorsOfTheCache(t *testing.T) {
 		})
 	for key, want := range map[float64]string{math.NaN(): "NaN", 1: "panicked"} {
 		if _, err := cache.Get(t.Context(), key); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v: %v", key, err)
+			t.Errorf("Get(%v) = %v, want an error containing %q", key, err, want)
 		}
 	}
 	if found, err := cache.GetMany(t.Context(), []float64{2, 3}); err != nil || len(found) > 0 {
-		t.Errorf("%v, %v", found, err)
+		t.Errorf("GetMany() = %v, %v, want no values and no error", found, err)
 	}
 }
 
@@ -330,7 +330,7 @@ func TestACodecLetsNodesShareValuesWithPrivateFields(t *testing.T) {
 		for key, want := range map[string]int64{"travels": 1, "breaks the codec": 2} {
 			for _, cache := range caches {
 				if got, err := cache.Get(t.Context(), key); got.text != key || err != nil {
-					t.Errorf("%s: %v, %v", key, got, err)
+					t.Errorf("Get(%q) = %v, %v, want the key as the value", key, got, err)
 				}
 			}
 			if got := loads.Swap(0); got != want {
@@ -340,7 +340,7 @@ func TestACodecLetsNodesShareValuesWithPrivateFields(t *testing.T) {
 	})
 }
 
-// The JSON text 250 is valid msgpack too: it begins with the number 50.
+// Small JSON numbers are also valid msgpack: "250" decodes as 50.
 func TestACodecCanBeAddedWhileOtherNodesRun(t *testing.T) {
 	t.Parallel()
 	load := func(_ context.Context, key int) (int, error) { return key, nil }
@@ -352,7 +352,7 @@ func TestACodecCanBeAddedWhileOtherNodesRun(t *testing.T) {
 	for key := range 60 {
 		for _, cache := range caches {
 			if got, err := cache.Get(t.Context(), key); got != key || err != nil {
-				t.Fatalf("%d: %v, %v", key, got, err)
+				t.Fatalf("Get(%d) = %v, %v, want the key as the value", key, got, err)
 			}
 		}
 	}
@@ -366,9 +366,9 @@ func TestAClosedNodeUsesNoValues(t *testing.T) {
 	if _, err := cache.Get(t.Context(), "tea"); errors.Join(err, all[0].Close()) != nil {
 		t.Fatal(err, all[0].Close())
 	}
-	s.cents.Store(8) // a Invalidate no longer reaches this node
+	s.cents.Store(8) // invalidations no longer reach this node
 	if got, err := cache.Get(t.Context(), "tea"); err == nil && got.Cents != 8 {
-		t.Errorf("got the old value %v", got)
+		t.Errorf("Get() after Close = %v, want the new price or an error", got)
 	}
 }
 
@@ -395,13 +395,13 @@ func TestALongOutageDoesNotTurnTheCacheOff(t *testing.T) {
 	cache := caches(nodes(t, 1), &s, klatch.CacheOptions[string, price]{StaleIfError: 365 * 24 * time.Hour})[0]
 	for range 2 {
 		if _, err := cache.Get(t.Context(), "tea"); err != nil || s.loads.Load() != 1 {
-			t.Errorf("%d loads, %v", s.loads.Load(), err)
+			t.Errorf("got %d loads and error %v, want 1 and nil", s.loads.Load(), err)
 		}
 	}
 }
 
-// withSlowSource runs a test in virtual time. Each load takes the next time from delays, and ignores its context. It fails for the
-// key "bad", and otherwise returns its number.
+// withSlowSource runs test in virtual time. The nth load ignores its context, takes the nth delay and returns n. Loads
+// of the key "bad" fail.
 func withSlowSource(t *testing.T, delays []time.Duration, test func(*testing.T, *klatch.Cache[string, int])) {
 	synctest.Test(t, func(t *testing.T) {
 		var loads atomic.Int64
@@ -413,13 +413,13 @@ func withSlowSource(t *testing.T, delays []time.Duration, test func(*testing.T, 
 			}
 			return number, nil
 		}, klatch.CacheOptions[string, int]{TTL: 10 * time.Second, ErrorTTL: time.Second}))
-		time.Sleep(slices.Max(delays)) // until all loads have ended
+		time.Sleep(slices.Max(delays)) // wait for all loads to finish
 	})
 }
 
 func TestOldValuesStayWhileALoadHangs(t *testing.T) {
 	withSlowSource(t, []time.Duration{0, 3 * time.Minute, 0}, func(t *testing.T, cache *klatch.Cache[string, int]) {
-		for i, want := range []int{1, 1, 1, 3} { // after a minute, a new load replaces the one that hangs
+		for i, want := range []int{1, 1, 1, 3} { // after a minute, a new load replaces the hung one
 			if got, err := cache.Get(t.Context(), "tea"); got != want || err != nil {
 				t.Errorf("read %d: the value of load %d (%v), want %d", i+1, got, err, want)
 			}
@@ -438,7 +438,7 @@ func TestErrorTTLCountsFromTheError(t *testing.T) {
 	})
 }
 
-// sharedStore is the driver for the URL shared:. All nodes use one store, each through a link that can fail.
+// sharedStore is the driver for "shared:" URLs. All nodes use one store, each through its own fault-injecting link.
 type sharedStore struct {
 	records *memory.Store
 	dir     string

@@ -24,7 +24,7 @@ import (
 	"klatch/session"
 )
 
-// Open starts a node in the program. In a handler, session.From returns the session of the visitor.
+// This example embeds a node and counts visits in the session, which handlers access with session.From.
 func ExampleOpen() {
 	node, err := klatch.Open(klatch.Config{Store: "memory:"})
 	if err != nil {
@@ -57,7 +57,7 @@ func open(t testing.TB, config klatch.Config) *klatch.Node {
 	return node
 }
 
-// counter serves the same page as examples/counter, with the sessions of node.
+// counter serves the page of examples/counter from node.
 func counter(t *testing.T, node *klatch.Node) (url string) {
 	t.Helper()
 	server := httptest.NewServer(node.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -102,7 +102,7 @@ func TestTheZeroConfigKeepsSessionsOverARestart(t *testing.T) {
 		}
 	}
 	if ignored, err := os.ReadFile("klatch-data/.gitignore"); string(ignored) != "*\n" {
-		t.Errorf("version control ignores %q, %v", ignored, err)
+		t.Errorf(".gitignore = %q, %v, want it to ignore everything", ignored, err)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestNodesOfSeveralProgramsAreOneCluster(t *testing.T) {
 	second := open(t, klatch.Config{Join: []string{klatch.GossipAddress(first)}})
 	for deadline := time.Now().Add(30 * time.Second); !first.Ready() || !second.Ready(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("a node does not get ready")
+			t.Fatal("timed out waiting for the nodes to become ready")
 		}
 	}
 	browser := newBrowser(t)
@@ -169,7 +169,7 @@ func TestWhatCannotWorkSaysWhatToDo(t *testing.T) {
 	for want, config := range map[string]klatch.Config{
 		"copy the file":   {Join: []string{"192.0.2.1:7946"}},
 		"a-z":             {Name: "My Program"},
-		"\n  Idle":        {Name: "My Program", Idle: 1}, // the error names both wrong fields
+		"\n  Idle":        {Name: "My Program", Idle: 1}, // the error lists both invalid fields
 		"Join \"bar:x\"":  {Join: []string{"bar:x"}},
 		"session.max-byt": {Settings: map[string]string{"session.max-byt": "4MiB"}},
 		"sqlite:":         {Store: "redis://localhost"},
@@ -177,10 +177,10 @@ func TestWhatCannotWorkSaysWhatToDo(t *testing.T) {
 	} {
 		node, err := klatch.Open(config)
 		if err == nil {
-			t.Errorf("%+v works", config)
+			t.Errorf("Open(%+v) succeeded, want an error", config)
 			_ = node.Close()
 		} else if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%v does not say %q", err, want)
+			t.Errorf("Open() = %v, want an error with %q and no password", err, want)
 		}
 	}
 }
@@ -211,7 +211,7 @@ func TestCloseLetsRunningRequestsFinish(t *testing.T) {
 		t.Error(err)
 	}
 	if got := <-status; got != "200 OK" {
-		t.Errorf("a request that ran during Close got %s", got)
+		t.Errorf("status of a request in flight during Close = %s, want 200 OK", got)
 	}
 }
 
@@ -224,7 +224,7 @@ func TestTheLogSaysWhyAHandlersChangesWereRefused(t *testing.T) {
 		_ = session.From(r).Set("big", strings.Repeat("x", 2<<20))
 	})).ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/upload", nil))
 	if log := text.String(); answer.Code != http.StatusRequestEntityTooLarge || !strings.Contains(log, "path=/upload") {
-		t.Errorf("got %d and this log:\n%s", answer.Code, log)
+		t.Errorf("status = %d, want 413 and the path in the log:\n%s", answer.Code, log)
 	}
 }
 
@@ -237,7 +237,7 @@ func TestAProgramHasAllSettingsOfANode(t *testing.T) {
 	}
 	defer response.Body.Close()
 	if cookie := response.Header.Get("Set-Cookie"); !strings.HasPrefix(cookie, "shop=") {
-		t.Errorf("the cookie is %q", cookie)
+		t.Errorf("Set-Cookie = %q, want the name shop", cookie)
 	}
 }
 
@@ -252,7 +252,7 @@ func TestTheLogGoesToTheProgramsOwn(t *testing.T) {
 		t.Error(err)
 	}
 	if log := text.String(); !strings.Contains(log, `level=INFO msg="klatch: serving"`) || !strings.Contains(log, "store=") {
-		t.Errorf("the log is:\n%s", log)
+		t.Errorf("want a serving line with the store in the log:\n%s", log)
 	}
 }
 
@@ -292,20 +292,20 @@ func TestTheAPIRefusesStrangers(t *testing.T) {
 	for _, path := range []string{"/v1/documents/prices", "/v1/sessions/x", "/v1/events?topic=tenant", "/v1/tenants", "/metrics", "/"} {
 		for _, url := range []string{asked, closed} {
 			if status, answer := send(t, http.MethodGet, url+path, ""); status != http.StatusForbidden {
-				t.Errorf("%s: %d %s", path, status, answer)
+				t.Errorf("GET %s = %d %s, want 403", path, status, answer)
 			}
 		}
 	}
 	const token = "Bearer hunter2"
 	if status, answer := send(t, http.MethodPut, asked+"/v1/documents/prices", "tea 3", "Authorization", token); status != http.StatusCreated {
-		t.Errorf("%d %s", status, answer)
+		t.Errorf("PUT = %d %s, want 201", status, answer)
 	}
 	if status, _ := send(t, http.MethodGet, asked+"/v1/tenants", "", "Authorization", token); status != http.StatusNotFound {
-		t.Errorf("a program that may use the API is served the operators' part: %d", status)
+		t.Errorf("GET /v1/tenants on the application API = %d, want 404", status)
 	}
 	found, err := node.Documents().Get(t.Context(), "prices")
 	if err != nil || string(found.Body) != "tea 3" {
-		t.Errorf("%+v, %v", found, err)
+		t.Errorf("Get() = %+v, %v, want the body that was PUT", found, err)
 	}
 }
 
@@ -341,18 +341,18 @@ func TestTheProxyKeepsWhatItsOriginAllows(t *testing.T) {
 	url := serve(t, openProxy(t, origin))
 	for range 3 {
 		if status, answer := send(t, http.MethodGet, url+"/a", ""); status != http.StatusOK || answer != "page /a" {
-			t.Fatalf("%d %s", status, answer)
+			t.Fatalf("GET /a = %d %s, want 200 page /a", status, answer)
 		}
 	}
 	if fetches != 1 {
-		t.Errorf("%d requests to the origin", fetches)
+		t.Errorf("got %d origin requests, want 1", fetches)
 	}
 	if status, _ := send(t, "PURGE", url+"/a", ""); status < 400 {
-		t.Errorf("a stranger may purge: %d", status)
+		t.Errorf("unauthenticated PURGE = %d, want an error status", status)
 	}
 	without := serve(t, openProxy(t, ""))
 	if status, answer := send(t, http.MethodGet, without+"/a", ""); status != http.StatusBadGateway || !strings.Contains(answer, "Origin") {
-		t.Errorf("without an origin: %d %s", status, answer)
+		t.Errorf("GET without an origin = %d %s, want 502 naming Origin", status, answer)
 	}
 }
 
@@ -372,7 +372,7 @@ func TestDocumentsLoseNoChange(t *testing.T) {
 	writers.Wait()
 	read, err := documents.Get(t.Context(), "list")
 	if err != nil || len(read.Body) != 20 {
-		t.Fatalf("%+v, %v", read, err)
+		t.Fatalf("Get() = %+v, %v, want 20 bytes", read, err)
 	}
 	old := *read
 	read.Expires = time.Now().Add(time.Hour)
@@ -380,10 +380,10 @@ func TestDocumentsLoseNoChange(t *testing.T) {
 		t.Error(err)
 	}
 	if err := documents.Put(t.Context(), "list", &old); !errors.Is(err, klatch.ErrConflict) {
-		t.Errorf("writing over a newer version: %v", err)
+		t.Errorf("Put(stale version) = %v, want ErrConflict", err)
 	}
 	if err := documents.Put(t.Context(), "list", &klatch.Document{}); !errors.Is(err, klatch.ErrConflict) {
-		t.Errorf("a new document over another: %v", err)
+		t.Errorf("Put(version 0) over an existing document = %v, want ErrConflict", err)
 	}
 	for range 2 {
 		if err := documents.Delete(t.Context(), "list"); err != nil {
@@ -391,14 +391,14 @@ func TestDocumentsLoseNoChange(t *testing.T) {
 		}
 	}
 	if _, err := documents.Get(t.Context(), "list"); !errors.Is(err, klatch.ErrNotFound) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("Get() after Delete = %v, want ErrNotFound", err)
 	}
 }
 
 func TestEventsTellOfAUsersSessions(t *testing.T) {
 	node := open(t, klatch.Config{Store: "memory:"})
 	if _, err := node.Events(t.Context(), "weather"); err == nil {
-		t.Error("an unknown topic is accepted")
+		t.Error("Events(weather) succeeded, want an error")
 	}
 	changes, err := node.Events(t.Context(), "principal:ann")
 	if err != nil {
@@ -413,7 +413,7 @@ func TestEventsTellOfAUsersSessions(t *testing.T) {
 	expect(t, newBrowser(t), url+"?user=ann", "")
 	for event := range changes {
 		if event.User != "ann" || event.Session == "" || event.Cause != "created" {
-			t.Errorf("%+v", event)
+			t.Errorf("event = %+v, want the creation of ann's session", event)
 		}
 		break
 	}
@@ -423,13 +423,13 @@ func TestADrainingNodeServesOn(t *testing.T) {
 	node := open(t, klatch.Config{Store: "memory:"})
 	for deadline := time.Now().Add(30 * time.Second); !node.Ready(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("the node does not get ready")
+			t.Fatal("timed out waiting for the node to become ready")
 		}
 	}
 	url := counter(t, node)
 	node.Drain()
 	if node.Ready() {
-		t.Error("ready")
+		t.Error("Ready() after Drain = true, want false")
 	}
 	expect(t, newBrowser(t), url, "1")
 }
@@ -483,11 +483,11 @@ func TestTransactionsOfDocumentsKeepTheirSum(t *testing.T) {
 	}
 	err := documents.Transact(t.Context(), func(tx *klatch.Tx) error {
 		if none, err := tx.Get("none"); err != nil || none.Version != 0 {
-			t.Errorf("a document that does not exist: %+v, %v", none, err)
+			t.Errorf("Get(missing) = %+v, %v, want version 0", none, err)
 		}
 		tx.Delete("a")
 		if deleted, err := tx.Get("a"); err != nil || deleted.Version != 0 {
-			t.Errorf("a deleted document: %+v, %v", deleted, err)
+			t.Errorf("Get(deleted) = %+v, %v, want version 0", deleted, err)
 		}
 		return nil
 	})
@@ -496,7 +496,7 @@ func TestTransactionsOfDocumentsKeepTheirSum(t *testing.T) {
 	}
 	for id, want := range map[string]error{"a": klatch.ErrNotFound, "b": nil, "none": klatch.ErrNotFound} {
 		if _, err := documents.Get(t.Context(), id); !errors.Is(err, want) {
-			t.Errorf("%s: %v, want %v", id, err, want)
+			t.Errorf("Get(%q) = %v, want %v", id, err, want)
 		}
 	}
 }
@@ -524,7 +524,7 @@ func TestAnOperationIsAppliedOnce(t *testing.T) {
 	}
 	clients.Wait()
 	if doc, err := node.Documents().Get(t.Context(), "n"); err != nil || string(doc.Body) != "xxx" {
-		t.Errorf("%s, %v, want xxx", doc.Body, err)
+		t.Errorf("Get() = %s, %v, want xxx", doc.Body, err)
 	}
 }
 
@@ -541,7 +541,7 @@ func TestAnOperationIsAppliedOnceByAllNodes(t *testing.T) {
 	}
 	refused := errors.New("refused")
 	if err := nodes[0].Once(t.Context(), "op", func(tx *klatch.Tx) error { return errors.Join(add(tx), refused) }); !errors.Is(err, refused) {
-		t.Errorf("%v, want the error of the change", err)
+		t.Errorf("Once() = %v, want the error of the change", err)
 	}
 	var callers sync.WaitGroup
 	for i := range 20 {
@@ -552,7 +552,7 @@ func TestAnOperationIsAppliedOnceByAllNodes(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	notCalled := func(*klatch.Tx) error { t.Error("the operation runs again"); return nil }
+	notCalled := func(*klatch.Tx) error { t.Error("change was called, want no call"); return nil }
 	if err := nodes[1].Once(t.Context(), "op", notCalled); err != nil {
 		t.Error(err)
 	}
@@ -563,11 +563,11 @@ func TestAnOperationIsAppliedOnceByAllNodes(t *testing.T) {
 		return err
 	})
 	if err != nil || string(count) != "x" {
-		t.Errorf("%s, %v: the operation was not applied once", count, err)
+		t.Errorf("count = %s, %v, want x", count, err)
 	}
 	for _, key := range []string{"", strings.Repeat("k", 1025)} {
 		if err := nodes[0].Once(t.Context(), key, notCalled); err == nil {
-			t.Errorf("a key of %d bytes is allowed", len(key))
+			t.Errorf("Once() with a key of %d bytes succeeded, want an error", len(key))
 		}
 	}
 }
@@ -583,13 +583,13 @@ func writeFlag(t testing.TB, node *klatch.Node, value int) {
 	}
 }
 
-// readFlag reads on each node so often that it gets a read lease.
+// readFlag reads the flag on each node often enough to acquire a read lease.
 func readFlag(t testing.TB, all []*klatch.Node, want int) {
 	t.Helper()
 	for _, node := range all {
 		for range 300 {
 			if d, err := node.Documents().GetLatest(t.Context(), "flag"); err != nil || string(d.Body) != strconv.Itoa(want) {
-				t.Fatalf("%+v, %v, want %d", d, err, want)
+				t.Fatalf("GetLatest() = %+v, %v, want %d", d, err, want)
 			}
 		}
 	}

@@ -28,7 +28,7 @@ func TestACheckThatComparedNothingSaysSo(t *testing.T) {
 			t.Error(err)
 		}
 		if got := strings.Contains(out.String(), "nothing was checked"); got != says {
-			t.Errorf("with %d copies it says %q", served, out.String())
+			t.Errorf("output with %d entries = %q, want a notice: %v", served, out.String(), says)
 		}
 	}
 }

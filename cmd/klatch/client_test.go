@@ -13,7 +13,7 @@ import (
 
 func TestRefusedRecommendsOnlyRunningDemo(t *testing.T) {
 	for _, test := range []struct {
-		name, response string // of the demo's control port
+		name, response string // returned by the demo's control port
 		recommends     bool
 	}{
 		{"demo with a node", `[{"name":"n2"}]`, true},
@@ -27,7 +27,7 @@ func TestRefusedRecommendsOnlyRunningDemo(t *testing.T) {
 			defer control.Close()
 			port := control.Listener.Addr().(*net.TCPAddr).Port
 			client := nodeClient{base: "http://127.0.0.1:7071", demo: demo.Client{BasePort: port}}
-			want := "name another with --admin"
+			want := "specify another with --admin"
 			if test.recommends {
 				want = fmt.Sprintf("--admin http://127.0.0.1:%d", port+3)
 			}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// printed returns the lines of klatch serve --print-config that begin with the name of a setting or of a value in its list.
+// printed returns a setting's value as printed by klatch serve --print-config, with list elements in brackets.
 func printed(t *testing.T, setting string, args ...string) (string, error) {
 	t.Helper()
 	out, err := run(t, append([]string{"serve", "--print-config"}, args...)...)
@@ -94,10 +94,10 @@ func TestCheckConfigNamesAllThatWouldKeepANodeFromStarting(t *testing.T) {
 		}
 	}
 	if out, err := run(t, "check", "config", "--name", "n1"); err != nil || !strings.Contains(out, "can start") {
-		t.Errorf("%q, %v", out, err)
+		t.Errorf("check config = %q, %v, want success", out, err)
 	}
 	if left, err := os.ReadDir("."); err != nil || len(left) != 1 {
-		t.Errorf("the check left %v, %v", left, err)
+		t.Errorf("directory = %v, %v, want only the tokens file", left, err)
 	}
 }
 

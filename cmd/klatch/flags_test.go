@@ -19,7 +19,7 @@ func TestTheHelpOfServeHasEachSettingOnce(t *testing.T) {
 			return
 		}
 		if n := len(regexp.MustCompile(`(?m)^ +(-\w, )?--`+regexp.QuoteMeta(f.Name)+`[ \[]`).FindAllString(help, -1)); n != 1 {
-			t.Errorf("--%s is there %d times", f.Name, n)
+			t.Errorf("--%s appears %d times in the help, want 1", f.Name, n)
 		}
 	})
 }

@@ -29,7 +29,7 @@ func TestHealthExitsByWhatTheNodeAnswers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path != c.path {
-					t.Errorf("asked %s, want %s", r.URL.Path, c.path)
+					t.Errorf("path = %s, want %s", r.URL.Path, c.path)
 				}
 				w.WriteHeader(c.status)
 				_, _ = w.Write([]byte(c.body))
@@ -59,7 +59,7 @@ func TestHealthIsNotPatient(t *testing.T) {
 	root := newRoot()
 	root.SetArgs([]string{"health", "--admin", server.URL, "--timeout", "20ms"})
 	if err := root.Execute(); err == nil || !strings.Contains(err.Error(), "within 20ms") {
-		t.Errorf("got %v", err)
+		t.Errorf("health = %v, want a timeout after 20ms", err)
 	}
 }
 

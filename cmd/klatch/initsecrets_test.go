@@ -11,7 +11,7 @@ import (
 	"klatch/internal/server/access"
 )
 
-// provision runs provisionSecrets, and returns the files in dir and the report.
+// provision runs provisionSecrets and returns the resulting files and the report.
 func provision(t *testing.T, dir string, env map[string]string) (files map[string]string, report string) {
 	t.Helper()
 	var out strings.Builder

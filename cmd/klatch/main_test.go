@@ -12,7 +12,7 @@ import (
 func TestASignalThatIsSentTwiceDoesNotCutTheDrainShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signalled, signal := context.WithCancel(t.Context())
-		var ends atomic.Bool // whether the next signal ends the process
+		var ends atomic.Bool // whether the next signal would kill the process
 		afterRepeats(signalled, func() { ends.Store(true) })
 		signal()
 		time.Sleep(400 * time.Millisecond)

@@ -17,7 +17,7 @@ import (
 func TestCheckStoreNamesDamagedRecords(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "klatch.db")
 	if _, err := run(t, "store", "check", "--store", "sqlite:"+path); err == nil || !strings.Contains(err.Error(), "no store") {
-		t.Errorf("a file that does not exist: %v", err)
+		t.Errorf("check of a missing file = %v, want no store", err)
 	}
 	s, err := sqlite.Open(t.Context(), sqlite.Options{Path: path})
 	if err != nil {
@@ -31,7 +31,7 @@ func TestCheckStoreNamesDamagedRecords(t *testing.T) {
 		}
 	}
 	if out, err := run(t, "store", "check", "--store", "sqlite:"+path); err != nil || !strings.Contains(out, "2500 records read, 0 faults") {
-		t.Errorf("a good store: %s, %v", out, err)
+		t.Errorf("check of an intact store = %s, %v, want no faults", out, err)
 	}
 
 	raw, err := sqlite3.Open(path)
@@ -39,7 +39,7 @@ func TestCheckStoreNamesDamagedRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer raw.Close()
-	// The first record has changed on the disk. The second comes from a release without checksums, and is no session.
+	// The first record fails its checksum. The second predates checksums and does not decode as a session.
 	err = raw.Exec(`UPDATE records SET value = zeroblob(9), sum = sum + 1 WHERE key = 'default/s/7';
 		UPDATE records SET value = zeroblob(9), sum = NULL WHERE key = 'default/s/2400'`)
 	if err != nil {
@@ -47,13 +47,13 @@ func TestCheckStoreNamesDamagedRecords(t *testing.T) {
 	}
 	out, err := run(t, "store", "check", "--store", "sqlite:"+path, "-o", "json")
 	if err == nil {
-		t.Error("a damaged store is no error")
+		t.Error("check of a corrupt store succeeded, want an error")
 	}
 	var checked checkedStore
 	if err := json.Unmarshal([]byte(out), &checked); err != nil {
 		t.Fatal(err)
 	}
 	if len(checked.Damaged) != 2 || checked.Damaged[0].Key != "default/s/2400" || checked.Damaged[1].Key != "default/s/7" {
-		t.Errorf("%+v", checked)
+		t.Errorf("check = %+v, want records 2400 and 7", checked)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"klatch/store/sqlite"
 )
 
-// fill writes records into a SQLite file, as nodes do, and returns the URL of the store.
+// fill creates a SQLite store with an ID and the given documents, and returns its URL.
 func fill(t *testing.T, name string, documents ...string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
@@ -36,22 +36,22 @@ func fill(t *testing.T, name string, documents ...string) string {
 func TestAStoreIsCopiedAndCompared(t *testing.T) {
 	from, to := fill(t, "old", "a", "b"), "sqlite:"+filepath.Join(t.TempDir(), "new")
 	if _, err := run(t, "store", "check", from, to); err == nil || !strings.Contains(err.Error(), "no store") {
-		t.Errorf("a comparison with a store that does not exist: %v", err)
+		t.Errorf("check against a missing store = %v, want no store", err)
 	}
 	if out, err := run(t, "store", "copy", from, to); err != nil || !strings.Contains(out, "--finish") {
-		t.Errorf("%s, %v", out, err)
+		t.Errorf("copy = %s, %v, want a hint at --finish", out, err)
 	}
 	if out, err := run(t, "store", "copy", "--finish", from, to); err != nil || !strings.Contains(out, "Start all nodes with --store="+to) {
-		t.Errorf("%s, %v", out, err)
+		t.Errorf("copy --finish = %s, %v, want a hint at the new store", out, err)
 	}
 	if out, err := run(t, "store", "check", from, to); err != nil || !strings.Contains(out, "2 records compared, 0 differ") {
-		t.Errorf("%s, %v", out, err)
+		t.Errorf("check = %s, %v, want no differences", out, err)
 	}
 	if out, err := run(t, "store", "check", fill(t, "other", "b", "c", "d"), to); err == nil || !strings.Contains(out, "shop/d/a  extra") || !strings.Contains(out, "shop/d/c  missing") {
-		t.Errorf("%s, %v", out, err)
+		t.Errorf("check = %s, %v, want a extra and c missing", out, err)
 	}
 	if _, err := run(t, "store", "copy", from+"x", to); err == nil || !strings.Contains(err.Error(), "no store") {
-		t.Errorf("a copy of a store that does not exist: %v", err)
+		t.Errorf("copy of a missing store = %v, want no store", err)
 	}
 }
 

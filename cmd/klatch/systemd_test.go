@@ -15,7 +15,7 @@ import (
 	"klatch/server"
 )
 
-// listenAsSystemd returns a function that waits for the next message to systemd, and checks it.
+// listenAsSystemd listens on NOTIFY_SOCKET and returns a function that asserts the next notification.
 func listenAsSystemd(t *testing.T) (hear func(want string)) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "systemd") // t.TempDir can exceed the 104 bytes that macOS allows for a socket path
@@ -35,7 +35,7 @@ func listenAsSystemd(t *testing.T) (hear func(want string)) {
 		text := make([]byte, 100)
 		_ = manager.SetReadDeadline(time.Now().Add(30 * time.Second))
 		if n, err := manager.Read(text); err != nil || string(text[:n]) != want {
-			t.Fatalf("systemd was told %q (%v), want %q", text[:n], err, want)
+			t.Fatalf("notification = %q, %v, want %q", text[:n], err, want)
 		}
 	}
 }
@@ -72,10 +72,10 @@ func TestSystemdLearnsWhatTheNodeDoes(t *testing.T) {
 
 func TestSystemdLearnsOfAStopBeforeServeReturns(t *testing.T) {
 	hear, config := listenAsSystemd(t), nodeInMemory(t)
-	config.Store = "unknown:" // the node stops by itself
+	config.Store = "unknown:" // the node fails to start
 
 	if err := serve(t.Context(), config, server.Options{}, zap.NewNop()); err == nil {
-		t.Fatal("the node has started with an unknown store")
+		t.Fatal("serve() with an unknown store succeeded, want an error")
 	}
 	hear("STOPPING=1")
 }

@@ -17,7 +17,7 @@ import (
 	"klatch/server"
 )
 
-// startNode starts a node with these flags. It returns the port of its admin API on 127.0.0.1.
+// startNode starts a node with the given flags and returns its admin port on 127.0.0.1.
 func startNode(t *testing.T, args ...string) (adminPort string) {
 	t.Helper()
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
@@ -78,7 +78,7 @@ func TestACommandSaysWhatIsWrongBetweenItAndANodeWithTLS(t *testing.T) {
 	for name, c := range map[string]struct {
 		admin string
 		args  []string
-		says  string // text in the error; empty: the command succeeds
+		says  string // expected in the error; empty for success
 	}{
 		"all is well":          {admin: "https://localhost:" + port, args: append(with("ops"), known...)},
 		"TLS without the word": {admin: "http://localhost:" + port, says: "use https://"},
@@ -87,8 +87,8 @@ func TestACommandSaysWhatIsWrongBetweenItAndANodeWithTLS(t *testing.T) {
 		"another authority":    {admin: "https://localhost:" + port, args: []string{"--ca-file", others.File}, says: "--ca-file"},
 		"wrong name":           {admin: "https://127.0.0.1:" + port, args: known, says: "other names"},
 		"expired":              {admin: "https://localhost:" + oldPort, args: known, says: "expired"},
-		"no token":             {admin: "https://localhost:" + port, args: known, says: "asks for a token"},
-		"refused token":        {admin: "https://localhost:" + port, args: append([]string{"--token-file", path("wrong")}, known...), says: "does not know the token"},
+		"no token":             {admin: "https://localhost:" + port, args: known, says: "requires a token"},
+		"refused token":        {admin: "https://localhost:" + port, args: append([]string{"--token-file", path("wrong")}, known...), says: "rejected the token"},
 		"name without a line":  {admin: "https://localhost:" + port, args: append(with("guest"), known...), says: "common name"},
 		"forged certificate":   {admin: "https://localhost:" + port, args: append(with("forged"), known...), says: "refuses the certificate"},
 		"certificate, no key":  {admin: "https://localhost:" + port, args: []string{"--cert-file", path("ops")}, says: "--key-file"},
@@ -101,6 +101,6 @@ func TestACommandSaysWhatIsWrongBetweenItAndANodeWithTLS(t *testing.T) {
 		})
 	}
 	if _, err := run(t, append([]string{"health", "--admin", "https://localhost:" + port}, known...)...); err != nil {
-		t.Errorf("health needs no token: %v", err)
+		t.Errorf("health without a token = %v, want nil", err)
 	}
 }

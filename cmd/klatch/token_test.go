@@ -15,7 +15,7 @@ import (
 	"klatch/internal/server/access"
 )
 
-// run runs a command and returns what it prints.
+// run executes a command and returns its output.
 func run(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
@@ -56,14 +56,14 @@ func TestANewTokenIsShownOnceAndItsLineLetsItIn(t *testing.T) {
 		}
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the file is %v, %v", info.Mode(), err)
+		t.Errorf("file mode = %v, %v, want 0600", info.Mode(), err)
 	}
 	before, _ := os.ReadFile(path)
 	if _, err := run(t, "token", "new", "shop", "--scope", "read", "--append-to", path); err == nil || !strings.Contains(err.Error(), "another shop") {
-		t.Errorf("a second token of one name: %v", err)
+		t.Errorf("token new with a duplicate name = %v, want an error", err)
 	}
 	if after, _ := os.ReadFile(path); !bytes.Equal(before, after) {
-		t.Error("a refused line is in the file")
+		t.Error("the rejected token changed the file")
 	}
 }
 
@@ -78,7 +78,7 @@ func TestTheOutputOfANewTokenIsATokenFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if token, err := readToken(path); err != nil || token != strings.TrimSpace(printed) {
-		t.Errorf("%q, %v", token, err)
+		t.Errorf("readToken() = %q, %v, want the printed token", token, err)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestATokenThatCannotBeIsNotMade(t *testing.T) {
 		"usage:":                      {"--scope", "read"},
 	} {
 		if _, err := run(t, append([]string{"token", "new"}, args...)...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v", args, err)
+			t.Errorf("token new %q = %v, want an error with %q", args, err, want)
 		}
 	}
 }
@@ -111,11 +111,11 @@ func TestCommandsSendTheTokenOfAFile(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct{ flag, env, fails string }{
-		"none":                {fails: "asks for a token"},
+		"none":                {fails: "requires a token"},
 		"flag":                {flag: "good"},
 		"environment":         {env: "good"},
 		"the flag goes first": {flag: "good", env: "bad"},
-		"unknown":             {flag: "bad", fails: "does not know the token"},
+		"unknown":             {flag: "bad", fails: "rejected the token"},
 		"two in a file":       {flag: "two", fails: "one token and nothing else"},
 		"empty file":          {flag: "empty", fails: "one token and nothing else"},
 		"no such file":        {env: "missing", fails: "no such file"},

@@ -11,7 +11,7 @@ import (
 func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Config)
-		lacks  string // text in the error; empty: the configuration is valid
+		lacks  string // expected in the error; empty if valid
 	}{
 		"all on loopback":     {change: func(c *Config) { c.HTTP, c.Gossip = "localhost:1", "[::1]:0" }},
 		"http":                {change: func(c *Config) { c.HTTP = "0.0.0.0:1" }, lacks: "--tls-cert, --tls-key, --api-tokens"},
@@ -38,7 +38,7 @@ func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 		err := config.Validate()
 		switch {
 		case c.lacks == "" && err != nil:
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Validate() = %v, want nil", name, err)
 		case c.lacks != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), c.lacks) || !strings.Contains(err.Error(), "--insecure")):
 			t.Errorf("%s: %v, want a refusal that names %s", name, err, c.lacks)
 		}
@@ -66,12 +66,12 @@ func TestChangeFeedRejectsInvalidTenantSettings(t *testing.T) {
 	const feed = "http://127.0.0.1:5984/books"
 	for _, c := range []struct {
 		settings map[string]string
-		names    string // text in the error; empty: the settings are valid
+		names    string // expected in the error; empty if valid
 	}{
 		{map[string]string{"changes.feed": feed, "changes.match": "([^:]*):.*", "changes.user": "$1"}, ""},
 		{map[string]string{"changes.feed": "http://127.0.0.1:5984"}, "changes.feed"},
 		{map[string]string{"changes.feed": feed, "changes.match": "("}, "changes.match"},
-		{map[string]string{"changes.match": "a.*"}, "without changes.feed"}, // a tenant does not inherit the feed of the node
+		{map[string]string{"changes.match": "a.*"}, "without changes.feed"}, // the node's feed is not inherited
 		{map[string]string{"changes.feed": feed, "changes.credentials-file": "/etc/passwd"}, "changes.credentials-file"},
 	} {
 		if err := node.CheckTenant(c.settings, nil); c.names == "" && err != nil || c.names != "" && (err == nil || !strings.Contains(err.Error(), c.names)) {

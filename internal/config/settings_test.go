@@ -26,7 +26,7 @@ func TestSettingsReferenceIsComplete(t *testing.T) {
 	}
 }
 
-// reference returns the text of docs/reference/settings.md.
+// reference generates docs/reference/settings.md.
 func reference() string {
 	var b strings.Builder
 	b.WriteString(`# Settings
@@ -77,7 +77,7 @@ The last column shows how a change takes effect:
 
 func TestSettingsRejectInvalidValues(t *testing.T) {
 	const proxy, feed = "proxy=127.0.0.1:0 origin=http://127.0.0.1:3000 ", "changes.feed=http://127.0.0.1:5984/shop "
-	for settings, names := range map[string]string{ // text in the error; empty: the settings are valid
+	for settings, names := range map[string]string{ // expected in the error; empty if valid
 		proxy + "trusted-proxies=10.0.0.0/8,::1":     "",
 		"proxy=127.0.0.1:0 host=shop.example":        "", // each tenant can set its own origin
 		"proxy=127.0.0.1:0":                          "--origin",
@@ -132,7 +132,7 @@ func TestSettingsRejectInvalidValues(t *testing.T) {
 			t.Errorf("%s: %v, want a refusal that names %q", settings, err, names)
 		}
 		if err != nil && (strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), "\n")) {
-			t.Errorf("%s: the refusal shows the password, or is more than a line: %v", settings, err)
+			t.Errorf("%s: Parse() = %v, want one line without the password", settings, err)
 		}
 	}
 }
@@ -156,11 +156,11 @@ func TestSettingsReportAllErrorsTogether(t *testing.T) {
 	_, err := Parse(texts, errors.New("a problem of the caller"))
 	lines := strings.Split(fmt.Sprint(err), "\n  ")
 	if len(lines) != 6 || !slices.ContainsFunc(lines, func(line string) bool { return strings.HasPrefix(line, "a problem of the caller") }) {
-		t.Errorf("%v", err)
+		t.Errorf("Parse() = %v, want five problems, including the caller's", err)
 	}
 	config := Default()
 	config.Name, config.Session.Idle = "A B", 1
 	if err := config.Validate(); !errors.Is(err, ErrInvalid) || strings.Count(err.Error(), "\n  --") != 2 {
-		t.Errorf("%v", err)
+		t.Errorf("Validate() = %v, want two problems", err)
 	}
 }

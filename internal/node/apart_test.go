@@ -15,7 +15,7 @@ import (
 	"klatch/store/memory"
 )
 
-// parts are the scheme, host, port, path and query of a request, as the packages net and net/url parse them.
+// parts holds a request's scheme, host, port, path and query, as parsed by net and net/url.
 type parts struct {
 	secure           bool
 	host, port, path string
@@ -37,7 +37,7 @@ func partsOf(secure bool, host string, target *url.URL) parts {
 	return parts{secure, strings.ToLower(strings.TrimSuffix(name, ".")), port, path, query}
 }
 
-// tenantOf returns the tenant that must get the requests for this host.
+// tenantOf returns the expected tenant for a request.
 func tenantOf(p parts) string {
 	label, isUnder := strings.CutSuffix(p.host, ".b.example")
 	switch {
@@ -50,8 +50,9 @@ func tenantOf(p parts) string {
 	}
 }
 
-// FuzzRequestsAreKeptApart sends two requests through inbound.Check. An accepted request must get the tenant of its host. Two
-// accepted requests must have the same cache key exactly if their scheme, host, port, path and query are equal.
+// FuzzRequestsAreKeptApart sends two requests through inbound.Check. An accepted request must resolve to its host's
+// tenant, and two accepted requests must share a cache key if and only if their scheme, host, port, path and query are
+// equal.
 func FuzzRequestsAreKeptApart(f *testing.F) {
 	f.Add(false, "shop.example/dir", "/static", true, "shop.example", "/dir/static")
 	f.Add(true, "SHOP.example.:443", "/a?b", true, "shop.example", "/a?b")
@@ -78,7 +79,7 @@ func FuzzRequestsAreKeptApart(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, secure1 bool, host1, target1 string, secure2 bool, host2, target2 string) {
-		// pass returns the cache key and the parts of a request. The key is empty if the request is refused.
+		// pass returns a request's cache key and parts. The key is empty if the request is rejected.
 		pass := func(secure bool, host, target string) (key string, what parts) {
 			parsed, err := url.ParseRequestURI(target)
 			if err != nil || parsed.Opaque != "" {

@@ -14,7 +14,7 @@ import (
 	"klatch/internal/testkit/cachetest"
 )
 
-// cacheRig has three nodes in this process, with one store and one origin.
+// cacheRig is three in-process nodes that share a store and an origin.
 type cacheRig struct {
 	t       *testing.T
 	configs []Config
@@ -60,7 +60,7 @@ func (r *cacheRig) start(i int) {
 	r.nodes[i] = n
 }
 
-// kill stops a node in the regular way. It cannot simulate a crash, because all nodes run in the process of the test.
+// kill shuts a node down gracefully. It cannot simulate a crash, because the nodes run in the test process.
 func (r *cacheRig) kill(i int) {
 	if r.nodes[i] == nil {
 		return
@@ -74,7 +74,7 @@ func (r *cacheRig) kill(i int) {
 	r.nodes[i] = nil
 }
 
-// whole waits until all nodes are ready, know each other and serve copies from memory.
+// whole waits until all nodes are ready, know each other and are in sync.
 func (r *cacheRig) whole() {
 	r.t.Helper()
 	settled := func() bool {
@@ -87,7 +87,7 @@ func (r *cacheRig) whole() {
 	}
 	for deadline := time.Now().Add(30 * time.Second); !settled(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			r.t.Fatal("the nodes do not find together")
+			r.t.Fatal("timed out waiting for the cluster to converge")
 		}
 	}
 }

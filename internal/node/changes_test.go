@@ -14,13 +14,13 @@ import (
 	"klatch/internal/tenant"
 )
 
-// couch is a fake CouchDB with one database, shop. Each change of the database changes its only page.
+// couch is a fake CouchDB with one database, shop. Every change updates its single page.
 type couch struct {
 	*httptest.Server
 	changes atomic.Int64
-	changed chan struct{} // a value for each change
-	opened  chan string   // gets the user when the feed is opened
-	closed  chan struct{} // gets a value when the feed is closed
+	changed chan struct{} // send to emit a change
+	opened  chan string   // receives the credentials when the feed is opened
+	closed  chan struct{} // signaled when the feed is closed
 }
 
 func newCouch(t *testing.T) *couch {
@@ -54,7 +54,7 @@ func newCouch(t *testing.T) *couch {
 	return c
 }
 
-// TestChangeFeedIsPerTenant has two tenants with the same origin. Only tenant a follows the changes of the database.
+// Two tenants share an origin, but only tenant a subscribes to its change feed.
 func TestChangeFeedIsPerTenant(t *testing.T) {
 	database := newCouch(t)
 	file := filepath.Join(t.TempDir(), "logins")
@@ -79,7 +79,7 @@ func TestChangeFeedIsPerTenant(t *testing.T) {
 	reads("b.example", "0")
 	change(map[string]string{"changes.feed": database.URL + "/shop"})
 	if user := <-database.opened; user != "klatch:a b:c" {
-		t.Errorf("the feed is read as %q", user)
+		t.Errorf("feed credentials = %q, want those for the database's URL", user)
 	}
 	reads("a.example", "0")
 

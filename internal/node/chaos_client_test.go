@@ -18,10 +18,9 @@ import (
 	"klatch/store"
 )
 
-// keys holds the sessions that all clients of a run use. A key is a short name for a session. The map ids has the id of the
-// session for each key.
+// keys tracks the sessions shared by all clients in a run. A key is a short alias that ids maps to the session ID.
 type keys struct {
-	mu     sync.Mutex // guards all below
+	mu     sync.Mutex // guards the fields below
 	living []string
 	dead   []string
 	ids    map[string]string
@@ -34,7 +33,7 @@ func (k *keys) add(key, id string) {
 	k.living = append(k.living, key)
 }
 
-// pick returns a random session. If dead is true, every fourth result is a session that a client has tried to delete.
+// pick returns a random session. If dead is set, one in four is a session that a client has tried to delete.
 func (k *keys) pick(r *rand.Rand, dead bool) (key, id string, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -49,8 +48,8 @@ func (k *keys) pick(r *rand.Rand, dead bool) (key, id string, ok bool) {
 	return key, k.ids[key], true
 }
 
-// contended returns one of the two sessions that all clients try to lock. The result home is the index of the node to which a
-// sticky load balancer sends the requests of this session.
+// contended returns one of the two sessions that all clients try to lock. home is the index of the node that a sticky
+// load balancer would choose for it.
 func (k *keys) contended(r *rand.Rand) (key, id string, home int, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -82,7 +81,7 @@ type chaosClient struct {
 	count    int
 }
 
-// run sends random operations until the given time.
+// run issues random operations until the deadline.
 func (c *chaosClient) run(until time.Time) {
 	for time.Now().Before(until) {
 		c.step()
@@ -108,19 +107,19 @@ func (c *chaosClient) step() {
 	}
 }
 
-// next returns a value that no other client writes.
+// next returns a value that is unique across clients.
 func (c *chaosClient) next() string {
 	c.count++
 	return fmt.Sprintf("%s-%d", c.name, c.count)
 }
 
-// ask runs an operation on a node and records the answer. If the node is down, the operation fails. If the node crashes during
-// the operation, the client gets no answer.
+// ask runs an operation on a node and records the result. The operation fails if the node is down, and stays pending if
+// the node crashes while it is in flight.
 func (c *chaosClient) ask(at *chaosNode, o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error)) {
 	c.askEngine(at, at.running(), o, do)
 }
 
-// askEngine is like ask, but for one boot of the node.
+// askEngine is like ask but targets a specific incarnation.
 func (c *chaosClient) askEngine(at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error)) {
 	o.Client, o.Node = c.name, at.name
 	pending := c.recorder.Begin(o)
@@ -147,7 +146,7 @@ func (c *chaosClient) askEngine(at *chaosNode, engine *chaosEngine, o history.Op
 	}
 }
 
-// refusal returns what a client knows about its operation after an error.
+// refusal maps an error to the outcome that the client can infer from it.
 func refusal(o history.Operation, err error) history.Answer {
 	answer := history.Answer{Outcome: history.Unknown, Note: err.Error()}
 	var conflict *session.ConflictError
@@ -225,7 +224,7 @@ func (c *chaosClient) create(at *chaosNode) {
 	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
 		return found(s, m.Commit(ctx, s, session.CommitOptions{}))
 	})
-	if c.tokens[o.Key] > 0 { // other clients may use the session only if it was certainly saved
+	if c.tokens[o.Key] > 0 { // share the session only if the write was acknowledged
 		c.keys.add(o.Key, s.ID())
 		if c.rand.IntN(2) == 0 {
 			c.end(at, o.Key, s.ID())
@@ -248,7 +247,7 @@ func (c *chaosClient) end(at *chaosNode, key, id string) {
 	})
 }
 
-// final reads the last state of every session from the store.
+// final reads the final state of every session from the store.
 func (k *keys) final(at *chaosNode) (map[string]history.Final, error) {
 	all := map[string]history.Final{}
 	for key, id := range k.ids {

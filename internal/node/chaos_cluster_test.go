@@ -22,46 +22,46 @@ import (
 	"klatch/store/memory"
 )
 
-// rig is a cluster of complete nodes without HTTP listeners. The network and the store are simulated in memory. The time is
-// virtual, because the rig runs in a bubble of testing/synctest.
+// rig is a cluster of full nodes without HTTP listeners. It uses a simulated network and an in-memory store, and runs
+// in virtual time in a synctest bubble.
 type rig struct {
 	t            *testing.T
 	network      *netsim.Network
 	store        *memory.Store
 	nodes        []*chaosNode
 	incarnations atomic.Uint64
-	ending       sync.WaitGroup // engines that are closing, and writes that have not reached the store yet
-	sticky       bool           // true: nodes keep the leases of their sessions after a request
+	ending       sync.WaitGroup // closing engines and delayed writes
+	sticky       bool           // nodes keep session leases between requests
 
-	configure func(*Config)   // changes the configuration of each node; may be nil
+	configure func(*Config)   // adjusts each node's configuration; may be nil
 	voters    func() []string // see engineOptions
 }
 
-// chaosNode is one node of a rig. A test can crash it and start it again.
+// chaosNode is a rig node that tests can crash and restart.
 type chaosNode struct {
 	rig    *rig
 	name   string
 	addr   netip.AddrPort
 	faults storeFaults
-	clock  time.Duration // how far the clock of the node is ahead; negative: behind
-	file   secret.File   // the secret file; empty: the node uses simSecret and saves no secrets
-	down   func() bool   // reports whether the store is down; nil: the store is never down
+	clock  time.Duration // clock skew; positive is ahead
+	file   secret.File   // if empty, the node uses simSecret and persists nothing
+	down   func() bool   // reports whether the store is down; may be nil
 
 	mu     sync.Mutex // guards engine
 	engine *chaosEngine
 }
 
-// simSecret is the secret of all simulated clusters, except in tests about secrets.
+// simSecret is the default secret of simulated clusters.
 var simSecret = aSecret(0)
 
-// chaosEngine is one boot of a node: the node from one start to its next crash or stop.
+// chaosEngine is one incarnation of a node, from a start to the next crash or shutdown.
 type chaosEngine struct {
 	engine
 	store       *faultyStore
 	incarnation uint64
 }
 
-// newRig starts n nodes and waits until they have heard each other.
+// newRig starts n nodes and waits for the cluster to converge.
 func newRig(t *testing.T, n int, opts netsim.Options) *rig {
 	t.Helper()
 	r := makeRig(t, n, opts)
@@ -69,7 +69,7 @@ func newRig(t *testing.T, n int, opts netsim.Options) *rig {
 	return r
 }
 
-// makeRig creates n nodes, but does not start them.
+// makeRig creates n nodes without starting them.
 func makeRig(t *testing.T, n int, opts netsim.Options) *rig {
 	t.Helper()
 	r := &rig{t: t, network: netsim.New(opts), store: memory.New(memory.Options{})}
@@ -80,7 +80,7 @@ func makeRig(t *testing.T, n int, opts netsim.Options) *rig {
 	return r
 }
 
-// start starts all nodes and waits until they have heard each other.
+// start starts all nodes and waits for the cluster to converge.
 func (r *rig) start() {
 	r.t.Helper()
 	for _, node := range r.nodes {
@@ -89,7 +89,7 @@ func (r *rig) start() {
 	r.awaitWhole(30 * time.Second)
 }
 
-// start begins a new boot of the node.
+// start starts a new incarnation of the node.
 func (c *chaosNode) start() {
 	c.rig.t.Helper()
 	secrets, keeper := []secret.Secret{simSecret}, keyring.Keeper(nil)
@@ -113,7 +113,7 @@ func (c *chaosNode) start() {
 	if c.rig.configure != nil {
 		c.rig.configure(&config)
 	}
-	clock := c.clock // a test may change c.clock before the next boot
+	clock := c.clock // a test may change c.clock for the next incarnation
 	e := &chaosEngine{store: &faultyStore{store: c.rig.store, node: c}, incarnation: c.rig.incarnations.Add(1)}
 	err = e.start(context.Background(), engineOptions{
 		config:      &config,
@@ -138,7 +138,7 @@ func (c *chaosNode) start() {
 	c.engine = e
 }
 
-// running returns the present boot of the node, or nil while the node is down.
+// running returns the current incarnation, or nil while the node is down.
 func (c *chaosNode) running() *chaosEngine {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -153,22 +153,22 @@ func (c *chaosNode) take() *chaosEngine {
 	return e
 }
 
-// crash stops the node at once, as SIGKILL does. Operations that it has already sent to the store may still be applied.
+// crash simulates SIGKILL. Store operations that are already in flight may still be applied.
 func (c *chaosNode) crash() {
 	e := c.take()
 	e.store.dead.Store(true)
 	c.rig.network.Crash(c.addr)
-	c.rig.ending.Go(func() { _ = e.close() }) // an error does not matter, because the node is dead
+	c.rig.ending.Go(func() { _ = e.close() }) // errors are irrelevant after a crash
 }
 
-// leave stops the node in the regular way: it leaves the cluster first.
+// leave shuts the node down gracefully.
 func (c *chaosNode) leave() {
 	e := c.take()
-	_ = e.leave(zap.NewNop()) // this may fail while the network has faults
+	_ = e.leave(zap.NewNop()) // may fail under network faults
 	_ = e.close()
 }
 
-// close crashes all nodes. Then it waits until the last goroutines of memberlist have ended.
+// close crashes all nodes and waits for memberlist's goroutines to exit.
 func (r *rig) close() {
 	for _, n := range r.nodes {
 		if n.running() != nil {
@@ -180,8 +180,7 @@ func (r *rig) close() {
 	time.Sleep(time.Minute)
 }
 
-// await waits until ok returns true, and returns how long this took. The test fails if it takes longer than within. All times
-// are virtual.
+// await polls ok until it returns true, and returns the elapsed virtual time. It fails the test if that exceeds within.
 func (r *rig) await(within time.Duration, what string, ok func() bool) time.Duration {
 	r.t.Helper()
 	begin := time.Now()
@@ -193,10 +192,10 @@ func (r *rig) await(within time.Duration, what string, ok func() bool) time.Dura
 	return time.Since(begin)
 }
 
-// awaitWhole waits until every node has all others as members, and uses its copies without checking them with the store.
+// awaitWhole waits until every node sees all members and is in sync.
 func (r *rig) awaitWhole(within time.Duration) time.Duration {
 	r.t.Helper()
-	// Copies that are read at the same instant as a fence count as old. So let a microsecond pass after the last fence.
+	// Entries filled at the same instant as a staleness barrier count as stale, so advance the clock past the last one.
 	defer time.Sleep(time.Microsecond)
 	return r.await(within, "all are members and serve copies", func() bool {
 		for _, n := range r.nodes {
@@ -221,7 +220,7 @@ func (c *chaosNode) alive() (n int) {
 
 func (c *chaosNode) near() record.Stats { return c.running().records.Stats() }
 
-// The test fails if one of the methods below gets an error.
+// The helpers below fail the test on error.
 
 func (c *chaosNode) create(value string) (id string) {
 	c.rig.t.Helper()

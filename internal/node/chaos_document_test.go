@@ -13,13 +13,13 @@ import (
 	"klatch/proto"
 )
 
-// chaosDocuments are the ids of all documents in a run. Clients delete these documents and create them again.
+// chaosDocuments lists the document IDs of a run. Clients repeatedly delete and recreate these documents.
 var chaosDocuments = []string{"doc1", "doc2", "doc3", "doc4", "doc5", "doc6"}
 
 // documentClient is a user who reads and writes documents on random nodes.
 type documentClient struct {
 	*chaosClient
-	ended map[string]proto.Version // the version of the last deletion that this client knows, by document
+	ended map[string]proto.Version // by document, the version of the last deletion that this client saw
 }
 
 // create creates all documents before the first fault.
@@ -38,7 +38,7 @@ func (c *documentClient) run(until time.Time) {
 
 func (c *documentClient) step(at *chaosNode, id string) {
 	known, kind := document.Condition{Version: c.tokens[id]}, history.CAS
-	if c.tokens[id] <= c.ended[id] { // as far as this client knows, the document does not exist
+	if c.tokens[id] <= c.ended[id] { // the client believes that the document does not exist
 		known, kind = document.Condition{Absent: true}, history.Write
 	}
 	switch dice := c.rand.IntN(100); {
@@ -55,7 +55,7 @@ func (c *documentClient) step(at *chaosNode, id string) {
 	}
 }
 
-// askDocuments is like ask, but for documents.
+// askDocuments is like ask for document operations.
 func (c *documentClient) askDocuments(at *chaosNode, o history.Operation, do func(context.Context, *document.Manager) (history.Answer, error)) {
 	engine := at.running()
 	c.askEngine(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Answer, error) {
@@ -67,8 +67,8 @@ func (c *documentClient) askDocuments(at *chaosNode, o history.Operation, do fun
 	})
 }
 
-// foundDocument returns what a client has learned from a result. The result that a document does not exist counts as a
-// successful read if it contains the version of the deletion.
+// foundDocument converts a result to a history entry. Not found counts as a successful read if it carries the
+// tombstone's version.
 func foundDocument(d *document.Document, err error) (history.Answer, error) {
 	var absent *document.AbsentError
 	var conflict *document.ConflictError
@@ -118,8 +118,8 @@ func (c *documentClient) end(at *chaosNode, id string, kind history.Kind, condit
 	})
 }
 
-// finalDocuments adds the last state of every document in the store to final. The test fails if a node would serve a copy that
-// differs from the store. This does not apply to the documents in givenUp, see writesGivenUp.
+// finalDocuments adds every document's final state to final. It fails the test if a node would serve a version that
+// differs from the store's, except for the documents in givenUp; see writesGivenUp.
 func (r *rig) finalDocuments(final map[string]history.Final, givenUp map[string]bool) error {
 	for _, id := range chaosDocuments {
 		for _, n := range r.nodes {

@@ -10,24 +10,24 @@ import (
 	"klatch/proto"
 )
 
-// turn is one use of a session's lease by a client, until the lease is released or has expired. Either a request on one node has
-// the lease, or the client itself has it.
+// turn is one tenure of a session lease, from acquisition until release or expiry. The holder is either a request on a
+// node or the client itself.
 type turn struct {
 	client  *chaosClient
 	name    string
 	key, id string
 
 	at     *chaosNode
-	engine *chaosEngine   // the boot of the node that runs the request
-	lease  *session.Lease // the lease of the request; nil: the lease belongs to the client
+	engine *chaosEngine   // the incarnation that runs the request
+	lease  *session.Lease // nil if the client holds the lease
 	token  proto.Version
 
-	seen  proto.Version // the version that the client has read; the next change depends on it
-	count int64         // the counter in this version
+	seen  proto.Version // the version last read, on which the next write is based
+	count int64         // the counter at that version
 }
 
-// locked changes a session under a lease, in one or two steps. Each step depends on what the client has read before. Some
-// clients pause until their lease has expired, some never release it, and some write after the release.
+// locked performs one or two read-modify-writes on a session under a lease. Some clients stall until the lease expires,
+// some never release it, and some write after releasing it.
 func (c *chaosClient) locked(at *chaosNode) {
 	key, id, home, ok := c.keys.contended(c.rand)
 	if c.rig.sticky && c.rand.IntN(4) > 0 {
@@ -42,12 +42,12 @@ func (c *chaosClient) locked(at *chaosNode) {
 		return
 	}
 	if t.lease != nil {
-		defer t.lease.Release(context.Background()) // a handler always releases its lease, even if its node has crashed
+		defer t.lease.Release(context.Background()) // handlers always release, even on a crashed node
 	}
 	t.work()
 	if c.rand.IntN(3) == 0 {
 		if !t.save(false) {
-			return // the version that the client has read may be old now
+			return // the version that was read may be stale now
 		}
 		t.work()
 	}
@@ -60,7 +60,7 @@ func (c *chaosClient) locked(at *chaosNode) {
 	}
 }
 
-// work waits for a random time. Sometimes this is longer than the lease lives.
+// work sleeps for a random time, occasionally past the lease's TTL.
 func (t *turn) work() {
 	most := 30 * time.Millisecond
 	if t.client.rand.IntN(10) == 0 {
@@ -88,8 +88,7 @@ func (t *turn) take(request bool) (taken bool) {
 	return taken
 }
 
-// save writes the next change, based on the version that the client has read. If the lease belongs to the client, any node
-// accepts it.
+// save writes the next change, based on the version last read. With a client-held lease, any node accepts it.
 func (t *turn) save(release bool) (saved bool) {
 	c := t.client
 	o := t.operation(history.CAS)
@@ -129,7 +128,7 @@ func (t *turn) operation(kind history.Kind) history.Operation {
 	return history.Operation{Key: t.key, Kind: kind, Turn: t.name}
 }
 
-// ask runs an operation on the node that runs the request. If the lease belongs to the client, it uses a random node.
+// ask runs an operation on the request's node, or on a random node if the client holds the lease.
 func (t *turn) ask(o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error)) {
 	c := t.client
 	if t.lease != nil {
@@ -139,17 +138,17 @@ func (t *turn) ask(o history.Operation, do func(context.Context, *session.Manage
 	c.ask(c.rig.nodes[c.rand.IntN(len(c.rig.nodes))], o, do)
 }
 
-// saw stores the version and the counter that the next change depends on.
+// saw records the version and counter on which the next write is based.
 func (t *turn) saw(s *session.Session, err error) (history.Answer, error) {
 	if err == nil {
 		count, _ := s.Get("count")
 		t.seen = s.Version()
-		t.count, _ = strconv.ParseInt(string(count.Data), 10, 64) // a new session has no counter, which counts as 0
+		t.count, _ = strconv.ParseInt(string(count.Data), 10, 64) // a missing counter parses as 0
 	}
 	return found(s, err)
 }
 
-// leased returns the token of the lease that this boot has on a session. It returns zero if the boot has lost the lease.
+// leased returns the token of this incarnation's lease on a session, or zero if the lease was lost.
 func (e *chaosEngine) leased(id string) proto.Version {
 	key := proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindSession, ID: id}
 	record, err := e.store.store.Get(context.Background(), key)

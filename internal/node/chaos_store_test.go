@@ -14,29 +14,29 @@ import (
 	"klatch/store"
 )
 
-// storeFaults are the simulated faults between one node and its store. A test can change them at any time.
+// storeFaults configures the faults injected between one node and its store. Tests may change them at any time.
 type storeFaults struct {
 	seed uint64
 
-	mu    sync.Mutex               // guards all below
-	slow  time.Duration            // the longest delay of a request, and of its answer
-	lose  float64                  // the probability that a write gets no answer; such a write may also reach the store late
-	down  bool                     // true: no operation reaches the store
-	hang  bool                     // while down, operations fail only when their context ends
-	count map[proto.Key]int        // the number of operations so far
-	hold  map[string]chan struct{} // by id; a read returns the store's answer only after this channel is closed
-	reads map[string]int           // the number of reads, by id
+	mu    sync.Mutex               // guards the fields below
+	slow  time.Duration            // maximum latency in each direction
+	lose  float64                  // probability that a write's reply is lost; the write may also arrive late
+	down  bool                     // the store is unreachable
+	hang  bool                     // while down, operations hang instead of failing fast
+	count map[proto.Key]int        // operations so far
+	hold  map[string]chan struct{} // by ID; reads block until the channel is closed
+	reads map[string]int           // read counts by ID
 }
 
-// fate describes the faults of one operation.
+// fate is the set of faults injected into one operation.
 type fate struct {
 	there, back      time.Duration
 	lost, down, hang bool
-	late             time.Duration // if not zero, the write arrives this long after its sender has given up
+	late             time.Duration // if nonzero, the write arrives this long after its sender gave up
 }
 
-// fate returns the faults of the next operation on a key. The faults depend on the seed, the node, the kind of the key and the
-// number of earlier operations on the key. They do not depend on the scheduler, so a seed gives the same faults again.
+// fate returns the faults for the next operation on key. They depend only on the seed, the node, the key's kind and its
+// operation count, not on scheduling, so a seed reproduces them.
 func (f *storeFaults) fate(key proto.Key, node string) fate {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -63,7 +63,7 @@ func (f *storeFaults) set(slow time.Duration, lose float64, down bool) {
 	f.slow, f.lose, f.down = slow, lose, down
 }
 
-// disconnect makes all operations fail, at once or after their timeout.
+// disconnect makes all operations fail: immediately or, if hang is set, by timing out.
 func (f *storeFaults) disconnect(hang bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -76,11 +76,11 @@ func (f *storeFaults) isDown() bool {
 	return f.down
 }
 
-// faultyStore is the store as one boot of a node sees it, with the simulated faults.
+// faultyStore is one incarnation's view of the store, with faults injected.
 type faultyStore struct {
 	store store.Store
 	node  *chaosNode
-	dead  atomic.Bool // true: the node has crashed and sends no more operations
+	dead  atomic.Bool // the node has crashed and issues no more operations
 }
 
 // refused returns an error if the simulated network drops the operation.
@@ -111,7 +111,7 @@ func (s *faultyStore) Get(ctx context.Context, key proto.Key) (store.Record, err
 	return record, err
 }
 
-// GetMany implements store.Store. The first key decides the fate of the call.
+// GetMany implements store.Store. The first key determines the injected faults.
 func (s *faultyStore) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
 	is := s.node.faults.fate(keys[0], s.node.name)
 	if err := s.refused(ctx, is); err != nil {
@@ -146,8 +146,8 @@ func (s *faultyStore) Transact(ctx context.Context, changes []store.Change) ([]s
 	})
 }
 
-// change sends a write to the store. The write arrives even if the caller no longer waits for the answer. It may arrive after
-// writes that were sent later.
+// change sends a write to the store. The write is applied even if the caller has stopped waiting, and may be reordered
+// after later writes.
 func change[T any](ctx context.Context, s *faultyStore, key proto.Key, do func(context.Context) (T, error)) (T, error) {
 	var none T
 	is := s.node.faults.fate(key, s.node.name)
@@ -172,7 +172,7 @@ func change[T any](ctx context.Context, s *faultyStore, key proto.Key, do func(c
 	return cas, err
 }
 
-// holdReads delays the answers to all reads of an id until the test calls release.
+// holdReads blocks the replies to reads of id until release is called.
 func (f *storeFaults) holdReads(id string) (release func()) {
 	gate := make(chan struct{})
 	f.mu.Lock()
@@ -199,7 +199,7 @@ func (f *storeFaults) held(key proto.Key) {
 	}
 }
 
-// readsOf returns how often the node has read an id from the store.
+// readsOf returns the number of times the node has read id from the store.
 func (f *storeFaults) readsOf(id string) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()

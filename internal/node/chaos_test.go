@@ -28,15 +28,15 @@ var (
 )
 
 const (
-	// lag is the greatest age that an answer may have, even during faults.
+	// lag is the staleness bound, which must hold even under faults.
 	lag = 3 * time.Second
-	// chaosTime is how long the clients and the faults of a run go on, in virtual time.
+	// chaosTime is the duration of a run in virtual time.
 	chaosTime = 20 * time.Second
 )
 
-// TestChaos runs clients on a cluster with random faults. Then it checks every guarantee of klatch on the recorded answers. A
-// failure names its seed. Run this seed again with -chaos.seed N -chaos.runs 1. The seed decides the faults, what happens to
-// each packet, and the operations of the clients. It does not decide the order of goroutines that wake up at the same moment.
+// TestChaos runs clients against a cluster under random faults and checks the recorded history against every guarantee.
+// To replay a failure, use -chaos.seed N -chaos.runs 1. The seed determines the faults, the fate of each packet and the
+// client operations, but not the order of goroutines that wake at the same instant.
 func TestChaos(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -51,7 +51,7 @@ func TestChaos(t *testing.T) {
 	t.Logf("%d runs, %d operations checked", *chaosRuns, operations)
 }
 
-// chaos runs the test with one seed. It returns the number of checked operations.
+// chaos runs one seed and returns the number of operations checked.
 func chaos(t *testing.T, seed uint64) int {
 	random := rand.New(rand.NewPCG(seed, 0))
 	conditions := someConditions(random)
@@ -135,7 +135,7 @@ func someConditions(random *rand.Rand) netsim.Conditions {
 	}
 }
 
-// fault causes one random fault, and ends it after a while.
+// fault injects one random fault and heals it after a while.
 func (r *rig) fault(random *rand.Rand, log *strings.Builder) {
 	some := func(most time.Duration) time.Duration { return time.Duration(random.Int64N(int64(most))) }
 	shuffled := append([]*chaosNode(nil), r.nodes...)
@@ -197,8 +197,8 @@ func (r *rig) fault(random *rand.Rand, log *strings.Builder) {
 	}
 }
 
-// writesGivenUp returns the keys with a write that got no answer before its writer gave up. If such a write arrives later, no
-// node sends news of it. So copies of these keys may be old until they reach their maximum age.
+// writesGivenUp returns the keys that had a write with an unknown outcome. If such a write lands late, no node
+// publishes an invalidation, so cache entries for these keys may be stale until they reach their maximum age.
 func writesGivenUp(h history.History) map[string]bool {
 	givenUp := map[string]bool{}
 	for _, o := range h {
@@ -207,7 +207,8 @@ func writesGivenUp(h history.History) map[string]bool {
 	return givenUp
 }
 
-// agree fails the test if a node would serve a copy of a session that differs from the store. It skips the sessions in givenUp.
+// agree fails the test if a node would serve a session version that differs from the store's. It skips the sessions in
+// givenUp.
 func (r *rig) agree(keys *keys, givenUp map[string]bool) {
 	r.t.Helper()
 	for key, id := range keys.ids {

@@ -17,7 +17,7 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// startAt starts a node with a store in a directory, and stops it at the end of the test.
+// startAt starts a node with a SQLite store in dir, and stops it during test cleanup.
 func startAt(t *testing.T, name, dir string, logger *zap.Logger, change func(*Config)) (*Node, error) {
 	t.Helper()
 	config := valid()
@@ -42,22 +42,22 @@ func TestSecretIsGeneratedByFirstNode(t *testing.T) {
 	file := filepath.Join(dir, secret.FileName)
 	info, err := os.Stat(file)
 	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Fatalf("%v, %v", info, err)
+		t.Fatalf("Stat() = %v, %v, want mode 0600", info, err)
 	}
-	if said := logs.FilterMessageSnippet("made the secret").All(); len(said) != 1 || !strings.Contains(said[0].Message, "scp "+file) {
-		t.Errorf("the log says %v", said)
+	if said := logs.FilterMessageSnippet("created the cluster secret").All(); len(said) != 1 || !strings.Contains(said[0].Message, "scp "+file) {
+		t.Errorf("log = %v, want one entry with the scp command", said)
 	}
-	// A second node on this machine finds the secret file without any configuration.
+	// A second node on the same host finds the secret file without configuration.
 	if _, err := startAt(t, "n2", dir, zap.New(core), func(c *Config) { c.Join = []string{first.cluster.Address()} }); err != nil {
 		t.Fatal(err)
 	}
 	for deadline := time.Now().Add(30 * time.Second); len(first.cluster.Members()) != 2; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("the second node is no member")
+			t.Fatal("timed out waiting for the second node to join")
 		}
 	}
-	if n := logs.FilterMessageSnippet("made the secret").Len(); n != 1 {
-		t.Errorf("%d secrets were made", n)
+	if n := logs.FilterMessageSnippet("created the cluster secret").Len(); n != 1 {
+		t.Errorf("created %d secrets, want 1", n)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestSecretIsNotGeneratedByJoiningNode(t *testing.T) {
 			t.Errorf("%s: %v, want an error with %q", name, err, tt.says)
 		}
 		if _, err := os.Stat(filepath.Join(dir, secret.FileName)); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s: a secret was made: %v", name, err)
+			t.Errorf("%s: Stat(secret file) = %v, want ErrNotExist", name, err)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func TestSecretIsAwaitedByEmbeddedStoreMember(t *testing.T) {
 	ended := load(ctx)
 	cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) || errors.Is(err, config.ErrInvalid) {
-		t.Errorf("a node that was stopped ended with %v", err)
+		t.Errorf("loadSecrets() after cancel = %v, want context.Canceled", err)
 	}
 	ended = load(t.Context())
 	if _, err := secret.File(cfg.SecretFile).Make(); err != nil {
@@ -134,9 +134,9 @@ func TestSecretMismatchIsRejectedPromptly(t *testing.T) {
 	defer cancel()
 	err = stranger.Run(ctx)
 	if !errors.Is(err, cluster.ErrOtherKey) || !strings.Contains(err.Error(), "copy the secret file from there to "+file) {
-		t.Errorf("the node ended with %v", err)
+		t.Errorf("Run() = %v, want ErrOtherKey with advice", err)
 	}
 	if knocked := logs.FilterMessageSnippet("refused a message from a node that is not a member").All(); len(knocked) == 0 || knocked[0].ContextMap()["from"] != "127.0.0.1" {
-		t.Errorf("the member's log says %v", knocked)
+		t.Errorf("member's log = %v, want a rejection of 127.0.0.1", knocked)
 	}
 }

@@ -16,8 +16,7 @@ import (
 	"klatch/store"
 )
 
-// check starts a coherence check of all nodes through this node. It returns the sums over all nodes, by the time of the
-// comparison.
+// check runs a cluster-wide coherence check from this node and returns the totals by delay.
 func (c *chaosNode) check(plan coherence.Plan) map[time.Duration]coherence.Look {
 	c.rig.t.Helper()
 	id, lasts, err := c.running().checker.Begin(context.Background(), plan)
@@ -28,7 +27,7 @@ func (c *chaosNode) check(plan coherence.Plan) map[time.Duration]coherence.Look 
 	sum := map[time.Duration]coherence.Look{}
 	for _, n := range c.results(id) {
 		if !n.Done || n.Error != "" {
-			c.rig.t.Fatalf("%+v", n)
+			c.rig.t.Fatalf("result = %+v, want done without an error", n)
 		}
 		for _, l := range n.Looks {
 			s := sum[l.After]
@@ -41,7 +40,7 @@ func (c *chaosNode) check(plan coherence.Plan) map[time.Duration]coherence.Look 
 	return sum
 }
 
-// results returns the results of a check. It fails the test if they lack that of this node.
+// results returns a check's results. It fails the test if this node's is missing.
 func (c *chaosNode) results(id string) []coherence.NodeResult {
 	c.rig.t.Helper()
 	running := c.running()
@@ -53,8 +52,8 @@ func (c *chaosNode) results(id string) []coherence.NodeResult {
 	return all
 }
 
-// writeUnheard writes a later version of a session to the store, but sends no news. The same happens if a node dies between its
-// write and its news.
+// writeUnheard writes a newer version of a session directly to the store, simulating a node that crashes before it
+// publishes the invalidation.
 func (r *rig) writeUnheard(id string) {
 	r.t.Helper()
 	key := proto.NewKey("default", proto.KindSession, id)
@@ -99,7 +98,7 @@ func TestCoherenceCheckPassesUnderTraffic(t *testing.T) {
 		}()
 		for after, look := range r.nodes[1].check(coherence.Plan{After: []time.Duration{time.Second, 10 * time.Second, 50 * time.Second}}) {
 			if look.Stale > 0 || look.Served < len(ids) {
-				t.Errorf("after %s: %+v, want none stale, and at least the copies of the last writers", after, look)
+				t.Errorf("after %s: %+v, want none stale, and at least the last writers' entries", after, look)
 			}
 		}
 	})
@@ -120,13 +119,13 @@ func TestCoherenceCheckFindsMissedInvalidations(t *testing.T) {
 		}
 		for after, look := range looks {
 			if want := (coherence.Look{After: after, Served: 9, Stale: 6}); look != want {
-				t.Errorf("%+v, want %+v", look, want)
+				t.Errorf("look = %+v, want %+v", look, want)
 			}
 		}
 	})
 }
 
-// writeDocumentUnheard is like writeUnheard, but for a document. If end is true, it deletes the document.
+// writeDocumentUnheard is like writeUnheard for a document. If end is set, it writes a tombstone.
 func (r *rig) writeDocumentUnheard(id string, end bool) {
 	r.t.Helper()
 	key := proto.NewKey(proto.DefaultTenant, proto.KindDocument, id)
@@ -170,7 +169,7 @@ func TestCoherenceCheckFindsStaleDocuments(t *testing.T) {
 		r.writeDocumentUnheard("ended", true)
 		for after, look := range r.nodes[0].check(coherence.Plan{}) {
 			if want := (coherence.Look{After: after, Served: 12, Stale: 6}); look != want {
-				t.Errorf("%+v, want %+v", look, want)
+				t.Errorf("look = %+v, want %+v", look, want)
 			}
 		}
 	})
@@ -186,12 +185,12 @@ func TestCoherenceCheckSkipsUnservedEntries(t *testing.T) {
 		alone := r.nodes[2].running().checker
 		id, lasts, err := alone.Begin(context.Background(), coherence.Plan{After: []time.Duration{4 * time.Second}})
 		if lasts != 4*time.Second || id == "" {
-			t.Fatalf("%q, %s, %v", id, lasts, err)
+			t.Fatalf("Begin() = %q, %s, %v, want an ID and 4s", id, lasts, err)
 		}
 		time.Sleep(5 * time.Second)
 		for _, n := range r.nodes[2].results(id) {
 			if n.Node == "n3" && (n.Sampled != 1 || len(n.Looks) != 1 || n.Looks[0].Served != 0) {
-				t.Errorf("%+v", n)
+				t.Errorf("result = %+v, want 1 sampled and 0 served", n)
 			}
 		}
 	})
@@ -209,7 +208,7 @@ func TestCoherenceCheckOfIdleClusterTakesOnePass(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond)
 		for _, n := range r.nodes[0].results(id) {
 			if !n.Done || len(n.Looks) != 1 || n.Looks[0].Served != 1 {
-				t.Errorf("%+v, want one look at one copy", n)
+				t.Errorf("result = %+v, want one look at one entry", n)
 			}
 		}
 	})
@@ -222,7 +221,7 @@ func TestCoherenceCheckExplainsFailure(t *testing.T) {
 		checker := r.nodes[0].running().checker
 		for _, plan := range []coherence.Plan{{Samples: -1}, {Samples: 1 << 30}, {After: []time.Duration{-1}}, {After: []time.Duration{time.Hour}}, {After: make([]time.Duration, 9)}} {
 			if _, _, err := checker.Begin(context.Background(), plan); !errors.Is(err, coherence.ErrInvalid) {
-				t.Errorf("%+v: %v", plan, err)
+				t.Errorf("Begin(%+v) = %v, want ErrInvalid", plan, err)
 			}
 		}
 		var failed error
@@ -231,11 +230,11 @@ func TestCoherenceCheckExplainsFailure(t *testing.T) {
 			failed = errors.Join(failed, err)
 		}
 		if failed == nil {
-			t.Error("five checks run at once")
+			t.Error("five concurrent checks started, want an error")
 		}
 		for _, n := range r.nodes[0].results("none") {
 			if !n.Done || n.Error == "" {
-				t.Errorf("an unknown check: %+v", n)
+				t.Errorf("result of an unknown check = %+v, want an error", n)
 			}
 		}
 	})
@@ -251,7 +250,7 @@ func TestCoherenceCheckRunsContinuously(t *testing.T) {
 		r.writeUnheard(id)
 		time.Sleep(15 * time.Second)
 		if got := always.Stats()[time.Second]; got.Served != 1 || got.Stale != 1 {
-			t.Errorf("%+v", got)
+			t.Errorf("Stats() = %+v, want 1 served and 1 stale", got)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"klatch/proto"
 )
 
-// The disk has changed every record, apart from the tenants. A node must start, and its users must be able to log in.
+// With every record except the tenants corrupted on disk, a node must still start and accept logins.
 func TestStartToleratesCorruptRecords(t *testing.T) {
 	dir := t.TempDir()
 	first, err := startAt(t, "n1", dir, zap.NewNop(), nil)
@@ -45,22 +45,22 @@ func TestStartToleratesCorruptRecords(t *testing.T) {
 	}
 	awaitState(t, second, "ready")
 	if _, err := second.Sessions().Load(t.Context(), old.ID(), session.LoadOptions{}); !errors.Is(err, session.ErrCorrupt) {
-		t.Errorf("the old session: %v", err)
+		t.Errorf("Load(old session) = %v, want ErrCorrupt", err)
 	}
 	if _, err := second.Sessions().Create(t.Context(), session.Draft{User: "ann"}); err != nil {
-		t.Errorf("a login: %v", err)
+		t.Errorf("Create() = %v, want nil", err)
 	}
 	if devices, err := second.Sessions().Users().Devices(t.Context(), "ann"); err != nil || len(devices) != 1 {
 		t.Errorf("%d devices, %v, want the new one", len(devices), err)
 	}
 	before, err := second.purges.Latest(t.Context(), proto.DefaultTenant)
 	if err != nil || second.purges.Alive(proto.DefaultTenant, 1, "other") {
-		t.Errorf("a page from before the damage is still used: epoch %d, %v", before, err)
+		t.Errorf("Latest() = %d, %v, want no error and older pages purged", before, err)
 	}
 	if _, err := second.purges.Purge(t.Context(), proto.DefaultTenant, "page"); err != nil {
-		t.Errorf("a purge: %v", err)
+		t.Errorf("Purge() = %v, want nil", err)
 	}
 	if !second.problems.Has(health.StoreCorrupt) {
-		t.Error("the node does not say that its store is damaged")
+		t.Error("the node does not report store-corrupt")
 	}
 }

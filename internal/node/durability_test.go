@@ -57,7 +57,7 @@ func startReplicatedPostgres(t *testing.T) (p replicatedPostgres) {
 	return p
 }
 
-// startPair starts a cluster of two nodes, and waits until they are ready.
+// startPair starts a two-node cluster and waits until it is ready.
 func startPair(t *testing.T, config Config) (nodes []*Node) {
 	t.Helper()
 	for _, config.Name = range []string{"n1", "n2"} {
@@ -78,8 +78,8 @@ func setCart(ctx context.Context, n *Node, id, value string) error {
 	return err
 }
 
-// TestNodeAcknowledgesNothingWithoutStandby cancels every wait for a stopped standby, so that writes become visible. It sends each kind
-// of write to one node, and repeats it at once on the other.
+// With the standby stopped, this test cancels every replication wait, which makes the writes visible. Each kind of
+// write is sent to one node and immediately retried on the other; neither may acknowledge it.
 func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()

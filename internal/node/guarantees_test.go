@@ -34,7 +34,7 @@ func inWarmRig(t *testing.T, test func(r *rig, kinds []cachedKind)) {
 	})
 }
 
-// records returns the contents of the store, without the registrations of nodes.
+// records returns the store's contents, excluding node records.
 func (r *rig) records() map[proto.Key]string {
 	all := map[proto.Key]string{}
 	noError(r.t, r.store.Snapshot(r.t.Context(), func(key proto.Key, value []byte, _ time.Time) error {
@@ -46,7 +46,7 @@ func (r *rig) records() map[proto.Key]string {
 	return all
 }
 
-// rollBack replaces the contents of the store, and lets each node handle the rollback as if its monitor had found it.
+// rollBack replaces the store's contents and has each node handle the rollback as if its monitor had detected it.
 func (r *rig) rollBack(to map[proto.Key]string) {
 	for key := range r.records() {
 		noError(r.t, r.store.Delete(r.t.Context(), key, store.Any))
@@ -118,8 +118,8 @@ func TestRollbackRevokesLocksWithoutRepeatingTheirTokens(t *testing.T) {
 	})
 }
 
-// TestGossipOnlyInvalidates applies random false items of every type about every stored record. They must not hide a
-// record, bring a deleted one back, or change the store.
+// Random forged notifications of every type, about every stored record, must not hide a record, resurrect a deleted one
+// or modify the store.
 func TestGossipOnlyInvalidates(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {

@@ -23,14 +23,14 @@ import (
 	"klatch/internal/testkit/testcert"
 )
 
-// gateRig has two nodes with all listeners, one without TLS and one with TLS. Their origin records the requests that it gets.
+// gateRig is two nodes with all listeners, one plaintext and one TLS, in front of an origin that records its requests.
 type gateRig struct {
 	plain, secure *Node
-	foreign       string // the address of a program that uses the middleware of a node
+	foreign       string // address of a program that uses a node's middleware
 
-	mu    sync.Mutex  // guards all below
-	asked []string    // host and path of each request to the origin
-	seen  http.Header // the header of the last request to the origin
+	mu    sync.Mutex  // guards the fields below
+	asked []string    // host and path of each origin request
+	seen  http.Header // header of the last origin request
 }
 
 func startGates(t *testing.T) *gateRig {
@@ -63,7 +63,7 @@ func startGates(t *testing.T) *gateRig {
 	return rig
 }
 
-// http1 sends the text of an HTTP/1 request without changes, and returns the status and the body of the response.
+// http1 sends a raw HTTP/1 request and returns the response status and body.
 func http1(t *testing.T, address string, secure bool, request string) (int, string) {
 	t.Helper()
 	status, _, body := http1Header(t, address, secure, request)
@@ -98,7 +98,7 @@ func http1Header(t *testing.T, address string, secure bool, request string) (int
 	return response.StatusCode, response.Header, string(body)
 }
 
-// http2Request sends a request by HTTP/2 and returns the status of the response. The header fields have the form "name value".
+// http2Request sends an HTTP/2 request and returns the response status. Fields have the form "name value".
 func http2Request(t *testing.T, address string, fields ...string) string {
 	t.Helper()
 	conn, err := tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
@@ -137,8 +137,7 @@ func http2Request(t *testing.T, address string, fields ...string) string {
 	}
 }
 
-// TestListenersRejectInvalidHost sends requests with invalid hosts to all listeners, in all forms that HTTP allows. None of
-// them may reach the origin.
+// Requests with invalid hosts, in every form that HTTP allows and on every listener, must never reach the origin.
 func TestListenersRejectInvalidHost(t *testing.T) {
 	rig := startGates(t)
 	paths := map[string]string{"http": "/v1/documents/none", "admin": "/v1/cluster", "app": "/app", "proxy": "/dir/static"}
@@ -157,35 +156,35 @@ func TestListenersRejectInvalidHost(t *testing.T) {
 			"GET " + path + " HTTP/1.0\nHost: a..example",
 		} {
 			if status, _ := http1(t, address, false, request); status != http.StatusBadRequest {
-				t.Errorf("%s: %q: %d", listener, request, status)
+				t.Errorf("%s: %q = %d, want 400", listener, request, status)
 			}
 		}
 		for _, host := range []string{"shop.example/dir", "shop.example?a", "shop.example#", "a.example /", "a.example,shop.example", "shop.example:443/dir", "shop.example\\dir"} {
 			if status := http2Request(t, secure, ":method GET", ":scheme https", ":path /static", ":authority "+host); status != "400" {
-				t.Errorf("%s: :authority %s: %s", listener, host, status)
+				t.Errorf("%s: :authority %s = %s, want 400", listener, host, status)
 			}
 		}
 		if status := http2Request(t, secure, ":method GET", ":scheme https", ":path "+path, ":authority a.example", "host shop.example"); status != "400" {
-			t.Errorf("%s: two hosts: %s", listener, status)
+			t.Errorf("%s: status with two hosts = %s, want 400", listener, status)
 		}
 		for _, method := range []string{"TRACE", "CONNECT"} {
 			if status, _ := http1(t, address, false, method+" "+path+" HTTP/1.1\nHost: shop.example"); status < 400 {
-				t.Errorf("%s: %s: %d", listener, method, status)
+				t.Errorf("%s: %s = %d, want an error status", listener, method, status)
 			}
 		}
 		if status, _ := http1(t, address, false, "GET /healthz HTTP/1.0"); status != http.StatusOK { // as load balancers do
-			t.Errorf("%s: health without a host: %d", listener, status)
+			t.Errorf("%s: GET /healthz without a host = %d, want 200", listener, status)
 		}
 	}
 	if status, _ := http1(t, rig.foreign, false, "GET / HTTP/1.1\nHost: a:b"); status != http.StatusBadRequest {
-		t.Errorf("a program with the node's middleware: %d", status)
+		t.Errorf("status from Middleware = %d, want 400", status)
 	}
 	if len(rig.asked) > 0 {
-		t.Errorf("the origin was asked for %q", rig.asked)
+		t.Errorf("origin requests = %q, want none", rig.asked)
 	}
 }
 
-// TestProxyNormalizesHostInCacheKey requests one page with different spellings of its host. The proxy must fetch the page only once.
+// Different spellings of a host must share one cache entry.
 func TestProxyNormalizesHostInCacheKey(t *testing.T) {
 	rig := startGates(t)
 	address := rig.plain.Address("proxy")
@@ -196,11 +195,11 @@ func TestProxyNormalizesHostInCacheKey(t *testing.T) {
 		"GET http://shop.example:80/a HTTP/1.1\nHost: a.example",
 	} {
 		if status, body := http1(t, address, false, request+"\nConnection: close"); status != http.StatusOK || body != "shop.example/a" {
-			t.Errorf("%q: %d %s", request, status, body)
+			t.Errorf("%q = %d %s, want 200 shop.example/a", request, status, body)
 		}
 	}
 	if len(rig.asked) != 1 {
-		t.Errorf("the origin was asked for %q", rig.asked)
+		t.Errorf("origin requests = %q, want one", rig.asked)
 	}
 	for _, other := range []string{"shop.example:81", "x.shop.example", "other.example"} {
 		status, body := http1(t, address, false, "GET /a HTTP/1.1\nHost: "+other+"\nConnection: close")
@@ -210,33 +209,32 @@ func TestProxyNormalizesHostInCacheKey(t *testing.T) {
 	}
 }
 
-// TestUnauthenticatedClientsLearnNoNames checks that clients without any rights do not see the name of the node.
+// The node's name must not leak to unauthenticated clients.
 func TestUnauthenticatedClientsLearnNoNames(t *testing.T) {
-	n := startGates(t).secure // its name is n2
+	n := startGates(t).secure // named n2
 	for _, request := range []string{"GET /a", "GET /a", "GET /healthz", "GET /readyz", "PUT /a", "TRACE /", "PURGE /a"} {
 		status, header, body := http1Header(t, n.Address("proxy"), true, request+" HTTP/1.1\nHost: shop.example\nConnection: close")
 		if strings.Contains(fmt.Sprint(header, body), "n2") || header["Klatch-Node"] != nil {
-			t.Errorf("%s: %d %v %s", request, status, header, body)
+			t.Errorf("%s = %d %v %s, want no node name", request, status, header, body)
 		}
 	}
 }
 
-// TestUnauthenticatedClientsCannotControlNode sends headers that control klatch to the listeners that any client may use. The node must drop these
-// headers.
+// The public listeners must strip klatch control headers.
 func TestUnauthenticatedClientsCannotControlNode(t *testing.T) {
 	rig := startGates(t)
 	for _, address := range []string{rig.plain.Address("proxy"), rig.foreign} {
 		status, _ := http1(t, address, false, "GET /steer HTTP/1.1\nHost: shop.example\nKlatch-Read-Only: true\nklatch-tenant: a\nKlatch_Session: x\nKlatchy: 1")
 		if status != http.StatusOK {
-			t.Fatalf("%d", status)
+			t.Fatalf("status = %d, want 200", status)
 		}
 		for name := range rig.seen {
 			if strings.HasPrefix(strings.ToLower(name), "klatch") && name != "Klatchy" {
-				t.Errorf("%s has got through", name)
+				t.Errorf("header %s was forwarded, want it stripped", name)
 			}
 		}
 		if rig.seen["Klatchy"] == nil {
-			t.Errorf("others were dropped too: %v", rig.seen)
+			t.Errorf("forwarded header = %v, want Klatchy kept", rig.seen)
 		}
 	}
 }

@@ -45,7 +45,7 @@ type reply struct {
 	text   string
 }
 
-// ask sends a request for a host to a listener of the node. Headers have the form "Name: value".
+// ask sends a request with the given Host to one of the node's listeners. Headers have the form "Name: value".
 func (n *Node) ask(t *testing.T, listener, host, method, path, body string, headers ...string) reply {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Address(listener)+path, strings.NewReader(body))
@@ -69,19 +69,19 @@ func (n *Node) ask(t *testing.T, listener, host, method, path, body string, head
 	return reply{response.StatusCode, response.Header, string(text)}
 }
 
-// TestTenantDataIsIsolated tries to use the data of tenant a through tenant b, in every possible way. Each response
-// must be the same as for an id that has never existed.
+// This test tries every way of reaching tenant a's data through tenant b. Each response must be indistinguishable from
+// the one for a nonexistent ID.
 func TestTenantDataIsIsolated(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	made := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{"attributes":{"secret":1},"principal":"ann"}`)
 	var session struct{ ID, Secret, Version string }
 	if err := json.Unmarshal([]byte(made.text), &session); err != nil || made.status != http.StatusCreated {
-		t.Fatalf("%d %s", made.status, made.text)
+		t.Fatalf("create session = %d %s, want 201", made.status, made.text)
 	}
 	var lease struct{ Token string }
 	leased := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions/"+session.ID+"/lease", `{}`)
 	if err := json.Unmarshal([]byte(leased.text), &lease); err != nil || leased.status != http.StatusOK {
-		t.Fatalf("%d %s", leased.status, leased.text)
+		t.Fatalf("acquire lease = %d %s, want 200", leased.status, leased.text)
 	}
 	n.ask(t, "http", "a.example", http.MethodPut, "/v1/documents/doc", `secret`)
 	visited := n.ask(t, "app", "a.example", http.MethodPost, "/app", "")
@@ -117,7 +117,8 @@ func TestTenantDataIsIsolated(t *testing.T) {
 		"end with the cookie":      {"app", http.MethodDelete, "/app", "", []string{"Cookie: COOKIE"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sameWords := strings.NewReplacer("ann", "nobody", `"doc"`, `"none"`) // the words of the request
+			// Normalize values echoed from the request.
+			sameWords := strings.NewReplacer("ann", "nobody", `"doc"`, `"none"`)
 			as := func(id, secret, cookie, user, document string) reply {
 				words := strings.NewReplacer("ID", id, "SECRET", secret, "COOKIE", cookie, "USER", user, "DOC", document)
 				headers := make([]string, len(attempt.headers))
@@ -128,7 +129,7 @@ func TestTenantDataIsIsolated(t *testing.T) {
 			}
 			got, want := as(session.ID, session.Secret, cookie, "ann", "doc"), as(nobody, nobody, "klatch="+nobody, "nobody", "none")
 			if got.status != want.status || sameWords.Replace(got.text) != want.text {
-				t.Errorf("got %d %s, and for what is not there %d %s", got.status, got.text, want.status, want.text)
+				t.Errorf("got %d %s, want %d %s as for a nonexistent ID", got.status, got.text, want.status, want.text)
 			}
 		})
 	}
@@ -144,7 +145,7 @@ func TestTenantDataIsIsolated(t *testing.T) {
 	}
 }
 
-// TestTenantEventsAreIsolated follows the events of tenant b while both tenants change data. Only the events of b may arrive.
+// A subscriber of tenant b must receive only b's events while both tenants write.
 func TestTenantEventsAreIsolated(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -173,7 +174,7 @@ func TestTenantEventsAreIsolated(t *testing.T) {
 		}
 	}
 	if strings.Contains(heard, "last-of-a.example") || strings.Count(heard, "event: created") != 3 {
-		t.Errorf("heard %s", heard)
+		t.Errorf("events = %s, want only those of b", heard)
 	}
 }
 
@@ -220,8 +221,7 @@ func TestTenantRecreatedStartsEmpty(t *testing.T) {
 	}
 }
 
-// TestTenantRemovalDisconnectsSubscribers follows the events of a tenant, and then removes the tenant. The event stream must
-// end.
+// Removing a tenant must close its event streams.
 func TestTenantRemovalDisconnectsSubscribers(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -243,7 +243,7 @@ func TestTenantRemovalDisconnectsSubscribers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadAll(stream.Body); err != nil {
-		t.Errorf("the stream goes on: %v", err)
+		t.Errorf("reading the stream = %v, want EOF", err)
 	}
 }
 
@@ -264,10 +264,10 @@ func TestHostsWithoutATenant(t *testing.T) {
 			}
 		}
 		if got := n.ask(t, "http", "unknown.example", http.MethodGet, "/readyz", ""); got.status == http.StatusMisdirectedRequest {
-			t.Error("a balancer that asks for health by address is refused")
+			t.Error("GET /readyz with an unknown host = 421, want it served")
 		}
 		if got := n.ask(t, "admin", "", http.MethodGet, "/v1/sessions/x", "", "Klatch-Tenant: nobody"); got.status != http.StatusNotFound || !strings.Contains(got.text, "tenant-gone") {
-			t.Errorf("an unknown name: %d %s", got.status, got.text)
+			t.Errorf("unknown tenant = %d %s, want 404 tenant-gone", got.status, got.text)
 		}
 	}
 }
@@ -307,7 +307,7 @@ func TestTenantCookieIsValidForBrowsers(t *testing.T) {
 	}
 }
 
-// TestProxyIsolatesTenants requests the same path from two tenants, and purges it for one of them.
+// Two tenants cache the same path, and a purge by one must not affect the other.
 func TestProxyIsolatesTenants(t *testing.T) {
 	origins := map[string]*httptest.Server{}
 	for _, name := range []string{"a", "b"} {
@@ -329,13 +329,13 @@ func TestProxyIsolatesTenants(t *testing.T) {
 	get := func(host string) string { return n.ask(t, "proxy", host, http.MethodGet, "/page", "").text }
 	for range 2 {
 		if a, b := get("a.example"), get("b.example"); a != "a 1" || b != "b 1" {
-			t.Errorf("got %q and %q", a, b)
+			t.Errorf("got %q and %q, want a 1 and b 1", a, b)
 		}
 	}
 	if got := n.ask(t, "http", "b.example", http.MethodPost, "/v1/purge", `{"all":true}`); got.status != http.StatusOK {
 		t.Fatalf("purge: %d %s", got.status, got.text)
 	}
 	if a, b := get("a.example"), get("b.example"); a != "a 1" || b != "b 2" {
-		t.Errorf("after a purge by b got %q and %q", a, b)
+		t.Errorf("after a purge by b got %q and %q, want a 1 and b 2", a, b)
 	}
 }

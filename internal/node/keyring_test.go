@@ -21,7 +21,7 @@ import (
 	"klatch/internal/testkit/netsim"
 )
 
-// aSecret returns a secret of 32 equal bytes. The same digit always gives the same secret.
+// aSecret returns a deterministic secret: digit repeated 32 times.
 func aSecret(digit byte) secret.Secret {
 	s, err := secret.Parse(base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{digit}, 32)))
 	if err != nil {
@@ -30,7 +30,7 @@ func aSecret(digit byte) secret.Secret {
 	return s
 }
 
-// inRigWithFiles runs a test on three nodes. Each node has its own secret file, and all files hold the same secret.
+// inRigWithFiles runs test on three nodes, each with its own copy of the secret file.
 func inRigWithFiles(t *testing.T, shared secret.Secret, test func(r *rig)) {
 	t.Helper()
 	dir := t.TempDir()
@@ -47,7 +47,7 @@ func inRigWithFiles(t *testing.T, shared secret.Secret, test func(r *rig)) {
 	})
 }
 
-// rotate runs one step of a rotation through this node. The test fails unless all nodes have applied and saved the change.
+// rotate runs one rotation step from this node. It fails the test unless all nodes apply and persist the change.
 func (c *chaosNode) rotate(change keyring.Change) {
 	c.rig.t.Helper()
 	nodes, err := c.running().keys.Change(context.Background(), change)
@@ -109,7 +109,7 @@ func TestSecretRotationLosesNoMessageOrNode(t *testing.T) {
 		time.Sleep(pause)
 		close(stop)
 		n := <-written
-		time.Sleep(pause) // until the news of the last write has arrived
+		time.Sleep(pause) // let the last invalidation arrive
 
 		for _, node := range r.nodes {
 			if got := node.read(id, record.Session); got != fmt.Sprint(n) {
@@ -119,14 +119,14 @@ func TestSecretRotationLosesNoMessageOrNode(t *testing.T) {
 				t.Errorf("the secret file of %s: %v, %v", node.name, secrets, err)
 			}
 			if strangers := node.bus().Rejected; len(strangers) > 0 {
-				t.Errorf("%s counts strangers %v", node.name, strangers)
+				t.Errorf("%s rejected messages %v, want none", node.name, strangers)
 			}
 		}
 		if more := a.fences() + b.fences() + c.fences() - fences; more > 0 {
-			t.Errorf("%d fences during the rotation", more)
+			t.Errorf("got %d staleness barriers during the rotation, want 0", more)
 		}
 		b.crash()
-		b.start() // b reads its secrets from its file again
+		b.start() // reloads the secrets from b's file
 		r.awaitWhole(30 * time.Second)
 		t.Logf("%d writes during the rotation, none missed", n)
 	})
@@ -167,14 +167,14 @@ func TestSecretRotationRefusesToLockOutANode(t *testing.T) {
 			t.Error(err)
 		}
 		if err := a.running().cluster.Forget(context.Background(), "n33"); !errors.Is(err, cluster.ErrNotMissed) {
-			t.Errorf("forget a node that never was: %v", err)
+			t.Errorf("Forget(unknown node) = %v, want ErrNotMissed", err)
 		}
-		// The store still lists n3 as alive until the record of n3 expires.
+		// The store lists n3 as alive until its record expires.
 		r.await(time.Minute, "not missed any more", func() bool {
 			return len(a.running().cluster.Unseen()) == 0 && len(b.running().cluster.Unseen()) == 0
 		})
 		if err := a.running().cluster.Forget(context.Background(), "n2"); !errors.Is(err, cluster.ErrAlive) {
-			t.Errorf("forget a live node: %v", err)
+			t.Errorf("Forget(live node) = %v, want ErrAlive", err)
 		}
 		save(b, old, fresh)
 		a.refuses(remove, "secret file of n2 does not begin with "+fresh.Fingerprint())
@@ -193,12 +193,12 @@ func TestMissingNodeIsRememberedWhileAnyPeerKnowsIt(t *testing.T) {
 		a, b, c := r.nodes[0], r.nodes[1], r.nodes[2]
 		b.rotate(keyring.Change{Step: keyring.Install, Secret: fresh.Encode()})
 		c.crash()
-		time.Sleep(2 * time.Minute) // until the record of c has expired, and a and b no longer list c
-		a.crash()                   // after its restart, a knows nothing of c, but b does
+		time.Sleep(2 * time.Minute) // until c's record expires and a and b drop it
+		a.crash()                   // after the restart, only b remembers c
 		a.start()
 		r.await(time.Minute, "a and b hear each other", func() bool { return a.alive() == 2 && b.alive() == 2 })
 		if unseen := a.running().cluster.Unseen(); len(unseen) > 0 {
-			t.Fatalf("a misses %v, whom it cannot know", unseen)
+			t.Fatalf("Unseen() after a restart = %v, want none", unseen)
 		}
 		b.refuses(keyring.Change{Step: keyring.Use, Fingerprint: fresh.Fingerprint()}, "n3 is unreachable")
 	})
@@ -217,7 +217,7 @@ func TestSecretRotationReportsUnsavedSecret(t *testing.T) {
 		}
 		for _, n := range nodes {
 			if troubled := strings.Contains(n.Problem, "in use, but not saved"); troubled != (n.Name == b.name) || len(n.Secrets) != 2 {
-				t.Errorf("%+v", n)
+				t.Errorf("node = %+v, want two secrets, and a problem only on n2", n)
 			}
 		}
 	})

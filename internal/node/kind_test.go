@@ -10,7 +10,7 @@ import (
 	"klatch/store"
 )
 
-// This file is the complete definition of a record kind that the node does not know. See TestNewKindNeedsNoWiring.
+// This file fully defines a record kind that is unknown to the node. See TestNewKindNeedsNoWiring.
 
 const kindTally proto.Kind = 'k'
 

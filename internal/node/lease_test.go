@@ -13,8 +13,8 @@ import (
 	"klatch/internal/session"
 )
 
-// A node has restarted and acquired a lease. Another node does not know of the restart yet. The other node must not take over
-// this lease as if the lease belonged to the crashed boot.
+// A restarted node acquires a lease. A peer that is unaware of the restart must not take the lease over as if it
+// belonged to the crashed incarnation.
 func TestLeaseOfRestartedNodeIsKept(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
@@ -29,7 +29,7 @@ func TestLeaseOfRestartedNodeIsKept(t *testing.T) {
 		}
 		defer lease.Release(context.Background())
 		if _, err := other.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{Wait: time.Second}); err == nil {
-			t.Error("another node has taken over the lease of a request that goes on")
+			t.Error("Acquire() of a held lease succeeded, want an error")
 		}
 	})
 }
@@ -57,7 +57,7 @@ func TestLeaseOfKilledNodeIsFreeAfterRestart(t *testing.T) {
 	})
 }
 
-// This test runs for lockTimeout, because the node lets the request wait that long.
+// This test takes lockTimeout, which is how long the stopping node lets the request wait.
 func TestLeaseWaitersAreReleasedOnLeave(t *testing.T) {
 	t.Parallel()
 	n, err := Start(t.Context(), valid(), NewServers(), "test", zap.NewNop())
@@ -87,10 +87,10 @@ func TestLeaseWaitersAreReleasedOnLeave(t *testing.T) {
 	}
 	n.Drain(false)
 	if err := n.Run(t.Context()); err != nil {
-		t.Errorf("the node has ended with %v", err)
+		t.Errorf("Run() = %v, want nil", err)
 	}
 	if err := <-answered; err != nil {
-		t.Errorf("who waited was answered: %v", err)
+		t.Errorf("waiting request got %v, want 423 with Retry-After", err)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }

@@ -23,15 +23,14 @@ import (
 	"klatch/store"
 )
 
-// forged marks the false data. It is long enough not to occur in a random session ID by chance.
+// forged marks forged data. It is long enough not to occur in a random session ID by chance.
 const forged = "fabricated"
 
-// liar creates random news that no correct node sends. Some items are about existing records, and some are about records that do
-// not exist.
+// liar generates random notifications that no correct node would send, about both existing and nonexistent records.
 type liar struct {
 	*rand.Rand
 	keys         []proto.Key
-	names        []string // names of tenants, spaces and nodes, and names that do not exist
+	names        []string // tenant, space and node names, both real and made up
 	incarnations []uint64
 }
 
@@ -64,13 +63,13 @@ func (l liar) value(of reflect.Type) reflect.Value {
 	case uint64:
 		value = append([]uint64{0, 1, 2, 3, 1000, math.MaxInt64, math.MaxUint64 - 1, math.MaxUint64}, l.incarnations...)[l.IntN(8+len(l.incarnations))]
 	default:
-		panic(fmt.Sprintf("nobody knows how to lie with a %v", of))
+		panic(fmt.Sprintf("cannot forge a %v", of))
 	}
 	return reflect.ValueOf(value)
 }
 
-// TestGossipInformsAndStoreDecides sends false news to a node. After that, all nodes must still answer with the data in the
-// store. The store must not contain any of the false data.
+// After one node receives forged notifications, all nodes must still serve what is in the store, and none of the forged
+// data may be persisted.
 func TestGossipInformsAndStoreDecides(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
@@ -120,7 +119,7 @@ func lieToNodes(r *rig, seed uint64) {
 		}
 	}
 
-	for range 2 { // once now, and once after all copies have reached their maximum age
+	for range 2 { // once now, and once after all entries reach their maximum age
 		for _, n := range r.nodes {
 			e := n.running()
 			if value := n.read(free, record.Session); value != "free" {
@@ -136,7 +135,7 @@ func lieToNodes(r *rig, seed uint64) {
 				t.Errorf("%s: epoch %d, error %v, want %d", n.name, epoch, err, receipt.Epoch)
 			}
 			if _, err := e.sessions.Locker().Acquire(ctx, held, session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
-				t.Errorf("%s: a lease that is held is given to another: %v", n.name, err)
+				t.Errorf("%s: Acquire(held lease) = %v, want ErrLocked", n.name, err)
 			}
 		}
 		time.Sleep(61 * time.Second)
@@ -156,7 +155,7 @@ func lieToNodes(r *rig, seed uint64) {
 			}
 			check(r.store.List(ctx, proto.Key{Tenant: name, Kind: kind}, func(key proto.Key, rec store.Record) error {
 				if strings.Contains(key.Wire(), forged) || strings.Contains(string(rec.Value), forged) {
-					t.Errorf("the store has what was only said: %s", key.Wire())
+					t.Errorf("the store contains forged data: %s", key.Wire())
 				}
 				return nil
 			}))
@@ -164,8 +163,7 @@ func lieToNodes(r *rig, seed uint64) {
 	}
 }
 
-// TestForgedLeaveReleasesNoLock adds a member that sends a false message: the node that holds a lock has left the cluster. The
-// lock must stay with that node.
+// A rogue member claims that a lock holder has left the cluster. The holder must keep its lock.
 func TestForgedLeaveReleasesNoLock(t *testing.T) {
 	t.Parallel()
 	inRig(t, 2, func(r *rig) {
@@ -183,7 +181,7 @@ func TestForgedLeaveReleasesNoLock(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 			if _, err := victim.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
-				t.Fatalf("the lock is given to another while its holder has it: %v", err)
+				t.Fatalf("Acquire(held lock) = %v, want ErrLocked", err)
 			}
 		}
 		if err := lease.Release(context.Background()); err != nil {
@@ -192,8 +190,8 @@ func TestForgedLeaveReleasesNoLock(t *testing.T) {
 	})
 }
 
-// joinMad adds a member that has the keys of the cluster, but is not a klatch node. It returns a function that sends a message to
-// one node, the parameter to.
+// joinMad adds a rogue member that has the cluster's keys but is not a klatch node. It returns a function that sends
+// raw messages to the given node.
 func (r *rig) joinMad(to *chaosNode) (send func(message []byte) error) {
 	r.t.Helper()
 	transport, err := r.network.Transport(netsim.Addr(99))
@@ -217,6 +215,6 @@ func (r *rig) joinMad(to *chaosNode) (send func(message []byte) error) {
 			return func(message []byte) error { return mad.SendReliable(n, message) }
 		}
 	}
-	r.t.Fatalf("%s is no member", to.name)
+	r.t.Fatalf("%s is not a member", to.name)
 	return nil
 }

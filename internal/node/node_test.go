@@ -19,7 +19,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// memberlist ends its goroutines a while after its Shutdown has returned.
+	// memberlist's goroutines linger after Shutdown returns.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
@@ -36,7 +36,7 @@ func valid() Config {
 	return cfg
 }
 
-// parseURL returns the URL of a server that a test has started.
+// parseURL parses text or fails the test.
 func parseURL(t *testing.T, text string) *url.URL {
 	t.Helper()
 	parsed, err := url.Parse(text)

@@ -16,7 +16,7 @@ import (
 	"klatch/proto"
 )
 
-// startWithStore starts a node that has its store in a file. The nodes of a test share the secret of their cluster.
+// startWithStore starts a node on a SQLite file. A test's nodes share secretFile.
 func startWithStore(t *testing.T, secretFile, name, file string, join ...string) *Node {
 	t.Helper()
 	config := valid()
@@ -53,7 +53,7 @@ func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 		n := startWithStore(t, secretFile, name, file, first.cluster.Address())
 		awaitState(t, n, "other-store")
 		if proto.NodeState(n.state.Load()) != proto.Joining {
-			t.Errorf("%s has been ready", name)
+			t.Errorf("%s left the joining state, want it to stay there", name)
 		}
 		text := n.problems.Now()[0].Text
 		for _, part := range []string{name, file, "n1", first.cluster.Address(), shared, sharedStore, "--store=sqlite:" + shared, "without --join"} {
@@ -75,7 +75,7 @@ func TestStoreMismatchFavorsOldestNode(t *testing.T) {
 	for name, test := range map[string]struct {
 		self   cluster.Member
 		others []cluster.Member
-		other  string // the node whose store counts, or empty if there is no problem
+		other  string // the node with the authoritative store; empty if there is no problem
 	}{
 		"alone":                           {self: member("n1", "A", 1, proto.Joining)},
 		"the same store":                  {member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "A", 1, proto.Ready)}, ""},
@@ -105,7 +105,7 @@ func TestStoreMismatchAdviceDependsOnOtherStore(t *testing.T) {
 		"--store=sqlite:PATH":            {StoreID: "ABC@", Store: "memory:"},
 	} {
 		if text := sameStore(meta); !strings.HasSuffix(text, want) {
-			t.Errorf("%q, want %q", text, want)
+			t.Errorf("sameStore() = %q, want the suffix %q", text, want)
 		}
 	}
 }
@@ -139,7 +139,7 @@ func TestStoreFileRemovalOrReplacementIsDetected(t *testing.T) {
 	select {
 	case <-first.StoreReplaced():
 	case <-time.After(10 * time.Second):
-		t.Error("the node does not ask to be started again")
+		t.Error("timed out waiting for StoreReplaced")
 	}
 }
 

@@ -29,7 +29,7 @@ type cachedKind struct {
 
 var errRemoved = errors.New("removed")
 
-// cacheEachKind creates one record of each kind, and lets every running node cache it.
+// cacheEachKind creates one record of each kind and caches it on every running node.
 func (r *rig) cacheEachKind() []cachedKind {
 	r.t.Helper()
 	ctx, first := context.Background(), r.nodes[0].running()
@@ -84,7 +84,7 @@ func (r *rig) cacheEachKind() []cachedKind {
 
 func second[T any](_ T, err error) error { return err }
 
-// forEachKind runs do for all kinds at the same time.
+// forEachKind runs do concurrently for all kinds.
 func forEachKind(kinds []cachedKind, do func(cachedKind)) {
 	var running sync.WaitGroup
 	for _, kind := range kinds {
@@ -101,7 +101,7 @@ func (c *chaosNode) wantServed(kinds []cachedKind, want bool) {
 	})
 }
 
-// removeAll removes the records, and returns when the staleness bound has passed.
+// removeAll removes the records and waits out the staleness bound.
 func (c *chaosNode) removeAll(kinds []cachedKind) {
 	bound := time.Now().Add(cluster.MaxLag)
 	c.remove(kinds)
@@ -145,8 +145,8 @@ func (r *outageRig) isolate() {
 	r.disconnect(r.n3)
 }
 
-// inOutageRigs runs a test with a store that refuses connections and with one that hangs, each at another offset from the
-// periodic checks. With embedded, the first three nodes are the voters of the store.
+// inOutageRigs runs test twice, with a store that refuses connections and with one that hangs, each at a different
+// phase of the periodic checks. If embedded is set, the first three nodes are the store's voters.
 func inOutageRigs(t *testing.T, name string, embedded, available bool, test func(*outageRig)) {
 	for hang, offset := range map[bool]time.Duration{false: 300 * time.Millisecond, true: 950 * time.Millisecond} {
 		t.Run(fmt.Sprintf("%s/embedded=%v/hang=%v", name, embedded, hang), func(t *testing.T) {
@@ -225,7 +225,7 @@ func TestOutageFailsClosedWhileAnotherNodeCanWrite(t *testing.T) {
 	}
 }
 
-// wantServing checks that n3 serves from memory without a pause, until after the entries have exceeded near.max-age.
+// wantServing checks that n3 serves from memory continuously, even after its entries exceed near.max-age.
 func (r *outageRig) wantServing(happens func()) {
 	var acting sync.WaitGroup
 	defer acting.Wait()

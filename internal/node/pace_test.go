@@ -18,8 +18,8 @@ import (
 	"klatch/internal/testkit"
 )
 
-// TestSlowRequestBodyClosesConnection sends one byte per second to each listener. The node must close the connection, and
-// also end the request to the origin behind the proxy.
+// A client sends one byte per second to each listener. The node must close the connection and abort the proxied origin
+// request.
 func TestSlowRequestBodyClosesConnection(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -45,16 +45,16 @@ func TestSlowRequestBodyClosesConnection(t *testing.T) {
 				t.Error(err)
 			}
 			if strings.Count(answer, "HTTP/1.1 ") > 1 {
-				t.Errorf("%s takes the rest of the body for another request: %q", listener, answer)
+				t.Errorf("%s parsed the rest of the body as another request: %q", listener, answer)
 			}
 			if listener == "proxy" && !strings.Contains(answer, "client-slow") {
-				t.Errorf("the proxy answers %q", answer)
+				t.Errorf("proxy response = %q, want client-slow", answer)
 			}
 		})
 	}
 	clients.Wait()
 	if err := <-ended; err == nil {
-		t.Error("the origin takes the body for whole")
+		t.Error("the origin read the body without an error, want it truncated")
 	}
 }
 

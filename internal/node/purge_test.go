@@ -15,11 +15,12 @@ import (
 	"klatch/internal/testkit/netsim"
 )
 
-// edge is a minimal HTTP cache that uses purge stamps. Each boot of a node has its own objects. All nodes have the same origin.
+// edge is a minimal HTTP cache built on purge generations. Each incarnation has its own objects, and all share one
+// origin.
 type edge struct {
 	origin *origin
 
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	objects map[*chaosEngine]map[string]object
 }
 
@@ -29,17 +30,17 @@ type object struct {
 }
 
 type origin struct {
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	content map[string]int
 	purges  []answeredPurge
 }
 
-// answeredPurge is a purge that has returned to its caller.
+// answeredPurge is an acknowledged purge.
 type answeredPurge struct {
 	scope       string
-	content     int // the content of the origin before the purge; after the purge, nodes must not serve older content
+	content     int // the origin's content at the time; anything older is purged
 	answered    time.Time
-	unconfirmed []string // the nodes that have not confirmed the purge
+	unconfirmed []string // nodes that did not confirm the purge
 }
 
 func (o *origin) get(scope string) int {
@@ -71,8 +72,8 @@ func (e *edge) keep(at *chaosEngine, scope string, o object) {
 	e.objects[at][scope] = o
 }
 
-// get returns an object as a caching proxy does. The parameter way is how long the response of the origin takes to arrive. The
-// content of the origin may have changed by then.
+// get fetches an object as a caching proxy would. way is the origin's response latency, during which its content may
+// change.
 func (e *edge) get(ctx context.Context, at *chaosEngine, scope string, way time.Duration) (content int, err error) {
 	if _, err := at.purges.Latest(ctx, "shop"); err != nil {
 		return 0, err
@@ -90,8 +91,8 @@ func (e *edge) get(ctx context.Context, at *chaosEngine, scope string, way time.
 	return o.content, nil
 }
 
-// check fails the test if a node has served purged content. After a purge has returned, the nodes that have confirmed it must not
-// serve older content. The other nodes may serve older content, but at most for the time lag after the purge.
+// check fails the test if a node served purged content. Nodes that confirmed a purge must stop serving older content as
+// soon as it returns, and the others within lag.
 func (o *origin) check(t *testing.T, node, scope string, content int, asked time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -107,7 +108,7 @@ func (o *origin) check(t *testing.T, node, scope string, content int, asked time
 	}
 }
 
-// TestPurgeUnderFaults purges on a cluster with random faults, and checks all answers of the caches with origin.check.
+// TestPurgeUnderFaults issues purges under random faults and verifies every cache response with origin.check.
 func TestPurgeUnderFaults(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -180,14 +181,14 @@ func (o *origin) purge(at *chaosNode, scope string) {
 	content := o.change(scope)
 	receipt, err := engine.purges.Purge(context.Background(), "shop", scope)
 	if err != nil || engine.store.dead.Load() {
-		return // the purge has failed, so it guarantees nothing
+		return // a failed purge guarantees nothing
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.purges = append(o.purges, answeredPurge{scope, content, time.Now(), receipt.Unconfirmed})
 }
 
-// ask gets an object from a node and checks it. It returns false if the node gave no answer.
+// ask fetches an object from a node and verifies it. It reports whether the node responded.
 func (e *edge) ask(t *testing.T, at *chaosNode, scope string, way time.Duration) bool {
 	engine := at.running()
 	if engine == nil {

@@ -24,7 +24,7 @@ func TestNameConflictKeepsNodeUnreadyUntilResolved(t *testing.T) {
 	}
 	first := start()
 	awaitState(t, first, "ready")
-	time.Sleep(2 * time.Millisecond) // nodes compare the times of their starts in milliseconds
+	time.Sleep(2 * time.Millisecond) // start times are compared in milliseconds
 	second := start(first.cluster.Address())
 	awaitState(t, second, "name-taken")
 	awaitState(t, first, "ready")
@@ -55,7 +55,7 @@ func TestNameIsRefusedIfLiveAndReusedAfterCrash(t *testing.T) {
 	}
 	awaitState(t, first, "ready")
 
-	first.liveness.Close() // a crash: its record stays in the store, and it does not answer any more
+	first.liveness.Close() // simulate a crash: the record stays, but the node stops responding
 	if err := first.cluster.Close(); err != nil {
 		t.Fatal(err)
 	}

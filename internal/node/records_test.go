@@ -28,7 +28,7 @@ func (r *rig) must(err error) {
 	}
 }
 
-// wantLook runs a coherence check with one look, and compares its sums over all nodes.
+// wantLook runs a single-pass coherence check and asserts its cluster-wide totals.
 func (r *rig) wantLook(served, stale int) {
 	r.t.Helper()
 	got := r.nodes[0].check(coherence.Plan{After: []time.Duration{time.Second}})[time.Second]
@@ -135,7 +135,7 @@ func TestCoherenceCheckCoversRedisValues(t *testing.T) {
 	inRig(t, 1, func(r *rig) {
 		ctx := r.t.Context()
 		r.setValues(r.nodes[0].running().values, 2)
-		r.wantLook(3, 0) // with the cached absence of the flush marker
+		r.wantLook(3, 0) // includes the cached absence of the flush marker
 
 		var keys []proto.Key
 		prefix := proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindValue}

@@ -51,7 +51,7 @@ func TestReloadAppliesFileOnceComplete(t *testing.T) {
 				t.Errorf("in force is %q, refused %v, with %d lines; want %q, %v, %d", inForce.Load(), files.Refused(), lines.Len(), text, refused, logged)
 			}
 		}
-		time.Sleep(time.Second) // so that no check of the files runs at the same moment as a step below
+		time.Sleep(time.Second) // offset the steps below from the reload ticks
 		expect(time.Minute, "one", false, 0)
 		write("half")
 		expect(reloadInterval, "one", false, 0)
@@ -84,14 +84,14 @@ func TestStartFailsOnInvalidFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := Start(t.Context(), cfg, NewServers(), "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "api-tokens") {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("Start() with tokens %q = %v, want ErrInvalid", text, err)
 		}
 	}
 	if err := os.Chmod(cfg.APITokens, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Start(t.Context(), cfg, NewServers(), "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "chmod 600 "+cfg.APITokens) {
-		t.Errorf("a file that others can read: %v", err)
+		t.Errorf("Start() with a world-readable file = %v, want advice to chmod", err)
 	}
 }
 
@@ -99,6 +99,6 @@ func TestSettingsReportMissingTLSKeyOnce(t *testing.T) {
 	cfg := config.Default()
 	cfg.TLSCert = []string{"x"}
 	if err := Check(&cfg, NewServers()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "--tls-key has 0") {
-		t.Errorf("%v", err)
+		t.Errorf("Check() = %v, want an error about --tls-key", err)
 	}
 }

@@ -18,19 +18,18 @@ func TestRestartRejoinsDespiteClockSkew(t *testing.T) {
 				n2.clock = clock
 				time.Sleep(300 * time.Millisecond)
 				n2.start()
-				r.await(time.Second, "n1 has the new boot for a member", func() bool {
+				r.await(time.Second, "n1 knows the new incarnation", func() bool {
 					incarnation, ok := n1.running().cluster.Incarnation("n2")
 					return ok && incarnation == n2.running().incarnation
 				})
 				r.awaitWhole(time.Second)
 
-				// Meanwhile the other nodes notice that the old boot is dead. They must not forget the new boot together with the
-				// old one.
+				// Meanwhile the peers declare the old incarnation dead. They must not drop the new one along with it.
 				time.Sleep(30 * time.Second)
 				series := r.newSeries(n2)
 				var clients sync.WaitGroup
 				series.run(time.Now().Add(20*time.Second), &clients)
-				r.network.Cut(n1.addr, n2.addr) // n3 still hears both nodes
+				r.network.Cut(n1.addr, n2.addr) // n3 can still reach both
 				r.network.Cut(n2.addr, n1.addr)
 				clients.Wait()
 			})
@@ -53,10 +52,10 @@ func TestNameConflictMakesLaterNodeUnready(t *testing.T) {
 		series.run(time.Now().Add(20*time.Second), &clients)
 		clients.Wait()
 		if first.running().cluster.NameTaken() {
-			t.Error("the first gives way to one that came later")
+			t.Error("NameTaken() on the older node = true, want false")
 		}
 		if !first.trusts() || !second.trusts() {
-			t.Error("they hear each other, and yet have no trust")
+			t.Error("the nodes are connected but not in sync")
 		}
 
 		second.leave()
@@ -64,7 +63,7 @@ func TestNameConflictMakesLaterNodeUnready(t *testing.T) {
 		r.awaitWhole(time.Second)
 		for _, n := range r.nodes {
 			if incarnation, _ := n.running().cluster.Incarnation(first.name); n != first && incarnation != first.running().incarnation {
-				t.Errorf("%s has boot %d for %s, which has left", n.name, incarnation, first.name)
+				t.Errorf("%s has incarnation %d for %s, which has left", n.name, incarnation, first.name)
 			}
 		}
 	})

@@ -20,7 +20,7 @@ import (
 	"klatch/store/memory"
 )
 
-// A node has a session in memory, and a browser has seen its newest version. Then an older backup is restored.
+// An older backup is restored after a node has cached a session and a client has seen its latest version.
 func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 	secretFile, file := filepath.Join(t.TempDir(), "secret"), filepath.Join(t.TempDir(), "klatch.db")
 	n := startWithStore(t, secretFile, "n1", file)
@@ -76,7 +76,8 @@ func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 			t.Fatalf("the cart is %s, the version %v; the browser has seen %v", cart.Data, read.Version(), seen)
 		}
 	}
-	if took := time.Since(began); took > 10*time.Second { // each read waits up to a second for a version that the store lacks
+	// Each read waits up to a second for a version missing from the store.
+	if took := time.Since(began); took > 10*time.Second {
 		t.Errorf("20 reads took %v", took)
 	}
 }
@@ -98,9 +99,9 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	setID("restoring-1")
 	n := startWithStore(t, secretFile, "n1", file)
 	awaitState(t, n, "store-restoring")
-	// Programs on this machine may use a node that is not ready.
+	// Local clients may use a node that is not ready.
 	if _, err := n.Sessions().Create(t.Context(), session.Draft{}); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("a session in an incomplete store: %v", err)
+		t.Errorf("Create() during a restore = %v, want ErrUnavailable", err)
 	}
 	setID("restored-1")
 	awaitState(t, n, "ready")
@@ -123,7 +124,7 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	}
 }
 
-// Step 3 of klatch store copy: the nodes leave the old store, and a node that waits for the new one has all sessions.
+// Step 3 of klatch store copy: the nodes leave the old store, and a node waiting on the new one sees all sessions.
 func TestNodesChangeOverToACopyOfTheirStore(t *testing.T) {
 	secretFile, dir := filepath.Join(t.TempDir(), "secret"), t.TempDir()
 	old := startWithStore(t, secretFile, "n1", filepath.Join(dir, "old.db"))
@@ -158,7 +159,7 @@ func TestNodesChangeOverToACopyOfTheirStore(t *testing.T) {
 	old = startWithStore(t, secretFile, "n1", filepath.Join(dir, "old.db")) // as klatch serve does
 	awaitState(t, old, "store-moved")
 	if _, err := old.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("a session in the old store: %v", err)
+		t.Errorf("Load() from the old store = %v, want ErrUnavailable", err)
 	}
 	if err := <-finished; err != nil {
 		t.Fatal(err)
@@ -169,7 +170,7 @@ func TestNodesChangeOverToACopyOfTheirStore(t *testing.T) {
 	}
 }
 
-// The restore is over before the node can notice it, as for a node that was paused.
+// The restore completes before the node notices it, as happens when the process is paused.
 func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	config := valid()
 	config.Store, config.Session.WriteBehind = "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), true
@@ -205,7 +206,7 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	setID("restored-1")
 	awaitProblem(t, n, health.StoreRolledBack, true)
 	awaitState(t, n, "ready")
-	// A conditional commit waits until the queued changes are settled.
+	// A conditional commit waits for the write-behind queue to drain.
 	_, err = n.Sessions().Update(t.Context(), made.ID(), session.LoadOptions{}, session.CommitOptions{Conflict: session.Strict},
 		func(s *session.Session) error {
 			s.Set("later", session.Value{Data: []byte("1")})
@@ -220,7 +221,7 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	}
 }
 
-// A Go program cannot restart its node, and one that was paused has missed the request to leave.
+// A Go program cannot restart its node, and a paused one misses the request to leave.
 func TestNodeThatMissesAMoveRefusesReads(t *testing.T) {
 	n := startWithStore(t, filepath.Join(t.TempDir(), "secret"), "n1", filepath.Join(t.TempDir(), "klatch.db"))
 	awaitState(t, n, "ready")
@@ -249,7 +250,7 @@ func TestStorePinStopsServingAfterAPause(t *testing.T) {
 	}
 }
 
-// The nodes of cluster: run before a copy into it begins.
+// With an embedded store, the nodes are already running when a copy into it begins.
 func TestNodeOnTheTargetOfACopyReportsNoRollback(t *testing.T) {
 	n := startWithStore(t, filepath.Join(t.TempDir(), "secret"), "n1", filepath.Join(t.TempDir(), "new.db"))
 	awaitState(t, n, "ready")

@@ -122,7 +122,7 @@ func TestReplacedStorePurgesTheDiskCache(t *testing.T) {
 			r.configure = func(c *Config) { c.Cache.Disk, c.StoreReplaced = t.TempDir(), replaced }
 			r.start()
 			purges := r.nodes[0].running().purges
-			purges.PurgeBefore(time.UnixMilli(1)) // the notice of an earlier rollback
+			purges.PurgeBefore(time.UnixMilli(1)) // left by an earlier rollback
 			noError(t, second(purges.Current(t.Context(), "t")))
 			if got := purges.Alive("t", 100, "tag"); got == replaced {
 				t.Errorf("Alive() with a replaced store = %v: got %v, want %v", replaced, got, !replaced)

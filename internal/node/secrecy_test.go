@@ -25,8 +25,7 @@ import (
 	"klatch/store"
 )
 
-// evidence holds all data that anyone except the browser of a session can see. The data is grouped by place, such as logs or
-// gossip.
+// evidence collects everything visible to anyone but the session's browser, grouped by source, such as logs or gossip.
 type evidence struct {
 	mu  sync.Mutex
 	all map[string]*bytes.Buffer
@@ -42,7 +41,7 @@ func (e *evidence) add(where string, text []byte) {
 	e.all[where].WriteByte('\n')
 }
 
-// in returns a writer that adds data to one place.
+// in returns a writer that appends to the named source.
 func (e *evidence) in(where string) io.Writer { return place{e, where} }
 
 type place struct {
@@ -55,13 +54,13 @@ func (p place) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// suspect is a browser, and the server that calls klatch for this browser. It remembers all secrets that klatch sends. It adds
-// all other data in the responses to the evidence.
+// suspect plays a browser and the application server that calls klatch for it. It collects the secrets that klatch
+// issues and adds the rest of each response to the evidence.
 type suspect struct {
 	t        *testing.T
 	evidence *evidence
 	secrets  map[session.Secret]bool
-	cookie   string // the newest cookie
+	cookie   string // the latest cookie
 }
 
 func (s *suspect) ask(n *Node, listener, method, path, body string, headers ...string) reply {
@@ -95,8 +94,7 @@ func (s *suspect) ask(n *Node, listener, method, path, body string, headers ...s
 	return got
 }
 
-// expect is like ask, but sends the present cookie and checks the status. It sends the cookie in both ways: as a server does and
-// as a browser does.
+// expect is like ask but sends the current cookie, both as a server and as a browser would, and asserts the status.
 func (s *suspect) expect(status int, n *Node, listener, method, path, body string, headers ...string) reply {
 	s.t.Helper()
 	got := s.ask(n, listener, method, path, body, append([]string{"Klatch-Session: " + s.cookie, "Cookie: klatch=" + s.cookie}, headers...)...)
@@ -106,7 +104,7 @@ func (s *suspect) expect(status int, n *Node, listener, method, path, body strin
 	return got
 }
 
-// follow records a stream of events until the test ends.
+// follow records an event stream until the test ends.
 func (s *suspect) follow(n *Node, topics string) {
 	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, "http://"+n.Address("http")+"/v1/events?"+topics, nil)
 	if err != nil {
@@ -122,8 +120,8 @@ func (s *suspect) follow(n *Node, topics string) {
 	}()
 }
 
-// TestOnlyTheCookieAuthenticates uses every feature of sessions once, also with requests that must fail. Then it searches all
-// data that others may see for secrets.
+// This test exercises every session feature, including failing requests, and then searches everything visible to third
+// parties for secrets.
 func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	found := &evidence{all: map[string]*bytes.Buffer{}}
 	dir := t.TempDir()
@@ -180,8 +178,8 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.expect(500, a, "http", "GET", "/v1/session?consistency=latest", "")
-	s.expect(404, b, "app", "GET", "/app", "")                      // the visitor can begin a new session
-	s.ask(b, "http", "POST", "/v1/sessions", `{"principal":"ann"}`) // this session exists until the end of the test
+	s.expect(404, b, "app", "GET", "/app", "")                      // the visitor can start a new session
+	s.ask(b, "http", "POST", "/v1/sessions", `{"principal":"ann"}`) // this session lives until the test ends
 	alive, _ := session.ParseToken(s.cookie)
 
 	s.expect(200, a, "http", "POST", "/v1/purge", `{"all":true}`)
@@ -194,7 +192,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 		t.Errorf("%d messages of the gossip could not be decrypted", unread)
 	}
 	if _, err := a.sessions.Load(t.Context(), alive.Secret.ID(), session.LoadOptions{}); err != nil {
-		t.Fatalf("nobody is logged in any more: %v", err)
+		t.Fatalf("Load(live session) = %v, want nil", err)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "klatch.db*"))
 	if err != nil {
@@ -213,7 +211,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	found.search(t, a, s.secrets, alive.Secret.ID())
 }
 
-// await waits until the evidence from one place contains a word.
+// await waits until the evidence from the given source contains word.
 func (e *evidence) await(t *testing.T, where, word string) {
 	t.Helper()
 	has := func() bool {
@@ -230,7 +228,7 @@ func (e *evidence) await(t *testing.T, where, word string) {
 
 var word = regexp.MustCompile(`[A-Za-z0-9_-]{27,}`)
 
-// search fails the test if the evidence contains a secret in any form, or any other value that logs a user in.
+// search fails the test if the evidence contains a secret in any encoding, or any other usable credential.
 func (e *evidence) search(t *testing.T, n *Node, secrets map[session.Secret]bool, id string) {
 	t.Helper()
 	e.mu.Lock()
@@ -270,7 +268,7 @@ func (e *evidence) search(t *testing.T, n *Node, secrets map[session.Secret]bool
 	}
 }
 
-// startTapped starts two nodes on the same store. The third member is a wiretap, which gets all news of the two nodes.
+// startTapped starts two nodes on one store, plus a wiretapped third member that receives all their notifications.
 func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listener *wiretap) {
 	t.Helper()
 	logger := zap.New(zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), zapcore.AddSync(found.in("logs")), zap.DebugLevel))
@@ -324,7 +322,7 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 		}
 	})
 	<-c.cluster.Searched()
-	for _, n := range []*Node{a, b} { // a node sends its news only to members that it knows
+	for _, n := range []*Node{a, b} { // nodes only notify members that they know
 		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
 			if _, ok := n.cluster.Incarnation("c"); ok {
 				break

@@ -20,7 +20,7 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// The tests of this file check claims of SECURITY.md.
+// The tests in this file verify claims made in SECURITY.md.
 
 // startForRedis starts a ready node with a Redis listener. Its log goes to found.
 func startForRedis(t *testing.T, found *evidence, change func(*Config)) *Node {
@@ -92,7 +92,7 @@ func TestRedisKeysAppearOnlyInUnencryptedRecords(t *testing.T) {
 			if err := json.Unmarshal([]byte(text), &line); err != nil {
 				t.Fatal(err)
 			}
-			found.add("record names", []byte(line.Key)) // gossip has only these
+			found.add("record names", []byte(line.Key)) // gossip carries only the keys
 			found.add("record values", line.Value)
 		}
 		found.mu.Lock()

@@ -11,7 +11,7 @@ import (
 	"klatch/internal/testkit/netsim"
 )
 
-// withProgram runs a test with a node that has warm caches, and a program that has not started. They share only the store.
+// withProgram runs test with a warm node and a program that has not started yet. They share only the store.
 func withProgram(t *testing.T, test func(server, program *chaosNode, kinds []cachedKind)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := makeRig(t, 2, netsim.Options{Seed: anySeed})
@@ -19,7 +19,7 @@ func withProgram(t *testing.T, test func(server, program *chaosNode, kinds []cac
 		server, program := r.nodes[0], r.nodes[1]
 		r.network.Partition(addrs(server), addrs(program))
 		server.start()
-		time.Sleep(100 * time.Millisecond) // between two checks of the server
+		time.Sleep(100 * time.Millisecond) // land between two of the server's checks
 		test(server, program, r.cacheEachKind())
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"klatch/proto"
 )
 
-// anySeed is the seed of random faults in tests that must pass with every seed.
+// anySeed is an arbitrary fault seed, for tests that must pass with any seed.
 const anySeed = 7
 
 // inRig runs a test on n nodes in virtual time.
@@ -29,18 +29,18 @@ func inRig(t *testing.T, n int, test func(r *rig)) {
 	})
 }
 
-// copies creates a session and makes every node keep a copy in memory. It returns the id of the session.
+// copies creates a session, caches it on every node and returns its ID.
 func (r *rig) copies(value string) (id string) {
 	r.t.Helper()
 	id = r.nodes[0].create(value)
-	time.Sleep(time.Millisecond) // until the news of the new session has arrived
+	time.Sleep(time.Millisecond) // let the notification arrive
 	for _, n := range r.nodes {
 		n.read(id, record.Local)
 	}
 	return id
 }
 
-// loseNews drops the next packet between two nodes that contains the id of the session.
+// loseNews drops the next packet between two nodes that mentions the session ID.
 func (r *rig) loseNews(from, to *chaosNode, id string) {
 	var lost atomic.Bool
 	r.network.Lose(func(a, b netip.AddrPort, packet []byte) bool {
@@ -48,7 +48,7 @@ func (r *rig) loseNews(from, to *chaosNode, id string) {
 	})
 }
 
-// fences returns how often the cluster of a node has raised the fence.
+// fences returns the number of staleness barriers that the node's bus has raised.
 func (c *chaosNode) fences() (n uint64) {
 	for _, times := range c.bus().Fences {
 		n += times
@@ -71,24 +71,24 @@ func TestLostFrameIsRepairedWithoutEvictingOtherEntries(t *testing.T) {
 
 		r.loseNews(writer, reader, id)
 		writer.write(id, "new")
-		writer.write(next, "new") // the number of this batch shows the reader that an earlier batch is missing
+		writer.write(next, "new") // this batch's sequence number reveals the gap
 		r.await(100*time.Millisecond, "the reader serves what was written", func() bool { return reader.read(id, record.Local) == "new" })
 
 		for _, other := range others {
 			reader.read(other, record.Local)
 		}
 		if after := reader.near(); after.Misses != before.Misses+1 {
-			t.Errorf("%d reads asked the store, want the one of the lost key", after.Misses-before.Misses)
+			t.Errorf("got %d store reads, want 1 for the lost key", after.Misses-before.Misses)
 		}
 		if stats := reader.bus(); stats.Repairs != 1 || reader.fences() != fences {
-			t.Errorf("%d repairs and %d fences, want one repair and no fence", stats.Repairs, reader.fences()-fences)
+			t.Errorf("got %d repairs and %d barriers, want 1 and 0", stats.Repairs, reader.fences()-fences)
 		}
 	})
 }
 
 func TestLostLastFrameIsDetectedWithinMarkBound(t *testing.T) {
 	t.Parallel()
-	// Heartbeats are sent 25, 100 and 400 ms after the last batch, and then every second. Each heartbeat may be lost too.
+	// Heartbeats follow the last batch after 25, 100 and 400 ms, and then every second. They can be lost too.
 	for _, tt := range []struct{ deaf, bound time.Duration }{
 		{10 * time.Millisecond, 50 * time.Millisecond},
 		{50 * time.Millisecond, 130 * time.Millisecond},
@@ -99,7 +99,7 @@ func TestLostLastFrameIsDetectedWithinMarkBound(t *testing.T) {
 			inRig(t, 3, func(r *rig) {
 				writer, reader := r.nodes[0], r.nodes[1]
 				id := r.copies("old")
-				time.Sleep(5 * time.Second) // until there is only one heartbeat each second
+				time.Sleep(5 * time.Second) // let heartbeats back off to one per second
 
 				r.network.Cut(writer.addr, reader.addr)
 				writer.write(id, "new")
@@ -138,7 +138,7 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 			writes += 20 * 50
 		}
 		clients.Wait()
-		time.Sleep(2 * time.Second) // long enough for a heartbeat, even if some are lost
+		time.Sleep(2 * time.Second) // long enough for a heartbeat to get through
 
 		for _, id := range ids {
 			truth := r.nodes[0].read(id, record.Latest)
@@ -156,7 +156,7 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 		if repairs == 0 || duplicates == 0 {
 			t.Errorf("%d repairs, %d duplicates: the network did nothing", repairs, duplicates)
 		}
-		t.Logf("%d writes; %d repairs, %d duplicates, %d fences because of a gap", writes, repairs, duplicates, fences)
+		t.Logf("%d writes; %d repairs, %d duplicates, %d gap barriers", writes, repairs, duplicates, fences)
 	})
 }
 
@@ -168,9 +168,9 @@ func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 		fences := reader.bus().Fences[cluster.FenceGap]
 		r.network.Freeze(reader.addr)
 		writer.write(id, "1")
-		const more = 4096 + 100 // more batches than a node keeps for repairs
+		const more = 4096 + 100 // overruns the retransmission buffer
 		for range more {
-			// News of a deletion is urgent. So each item is sent at once, in its own batch.
+			// Deletions are urgent, so each notification is sent immediately in its own batch.
 			writer.running().cluster.Publish(proto.Invalidate{Key: proto.NewKey("default", proto.KindSession, "another"), Dead: true})
 			time.Sleep(500 * time.Microsecond)
 		}
@@ -178,14 +178,14 @@ func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 
 		r.await(1500*time.Millisecond, "the reader serves the last write", func() bool { return reader.read(id, record.Local) == "1" })
 		if got := reader.bus().Fences[cluster.FenceGap]; got != fences+1 {
-			t.Errorf("the fence was raised %d times because of a gap, want once", got-fences)
+			t.Errorf("got %d gap barriers, want 1", got-fences)
 		}
-		// The node checks a copy from before the fence with the store once. Then it uses the copy again.
+		// An entry from before the barrier is revalidated once and then served from memory again.
 		misses := reader.near().Misses
 		reader.read(quiet, record.Local)
 		reader.read(quiet, record.Local)
 		if got := reader.near().Misses - misses; got != 1 {
-			t.Errorf("two reads of a quiet key asked the store %d times, want once", got)
+			t.Errorf("two reads of a quiet key made %d store reads, want 1", got)
 		}
 	})
 }
@@ -205,7 +205,7 @@ func TestInvalidationDuringFillIsApplied(t *testing.T) {
 		release()
 		load.Wait()
 		if got := reader.read(id, record.Local); got != "new" {
-			t.Errorf("after the load that the news overtook, the copy is %q", got)
+			t.Errorf("read after an invalidation during the fill = %q, want new", got)
 		}
 	})
 }
@@ -231,15 +231,15 @@ func TestColdKeyCostsOneStoreReadPerNode(t *testing.T) {
 	})
 }
 
-// series is a session that contains a growing number. One node writes 1, 2, 3 and so on. All nodes read the session from memory,
-// and the number shows how old their copy is.
+// series is a session that holds an increasing counter. One node writes 1, 2, 3 and so on while all nodes read from
+// memory, so each value read reveals the entry's staleness.
 type series struct {
 	rig    *rig
 	id     string
 	writer *chaosNode
 
-	mu     sync.Mutex  // guards all below
-	stored []time.Time // by number: a time at which this number was certainly in the store
+	mu     sync.Mutex  // guards the fields below
+	stored []time.Time // by value, a time by which it had been committed
 	oldest time.Duration
 }
 
@@ -247,8 +247,8 @@ func (r *rig) newSeries(writer *chaosNode) *series {
 	return &series{rig: r, id: r.copies("0"), writer: writer, stored: []time.Time{time.Now()}}
 }
 
-// run writes and reads until the given time. The test fails if a node answers with a number that was replaced in the store more
-// than lag ago.
+// run writes and reads until the deadline. It fails the test if a node serves a value that was overwritten more than
+// lag ago.
 func (s *series) run(until time.Time, clients *sync.WaitGroup) {
 	clients.Go(func() {
 		for n := 1; time.Now().Before(until); n++ {
@@ -278,12 +278,12 @@ func (s *series) look(n *chaosNode) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if number+1 >= len(s.stored) {
-		return // nothing newer is in the store
+		return // the value is current
 	}
 	age := asked.Sub(s.stored[number+1])
 	s.oldest = max(s.oldest, age)
 	if age > lag {
-		s.rig.t.Errorf("%s answered %d although %d had been in the store for %v", n.name, number, number+1, age)
+		s.rig.t.Errorf("%s served %d although %d had been in the store for %v", n.name, number, number+1, age)
 	}
 }
 
@@ -303,7 +303,7 @@ func TestPartitionServesNothingStaleAndHeals(t *testing.T) {
 		r.network.Heal()
 		whole := r.awaitWhole(30 * time.Second)
 		clients.Wait()
-		t.Logf("oldest answers %v and %v; whole %v after healing", a.oldest, b.oldest, whole)
+		t.Logf("maximum staleness %v and %v; whole %v after healing", a.oldest, b.oldest, whole)
 	})
 }
 
@@ -321,7 +321,7 @@ func TestOneWayPartitionServesNothingStale(t *testing.T) {
 		r.network.Heal()
 		whole := r.awaitWhole(15 * time.Second)
 		clients.Wait()
-		t.Logf("oldest answers %v and %v; whole %v after healing", a.oldest, b.oldest, whole)
+		t.Logf("maximum staleness %v and %v; whole %v after healing", a.oldest, b.oldest, whole)
 	})
 }
 
@@ -334,7 +334,7 @@ func TestBlockedDatagramsServeNothingStale(t *testing.T) {
 		a.run(until, &clients)
 		r.network.SetConditions(netsim.Conditions{Delay: 200 * time.Microsecond, BlockPackets: true})
 		clients.Wait()
-		t.Logf("oldest answer %v", a.oldest)
+		t.Logf("maximum staleness %v", a.oldest)
 	})
 }
 
@@ -361,14 +361,14 @@ func TestClockSkewLosesNothingAndServesNothingStale(t *testing.T) {
 						token := writer.write(both, value)
 						for _, reader := range r.nodes {
 							if got := reader.readAfter(both, token); got != value {
-								t.Errorf("%s answered %q to the token of %q", reader.name, got, value)
+								t.Errorf("%s returned %q for the token of %q", reader.name, got, value)
 							}
 						}
 					}
 					time.Sleep(time.Second)
 				}
 				clients.Wait()
-				t.Logf("oldest answers %v and %v", right.oldest, off.oldest)
+				t.Logf("maximum staleness %v and %v", right.oldest, off.oldest)
 			})
 		})
 	}

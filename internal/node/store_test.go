@@ -42,7 +42,7 @@ func TestCouchbaseRejectsInvalidSettings(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			opened, err := openStore(t.Context(), &c.config, store.OpenOptions{Now: time.Now, Logger: zap.NewNop()})
 			if !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), c.says) || opened != nil {
-				t.Errorf("%v, want %q", err, c.says)
+				t.Errorf("openStore() = %v, want %q", err, c.says)
 			}
 			if strings.Contains(fmt.Sprint(err), "hunter2") {
 				t.Errorf("%v shows the password", err)
@@ -66,7 +66,7 @@ func TestStorePasswordIsRedacted(t *testing.T) {
 		"sqlite:data/klatch.db":            "sqlite:data/klatch.db",
 	} {
 		if got := store.Redact(url); got != want {
-			t.Errorf("%s is shown as %s", url, got)
+			t.Errorf("Redact(%q) = %q, want %q", url, got, want)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func TestNodeListsItsSessions(t *testing.T) {
 		found = append(found, s.ID())
 		return nil
 	}); err != nil || !slices.Equal(found, []string{made.ID()}) {
-		t.Errorf("%d sessions, %v", len(found), err)
+		t.Errorf("List() = %d sessions, %v, want the one created", len(found), err)
 	}
 	n.Drain(false)
 	if err := n.Run(t.Context()); err != nil {

@@ -17,11 +17,11 @@ import (
 	"klatch/internal/testkit/disktest"
 )
 
-// answer is what a node has answered to one request.
+// answer is a node's response to one request.
 type answer struct {
 	status int
 	body   string
-	retry  string // the header Retry-After
+	retry  string // the Retry-After header
 	took   time.Duration
 }
 
@@ -44,7 +44,7 @@ func (n *Node) request(t *testing.T, method, path, body string) answer {
 	return answer{response.StatusCode, string(text), response.Header.Get("Retry-After"), time.Since(began)}
 }
 
-// awaitProblem waits until /readyz shows exactly this problem of the store. An empty name means none.
+// awaitProblem waits until /readyz reports the named store problem, or none if name is empty.
 func (n *Node) awaitProblem(t *testing.T, name, text string) (took time.Duration) {
 	t.Helper()
 	for began := time.Now(); ; time.Sleep(time.Millisecond) {
@@ -72,7 +72,7 @@ func TestFullDiskIsReportedAndFailsWritesFast(t *testing.T) {
 		created := n.request(t, http.MethodPost, "/v1/sessions", `{"attributes":{"cart":"book"}}`)
 		var session struct{ ID string }
 		if err := json.Unmarshal([]byte(created.body), &session); err != nil || created.status != http.StatusCreated {
-			t.Fatalf("%+v, %v", created, err)
+			t.Fatalf("create session = %+v, %v, want 201", created, err)
 		}
 		path := "/v1/sessions/" + session.ID
 
@@ -80,7 +80,7 @@ func TestFullDiskIsReportedAndFailsWritesFast(t *testing.T) {
 		for i, change := range [][3]string{{http.MethodPost, "/v1/sessions", "{}"}, {http.MethodPatch, path, `{"cart":"pen"}`}, {http.MethodDelete, path, ""}} {
 			got := n.request(t, change[0], change[1], change[2])
 			if got.status != http.StatusServiceUnavailable || got.retry == "" || !strings.Contains(got.body, "the disk of the store is full") || strings.Contains(got.body, "outcome-unknown") {
-				t.Errorf("%s on a full disk: %+v", change[0], got)
+				t.Errorf("%s on a full disk = %+v, want 503 with Retry-After", change[0], got)
 			}
 			t.Logf("%s was refused after %s", change[0], got.took)
 			if i == 0 {
@@ -88,18 +88,18 @@ func TestFullDiskIsReportedAndFailsWritesFast(t *testing.T) {
 			}
 		}
 		if got := n.request(t, http.MethodGet, path+"?consistency=latest", ""); got.status != http.StatusOK || !strings.Contains(got.body, "book") {
-			t.Errorf("a read from a full disk: %+v", got)
+			t.Errorf("GET on a full disk = %+v, want 200", got)
 		}
 
 		release()
 		t.Logf("/readyz was right %s after the disk had room", n.awaitProblem(t, "", ""))
 		if got := n.request(t, http.MethodPatch, path, `{"cart":"pen"}`); got.status != http.StatusOK {
-			t.Errorf("a change after the disk has room again: %+v", got)
+			t.Errorf("PATCH after freeing space = %+v, want 200", got)
 		}
 	})
 }
 
-// Another program may lock the file of the store for long, for example to copy it.
+// Another program may hold a lock on the store file for a long time, for example to copy it.
 func TestLockedStoreFileFailsWritesFastAndServesReads(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "klatch.db")
 	config := valid()
@@ -122,11 +122,11 @@ func TestLockedStoreFileFailsWritesFastAndServesReads(t *testing.T) {
 	t.Logf("/readyz showed it after %s", n.awaitProblem(t, "store-read-only", "locked"))
 	got := n.request(t, http.MethodPost, "/v1/sessions", "{}")
 	if got.status != http.StatusServiceUnavailable || got.retry == "" {
-		t.Errorf("a change: %+v", got)
+		t.Errorf("POST = %+v, want 503 with Retry-After", got)
 	}
 	t.Logf("a change was refused after %s", got.took)
 	if got := n.request(t, http.MethodGet, "/v1/sessions/"+strings.Repeat("a", 27), ""); got.status != http.StatusNotFound {
-		t.Errorf("a read: %+v", got)
+		t.Errorf("GET = %+v, want 404", got)
 	}
 
 	if err := other.Exec("ROLLBACK"); err != nil {
@@ -134,7 +134,7 @@ func TestLockedStoreFileFailsWritesFastAndServesReads(t *testing.T) {
 	}
 	t.Logf("/readyz was right %s after the file was free", n.awaitProblem(t, "", ""))
 	if got := n.request(t, http.MethodPost, "/v1/sessions", "{}"); got.status != http.StatusCreated {
-		t.Errorf("a change after that: %+v", got)
+		t.Errorf("POST after unlocking = %+v, want 201", got)
 	}
 }
 
@@ -148,7 +148,7 @@ func TestStoreOnNetworkFileSystemIsReported(t *testing.T) {
 		cancel()
 		new(storeDisk).watch(ended, &config, problems)
 		if now := problems.Now(); len(now) != 1 || now[0].Kind != health.NetworkFile || !strings.Contains(now[0].Text, "fuse.sshfs") {
-			t.Errorf("%+v", now)
+			t.Errorf("problems = %+v, want only the network file system", now)
 		}
 	})
 }

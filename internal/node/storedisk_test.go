@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-// If the disk of the store is nearly full, an operator must get a warning before the store refuses sessions.
+// Operators must be warned of low disk space before the store starts rejecting writes.
 func TestNearlyFullDiskIsReported(t *testing.T) {
 	config := valid()
 	config.Store, config.StoreMinFree = "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), 1<<60 // more than any disk has
@@ -24,7 +24,7 @@ func TestNearlyFullDiskIsReported(t *testing.T) {
 	t.Cleanup(func() { _ = n.stop(t.Context()) })
 	for deadline := time.Now().Add(30 * time.Second); logs.FilterMessageSnippet("nearly full").Len() == 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("nothing is logged")
+			t.Fatal("timed out waiting for the warning")
 		}
 	}
 	for path, want := range map[string]string{"/readyz": `"name":"disk-low"`, "/metrics": "klatch_store_disk_free_bytes "} {
@@ -37,7 +37,7 @@ func TestNearlyFullDiskIsReported(t *testing.T) {
 			t.Errorf("%s: %s, %v; want %s", path, body, err, want)
 		}
 		if response.Header.Get("Klatch-Degraded") != "" {
-			t.Errorf("%s: the answers are as good as ever, and say otherwise", path)
+			t.Errorf("%s: Klatch-Degraded is set, want it absent", path)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func (k *keyed) write(lines ...string) (path string) {
 	return path
 }
 
-// use does what the node does when its key file changes.
+// use simulates a reload of the key file.
 func (k *keyed) use(lines ...string) error {
 	return k.files[0].use([][]byte{[]byte(strings.Join(lines, "\n"))})
 }
@@ -69,7 +69,7 @@ func (k *keyed) encrypt(keys encryption.Keys) error {
 	return err
 }
 
-// until repeats a step until the node has announced its keys, and the step succeeds.
+// until retries step until it succeeds, which requires the node to have announced its keys.
 func (k *keyed) until(step func() error) {
 	k.t.Helper()
 	err := step()
@@ -102,7 +102,7 @@ func TestStoreKeyRotatesWithoutDowntime(t *testing.T) {
 	for _, next := range []string{secret.New().Encode(), secret.New().Encode(), "none"} {
 		k.must(k.use(next, old))
 		if err := k.use(next); !errors.Is(err, encryption.ErrNoKey) {
-			t.Fatalf("a file without a key that is in use: %v", err)
+			t.Fatalf("reload without a key in use = %v, want ErrNoKey", err)
 		}
 		k.until(func() error { return k.encrypt(*k.storeKeys.Load()) })
 		k.must(k.use(next))
@@ -120,24 +120,24 @@ func TestStoreKeyRotationRejectsStepsOutOfOrder(t *testing.T) {
 	ahead, err := encryption.Parse([]byte(secret.New().Encode() + "\n" + old))
 	k.must(err)
 	if err := ahead.Register(t.Context(), k.store, "n2"); !errors.Is(err, encryption.ErrNoKey) {
-		t.Errorf("a node with a key that n1 lacks: %v", err)
+		t.Errorf("Register() with a key that n1 lacks = %v, want ErrNoKey", err)
 	}
 	if err := k.encrypt(ahead); err == nil {
 		t.Error("the key of n1 was retired")
 	}
-	if n2, err := startAt(t, "n2", k.dir, zap.NewNop(), nil); err == nil { // the store was too slow for the check at the start
+	if n2, err := startAt(t, "n2", k.dir, zap.NewNop(), nil); err == nil { // the startup check timed out
 		awaitState(t, n2, "store-key")
 	} else if !errors.Is(err, encryption.ErrNoKey) {
-		t.Errorf("a start without the key: %v", err)
+		t.Errorf("Start() without the key = %v, want ErrNoKey", err)
 	}
-	k.must(ahead.RetireOthers(t.Context(), k.store)) // as if n1 had been frozen during a key change
+	k.must(ahead.RetireOthers(t.Context(), k.store)) // as if n1 had been paused during a key rotation
 	awaitState(t, k.Node, "store-key")
 }
 
 func TestStartWaitsForAPeerToAnnounceItsKeys(t *testing.T) {
 	key := secret.New().Encode()
 	k := startKeyed(t, t.TempDir(), "none", key)
-	k.must(encryption.Off().Announce(t.Context(), k.store, "n1")) // the list of its previous run
+	k.must(encryption.Off().Announce(t.Context(), k.store, "n1")) // the key list from its previous run
 	var announcing sync.WaitGroup
 	defer announcing.Wait()
 	announcing.Go(func() {
@@ -162,7 +162,7 @@ func TestStoreCopyNeedsTheSameKey(t *testing.T) {
 	defer to.Close()
 	k.must((&backup.Copier{From: from, To: to, Now: time.Now, Read: func() {}, Say: func(string) {}}).Finish(t.Context()))
 	if err := encryption.Off().Register(t.Context(), to, "n1"); !errors.Is(err, encryption.ErrNoKey) {
-		t.Errorf("a node without the key: %v", err)
+		t.Errorf("Register() without the key = %v, want ErrNoKey", err)
 	}
 }
 
@@ -179,7 +179,7 @@ func TestBackupNeedsItsKey(t *testing.T) {
 		return err
 	}
 	if err := restore(encryption.Off()); !errors.Is(err, encryption.ErrNoKey) {
-		t.Fatalf("without the key: %v", err)
+		t.Fatalf("Restore() without the key = %v, want ErrNoKey", err)
 	}
 	k.must(restore(*k.storeKeys.Load()))
 	restored := startKeyed(t, dir, key)

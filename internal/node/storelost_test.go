@@ -44,7 +44,7 @@ func TestNodeFollowsAFileWithSessionsButNotAnEmptyOne(t *testing.T) {
 	awaitState(t, n, "store-lost")
 	noError(t, os.Rename(filepath.Join(full, "klatch.db"), filepath.Join(dir, "klatch.db")))
 	<-n.StoreReplaced()
-	_ = n.stop(t.Context()) // it cannot unregister from the old file
+	_ = n.stop(t.Context()) // cannot deregister from the old file
 	if _, err := readyAt(t, dir).Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); err != nil {
 		t.Errorf("Load(session of the new file) = %v, want nil", err)
 	}

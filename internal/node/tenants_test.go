@@ -15,6 +15,6 @@ func TestCookiesWithoutSecureAreLoggedOnce(t *testing.T) {
 		warn(httptest.NewRequest("GET", "/", nil))
 	}
 	if logs.Len() != 1 {
-		t.Errorf("%d lines", logs.Len())
+		t.Errorf("logged %d lines, want 1", logs.Len())
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// wiretap is the transport of a member. It decrypts and records all messages that this member sends and receives.
+// wiretap is a memberlist transport that decrypts and records all its traffic.
 type wiretap struct {
 	memberlist.Transport
 	key      []byte
@@ -89,7 +89,7 @@ func (w *wiretap) packet(b []byte) {
 	}
 }
 
-// open decrypts a payload of memberlist and records its text.
+// open decrypts a memberlist payload and records the plaintext.
 func (w *wiretap) open(sealed, authenticated []byte) {
 	plain, err := decrypt(w.key, sealed, authenticated)
 	if err != nil {
@@ -99,8 +99,7 @@ func (w *wiretap) open(sealed, authenticated []byte) {
 	w.evidence.add("gossip", plain)
 }
 
-// decrypt decrypts a payload. A payload has one byte for the version, a nonce of 12 bytes, and the message encrypted with
-// AES-GCM.
+// decrypt decrypts a payload, which consists of a version byte, a 12-byte nonce and the AES-GCM ciphertext.
 func decrypt(key, sealed, authenticated []byte) ([]byte, error) {
 	const nonceAt, textAt = 1, 13
 	if len(sealed) < textAt {
@@ -117,8 +116,7 @@ func decrypt(key, sealed, authenticated []byte) ([]byte, error) {
 	return gcm.Open(nil, sealed[nonceAt:textAt], sealed[textAt:], authenticated)
 }
 
-// record returns a connection that records the data of both directions. When the connection is closed, the data is added to the
-// evidence.
+// record wraps c to capture both directions, and adds the data to the evidence on Close.
 func (w *wiretap) record(c net.Conn) net.Conn { return &tapped{Conn: c, tap: w} }
 
 type tapped struct {
@@ -126,7 +124,7 @@ type tapped struct {
 	tap  *wiretap
 	once sync.Once
 
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	in, out bytes.Buffer
 }
 
@@ -149,7 +147,7 @@ func (c *tapped) Close() error {
 	c.once.Do(func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		// The side that opens the connection sends the label first. Both directions are authenticated with this label.
+		// The dialer sends the label first. It is the additional authenticated data for both directions.
 		in, inLabel, _ := memberlist.RemoveLabelHeaderFromPacket(c.in.Bytes())
 		out, outLabel, _ := memberlist.RemoveLabelHeaderFromPacket(c.out.Bytes())
 		for _, messages := range [][]byte{in, out} {
@@ -159,13 +157,13 @@ func (c *tapped) Close() error {
 	return c.Conn.Close()
 }
 
-// messages records all messages of a stream. Each message has one byte for its type, four bytes for its length, and a payload.
+// messages records all messages in a stream. Each consists of a type byte, a four-byte length and a payload.
 func (w *wiretap) messages(b, label []byte) {
 	const head = 5
 	for len(b) > head {
 		end := head + int(binary.BigEndian.Uint32(b[1:head]))
 		if end > len(b) {
-			return // the connection broke
+			return // truncated stream
 		}
 		w.open(b[head:end], slices.Concat(b[:head], label))
 		b = b[end:]
