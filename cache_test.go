@@ -110,7 +110,9 @@ func (s *source) load(_ context.Context, sku string) (price, error) {
 	return price{cents, "acme"}, nil
 }
 
-func caches(all []*klatch.Node, s *source, opts klatch.CacheOptions[string, price]) (caches []*klatch.Cache[string, price]) {
+func caches(
+	all []*klatch.Node, s *source, opts klatch.CacheOptions[string, price],
+) (caches []*klatch.Cache[string, price]) {
 	opts.Tags = func(_ string, p price) []string { return []string{p.Brand} }
 	for _, node := range all {
 		caches = append(caches, klatch.NewCache(node, "prices", s.load, opts))
@@ -118,7 +120,7 @@ func caches(all []*klatch.Node, s *source, opts klatch.CacheOptions[string, pric
 	return caches
 }
 
-func TestTheClusterLoadsEachValueOnce(t *testing.T) {
+func TestCacheLoadsEachValueOncePerCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s source
 		s.cents.Store(7)
@@ -128,7 +130,8 @@ func TestTheClusterLoadsEachValueOnce(t *testing.T) {
 			for range 10 {
 				for i := range 20 {
 					reading.Go(func() {
-						if got, err := cache.Get(t.Context(), fmt.Sprint("tea ", i)); err != nil || got != (price{7, "acme"}) {
+						if got, err := cache.Get(t.Context(), fmt.Sprint("tea ", i)); err != nil ||
+							got != (price{7, "acme"}) {
 							t.Errorf("Get() = %v, %v, want {7 acme}, nil", got, err)
 						}
 						if _, err := cache.Get(t.Context(), "no tea"); !errors.Is(err, klatch.ErrNotFound) {
@@ -145,7 +148,7 @@ func TestTheClusterLoadsEachValueOnce(t *testing.T) {
 	})
 }
 
-func TestNoNodeReturnsAForgottenValue(t *testing.T) {
+func TestCacheInvalidateAppliesOnAllNodes(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	for name, forget := range map[string]func(*klatch.Cache[string, price]) error{
@@ -195,7 +198,7 @@ func TestNoNodeReturnsAForgottenValue(t *testing.T) {
 	}
 }
 
-func TestOldValuesStayWhileTheSourceIsDown(t *testing.T) {
+func TestCacheServesStaleWhileSourceIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s source
 		s.cents.Store(7)
@@ -230,7 +233,7 @@ func TestOldValuesStayWhileTheSourceIsDown(t *testing.T) {
 	})
 }
 
-func TestManyValuesAreLoadedTogether(t *testing.T) {
+func TestCacheGetManyBatchesLoads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var batches, loaded atomic.Int64
 		opts := klatch.CacheOptions[int, string]{LoadMany: func(_ context.Context, keys []int) (map[int]string, error) {
@@ -263,9 +266,11 @@ func TestManyValuesAreLoadedTogether(t *testing.T) {
 	})
 }
 
-func TestAPanicReachesEachReaderAsAnError(t *testing.T) {
+func TestCacheReturnsLoadPanicAsError(t *testing.T) {
 	t.Parallel()
-	cache := klatch.NewCache(nodes(t, 1)[0], "bad", func(context.Context, string) (int, error) { panic("no such table") }, klatch.CacheOptions[string, int]{})
+	cache := klatch.NewCache(nodes(t, 1)[0], "bad", func(context.Context, string) (int, error) {
+		panic("no such table")
+	}, klatch.CacheOptions[string, int]{})
 	if _, err := cache.Get(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "no such table") {
 		t.Error(err)
 	}
@@ -292,12 +297,17 @@ func BenchmarkCacheHit(b *testing.B) {
 	})
 }
 
-func TestMistakesOfTheProgramAreErrorsOfTheCache(t *testing.T) {
+func TestCacheReportsMisuseAsError(t *testing.T) {
 	t.Parallel()
-	cache := klatch.NewCache(nodes(t, 1)[0], "prices", func(context.Context, float64) (*price, error) { return nil, nil },
+	cache := klatch.NewCache(nodes(t, 1)[0], "prices", func(context.Context, float64) (*price, error) {
+		return nil, nil
+	},
 		klatch.CacheOptions[float64, *price]{
-			Tags:     func(_ float64, p *price) []string { return []string{p.Brand} },
-			LoadMany: func(_ context.Context, keys []float64) (map[float64]*price, error) { clear(keys); return nil, nil },
+			Tags: func(_ float64, p *price) []string { return []string{p.Brand} },
+			LoadMany: func(_ context.Context, keys []float64) (map[float64]*price, error) {
+				clear(keys)
+				return nil, nil
+			},
 		})
 	for key, want := range map[float64]string{math.NaN(): "NaN", 1: "panicked"} {
 		if _, err := cache.Get(t.Context(), key); err == nil || !strings.Contains(err.Error(), want) {
@@ -309,7 +319,7 @@ func TestMistakesOfTheProgramAreErrorsOfTheCache(t *testing.T) {
 	}
 }
 
-func TestACodecLetsNodesShareValuesWithPrivateFields(t *testing.T) {
+func TestCacheCodecSharesUnexportedFields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type private struct{ text string }
 		var loads atomic.Int64
@@ -341,13 +351,15 @@ func TestACodecLetsNodesShareValuesWithPrivateFields(t *testing.T) {
 }
 
 // Small JSON numbers are also valid msgpack: "250" decodes as 50.
-func TestACodecCanBeAddedWhileOtherNodesRun(t *testing.T) {
+func TestCacheCodecSupportsRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	load := func(_ context.Context, key int) (int, error) { return key, nil }
 	all := nodes(t, 2)
 	caches := []*klatch.Cache[int, int]{
 		klatch.NewCache(all[0], "numbers", load, klatch.CacheOptions[int, int]{}),
-		klatch.NewCache(all[1], "numbers", load, klatch.CacheOptions[int, int]{Marshal: json.Marshal, Unmarshal: json.Unmarshal}),
+		klatch.NewCache(all[1], "numbers", load, klatch.CacheOptions[int, int]{
+			Marshal: json.Marshal, Unmarshal: json.Unmarshal,
+		}),
 	}
 	for key := range 60 {
 		for _, cache := range caches {
@@ -358,7 +370,7 @@ func TestACodecCanBeAddedWhileOtherNodesRun(t *testing.T) {
 	}
 }
 
-func TestAClosedNodeUsesNoValues(t *testing.T) {
+func TestCacheIsBypassedAfterClose(t *testing.T) {
 	t.Parallel()
 	var s source
 	all := nodes(t, 1)
@@ -372,7 +384,7 @@ func TestAClosedNodeUsesNoValues(t *testing.T) {
 	}
 }
 
-func TestForgetTagAlsoForgetsErrors(t *testing.T) {
+func TestCacheInvalidateTagDropsErrors(t *testing.T) {
 	t.Parallel()
 	var s source
 	cache := caches(nodes(t, 1), &s, klatch.CacheOptions[string, price]{ErrorTTL: time.Hour})[0]
@@ -389,7 +401,7 @@ func TestForgetTagAlsoForgetsErrors(t *testing.T) {
 	}
 }
 
-func TestALongOutageDoesNotTurnTheCacheOff(t *testing.T) {
+func TestCacheWorksWithLargeStaleIfError(t *testing.T) {
 	t.Parallel()
 	var s source
 	cache := caches(nodes(t, 1), &s, klatch.CacheOptions[string, price]{StaleIfError: 365 * 24 * time.Hour})[0]
@@ -405,19 +417,20 @@ func TestALongOutageDoesNotTurnTheCacheOff(t *testing.T) {
 func withSlowSource(t *testing.T, delays []time.Duration, test func(*testing.T, *klatch.Cache[string, int])) {
 	synctest.Test(t, func(t *testing.T) {
 		var loads atomic.Int64
-		test(t, klatch.NewCache(open(t, klatch.Config{Store: "memory:"}), "slow", func(_ context.Context, key string) (int, error) {
-			number := int(loads.Add(1))
-			time.Sleep(delays[number-1])
-			if key == "bad" {
-				return 0, errDown
-			}
-			return number, nil
-		}, klatch.CacheOptions[string, int]{TTL: 10 * time.Second, ErrorTTL: time.Second}))
+		test(t, klatch.NewCache(open(t, klatch.Config{Store: "memory:"}), "slow",
+			func(_ context.Context, key string) (int, error) {
+				number := int(loads.Add(1))
+				time.Sleep(delays[number-1])
+				if key == "bad" {
+					return 0, errDown
+				}
+				return number, nil
+			}, klatch.CacheOptions[string, int]{TTL: 10 * time.Second, ErrorTTL: time.Second}))
 		time.Sleep(slices.Max(delays)) // wait for all loads to finish
 	})
 }
 
-func TestOldValuesStayWhileALoadHangs(t *testing.T) {
+func TestCacheServesStaleWhileLoadHangs(t *testing.T) {
 	withSlowSource(t, []time.Duration{0, 3 * time.Minute, 0}, func(t *testing.T, cache *klatch.Cache[string, int]) {
 		for i, want := range []int{1, 1, 1, 3} { // after a minute, a new load replaces the hung one
 			if got, err := cache.Get(t.Context(), "tea"); got != want || err != nil {
@@ -428,7 +441,7 @@ func TestOldValuesStayWhileALoadHangs(t *testing.T) {
 	})
 }
 
-func TestErrorTTLCountsFromTheError(t *testing.T) {
+func TestCacheErrorTTLStartsAtFailure(t *testing.T) {
 	withSlowSource(t, []time.Duration{2 * time.Second}, func(t *testing.T, cache *klatch.Cache[string, int]) {
 		for range 2 {
 			if _, err := cache.Get(t.Context(), "bad"); !errors.Is(err, errDown) {

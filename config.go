@@ -131,7 +131,8 @@ type openError struct{ cause error }
 
 // fields maps the flags of klatch serve to the fields of Config.
 var fields = map[string]string{
-	"--store": "Store", "--join": "Join", "--gossip": "Gossip", "--name": "Name", "--session.idle": "Idle", "--origin": "Origin",
+	"--store": "Store", "--join": "Join", "--gossip": "Gossip", "--name": "Name", "--session.idle": "Idle",
+	"--origin": "Origin",
 }
 
 var flag = regexp.MustCompile(`--[a-z][a-z.-]*[a-z]`)

@@ -72,7 +72,9 @@ func (doc *Document) clone() *Document {
 // the document. If the stored version differs, Put returns [ErrConflict]. On success, it sets doc.Version to the new
 // version. For a read-modify-write with retries, use [Documents.Update].
 func (d *Documents) Put(ctx context.Context, id string, doc *Document) error {
-	written, _, err := d.manager.Put(ctx, id, *doc.draft(), document.Condition{Version: doc.Version, Absent: doc.Version == 0})
+	written, _, err := d.manager.Put(ctx, id, *doc.draft(), document.Condition{
+		Version: doc.Version, Absent: doc.Version == 0,
+	})
 	if err != nil {
 		return err
 	}
@@ -81,7 +83,9 @@ func (d *Documents) Put(ctx context.Context, id string, doc *Document) error {
 }
 
 func (doc *Document) draft() *document.Draft {
-	draft := &document.Draft{Body: bytes.Clone(doc.Body), ContentType: cmp.Or(doc.ContentType, "application/octet-stream")}
+	draft := &document.Draft{
+		Body: bytes.Clone(doc.Body), ContentType: cmp.Or(doc.ContentType, "application/octet-stream"),
+	}
 	if !doc.Expires.IsZero() {
 		draft.TTL = max(time.Until(doc.Expires), time.Second) // the minimum TTL is one second
 	}

@@ -88,7 +88,7 @@ func expect(t *testing.T, browser *http.Client, url, want string) {
 	}
 }
 
-func TestTheZeroConfigKeepsSessionsOverARestart(t *testing.T) {
+func TestZeroConfigPersistsSessions(t *testing.T) {
 	t.Chdir(t.TempDir())
 	browser := newBrowser(t)
 	for _, want := range []string{"1", "2"} {
@@ -106,7 +106,7 @@ func TestTheZeroConfigKeepsSessionsOverARestart(t *testing.T) {
 	}
 }
 
-func TestTwoProgramsInOneDirectoryShareTheirSessions(t *testing.T) {
+func TestOpenSharesSessionsWithinDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	first, second := counter(t, open(t, klatch.Config{})), counter(t, open(t, klatch.Config{}))
 	browser := newBrowser(t)
@@ -150,11 +150,12 @@ func TestShortLivedProgramRevokesSessionsOfARunningOne(t *testing.T) {
 	}
 }
 
-func TestNodesOfSeveralProgramsAreOneCluster(t *testing.T) {
+func TestOpenJoinsCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
 	first := open(t, klatch.Config{Gossip: "127.0.0.1:0"})
 	second := open(t, klatch.Config{Join: []string{klatch.GossipAddress(first)}})
-	for deadline := time.Now().Add(30 * time.Second); !first.Ready() || !second.Ready(); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(30 * time.Second); !first.Ready() ||
+		!second.Ready(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting for the nodes to become ready")
 		}
@@ -164,7 +165,7 @@ func TestNodesOfSeveralProgramsAreOneCluster(t *testing.T) {
 	expect(t, browser, counter(t, second), "2")
 }
 
-func TestWhatCannotWorkSaysWhatToDo(t *testing.T) {
+func TestOpenExplainsInvalidConfig(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for want, config := range map[string]klatch.Config{
 		"copy the file":   {Join: []string{"192.0.2.1:7946"}},
@@ -185,7 +186,7 @@ func TestWhatCannotWorkSaysWhatToDo(t *testing.T) {
 	}
 }
 
-func TestCloseLetsRunningRequestsFinish(t *testing.T) {
+func TestCloseWaitsForInFlightRequests(t *testing.T) {
 	t.Chdir(t.TempDir())
 	node := open(t, klatch.Config{})
 	running, goOn := make(chan struct{}), make(chan struct{})
@@ -215,7 +216,7 @@ func TestCloseLetsRunningRequestsFinish(t *testing.T) {
 	}
 }
 
-func TestTheLogSaysWhyAHandlersChangesWereRefused(t *testing.T) {
+func TestMiddlewareLogsRejectedChanges(t *testing.T) {
 	t.Chdir(t.TempDir())
 	var text bytes.Buffer
 	node := open(t, klatch.Config{Logger: slog.New(slog.NewTextHandler(&text, nil))})
@@ -228,7 +229,7 @@ func TestTheLogSaysWhyAHandlersChangesWereRefused(t *testing.T) {
 	}
 }
 
-func TestAProgramHasAllSettingsOfANode(t *testing.T) {
+func TestConfigAppliesSettings(t *testing.T) {
 	t.Chdir(t.TempDir())
 	node := open(t, klatch.Config{Settings: map[string]string{"cookie.name": "shop"}})
 	response, err := http.Get(counter(t, node))
@@ -241,7 +242,7 @@ func TestAProgramHasAllSettingsOfANode(t *testing.T) {
 	}
 }
 
-func TestTheLogGoesToTheProgramsOwn(t *testing.T) {
+func TestConfigLoggerReceivesLogs(t *testing.T) {
 	var text bytes.Buffer
 	store := "sqlite:" + filepath.Join(t.TempDir(), "k.db")
 	node, err := klatch.Open(klatch.Config{Store: store, Logger: slog.New(slog.NewTextHandler(&text, nil))})
@@ -251,7 +252,8 @@ func TestTheLogGoesToTheProgramsOwn(t *testing.T) {
 	if err := node.Close(); err != nil {
 		t.Error(err)
 	}
-	if log := text.String(); !strings.Contains(log, `level=INFO msg="klatch: serving"`) || !strings.Contains(log, "store=") {
+	if log := text.String(); !strings.Contains(log, `level=INFO msg="klatch: serving"`) ||
+		!strings.Contains(log, "store=") {
 		t.Errorf("want a serving line with the store in the log:\n%s", log)
 	}
 }
@@ -284,12 +286,14 @@ func serve(t *testing.T, handler http.Handler) (url string) {
 	return server.URL
 }
 
-func TestTheAPIRefusesStrangers(t *testing.T) {
+func TestServersAPIRejectsUnauthenticatedClients(t *testing.T) {
 	servers := server.New(server.Options{})
 	node := open(t, klatch.Config{Store: "memory:", Servers: servers})
 	knowsToken := func(r *http.Request) bool { return r.Header.Get("Authorization") == "Bearer hunter2" }
 	asked, closed := serve(t, servers.API(knowsToken)), serve(t, servers.API(nil))
-	for _, path := range []string{"/v1/documents/prices", "/v1/sessions/x", "/v1/events?topic=tenant", "/v1/tenants", "/metrics", "/"} {
+	for _, path := range []string{
+		"/v1/documents/prices", "/v1/sessions/x", "/v1/events?topic=tenant", "/v1/tenants", "/metrics", "/",
+	} {
 		for _, url := range []string{asked, closed} {
 			if status, answer := send(t, http.MethodGet, url+path, ""); status != http.StatusForbidden {
 				t.Errorf("GET %s = %d %s, want 403", path, status, answer)
@@ -297,10 +301,12 @@ func TestTheAPIRefusesStrangers(t *testing.T) {
 		}
 	}
 	const token = "Bearer hunter2"
-	if status, answer := send(t, http.MethodPut, asked+"/v1/documents/prices", "tea 3", "Authorization", token); status != http.StatusCreated {
+	if status, answer := send(t, http.MethodPut, asked+"/v1/documents/prices", "tea 3", "Authorization",
+		token); status != http.StatusCreated {
 		t.Errorf("PUT = %d %s, want 201", status, answer)
 	}
-	if status, _ := send(t, http.MethodGet, asked+"/v1/tenants", "", "Authorization", token); status != http.StatusNotFound {
+	if status, _ := send(t, http.MethodGet, asked+"/v1/tenants", "", "Authorization",
+		token); status != http.StatusNotFound {
 		t.Errorf("GET /v1/tenants on the application API = %d, want 404", status)
 	}
 	found, err := node.Documents().Get(t.Context(), "prices")
@@ -331,7 +337,7 @@ func openProxy(t *testing.T, origin string) http.Handler {
 	return servers.Proxy()
 }
 
-func TestTheProxyKeepsWhatItsOriginAllows(t *testing.T) {
+func TestServersProxyCachesResponses(t *testing.T) {
 	fetches := 0
 	origin := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fetches++
@@ -351,12 +357,13 @@ func TestTheProxyKeepsWhatItsOriginAllows(t *testing.T) {
 		t.Errorf("unauthenticated PURGE = %d, want an error status", status)
 	}
 	without := serve(t, openProxy(t, ""))
-	if status, answer := send(t, http.MethodGet, without+"/a", ""); status != http.StatusBadGateway || !strings.Contains(answer, "Origin") {
+	if status, answer := send(t, http.MethodGet, without+"/a", ""); status != http.StatusBadGateway ||
+		!strings.Contains(answer, "Origin") {
 		t.Errorf("GET without an origin = %d %s, want 502 naming Origin", status, answer)
 	}
 }
 
-func TestDocumentsLoseNoChange(t *testing.T) {
+func TestDocumentsUpdateLosesNoWrites(t *testing.T) {
 	documents := open(t, klatch.Config{Store: "memory:"}).Documents()
 	var writers sync.WaitGroup
 	for range 20 {
@@ -395,7 +402,7 @@ func TestDocumentsLoseNoChange(t *testing.T) {
 	}
 }
 
-func TestEventsTellOfAUsersSessions(t *testing.T) {
+func TestEventsReportUserSessions(t *testing.T) {
 	node := open(t, klatch.Config{Store: "memory:"})
 	if _, err := node.Events(t.Context(), "weather"); err == nil {
 		t.Error("Events(weather) succeeded, want an error")
@@ -419,7 +426,7 @@ func TestEventsTellOfAUsersSessions(t *testing.T) {
 	}
 }
 
-func TestADrainingNodeServesOn(t *testing.T) {
+func TestDrainKeepsServing(t *testing.T) {
 	node := open(t, klatch.Config{Store: "memory:"})
 	for deadline := time.Now().Add(30 * time.Second); !node.Ready(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -434,7 +441,7 @@ func TestADrainingNodeServesOn(t *testing.T) {
 	expect(t, newBrowser(t), url, "1")
 }
 
-func TestTransactionsOfDocumentsKeepTheirSum(t *testing.T) {
+func TestDocumentsTransactIsAtomic(t *testing.T) {
 	documents := open(t, klatch.Config{Store: "memory:"}).Documents()
 	ids := []string{"a", "b", "c"}
 	for _, id := range ids {
@@ -501,7 +508,7 @@ func TestTransactionsOfDocumentsKeepTheirSum(t *testing.T) {
 	}
 }
 
-func TestAnOperationIsAppliedOnce(t *testing.T) {
+func TestOnceIsIdempotent(t *testing.T) {
 	node := open(t, klatch.Config{Store: "memory:"})
 	add := func(tx *klatch.Tx) error {
 		doc, err := tx.Get("n")
@@ -528,7 +535,7 @@ func TestAnOperationIsAppliedOnce(t *testing.T) {
 	}
 }
 
-func TestAnOperationIsAppliedOnceByAllNodes(t *testing.T) {
+func TestOnceIsIdempotentAcrossNodes(t *testing.T) {
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 	nodes := []*klatch.Node{open(t, klatch.Config{Store: store}), open(t, klatch.Config{Store: store})}
 	add := func(tx *klatch.Tx) error {
@@ -540,7 +547,9 @@ func TestAnOperationIsAppliedOnceByAllNodes(t *testing.T) {
 		return nil
 	}
 	refused := errors.New("refused")
-	if err := nodes[0].Once(t.Context(), "op", func(tx *klatch.Tx) error { return errors.Join(add(tx), refused) }); !errors.Is(err, refused) {
+	if err := nodes[0].Once(t.Context(), "op", func(tx *klatch.Tx) error {
+		return errors.Join(add(tx), refused)
+	}); !errors.Is(err, refused) {
 		t.Errorf("Once() = %v, want the error of the change", err)
 	}
 	var callers sync.WaitGroup
@@ -588,14 +597,15 @@ func readFlag(t testing.TB, all []*klatch.Node, want int) {
 	t.Helper()
 	for _, node := range all {
 		for range 300 {
-			if d, err := node.Documents().GetLatest(t.Context(), "flag"); err != nil || string(d.Body) != strconv.Itoa(want) {
+			if d, err := node.Documents().GetLatest(t.Context(), "flag"); err != nil ||
+				string(d.Body) != strconv.Itoa(want) {
 				t.Fatalf("GetLatest() = %+v, %v, want %d", d, err, want)
 			}
 		}
 	}
 }
 
-func TestGetLatestSeesAChangeAtOnceOnEveryNode(t *testing.T) {
+func TestGetLatestSeesWritesOnEveryNode(t *testing.T) {
 	t.Parallel()
 	all := nodes(t, 3)
 	for i := range 9 {

@@ -49,13 +49,14 @@ The exit status is 1 if an entry is still stale after three seconds, or if a nod
 		},
 	}
 	cmd.Flags().IntVar(&samples, "samples", 1000, "`entries` to sample on each node")
-	cmd.Flags().DurationSliceVar(&after, "after", nil, "`delays` after which to count, such as 1s,10s (default: 1s, then 10s and 50s if needed)")
+	cmd.Flags().DurationSliceVar(&after, "after", nil,
+		"`delays` after which to count, such as 1s,10s (default: 1s, then 10s and 50s if needed)")
 	addClientFlags(cmd, &client)
 	return cmd
 }
 
-// coherenceAnswer is the response body of GET /v1/coherence/{id}.
-type coherenceAnswer struct {
+// coherenceResponse is the response body of GET /v1/coherence/{id}.
+type coherenceResponse struct {
 	Done  bool
 	Bound string
 	Nodes []struct {
@@ -83,29 +84,30 @@ func (c *nodeClient) checkCoherence(ctx context.Context, progress io.Writer, sam
 		return err
 	}
 	fmt.Fprintf(progress, "checking for at most %s…\n", begun.Lasts)
-	var answer coherenceAnswer
-	for !answer.Done {
+	var result coherenceResponse
+	for !result.Done {
 		if err := clock.Sleep(ctx, 250*time.Millisecond); err != nil {
 			return err
 		}
 		if text, err = c.call(ctx, http.MethodGet, "/v1/coherence/"+url.PathEscape(begun.ID), nil); err != nil {
 			return err
 		}
-		if err := json.Unmarshal(text, &answer); err != nil {
+		if err := json.Unmarshal(text, &result); err != nil {
 			return err
 		}
 	}
-	if err := c.print(text, answer.table); err != nil {
+	if err := c.print(text, result.table); err != nil {
 		return err
 	}
-	if answer.served() == 0 {
-		fmt.Fprintln(progress, "nothing was checked: no node would have served a copy from memory; try again while sessions are in use")
+	if result.served() == 0 {
+		fmt.Fprintln(progress, "nothing was checked: no node had a servable cache entry; "+
+			"try again while sessions are in use")
 	}
-	return answer.verdict()
+	return result.verdict()
 }
 
 // served returns the number of entries compared with the store, summed over all nodes and delays.
-func (a coherenceAnswer) served() (n int) {
+func (a coherenceResponse) served() (n int) {
 	for _, node := range a.Nodes {
 		for _, l := range node.Looks {
 			n += l.Served
@@ -114,7 +116,7 @@ func (a coherenceAnswer) served() (n int) {
 	return n
 }
 
-func (a coherenceAnswer) table(w io.Writer) error {
+func (a coherenceResponse) table(w io.Writer) error {
 	fmt.Fprintln(w, "NODE\tSAMPLED\tAFTER\tSERVED\tSTALE\tRATE\tERROR")
 	for _, n := range a.Nodes {
 		for _, l := range n.Looks {
@@ -132,7 +134,7 @@ func (a coherenceAnswer) table(w io.Writer) error {
 }
 
 // verdict returns an error if an entry exceeded the staleness bound or a node could not run the check.
-func (a coherenceAnswer) verdict() error {
+func (a coherenceResponse) verdict() error {
 	bound, err := time.ParseDuration(a.Bound)
 	if err != nil {
 		return err
@@ -152,9 +154,10 @@ func (a coherenceAnswer) verdict() error {
 	}
 	switch {
 	case stale > 0:
-		return fmt.Errorf("%d copies are older than the %s that they may be; the log of their nodes names some", stale, a.Bound)
+		return fmt.Errorf("%d cache entries exceed the staleness bound of %s; see the nodes' logs for examples",
+			stale, a.Bound)
 	case failed > 0:
-		return errors.New("not all nodes could check")
+		return errors.New("the check failed on some nodes")
 	default:
 		return nil
 	}

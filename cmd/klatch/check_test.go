@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestACheckThatComparedNothingSaysSo(t *testing.T) {
+func TestCheckCoherenceReportsEmptySample(t *testing.T) {
 	for served, says := range map[int]bool{0: true, 3: false} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPost {

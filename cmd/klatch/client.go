@@ -34,7 +34,7 @@ type nodeClient struct {
 // addClientFlags adds the flags common to all commands that call a node.
 func addClientFlags(cmd *cobra.Command, c *nodeClient) {
 	cmd.Flags().StringVar(&c.base, "admin", "http://127.0.0.1:7071", "`URL` of the node's admin API")
-	cmd.Flags().StringVar(&c.tokenFile, "token-file", "", "`file` with the token to send (default: the one that "+tokenFileEnv+" names)")
+	cmd.Flags().StringVar(&c.tokenFile, "token-file", "", "`file` with the token to send (default: $"+tokenFileEnv+")")
 	c.tls.addFlags(cmd.Flags())
 	c.printer.addFlag(cmd)
 	run := cmd.RunE
@@ -55,24 +55,26 @@ func addClientFlags(cmd *cobra.Command, c *nodeClient) {
 	}
 }
 
-// maxAnswer caps the size of a response that is read into memory.
-const maxAnswer = 64 << 20
+// maxResponse caps the size of a response that is read into memory.
+const maxResponse = 64 << 20
 
 // call sends a request and returns the response body. Headers have the form "Name: value". An RFC 9457 problem document
 // is converted to an error with its title and detail.
 func (c *nodeClient) call(ctx context.Context, method, path string, body any, headers ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	answer, err := c.open(ctx, method, path, body, headers...)
+	result, err := c.open(ctx, method, path, body, headers...)
 	if err != nil {
 		return nil, err
 	}
-	defer answer.Close()
-	return io.ReadAll(io.LimitReader(answer, maxAnswer))
+	defer result.Close()
+	return io.ReadAll(io.LimitReader(result, maxResponse))
 }
 
 // open is like call but streams the response, with no timeout. The caller must close the body.
-func (c *nodeClient) open(ctx context.Context, method, path string, body any, headers ...string) (io.ReadCloser, error) {
+func (c *nodeClient) open(
+	ctx context.Context, method, path string, body any, headers ...string,
+) (io.ReadCloser, error) {
 	var payload io.Reader
 	if body != nil {
 		text, err := json.Marshal(body)
@@ -110,15 +112,17 @@ func (c *nodeClient) open(ctx context.Context, method, path string, body any, he
 		return response.Body, nil
 	}
 	defer response.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponse))
 	if err != nil {
 		return nil, err
 	}
 	switch {
 	case response.StatusCode == http.StatusUnauthorized && token == "" && c.tls.cert == "":
-		return nil, fmt.Errorf("the node at %s asks for a token: name a file that holds one by --token-file or %s; klatch token new makes one", c.base, tokenFileEnv)
+		return nil, fmt.Errorf("the node at %s requires a token: set --token-file or %s; "+
+			"create one with klatch token new", c.base, tokenFileEnv)
 	case response.StatusCode == http.StatusUnauthorized && token != "":
-		return nil, fmt.Errorf("the node at %s does not know the token that was sent: use another by --token-file or %s, or add its line to the node's token file", c.base, tokenFileEnv)
+		return nil, fmt.Errorf("the node at %s rejected the token: use another with --token-file or %s, "+
+			"or add its line to the node's token file", c.base, tokenFileEnv)
 	}
 	var document struct{ Type, Title, Detail string }
 	if json.Unmarshal(text, &document) != nil || document.Title == "" {
@@ -135,9 +139,10 @@ func (c *nodeClient) refused(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if admin, ok := c.demo.Admin(ctx); ok {
-		return fmt.Errorf("no node answers at %s: for the running klatch demo, use --admin %s", c.base, admin)
+		return fmt.Errorf("no node is listening at %s: for the running klatch demo, use --admin %s", c.base, admin)
 	}
-	return fmt.Errorf("no node answers at %s: start one with klatch serve, or name another with --admin", c.base)
+	return fmt.Errorf("no node is listening at %s: start one with klatch serve, or specify another with --admin",
+		c.base)
 }
 
 // notNode returns the error for a response that did not come from a node's admin API.
@@ -145,19 +150,19 @@ func (c *nodeClient) notNode(status string, text []byte) error {
 	if strings.Contains(string(text), plainToTLS) {
 		return fmt.Errorf("the node at %s speaks TLS: use https:// in --admin", c.base)
 	}
-	return fmt.Errorf("%s answered %s; is it the admin address of a node?", c.base, status)
+	return fmt.Errorf("%s returned %s; is it the admin address of a node?", c.base, status)
 }
 
 // decode unmarshals a JSON response into v.
 func (c *nodeClient) decode(text []byte, v any) error {
 	if err := json.Unmarshal(text, v); err != nil {
-		return fmt.Errorf("%s did not answer as a node does: %w", c.base, err)
+		return fmt.Errorf("unexpected response from %s: %w", c.base, err)
 	}
 	return nil
 }
 
-// clusterAnswer is the response body of GET /v1/cluster.
-type clusterAnswer struct {
+// clusterResponse is the response body of GET /v1/cluster.
+type clusterResponse struct {
 	Node    string
 	State   string
 	Ready   bool
@@ -169,14 +174,14 @@ type clusterAnswer struct {
 	Problems problems
 }
 
-func (c *nodeClient) cluster(ctx context.Context) (clusterAnswer, []byte, error) {
-	var answer clusterAnswer
+func (c *nodeClient) cluster(ctx context.Context) (clusterResponse, []byte, error) {
+	var result clusterResponse
 	text, err := c.call(ctx, http.MethodGet, "/v1/cluster", nil)
 	if err != nil {
-		return answer, nil, err
+		return result, nil, err
 	}
-	if err := json.Unmarshal(text, &answer); err != nil {
-		return answer, nil, fmt.Errorf("%s did not answer as a node does: %w", c.base, err)
+	if err := json.Unmarshal(text, &result); err != nil {
+		return result, nil, fmt.Errorf("unexpected response from %s: %w", c.base, err)
 	}
-	return answer, text, nil
+	return result, text, nil
 }

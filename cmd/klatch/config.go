@@ -55,9 +55,12 @@ func readSettings(flags *pflag.FlagSet, path string, environ []string) (texts ma
 				continue
 			}
 			// A group is empty if all its settings are commented out.
-			empty := fromFile[key] == "" && slices.ContainsFunc(keys, func(k string) bool { return strings.HasPrefix(k, key+".") })
+			empty := fromFile[key] == "" && slices.ContainsFunc(keys, func(k string) bool {
+				return strings.HasPrefix(k, key+".")
+			})
 			if !empty {
-				problems = append(problems, fmt.Errorf("--config %s: there is no setting %q%s", path, key, didYouMean(key, keys)))
+				problems = append(problems,
+					fmt.Errorf("--config %s: there is no setting %q%s", path, key, didYouMean(key, keys)))
 			}
 			delete(fromFile, key)
 		}
@@ -69,7 +72,8 @@ func readSettings(flags *pflag.FlagSet, path string, environ []string) (texts ma
 			continue
 		}
 		if variables[name] == "" {
-			problems = append(problems, fmt.Errorf("environment: there is no setting %s%s", name, didYouMean(name, slices.Sorted(maps.Keys(variables)))))
+			problems = append(problems, fmt.Errorf("environment: there is no setting %s%s",
+				name, didYouMean(name, slices.Sorted(maps.Keys(variables)))))
 			continue
 		}
 		texts[variables[name]] = text
@@ -96,7 +100,7 @@ func readFile(path string) (map[string]string, error) {
 		return nil, fmt.Errorf("%s: %s", path, strings.Join(strings.Fields(err.Error()), " "))
 	}
 	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: after the line --- nothing would be read: use one document", path)
+		return nil, fmt.Errorf("%s: multiple YAML documents: use one document", path)
 	}
 	texts, lines := map[string]string{}, map[string]int{}
 	for _, root := range document.Content {
@@ -114,7 +118,8 @@ func readFile(path string) (map[string]string, error) {
 func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string]int) error {
 	if n.Kind == yaml.MappingNode && len(n.Content) > 0 {
 		for i := 0; i < len(n.Content); i += 2 {
-			if err := flatten(n.Content[i+1], strings.TrimPrefix(key+"."+n.Content[i].Value, "."), texts, lines); err != nil {
+			if err := flatten(n.Content[i+1], strings.TrimPrefix(key+"."+n.Content[i].Value, "."), texts,
+				lines); err != nil {
 				return err
 			}
 		}
@@ -131,7 +136,7 @@ func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string
 	for i, value := range values {
 		switch {
 		case value.Kind != yaml.ScalarNode:
-			return fmt.Errorf("line %d: use a text, a number or a list of them for %s", value.Line, key)
+			return fmt.Errorf("line %d: use a string, a number or a list of them for %s", value.Line, key)
 		case value.Tag != "!!null":
 			all[i] = value.Value
 		}

@@ -25,7 +25,7 @@ func printed(t *testing.T, setting string, args ...string) (string, error) {
 	return text, err
 }
 
-func TestASettingMeansTheSameWhereverItIsGiven(t *testing.T) {
+func TestSettingSourcesAreEquivalent(t *testing.T) {
 	const want = "[127.0.0.2:7946][127.0.0.3:7946]"
 	for name, give := range map[string]struct{ file, env, flag string }{
 		"flag":                 {flag: "127.0.0.2:7946,127.0.0.3:7946"},
@@ -60,7 +60,7 @@ func TestASettingMeansTheSameWhereverItIsGiven(t *testing.T) {
 	}
 }
 
-func TestNothingInAConfigurationFileIsIgnored(t *testing.T) {
+func TestConfigFileRejectsIgnoredContent(t *testing.T) {
 	for text, says := range map[string]string{
 		"session.idle: 1h\nsession:\n  idle: 2h\n": "session.idle is set on line 1 and on line 3",
 		"name: a\nname: b\n":                       "name is set on line 1 and on line 2",
@@ -75,18 +75,20 @@ func TestNothingInAConfigurationFileIsIgnored(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := run(t, "serve", "--print-config", "--config", path); err == nil || !strings.Contains(err.Error(), says) {
+		if _, err := run(t, "serve", "--print-config", "--config", path); err == nil ||
+			!strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v, want an error with %q", text, err, says)
 		}
 	}
 }
 
-func TestCheckConfigNamesAllThatWouldKeepANodeFromStarting(t *testing.T) {
+func TestCheckConfigListsAllErrors(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.WriteFile("tokens", []byte("short\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, err := run(t, "check", "config", "--api-tokens", "tokens", "--tls-cert", "none.pem", "--tls-key", "none.key", "--store-password-file", "none",
+	_, err := run(t, "check", "config", "--api-tokens", "tokens", "--tls-cert", "none.pem", "--tls-key", "none.key",
+		"--store-password-file", "none",
 		"--join", "10.0.0.2:7946", "--gossip", "0.0.0.0:7946")
 	for _, says := range []string{"--api-tokens", "--tls-cert", "--store-password-file", "scp 10.0.0.2:"} {
 		if err == nil || !strings.Contains(err.Error(), says) {
@@ -101,15 +103,16 @@ func TestCheckConfigNamesAllThatWouldKeepANodeFromStarting(t *testing.T) {
 	}
 }
 
-func TestTheExamplesInTheInstalledConfigurationFileAreValid(t *testing.T) {
+func TestPackagedConfigExamplesAreValid(t *testing.T) {
 	text, err := os.ReadFile("../../deploy/package/klatch.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "klatch.yaml")
 	for name, text := range map[string]string{
-		"as installed":      string(text),
-		"with all examples": regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(strings.Replace(string(text), "\nstore: sqlite", "\n# store: sqlite", 1), "$1"),
+		"as installed": string(text),
+		"with all examples": regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(strings.Replace(string(text),
+			"\nstore: sqlite", "\n# store: sqlite", 1), "$1"),
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -54,10 +54,13 @@ The nodes read KLATCH_* environment variables; see klatch serve --help.`,
 	cmd.PersistentFlags().IntVar(&opts.BasePort, "base-port", demo.DefaultBasePort, "first `port` of the demo")
 	cmd.PersistentFlags().StringVarP(&output, "output", "o", "text", "output `format`: text or json")
 	cmd.Flags().IntVar(&opts.Nodes, "nodes", 3, "`number` of nodes to start with")
-	cmd.Flags().StringVar(&opts.Store, "store", "", "store `URL`, or cluster: for the embedded store (default: a SQLite file)")
-	cmd.Flags().StringVar(&opts.Dir, "dir", "", "`directory` for the store and the logs, kept afterwards (default: a temporary one)")
+	cmd.Flags().StringVar(&opts.Store, "store", "",
+		"store `URL`, or cluster: for the embedded store (default: a SQLite file)")
+	cmd.Flags().StringVar(&opts.Dir, "dir", "",
+		"`directory` for the store and the logs, kept afterwards (default: a temporary one)")
 
-	steer := func(use, short, example string, least, most int, run func(cmd *cobra.Command, args []string) (any, func(io.Writer), error)) *cobra.Command {
+	steer := func(use, short, example string, least, most int,
+		run func(cmd *cobra.Command, args []string) (any, func(io.Writer), error)) *cobra.Command {
 		return &cobra.Command{
 			Use: use, Short: short, Example: "  klatch demo " + example, Args: arguments(least, most),
 			RunE: func(cmd *cobra.Command, args []string) error {
@@ -77,23 +80,28 @@ The nodes read KLATCH_* environment variables; see klatch serve --help.`,
 	}
 	cmd.AddCommand(
 		newDemoNode(&opts),
-		steer("add", "Restart a stopped node of a running demo, or add a new one", "add", 0, 0, func(cmd *cobra.Command, _ []string) (any, func(io.Writer), error) {
-			info, err := client.Add(cmd.Context())
-			return info, func(w io.Writer) { fmt.Fprintf(w, "%s has joined: %s\n", info.Name, info.App) }, err
-		}),
-		steer("kill NAME", "Kill a node of a running demo to simulate a crash", "kill n2", 1, 1, func(cmd *cobra.Command, args []string) (any, func(io.Writer), error) {
-			err := client.Kill(cmd.Context(), args[0])
-			return map[string]string{"killed": args[0]}, func(w io.Writer) { fmt.Fprintf(w, "%s was killed\n", args[0]) }, err
-		}),
-		steer("nodes", "List the nodes of a running demo", "nodes -o json", 0, 0, func(cmd *cobra.Command, _ []string) (any, func(io.Writer), error) {
-			nodes, err := client.Nodes(cmd.Context())
-			return nodes, func(w io.Writer) {
-				fmt.Fprintln(w, "NAME\tPID\tAPI\tAPP\tADMIN\tGOSSIP")
-				for _, n := range nodes {
-					fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\n", n.Name, n.PID, n.API, n.App, n.Admin, n.Gossip)
-				}
-			}, err
-		}),
+		steer("add", "Restart a stopped node of a running demo, or add a new one", "add", 0, 0,
+			func(cmd *cobra.Command, _ []string) (any, func(io.Writer), error) {
+				info, err := client.Add(cmd.Context())
+				return info, func(w io.Writer) { fmt.Fprintf(w, "%s has joined: %s\n", info.Name, info.App) }, err
+			}),
+		steer("kill NAME", "Kill a node of a running demo to simulate a crash", "kill n2", 1, 1,
+			func(cmd *cobra.Command, args []string) (any, func(io.Writer), error) {
+				err := client.Kill(cmd.Context(), args[0])
+				return map[string]string{"killed": args[0]}, func(w io.Writer) {
+					fmt.Fprintf(w, "%s was killed\n", args[0])
+				}, err
+			}),
+		steer("nodes", "List the nodes of a running demo", "nodes -o json", 0, 0,
+			func(cmd *cobra.Command, _ []string) (any, func(io.Writer), error) {
+				nodes, err := client.Nodes(cmd.Context())
+				return nodes, func(w io.Writer) {
+					fmt.Fprintln(w, "NAME\tPID\tAPI\tAPP\tADMIN\tGOSSIP")
+					for _, n := range nodes {
+						fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\n", n.Name, n.PID, n.API, n.App, n.Admin, n.Gossip)
+					}
+				}, err
+			}),
 	)
 	return cmd
 }

@@ -30,7 +30,7 @@ func newDeparture(verb, short string) *cobra.Command {
 				return err
 			}
 			return client.print(text, func(w io.Writer) error {
-				_, err := fmt.Fprintln(w, "the node is leaving; its process ends by itself. "+
+				_, err := fmt.Fprintln(w, "the node is leaving; its process will exit. "+
 					"Keep its data until the process has exited with status 0")
 				return err
 			})

@@ -52,7 +52,9 @@ func addSettings(flags *pflag.FlagSet, settings []config.Setting) {
 
 // addSomeSettings adds flags for the given settings only.
 func addSomeSettings(flags *pflag.FlagSet, keys ...string) {
-	addSettings(flags, slices.DeleteFunc(config.Settings(), func(s config.Setting) bool { return !slices.Contains(keys, s.Key) }))
+	addSettings(flags, slices.DeleteFunc(config.Settings(), func(s config.Setting) bool {
+		return !slices.Contains(keys, s.Key)
+	}))
 }
 
 // helpWidth is the column at which the settings help wraps.

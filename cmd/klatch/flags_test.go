@@ -9,7 +9,7 @@ import (
 	"klatch/server"
 )
 
-func TestTheHelpOfServeHasEachSettingOnce(t *testing.T) {
+func TestServeHelpListsEachSettingOnce(t *testing.T) {
 	help, err := run(t, "serve", "--help")
 	if err != nil {
 		t.Fatal(err)
@@ -18,7 +18,8 @@ func TestTheHelpOfServeHasEachSettingOnce(t *testing.T) {
 		if f.Hidden {
 			return
 		}
-		if n := len(regexp.MustCompile(`(?m)^ +(-\w, )?--`+regexp.QuoteMeta(f.Name)+`[ \[]`).FindAllString(help, -1)); n != 1 {
+		if n := len(regexp.MustCompile(`(?m)^ +(-\w, )?--`+regexp.QuoteMeta(f.Name)+`[ \[]`).FindAllString(help,
+			-1)); n != 1 {
 			t.Errorf("--%s appears %d times in the help, want 1", f.Name, n)
 		}
 	})

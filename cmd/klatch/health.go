@@ -33,12 +33,12 @@ or /healthz with --live. It needs no token, and is meant for container health ch
 			if live {
 				path = "/healthz"
 			}
-			answer, text, err := client.health(cmd.Context(), path, timeout)
+			result, text, err := client.health(cmd.Context(), path, timeout)
 			if err != nil {
 				return err
 			}
 			return client.print(text, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "node %s is %s\n", answer.Node, answer)
+				_, err := fmt.Fprintf(w, "node %s is %s\n", result.Node, result)
 				return err
 			})
 		},
@@ -49,8 +49,8 @@ or /healthz with --live. It needs no token, and is meant for container health ch
 	return cmd
 }
 
-// healthAnswer is the response body of GET /readyz and GET /healthz.
-type healthAnswer struct {
+// healthResponse is the response body of GET /readyz and GET /healthz.
+type healthResponse struct {
 	Node     string
 	State    string // /readyz only
 	Status   string // /healthz only
@@ -73,38 +73,38 @@ func (p problems) String() string {
 }
 
 // String returns the state or the status, whichever is set, followed by the problems.
-func (a healthAnswer) String() string { return a.State + a.Status + a.Problems.String() }
+func (a healthResponse) String() string { return a.State + a.Status + a.Problems.String() }
 
 // health returns an error unless the node responds with 200. It bypasses call because a node that is not ready returns
 // 503 without a problem document.
-func (c *nodeClient) health(ctx context.Context, path string, timeout time.Duration) (healthAnswer, []byte, error) {
-	var answer healthAnswer
+func (c *nodeClient) health(ctx context.Context, path string, timeout time.Duration) (healthResponse, []byte, error) {
+	var result healthResponse
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+path, nil)
 	if err != nil {
-		return answer, nil, err
+		return result, nil, err
 	}
 	response, err := c.http.Do(request)
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return answer, nil, fmt.Errorf("no node answers at %s", c.base)
+		return result, nil, fmt.Errorf("no node is listening at %s", c.base)
 	case errors.Is(err, context.DeadlineExceeded):
-		return answer, nil, fmt.Errorf("%s did not answer within %s", c.base, timeout)
+		return result, nil, fmt.Errorf("%s did not respond within %s", c.base, timeout)
 	case err != nil:
-		return answer, nil, c.tls.explain(c.base, err)
+		return result, nil, c.tls.explain(c.base, err)
 	}
 	defer response.Body.Close()
 	const most = 64 << 10
 	text, err := io.ReadAll(io.LimitReader(response.Body, most))
 	if err != nil {
-		return answer, nil, err
+		return result, nil, err
 	}
-	if json.Unmarshal(text, &answer) != nil || answer.Node == "" {
-		return answer, nil, c.notNode(response.Status, text)
+	if json.Unmarshal(text, &result) != nil || result.Node == "" {
+		return result, nil, c.notNode(response.Status, text)
 	}
 	if response.StatusCode != http.StatusOK {
-		return answer, nil, fmt.Errorf("node %s is not ready: %s", answer.Node, answer)
+		return result, nil, fmt.Errorf("node %s is not ready: %s", result.Node, result)
 	}
-	return answer, text, nil
+	return result, text, nil
 }

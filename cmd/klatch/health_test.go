@@ -10,7 +10,7 @@ import (
 	"klatch/internal/web/problem"
 )
 
-func TestHealthExitsByWhatTheNodeAnswers(t *testing.T) {
+func TestHealthExitStatus(t *testing.T) {
 	for name, c := range map[string]struct {
 		args         []string
 		path         string
@@ -19,11 +19,26 @@ func TestHealthExitsByWhatTheNodeAnswers(t *testing.T) {
 		healthy      bool
 		saysAnywhere string
 	}{
-		"ready":      {path: "/readyz", status: 200, body: `{"node":"n1","ready":true,"state":"ready"}`, healthy: true, saysAnywhere: "n1 is ready"},
-		"degraded":   {path: "/readyz", status: 200, body: `{"node":"n1","ready":true,"state":"ready","problems":[{"name":"store-down","text":"it is off","since":"2026-01-02T03:04:05Z"}]}`, healthy: true, saysAnywhere: "store-down since"},
-		"draining":   {path: "/readyz", status: 503, body: `{"node":"n1","ready":false,"state":"draining"}`, saysAnywhere: "not ready: draining"},
-		"live":       {args: []string{"--live"}, path: "/healthz", status: 200, body: `{"node":"n1","status":"ok"}`, healthy: true, saysAnywhere: "n1 is ok"},
-		"json":       {args: []string{"-o", "json"}, path: "/readyz", status: 200, body: `{"node":"n1"}`, healthy: true, saysAnywhere: `{"node":"n1"}`},
+		"ready": {
+			path: "/readyz", status: 200, body: `{"node":"n1","ready":true,"state":"ready"}`, healthy: true,
+			saysAnywhere: "n1 is ready",
+		},
+		"degraded": {
+			path: "/readyz", status: 200,
+			body: `{"node":"n1","ready":true,"state":"ready","problems":[{"name":"store-down","text":"it is off","since":"2026-01-02T03:04:05Z"}]}`, healthy: true, saysAnywhere: "store-down since",
+		},
+		"draining": {
+			path: "/readyz", status: 503, body: `{"node":"n1","ready":false,"state":"draining"}`,
+			saysAnywhere: "not ready: draining",
+		},
+		"live": {
+			args: []string{"--live"}, path: "/healthz", status: 200, body: `{"node":"n1","status":"ok"}`, healthy: true,
+			saysAnywhere: "n1 is ok",
+		},
+		"json": {
+			args: []string{"-o", "json"}, path: "/readyz", status: 200, body: `{"node":"n1"}`, healthy: true,
+			saysAnywhere: `{"node":"n1"}`,
+		},
 		"not a node": {path: "/readyz", status: 200, body: `<html>`, saysAnywhere: "admin address"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -51,7 +66,7 @@ func TestHealthExitsByWhatTheNodeAnswers(t *testing.T) {
 	}
 }
 
-func TestHealthIsNotPatient(t *testing.T) {
+func TestHealthTimesOut(t *testing.T) {
 	release := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))
 	defer server.Close()
@@ -63,10 +78,13 @@ func TestHealthIsNotPatient(t *testing.T) {
 	}
 }
 
-func TestACommandThatAsksTheAPIForApplicationsNamesTheRightAddress(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { problem.NotFound(r.URL.Path).Write(w) }))
+func TestClientSuggestsAdminAddress(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		problem.NotFound(r.URL.Path).Write(w)
+	}))
 	defer server.Close()
-	if _, err := run(t, "members", "--admin", server.URL); err == nil || !strings.Contains(err.Error(), "--admin address") {
+	if _, err := run(t, "members", "--admin", server.URL); err == nil ||
+		!strings.Contains(err.Error(), "--admin address") {
 		t.Errorf("%v, want an error that asks for the admin address", err)
 	}
 }

@@ -32,7 +32,8 @@ With --secrets-dir, the command first generates the secrets of a container deplo
 directory: cluster_secret, the tokens admin_token, app_token and metrics_token with their hashes in api_tokens, and
 grafana_password, store_password and couchbase_admin_password. To supply a value, set KLATCH_INIT_ and the name in
 capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, the command writes only the secrets.`,
-		Example: "  klatch init /var/lib/klatch\n  klatch init --secret-file /run/secrets/klatch /data/n1 /data/n2 /data/n3",
+		Example: "  klatch init /var/lib/klatch\n  klatch init --secret-file /run/secrets/klatch /data/n1 /data/n2 " +
+			"/data/n3",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if secretsDir != "" {
 				return arguments(0, 64)(cmd, args)
@@ -61,7 +62,7 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
 			if err != nil {
 				return err
 			}
-			title := "The cluster is founded."
+			title := "The cluster is bootstrapped."
 			if !founded {
 				title = "The cluster exists already. Nothing has changed."
 			}

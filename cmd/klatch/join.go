@@ -16,7 +16,8 @@ func newJoin() *cobra.Command {
 		Example: "  klatch join 10.0.0.2:7946",
 		Args:    arguments(1, 64),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := client.call(cmd.Context(), http.MethodPost, "/v1/cluster/join", map[string]any{"addresses": args})
+			text, err := client.call(cmd.Context(), http.MethodPost, "/v1/cluster/join",
+				map[string]any{"addresses": args})
 			if err != nil {
 				return err
 			}

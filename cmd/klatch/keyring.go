@@ -70,17 +70,21 @@ func newKeyringInstall() *cobra.Command {
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !client.private() {
-				return usageError{fmt.Errorf("--admin %s would carry the secret over the network in clear text: use https, or run this on the node's own machine", client.base)}
+				return usageError{
+					fmt.Errorf("--admin %s would carry the secret over the network in clear text: use https, "+
+						"or run this on the node's own machine", client.base),
+				}
 			}
 			text, err := readSecret(args[0], cmd.InOrStdin())
 			if err != nil {
 				return err
 			}
-			answer, err := client.call(cmd.Context(), http.MethodPost, "/v1/keyring/install", map[string]any{"secret": text})
+			result, err := client.call(cmd.Context(), http.MethodPost, "/v1/keyring/install",
+				map[string]any{"secret": text})
 			if err != nil {
 				return err
 			}
-			return client.finishKeyringStep(cmd.Context(), answer)
+			return client.finishKeyringStep(cmd.Context(), result)
 		},
 	}
 	addClientFlags(cmd, &client)
@@ -119,7 +123,8 @@ func newKeyringStep(step, short string) *cobra.Command {
 		Example: "  klatch keyring " + step + " 1f0c9a",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := client.call(cmd.Context(), http.MethodPost, "/v1/keyring/"+step, map[string]any{"fingerprint": args[0]})
+			text, err := client.call(cmd.Context(), http.MethodPost, "/v1/keyring/"+step,
+				map[string]any{"fingerprint": args[0]})
 			if err != nil {
 				return err
 			}
@@ -164,20 +169,20 @@ func (c *nodeClient) finishKeyringStep(ctx context.Context, text []byte) error {
 // printKeyring prints the fingerprints of the secrets that each node accepts. It returns an error if any node reports a
 // keyring problem.
 func (c *nodeClient) printKeyring(text []byte) error {
-	var answer struct {
+	var result struct {
 		Nodes []struct {
 			Name           string
 			Secrets, Saved []string
 			Problem        string
 		}
 	}
-	if err := json.Unmarshal(text, &answer); err != nil {
-		return fmt.Errorf("%s did not answer as a node does: %w", c.base, err)
+	if err := json.Unmarshal(text, &result); err != nil {
+		return fmt.Errorf("unexpected response from %s: %w", c.base, err)
 	}
 	troubled := 0
 	err := c.print(text, func(w io.Writer) error {
 		fmt.Fprintln(w, "NODE\tUSES\tACCEPTS ALSO\tPROBLEM")
-		for _, n := range answer.Nodes {
+		for _, n := range result.Nodes {
 			uses, accepts := "-", "-"
 			if len(n.Secrets) > 0 {
 				uses = n.Secrets[0]
@@ -193,13 +198,13 @@ func (c *nodeClient) printKeyring(text []byte) error {
 		}
 		return nil
 	})
-	for _, n := range answer.Nodes {
+	for _, n := range result.Nodes {
 		if n.Problem != "" {
 			troubled++
 		}
 	}
 	if err == nil && troubled > 0 {
-		err = errors.New("not all nodes are as they should be; see the problems above")
+		err = errors.New("some nodes report problems; see above")
 	}
 	return err
 }

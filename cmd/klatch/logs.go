@@ -24,8 +24,9 @@ func newLogs() *cobra.Command {
 		Short: "Show recent log lines from all nodes",
 		Long: `Show recent log lines from all nodes, sorted by time. Each node keeps about 1,000 lines in memory. To find out
 why a node has exited, read the log on its machine. Requires the admin scope.`,
-		Example: "  klatch logs\n  klatch logs --follow\n  klatch logs -n 1000 -o json | jq 'select(.level != \"info\")'",
-		Args:    noArguments,
+		Example: "  klatch logs\n  klatch logs --follow\n  klatch logs -n 1000 -o json | jq 'select(.level != " +
+			"\"info\")'",
+		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			page, err := client.logs(cmd.Context(), nil)
 			if err != nil {
@@ -128,6 +129,7 @@ func logLine(l logtail.Line, names int) terminal.Line {
 	if l.Logger != "" {
 		l.Message = l.Logger + ": " + l.Message
 	}
-	text := fmt.Sprintf("%s %-*s %-5s %s %s", l.Time.Local().Format("2006-01-02 15:04:05.000"), names, l.Node, l.Level, l.Message, l.Fields)
+	text := fmt.Sprintf("%s %-*s %-5s %s %s",
+		l.Time.Local().Format("2006-01-02 15:04:05.000"), names, l.Node, l.Level, l.Message, l.Fields)
 	return terminal.Line{Style: style, Text: strings.TrimSpace(text)}
 }

@@ -61,7 +61,8 @@ func printError(err error) int {
 	fmt.Fprintln(out, "klatch:", err)
 	out.Flush(maxFlush)
 	var usage usageError
-	if errors.As(err, &usage) || errors.Is(err, config.ErrInvalid) || errors.Is(err, demo.ErrOptions) || errors.Is(err, bench.ErrOptions) {
+	if errors.As(err, &usage) || errors.Is(err, config.ErrInvalid) || errors.Is(err, demo.ErrOptions) ||
+		errors.Is(err, bench.ErrOptions) {
 		return exitUsage
 	}
 	return exitFailed
@@ -144,7 +145,10 @@ func noArguments(cmd *cobra.Command, args []string) error {
 		for _, c := range cmd.Commands() {
 			known = append(known, c.Name())
 		}
-		return usageError{fmt.Errorf("unknown command %q for %s%s (see %s --help)", args[0], cmd.CommandPath(), didYouMean(args[0], known), cmd.CommandPath())}
+		return usageError{
+			fmt.Errorf("unknown command %q for %s%s (see %s --help)",
+				args[0], cmd.CommandPath(), didYouMean(args[0], known), cmd.CommandPath()),
+		}
 	}
 	return usageError{fmt.Errorf("%s takes no arguments (see %s --help)", cmd.CommandPath(), cmd.CommandPath())}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestASignalThatIsSentTwiceDoesNotCutTheDrainShort(t *testing.T) {
+func TestAfterRepeatsIgnoresDuplicateSignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signalled, signal := context.WithCancel(t.Context())
 		var ends atomic.Bool // whether the next signal would kill the process

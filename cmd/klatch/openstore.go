@@ -55,11 +55,14 @@ func (t *twoStores) addFlags(flags *pflag.FlagSet) {
 	t.oneStore.addFlags(flags)
 	_ = flags.MarkHidden("store") // the arguments name the stores
 	flags.StringVar(&t.user, "to-user", "", "`user` of TO, if it differs from --store-user")
-	flags.StringVar(&t.passwordFile, "to-password-file", "", "`file` with the password of TO, if it differs from the one of FROM")
+	flags.StringVar(&t.passwordFile, "to-password-file", "",
+		"`file` with the password of TO, if it differs from the one of FROM")
 }
 
 // open opens both stores. The first one must exist.
-func (t *twoStores) open(cmd *cobra.Command, urls []string, second func(context.Context, config.Config, *zap.Logger) (store.Conn, error)) (from, to store.Conn, err error) {
+func (t *twoStores) open(
+	cmd *cobra.Command, urls []string, second func(context.Context, config.Config, *zap.Logger) (store.Conn, error),
+) (from, to store.Conn, err error) {
 	cfg, err := t.config(cmd.Flags())
 	if err != nil {
 		return nil, nil, err

@@ -41,12 +41,14 @@ origin. A response that is in flight during the purge is not cached.`,
 				Bound                     string
 			}
 			if err := json.Unmarshal(text, &receipt); err != nil {
-				return errors.New("the node did not answer as expected; is it of another release?")
+				return errors.New("unexpected response from the node; is it running another release?")
 			}
 			return client.print(text, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "purged on %s, epoch %s\n", strings.Join(receipt.Acknowledged, ", "), receipt.Epoch)
+				_, err := fmt.Fprintf(w, "purged on %s, epoch %s\n",
+					strings.Join(receipt.Acknowledged, ", "), receipt.Epoch)
 				if len(receipt.Unconfirmed) > 0 {
-					_, err = fmt.Fprintf(w, "not confirmed by %s: after %s they ask the store before each use\n", strings.Join(receipt.Unconfirmed, ", "), receipt.Bound)
+					_, err = fmt.Fprintf(w, "not confirmed by %s: after %s they revalidate each read against the "+
+						"store\n", strings.Join(receipt.Unconfirmed, ", "), receipt.Bound)
 				}
 				return err
 			})
@@ -56,7 +58,8 @@ origin. A response that is in flight during the purge is not cached.`,
 	cmd.Flags().StringSliceVar(&selector.Groups, "group", nil, "cache `groups` (RFC 9875)")
 	cmd.Flags().StringVar(&selector.Prefix, "prefix", "", "purge this `path` and everything below it")
 	cmd.Flags().BoolVar(&selector.All, "all", false, "purge all responses")
-	cmd.Flags().BoolVar(&selector.Soft, "soft", false, "mark responses stale instead, so that stale-while-revalidate applies")
+	cmd.Flags().BoolVar(&selector.Soft, "soft", false,
+		"mark responses stale instead, so that stale-while-revalidate applies")
 	addClientFlags(cmd, &client)
 	return cmd
 }

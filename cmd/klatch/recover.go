@@ -49,8 +49,9 @@ If the command fails or is interrupted, run it again.`,
 			if err := recovery.Run(cmd.Context(), proto.StoreIDKey(proto.DefaultTenant), zap.NewNop()); err != nil {
 				return fmt.Errorf("%w: correct this, then run the command again", err)
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), "This machine has a new store now. Start klatch here as before. New or emptied machines join it.\n"+
-				"The previous data is in "+filepath.Join(dir, "etcd.old")+".")
+			_, err = fmt.Fprintln(cmd.OutOrStdout(),
+				"This machine has a new store now. Start klatch here as before. New or emptied machines join it.\n"+
+					"The previous data is in "+filepath.Join(dir, "etcd.old")+".")
 			return err
 		},
 	}
@@ -74,21 +75,22 @@ func recoverEmpty(cmd *cobra.Command, dir string, file secret.File) error {
 
 // explain describes the recovery and what data may be lost.
 func explain(w io.Writer, r *embedded.Recovery) {
-	fmt.Fprintf(w, "This machine has changes 1 to %d. Later ones are lost. If another machine is left, compare: go on from the highest number.\n", r.Changes)
+	fmt.Fprintf(w, "This machine has changes 1 to %d. Later ones are lost. If other machines survive, "+
+		"recover on the one with the highest number.\n", r.Changes)
 	if r.Corruption != nil {
 		fmt.Fprintf(w, "Warning: %v.\nRecords may be missing or wrong. Prefer a node with intact data, or a backup.\n",
 			r.Corruption)
 	}
 	if len(r.Lost) > 0 {
-		fmt.Fprintf(w, `These nodes do not answer, and will not belong to the store any more: %s.
-Keep their machines off until they can reach this one. Else they may go on with their old data, as a second cluster.
+		fmt.Fprintf(w, `These nodes are unreachable and will be removed from the store: %s.
+Keep their machines off until they can reach this one. Otherwise they may form a second cluster with their old data.
 `, strings.Join(r.Lost, ", "))
 	}
 }
 
 // confirmed prompts for confirmation and reports whether the user typed "yes".
 func confirmed(in io.Reader, out io.Writer) bool {
-	fmt.Fprint(out, "Type yes to go on: ")
+	fmt.Fprint(out, "Type yes to continue: ")
 	line, _ := bufio.NewReader(in).ReadString('\n') // empty input means no
 	return strings.TrimSpace(line) == "yes"
 }

@@ -47,13 +47,13 @@ func newRedisImport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import HOST:PORT",
 		Short: "Copy the keys of a running Redis to klatch",
-		Long: `Copy the strings and hashes of a running Redis server to klatch, with their times to live. Redis keeps them. The command says what it has
-left out, because klatch has no lists, sets and other types.
+		Long: `Copy the strings and hashes of a running Redis server to klatch, with their TTLs. The source is not
+modified. Lists, sets and other unsupported types are skipped and reported.
 
-Both addresses may be URLs, such as redis://user@host:6379/2 for the database 2, and rediss://host for TLS. The password of Redis is read
-from --password-file or ` + redisPasswordEnv + `, or it is in the URL. The node needs a token if it has --api-tokens.
+Both addresses may be URLs, such as redis://user@host:6379/2 for database 2, or rediss://host for TLS. The Redis
+password comes from the URL, --password-file or ` + redisPasswordEnv + `. A node with --api-tokens requires a token.
 
-A key that klatch has stays as it is, so you can run the command again after an interruption. With --replace, it gets the value of Redis.`,
+Existing keys are kept, so an interrupted import can be run again. With --replace, they are overwritten.`,
 		Example: `  klatch redis import 127.0.0.1:6379
   klatch redis import rediss://app@redis.example:6380/0 --password-file redis.password --to rediss://web1:6380 --token-file shop.token`,
 		Args: arguments(1, 1),
@@ -63,8 +63,9 @@ A key that klatch has stays as it is, so you can run the command again after an 
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&i.to, "to", "127.0.0.1:6380", "Redis `address` of a node (klatch serve --redis)")
-	flags.StringVar(&i.passwordFile, "password-file", "", "`file` with the password of Redis (default: "+redisPasswordEnv+" has it)")
-	flags.StringVar(&i.tokenFile, "token-file", "", "`file` with the token for the node (default: the one that "+tokenFileEnv+" names)")
+	flags.StringVar(&i.passwordFile, "password-file", "",
+		"`file` with the Redis password (default: $"+redisPasswordEnv+")")
+	flags.StringVar(&i.tokenFile, "token-file", "", "`file` with the token for the node (default: $"+tokenFileEnv+")")
 	flags.BoolVar(&i.replace, "replace", false, "overwrite existing keys")
 	i.tls.addFlags(flags)
 	return cmd
@@ -101,7 +102,8 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 	defer from.Close()
 	to, err := i.connect(ctx, target)
 	if err != nil {
-		return fmt.Errorf("connecting to klatch at %s: %w; start a node with klatch serve --redis %[1]s, or name another by --to", target.Host, err)
+		return fmt.Errorf("connecting to klatch at %s: %w; start a node with klatch serve --redis %[1]s, "+
+			"or name another by --to", target.Host, err)
 	}
 	defer to.Close()
 	defer context.AfterFunc(ctx, func() { from.Close(); to.Close() })()
@@ -113,7 +115,7 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 	progress := newProgress(report, fmt.Sprintf("of %d keys read", all), 1)
 	result, err := redisimport.Copy(from, to, i.replace, progress.add)
 	if ctx.Err() != nil {
-		err = errors.New("interrupted: run the command again to go on")
+		err = errors.New("interrupted: run the command again to resume")
 	}
 	return errors.Join(printImport(out, result), err)
 }
@@ -132,7 +134,7 @@ func parseRedis(address, password string) (*url.URL, error) {
 		err = errors.New("use HOST:PORT, redis://HOST:PORT/DATABASE, or rediss:// for TLS")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("not an address of Redis: %w", err)
+		return nil, fmt.Errorf("invalid Redis address: %w", err)
 	}
 	if _, given := u.User.Password(); !given && password != "" {
 		u.User = url.UserPassword(u.User.Username(), password)
@@ -145,7 +147,8 @@ func (i *redisImport) connect(ctx context.Context, server *url.URL) (redis.Conn,
 	if err != nil {
 		return nil, err
 	}
-	return redis.DialURLContext(ctx, server.String(), redis.DialTLSConfig(config), redis.DialConnectTimeout(10*time.Second),
+	return redis.DialURLContext(ctx, server.String(), redis.DialTLSConfig(config),
+		redis.DialConnectTimeout(10*time.Second),
 		redis.DialReadTimeout(time.Minute), redis.DialWriteTimeout(time.Minute))
 }
 

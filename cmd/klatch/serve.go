@@ -153,7 +153,7 @@ func runNode(
 	select {
 	case <-n.StoreReplaced():
 		if ctx.Err() == nil {
-			logger.Warn("starting again with the new store", zap.NamedError("not_saved_in_the_old_one", err))
+			logger.Warn("restarting with the new store", zap.NamedError("not_saved_in_the_old_one", err))
 			return true, nil
 		}
 	default:
@@ -171,7 +171,7 @@ func newLogger(level zapcore.LevelEnabler, format string) (*zap.Logger, *output.
 	}
 	var logger *zap.Logger
 	out := output.New(os.Stderr, func(lost int) {
-		logger.Warn("lines of the log were lost, because nothing read it for a while", zap.Int("lines", lost))
+		logger.Warn("dropped log lines because the output was blocked", zap.Int("lines", lost))
 	})
 	logger = zap.New(zapcore.NewCore(encoder, zapcore.AddSync(out), level), zap.ErrorOutput(zapcore.AddSync(out)))
 	return logger, out

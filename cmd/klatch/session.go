@@ -100,7 +100,8 @@ func newSessionDelete() *cobra.Command {
 		Example: "  klatch session delete Zk3J…",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := client.call(cmd.Context(), http.MethodDelete, "/v1/sessions/"+url.PathEscape(sessionID(args[0])), nil); err != nil {
+			if _, err := client.call(cmd.Context(), http.MethodDelete,
+				"/v1/sessions/"+url.PathEscape(sessionID(args[0])), nil); err != nil {
 				return err
 			}
 			return client.print([]byte(`{"deleted":true}`), func(w io.Writer) error {

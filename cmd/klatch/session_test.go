@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAnIDThatBeginsWithAHyphenIsNoFlag(t *testing.T) {
+func TestSessionGetAcceptsLeadingHyphen(t *testing.T) {
 	const id = "-yNw31ZyYO7req6kruWb18yKxWs"
 	for _, args := range [][]string{{id}, {id, "-o", "json"}, {"--", id}} {
 		_, err := run(t, append([]string{"session", "get", "--admin", "http://127.0.0.1:1"}, args...)...)

@@ -64,9 +64,9 @@ func (c *nodeClient) watch(ctx context.Context, topic string, notes io.Writer) e
 		return err
 	}
 	defer stream.Close()
-	fmt.Fprintln(notes, "watching; Ctrl-C ends it")
+	fmt.Fprintln(notes, "watching; press Ctrl-C to stop")
 	lines := bufio.NewScanner(stream)
-	lines.Buffer(nil, maxAnswer)
+	lines.Buffer(nil, maxResponse)
 	var e sessionEvent
 	for lines.Scan() && ctx.Err() == nil {
 		switch field, value, _ := strings.Cut(lines.Text(), ": "); field {
@@ -84,7 +84,8 @@ func (c *nodeClient) watch(ctx context.Context, topic string, notes io.Writer) e
 	if ctx.Err() != nil {
 		return nil
 	}
-	return fmt.Errorf("%s sends no more events: the node has stopped, the token or the tenant was removed, or the output was too slow", c.base)
+	return fmt.Errorf("%s sends no more events: the node has stopped, the token or the tenant was removed, "+
+		"or the output was too slow", c.base)
 }
 
 func (p *printer) printEvent(e sessionEvent) error {
@@ -95,6 +96,10 @@ func (p *printer) printEvent(e sessionEvent) error {
 	case e.Session == "": // a document or URL event
 		return nil
 	}
-	styles := map[string]terminal.Style{"created": terminal.Green, "destroyed": terminal.Red, "expired": terminal.Faint, "reset": terminal.Yellow}
-	return p.printLine(e, terminal.Line{Style: styles[e.Event], Text: fmt.Sprintf("%s  %-9s  %s", e.Time.Format("15:04:05.000"), e.Event, what)})
+	styles := map[string]terminal.Style{
+		"created": terminal.Green, "destroyed": terminal.Red, "expired": terminal.Faint, "reset": terminal.Yellow,
+	}
+	return p.printLine(e, terminal.Line{
+		Style: styles[e.Event], Text: fmt.Sprintf("%s  %-9s  %s", e.Time.Format("15:04:05.000"), e.Event, what),
+	})
 }

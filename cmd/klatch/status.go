@@ -14,12 +14,13 @@ import (
 func newStatus() *cobra.Command {
 	var client nodeClient
 	cmd := &cobra.Command{
-		Use:     "status",
-		Short:   "Show cluster health and the status of one node",
-		Example: "  klatch status\n  klatch status --admin http://127.0.0.1:8003  # of klatch demo, which make run starts\n  klatch status -o json",
-		Args:    noArguments,
+		Use:   "status",
+		Short: "Show cluster health and the status of one node",
+		Example: "  klatch status\n  klatch status --admin http://127.0.0.1:8003  # of klatch demo, " +
+			"which make run starts\n  klatch status -o json",
+		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			answer, text, err := client.cluster(cmd.Context())
+			result, text, err := client.cluster(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -30,27 +31,28 @@ func newStatus() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return terminal.New(client.out).Print(statusLines(summary, answer)...)
+			return terminal.New(client.out).Print(statusLines(summary, result)...)
 		},
 	}
 	addClientFlags(cmd, &client)
 	return cmd
 }
 
-func statusLines(summary console.Summary, answer clusterAnswer) []terminal.Line {
+func statusLines(summary console.Summary, result clusterResponse) []terminal.Line {
 	lines := []terminal.Line{summary.Headline()}
 	for _, t := range summary.Troubles {
-		if !slices.Contains(t.Nodes, answer.Node) { // this node's problems are listed below
+		if !slices.Contains(t.Nodes, result.Node) { // this node's problems are listed below
 			lines = append(lines, terminal.Line{Text: "  " + t.String()})
 		}
 	}
-	if !answer.Ready {
-		answer.State = "not ready: " + answer.State
+	if !result.Ready {
+		result.State = "not ready: " + result.State
 	}
-	if answer.Store != "" {
-		answer.Store = "\n" + answer.Store
+	if result.Store != "" {
+		result.Store = "\n" + result.Store
 	}
-	node := fmt.Sprintf("node %s is %s; members of its cluster: %d%s%s", answer.Node, answer.State, len(answer.Members), answer.Store, answer.Problems)
+	node := fmt.Sprintf("node %s is %s; members of its cluster: %d%s%s",
+		result.Node, result.State, len(result.Members), result.Store, result.Problems)
 	for text := range strings.SplitSeq(node, "\n") {
 		lines = append(lines, terminal.Line{Text: text})
 	}

@@ -14,13 +14,15 @@ import (
 
 func newStore() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "store",
-		Short:   "Back up, restore, recover, move, encrypt, check and measure the store",
-		Example: "  klatch store backup klatch.backup\n  klatch store stat\n  klatch store copy sqlite:klatch-data/klatch.db postgres://klatch@db1/klatch",
-		Args:    noArguments,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Use:   "store",
+		Short: "Back up, restore, recover, move, encrypt, check and measure the store",
+		Example: "  klatch store backup klatch.backup\n  klatch store stat\n  klatch store copy " +
+			"sqlite:klatch-data/klatch.db postgres://klatch@db1/klatch",
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newStoreBackup(), newStoreRestore(), newStoreAccept(), newStoreCopy(), newStoreCheck(), newStoreStat(), newStoreRecover(), newStoreEncrypt())
+	cmd.AddCommand(newStoreBackup(), newStoreRestore(), newStoreAccept(), newStoreCopy(), newStoreCheck(),
+		newStoreStat(), newStoreRecover(), newStoreEncrypt())
 	return cmd
 }
 
@@ -38,8 +40,9 @@ If some records are corrupt, the others go to FILE.incomplete, the older backup 
 
 Without a store-key-file, the backup exposes all sessions and Redis keys. Redis keys may contain session cookies,
 so the command warns about them. For Couchbase, use its own backup tools.`,
-		Example: "  klatch store backup klatch.backup\n  klatch store backup --admin http://web1:7071 --token-file ops.token /backup/klatch.backup",
-		Args:    arguments(1, 1),
+		Example: "  klatch store backup klatch.backup\n  klatch store backup --admin http://web1:7071 --token-file " +
+			"ops.token /backup/klatch.backup",
+		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "-" {
 				return client.streamBackup(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
@@ -60,7 +63,7 @@ func (c *nodeClient) backup(ctx context.Context, path string, report io.Writer) 
 		}
 		defer body.Close()
 		if _, err := io.Copy(file, io.TeeReader(body, newProgress(report, "MB copied", 1<<20))); err != nil {
-			return fmt.Errorf("the backup was interrupted; if the node has ended it, its log says why: %w", err)
+			return fmt.Errorf("the backup was interrupted; if the node aborted it, see its log: %w", err)
 		}
 		return nil
 	})
@@ -88,7 +91,8 @@ func (c *nodeClient) streamBackup(ctx context.Context, out, report io.Writer) er
 	summary, err := backup.Check(io.TeeReader(body, out))
 	warn(report, summary)
 	if err == nil && summary.Damage != "" {
-		return fmt.Errorf("%s: the output has the other %d records, and can be restored", summary.Damage, summary.Records)
+		return fmt.Errorf("%s: the output has the other %d records, and can be restored",
+			summary.Damage, summary.Records)
 	}
 	return err
 }

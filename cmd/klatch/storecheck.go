@@ -36,7 +36,9 @@ The exit status is 1 if a record is corrupt or differs.`,
   klatch store check sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				return usageError{errors.New("name two stores to compare them, or one with --store to look for damage")}
+				return usageError{
+					errors.New("name two stores to compare them, or one with --store to check for corruption"),
+				}
 			}
 			return arguments(0, 2)(cmd, args)
 		},
@@ -147,7 +149,7 @@ func (c checkedStore) table(w io.Writer) error {
 
 func (c checkedStore) verdict() error {
 	if len(c.Damaged) > 0 {
-		return fmt.Errorf("the store is damaged: check its disk, and restore a backup if you need what is listed")
+		return fmt.Errorf("the store is corrupt: check its disk, and restore a backup if you need what is listed")
 	}
 	return nil
 }

@@ -14,9 +14,10 @@ import (
 	"klatch/store/sqlite"
 )
 
-func TestCheckStoreNamesDamagedRecords(t *testing.T) {
+func TestStoreCheckListsCorruptRecords(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "klatch.db")
-	if _, err := run(t, "store", "check", "--store", "sqlite:"+path); err == nil || !strings.Contains(err.Error(), "no store") {
+	if _, err := run(t, "store", "check", "--store", "sqlite:"+path); err == nil ||
+		!strings.Contains(err.Error(), "no store") {
 		t.Errorf("check of a missing file = %v, want no store", err)
 	}
 	s, err := sqlite.Open(t.Context(), sqlite.Options{Path: path})
@@ -26,11 +27,13 @@ func TestCheckStoreNamesDamagedRecords(t *testing.T) {
 	defer s.Close()
 	for i := range 2500 {
 		record := &proto.Session{}
-		if _, err := s.Put(t.Context(), proto.NewKey("default", proto.KindSession, fmt.Sprint(i)), record.Encode(), store.PutOptions{TTL: store.Forever}); err != nil {
+		if _, err := s.Put(t.Context(), proto.NewKey("default", proto.KindSession, fmt.Sprint(i)), record.Encode(),
+			store.PutOptions{TTL: store.Forever}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if out, err := run(t, "store", "check", "--store", "sqlite:"+path); err != nil || !strings.Contains(out, "2500 records read, 0 faults") {
+	if out, err := run(t, "store", "check", "--store", "sqlite:"+path); err != nil ||
+		!strings.Contains(out, "2500 records read, 0 faults") {
 		t.Errorf("check of an intact store = %s, %v, want no faults", out, err)
 	}
 
@@ -53,7 +56,8 @@ func TestCheckStoreNamesDamagedRecords(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &checked); err != nil {
 		t.Fatal(err)
 	}
-	if len(checked.Damaged) != 2 || checked.Damaged[0].Key != "default/s/2400" || checked.Damaged[1].Key != "default/s/7" {
+	if len(checked.Damaged) != 2 || checked.Damaged[0].Key != "default/s/2400" ||
+		checked.Damaged[1].Key != "default/s/7" {
 		t.Errorf("check = %+v, want records 2400 and 7", checked)
 	}
 }

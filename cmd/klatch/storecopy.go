@@ -75,10 +75,12 @@ Restart Go programs that embed a node during step 3, with the new store. The com
 				return err
 			}
 			if !finish {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Nodes still use the old store. To move them, start one with --store=%s, and run this command again with --finish\n", store.Redact(args[1]))
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Nodes still use the old store. To move them, "+
+					"start one with --store=%s, and run this command again with --finish\n", store.Redact(args[1]))
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The new store has everything. Start all nodes with --store=%s\n", store.Redact(args[1]))
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The new store has everything. Start all nodes with --store=%s\n",
+				store.Redact(args[1]))
 			return err
 		},
 	}

@@ -23,7 +23,8 @@ func fill(t *testing.T, name string, documents ...string) string {
 	defer s.Close()
 	records := map[proto.Key]string{proto.StoreIDKey("default"): name}
 	for _, id := range documents {
-		records[proto.NewKey("shop", proto.KindDocument, id)] = string((&proto.Document{ID: id, Body: []byte(id)}).Encode())
+		records[proto.NewKey("shop", proto.KindDocument,
+			id)] = string((&proto.Document{ID: id, Body: []byte(id)}).Encode())
 	}
 	for key, value := range records {
 		if _, err := s.Put(t.Context(), key, []byte(value), store.PutOptions{TTL: time.Hour}); err != nil {
@@ -33,7 +34,7 @@ func fill(t *testing.T, name string, documents ...string) string {
 	return "sqlite:" + path
 }
 
-func TestAStoreIsCopiedAndCompared(t *testing.T) {
+func TestStoreCopyAndCompare(t *testing.T) {
 	from, to := fill(t, "old", "a", "b"), "sqlite:"+filepath.Join(t.TempDir(), "new")
 	if _, err := run(t, "store", "check", from, to); err == nil || !strings.Contains(err.Error(), "no store") {
 		t.Errorf("check against a missing store = %v, want no store", err)
@@ -41,13 +42,16 @@ func TestAStoreIsCopiedAndCompared(t *testing.T) {
 	if out, err := run(t, "store", "copy", from, to); err != nil || !strings.Contains(out, "--finish") {
 		t.Errorf("copy = %s, %v, want a hint at --finish", out, err)
 	}
-	if out, err := run(t, "store", "copy", "--finish", from, to); err != nil || !strings.Contains(out, "Start all nodes with --store="+to) {
+	if out, err := run(t, "store", "copy", "--finish", from, to); err != nil ||
+		!strings.Contains(out, "Start all nodes with --store="+to) {
 		t.Errorf("copy --finish = %s, %v, want a hint at the new store", out, err)
 	}
-	if out, err := run(t, "store", "check", from, to); err != nil || !strings.Contains(out, "2 records compared, 0 differ") {
+	if out, err := run(t, "store", "check", from, to); err != nil ||
+		!strings.Contains(out, "2 records compared, 0 differ") {
 		t.Errorf("check = %s, %v, want no differences", out, err)
 	}
-	if out, err := run(t, "store", "check", fill(t, "other", "b", "c", "d"), to); err == nil || !strings.Contains(out, "shop/d/a  extra") || !strings.Contains(out, "shop/d/c  missing") {
+	if out, err := run(t, "store", "check", fill(t, "other", "b", "c", "d"), to); err == nil ||
+		!strings.Contains(out, "shop/d/a  extra") || !strings.Contains(out, "shop/d/c  missing") {
 		t.Errorf("check = %s, %v, want a extra and c missing", out, err)
 	}
 	if _, err := run(t, "store", "copy", from+"x", to); err == nil || !strings.Contains(err.Error(), "no store") {
@@ -55,7 +59,7 @@ func TestAStoreIsCopiedAndCompared(t *testing.T) {
 	}
 }
 
-func TestStatShowsWhatIsInAStoreAndItsGrowth(t *testing.T) {
+func TestStoreStatShowsGrowth(t *testing.T) {
 	before := filepath.Join(t.TempDir(), "monday.json")
 	out, err := run(t, "store", "stat", "--store", fill(t, "old", "a", "b"), "-o", "json")
 	if err != nil {
@@ -64,7 +68,8 @@ func TestStatShowsWhatIsInAStoreAndItsGrowth(t *testing.T) {
 	if err := os.WriteFile(before, []byte(out), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	out, err = run(t, "store", "stat", "--store", fill(t, "new", "a", "b", "c", strings.Repeat("d", 100)), "--since", before)
+	out, err = run(t, "store", "stat", "--store", fill(t, "new", "a", "b", "c", strings.Repeat("d", 100)), "--since",
+		before)
 	if err != nil {
 		t.Fatal(err)
 	}

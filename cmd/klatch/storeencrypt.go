@@ -17,11 +17,12 @@ func newStoreEncrypt() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "encrypt",
 		Short: "Encrypt all records with the first key of the key file, while nodes run",
-		Long: `Encrypt all records with the first key of the key file, while nodes run. Afterwards you can delete the other lines of the file.
-All nodes must have the same file. The command finds the store and the file as klatch serve does: by flags, the environment or --config.
-If it fails, run it again.`,
-		Example: "  klatch store encrypt --store-key-file store.key\n  klatch store encrypt --config /etc/klatch/klatch.yaml",
-		Args:    noArguments,
+		Long: `Encrypt all records with the first key of the key file, while nodes run. The other keys can then be
+deleted. All nodes must have the same file. The command finds the store and the file as klatch serve does: by flags,
+the environment or --config. If it fails, run it again.`,
+		Example: "  klatch store encrypt --store-key-file store.key\n  klatch store encrypt --config " +
+			"/etc/klatch/klatch.yaml",
+		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			config, err := target.config(cmd.Flags())
 			if err != nil {
@@ -43,7 +44,8 @@ If it fails, run it again.`,
 			if err := errors.Join(err, opened.Close()); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d records were written again. The store needs only the first key now; older backups still need theirs.\n", written)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d records were written again. "+
+				"The store needs only the first key now; older backups still need theirs.\n", written)
 			return err
 		},
 	}

@@ -63,16 +63,19 @@ time of the backup: users who have logged out since then are logged in again, un
 			case errors.Is(err, backup.ErrUnfinished):
 				return fmt.Errorf("%w. To finish it, run: %s", err, replaceCommand(cmd, args[0]))
 			case errors.Is(err, backup.ErrInUse):
-				return fmt.Errorf("%w. To save its records to a file and replace them, run: %s", err, replaceCommand(cmd, args[0]))
+				return fmt.Errorf("%w. To save its records to a file and replace them, run: %s",
+					err, replaceCommand(cmd, args[0]))
 			case err != nil:
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d records are restored in %s\n", records, store.Redact(config.Store))
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d records are restored in %s\n",
+				records, store.Redact(config.Store))
 			return err
 		},
 	}
 	target.addFlags(cmd.Flags())
-	cmd.Flags().BoolVar(&restorer.Replace, "replace", false, "save the records of the store to a file, and replace them")
+	cmd.Flags().BoolVar(&restorer.Replace, "replace", false,
+		"save the records of the store to a file, and replace them")
 	cmd.Flags().StringVar(&restorer.SaveTo, "save-to", "", "new `file` for the records that --replace replaces")
 	cmd.Flags().BoolVar(&restorer.SkipCorrupt, "skip-corrupt", false, skipCorruptHelp)
 	return cmd
@@ -122,7 +125,9 @@ func openSeekable(in io.Reader, path, dir string) (*os.File, error) {
 		if names, err := file.Readdirnames(0); err == nil { // a directory; list it, since containers have no ls
 			names = slices.DeleteFunc(names, func(name string) bool { return filepath.Ext(name) != ".backup" })
 			slices.Sort(names)
-			return nil, usageError{fmt.Errorf("%s is a directory: name one of its backups: %s", path, strings.Join(names, " "))}
+			return nil, usageError{
+				fmt.Errorf("%s is a directory: name one of its backups: %s", path, strings.Join(names, " ")),
+			}
 		}
 		in = file
 	}

@@ -32,8 +32,9 @@ func newStoreStat() *cobra.Command {
 running. The command finds the store as klatch serve does: by --store, KLATCH_STORE or --config.
 
 To track growth, save a report and pass it to --since later. Sizes cover keys and values, without the store's overhead.`,
-		Example: "  klatch store stat\n  klatch store stat -o json > monday.json\n  klatch store stat --since monday.json",
-		Args:    noArguments,
+		Example: "  klatch store stat\n  klatch store stat -o json > monday.json\n  klatch store stat --since " +
+			"monday.json",
+		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			stat := storeStat{At: time.Now().UTC().Truncate(time.Second)}
 			if since != "" {
@@ -91,7 +92,7 @@ func readStat(path string) (*storeStat, error) {
 	}
 	var stat storeStat
 	if err := json.Unmarshal(text, &stat); err != nil || stat.At.IsZero() {
-		return nil, fmt.Errorf("%s is no report of klatch store stat -o json", path)
+		return nil, fmt.Errorf("%s is not a report of klatch store stat -o json", path)
 	}
 	return &stat, nil
 }
@@ -104,7 +105,9 @@ func (s *storeStat) add(key proto.Key, value []byte, _ time.Time) error {
 	g.Records++
 	g.Bytes += bytes
 	if len(s.Largest) < maxLargest || bytes > s.Largest[maxLargest-1].Bytes {
-		i, _ := slices.BinarySearchFunc(s.Largest, bytes, func(r recordStat, bytes int) int { return cmp.Compare(bytes, r.Bytes) })
+		i, _ := slices.BinarySearchFunc(s.Largest, bytes, func(r recordStat, bytes int) int {
+			return cmp.Compare(bytes, r.Bytes)
+		})
 		s.Largest = slices.Insert(s.Largest, i, recordStat{wire, bytes})
 		s.Largest = s.Largest[:min(len(s.Largest), maxLargest)]
 	}

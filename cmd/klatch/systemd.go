@@ -20,20 +20,20 @@ type systemd struct {
 
 func newSystemd(logger *zap.Logger) *systemd {
 	s := &systemd{logger: logger}
-	s.started = sync.OnceFunc(func() { s.tell(daemon.SdNotifyReady) })
-	s.stopping = sync.OnceFunc(func() { s.tell(daemon.SdNotifyStopping) })
+	s.started = sync.OnceFunc(func() { s.notify(daemon.SdNotifyReady) })
+	s.stopping = sync.OnceFunc(func() { s.notify(daemon.SdNotifyStopping) })
 	return s
 }
 
-func (s *systemd) tell(state string) {
+func (s *systemd) notify(state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
-		s.logger.Warn("systemd was not told the state of the node", zap.String("state", state), zap.Error(err))
+		s.logger.Warn("cannot notify systemd", zap.String("state", state), zap.Error(err))
 	}
 }
 
 // reload calls read, notifying systemd before and after.
 func (s *systemd) reload(read func()) {
-	s.tell(daemon.SdNotifyReloading)
+	s.notify(daemon.SdNotifyReloading)
 	read()
-	s.tell(daemon.SdNotifyReady)
+	s.notify(daemon.SdNotifyReady)
 }

@@ -43,7 +43,8 @@ func listenAsSystemd(t *testing.T) (hear func(want string)) {
 func nodeInMemory(t *testing.T) config.Config {
 	t.Helper()
 	cfg, err := config.Parse(map[string]string{
-		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store": "memory:", "drain-grace": "0s",
+		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store": "memory:",
+		"drain-grace": "0s",
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +52,7 @@ func nodeInMemory(t *testing.T) config.Config {
 	return cfg
 }
 
-func TestSystemdLearnsWhatTheNodeDoes(t *testing.T) {
+func TestServeNotifiesSystemd(t *testing.T) {
 	hear, config := listenAsSystemd(t), nodeInMemory(t)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -70,7 +71,7 @@ func TestSystemdLearnsWhatTheNodeDoes(t *testing.T) {
 	}
 }
 
-func TestSystemdLearnsOfAStopBeforeServeReturns(t *testing.T) {
+func TestServeNotifiesSystemdOfFailedStart(t *testing.T) {
 	hear, config := listenAsSystemd(t), nodeInMemory(t)
 	config.Store = "unknown:" // the node fails to start
 

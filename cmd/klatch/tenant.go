@@ -33,8 +33,8 @@ docs/reference/settings.md lists the settings that a tenant can override.`,
 	return cmd
 }
 
-// tenantAnswer is the API's JSON representation of a tenant.
-type tenantAnswer struct {
+// tenantResponse is the API's JSON representation of a tenant.
+type tenantResponse struct {
 	Name     string            `json:"name"`
 	Version  string            `json:"version,omitempty"`
 	Hosts    []string          `json:"hosts"`
@@ -50,14 +50,15 @@ func newTenantAdd() *cobra.Command {
 		Example: "  klatch tenant add shop --host shop.example.com --set session.locking=exclusive",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			wanted := tenantAnswer{Hosts: hosts, Settings: map[string]string{}}
+			wanted := tenantResponse{Hosts: hosts, Settings: map[string]string{}}
 			if err := wanted.set(settings); err != nil {
 				return err
 			}
 			return client.putTenant(cmd.Context(), args[0], wanted, "If-None-Match: *")
 		},
 	}
-	cmd.Flags().StringArrayVar(&hosts, "host", nil, "`host` of the tenant; *.example.com matches one label; may be repeated")
+	cmd.Flags().StringArrayVar(&hosts, "host", nil,
+		"`host` of the tenant; *.example.com matches one label; may be repeated")
 	cmd.Flags().StringArrayVar(&settings, "set", nil, "setting to override, as `key=value`; may be repeated")
 	addClientFlags(cmd, &client)
 	return cmd
@@ -67,10 +68,11 @@ func newTenantSet() *cobra.Command {
 	var client nodeClient
 	var hosts, settings, unset []string
 	cmd := &cobra.Command{
-		Use:     "set NAME",
-		Short:   "Update a tenant's settings or hosts",
-		Example: "  klatch tenant set shop --set limits.rate=500 --unset session.idle\n  klatch tenant set shop --host shop.example.com --host shop.example.org",
-		Args:    arguments(1, 1),
+		Use:   "set NAME",
+		Short: "Update a tenant's settings or hosts",
+		Example: "  klatch tenant set shop --set limits.rate=500 --unset session.idle\n  klatch tenant set shop " +
+			"--host shop.example.com --host shop.example.org",
+		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			known, _, err := client.tenant(cmd.Context(), args[0])
 			if err != nil {
@@ -81,7 +83,10 @@ func newTenantSet() *cobra.Command {
 			}
 			for _, key := range unset {
 				if _, ok := known.Settings[key]; !ok {
-					return usageError{fmt.Errorf("--unset %s: %s has no such setting of its own; klatch tenant show %s lists what it has", key, args[0], args[0])}
+					return usageError{
+						fmt.Errorf("--unset %s: %s has no such setting of its own; "+
+							"klatch tenant show %s lists what it has", key, args[0], args[0]),
+					}
 				}
 				delete(known.Settings, key)
 			}
@@ -93,7 +98,8 @@ func newTenantSet() *cobra.Command {
 			return client.putTenant(cmd.Context(), args[0], known, condition)
 		},
 	}
-	cmd.Flags().StringArrayVar(&hosts, "host", nil, "`host` that replaces the current ones; may be repeated; '' for none")
+	cmd.Flags().StringArrayVar(&hosts, "host", nil,
+		"`host` that replaces the current ones; may be repeated; '' for none")
 	cmd.Flags().StringArrayVar(&settings, "set", nil, "`key=value` to set; may be repeated")
 	cmd.Flags().StringArrayVar(&unset, "unset", nil, "`key` to reset to the nodes' value; may be repeated")
 	addClientFlags(cmd, &client)
@@ -172,7 +178,7 @@ func newTenantRemove() *cobra.Command {
 func tenantPath(name string) string { return "/v1/tenants/" + url.PathEscape(name) }
 
 // tenant fetches one tenant.
-func (c *nodeClient) tenant(ctx context.Context, name string) (known tenantAnswer, text []byte, err error) {
+func (c *nodeClient) tenant(ctx context.Context, name string) (known tenantResponse, text []byte, err error) {
 	if text, err = c.call(ctx, http.MethodGet, tenantPath(name), nil); err == nil {
 		err = c.decode(text, &known)
 	}
@@ -180,15 +186,15 @@ func (c *nodeClient) tenant(ctx context.Context, name string) (known tenantAnswe
 }
 
 // tenants fetches all tenants, following pagination.
-func (c *nodeClient) tenants(ctx context.Context) ([]tenantAnswer, error) {
-	all, after := []tenantAnswer{}, ""
+func (c *nodeClient) tenants(ctx context.Context) ([]tenantResponse, error) {
+	all, after := []tenantResponse{}, ""
 	for {
 		text, err := c.call(ctx, http.MethodGet, "/v1/tenants?after="+url.QueryEscape(after), nil)
 		if err != nil {
 			return nil, err
 		}
 		var page struct {
-			Tenants []tenantAnswer
+			Tenants []tenantResponse
 			Next    string
 		}
 		if err := c.decode(text, &page); err != nil {
@@ -202,20 +208,20 @@ func (c *nodeClient) tenants(ctx context.Context) ([]tenantAnswer, error) {
 }
 
 // putTenant creates or updates a tenant and prints the result. condition is a precondition header such as If-Match.
-func (c *nodeClient) putTenant(ctx context.Context, name string, wanted tenantAnswer, condition string) error {
+func (c *nodeClient) putTenant(ctx context.Context, name string, wanted tenantResponse, condition string) error {
 	body := map[string]any{"hosts": wanted.Hosts, "settings": wanted.Settings}
 	text, err := c.call(ctx, http.MethodPut, tenantPath(name), body, condition)
 	if err != nil {
 		return err
 	}
-	var made tenantAnswer
+	var made tenantResponse
 	if err := c.decode(text, &made); err != nil {
 		return err
 	}
 	return c.printTenant(made, text)
 }
 
-func (c *nodeClient) printTenant(t tenantAnswer, text []byte) error {
+func (c *nodeClient) printTenant(t tenantResponse, text []byte) error {
 	return c.print(text, func(w io.Writer) error {
 		fmt.Fprintf(w, "name\t%s\nversion\t%s\nhosts\t%s\n", t.Name, t.Version, orDash(t.Hosts))
 		for _, setting := range t.settings() {
@@ -227,7 +233,7 @@ func (c *nodeClient) printTenant(t tenantAnswer, text []byte) error {
 }
 
 // set applies settings given as key=value.
-func (t *tenantAnswer) set(settings []string) error {
+func (t *tenantResponse) set(settings []string) error {
 	for _, setting := range settings {
 		key, value, ok := strings.Cut(setting, "=")
 		if !ok {
@@ -238,7 +244,7 @@ func (t *tenantAnswer) set(settings []string) error {
 	return nil
 }
 
-func (t *tenantAnswer) settings() (list []string) {
+func (t *tenantResponse) settings() (list []string) {
 	for _, key := range slices.Sorted(maps.Keys(t.Settings)) {
 		list = append(list, key+"="+t.Settings[key])
 	}

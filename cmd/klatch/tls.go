@@ -20,7 +20,8 @@ import (
 type tlsFiles struct{ authority, cert, key string }
 
 func (f *tlsFiles) addFlags(flags *pflag.FlagSet) {
-	flags.StringVar(&f.authority, "ca-file", "", "PEM `file` with the CA of the node's certificate (default: system roots)")
+	flags.StringVar(&f.authority, "ca-file", "",
+		"PEM `file` with the CA of the node's certificate (default: system roots)")
 	flags.StringVar(&f.cert, "cert-file", "", "PEM `file` with a client certificate to use instead of a token")
 	flags.StringVar(&f.key, "key-file", "", "PEM `file` with the client certificate's key")
 }
@@ -28,7 +29,7 @@ func (f *tlsFiles) addFlags(flags *pflag.FlagSet) {
 // config returns the TLS client configuration.
 func (f *tlsFiles) config() (*tls.Config, error) {
 	if (f.cert == "") != (f.key == "") {
-		return nil, usageError{errors.New("--cert-file and --key-file belong together")}
+		return nil, usageError{errors.New("--cert-file and --key-file must be used together")}
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if f.authority != "" {
@@ -82,15 +83,17 @@ func (f *tlsFiles) explain(base string, err error) error {
 	var remote *net.OpError
 	switch {
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return fmt.Errorf("the node at %s speaks no TLS: use http:// in --admin", base)
+		return fmt.Errorf("the node at %s does not use TLS: use http:// in --admin", base)
 	case errors.As(err, &unknown):
-		return fmt.Errorf("the certificate of %s is from an authority that is not known here: give its certificate by --ca-file", base)
+		return fmt.Errorf("the certificate of %s is signed by an unknown authority: "+
+			"pass its certificate with --ca-file", base)
 	case errors.As(err, &name):
 		return fmt.Errorf("%s has a certificate for other names: %w; use one of these in --admin", base, name)
 	case errors.As(err, &invalid):
 		return fmt.Errorf("the certificate of %s is not valid: %w", base, invalid)
 	case errors.As(err, &remote) && remote.Op == "remote error", f.cert != "" && brokenOff(err):
-		return fmt.Errorf("%s refuses the certificate of --cert-file (%w): use one of the authority in the node's tls-client-ca", base, err)
+		return fmt.Errorf("%s refuses the certificate of --cert-file (%w): use one of the authority in the node's "+
+			"tls-client-ca", base, err)
 	default:
 		return err
 	}

@@ -48,7 +48,7 @@ func startNode(t *testing.T, args ...string) (adminPort string) {
 	return strings.TrimPrefix(n.Address("admin"), "127.0.0.1:")
 }
 
-func TestACommandSaysWhatIsWrongBetweenItAndANodeWithTLS(t *testing.T) {
+func TestClientExplainsTLSErrors(t *testing.T) {
 	dir, end := t.TempDir(), time.Now().Add(time.Hour)
 	path := func(name string) string { return filepath.Join(dir, name) }
 	ours, others := testcert.New(t), testcert.New(t)
@@ -84,18 +84,30 @@ func TestACommandSaysWhatIsWrongBetweenItAndANodeWithTLS(t *testing.T) {
 		"TLS without the word": {admin: "http://localhost:" + port, says: "use https://"},
 		"no TLS there":         {admin: "https://127.0.0.1:" + plainPort, says: "use http://"},
 		"unknown authority":    {admin: "https://localhost:" + port, says: "--ca-file"},
-		"another authority":    {admin: "https://localhost:" + port, args: []string{"--ca-file", others.File}, says: "--ca-file"},
-		"wrong name":           {admin: "https://127.0.0.1:" + port, args: known, says: "other names"},
-		"expired":              {admin: "https://localhost:" + oldPort, args: known, says: "expired"},
-		"no token":             {admin: "https://localhost:" + port, args: known, says: "requires a token"},
-		"refused token":        {admin: "https://localhost:" + port, args: append([]string{"--token-file", path("wrong")}, known...), says: "rejected the token"},
-		"name without a line":  {admin: "https://localhost:" + port, args: append(with("guest"), known...), says: "common name"},
-		"forged certificate":   {admin: "https://localhost:" + port, args: append(with("forged"), known...), says: "refuses the certificate"},
-		"certificate, no key":  {admin: "https://localhost:" + port, args: []string{"--cert-file", path("ops")}, says: "--key-file"},
+		"another authority": {
+			admin: "https://localhost:" + port, args: []string{"--ca-file", others.File}, says: "--ca-file",
+		},
+		"wrong name": {admin: "https://127.0.0.1:" + port, args: known, says: "other names"},
+		"expired":    {admin: "https://localhost:" + oldPort, args: known, says: "expired"},
+		"no token":   {admin: "https://localhost:" + port, args: known, says: "requires a token"},
+		"refused token": {
+			admin: "https://localhost:" + port, args: append([]string{"--token-file", path("wrong")}, known...),
+			says: "rejected the token",
+		},
+		"name without a line": {
+			admin: "https://localhost:" + port, args: append(with("guest"), known...), says: "common name",
+		},
+		"forged certificate": {
+			admin: "https://localhost:" + port, args: append(with("forged"), known...), says: "refuses the certificate",
+		},
+		"certificate, no key": {
+			admin: "https://localhost:" + port, args: []string{"--cert-file", path("ops")}, says: "--key-file",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := run(t, append([]string{"status", "--admin", c.admin}, c.args...)...)
-			if (err == nil) != (c.says == "") || err != nil && (!strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "\n")) {
+			if (err == nil) != (c.says == "") ||
+				err != nil && (!strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "\n")) {
 				t.Errorf("got %v, want %q", err, c.says)
 			}
 		})

@@ -105,7 +105,9 @@ A scope can be limited to a tenant, as in write:shop. admin:shop can change its 
 					return fmt.Errorf("--append-to: %w", err)
 				}
 			}
-			return out.printValue(map[string]string{"name": args[0], "secret": made, "line": line}, func(w io.Writer) error {
+			return out.printValue(map[string]string{
+				"name": args[0], "secret": made, "line": line,
+			}, func(w io.Writer) error {
 				if path != "" {
 					_, err := fmt.Fprintln(w, made) // only the token, so that the output can be a --token-file
 					return err
@@ -115,7 +117,8 @@ A scope can be limited to a tenant, as in write:shop. admin:shop can change its 
 			})
 		},
 	}
-	cmd.Flags().StringSliceVar(&scopes, "scope", nil, "`scope` of the token: metrics, read, write or admin; may be repeated")
+	cmd.Flags().StringSliceVar(&scopes, "scope", nil,
+		"`scope` of the token: metrics, read, write or admin; may be repeated")
 	cmd.Flags().StringVar(&path, "append-to", "", "token `file` to append the line to; only the secret is printed")
 	out.addFlag(cmd)
 	return cmd

@@ -26,10 +26,11 @@ func run(t *testing.T, args ...string) (string, error) {
 	return out.String(), err
 }
 
-func TestANewTokenIsShownOnceAndItsLineLetsItIn(t *testing.T) {
+func TestTokenNewAppendsOnlyTheHash(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "tokens")
 	for _, name := range []string{"shop", "ops"} {
-		printed, err := run(t, "token", "new", name, "--scope", "read:shop", "--scope", "metrics", "--append-to", path, "-o", "json")
+		printed, err := run(t, "token", "new", name, "--scope", "read:shop", "--scope", "metrics", "--append-to", path,
+			"-o", "json")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +39,8 @@ func TestANewTokenIsShownOnceAndItsLineLetsItIn(t *testing.T) {
 			t.Fatal(err)
 		}
 		text, err := os.ReadFile(path)
-		if err != nil || !strings.Contains(string(text), token.Line+"\n") || strings.Contains(string(text), token.Secret) {
+		if err != nil || !strings.Contains(string(text), token.Line+"\n") ||
+			strings.Contains(string(text), token.Secret) {
 			t.Errorf("the file has %q, %v; want the line %q and no secret", text, err, token.Line)
 		}
 		known, err := access.ParseTokens(text)
@@ -59,7 +61,8 @@ func TestANewTokenIsShownOnceAndItsLineLetsItIn(t *testing.T) {
 		t.Errorf("file mode = %v, %v, want 0600", info.Mode(), err)
 	}
 	before, _ := os.ReadFile(path)
-	if _, err := run(t, "token", "new", "shop", "--scope", "read", "--append-to", path); err == nil || !strings.Contains(err.Error(), "another shop") {
+	if _, err := run(t, "token", "new", "shop", "--scope", "read", "--append-to", path); err == nil ||
+		!strings.Contains(err.Error(), "another shop") {
 		t.Errorf("token new with a duplicate name = %v, want an error", err)
 	}
 	if after, _ := os.ReadFile(path); !bytes.Equal(before, after) {
@@ -67,7 +70,7 @@ func TestANewTokenIsShownOnceAndItsLineLetsItIn(t *testing.T) {
 	}
 }
 
-func TestTheOutputOfANewTokenIsATokenFile(t *testing.T) {
+func TestTokenNewPrintsTokenFile(t *testing.T) {
 	dir := t.TempDir()
 	printed, err := run(t, "token", "new", "ops", "--scope", "admin", "--append-to", filepath.Join(dir, "tokens"))
 	if err != nil {
@@ -82,20 +85,21 @@ func TestTheOutputOfANewTokenIsATokenFile(t *testing.T) {
 	}
 }
 
-func TestATokenThatCannotBeIsNotMade(t *testing.T) {
+func TestTokenNewRejectsInvalidArguments(t *testing.T) {
 	for want, args := range map[string][]string{
 		"--scope is missing":          {"shop"},
 		"metrics, read, write or adm": {"shop", "--scope", "root"},
 		"the name of a token":         {"a b", "--scope", "read"},
 		"usage:":                      {"--scope", "read"},
 	} {
-		if _, err := run(t, append([]string{"token", "new"}, args...)...); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := run(t, append([]string{"token", "new"}, args...)...); err == nil ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("token new %q = %v, want an error with %q", args, err, want)
 		}
 	}
 }
 
-func TestCommandsSendTheTokenOfAFile(t *testing.T) {
+func TestClientSendsTokenFromFile(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer good" {
 			w.WriteHeader(http.StatusUnauthorized)

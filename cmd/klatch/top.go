@@ -68,7 +68,7 @@ func (c *nodeClient) top(ctx context.Context, out terminal.Output) error {
 		asking, cancel := context.WithTimeout(ctx, topTimeout)
 		summary, _, err := c.overview(asking)
 		if errors.Is(asking.Err(), context.DeadlineExceeded) {
-			err = fmt.Errorf("%s did not answer within %s", c.base, topTimeout)
+			err = fmt.Errorf("%s did not respond within %s", c.base, topTimeout)
 		}
 		cancel()
 		if ctx.Err() != nil {
@@ -81,7 +81,9 @@ func (c *nodeClient) top(ctx context.Context, out terminal.Output) error {
 		}
 		screen := make([]terminal.Line, height)
 		copy(screen, lines)
-		screen[height-1] = terminal.Line{Style: terminal.Faint, Text: time.Now().Format(time.TimeOnly) + "  " + c.base + "  q quits"}
+		screen[height-1] = terminal.Line{
+			Style: terminal.Faint, Text: time.Now().Format(time.TimeOnly) + "  " + c.base + "  q quits",
+		}
 		if err := out.Draw(screen); err != nil || clock.Sleep(ctx, pollEvery) != nil {
 			return err
 		}

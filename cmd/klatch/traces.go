@@ -23,10 +23,11 @@ func newTraces(ctx context.Context, node string, logger *zap.Logger) (*sdk.Trace
 	if endpoint == "" || os.Getenv("OTEL_SDK_DISABLED") == "true" || os.Getenv("OTEL_TRACES_EXPORTER") == "none" {
 		return nil, nil
 	}
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { logger.Warn("traces are not sent", zap.Error(err)) }))
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { logger.Warn("cannot export traces", zap.Error(err)) }))
 	var exporter *otlptrace.Exporter
 	var err error
-	switch protocol := cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL"), os.Getenv("OTEL_EXPORTER_OTLP_PROTOCOL"), "http/protobuf"); protocol {
+	switch protocol := cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL"), os.Getenv("OTEL_EXPORTER_OTLP_PROTOCOL"),
+		"http/protobuf"); protocol {
 	case "http/protobuf":
 		exporter, err = otlptracehttp.New(ctx)
 	case "grpc":
@@ -38,7 +39,8 @@ func newTraces(ctx context.Context, node string, logger *zap.Logger) (*sdk.Trace
 		return nil, usageError{fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL: %w", err)}
 	}
 	about, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(
-		attribute.String("service.name", "klatch"), attribute.String("service.version", release), attribute.String("service.instance.id", node),
+		attribute.String("service.name", "klatch"), attribute.String("service.version", release),
+		attribute.String("service.instance.id", node),
 	), resource.WithFromEnv())
 	if err != nil {
 		return nil, usageError{fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err)}

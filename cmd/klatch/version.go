@@ -19,10 +19,11 @@ func newVersion() *cobra.Command {
 		Example: "  klatch version\n  klatch version -o json",
 		Args:    noArguments,
 		RunE: func(*cobra.Command, []string) error {
-			return out.printValue(map[string]string{"release": release, "go": runtime.Version()}, func(w io.Writer) error {
-				_, err := io.WriteString(w, versionLine())
-				return err
-			})
+			return out.printValue(map[string]string{"release": release, "go": runtime.Version()},
+				func(w io.Writer) error {
+					_, err := io.WriteString(w, versionLine())
+					return err
+				})
 		},
 	}
 	out.addFlag(cmd)

@@ -166,10 +166,12 @@ func (c *Config) Problems() (all []error) {
 		taken[l.Address] = l.Key
 	}
 	if len(c.TLSCert) != len(c.TLSKey) {
-		all = append(all, fmt.Errorf("--tls-cert has %d files and --tls-key has %d: give a key for each certificate, in the same order", len(c.TLSCert), len(c.TLSKey)))
+		all = append(all, fmt.Errorf("--tls-cert has %d files and --tls-key has %d: give a key for each certificate, "+
+			"in the same order", len(c.TLSCert), len(c.TLSKey)))
 	}
 	if c.TLSClientCA != "" && (len(c.TLSCert) == 0 || c.APITokens == "") {
-		all = append(all, errors.New("--tls-client-ca needs --tls-cert, and --api-tokens with a line for the common name of each client, such as: ops - admin"))
+		all = append(all, errors.New("--tls-client-ca needs --tls-cert, and --api-tokens with a line for the common "+
+			"name of each client, such as: ops - admin"))
 	}
 	if err := c.Cookie.CheckCookie(); err != nil {
 		all = append(all, fmt.Errorf("--cookie.*: %w", err))
@@ -210,7 +212,8 @@ func (c *Config) exposed() (problems []error) {
 			continue
 		}
 		if missing, waivers := c.missingProtection(l.Key); len(missing) > 0 {
-			problems = append(problems, fmt.Errorf("--%s %s is reachable from other machines: set %s; or listen on 127.0.0.1; or accept the risk with --insecure=%s",
+			problems = append(problems, fmt.Errorf("--%s %s is reachable from other machines: set %s; "+
+				"or listen on 127.0.0.1; or accept the risk with --insecure=%s",
 				l.Key, l.Address, strings.Join(missing, ", "), strings.Join(waivers, ",")))
 		}
 	}
@@ -285,7 +288,8 @@ func (c *Config) Others() []string {
 // conflicts returns an error for each incompatible combination of individually valid settings.
 func (c *Config) conflicts() (all []error) {
 	if l := c.ownListener(); l != nil {
-		all = append(all, fmt.Errorf("--origin %s is the address of --%s of this node: name the server behind the proxy", c.Origin, l.Key))
+		all = append(all, fmt.Errorf("--origin %s is the address of --%s of this node: "+
+			"name the server behind the proxy", c.Origin, l.Key))
 	}
 	if c.Peered() && c.Gossip == "" {
 		all = append(all, errors.New("--store=cluster:DIR needs --gossip, because the nodes keep the data together: "+
@@ -294,7 +298,8 @@ func (c *Config) conflicts() (all []error) {
 	if c.Gossip != "" && IsLoopback(c.Gossip) && c.Advertise == "" {
 		for _, seed := range c.Join {
 			if address, err := netip.ParseAddrPort(seed); err == nil && !address.Addr().IsLoopback() {
-				all = append(all, fmt.Errorf("--gossip %s cannot be reached by %s, which --join names: use --gossip %s", c.Gossip, seed, everywhere))
+				all = append(all, fmt.Errorf("--gossip %s cannot be reached by %s, which --join names: use --gossip %s",
+					c.Gossip, seed, everywhere))
 				break
 			}
 		}

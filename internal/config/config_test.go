@@ -13,22 +13,38 @@ func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 		change func(*Config)
 		lacks  string // expected in the error; empty if valid
 	}{
-		"all on loopback":     {change: func(c *Config) { c.HTTP, c.Gossip = "localhost:1", "[::1]:0" }},
-		"http":                {change: func(c *Config) { c.HTTP = "0.0.0.0:1" }, lacks: "--tls-cert, --tls-key, --api-tokens"},
+		"all on loopback": {change: func(c *Config) { c.HTTP, c.Gossip = "localhost:1", "[::1]:0" }},
+		"http": {change: func(c *Config) {
+			c.HTTP = "0.0.0.0:1"
+		}, lacks: "--tls-cert, --tls-key, --api-tokens"},
 		"http, every address": {change: func(c *Config) { c.HTTP = ":1" }, lacks: "--tls-cert"},
-		"http with TLS":       {change: func(c *Config) { c.HTTP, c.TLSCert, c.TLSKey = "10.0.0.1:1", []string{"c"}, []string{"k"} }, lacks: "--api-tokens"},
+		"http with TLS": {change: func(c *Config) {
+			c.HTTP, c.TLSCert, c.TLSKey = "10.0.0.1:1", []string{"c"}, []string{"k"}
+		}, lacks: "--api-tokens"},
 		"http with both": {change: func(c *Config) {
 			c.HTTP, c.TLSCert, c.TLSKey, c.APITokens = "10.0.0.1:1", []string{"c"}, []string{"k"}, "t"
 		}},
-		"admin":           {change: func(c *Config) { c.Admin = "klatch.example:1" }, lacks: "--tls-cert"},
-		"app":             {change: func(c *Config) { c.App = "0.0.0.0:1" }, lacks: "--tls-cert"},
-		"app with TLS":    {change: func(c *Config) { c.App, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"} }},
-		"proxy":           {change: func(c *Config) { c.Proxy = "0.0.0.0:1" }, lacks: "--tls-cert"},
-		"proxy with TLS":  {change: func(c *Config) { c.Proxy, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"} }},
-		"redis":           {change: func(c *Config) { c.Redis = "0.0.0.0:1" }, lacks: "--tls-cert, --tls-key, --api-tokens"},
-		"redis with TLS":  {change: func(c *Config) { c.Redis, c.TLSCert, c.TLSKey = ":1", []string{"c"}, []string{"k"} }, lacks: "--api-tokens"},
-		"TLS waived":      {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http"} }, lacks: "--api-tokens"},
-		"tokens waived":   {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"api"} }, lacks: "--tls-cert"},
+		"admin": {change: func(c *Config) { c.Admin = "klatch.example:1" }, lacks: "--tls-cert"},
+		"app":   {change: func(c *Config) { c.App = "0.0.0.0:1" }, lacks: "--tls-cert"},
+		"app with TLS": {change: func(c *Config) {
+			c.App, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"}
+		}},
+		"proxy": {change: func(c *Config) { c.Proxy = "0.0.0.0:1" }, lacks: "--tls-cert"},
+		"proxy with TLS": {change: func(c *Config) {
+			c.Proxy, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"}
+		}},
+		"redis": {change: func(c *Config) {
+			c.Redis = "0.0.0.0:1"
+		}, lacks: "--tls-cert, --tls-key, --api-tokens"},
+		"redis with TLS": {change: func(c *Config) {
+			c.Redis, c.TLSCert, c.TLSKey = ":1", []string{"c"}, []string{"k"}
+		}, lacks: "--api-tokens"},
+		"TLS waived": {change: func(c *Config) {
+			c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http"}
+		}, lacks: "--api-tokens"},
+		"tokens waived": {change: func(c *Config) {
+			c.HTTP, c.Insecure = "0.0.0.0:1", []string{"api"}
+		}, lacks: "--tls-cert"},
 		"both waived":     {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http", "api"} }},
 		"app, TLS waived": {change: func(c *Config) { c.App, c.Insecure = "0.0.0.0:1", []string{"http"} }},
 		"gossip":          {change: func(c *Config) { c.Gossip = "10.0.0.1:1" }},
@@ -39,7 +55,8 @@ func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 		switch {
 		case c.lacks == "" && err != nil:
 			t.Errorf("%s: Validate() = %v, want nil", name, err)
-		case c.lacks != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), c.lacks) || !strings.Contains(err.Error(), "--insecure")):
+		case c.lacks != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), c.lacks) ||
+			!strings.Contains(err.Error(), "--insecure")):
 			t.Errorf("%s: %v, want a refusal that names %s", name, err, c.lacks)
 		}
 	}
@@ -72,9 +89,12 @@ func TestChangeFeedRejectsInvalidTenantSettings(t *testing.T) {
 		{map[string]string{"changes.feed": "http://127.0.0.1:5984"}, "changes.feed"},
 		{map[string]string{"changes.feed": feed, "changes.match": "("}, "changes.match"},
 		{map[string]string{"changes.match": "a.*"}, "without changes.feed"}, // the node's feed is not inherited
-		{map[string]string{"changes.feed": feed, "changes.credentials-file": "/etc/passwd"}, "changes.credentials-file"},
+		{map[string]string{
+			"changes.feed": feed, "changes.credentials-file": "/etc/passwd",
+		}, "changes.credentials-file"},
 	} {
-		if err := node.CheckTenant(c.settings, nil); c.names == "" && err != nil || c.names != "" && (err == nil || !strings.Contains(err.Error(), c.names)) {
+		if err := node.CheckTenant(c.settings, nil); c.names == "" && err != nil ||
+			c.names != "" && (err == nil || !strings.Contains(err.Error(), c.names)) {
 			t.Errorf("%v: %v, want a refusal that names %q", c.settings, err, c.names)
 		}
 	}

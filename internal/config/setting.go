@@ -107,8 +107,10 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 	}
 	isOff := func(key string) bool { return values[key] == "" || values[key] == "0" }
 	for _, s := range settings {
-		if len(s.Needs) > 0 && values[s.Key] != s.Default && !isOff(s.Key) && !slices.ContainsFunc(s.Needs, func(key string) bool { return !isOff(key) }) {
-			found = append(found, fmt.Errorf("--%s does nothing without --%s: set that too, or leave out --%[1]s", s.Key, strings.Join(s.Needs, " or --")))
+		if len(s.Needs) > 0 && values[s.Key] != s.Default && !isOff(s.Key) &&
+			!slices.ContainsFunc(s.Needs, func(key string) bool { return !isOff(key) }) {
+			found = append(found, fmt.Errorf("--%s does nothing without --%s: set that too, or leave out --%[1]s",
+				s.Key, strings.Join(s.Needs, " or --")))
 		}
 	}
 	return config, Invalid(append(found, config.Problems()...))
@@ -157,12 +159,15 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 	config, unknown, err := c.ForTenant(texts)
 	_, unusable := config.Changes.Mapping()
 	problems := []error{err, config.Cookie.CheckCookie(), unusable}
-	if changes := config.Changes; err == nil && changes.Feed == nil && (changes.Match+changes.User != "" || len(changes.URLs) > 0) {
-		problems = append(problems, errors.New("changes.* does nothing without changes.feed: set that too, or leave out the others"))
+	if changes := config.Changes; err == nil && changes.Feed == nil &&
+		(changes.Match+changes.User != "" || len(changes.URLs) > 0) {
+		problems = append(problems, errors.New("changes.* does nothing without changes.feed: set that too, "+
+			"or leave out the others"))
 	}
 	for _, key := range unknown {
 		if text, had := before[key]; !had || text != texts[key] {
-			problems = append(problems, fmt.Errorf("%.80q is no setting that a tenant can have; docs/reference/settings.md lists them", key))
+			problems = append(problems,
+				fmt.Errorf("%.80q is not a tenant setting; docs/reference/settings.md lists them", key))
 		}
 	}
 	return errors.Join(problems...)

@@ -32,7 +32,8 @@ func (c *Config) groups() []group {
 			{Key: "drain-grace", Default: "3s", Value: duration(&c.DrainGrace, 0, 10*time.Minute),
 				Help: "`time` to keep serving after /readyz starts failing, so that load balancers can react"},
 			{Key: "log-level", Default: "info", Value: choice(&c.LogLevel, map[string]zapcore.Level{
-				"debug": zapcore.DebugLevel, "info": zapcore.InfoLevel, "warn": zapcore.WarnLevel, "error": zapcore.ErrorLevel}),
+				"debug": zapcore.DebugLevel, "info": zapcore.InfoLevel, "warn": zapcore.WarnLevel,
+				"error": zapcore.ErrorLevel}),
 				Help: "minimum log `level`: debug, info, warn or error"},
 			{Key: "log-format", Default: "console",
 				Value: choice(&c.LogFormat, map[string]string{"console": "console", "json": "json"}),
@@ -71,7 +72,8 @@ func (c *Config) groups() []group {
 				Help: "IP `address`, and optionally port, at which peers reach this node (default: the address of " +
 					"--gossip)"},
 			{Key: "join", Needs: []string{"gossip"},
-				Value: list(&c.Join, "the machines of other nodes, such as web1,web2, or their gossip addresses as host:port", seedAddresses),
+				Value: list(&c.Join, "the machines of other nodes, such as web1,web2, "+
+					"or their gossip addresses as host:port", seedAddresses),
 				Help: "seed `hosts`, such as web1,web2,web3; may include this node. Add a port if it is not 7946: " +
 					"web1:7900"},
 			{Key: "cluster", Default: "klatch", Value: valueOf(&c.Cluster, "a name", asIs, isText),
@@ -99,8 +101,9 @@ func (c *Config) groups() []group {
 			{Key: "tls-client-ca", Reloaded: true, Value: text(&c.TLSClientCA),
 				Help: "PEM `file` with the CA for clients that authenticate by certificate instead of a token"},
 			{Key: "insecure",
-				Value: list(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api", each(func(what string) bool { return InsecureRisk(what) != "" })),
-				Help:  "`protections` to waive on non-loopback listeners: http (TLS), api (tokens), or both"},
+				Value: list(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api",
+					each(func(what string) bool { return InsecureRisk(what) != "" })),
+				Help: "`protections` to waive on non-loopback listeners: http (TLS), api (tokens), or both"},
 		}},
 		{"Redis protocol", []Setting{
 			{Key: "redis", Value: address(&c.Redis),
@@ -110,7 +113,8 @@ func (c *Config) groups() []group {
 				Help: "`patterns` of keys that hold JSON sessions, such as sess:*=json for express-session. " +
 					"Concurrent writes are merged, and a destroyed session cannot be resurrected"},
 			{Key: "redis-consistency", Needs: []string{"redis"},
-				Value: list(&c.RedisConsistency, "patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRules),
+				Value: list(&c.RedisConsistency,
+					"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRules),
 				Help: "`patterns` of keys whose writes are acknowledged before peers confirm the invalidation " +
 					"(cache:*=async), or whose reads always go to the store (cart:*=latest)"},
 		}},
@@ -161,8 +165,10 @@ func (c *Config) groups() []group {
 			{Key: "cookie.name", Default: "klatch", PerTenant: true, Value: text(&cookie.CookieName),
 				Help: "session cookie `name`"},
 			{Key: "cookie.path", Default: "/", PerTenant: true,
-				Value: valueOf(&cookie.Path, "a path that begins with /", asIs, func(path string) bool { return strings.HasPrefix(path, "/") }),
-				Help:  "session cookie `path`"},
+				Value: valueOf(&cookie.Path, "a path that begins with /", asIs, func(path string) bool {
+					return strings.HasPrefix(path, "/")
+				}),
+				Help: "session cookie `path`"},
 			{Key: "cookie.domain", PerTenant: true, Value: text(&cookie.Domain),
 				Help: "session cookie `domain` (default: host-only)"},
 			{Key: "cookie.secure", Default: "auto", PerTenant: true,
@@ -179,8 +185,9 @@ func (c *Config) groups() []group {
 				Help: "listen `address` of the proxy (default: none). Requires --origin, or --host if only tenants " +
 					"have origins"},
 			{Key: "origin", Needs: []string{"proxy"}, PerTenant: true,
-				Value: httpURL(&c.Origin, "a URL such as http://127.0.0.1:3000, without user, password and query", func(*url.URL) bool { return true }),
-				Help:  "`URL` of the origin server, such as http://127.0.0.1:3000"},
+				Value: httpURL(&c.Origin, "a URL such as http://127.0.0.1:3000, without user, password and query",
+					func(*url.URL) bool { return true }),
+				Help: "`URL` of the origin server, such as http://127.0.0.1:3000"},
 			{Key: "origin-timeout", Default: "1m", Needs: []string{"proxy"},
 				Value: duration(&c.OriginTimeout, time.Millisecond, time.Hour),
 				Help:  "maximum `time` to wait for the origin's response header"},
@@ -216,8 +223,9 @@ func (c *Config) groups() []group {
 				Help: "maximum `time` to cache errors such as 503 if the origin allows it; any client can then " +
 					"provoke an error that is served to others"},
 			{Key: "cache.ignore-cookies", Needs: []string{"proxy"},
-				Value: list(&cache.Policy.IgnoreCookies, "names of cookies, or patterns such as _ga*", each(isCookiePattern)),
-				Help:  "`names` of cookies that do not identify the user; patterns such as _ga* are allowed"},
+				Value: list(&cache.Policy.IgnoreCookies, "names of cookies, or patterns such as _ga*",
+					each(isCookiePattern)),
+				Help: "`names` of cookies that do not identify the user; patterns such as _ga* are allowed"},
 			{Key: "cache.share-cookies", Default: "false", Needs: []string{"proxy"},
 				Value: yesNo(&cache.Policy.ShareCookies),
 				Help:  "cache responses with Set-Cookie even without the origin's permission"},
@@ -231,7 +239,8 @@ func (c *Config) groups() []group {
 		}},
 		{"CouchDB change feed", []Setting{
 			{Key: "changes.feed", PerTenant: true, Value: httpURL(&changes.Feed,
-				"the URL of a database, such as http://127.0.0.1:5984/shop; user and password belong into --changes.credentials-file",
+				"the URL of a database, such as http://127.0.0.1:5984/shop; "+
+					"user and password belong in --changes.credentials-file",
 				func(u *url.URL) bool { return strings.Trim(u.Path, "/") != "" }),
 				Help: "`URL` of the CouchDB database whose changes purge cached responses"},
 			{Key: "changes.credentials-file", Value: text(&changes.CredentialsFile),

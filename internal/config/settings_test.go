@@ -128,7 +128,8 @@ func TestSettingsRejectInvalidValues(t *testing.T) {
 			texts[key] = text
 		}
 		_, err := Parse(texts)
-		if names == "" && err != nil || names != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), names)) {
+		if names == "" && err != nil ||
+			names != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), names)) {
 			t.Errorf("%s: %v, want a refusal that names %q", settings, err, names)
 		}
 		if err != nil && (strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), "\n")) {
@@ -152,10 +153,14 @@ func TestSettingsDeriveGossipAddressFromSeeds(t *testing.T) {
 }
 
 func TestSettingsReportAllErrorsTogether(t *testing.T) {
-	texts := map[string]string{"name": "A B", "http": "nowhere", "session.idle": "soon", "origin": "http://127.0.0.1:3000"}
+	texts := map[string]string{
+		"name": "A B", "http": "nowhere", "session.idle": "soon", "origin": "http://127.0.0.1:3000",
+	}
 	_, err := Parse(texts, errors.New("a problem of the caller"))
 	lines := strings.Split(fmt.Sprint(err), "\n  ")
-	if len(lines) != 6 || !slices.ContainsFunc(lines, func(line string) bool { return strings.HasPrefix(line, "a problem of the caller") }) {
+	if len(lines) != 6 || !slices.ContainsFunc(lines, func(line string) bool {
+		return strings.HasPrefix(line, "a problem of the caller")
+	}) {
 		t.Errorf("Parse() = %v, want five problems, including the caller's", err)
 	}
 	config := Default()

@@ -52,11 +52,12 @@ func text(field *string) Value { return valueOf(field, "", asIs, all) }
 
 // address accepts a listen address. An empty value disables the listener.
 func address(field *string) Value {
-	return valueOf(field, "host:port with a port from 0 to 65535, such as 127.0.0.1:7070", asIs, func(text string) bool {
-		_, port, err := net.SplitHostPort(text)
-		_, notPort := strconv.ParseUint(port, 10, 16)
-		return text == "" || err == nil && notPort == nil
-	})
+	return valueOf(field, "host:port with a port from 0 to 65535, such as 127.0.0.1:7070",
+		asIs, func(text string) bool {
+			_, port, err := net.SplitHostPort(text)
+			_, notPort := strconv.ParseUint(port, 10, 16)
+			return text == "" || err == nil && notPort == nil
+		})
 }
 
 // advertised accepts an address that peers can dial. An empty value selects the gossip address.
@@ -143,26 +144,28 @@ func consistencyRules(texts []string) (rules []keyspace.Rule, err error) {
 
 // patterns accepts request patterns.
 func patterns(field *session.Patterns) Value {
-	return list(field, "patterns of requests such as /cart/ or POST /order/{id}", func(texts []string) (session.Patterns, error) {
-		return session.ParsePatterns(texts...)
-	})
+	return list(field, "patterns of requests such as /cart/ or POST /order/{id}",
+		func(texts []string) (session.Patterns, error) {
+			return session.ParsePatterns(texts...)
+		})
 }
 
 // networks accepts CIDR prefixes and IP addresses. An address is treated as a single-host prefix.
 func networks(field *[]netip.Prefix) Value {
-	return list(field, "addresses or networks such as 10.0.0.0/8", func(texts []string) (all []netip.Prefix, err error) {
-		for _, text := range texts {
-			network, err := netip.ParsePrefix(text)
-			if address, notAddress := netip.ParseAddr(text); notAddress == nil {
-				network, err = address.Prefix(address.BitLen())
+	return list(field, "addresses or networks such as 10.0.0.0/8",
+		func(texts []string) (all []netip.Prefix, err error) {
+			for _, text := range texts {
+				network, err := netip.ParsePrefix(text)
+				if address, notAddress := netip.ParseAddr(text); notAddress == nil {
+					network, err = address.Prefix(address.BitLen())
+				}
+				if err != nil {
+					return nil, err
+				}
+				all = append(all, network)
 			}
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, network)
-		}
-		return all, nil
-	})
+			return all, nil
+		})
 }
 
 // httpURL accepts an HTTP or HTTPS URL, or an empty value for none. Errors do not echo the input, which may contain a
@@ -174,7 +177,8 @@ func httpURL(field **url.URL, accepts string, valid func(*url.URL) bool) Value {
 		}
 		return url.Parse(text)
 	}, func(u *url.URL) bool {
-		return u == nil || (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.User == nil && u.RawQuery == "" && valid(u)
+		return u == nil || (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.User == nil &&
+			u.RawQuery == "" && valid(u)
 	})
 	set := v.set
 	v.set = func(text string) error {
@@ -221,12 +225,16 @@ const unbounded = 1 << 50
 
 // bounded accepts values from least to most, inclusive. format renders the bounds for errors and
 // docs/reference/settings.md.
-func bounded[N integer](field *N, kind string, least, most N, parse func(string) (N, error), format func(N) string) Value {
+func bounded[N integer](
+	field *N, kind string, least, most N, parse func(string) (N, error), format func(N) string,
+) Value {
 	bounds := "from " + format(least)
 	if most != unbounded {
 		bounds += " to " + format(most)
 	}
-	v := valueOf(field, kind+" "+bounds, parse, func(n N) bool { return n >= least && (n <= most || most == unbounded) })
+	v := valueOf(field, kind+" "+bounds, parse, func(n N) bool {
+		return n >= least && (n <= most || most == unbounded)
+	})
 	v.Bounds = bounds
 	return v
 }

@@ -73,7 +73,8 @@ func FuzzRequestsAreKeptApart(f *testing.F) {
 	}
 	f.Cleanup(known.Close)
 	<-known.Loaded()
-	_, err = known.Put(context.Background(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}}, tenant.Draft{Name: "b", Hosts: []string{"*.b.example"}})
+	_, err = known.Put(context.Background(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}},
+		tenant.Draft{Name: "b", Hosts: []string{"*.b.example"}})
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -31,8 +31,8 @@ func (n *Node) scheduleBackups() error {
 		return nil
 	}
 	if _, ok := n.store.(store.Snapshotter); !ok {
-		return fmt.Errorf("%w: --backup.dir: klatch cannot list the records of %s: leave out --backup.dir, and use the "+
-			"backup tools of the database", config.ErrInvalid, store.Redact(n.config.Store))
+		return fmt.Errorf("%w: --backup.dir: klatch cannot list the records of %s: leave out --backup.dir, "+
+			"and use the backup tools of the database", config.ErrInvalid, store.Redact(n.config.Store))
 	}
 	n.backups = &backup.Schedule{
 		Dir: cfg.Dir, Cluster: n.config.Cluster, Every: cfg.Every, Keep: cfg.Keep,

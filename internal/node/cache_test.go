@@ -79,7 +79,8 @@ func (r *cacheRig) whole() {
 	r.t.Helper()
 	settled := func() bool {
 		for _, n := range r.nodes {
-			if ready, _ := n.Ready(); !ready || len(cluster.Ready(n.publisher)) != len(r.nodes) || !n.publisher.InSync(now()) {
+			if ready, _ := n.Ready(); !ready || len(cluster.Ready(n.publisher)) != len(r.nodes) ||
+				!n.publisher.InSync(now()) {
 				return false
 			}
 		}

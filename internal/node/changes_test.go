@@ -58,7 +58,8 @@ func newCouch(t *testing.T) *couch {
 func TestChangeFeedIsPerTenant(t *testing.T) {
 	database := newCouch(t)
 	file := filepath.Join(t.TempDir(), "logins")
-	if err := os.WriteFile(file, []byte("http://127.0.0.1:1 wrong:wrong\n"+database.URL+" klatch:a b:c\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("http://127.0.0.1:1 wrong:wrong\n"+database.URL+" klatch:a b:c\n"),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	n := startWithTenants(t, func(c *Config) {
@@ -66,7 +67,9 @@ func TestChangeFeedIsPerTenant(t *testing.T) {
 	})
 	change := func(settings map[string]string) {
 		t.Helper()
-		if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}, Settings: settings}); err != nil {
+		if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{
+			Name: "a", Hosts: []string{"a.example"}, Settings: settings,
+		}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -83,7 +86,8 @@ func TestChangeFeedIsPerTenant(t *testing.T) {
 	}
 	reads("a.example", "0")
 
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.Address("http")+"/v1/events?topic=url:/shop/tea", nil)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+		"http://"+n.Address("http")+"/v1/events?topic=url:/shop/tea", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -61,7 +61,7 @@ func (k *keys) contended(r *rand.Rand) (key, id string, home int, ok bool) {
 	return key, k.ids[key], home, true
 }
 
-func (k *keys) bury(key string) {
+func (k *keys) markDead(key string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if i := slices.Index(k.living, key); i >= 0 {
@@ -115,23 +115,27 @@ func (c *chaosClient) next() string {
 
 // ask runs an operation on a node and records the result. The operation fails if the node is down, and stays pending if
 // the node crashes while it is in flight.
-func (c *chaosClient) ask(at *chaosNode, o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error)) {
+func (c *chaosClient) ask(
+	at *chaosNode, o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error),
+) {
 	c.askEngine(at, at.running(), o, do)
 }
 
 // askEngine is like ask but targets a specific incarnation.
-func (c *chaosClient) askEngine(at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error)) {
+func (c *chaosClient) askEngine(
+	at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error),
+) {
 	o.Client, o.Node = c.name, at.name
 	pending := c.recorder.Begin(o)
 	if engine == nil {
 		pending.End(history.Answer{Outcome: history.Failed, Note: "the node is down"})
 		return
 	}
-	patience := 30 * time.Second
+	timeout := 30 * time.Second
 	if c.rand.IntN(5) == 0 {
-		patience = time.Duration(c.rand.Int64N(int64(100 * time.Millisecond)))
+		timeout = time.Duration(c.rand.Int64N(int64(100 * time.Millisecond)))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	answer, err := do(ctx, engine.sessions)
 	if engine.store.dead.Load() {
@@ -200,11 +204,12 @@ func (c *chaosClient) write(at *chaosNode, conditional bool) {
 		o.Kind, o.Expect = history.CAS, c.tokens[key]
 	}
 	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
-		return found(m.Update(ctx, id, session.LoadOptions{}, session.CommitOptions{IfMatch: o.Expect}, func(s *session.Session) error {
-			s.Set("value", session.Bytes([]byte(o.Value)))
-			s.Set(o.Element, session.Bytes(nil))
-			return nil
-		}))
+		return found(m.Update(ctx, id, session.LoadOptions{}, session.CommitOptions{IfMatch: o.Expect},
+			func(s *session.Session) error {
+				s.Set("value", session.Bytes([]byte(o.Value)))
+				s.Set(o.Element, session.Bytes(nil))
+				return nil
+			}))
 	})
 }
 
@@ -240,18 +245,20 @@ func (c *chaosClient) delete(at *chaosNode) {
 }
 
 func (c *chaosClient) end(at *chaosNode, key, id string) {
-	c.keys.bury(key)
-	c.ask(at, history.Operation{Key: key, Kind: history.Delete}, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
-		unconfirmed, err := m.Delete(ctx, id)
-		return history.Answer{Outcome: history.OK, Unconfirmed: unconfirmed}, err
-	})
+	c.keys.markDead(key)
+	c.ask(at, history.Operation{Key: key, Kind: history.Delete},
+		func(ctx context.Context, m *session.Manager) (history.Answer, error) {
+			unconfirmed, err := m.Delete(ctx, id)
+			return history.Answer{Outcome: history.OK, Unconfirmed: unconfirmed}, err
+		})
 }
 
 // final reads the final state of every session from the store.
 func (k *keys) final(at *chaosNode) (map[string]history.Final, error) {
 	all := map[string]history.Final{}
 	for key, id := range k.ids {
-		s, err := at.running().sessions.Load(context.Background(), id, session.LoadOptions{Level: record.Latest, Passive: true})
+		s, err := at.running().sessions.Load(context.Background(), id,
+			session.LoadOptions{Level: record.Latest, Passive: true})
 		if errors.Is(err, session.ErrNotFound) {
 			continue
 		}

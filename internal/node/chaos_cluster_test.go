@@ -74,7 +74,9 @@ func makeRig(t *testing.T, n int, opts netsim.Options) *rig {
 	t.Helper()
 	r := &rig{t: t, network: netsim.New(opts), store: memory.New(memory.Options{})}
 	for i := range n {
-		r.nodes = append(r.nodes, &chaosNode{rig: r, name: fmt.Sprintf("n%d", i+1), addr: netsim.Addr(i + 1), faults: storeFaults{seed: opts.Seed}})
+		r.nodes = append(r.nodes, &chaosNode{
+			rig: r, name: fmt.Sprintf("n%d", i+1), addr: netsim.Addr(i + 1), faults: storeFaults{seed: opts.Seed},
+		})
 	}
 	t.Cleanup(r.close)
 	return r
@@ -224,7 +226,9 @@ func (c *chaosNode) near() record.Stats { return c.running().records.Stats() }
 
 func (c *chaosNode) create(value string) (id string) {
 	c.rig.t.Helper()
-	s, err := c.running().sessions.Create(context.Background(), session.Draft{Attributes: map[string]session.Value{"value": session.Bytes([]byte(value))}})
+	s, err := c.running().sessions.Create(context.Background(), session.Draft{
+		Attributes: map[string]session.Value{"value": session.Bytes([]byte(value))},
+	})
 	if err != nil {
 		c.rig.t.Fatal(err)
 	}
@@ -253,10 +257,11 @@ func (c *chaosNode) load(id string, opts session.LoadOptions) string {
 
 func (c *chaosNode) write(id, value string) (token proto.Version) {
 	c.rig.t.Helper()
-	s, err := c.running().sessions.Update(context.Background(), id, session.LoadOptions{}, session.CommitOptions{}, func(s *session.Session) error {
-		s.Set("value", session.Bytes([]byte(value)))
-		return nil
-	})
+	s, err := c.running().sessions.Update(context.Background(), id, session.LoadOptions{}, session.CommitOptions{},
+		func(s *session.Session) error {
+			s.Set("value", session.Bytes([]byte(value)))
+			return nil
+		})
 	if err != nil {
 		c.rig.t.Fatalf("writing on %s: %v", c.name, err)
 	}

@@ -56,7 +56,9 @@ func (c *documentClient) step(at *chaosNode, id string) {
 }
 
 // askDocuments is like ask for document operations.
-func (c *documentClient) askDocuments(at *chaosNode, o history.Operation, do func(context.Context, *document.Manager) (history.Answer, error)) {
+func (c *documentClient) askDocuments(
+	at *chaosNode, o history.Operation, do func(context.Context, *document.Manager) (history.Answer, error),
+) {
 	engine := at.running()
 	c.askEngine(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Answer, error) {
 		answer, err := do(ctx, engine.documents)
@@ -125,7 +127,8 @@ func (r *rig) finalDocuments(final map[string]history.Final, givenUp map[string]
 		for _, n := range r.nodes {
 			var seen [2]history.Answer
 			for i, level := range []record.Level{record.Local, record.Latest} {
-				answer, err := foundDocument(n.running().documents.Get(context.Background(), id, document.ReadOptions{Level: level}))
+				answer, err := foundDocument(n.running().documents.Get(context.Background(), id,
+					document.ReadOptions{Level: level}))
 				if err != nil {
 					return fmt.Errorf("reading %s at the end: %w", id, err)
 				}
@@ -133,7 +136,8 @@ func (r *rig) finalDocuments(final map[string]history.Final, givenUp map[string]
 			}
 			copy, truth := seen[0], seen[1]
 			if copy.Version != truth.Version && !givenUp[id] {
-				r.t.Errorf("found by comparison: at the end %s serves version %s of %s, the store has %s", n.name, copy.Version, id, truth.Version)
+				r.t.Errorf("found by comparison: at the end %s serves version %s of %s, the store has %s",
+					n.name, copy.Version, id, truth.Version)
 			}
 			final[id] = history.Final{Found: truth.Outcome == history.OK, Version: truth.Version, Value: truth.Value}
 		}

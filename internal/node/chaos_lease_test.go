@@ -72,19 +72,20 @@ func (t *turn) work() {
 // take acquires the lease, for a request or for the client itself.
 func (t *turn) take(request bool) (taken bool) {
 	ttl := 100*time.Millisecond + time.Duration(t.client.rand.Int64N(int64(time.Second)))
-	t.client.askEngine(t.at, t.engine, t.operation(history.Take), func(ctx context.Context, m *session.Manager) (history.Answer, error) {
-		var s *session.Session
-		var err error
-		if !request {
-			t.token, s, err = m.Locker().AcquireForClient(ctx, t.id, session.LeaseOptions{TTL: ttl})
-		} else if t.lease, err = m.Locker().Acquire(ctx, t.id, session.LeaseOptions{}); err == nil {
-			t.token, s = t.engine.leased(t.id), t.lease.Session()
-		}
-		taken = err == nil
-		answer, err := t.saw(s, err)
-		answer.Lease = t.token
-		return answer, err
-	})
+	t.client.askEngine(t.at, t.engine, t.operation(history.Take),
+		func(ctx context.Context, m *session.Manager) (history.Answer, error) {
+			var s *session.Session
+			var err error
+			if !request {
+				t.token, s, err = m.Locker().AcquireForClient(ctx, t.id, session.LeaseOptions{TTL: ttl})
+			} else if t.lease, err = m.Locker().Acquire(ctx, t.id, session.LeaseOptions{}); err == nil {
+				t.token, s = t.engine.leased(t.id), t.lease.Session()
+			}
+			taken = err == nil
+			answer, err := t.saw(s, err)
+			answer.Lease = t.token
+			return answer, err
+		})
 	return taken
 }
 
@@ -101,7 +102,8 @@ func (t *turn) save(release bool) (saved bool) {
 	}
 	save := func(ctx context.Context, m *session.Manager) (s *session.Session, err error) {
 		if t.lease == nil {
-			return m.Update(ctx, t.id, session.LoadOptions{}, session.CommitOptions{Lease: t.token, Release: release}, change)
+			return m.Update(ctx, t.id, session.LoadOptions{}, session.CommitOptions{Lease: t.token, Release: release},
+				change)
 		}
 		s = t.lease.Session()
 		_ = change(s)

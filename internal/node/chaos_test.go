@@ -22,7 +22,8 @@ import (
 )
 
 var (
-	chaosRuns = flag.Int("chaos.runs", 4, "how many seeds TestChaos tries, and TestPurgeUnderFaults half as many; make chaos tries many")
+	chaosRuns = flag.Int("chaos.runs", 4,
+		"how many seeds TestChaos tries, and TestPurgeUnderFaults half as many; make chaos tries many")
 	chaosSeed = flag.Uint64("chaos.seed", 1, "the first seed that they try")
 	chaosDump = flag.String("chaos.dump", "", "where TestChaos writes the history of a run that failed")
 )
@@ -55,7 +56,9 @@ func TestChaos(t *testing.T) {
 func chaos(t *testing.T, seed uint64) int {
 	random := rand.New(rand.NewPCG(seed, 0))
 	conditions := someConditions(random)
-	r := makeRig(t, 3+random.IntN(3), netsim.Options{Seed: seed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond}})
+	r := makeRig(t, 3+random.IntN(3), netsim.Options{
+		Seed: seed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond},
+	})
 	r.sticky = random.IntN(2) == 0
 	r.start()
 	r.network.SetConditions(conditions)
@@ -217,7 +220,8 @@ func (r *rig) agree(keys *keys, givenUp map[string]bool) {
 		}
 		for _, n := range r.nodes {
 			load := func(level record.Level) (proto.Version, error) {
-				s, err := n.running().sessions.Load(context.Background(), id, session.LoadOptions{Level: level, Passive: true})
+				s, err := n.running().sessions.Load(context.Background(), id,
+					session.LoadOptions{Level: level, Passive: true})
 				if errors.Is(err, session.ErrNotFound) {
 					return 0, nil
 				}
@@ -232,7 +236,8 @@ func (r *rig) agree(keys *keys, givenUp map[string]bool) {
 				r.t.Fatal(err)
 			}
 			if copy != truth {
-				r.t.Errorf("found by comparison: at the end %s serves version %s of %s, the store has %s", n.name, copy, key, truth)
+				r.t.Errorf("found by comparison: at the end %s serves version %s of %s, the store has %s",
+					n.name, copy, key, truth)
 			}
 		}
 	}

@@ -25,13 +25,14 @@ func fileProblems(c *config.Config) []error {
 	all = append(all, err)
 	if file := c.SecretPath(); file != "" {
 		_, err := file.Load()
-		if others := c.Others(); errors.Is(err, fs.ErrNotExist) && len(others) > 0 && !c.Peered() && !slices.ContainsFunc(others, config.IsLoopback) {
+		if others := c.Others(); errors.Is(err, fs.ErrNotExist) && len(others) > 0 && !c.Peered() &&
+			!slices.ContainsFunc(others, config.IsLoopback) {
 			err = missingSecret(file, others, "start the first one without --join")
 		}
 		// A missing file is fine: the first node creates it, and nodes on the same host or with embedded storage wait
 		// for it. For ENOTDIR, the store reports a clearer error.
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
-			all = append(all, fmt.Errorf("the secret of the cluster: %w", err))
+			all = append(all, fmt.Errorf("cluster secret: %w", err))
 		}
 	}
 	return all

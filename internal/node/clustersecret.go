@@ -33,7 +33,8 @@ func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([
 		case len(others) > 0:
 			secrets, err = awaitSecrets(ctx, file, others)
 		case cfg.Peered():
-			err = fmt.Errorf("%s does not exist: found a cluster with klatch init %s, or join one with --join", file, dir)
+			err = fmt.Errorf("%s does not exist: bootstrap a cluster with klatch init %s, or join one with --join",
+				file, dir)
 		default:
 			secrets, err = makeSecret(file, logger)
 		}
@@ -42,7 +43,7 @@ func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([
 		return nil, nil, err
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: the secret of the cluster: %w", config.ErrInvalid, err)
+		return nil, nil, fmt.Errorf("%w: cluster secret: %w", config.ErrInvalid, err)
 	}
 	path, err := filepath.Abs(string(file))
 	if err != nil {
@@ -57,14 +58,15 @@ func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([
 func makeSecret(file secret.File, logger *zap.Logger) ([]secret.Secret, error) {
 	made, err := file.Make()
 	if err != nil {
-		return nil, fmt.Errorf("make the secret of a new cluster: %w", err)
+		return nil, fmt.Errorf("create the cluster secret: %w", err)
 	}
 	if made {
 		path, err := filepath.Abs(string(file))
 		if err != nil {
 			return nil, err
 		}
-		logger.Info(fmt.Sprintf("made the secret of a new cluster; copy the file to each machine from which a node will join: scp %s HOST:%s", path, path))
+		logger.Info(fmt.Sprintf("created the cluster secret; copy the file to each machine that will join: "+
+			"scp %s HOST:%s", path, path))
 	}
 	return file.Load()
 }
@@ -93,7 +95,8 @@ const copyPoll = time.Second
 
 // awaitCopy blocks until the operator has copied the secret file to this host.
 func awaitCopy(ctx context.Context, file secret.File, others []string, logger *zap.Logger) ([]secret.Secret, error) {
-	logger.Warn("waiting for the secret of the cluster: " + missingSecret(file, others, "run klatch init on one machine").Error())
+	logger.Warn("waiting for the cluster secret: " + missingSecret(file, others,
+		"run klatch init on one machine").Error())
 	for found := false; ; {
 		if err := clock.Sleep(ctx, copyPoll); err != nil {
 			return nil, err
@@ -113,5 +116,7 @@ func missingSecret(file secret.File, others []string, found string) error {
 	if config.IsLoopback(others[0]) {
 		host = "HOST"
 	}
-	return fmt.Errorf("%s does not exist: copy the file from a node of the cluster, whose log says where it is, as by: mkdir -p %s && scp %s:%s %s (if there is no node yet, %s)", file, filepath.Dir(string(file)), host, file, file, found)
+	return fmt.Errorf("%s does not exist: copy the file from a node of the cluster (its log shows the path): "+
+		"mkdir -p %s && scp %s:%s %s (if there is no node yet, %s)", file, filepath.Dir(string(file)), host, file, file,
+		found)
 }

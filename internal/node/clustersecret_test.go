@@ -44,11 +44,14 @@ func TestSecretIsGeneratedByFirstNode(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("Stat() = %v, %v, want mode 0600", info, err)
 	}
-	if said := logs.FilterMessageSnippet("created the cluster secret").All(); len(said) != 1 || !strings.Contains(said[0].Message, "scp "+file) {
+	if said := logs.FilterMessageSnippet("created the cluster secret").All(); len(said) != 1 ||
+		!strings.Contains(said[0].Message, "scp "+file) {
 		t.Errorf("log = %v, want one entry with the scp command", said)
 	}
 	// A second node on the same host finds the secret file without configuration.
-	if _, err := startAt(t, "n2", dir, zap.New(core), func(c *Config) { c.Join = []string{first.cluster.Address()} }); err != nil {
+	if _, err := startAt(t, "n2", dir, zap.New(core), func(c *Config) {
+		c.Join = []string{first.cluster.Address()}
+	}); err != nil {
 		t.Fatal(err)
 	}
 	for deadline := time.Now().Add(30 * time.Second); len(first.cluster.Members()) != 2; time.Sleep(time.Millisecond) {
@@ -67,7 +70,9 @@ func TestSecretIsNotGeneratedByJoiningNode(t *testing.T) {
 		says   string
 	}{
 		"of another machine": {func(c *Config) { c.Join = []string{"klatch.example:7946"} }, "scp klatch.example:"},
-		"with a memory":      {func(c *Config) { c.Join, c.Store = []string{"10.0.0.1:7946"}, "memory:" }, "scp 10.0.0.1:klatch-data/secret"},
+		"with a memory": {func(c *Config) {
+			c.Join, c.Store = []string{"10.0.0.1:7946"}, "memory:"
+		}, "scp 10.0.0.1:klatch-data/secret"},
 	} {
 		dir := t.TempDir()
 		_, err := startAt(t, "n1", dir, zap.NewNop(), tt.change)
@@ -82,7 +87,8 @@ func TestSecretIsNotGeneratedByJoiningNode(t *testing.T) {
 
 func TestSecretIsAwaitedByEmbeddedStoreMember(t *testing.T) {
 	cfg, dir := valid(), filepath.Join(t.TempDir(), "klatch")
-	cfg.Store, cfg.Join, cfg.SecretFile = "cluster:"+dir, []string{"klatch.example:7946"}, filepath.Join(dir, secret.FileName)
+	cfg.Store, cfg.Join, cfg.SecretFile = "cluster:"+dir, []string{"klatch.example:7946"}, filepath.Join(dir,
+		secret.FileName)
 	if problems := errors.Join(fileProblems(&cfg)...); problems != nil {
 		t.Fatal(problems)
 	}
@@ -126,14 +132,17 @@ func TestSecretMismatchIsRejectedPromptly(t *testing.T) {
 	if _, err := secret.File(file).Make(); err != nil {
 		t.Fatal(err)
 	}
-	stranger, err := startAt(t, "n2", dir, zap.NewNop(), func(c *Config) { c.Join = []string{member.cluster.Address()} })
+	outsider, err := startAt(t, "n2", dir, zap.NewNop(), func(c *Config) {
+		c.Join = []string{member.cluster.Address()}
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	err = stranger.Run(ctx)
-	if !errors.Is(err, cluster.ErrOtherKey) || !strings.Contains(err.Error(), "copy the secret file from there to "+file) {
+	err = outsider.Run(ctx)
+	if !errors.Is(err, cluster.ErrOtherKey) ||
+		!strings.Contains(err.Error(), "copy the secret file from there to "+file) {
 		t.Errorf("Run() = %v, want ErrOtherKey with advice", err)
 	}
 	if knocked := logs.FilterMessageSnippet("refused a message from a node that is not a member").All(); len(knocked) == 0 || knocked[0].ContextMap()["from"] != "127.0.0.1" {

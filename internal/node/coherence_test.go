@@ -52,9 +52,9 @@ func (c *chaosNode) results(id string) []coherence.NodeResult {
 	return all
 }
 
-// writeUnheard writes a newer version of a session directly to the store, simulating a node that crashes before it
+// writeSilently writes a newer version of a session directly to the store, simulating a node that crashes before it
 // publishes the invalidation.
-func (r *rig) writeUnheard(id string) {
+func (r *rig) writeSilently(id string) {
 	r.t.Helper()
 	key := proto.NewKey("default", proto.KindSession, id)
 	record, err := r.store.Get(context.Background(), key)
@@ -67,7 +67,8 @@ func (r *rig) writeUnheard(id string) {
 	}
 	session.Stamp(session.Version+1, 99)
 	session.Changed = session.Version
-	if _, err := r.store.Put(context.Background(), key, session.Encode(), store.PutOptions{CAS: record.CAS, TTL: time.Hour}); err != nil {
+	if _, err := r.store.Put(context.Background(), key, session.Encode(),
+		store.PutOptions{CAS: record.CAS, TTL: time.Hour}); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -96,7 +97,9 @@ func TestCoherenceCheckPassesUnderTraffic(t *testing.T) {
 				}
 			}
 		}()
-		for after, look := range r.nodes[1].check(coherence.Plan{After: []time.Duration{time.Second, 10 * time.Second, 50 * time.Second}}) {
+		for after, look := range r.nodes[1].check(coherence.Plan{
+			After: []time.Duration{time.Second, 10 * time.Second, 50 * time.Second},
+		}) {
 			if look.Stale > 0 || look.Served < len(ids) {
 				t.Errorf("after %s: %+v, want none stale, and at least the last writers' entries", after, look)
 			}
@@ -109,8 +112,9 @@ func TestCoherenceCheckFindsMissedInvalidations(t *testing.T) {
 	inRig(t, 3, func(r *rig) {
 		lost, kept, deleted := r.copies("0"), r.copies("0"), r.copies("0")
 		_ = kept
-		r.writeUnheard(lost)
-		if err := r.store.Delete(context.Background(), proto.NewKey("default", proto.KindSession, deleted), store.Any); err != nil {
+		r.writeSilently(lost)
+		if err := r.store.Delete(context.Background(), proto.NewKey("default", proto.KindSession, deleted),
+			store.Any); err != nil {
 			t.Fatal(err)
 		}
 		looks := r.nodes[0].check(coherence.Plan{})
@@ -125,8 +129,8 @@ func TestCoherenceCheckFindsMissedInvalidations(t *testing.T) {
 	})
 }
 
-// writeDocumentUnheard is like writeUnheard for a document. If end is set, it writes a tombstone.
-func (r *rig) writeDocumentUnheard(id string, end bool) {
+// writeDocumentSilently is like writeSilently for a document. If end is set, it writes a tombstone.
+func (r *rig) writeDocumentSilently(id string, end bool) {
 	r.t.Helper()
 	key := proto.NewKey(proto.DefaultTenant, proto.KindDocument, id)
 	record, err := r.store.Get(context.Background(), key)
@@ -139,7 +143,8 @@ func (r *rig) writeDocumentUnheard(id string, end bool) {
 	}
 	next.Stamp(next.Version+1, 99)
 	next.Deleted = end
-	if _, err := r.store.Put(context.Background(), key, next.Encode(), store.PutOptions{CAS: record.CAS, TTL: time.Hour}); err != nil {
+	if _, err := r.store.Put(context.Background(), key, next.Encode(),
+		store.PutOptions{CAS: record.CAS, TTL: time.Hour}); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -150,7 +155,8 @@ func TestCoherenceCheckFindsStaleDocuments(t *testing.T) {
 		ctx := context.Background()
 		all := []string{"changed", "ended", "kept", "ended and told"}
 		for _, id := range all {
-			if _, _, err := r.nodes[0].running().documents.Put(ctx, id, document.Draft{}, document.Condition{}); err != nil {
+			if _, _, err := r.nodes[0].running().documents.Put(ctx, id, document.Draft{},
+				document.Condition{}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -160,13 +166,14 @@ func TestCoherenceCheckFindsStaleDocuments(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		for _, n := range r.nodes {
 			for _, id := range all {
-				if _, err := n.running().documents.Get(ctx, id, document.ReadOptions{}); err != nil && id != "ended and told" {
+				if _, err := n.running().documents.Get(ctx, id, document.ReadOptions{}); err != nil &&
+					id != "ended and told" {
 					t.Fatal(err)
 				}
 			}
 		}
-		r.writeDocumentUnheard("changed", false)
-		r.writeDocumentUnheard("ended", true)
+		r.writeDocumentSilently("changed", false)
+		r.writeDocumentSilently("ended", true)
 		for after, look := range r.nodes[0].check(coherence.Plan{}) {
 			if want := (coherence.Look{After: after, Served: 12, Stale: 6}); look != want {
 				t.Errorf("look = %+v, want %+v", look, want)
@@ -181,7 +188,7 @@ func TestCoherenceCheckSkipsUnservedEntries(t *testing.T) {
 		id := r.copies("0")
 		r.network.Partition(addrs(r.nodes[2]), addrs(r.nodes[:2]...))
 		r.await(10*time.Second, "n3 has no trust", func() bool { return !r.nodes[2].trusts() })
-		r.writeUnheard(id)
+		r.writeSilently(id)
 		alone := r.nodes[2].running().checker
 		id, lasts, err := alone.Begin(context.Background(), coherence.Plan{After: []time.Duration{4 * time.Second}})
 		if lasts != 4*time.Second || id == "" {
@@ -219,7 +226,10 @@ func TestCoherenceCheckExplainsFailure(t *testing.T) {
 	inRig(t, 1, func(r *rig) {
 		r.copies("0")
 		checker := r.nodes[0].running().checker
-		for _, plan := range []coherence.Plan{{Samples: -1}, {Samples: 1 << 30}, {After: []time.Duration{-1}}, {After: []time.Duration{time.Hour}}, {After: make([]time.Duration, 9)}} {
+		for _, plan := range []coherence.Plan{
+			{Samples: -1}, {Samples: 1 << 30}, {After: []time.Duration{-1}}, {After: []time.Duration{time.Hour}},
+			{After: make([]time.Duration, 9)},
+		} {
 			if _, _, err := checker.Begin(context.Background(), plan); !errors.Is(err, coherence.ErrInvalid) {
 				t.Errorf("Begin(%+v) = %v, want ErrInvalid", plan, err)
 			}
@@ -247,7 +257,7 @@ func TestCoherenceCheckRunsContinuously(t *testing.T) {
 		always := coherence.New(coherence.Options{Records: n.records, Peers: n.cluster, Rate: 10})
 		defer always.Close()
 		id := r.copies("0")
-		r.writeUnheard(id)
+		r.writeSilently(id)
 		time.Sleep(15 * time.Second)
 		if got := always.Stats()[time.Second]; got.Served != 1 || got.Stale != 1 {
 			t.Errorf("Stats() = %+v, want 1 served and 1 stale", got)

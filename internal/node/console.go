@@ -32,7 +32,8 @@ func (n *Node) report(after int64) inspect.Report {
 	ctx, cancel := context.WithTimeout(context.Background(), describeTimeout)
 	defer cancel()
 	r := inspect.Report{
-		Ready: ready, State: state, Store: n.DescribeStore(ctx), Ahead: ahead, Delays: n.cluster.Delays(), Samples: n.vitals.After(after),
+		Ready: ready, State: state, Store: n.DescribeStore(ctx), Ahead: ahead, Delays: n.cluster.Delays(),
+		Samples: n.vitals.After(after),
 	}
 	if n.config.LogLevels != nil {
 		r.LogLevel = n.config.LogLevels.String()
@@ -49,7 +50,7 @@ func (n *Node) setLogLevel(text string) error {
 		return err
 	}
 	if n.config.LogLevels == nil {
-		return fmt.Errorf("node %s runs inside of a Go program, which has the log", n.config.Name)
+		return fmt.Errorf("node %s runs inside of a Go program, which controls logging", n.config.Name)
 	}
 	n.config.LogLevels.SetLevel(level)
 	return nil

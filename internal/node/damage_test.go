@@ -35,7 +35,8 @@ func TestStartToleratesCorruptRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(file.Exec("UPDATE records SET value = zeroblob(9), sum = sum + 1 WHERE key NOT LIKE '%/t/%'"), file.Close()); err != nil {
+	if err := errors.Join(file.Exec("UPDATE records SET value = zeroblob(9), sum = sum + 1 WHERE key NOT LIKE '%/t/%'"),
+		file.Close()); err != nil {
 		t.Fatal(err)
 	}
 
@@ -44,7 +45,8 @@ func TestStartToleratesCorruptRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitState(t, second, "ready")
-	if _, err := second.Sessions().Load(t.Context(), old.ID(), session.LoadOptions{}); !errors.Is(err, session.ErrCorrupt) {
+	if _, err := second.Sessions().Load(t.Context(), old.ID(), session.LoadOptions{}); !errors.Is(err,
+		session.ErrCorrupt) {
 		t.Errorf("Load(old session) = %v, want ErrCorrupt", err)
 	}
 	if _, err := second.Sessions().Create(t.Context(), session.Draft{User: "ann"}); err != nil {

@@ -18,14 +18,16 @@ const (
 	minDescriptors = 64
 	// descriptorsInterval is how often open file descriptors are counted.
 	descriptorsInterval = 2 * time.Second
-	moreDescriptors     = "raise the limit by ulimit -n 65536, by LimitNOFILE=65536 in the unit of systemd, or by ulimits in the compose file"
+	moreDescriptors     = "raise the limit with ulimit -n 65536, LimitNOFILE=65536 in the systemd unit, " +
+		"or ulimits in the Compose file"
 )
 
 // checkDescriptors fails if the file descriptor limit is too low. Otherwise components would fail later with misleading
 // advice, such as to fix the store file's permissions.
 func checkDescriptors() error {
 	if limit, err := platform.DescriptorLimit(); err == nil && limit < minDescriptors {
-		return fmt.Errorf("this process may have only %d files and connections open, and a node needs at least %d: %s", limit, minDescriptors, moreDescriptors)
+		return fmt.Errorf("this process may have only %d files and connections open, and a node needs at least %d: %s",
+			limit, minDescriptors, moreDescriptors)
 	}
 	return nil
 }
@@ -34,7 +36,8 @@ func checkDescriptors() error {
 func watchDescriptors(ctx context.Context, problems *health.Problems) {
 	for {
 		if limit, err := platform.DescriptorLimit(); err == nil {
-			problems.Set(health.FilesLow, descriptorProblem(openDescriptors(limit), limit, problems.Has(health.FilesLow)))
+			problems.Set(health.FilesLow,
+				descriptorProblem(openDescriptors(limit), limit, problems.Has(health.FilesLow)))
 		}
 		if clock.Sleep(ctx, descriptorsInterval) != nil {
 			return
@@ -52,7 +55,8 @@ func descriptorProblem(open, limit int, had bool) string {
 	if open < most {
 		return ""
 	}
-	return fmt.Sprintf("%d of at most %d files and connections are open, and at the limit the node refuses clients; %s", open, limit, moreDescriptors)
+	return fmt.Sprintf("%d of at most %d files and connections are open, and at the limit the node refuses clients; %s",
+		open, limit, moreDescriptors)
 }
 
 // openDescriptors returns the number of open file descriptors, or limit if none is left to count them with.

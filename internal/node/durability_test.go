@@ -71,10 +71,11 @@ func startPair(t *testing.T, config Config) (nodes []*Node) {
 }
 
 func setCart(ctx context.Context, n *Node, id, value string) error {
-	_, err := n.Sessions().Update(ctx, id, session.LoadOptions{}, session.CommitOptions{}, func(s *session.Session) error {
-		s.Set("cart", session.Value{Data: []byte(value)})
-		return nil
-	})
+	_, err := n.Sessions().Update(ctx, id, session.LoadOptions{}, session.CommitOptions{},
+		func(s *session.Session) error {
+			s.Set("cart", session.Value{Data: []byte(value)})
+			return nil
+		})
 	return err
 }
 
@@ -138,7 +139,8 @@ func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 	cancelling, stop := context.WithCancel(t.Context())
 	administrator.Go(func() {
 		for cancelling.Err() == nil {
-			_, _ = p.primary.Exec("postgres", "SELECT pg_sleep(0.05); SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
+			_, _ = p.primary.Exec("postgres", "SELECT pg_sleep(0.05); SELECT pg_cancel_backend(pid) FROM "+
+				"pg_stat_activity WHERE wait_event = 'SyncRep'")
 		}
 	})
 	for name, write := range writes {

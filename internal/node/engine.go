@@ -145,7 +145,8 @@ func (e *engine) startPurging(context.Context) (err error) {
 	near := e.opts.config.Near
 	e.purges, err = purge.New(purge.Options{
 		Store: e.opts.store, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(), Renew: e.raiseEpochs,
-		Publisher: e.publisher, InSync: e.publisher.InSync, Down: e.opts.down, ServeStale: e.serveStale, Now: e.opts.now,
+		Publisher: e.publisher, InSync: e.publisher.InSync, Down: e.opts.down, ServeStale: e.serveStale,
+		Now: e.opts.now,
 	})
 	e.caches = cache.NewHub(e.opts.config.Name, e.publisher, e.purges)
 	if err != nil {
@@ -189,7 +190,8 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	e.closers.pushCloser(e.cluster.Close)
 	e.closers.push(e.services.close) // in case close is called without leave
 	e.keys = keyring.New(keyring.Options{
-		Secrets: e.opts.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.opts.keeper, Restarting: e.opts.restarting,
+		Secrets: e.opts.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.opts.keeper,
+		Restarting: e.opts.restarting,
 	})
 	e.checker = coherence.New(coherence.Options{
 		Records: e.records,
@@ -291,7 +293,7 @@ func (e *engine) leave(logger *zap.Logger) error {
 	if e.liveness != nil {
 		err := e.liveness.Leave(ctx)
 		if err != nil && e.opts.config.Peered() { // the peers exited first and took the store with them
-			logger.Warn("the store does not know that this node has left", zap.Error(err))
+			logger.Warn("could not deregister the node from the store", zap.Error(err))
 			err = nil
 		}
 		failed = errors.Join(failed, err)
@@ -303,7 +305,7 @@ func (e *engine) leave(logger *zap.Logger) error {
 	}
 	if e.cluster != nil {
 		if err := e.cluster.Leave(ctx); err != nil {
-			logger.Info("left the cluster, but some members have not confirmed it; they will notice", zap.Error(err))
+			logger.Info("left the cluster without acknowledgement from all members", zap.Error(err))
 		}
 	}
 	return failed

@@ -112,7 +112,8 @@ func TestRollbackRevokesLocksWithoutRepeatingTheirTokens(t *testing.T) {
 		if err := holder.Commit(ctx, s, session.CommitOptions{Lease: lost}); !errors.Is(err, session.ErrLeaseLost) {
 			r.t.Errorf("Commit() under the lost lock = %v, want ErrLeaseLost", err)
 		}
-		if token, _, err := next.Locker().AcquireForClient(ctx, id, session.LeaseOptions{Wait: -1}); err != nil || token <= lost {
+		if token, _, err := next.Locker().AcquireForClient(ctx, id, session.LeaseOptions{Wait: -1}); err != nil ||
+			token <= lost {
 			r.t.Errorf("AcquireForClient() = %d, %v, want a token above %d", token, err, lost)
 		}
 	})

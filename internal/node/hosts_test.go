@@ -40,11 +40,13 @@ func TestAPIWithoutTokensRejectsCrossSiteRequests(t *testing.T) {
 		if got := open.ask(t, "admin", host, http.MethodGet, "/v1/cluster", ``); got.status != want.admin {
 			t.Errorf("%s: admin API status = %d, want %d", host, got.status, want.admin)
 		}
-		if got := open.ask(t, "admin", host, http.MethodGet, "/readyz", ``); got.status == http.StatusMisdirectedRequest {
+		if got := open.ask(t, "admin", host, http.MethodGet, "/readyz",
+			``); got.status == http.StatusMisdirectedRequest {
 			t.Errorf("%s: GET /readyz = 421, want it served", host)
 		}
 	}
-	if got := closed.ask(t, "admin", "node.example", http.MethodGet, "/v1/cluster", ``, "Authorization: Bearer "+secret); got.status != http.StatusOK {
+	if got := closed.ask(t, "admin", "node.example", http.MethodGet, "/v1/cluster", ``,
+		"Authorization: Bearer "+secret); got.status != http.StatusOK {
 		t.Errorf("status with a token = %d, want 200", got.status)
 	}
 }

@@ -9,7 +9,8 @@ import (
 
 var (
 	requestsTotal = metrics.New("klatch_http_requests_total",
-		"HTTP requests by listener, tenant and status class. Tenants after the first 20 with traffic are labeled other; requests without a tenant are labeled none.",
+		"HTTP requests by listener, tenant and status class. Tenants after the first 20 with traffic are labeled "+
+			"other; requests without a tenant are labeled none.",
 		"listener", "tenant", "code")
 	requestSeconds = metrics.New("klatch_http_request_duration_seconds",
 		"Time from receiving a request to starting the response.", "listener", "tenant")

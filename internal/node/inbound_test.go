@@ -140,7 +140,9 @@ func http2Request(t *testing.T, address string, fields ...string) string {
 // Requests with invalid hosts, in every form that HTTP allows and on every listener, must never reach the origin.
 func TestListenersRejectInvalidHost(t *testing.T) {
 	rig := startGates(t)
-	paths := map[string]string{"http": "/v1/documents/none", "admin": "/v1/cluster", "app": "/app", "proxy": "/dir/static"}
+	paths := map[string]string{
+		"http": "/v1/documents/none", "admin": "/v1/cluster", "app": "/app", "proxy": "/dir/static",
+	}
 	for listener, path := range paths {
 		address, secure := rig.plain.Address(listener), rig.secure.Address(listener)
 		for _, request := range []string{
@@ -159,12 +161,17 @@ func TestListenersRejectInvalidHost(t *testing.T) {
 				t.Errorf("%s: %q = %d, want 400", listener, request, status)
 			}
 		}
-		for _, host := range []string{"shop.example/dir", "shop.example?a", "shop.example#", "a.example /", "a.example,shop.example", "shop.example:443/dir", "shop.example\\dir"} {
-			if status := http2Request(t, secure, ":method GET", ":scheme https", ":path /static", ":authority "+host); status != "400" {
+		for _, host := range []string{
+			"shop.example/dir", "shop.example?a", "shop.example#", "a.example /", "a.example,shop.example",
+			"shop.example:443/dir", "shop.example\\dir",
+		} {
+			if status := http2Request(t, secure, ":method GET", ":scheme https", ":path /static",
+				":authority "+host); status != "400" {
 				t.Errorf("%s: :authority %s = %s, want 400", listener, host, status)
 			}
 		}
-		if status := http2Request(t, secure, ":method GET", ":scheme https", ":path "+path, ":authority a.example", "host shop.example"); status != "400" {
+		if status := http2Request(t, secure, ":method GET", ":scheme https", ":path "+path, ":authority a.example",
+			"host shop.example"); status != "400" {
 			t.Errorf("%s: status with two hosts = %s, want 400", listener, status)
 		}
 		for _, method := range []string{"TRACE", "CONNECT"} {
@@ -194,7 +201,8 @@ func TestProxyNormalizesHostInCacheKey(t *testing.T) {
 		"GET http://Shop.Example/a HTTP/1.1\nHost: other.example",
 		"GET http://shop.example:80/a HTTP/1.1\nHost: a.example",
 	} {
-		if status, body := http1(t, address, false, request+"\nConnection: close"); status != http.StatusOK || body != "shop.example/a" {
+		if status, body := http1(t, address, false, request+"\nConnection: close"); status != http.StatusOK ||
+			body != "shop.example/a" {
 			t.Errorf("%q = %d %s, want 200 shop.example/a", request, status, body)
 		}
 	}
@@ -212,8 +220,11 @@ func TestProxyNormalizesHostInCacheKey(t *testing.T) {
 // The node's name must not leak to unauthenticated clients.
 func TestUnauthenticatedClientsLearnNoNames(t *testing.T) {
 	n := startGates(t).secure // named n2
-	for _, request := range []string{"GET /a", "GET /a", "GET /healthz", "GET /readyz", "PUT /a", "TRACE /", "PURGE /a"} {
-		status, header, body := http1Header(t, n.Address("proxy"), true, request+" HTTP/1.1\nHost: shop.example\nConnection: close")
+	for _, request := range []string{
+		"GET /a", "GET /a", "GET /healthz", "GET /readyz", "PUT /a", "TRACE /", "PURGE /a",
+	} {
+		status, header, body := http1Header(t, n.Address("proxy"), true,
+			request+" HTTP/1.1\nHost: shop.example\nConnection: close")
 		if strings.Contains(fmt.Sprint(header, body), "n2") || header["Klatch-Node"] != nil {
 			t.Errorf("%s = %d %v %s, want no node name", request, status, header, body)
 		}
@@ -224,7 +235,8 @@ func TestUnauthenticatedClientsLearnNoNames(t *testing.T) {
 func TestUnauthenticatedClientsCannotControlNode(t *testing.T) {
 	rig := startGates(t)
 	for _, address := range []string{rig.plain.Address("proxy"), rig.foreign} {
-		status, _ := http1(t, address, false, "GET /steer HTTP/1.1\nHost: shop.example\nKlatch-Read-Only: true\nklatch-tenant: a\nKlatch_Session: x\nKlatchy: 1")
+		status, _ := http1(t, address, false, "GET /steer HTTP/1.1\nHost: shop.example\nKlatch-Read-Only: "+
+			"true\nklatch-tenant: a\nKlatch_Session: x\nKlatchy: 1")
 		if status != http.StatusOK {
 			t.Fatalf("status = %d, want 200", status)
 		}

@@ -32,7 +32,8 @@ func startWithTenants(t *testing.T, change func(*Config)) *Node {
 		}
 	})
 	<-n.tenants.Loaded()
-	_, err = n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}}, tenant.Draft{Name: "b", Hosts: []string{"b.example"}})
+	_, err = n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}},
+		tenant.Draft{Name: "b", Hosts: []string{"b.example"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +49,8 @@ type reply struct {
 // ask sends a request with the given Host to one of the node's listeners. Headers have the form "Name: value".
 func (n *Node) ask(t *testing.T, listener, host, method, path, body string, headers ...string) reply {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Address(listener)+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Address(listener)+path,
+		strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +75,8 @@ func (n *Node) ask(t *testing.T, listener, host, method, path, body string, head
 // the one for a nonexistent ID.
 func TestTenantDataIsIsolated(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
-	made := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{"attributes":{"secret":1},"principal":"ann"}`)
+	made := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions",
+		`{"attributes":{"secret":1},"principal":"ann"}`)
 	var session struct{ ID, Secret, Version string }
 	if err := json.Unmarshal([]byte(made.text), &session); err != nil || made.status != http.StatusCreated {
 		t.Fatalf("create session = %d %s, want 201", made.status, made.text)
@@ -92,20 +95,35 @@ func TestTenantDataIsIsolated(t *testing.T) {
 		listener, method, path, body string
 		headers                      []string
 	}{
-		"read by id":               {"http", http.MethodGet, "/v1/sessions/ID", "", nil},
-		"read what the store has":  {"http", http.MethodGet, "/v1/sessions/ID?consistency=latest", "", nil},
-		"name the other tenant":    {"http", http.MethodGet, "/v1/sessions/ID", "", []string{"Klatch-Tenant: a"}},
-		"name the other's host":    {"http", http.MethodGet, "/v1/sessions/ID", "", []string{"X-Forwarded-Host: a.example", "Forwarded: host=a.example"}},
-		"change by id":             {"http", http.MethodPatch, "/v1/sessions/ID", `{"secret":2}`, nil},
-		"replace by id":            {"http", http.MethodPut, "/v1/sessions/ID", `{"attributes":{}}`, []string{`If-Match: "` + session.Version + `"`}},
-		"delete by id":             {"http", http.MethodDelete, "/v1/sessions/ID", "", nil},
-		"new id":                   {"http", http.MethodPost, "/v1/session/rotate", "{}", []string{"Klatch-Session: SECRET"}},
-		"read by secret":           {"http", http.MethodGet, "/v1/session", "", []string{"Klatch-Session: SECRET"}},
-		"delete by secret":         {"http", http.MethodDelete, "/v1/session", "", []string{"Klatch-Session: SECRET"}},
-		"take the lease":           {"http", http.MethodPost, "/v1/sessions/ID/lease", "{}", nil},
-		"renew the lease":          {"http", http.MethodPut, "/v1/sessions/ID/lease", "{}", []string{"Klatch-Lease: " + lease.Token}},
-		"free the lease":           {"http", http.MethodDelete, "/v1/sessions/ID/lease", "", []string{"Klatch-Lease: " + lease.Token}},
-		"change under the lease":   {"http", http.MethodPatch, "/v1/sessions/ID", `{"secret":2}`, []string{"Klatch-Lease: " + lease.Token}},
+		"read by id":              {"http", http.MethodGet, "/v1/sessions/ID", "", nil},
+		"read what the store has": {"http", http.MethodGet, "/v1/sessions/ID?consistency=latest", "", nil},
+		"name the other tenant":   {"http", http.MethodGet, "/v1/sessions/ID", "", []string{"Klatch-Tenant: a"}},
+		"name the other's host": {
+			"http", http.MethodGet, "/v1/sessions/ID", "", []string{
+				"X-Forwarded-Host: a.example", "Forwarded: host=a.example",
+			},
+		},
+		"change by id": {"http", http.MethodPatch, "/v1/sessions/ID", `{"secret":2}`, nil},
+		"replace by id": {
+			"http", http.MethodPut, "/v1/sessions/ID", `{"attributes":{}}`,
+			[]string{`If-Match: "` + session.Version + `"`},
+		},
+		"delete by id": {"http", http.MethodDelete, "/v1/sessions/ID", "", nil},
+		"new id": {
+			"http", http.MethodPost, "/v1/session/rotate", "{}", []string{"Klatch-Session: SECRET"},
+		},
+		"read by secret":   {"http", http.MethodGet, "/v1/session", "", []string{"Klatch-Session: SECRET"}},
+		"delete by secret": {"http", http.MethodDelete, "/v1/session", "", []string{"Klatch-Session: SECRET"}},
+		"take the lease":   {"http", http.MethodPost, "/v1/sessions/ID/lease", "{}", nil},
+		"renew the lease": {
+			"http", http.MethodPut, "/v1/sessions/ID/lease", "{}", []string{"Klatch-Lease: " + lease.Token},
+		},
+		"free the lease": {
+			"http", http.MethodDelete, "/v1/sessions/ID/lease", "", []string{"Klatch-Lease: " + lease.Token},
+		},
+		"change under the lease": {
+			"http", http.MethodPatch, "/v1/sessions/ID", `{"secret":2}`, []string{"Klatch-Lease: " + lease.Token},
+		},
 		"list a user's sessions":   {"http", http.MethodGet, "/v1/principals/USER/sessions", "", nil},
 		"revoke a user's sessions": {"http", http.MethodDelete, "/v1/principals/USER/sessions", "", nil},
 		"read a document":          {"http", http.MethodGet, "/v1/documents/DOC", "", nil},
@@ -120,27 +138,32 @@ func TestTenantDataIsIsolated(t *testing.T) {
 			// Normalize values echoed from the request.
 			sameWords := strings.NewReplacer("ann", "nobody", `"doc"`, `"none"`)
 			as := func(id, secret, cookie, user, document string) reply {
-				words := strings.NewReplacer("ID", id, "SECRET", secret, "COOKIE", cookie, "USER", user, "DOC", document)
+				words := strings.NewReplacer("ID", id, "SECRET", secret, "COOKIE", cookie, "USER", user, "DOC",
+					document)
 				headers := make([]string, len(attempt.headers))
 				for i, header := range attempt.headers {
 					headers[i] = words.Replace(header)
 				}
-				return n.ask(t, attempt.listener, "b.example", attempt.method, words.Replace(attempt.path), attempt.body, headers...)
+				return n.ask(t, attempt.listener, "b.example", attempt.method, words.Replace(attempt.path),
+					attempt.body, headers...)
 			}
-			got, want := as(session.ID, session.Secret, cookie, "ann", "doc"), as(nobody, nobody, "klatch="+nobody, "nobody", "none")
+			got, want := as(session.ID, session.Secret, cookie, "ann", "doc"), as(nobody, nobody, "klatch="+nobody,
+				"nobody", "none")
 			if got.status != want.status || sameWords.Replace(got.text) != want.text {
 				t.Errorf("got %d %s, want %d %s as for a nonexistent ID", got.status, got.text, want.status, want.text)
 			}
 		})
 	}
 
-	if still := n.ask(t, "http", "a.example", http.MethodGet, "/v1/sessions/"+session.ID+"?consistency=latest", ""); !strings.Contains(still.text, `"secret":1`) {
+	if still := n.ask(t, "http", "a.example", http.MethodGet, "/v1/sessions/"+session.ID+"?consistency=latest",
+		""); !strings.Contains(still.text, `"secret":1`) {
 		t.Errorf("the session was changed or ended: %d %s", still.status, still.text)
 	}
 	if still := n.ask(t, "http", "a.example", http.MethodGet, "/v1/documents/doc", ""); still.text != "secret" {
 		t.Errorf("the document was changed: %d %s", still.status, still.text)
 	}
-	if still := n.ask(t, "app", "a.example", http.MethodGet, "/app", "", "Cookie: "+cookie); still.status != http.StatusOK {
+	if still := n.ask(t, "app", "a.example", http.MethodGet, "/app", "",
+		"Cookie: "+cookie); still.status != http.StatusOK {
 		t.Errorf("the session of the cookie has ended: %d %s", still.status, still.text)
 	}
 }
@@ -150,7 +173,8 @@ func TestTenantEventsAreIsolated(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Address("http")+"/v1/events?topic=tenant&topic=document:same&topic=principal:ann", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet,
+		"http://"+n.Address("http")+"/v1/events?topic=tenant&topic=document:same&topic=principal:ann", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +235,8 @@ func TestTenantRecreatedStartsEmpty(t *testing.T) {
 	if _, err := n.tenants.Remove(t.Context(), "a", tenant.Condition{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}}); err != nil {
+	if _, err := n.tenants.Put(t.Context(), tenant.Condition{},
+		tenant.Draft{Name: "a", Hosts: []string{"a.example"}}); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range paths {
@@ -226,7 +251,8 @@ func TestTenantRemovalDisconnectsSubscribers(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Address("http")+"/v1/events?topic=tenant", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet,
+		"http://"+n.Address("http")+"/v1/events?topic=tenant", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +262,8 @@ func TestTenantRemovalDisconnectsSubscribers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stream.Body.Close()
-	if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}}); err != nil {
+	if _, err := n.tenants.Put(t.Context(), tenant.Condition{},
+		tenant.Draft{Name: "a", Hosts: []string{"a.example"}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.tenants.Remove(t.Context(), "a", tenant.Condition{}); err != nil {
@@ -263,10 +290,12 @@ func TestHostsWithoutATenant(t *testing.T) {
 				t.Errorf("%s: refuse %v: %d %s", listener, refuse, got.status, got.text)
 			}
 		}
-		if got := n.ask(t, "http", "unknown.example", http.MethodGet, "/readyz", ""); got.status == http.StatusMisdirectedRequest {
+		if got := n.ask(t, "http", "unknown.example", http.MethodGet, "/readyz",
+			""); got.status == http.StatusMisdirectedRequest {
 			t.Error("GET /readyz with an unknown host = 421, want it served")
 		}
-		if got := n.ask(t, "admin", "", http.MethodGet, "/v1/sessions/x", "", "Klatch-Tenant: nobody"); got.status != http.StatusNotFound || !strings.Contains(got.text, "tenant-gone") {
+		if got := n.ask(t, "admin", "", http.MethodGet, "/v1/sessions/x", "",
+			"Klatch-Tenant: nobody"); got.status != http.StatusNotFound || !strings.Contains(got.text, "tenant-gone") {
 			t.Errorf("unknown tenant = %d %s, want 404 tenant-gone", got.status, got.text)
 		}
 	}
@@ -274,21 +303,30 @@ func TestHostsWithoutATenant(t *testing.T) {
 
 func TestTenantHasItsOwnSettings(t *testing.T) {
 	n := startWithTenants(t, func(c *Config) { c.Limits.Rate = 1000 })
-	settings := map[string]string{"session.idle": "7m", "session.per-user": "1", "session.over-limit": "refuse", "cookie.name": "sid", "cookie.same-site": "strict", "limits.rate": "0.001", "limits.burst": "4"}
-	if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}, Settings: settings}); err != nil {
+	settings := map[string]string{
+		"session.idle": "7m", "session.per-user": "1", "session.over-limit": "refuse", "cookie.name": "sid",
+		"cookie.same-site": "strict", "limits.rate": "0.001", "limits.burst": "4",
+	}
+	if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{
+		Name: "a", Hosts: []string{"a.example"}, Settings: settings,
+	}); err != nil {
 		t.Fatal(err)
 	}
-	if got := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{"principal":"ann"}`); !strings.Contains(got.text, `"idle":"7m"`) {
+	if got := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions",
+		`{"principal":"ann"}`); !strings.Contains(got.text, `"idle":"7m"`) {
 		t.Errorf("session.idle: %s", got.text)
 	}
-	if got := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{"principal":"ann"}`); got.status != http.StatusConflict {
+	if got := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions",
+		`{"principal":"ann"}`); got.status != http.StatusConflict {
 		t.Errorf("session.per-user: %d %s", got.status, got.text)
 	}
-	if got := n.ask(t, "app", "a.example", http.MethodPost, "/app", "").header.Get("Set-Cookie"); !strings.HasPrefix(got, "sid=") || !strings.HasSuffix(got, "SameSite=Strict") {
+	if got := n.ask(t, "app", "a.example", http.MethodPost, "/app",
+		"").header.Get("Set-Cookie"); !strings.HasPrefix(got, "sid=") || !strings.HasSuffix(got, "SameSite=Strict") {
 		t.Errorf("cookie.*: %s", got)
 	}
 	n.ask(t, "http", "a.example", http.MethodGet, "/v1/documents/x", "")
-	if got := n.ask(t, "http", "a.example", http.MethodGet, "/v1/documents/x", ""); got.status != http.StatusTooManyRequests || got.header.Get("Retry-After") == "" {
+	if got := n.ask(t, "http", "a.example", http.MethodGet, "/v1/documents/x",
+		""); got.status != http.StatusTooManyRequests || got.header.Get("Retry-After") == "" {
 		t.Errorf("limits.rate: %d %s", got.status, got.text)
 	}
 	if got := n.ask(t, "http", "b.example", http.MethodGet, "/v1/documents/x", ""); got.status != http.StatusNotFound {
@@ -300,7 +338,9 @@ func TestTenantCookieIsValidForBrowsers(t *testing.T) {
 	n := startWithTenants(t, func(c *Config) { c.Cookie.Domain = "shop.example" })
 	for domain, good := range map[string]bool{"shop.example": false, "": true} {
 		settings := map[string]string{"cookie.name": "__Host-id", "cookie.domain": domain}
-		_, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}, Settings: settings})
+		_, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{
+			Name: "a", Hosts: []string{"a.example"}, Settings: settings,
+		})
 		if (err == nil) != good {
 			t.Errorf("cookie __Host-id with the domain %q: %v", domain, err)
 		}
@@ -322,7 +362,9 @@ func TestProxyIsolatesTenants(t *testing.T) {
 	n := startWithTenants(t, func(c *Config) { c.Proxy = "127.0.0.1:0" })
 	for name, origin := range origins {
 		settings := map[string]string{"origin": origin.URL}
-		if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{Name: name, Hosts: []string{name + ".example"}, Settings: settings}); err != nil {
+		if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{
+			Name: name, Hosts: []string{name + ".example"}, Settings: settings,
+		}); err != nil {
 			t.Fatal(err)
 		}
 	}

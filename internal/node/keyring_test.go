@@ -80,7 +80,7 @@ func TestSecretRotationLosesNoMessageOrNode(t *testing.T) {
 	inRigWithFiles(t, old, func(r *rig) {
 		a, b, c := r.nodes[0], r.nodes[1], r.nodes[2]
 		id := r.copies("0")
-		fences := a.fences() + b.fences() + c.fences()
+		barriers := a.barriers() + b.barriers() + c.barriers()
 		stop, written := make(chan struct{}), make(chan int)
 		go func() {
 			n := 0
@@ -118,11 +118,11 @@ func TestSecretRotationLosesNoMessageOrNode(t *testing.T) {
 			if secrets, err := node.file.Load(); err != nil || !slices.Equal(secrets, []secret.Secret{fresh}) {
 				t.Errorf("the secret file of %s: %v, %v", node.name, secrets, err)
 			}
-			if strangers := node.bus().Rejected; len(strangers) > 0 {
-				t.Errorf("%s rejected messages %v, want none", node.name, strangers)
+			if rejected := node.bus().Rejected; len(rejected) > 0 {
+				t.Errorf("%s rejected messages %v, want none", node.name, rejected)
 			}
 		}
-		if more := a.fences() + b.fences() + c.fences() - fences; more > 0 {
+		if more := a.barriers() + b.barriers() + c.barriers() - barriers; more > 0 {
 			t.Errorf("got %d staleness barriers during the rotation, want 0", more)
 		}
 		b.crash()
@@ -211,12 +211,15 @@ func TestSecretRotationReportsUnsavedSecret(t *testing.T) {
 		if err := os.Remove(string(b.file)); err != nil {
 			t.Fatal(err)
 		}
-		nodes, err := r.nodes[0].running().keys.Change(context.Background(), keyring.Change{Step: keyring.Install, Secret: aSecret(2).Encode()})
+		nodes, err := r.nodes[0].running().keys.Change(context.Background(), keyring.Change{
+			Step: keyring.Install, Secret: aSecret(2).Encode(),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range nodes {
-			if troubled := strings.Contains(n.Problem, "in use, but not saved"); troubled != (n.Name == b.name) || len(n.Secrets) != 2 {
+			if troubled := strings.Contains(n.Problem, "in use, but not saved"); troubled != (n.Name == b.name) ||
+				len(n.Secrets) != 2 {
 				t.Errorf("node = %+v, want two secrets, and a problem only on n2", n)
 			}
 		}
@@ -240,7 +243,8 @@ func TestSecretFileIsReloaded(t *testing.T) {
 				t.Fatal(err)
 			}
 			err := n.running().keys.Reload()
-			if got := n.running().keys.Secrets(); !slices.Equal(got, c.want) || errors.Is(err, keyring.ErrRefused) != c.refused {
+			if got := n.running().keys.Secrets(); !slices.Equal(got, c.want) ||
+				errors.Is(err, keyring.ErrRefused) != c.refused {
 				t.Errorf("the node has %d secrets, want %d, and Reload returned %v", len(got), len(c.want), err)
 			}
 		}

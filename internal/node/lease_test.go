@@ -28,7 +28,8 @@ func TestLeaseOfRestartedNodeIsKept(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer lease.Release(context.Background())
-		if _, err := other.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{Wait: time.Second}); err == nil {
+		if _, err := other.running().sessions.Locker().Acquire(context.Background(), id,
+			session.LeaseOptions{Wait: time.Second}); err == nil {
 			t.Error("Acquire() of a held lease succeeded, want an error")
 		}
 	})
@@ -68,12 +69,14 @@ func TestLeaseWaitersAreReleasedOnLeave(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := n.sessions.Locker().AcquireForClient(t.Context(), s.ID(), session.LeaseOptions{TTL: time.Minute}); err != nil {
+	if _, _, err := n.sessions.Locker().AcquireForClient(t.Context(), s.ID(),
+		session.LeaseOptions{TTL: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
 	answered := make(chan error, 1)
 	go func() {
-		response, err := http.Post("http://"+n.Address("http")+"/v1/sessions/"+s.ID()+"/lease", "application/json", strings.NewReader(`{"wait":"1m"}`))
+		response, err := http.Post("http://"+n.Address("http")+"/v1/sessions/"+s.ID()+"/lease", "application/json",
+			strings.NewReader(`{"wait":"1m"}`))
 		if err == nil {
 			response.Body.Close()
 			if response.StatusCode != http.StatusLocked || response.Header.Get("Retry-After") == "" {

@@ -57,11 +57,15 @@ func (l liar) value(of reflect.Type) reflect.Value {
 	case time.Time:
 		value = []time.Time{time.UnixMilli(0), time.Now(), time.Now().Add(100 * 365 * 24 * time.Hour)}[l.IntN(3)]
 	case proto.Version:
-		value = []proto.Version{0, 1, proto.VersionAt(time.Now()), proto.VersionAt(time.Now()) + 5, proto.MaxVersion}[l.IntN(5)]
+		value = []proto.Version{
+			0, 1, proto.VersionAt(time.Now()), proto.VersionAt(time.Now()) + 5, proto.MaxVersion,
+		}[l.IntN(5)]
 	case proto.Cause:
 		value = proto.Cause(l.IntN(7))
 	case uint64:
-		value = append([]uint64{0, 1, 2, 3, 1000, math.MaxInt64, math.MaxUint64 - 1, math.MaxUint64}, l.incarnations...)[l.IntN(8+len(l.incarnations))]
+		value = append([]uint64{
+			0, 1, 2, 3, 1000, math.MaxInt64, math.MaxUint64 - 1, math.MaxUint64,
+		}, l.incarnations...)[l.IntN(8+len(l.incarnations))]
 	default:
 		panic(fmt.Sprintf("cannot forge a %v", of))
 	}
@@ -88,7 +92,9 @@ func lieToNodes(r *rig, seed uint64) {
 		}
 	}
 	victim, other := r.nodes[0].running(), r.nodes[1].running()
-	made, err := victim.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop", Hosts: []string{"shop.example"}})
+	made, err := victim.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{
+		Name: "shop", Hosts: []string{"shop.example"},
+	})
 	check(err)
 	free, held := r.nodes[0].create("free"), r.nodes[0].create("held")
 	lease, err := other.sessions.Locker().Acquire(ctx, held, session.LeaseOptions{})
@@ -103,11 +109,15 @@ func lieToNodes(r *rig, seed uint64) {
 	l := liar{
 		Rand: rand.New(rand.NewPCG(seed, 0)),
 		keys: []proto.Key{
-			{}, proto.NewKey("default", proto.KindSession, free), proto.NewKey("default", proto.KindSession, held), proto.NewKey("default", proto.KindDocument, "doc"),
-			proto.PurgesKey("shop"), proto.TenantLogKey("default"), proto.NodeKey("default", "n1"), proto.NewKey(forged, proto.KindSession, free),
+			{}, proto.NewKey("default", proto.KindSession, free), proto.NewKey("default", proto.KindSession, held),
+			proto.NewKey("default", proto.KindDocument, "doc"),
+			proto.PurgesKey("shop"), proto.TenantLogKey("default"), proto.NodeKey("default", "n1"),
+			proto.NewKey(forged, proto.KindSession, free),
 			proto.NewKey("default", proto.KindUser, forged), proto.NewKey("default", proto.KindOrigin, "/"+forged),
 		},
-		names:        []string{"", "default", "shop", made[0].Space(), "n1", "n2", "tag:red", forged, strings.Repeat(forged, 30)},
+		names: []string{
+			"", "default", "shop", made[0].Space(), "n1", "n2", "tag:red", forged, strings.Repeat(forged, 30),
+		},
 		incarnations: []uint64{victim.incarnation, other.incarnation},
 	}
 	mad := proto.Sender{Node: forged, Incarnation: 666}
@@ -125,7 +135,8 @@ func lieToNodes(r *rig, seed uint64) {
 			if value := n.read(free, record.Session); value != "free" {
 				t.Errorf("%s: the session has %q", n.name, value)
 			}
-			if doc, err := e.documents.Get(ctx, "doc", document.ReadOptions{}); err != nil || string(doc.Body) != "true" {
+			if doc, err := e.documents.Get(ctx, "doc", document.ReadOptions{}); err != nil ||
+				string(doc.Body) != "true" {
 				t.Errorf("%s: document %+v, error %v", n.name, doc, err)
 			}
 			if site, err := e.tenants.ByHost("shop.example"); err != nil || site.Name != "shop" {
@@ -134,7 +145,8 @@ func lieToNodes(r *rig, seed uint64) {
 			if epoch, err := e.purges.Current(ctx, "shop"); err != nil || epoch != receipt.Epoch {
 				t.Errorf("%s: epoch %d, error %v, want %d", n.name, epoch, err, receipt.Epoch)
 			}
-			if _, err := e.sessions.Locker().Acquire(ctx, held, session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
+			if _, err := e.sessions.Locker().Acquire(ctx, held, session.LeaseOptions{Wait: -1}); !errors.Is(err,
+				session.ErrLocked) {
 				t.Errorf("%s: Acquire(held lease) = %v, want ErrLocked", n.name, err)
 			}
 		}
@@ -148,7 +160,8 @@ func lieToNodes(r *rig, seed uint64) {
 	}
 	for _, name := range l.names {
 		for _, kind := range []proto.Kind{
-			proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindValue, proto.KindPurges, proto.KindTenant, proto.KindNode, proto.KindOrigin,
+			proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindValue, proto.KindPurges, proto.KindTenant,
+			proto.KindNode, proto.KindOrigin,
 		} {
 			if name == "" {
 				continue
@@ -174,13 +187,16 @@ func TestForgedLeaveReleasesNoLock(t *testing.T) {
 			t.Fatal(err)
 		}
 		send := r.joinMad(victim)
-		farewell := proto.EncodeMessage(proto.Leave{Sender: proto.Sender{Node: holder.name, Incarnation: holder.running().incarnation}, Last: 1 << 40})
+		farewell := proto.EncodeMessage(proto.Leave{
+			Sender: proto.Sender{Node: holder.name, Incarnation: holder.running().incarnation}, Last: 1 << 40,
+		})
 		for range 20 {
 			if err := send(farewell); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(10 * time.Millisecond)
-			if _, err := victim.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
+			if _, err := victim.running().sessions.Locker().Acquire(context.Background(), id,
+				session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
 				t.Fatalf("Acquire(held lock) = %v, want ErrLocked", err)
 			}
 		}

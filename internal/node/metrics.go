@@ -11,7 +11,7 @@ var (
 		"Store operations by record kind, verb and outcome.", "kind", "verb", "outcome")
 	storeSeconds = metrics.New("klatch_store_operation_duration_seconds",
 		"Latency of operations that reached the store.", "verb")
-	storeDamaged = metrics.New("klatch_store_corrupt_total",
+	storeCorrupt = metrics.New("klatch_store_corrupt_total",
 		"Operations that encountered a corrupt record, by record kind.", "kind")
 	storeRollbacks = metrics.New("klatch_store_rollbacks_total",
 		"Detected store rollbacks, in which acknowledged writes were lost.")
@@ -38,29 +38,31 @@ var (
 	nearEntries = metrics.New("klatch_near_entries",
 		"Entries in the near cache.")
 	leasesTotal = metrics.New("klatch_leases_total",
-		"Session lease events: taken in the store, waited for (held by another node or a client), refused after waiting, or lost before the request finished.", "event")
+		"Session lease events: taken in the store, waited for (held by another node or a client), "+
+			"refused after waiting, or lost before the request finished.", "event")
 	leaseSeconds = metrics.New("klatch_lease_wait_duration_seconds",
 		"Time spent waiting for a session lock, by holder: a local request, or another node or client.", "holder")
 	leaseQueue = metrics.New("klatch_lease_queue",
 		"Requests waiting for a session lock that another local request holds.")
 	sessionsAlive = metrics.New("klatch_sessions_alive",
-		"Live sessions, each counted by the node that last wrote it. A restarted node rediscovers them as they are used.")
+		"Live sessions, each counted by the node that last wrote it. "+
+			"A restarted node rediscovers them as they are used.")
 	sessionsCreated = metrics.New("klatch_sessions_created_total", "Sessions created by this node.")
 	unsaved         = metrics.New("klatch_sessions_unsaved", "Sessions with unflushed write-behind changes.")
 	reverted        = metrics.New("klatch_sessions_reverted_total",
 		"Write-behind changes that were lost because they could not be saved.")
 	corrupt = metrics.New("klatch_sessions_corrupt_total",
 		"Reads of session or user records that could not be decoded.")
-	stampsTotal = metrics.New("klatch_purges_total",
+	purgesTotal = metrics.New("klatch_purges_total",
 		"Purges issued here, applied from peers, or compacted.", "event")
-	stampsReads = metrics.New("klatch_purge_reads_total",
+	purgeReads = metrics.New("klatch_purge_reads_total",
 		"Reloads of a tenant's purges from the store after a possible gap.")
 	tenants         = metrics.New("klatch_tenants", "Tenants known to this node, excluding the default tenant.")
 	coherenceServed = metrics.New("klatch_coherence_checked_total",
 		"Servable cache entries examined by the coherence checker, by delay after the store read.", "after")
 	coherenceStale = metrics.New("klatch_coherence_stale_total",
 		"Examined entries that were older than the store read. Should be zero for delays above three seconds.", "after")
-	busItems = metrics.New("klatch_bus_notifications_total",
+	busNotifications = metrics.New("klatch_bus_notifications_total",
 		"Notifications, each counted once regardless of the number of peers.", "direction")
 	busBatches = metrics.New("klatch_bus_batches_total",
 		"Batches of notifications.", "direction")
@@ -76,7 +78,7 @@ var (
 		"Retransmissions of lost batches, requested and done.", "step")
 	busStaleness = metrics.New("klatch_bus_staleness_bound_seconds",
 		"Upper bound on the staleness of served cache entries, set by the most lagging peer.")
-	busTrusted = metrics.New("klatch_bus_in_sync",
+	busInSync = metrics.New("klatch_bus_in_sync",
 		"Whether cache entries are served without revalidation: 1 or 0.")
 	busBypass = metrics.New("klatch_bus_bypass_seconds_total",
 		"Time during which every read was revalidated against the store because a peer was unreachable.")
@@ -84,9 +86,9 @@ var (
 		"One-way latency to peers, estimated as half the round-trip time. Excludes up to 20 ms of batching delay.")
 	clockAhead = metrics.New("klatch_clock_ahead_seconds",
 		"Offset of this node's clock from the cluster median. Reported with two or more peers.")
-	busFences = metrics.New("klatch_bus_barriers_total",
+	busBarriers = metrics.New("klatch_bus_barriers_total",
 		"Staleness barriers raised by the bus, by reason.", "reason")
-	busStrangers = metrics.New("klatch_bus_rejected_total",
+	busRejected = metrics.New("klatch_bus_rejected_total",
 		"Rejected messages, by reason: wrong cluster, key, name or release, or malformed.", "reason")
 	filesRefused = metrics.New("klatch_files_refused",
 		"Whether the current contents of a setting's files were rejected: 1 or 0. See the log.", "setting")
@@ -104,7 +106,7 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 		out.Histogram(storeSeconds, times, verb)
 	}
 	for kind, count := range n.damaged.Counts() {
-		counter(storeDamaged, count, kind.String())
+		counter(storeCorrupt, count, kind.String())
 	}
 	counter(storeRollbacks, n.rollbacks.count.Load())
 	n.writeBackupMetrics(out)
@@ -158,10 +160,10 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 	writeTraffic(n.tenants.traffic, out)
 
 	purges := n.purges.Stats()
-	counter(stampsTotal, purges.Purged, "issued")
-	counter(stampsTotal, purges.Applied, "applied")
-	counter(stampsTotal, purges.Compactions, "compacted")
-	counter(stampsReads, purges.Reads)
+	counter(purgesTotal, purges.Purged, "issued")
+	counter(purgesTotal, purges.Applied, "applied")
+	counter(purgesTotal, purges.Compactions, "compacted")
+	counter(purgeReads, purges.Reads)
 
 	for after, looks := range n.checker.Stats() {
 		counter(coherenceServed, uint64(looks.Served), after.String())
@@ -176,8 +178,8 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 		gauge(members, float64(n), state)
 	}
 	bus := n.cluster.Stats()
-	counter(busItems, bus.ItemsSent, "sent")
-	counter(busItems, bus.ItemsReceived, "received")
+	counter(busNotifications, bus.ItemsSent, "sent")
+	counter(busNotifications, bus.ItemsReceived, "received")
 	counter(busBatches, bus.BatchesSent, "sent")
 	counter(busBatches, bus.BatchesReceived, "received")
 	counter(busDrops, bus.SendDrops, "send")
@@ -190,17 +192,17 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 	counter(busRepairs, bus.RepairRequests, "requested")
 	counter(busRepairs, bus.Repairs, "done")
 	gauge(busStaleness, bus.Staleness.Seconds())
-	gauge(busTrusted, oneIf(bus.InSync))
+	gauge(busInSync, oneIf(bus.InSync))
 	out.Counter(busBypass, bus.Bypassed.Seconds())
 	out.Histogram(busPropagation, bus.Propagation)
 	if ahead, clocks := n.cluster.Clock(); clocks > 2 {
 		gauge(clockAhead, ahead.Seconds())
 	}
 	for reason, n := range bus.Fences {
-		counter(busFences, n, reason)
+		counter(busBarriers, n, reason)
 	}
 	for reason, n := range bus.Rejected {
-		counter(busStrangers, n, reason)
+		counter(busRejected, n, reason)
 	}
 }
 

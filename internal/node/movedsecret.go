@@ -36,7 +36,8 @@ func RecordSecretFile(ctx context.Context, c *config.Config, target store.Store)
 			return err
 		}
 	}
-	_, err := target.Put(ctx, formerSecretKey, []byte(fingerprint+" "+path), store.PutOptions{TTL: store.Forever, Durable: true})
+	_, err := target.Put(ctx, formerSecretKey, []byte(fingerprint+" "+path),
+		store.PutOptions{TTL: store.Forever, Durable: true})
 	if err != nil {
 		return fmt.Errorf("record the location of the secret file in the new store: %w", err)
 	}
@@ -81,7 +82,8 @@ func inheritSecret(ctx context.Context, c *config.Config, s store.Store, logger 
 	file := c.SecretPath()
 	switch own, err := file.Load(); {
 	case errors.Is(err, fs.ErrNotExist):
-	case err != nil, own[0].Fingerprint() == fingerprint, secrets[0].Fingerprint() != fingerprint, !isOlder(string(file), former):
+	case err != nil, own[0].Fingerprint() == fingerprint, secrets[0].Fingerprint() != fingerprint,
+		!isOlder(string(file), former):
 		return nil
 	default:
 		kept := secret.File(fmt.Sprintf("%s.replaced-%s", file, own[0].Fingerprint()))
@@ -91,9 +93,9 @@ func inheritSecret(ctx context.Context, c *config.Config, s store.Store, logger 
 		logger.Warn("moved an outdated secret file aside", zap.String("moved_to", string(kept)))
 	}
 	if err := file.Replace(secrets); err != nil {
-		return fmt.Errorf("copy the secret of the cluster from %s: %w", former, err)
+		return fmt.Errorf("copy the cluster secret from %s: %w", former, err)
 	}
-	logger.Info("copied the secret of the cluster from its location with the former store",
+	logger.Info("copied the cluster secret from the previous store's location",
 		zap.String("from", former), zap.String("to", string(file)))
 	return nil
 }

@@ -133,7 +133,9 @@ func (n *Node) start(ctx context.Context, release string) error {
 	if err := n.openSocket(); err != nil {
 		return err
 	}
-	if n.store, err = n.openNodeStore(ctx, store.OpenOptions{Now: now, Logger: n.logger, Peering: n.peering(secrets)}); err != nil {
+	if n.store, err = n.openNodeStore(ctx, store.OpenOptions{
+		Now: now, Logger: n.logger, Peering: n.peering(secrets),
+	}); err != nil {
 		return err
 	}
 	n.resources.pushCloser(n.store.Close)
@@ -158,7 +160,8 @@ func (n *Node) start(ctx context.Context, release string) error {
 		keeper:      keeper,
 		meta: proto.NodeMeta{
 			Application: n.config.Application,
-			Release:     release, HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"), State: proto.Joining,
+			Release:     release, HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"),
+			State:   proto.Joining,
 			StoreID: n.storeWatch.known.id, Store: n.storeWatch.known.url,
 		},
 		store:      n.damaged,
@@ -215,14 +218,17 @@ func (n *Node) becomeReady(ctx context.Context) {
 	n.serving.Go(func() { n.watchCluster(ctx) })
 	n.serving.Go(func() { n.observed.Compare(ctx, storePeers{n.cluster}) })
 	n.serving.Go(func() {
-		for _, done := range []<-chan struct{}{n.cluster.Searched(), n.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(), n.storeWatch.agreed} {
+		for _, done := range []<-chan struct{}{
+			n.cluster.Searched(), n.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(), n.storeWatch.agreed,
+		} {
 			select {
 			case <-done:
 			case <-ctx.Done():
 				return
 			}
 			if err := n.cluster.Refused(); err != nil {
-				n.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster", err, n.config.SecretPath()))
+				n.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster",
+					err, n.config.SecretPath()))
 				return
 			}
 		}
@@ -289,7 +295,8 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	n.BeginDrain()
 	if waitForBalancers && n.config.DrainGrace > 0 {
-		n.logger.Info("draining: /readyz says not-ready, and the node still serves until load balancers have noticed", zap.Stringer("grace", n.config.DrainGrace))
+		n.logger.Info("draining: failing /readyz and serving until the grace period ends",
+			zap.Stringer("grace", n.config.DrainGrace))
 		select {
 		case <-time.After(n.config.DrainGrace):
 		case <-n.leaving: // a second leave request skips the grace period

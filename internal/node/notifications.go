@@ -92,7 +92,9 @@ func (p *publisher) Members() []cluster.Member {
 }
 
 // Invoke implements cluster.Peers.
-func (p *publisher) Invoke(ctx context.Context, member string, method cluster.MethodSpec, request []byte) ([]byte, error) {
+func (p *publisher) Invoke(
+	ctx context.Context, member string, method cluster.MethodSpec, request []byte,
+) ([]byte, error) {
 	if c := p.cluster.Load(); c != nil {
 		return c.Invoke(ctx, member, method, request)
 	}

@@ -20,7 +20,8 @@ func (e *engine) claimName(ctx context.Context) error {
 		return nil
 	}
 	other, found := liveness.Find(ctx, e.opts.records, proto.DefaultTenant, config.Name)
-	if !found || !cluster.Lives(ctx, config.Cluster, secret.GossipKeys(e.opts.secrets), other.Address, other.Incarnation) {
+	if !found || !cluster.Lives(ctx, config.Cluster, secret.GossipKeys(e.opts.secrets), other.Address,
+		other.Incarnation) {
 		return nil
 	}
 	return e.nameTaken(other)
@@ -41,7 +42,8 @@ func (n *Node) awaitRegistration(ctx context.Context) {
 }
 
 func (e *engine) nameTaken(other proto.NodeRecord) error {
-	return fmt.Errorf("%s: the live node at %s is also named %s: start this node with another --name, or end the other one first",
+	return fmt.Errorf("%s: the live node at %s is also named %s: start this node with another --name, "+
+		"or stop the other one first",
 		health.NameTaken.Name, other.Address, e.opts.config.Name)
 }
 
@@ -58,7 +60,9 @@ func (e *engine) seekUnreachable(nodes []liveness.Node) {
 	e.cluster.Seek(addresses)
 	text := ""
 	if len(living) > 0 {
-		text = fmt.Sprintf("these nodes use the same store, but this node gets no answer from them: %s: let all nodes reach each other at their --gossip addresses, by TCP and UDP, with the same --cluster and secret",
+		text = fmt.Sprintf("these nodes use the same store, but are unreachable from this node: %s: "+
+			"let all nodes reach each other at their --gossip addresses, by TCP and UDP, "+
+			"with the same --cluster and secret",
 			strings.Join(living, ", "))
 	}
 	e.opts.problems.Set(health.PeerUnreachable, text)

@@ -21,7 +21,8 @@ const sharedStore = "--store=cluster:/var/lib/klatch"
 // ready and the established nodes keep serving.
 func otherStore(members []cluster.Member) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool {
-		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining || backup.Restoring(m.Meta.StoreID) || backup.Moved(m.Meta.StoreID) ||
+		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining || backup.Restoring(m.Meta.StoreID) ||
+			backup.Moved(m.Meta.StoreID) ||
 			strings.HasPrefix(m.Meta.StoreID, lostPrefix)
 	})
 	self := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self })
@@ -29,13 +30,15 @@ func otherStore(members []cluster.Member) string {
 		return ""
 	}
 	first := slices.MinFunc(members, func(a, b cluster.Member) int {
-		return cmp.Or(cmp.Compare(joinedLast(a), joinedLast(b)), cmp.Compare(a.Meta.Started, b.Meta.Started), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(joinedLast(a), joinedLast(b)), cmp.Compare(a.Meta.Started, b.Meta.Started),
+			cmp.Compare(a.Name, b.Name))
 	})
 	own := members[self]
 	if own.Meta.StoreID == first.Meta.StoreID {
 		return ""
 	}
-	return fmt.Sprintf("this node, %s, has the store %s, and node %s at %s has another one, %s, so each knows only its own sessions: %s, or start this node without --join",
+	return fmt.Sprintf("this node, %s, has the store %s, and node %s at %s has another one, %s, "+
+		"so each knows only its own sessions: %s, or start this node without --join",
 		own.Name, own.Meta.Store, first.Name, first.Address, first.Meta.Store, sameStore(first.Meta))
 }
 
@@ -56,5 +59,6 @@ func sameStore(other proto.NodeMeta) string {
 	if strings.HasSuffix(other.StoreID, fileMark) {
 		file = "sqlite:PATH" // an in-memory store cannot be shared
 	}
-	return fmt.Sprintf("start all nodes with one store that they all reach, such as %s (klatch init founds it, and klatch store copy brings the data there), or on one machine with --store=%s", sharedStore, file)
+	return fmt.Sprintf("start all nodes with one store that they all reach, such as %s (klatch init bootstraps it, "+
+		"and klatch store copy migrates the data), or on one machine with --store=%s", sharedStore, file)
 }

@@ -31,7 +31,8 @@ func startWithStore(t *testing.T, secretFile, name, file string, join ...string)
 
 func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 	secretFile, dir := filepath.Join(t.TempDir(), "secret"), t.TempDir()
-	shared, own, copied := filepath.Join(dir, "klatch.db"), filepath.Join(t.TempDir(), "klatch.db"), filepath.Join(dir, "copy.db")
+	shared, own, copied := filepath.Join(dir, "klatch.db"), filepath.Join(t.TempDir(), "klatch.db"), filepath.Join(dir,
+		"copy.db")
 	old := startWithStore(t, secretFile, "n0", shared)
 	awaitState(t, old, "ready")
 	if err := old.stop(t.Context()); err != nil {
@@ -56,7 +57,10 @@ func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 			t.Errorf("%s left the joining state, want it to stay there", name)
 		}
 		text := n.problems.Now()[0].Text
-		for _, part := range []string{name, file, "n1", first.cluster.Address(), shared, sharedStore, "--store=sqlite:" + shared, "without --join"} {
+		for _, part := range []string{
+			name, file, "n1", first.cluster.Address(), shared, sharedStore, "--store=sqlite:" + shared,
+			"without --join",
+		} {
 			if !strings.Contains(text, part) {
 				t.Errorf("the text does not name %s: %s", part, text)
 			}
@@ -68,7 +72,9 @@ func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 
 func TestStoreMismatchFavorsOldestNode(t *testing.T) {
 	member := func(name, store string, started uint64, state proto.NodeState) cluster.Member {
-		return cluster.Member{Name: name, Alive: true, Meta: proto.NodeMeta{StoreID: store, Store: store, Started: started, State: state}}
+		return cluster.Member{
+			Name: name, Alive: true, Meta: proto.NodeMeta{StoreID: store, Store: store, Started: started, State: state},
+		}
 	}
 	vanished := member("n0", "B", 0, proto.Ready)
 	vanished.Alive = false
@@ -77,18 +83,42 @@ func TestStoreMismatchFavorsOldestNode(t *testing.T) {
 		others []cluster.Member
 		other  string // the node with the authoritative store; empty if there is no problem
 	}{
-		"alone":                           {self: member("n1", "A", 1, proto.Joining)},
-		"the same store":                  {member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "A", 1, proto.Ready)}, ""},
-		"a later node has another":        {member("n1", "A", 1, proto.Ready), []cluster.Member{member("n2", "B", 2, proto.Joining)}, ""},
-		"an earlier node has another":     {member("n2", "A", 2, proto.Ready), []cluster.Member{member("n1", "B", 1, proto.Ready)}, "n1"},
-		"an earlier node never got in":    {member("n2", "A", 2, proto.Ready), []cluster.Member{member("n1", "B", 1, proto.Joining)}, ""},
-		"two nodes start together":        {member("n2", "A", 1, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Joining)}, "n1"},
-		"the other node leaves":           {member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Draining)}, ""},
-		"the other node has vanished":     {member("n2", "A", 2, proto.Joining), []cluster.Member{vanished}, ""},
-		"the release before":              {member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "", 1, proto.Ready)}, ""},
-		"the own store is not known":      {member("n2", "", 2, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Ready)}, ""},
-		"three nodes, the last is odd":    {member("n3", "B", 3, proto.Joining), []cluster.Member{member("n1", "A", 1, proto.Ready), member("n2", "A", 2, proto.Ready)}, "n1"},
-		"three nodes, another one is odd": {member("n3", "A", 3, proto.Joining), []cluster.Member{member("n1", "A", 1, proto.Ready), member("n2", "B", 2, proto.Ready)}, ""},
+		"alone": {self: member("n1", "A", 1, proto.Joining)},
+		"the same store": {
+			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "A", 1, proto.Ready)}, "",
+		},
+		"a later node has another": {
+			member("n1", "A", 1, proto.Ready), []cluster.Member{member("n2", "B", 2, proto.Joining)}, "",
+		},
+		"an earlier node has another": {
+			member("n2", "A", 2, proto.Ready), []cluster.Member{member("n1", "B", 1, proto.Ready)}, "n1",
+		},
+		"an earlier node never got in": {
+			member("n2", "A", 2, proto.Ready), []cluster.Member{member("n1", "B", 1, proto.Joining)}, "",
+		},
+		"two nodes start together": {
+			member("n2", "A", 1, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Joining)}, "n1",
+		},
+		"the other node leaves": {
+			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Draining)}, "",
+		},
+		"the other node has vanished": {member("n2", "A", 2, proto.Joining), []cluster.Member{vanished}, ""},
+		"the release before": {
+			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "", 1, proto.Ready)}, "",
+		},
+		"the own store is not known": {
+			member("n2", "", 2, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Ready)}, "",
+		},
+		"three nodes, the last is odd": {
+			member("n3", "B", 3, proto.Joining), []cluster.Member{
+				member("n1", "A", 1, proto.Ready), member("n2", "A", 2, proto.Ready),
+			}, "n1",
+		},
+		"three nodes, another one is odd": {
+			member("n3", "A", 3, proto.Joining), []cluster.Member{
+				member("n1", "A", 1, proto.Ready), member("n2", "B", 2, proto.Ready),
+			}, "",
+		},
 	} {
 		test.self.Self = true
 		text := otherStore(append(test.others, test.self))

@@ -41,8 +41,9 @@ func (e *engine) checkIsolation() {
 	text := ""
 	if e.isStoreDown() && !e.serveStale() {
 		if writers := e.cluster.PossibleWriters(); len(writers) > 0 {
-			text = fmt.Sprintf("the store is unavailable here, but %s may still write to it, so this node serves nothing "+
-				"from memory: restore its connection to the store; to serve stale data in such an outage, "+
+			text = fmt.Sprintf("the store is unavailable here, but %s may still write to it, "+
+				"so this node serves nothing from memory: restore its connection to the store; "+
+				"to serve stale data in such an outage, "+
 				"start the nodes with --near.prefer=availability", strings.Join(writers, ", "))
 		}
 	}

@@ -50,7 +50,9 @@ func (r *rig) cacheEachKind() []cachedKind {
 	}
 	kinds := []cachedKind{
 		{"session", load(id), func(e *chaosEngine) error { return second(e.sessions.Delete(ctx, id)) }},
-		{"user", load(login.ID()), func(e *chaosEngine) error { return second(e.sessions.Users().RevokeAll(ctx, "alice")) }},
+		{"user", load(login.ID()), func(e *chaosEngine) error {
+			return second(e.sessions.Users().RevokeAll(ctx, "alice"))
+		}},
 		{"document", func(e *chaosEngine) error {
 			return second(e.documents.Get(ctx, "doc", document.ReadOptions{}))
 		}, func(e *chaosEngine) error {

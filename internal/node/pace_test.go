@@ -38,7 +38,9 @@ func TestSlowRequestBodyClosesConnection(t *testing.T) {
 	t.Cleanup(func() { _ = n.stop(t.Context()) })
 
 	var clients sync.WaitGroup
-	for listener, path := range map[string]string{"proxy": "/upload", "app": "/app", "http": "/v1/sessions", "admin": "/v1/sessions"} {
+	for listener, path := range map[string]string{
+		"proxy": "/upload", "app": "/app", "http": "/v1/sessions", "admin": "/v1/sessions",
+	} {
 		clients.Go(func() {
 			answer, err := trickle(n.Address(listener), path)
 			if err != nil {
@@ -68,7 +70,8 @@ func trickle(address, path string) (answer string, err error) {
 	}
 	var received strings.Builder
 	defer conn.Close()
-	if _, err := fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: shop.example\r\nContent-Type: application/json\r\nContent-Length: 1000\r\n\r\n", path); err != nil {
+	if _, err := fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: shop.example\r\nContent-Type: "+
+		"application/json\r\nContent-Length: 1000\r\n\r\n", path); err != nil {
 		return "", err
 	}
 	for began := time.Now(); time.Since(began) < 3*pace.Grace; {

@@ -32,7 +32,7 @@ func (n *Node) RunInBackground() {
 	go func() {
 		err := n.Run(ctx)
 		if err != nil && ctx.Err() == nil {
-			n.logger.Error("the node has stopped by itself", zap.Error(err))
+			n.logger.Error("the node stopped unexpectedly", zap.Error(err))
 		}
 		result <- err
 	}()

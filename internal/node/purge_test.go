@@ -32,11 +32,11 @@ type object struct {
 type origin struct {
 	mu      sync.Mutex // guards the fields below
 	content map[string]int
-	purges  []answeredPurge
+	purges  []ackedPurge
 }
 
-// answeredPurge is an acknowledged purge.
-type answeredPurge struct {
+// ackedPurge is an acknowledged purge.
+type ackedPurge struct {
 	scope       string
 	content     int // the origin's content at the time; anything older is purged
 	answered    time.Time
@@ -102,7 +102,7 @@ func (o *origin) check(t *testing.T, node, scope string, content int, asked time
 			due = due.Add(lag)
 		}
 		if p.scope == scope && content < p.content && asked.After(due) {
-			t.Errorf("%s answers content %d of %s %v after %d was purged (unconfirmed: %v)",
+			t.Errorf("%s served content %d of %s %v after %d was purged (unconfirmed: %v)",
 				node, content, scope, asked.Sub(p.answered), p.content, p.unconfirmed)
 		}
 	}
@@ -133,7 +133,9 @@ func TestPurgeUnderFaults(t *testing.T) {
 func purgeUnderFaults(t *testing.T, seed uint64) (gets int, o *origin) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	conditions := someConditions(random)
-	r := newRig(t, 3+random.IntN(3), netsim.Options{Seed: seed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond}})
+	r := newRig(t, 3+random.IntN(3), netsim.Options{
+		Seed: seed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond},
+	})
 	r.network.SetConditions(conditions)
 	var log strings.Builder
 	fmt.Fprintf(&log, "seed %d: %d nodes, %+v\n", seed, len(r.nodes), conditions)
@@ -185,7 +187,7 @@ func (o *origin) purge(at *chaosNode, scope string) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.purges = append(o.purges, answeredPurge{scope, content, time.Now(), receipt.Unconfirmed})
+	o.purges = append(o.purges, ackedPurge{scope, content, time.Now(), receipt.Unconfirmed})
 }
 
 // ask fetches an object from a node and verifies it. It reports whether the node responded.

@@ -63,9 +63,11 @@ func (n *Node) checkClock() {
 	switch difference := ahead.Abs().Round(time.Millisecond); {
 	case difference <= maxClockError:
 	case clocks > 2:
-		own = fmt.Sprintf("the clock of this node differs by %s from the clocks of the other nodes: set it, best by NTP", difference)
+		own = fmt.Sprintf("the clock of this node differs by %s from the clocks of the other nodes: "+
+			"synchronize it with NTP", difference)
 	default:
-		both = fmt.Sprintf("the clocks of this node and of the other one differ by %s: set both, best by NTP", difference)
+		both = fmt.Sprintf("the clocks of this node and of the other one differ by %s: synchronize both with NTP",
+			difference)
 	}
 	n.problems.Set(health.ClockOff, own)
 	n.problems.Set(health.ClocksDiffer, both)
@@ -75,7 +77,8 @@ func (n *Node) checkClock() {
 func (n *Node) checkAddress() {
 	text := ""
 	if names := n.cluster.Unreached(); len(names) > 0 {
-		text = fmt.Sprintf("no other node can connect to this node at %s (tried by %s): start it with --advertise=IP:PORT, the address at which they reach it, and let them connect by TCP and UDP",
+		text = fmt.Sprintf("no other node can connect to this node at %s (tried by %s): "+
+			"start it with --advertise=IP:PORT, the address at which they reach it, and let them connect by TCP and UDP",
 			n.cluster.Address(), strings.Join(names, ", "))
 	}
 	n.problems.Set(health.Unreachable, text)

@@ -50,7 +50,8 @@ func TestNameIsRefusedIfLiveAndReusedAfterCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitState(t, first, "ready")
-	if _, err := start(); err == nil || !strings.Contains(err.Error(), "name-taken") || !strings.Contains(err.Error(), first.cluster.Address()) {
+	if _, err := start(); err == nil || !strings.Contains(err.Error(), "name-taken") ||
+		!strings.Contains(err.Error(), first.cluster.Address()) {
 		t.Fatalf("got %v, want an error that says where the other node is", err)
 	}
 	awaitState(t, first, "ready")

@@ -98,13 +98,13 @@ func (l Reloader) run(ctx context.Context, asked <-chan struct{}, logger *zap.Lo
 
 // Reload immediately reloads the node's certificates, tokens and cluster secret.
 func (n *Node) Reload() {
-	n.logger.Info("reading certificates, tokens and the secret of the cluster again")
+	n.logger.Info("reloading certificates, tokens and the cluster secret")
 	select {
 	case n.reload <- struct{}{}:
 	default: // a reload is already pending
 	}
 	if err := n.keys.Reload(); err != nil {
-		n.logger.Error("the file with the secret of the cluster cannot be used; the node still uses the previous secrets", zap.Error(err))
+		n.logger.Error("cannot reload the cluster secret file; keeping the previous secrets", zap.Error(err))
 	}
 }
 
@@ -117,7 +117,8 @@ func (l Reloader) Check(logger *zap.Logger) {
 		case err != nil && (known == nil || *known != err.Error()):
 			problem := err.Error()
 			f.problem.Store(&problem)
-			logger.Error("a changed file cannot be used; the node still uses the previous contents", zap.String("setting", f.key), zap.Error(err))
+			logger.Error("cannot reload a changed file; keeping the previous contents", zap.String("setting", f.key),
+				zap.Error(err))
 		case changed:
 			f.problem.Store(nil)
 			logger.Info("the node uses the new contents of a changed file", zap.String("setting", f.key))

@@ -48,7 +48,8 @@ func TestReloadAppliesFileOnceComplete(t *testing.T) {
 			time.Sleep(after)
 			synctest.Wait()
 			if inForce.Load() != text || files.Refused()["thing"] != refused || lines.Len() != logged {
-				t.Errorf("in force is %q, refused %v, with %d lines; want %q, %v, %d", inForce.Load(), files.Refused(), lines.Len(), text, refused, logged)
+				t.Errorf("in force is %q, refused %v, with %d lines; want %q, %v, %d",
+					inForce.Load(), files.Refused(), lines.Len(), text, refused, logged)
 			}
 		}
 		time.Sleep(time.Second) // offset the steps below from the reload ticks
@@ -83,14 +84,16 @@ func TestStartFailsOnInvalidFile(t *testing.T) {
 		if err := os.WriteFile(cfg.APITokens, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Start(t.Context(), cfg, NewServers(), "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "api-tokens") {
+		if _, err := Start(t.Context(), cfg, NewServers(), "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) ||
+			!strings.Contains(err.Error(), "api-tokens") {
 			t.Errorf("Start() with tokens %q = %v, want ErrInvalid", text, err)
 		}
 	}
 	if err := os.Chmod(cfg.APITokens, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Start(t.Context(), cfg, NewServers(), "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "chmod 600 "+cfg.APITokens) {
+	if _, err := Start(t.Context(), cfg, NewServers(), "test", zap.NewNop()); !errors.Is(err, config.ErrInvalid) ||
+		!strings.Contains(err.Error(), "chmod 600 "+cfg.APITokens) {
 		t.Errorf("Start() with a world-readable file = %v, want advice to chmod", err)
 	}
 }
@@ -98,7 +101,8 @@ func TestStartFailsOnInvalidFile(t *testing.T) {
 func TestSettingsReportMissingTLSKeyOnce(t *testing.T) {
 	cfg := config.Default()
 	cfg.TLSCert = []string{"x"}
-	if err := Check(&cfg, NewServers()); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "--tls-key has 0") {
+	if err := Check(&cfg, NewServers()); !errors.Is(err, config.ErrInvalid) ||
+		!strings.Contains(err.Error(), "--tls-key has 0") {
 		t.Errorf("Check() = %v, want an error about --tls-key", err)
 	}
 }

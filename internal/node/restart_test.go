@@ -45,7 +45,9 @@ func TestNameConflictMakesLaterNodeUnready(t *testing.T) {
 		second := &chaosNode{rig: r, name: first.name, addr: netsim.Addr(9), faults: storeFaults{seed: anySeed}}
 		second.start()
 		r.nodes = append(r.nodes, second)
-		r.await(3*time.Second, "the second finds its name taken", func() bool { return second.running().cluster.NameTaken() })
+		r.await(3*time.Second, "the second finds its name taken", func() bool {
+			return second.running().cluster.NameTaken()
+		})
 
 		series := r.newSeries(first)
 		var clients sync.WaitGroup
@@ -62,7 +64,8 @@ func TestNameConflictMakesLaterNodeUnready(t *testing.T) {
 		r.nodes = r.nodes[:3]
 		r.awaitWhole(time.Second)
 		for _, n := range r.nodes {
-			if incarnation, _ := n.running().cluster.Incarnation(first.name); n != first && incarnation != first.running().incarnation {
+			if incarnation, _ := n.running().cluster.Incarnation(first.name); n != first &&
+				incarnation != first.running().incarnation {
 				t.Errorf("%s has incarnation %d for %s, which has left", n.name, incarnation, first.name)
 			}
 		}

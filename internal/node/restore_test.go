@@ -31,10 +31,11 @@ func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 	}
 	set := func(n *Node, value string) *session.Session {
 		t.Helper()
-		changed, err := n.Sessions().Update(t.Context(), made.ID(), session.LoadOptions{}, session.CommitOptions{}, func(s *session.Session) error {
-			s.Set("cart", session.Value{Data: []byte(value)})
-			return nil
-		})
+		changed, err := n.Sessions().Update(t.Context(), made.ID(), session.LoadOptions{}, session.CommitOptions{},
+			func(s *session.Session) error {
+				s.Set("cart", session.Value{Data: []byte(value)})
+				return nil
+			})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +57,8 @@ func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 		awaitProblem(t, n, health.StoreLost, true)
 		return empty, err
 	}
-	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(), bytes.NewReader(taken.Bytes())); err != nil {
+	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(),
+		bytes.NewReader(taken.Bytes())); err != nil {
 		t.Fatal(err)
 	}
 	<-n.StoreReplaced()
@@ -92,7 +94,8 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	}
 	defer s.Close()
 	setID := func(id string) {
-		if _, err := s.Put(t.Context(), proto.StoreIDKey(proto.DefaultTenant), []byte(id), store.PutOptions{TTL: store.Forever}); err != nil {
+		if _, err := s.Put(t.Context(), proto.StoreIDKey(proto.DefaultTenant), []byte(id),
+			store.PutOptions{TTL: store.Forever}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -114,12 +117,14 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	}
 
 	// A second restore removes a session that the running node has cached.
-	if err := s.Delete(t.Context(), proto.NewKey(proto.DefaultTenant, proto.KindSession, made.ID()), store.Any); err != nil {
+	if err := s.Delete(t.Context(), proto.NewKey(proto.DefaultTenant, proto.KindSession, made.ID()),
+		store.Any); err != nil {
 		t.Fatal(err)
 	}
 	setID("restored-2")
 	awaitProblem(t, n, health.StoreRolledBack, true)
-	if _, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err, session.ErrNotFound) {
+	if _, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err,
+		session.ErrNotFound) {
 		t.Errorf("Load() after the restore = %v, want ErrNotFound", err)
 	}
 }
@@ -158,7 +163,8 @@ func TestNodesChangeOverToACopyOfTheirStore(t *testing.T) {
 	}
 	old = startWithStore(t, secretFile, "n1", filepath.Join(dir, "old.db")) // as klatch serve does
 	awaitState(t, old, "store-moved")
-	if _, err := old.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err, store.ErrUnavailable) {
+	if _, err := old.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err,
+		store.ErrUnavailable) {
 		t.Errorf("Load() from the old store = %v, want ErrUnavailable", err)
 	}
 	if err := <-finished; err != nil {
@@ -207,7 +213,8 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	awaitProblem(t, n, health.StoreRolledBack, true)
 	awaitState(t, n, "ready")
 	// A conditional commit waits for the write-behind queue to drain.
-	_, err = n.Sessions().Update(t.Context(), made.ID(), session.LoadOptions{}, session.CommitOptions{Conflict: session.Strict},
+	_, err = n.Sessions().Update(t.Context(), made.ID(), session.LoadOptions{},
+		session.CommitOptions{Conflict: session.Strict},
 		func(s *session.Session) error {
 			s.Set("later", session.Value{Data: []byte("1")})
 			return nil
@@ -234,7 +241,8 @@ func TestNodeThatMissesAMoveRefusesReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitProblem(t, n, health.StoreMoved, true)
-	if _, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err, store.ErrUnavailable) {
+	if _, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err,
+		store.ErrUnavailable) {
 		t.Errorf("Load() = %v, want %v", err, store.ErrUnavailable)
 	}
 }
@@ -243,7 +251,9 @@ func TestStorePinStopsServingAfterAPause(t *testing.T) {
 	var pin storePin
 	checked := time.Now()
 	pin.checked.Store(&checked)
-	for pause, want := range map[time.Duration]bool{storeWatchInterval + identifyTimeout: true, backup.NoticeTime: false} {
+	for pause, want := range map[time.Duration]bool{
+		storeWatchInterval + identifyTimeout: true, backup.NoticeTime: false,
+	} {
 		if got := pin.holds(checked.Add(pause)); got != want {
 			t.Errorf("holds() after %v = %v, want %v", pause, got, want)
 		}

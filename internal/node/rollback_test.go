@@ -90,17 +90,17 @@ func TestNodesDoNotWarnAfterSynchronousFailover(t *testing.T) {
 		_, _, err := n.Documents().Put(t.Context(), "d", document.Draft{}, document.Condition{})
 		return err
 	}
-	var fences []uint64
+	var barriers []uint64
 	for _, n := range p.nodes {
 		noError(t, write(n))
-		fences = append(fences, n.records.Stats().Barriers)
+		barriers = append(barriers, n.records.Stats().Barriers)
 	}
 	p.primary.Stop()
 	_, err := p.standby.Exec("postgres", "SELECT pg_promote()")
 	noError(t, err)
 	for i, n := range p.nodes {
 		testkit.Eventually(t, 30*time.Second, func() error {
-			if stats := n.records.Stats(); stats.Barriers == fences[i] || stats.Entries > 0 {
+			if stats := n.records.Stats(); stats.Barriers == barriers[i] || stats.Entries > 0 {
 				return fmt.Errorf("%s: cache = %+v, want it reset", n.Name(), stats)
 			}
 			return nil

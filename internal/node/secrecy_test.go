@@ -97,7 +97,9 @@ func (s *suspect) ask(n *Node, listener, method, path, body string, headers ...s
 // expect is like ask but sends the current cookie, both as a server and as a browser would, and asserts the status.
 func (s *suspect) expect(status int, n *Node, listener, method, path, body string, headers ...string) reply {
 	s.t.Helper()
-	got := s.ask(n, listener, method, path, body, append([]string{"Klatch-Session: " + s.cookie, "Cookie: klatch=" + s.cookie}, headers...)...)
+	got := s.ask(n, listener, method, path, body, append([]string{
+		"Klatch-Session: " + s.cookie, "Cookie: klatch=" + s.cookie,
+	}, headers...)...)
 	if got.status != status {
 		s.t.Errorf("%s %s: status %d, want %d: %s", method, path, got.status, status, got.text)
 	}
@@ -106,7 +108,8 @@ func (s *suspect) expect(status int, n *Node, listener, method, path, body strin
 
 // follow records an event stream until the test ends.
 func (s *suspect) follow(n *Node, topics string) {
-	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, "http://"+n.Address("http")+"/v1/events?"+topics, nil)
+	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet,
+		"http://"+n.Address("http")+"/v1/events?"+topics, nil)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -131,7 +134,8 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	s.follow(b, "topic=principal:ann")
 
 	var made struct{ ID, Version string }
-	if err := json.Unmarshal([]byte(s.ask(a, "http", "POST", "/v1/sessions", `{"attributes":{"n":1},"principal":"ann","label":"phone"}`).text), &made); err != nil {
+	if err := json.Unmarshal([]byte(s.ask(a, "http", "POST", "/v1/sessions",
+		`{"attributes":{"n":1},"principal":"ann","label":"phone"}`).text), &made); err != nil {
 		t.Fatal(err)
 	}
 	byID := "/v1/sessions/" + made.ID
@@ -174,7 +178,8 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	s.expect(404, a, "http", "GET", "/v1/session", "")
 	s.ask(a, "http", "POST", "/v1/sessions", `{}`)
 	damaged, _ := session.ParseToken(s.cookie)
-	if _, err := a.store.Put(t.Context(), proto.NewKey("default", proto.KindSession, damaged.Secret.ID()), []byte("damaged"), store.PutOptions{TTL: time.Hour}); err != nil {
+	if _, err := a.store.Put(t.Context(), proto.NewKey("default", proto.KindSession, damaged.Secret.ID()),
+		[]byte("damaged"), store.PutOptions{TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
 	s.expect(500, a, "http", "GET", "/v1/session?consistency=latest", "")
@@ -247,7 +252,9 @@ func (e *evidence) search(t *testing.T, n *Node, secrets map[session.Secret]bool
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, form := range []string{string(secret), string(raw), hex.EncodeToString(raw), hex.EncodeToString([]byte(secret))} {
+			for _, form := range []string{
+				string(secret), string(raw), hex.EncodeToString(raw), hex.EncodeToString([]byte(secret)),
+			} {
 				if bytes.Contains(text, []byte(form)) {
 					t.Errorf("the %s show a secret", where)
 				}
@@ -260,7 +267,8 @@ func (e *evidence) search(t *testing.T, n *Node, secrets map[session.Secret]bool
 			}
 		}
 		for text := range tried {
-			if _, err := n.sessions.Load(t.Context(), session.Secret(text).ID(), session.LoadOptions{Passive: true}); err == nil {
+			if _, err := n.sessions.Load(t.Context(), session.Secret(text).ID(),
+				session.LoadOptions{Passive: true}); err == nil {
 				t.Errorf("the %s show %s, which logs in", where, text)
 			}
 		}
@@ -271,7 +279,8 @@ func (e *evidence) search(t *testing.T, n *Node, secrets map[session.Secret]bool
 // startTapped starts two nodes on one store, plus a wiretapped third member that receives all their notifications.
 func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listener *wiretap) {
 	t.Helper()
-	logger := zap.New(zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), zapcore.AddSync(found.in("logs")), zap.DebugLevel))
+	logger := zap.New(zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()),
+		zapcore.AddSync(found.in("logs")), zap.DebugLevel))
 	configure := func(name string, join ...string) Config {
 		config := valid()
 		config.Name, config.Join = name, join
@@ -305,7 +314,8 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 	listener = tap(t, secret.GossipKeys(secrets)[0], found)
 	c := &engine{}
 	if err := c.start(t.Context(), engineOptions{
-		config: &config, incarnation: 3, secrets: secrets, keeper: keeper, meta: proto.NodeMeta{Release: "test", State: proto.Ready},
+		config: &config, incarnation: 3, secrets: secrets, keeper: keeper,
+		meta:  proto.NodeMeta{Release: "test", State: proto.Ready},
 		store: opened, records: opened, transport: listener, now: time.Now, logger: logger,
 	}); err != nil {
 		t.Fatal(err)

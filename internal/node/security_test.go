@@ -29,7 +29,8 @@ func startForRedis(t *testing.T, found *evidence, change func(*Config)) *Node {
 	config.Redis = "127.0.0.1:0"
 	change(&config)
 	encoder := zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig())
-	n, err := Start(t.Context(), config, NewServers(), "test", zap.New(zapcore.NewCore(encoder, zapcore.AddSync(found.in("logs")), zap.DebugLevel)))
+	n, err := Start(t.Context(), config, NewServers(), "test",
+		zap.New(zapcore.NewCore(encoder, zapcore.AddSync(found.in("logs")), zap.DebugLevel)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +98,8 @@ func TestRedisKeysAppearOnlyInUnencryptedRecords(t *testing.T) {
 		}
 		found.mu.Lock()
 		for where, text := range found.all {
-			if got, want := strings.Contains(text.String(), cookie), where == "record values" && !encrypted; got != want {
+			if got, want := strings.Contains(text.String(), cookie), where == "record values" &&
+				!encrypted; got != want {
 				t.Errorf("encrypted %v: the %s contain the cookie: %v, want %v", encrypted, where, got, want)
 			}
 		}
@@ -119,7 +121,9 @@ func TestTokenScopesLimitRedisAndBackups(t *testing.T) {
 		}
 		secrets[scope], lines = token, lines+line+"\n"
 	}
-	n := startForRedis(t, &evidence{all: map[string]*bytes.Buffer{}}, func(c *Config) { c.APITokens = privateFile(t, lines) })
+	n := startForRedis(t, &evidence{all: map[string]*bytes.Buffer{}}, func(c *Config) {
+		c.APITokens = privateFile(t, lines)
+	})
 	bearer := func(scope string) string { return "Authorization: Bearer " + secrets[scope] }
 	got := n.ask(t, "admin", "localhost", "PUT", "/v1/tenants/shop", `{"hosts":["shop.example"]}`, bearer("admin"))
 	if got.status >= 300 {

@@ -76,8 +76,9 @@ func (e *engine) startServers(context.Context) (err error) {
 		return nil
 	}
 	e.proxy, err = e.opts.servers.Start(Services{
-		Self: e.self(), Store: e.opts.store, Tenants: e.tenants, Events: e.events, Purges: e.purges, Versions: e.versions,
-		Bus: e.publisher, Problems: e.opts.problems, Now: e.opts.now, OnStop: e.services.pushFunc,
+		Self: e.self(), Store: e.opts.store, Tenants: e.tenants, Events: e.events, Purges: e.purges,
+		Versions: e.versions,
+		Bus:      e.publisher, Problems: e.opts.problems, Now: e.opts.now, OnStop: e.services.pushFunc,
 		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.opts.store, "") },
 	})
 	return err

@@ -40,16 +40,17 @@ func (r *rig) copies(value string) (id string) {
 	return id
 }
 
-// loseNews drops the next packet between two nodes that mentions the session ID.
-func (r *rig) loseNews(from, to *chaosNode, id string) {
+// dropNotification drops the next packet between two nodes that mentions the session ID.
+func (r *rig) dropNotification(from, to *chaosNode, id string) {
 	var lost atomic.Bool
 	r.network.Lose(func(a, b netip.AddrPort, packet []byte) bool {
-		return a == from.addr && b == to.addr && bytes.Contains(netsim.Decrypt(simSecret.GossipKey(), packet), []byte(id)) && !lost.Swap(true)
+		return a == from.addr && b == to.addr &&
+			bytes.Contains(netsim.Decrypt(simSecret.GossipKey(), packet), []byte(id)) && !lost.Swap(true)
 	})
 }
 
-// fences returns the number of staleness barriers that the node's bus has raised.
-func (c *chaosNode) fences() (n uint64) {
+// barriers returns the number of staleness barriers that the node's bus has raised.
+func (c *chaosNode) barriers() (n uint64) {
 	for _, times := range c.bus().Fences {
 		n += times
 	}
@@ -67,12 +68,14 @@ func TestLostFrameIsRepairedWithoutEvictingOtherEntries(t *testing.T) {
 		for range 50 {
 			others = append(others, r.copies("same"))
 		}
-		before, fences := reader.near(), reader.fences()
+		before, barriers := reader.near(), reader.barriers()
 
-		r.loseNews(writer, reader, id)
+		r.dropNotification(writer, reader, id)
 		writer.write(id, "new")
 		writer.write(next, "new") // this batch's sequence number reveals the gap
-		r.await(100*time.Millisecond, "the reader serves what was written", func() bool { return reader.read(id, record.Local) == "new" })
+		r.await(100*time.Millisecond, "the reader serves what was written", func() bool {
+			return reader.read(id, record.Local) == "new"
+		})
 
 		for _, other := range others {
 			reader.read(other, record.Local)
@@ -80,8 +83,8 @@ func TestLostFrameIsRepairedWithoutEvictingOtherEntries(t *testing.T) {
 		if after := reader.near(); after.Misses != before.Misses+1 {
 			t.Errorf("got %d store reads, want 1 for the lost key", after.Misses-before.Misses)
 		}
-		if stats := reader.bus(); stats.Repairs != 1 || reader.fences() != fences {
-			t.Errorf("got %d repairs and %d barriers, want 1 and 0", stats.Repairs, reader.fences()-fences)
+		if stats := reader.bus(); stats.Repairs != 1 || reader.barriers() != barriers {
+			t.Errorf("got %d repairs and %d barriers, want 1 and 0", stats.Repairs, reader.barriers()-barriers)
 		}
 	})
 }
@@ -109,7 +112,9 @@ func TestLostLastFrameIsDetectedWithinMarkBound(t *testing.T) {
 					t.Fatalf("the reader serves %q, so nothing was lost", got)
 				}
 				r.network.Heal()
-				r.await(tt.bound-time.Since(begin), "the reader serves what was written", func() bool { return reader.read(id, record.Local) == "new" })
+				r.await(tt.bound-time.Since(begin), "the reader serves what was written", func() bool {
+					return reader.read(id, record.Local) == "new"
+				})
 			})
 		})
 	}
@@ -123,7 +128,9 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 		for range 20 {
 			ids = append(ids, r.copies("0"))
 		}
-		r.network.SetConditions(netsim.Conditions{Loss: 0.2, Duplicate: 0.1, Delay: time.Millisecond, Jitter: 30 * time.Millisecond})
+		r.network.SetConditions(netsim.Conditions{
+			Loss: 0.2, Duplicate: 0.1, Delay: time.Millisecond, Jitter: 30 * time.Millisecond,
+		})
 		var clients sync.WaitGroup
 		writes := 0
 		for i, writer := range r.nodes[:4] {
@@ -148,15 +155,15 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 				}
 			}
 		}
-		var repairs, duplicates, fences uint64
+		var repairs, duplicates, barriers uint64
 		for _, n := range r.nodes {
 			stats := n.bus()
-			repairs, duplicates, fences = repairs+stats.Repairs, duplicates+stats.Duplicates, fences+stats.Fences[cluster.FenceGap]
+			repairs, duplicates, barriers = repairs+stats.Repairs, duplicates+stats.Duplicates, barriers+stats.Fences[cluster.FenceGap]
 		}
 		if repairs == 0 || duplicates == 0 {
 			t.Errorf("%d repairs, %d duplicates: the network did nothing", repairs, duplicates)
 		}
-		t.Logf("%d writes; %d repairs, %d duplicates, %d gap barriers", writes, repairs, duplicates, fences)
+		t.Logf("%d writes; %d repairs, %d duplicates, %d gap barriers", writes, repairs, duplicates, barriers)
 	})
 }
 
@@ -165,20 +172,24 @@ func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 	inRig(t, 3, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
 		id, quiet := r.copies("0"), r.copies("quiet")
-		fences := reader.bus().Fences[cluster.FenceGap]
+		barriers := reader.bus().Fences[cluster.FenceGap]
 		r.network.Freeze(reader.addr)
 		writer.write(id, "1")
 		const more = 4096 + 100 // overruns the retransmission buffer
 		for range more {
 			// Deletions are urgent, so each notification is sent immediately in its own batch.
-			writer.running().cluster.Publish(proto.Invalidate{Key: proto.NewKey("default", proto.KindSession, "another"), Dead: true})
+			writer.running().cluster.Publish(proto.Invalidate{
+				Key: proto.NewKey("default", proto.KindSession, "another"), Dead: true,
+			})
 			time.Sleep(500 * time.Microsecond)
 		}
 		r.network.Thaw(reader.addr)
 
-		r.await(1500*time.Millisecond, "the reader serves the last write", func() bool { return reader.read(id, record.Local) == "1" })
-		if got := reader.bus().Fences[cluster.FenceGap]; got != fences+1 {
-			t.Errorf("got %d gap barriers, want 1", got-fences)
+		r.await(1500*time.Millisecond, "the reader serves the last write", func() bool {
+			return reader.read(id, record.Local) == "1"
+		})
+		if got := reader.bus().Fences[cluster.FenceGap]; got != barriers+1 {
+			t.Errorf("got %d gap barriers, want 1", got-barriers)
 		}
 		// An entry from before the barrier is revalidated once and then served from memory again.
 		misses := reader.near().Misses
@@ -347,7 +358,9 @@ func TestClockSkewLosesNothingAndServesNothingStale(t *testing.T) {
 				odd.leave()
 				odd.clock = wrong
 				odd.start()
-				r.await(10*time.Second, "all are members", func() bool { return odd.alive() == 3 && r.nodes[0].alive() == 3 })
+				r.await(10*time.Second, "all are members", func() bool {
+					return odd.alive() == 3 && r.nodes[0].alive() == 3
+				})
 
 				right, off := r.newSeries(r.nodes[0]), r.newSeries(odd)
 				until := time.Now().Add(20 * time.Second)

@@ -34,10 +34,18 @@ func TestCouchbaseRejectsInvalidSettings(t *testing.T) {
 		"password in the URL": {Config{Store: "couchbase://u:hunter2@h/b"}, "KLATCH_STORE_PASSWORD"},
 		"no user":             {Config{Store: "couchbase://h/b", StorePassword: "hunter2"}, "KLATCH_STORE_USER"},
 		"no password":         {Config{Store: "couchbase://h/b", StoreUser: "u"}, "KLATCH_STORE_PASSWORD"},
-		"two passwords":       {Config{Store: "couchbase://h/b", StoreUser: "u", StorePassword: "hunter2", StorePasswordFile: file}, "keep one"},
-		"no file":             {Config{Store: "couchbase://h/b", StoreUser: "u", StorePasswordFile: file + "x"}, "store-password-file"},
-		"empty file":          {Config{Store: "couchbase://h/b", StoreUser: "u", StorePasswordFile: empty}, "is empty"},
-		"unknown parameter":   {Config{Store: "couchbase://h/b?ttl=1s", StoreUser: "u", StorePassword: "hunter2"}, `"ttl"`},
+		"two passwords": {
+			Config{
+				Store: "couchbase://h/b", StoreUser: "u", StorePassword: "hunter2", StorePasswordFile: file,
+			}, "keep one",
+		},
+		"no file": {
+			Config{Store: "couchbase://h/b", StoreUser: "u", StorePasswordFile: file + "x"}, "store-password-file",
+		},
+		"empty file": {Config{Store: "couchbase://h/b", StoreUser: "u", StorePasswordFile: empty}, "is empty"},
+		"unknown parameter": {
+			Config{Store: "couchbase://h/b?ttl=1s", StoreUser: "u", StorePassword: "hunter2"}, `"ttl"`,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			opened, err := openStore(t.Context(), &c.config, store.OpenOptions{Now: time.Now, Logger: zap.NewNop()})

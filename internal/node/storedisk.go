@@ -33,7 +33,8 @@ func (d *storeDisk) watch(ctx context.Context, cfg *config.Config, problems *hea
 			d.space.Store(&space)
 			text := ""
 			if minFree := cfg.MinFree(space); space.Free < minFree {
-				text = fmt.Sprintf("the disk of the store is nearly full, %s has %d MB left and should have %d: make room, or sessions will be refused",
+				text = fmt.Sprintf("the disk of the store is nearly full, %s has %d MB left and should have %d: "+
+					"free up space, or session writes will fail",
 					dir, space.Free>>20, minFree>>20+1)
 			}
 			problems.Set(health.DiskLow, text)
@@ -51,6 +52,8 @@ func onNetwork(dir string) string {
 	if err != nil || kind == "" {
 		return ""
 	}
-	return fmt.Sprintf("the file of the store is in %s, on a network file system (%s), where changes can be lost and the file damaged: move it to a local disk, or use Couchbase for nodes on several machines",
+	return fmt.Sprintf("the file of the store is in %s, on a network file system (%s), "+
+		"where changes can be lost and the file corrupted: move it to a local disk, "+
+		"or use Couchbase for nodes on several machines",
 		dir, kind)
 }

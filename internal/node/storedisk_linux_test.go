@@ -27,7 +27,8 @@ type answer struct {
 
 func (n *Node) request(t *testing.T, method, path, body string) answer {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Address("admin")+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Address("admin")+path,
+		strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +51,8 @@ func (n *Node) awaitProblem(t *testing.T, name, text string) (took time.Duration
 	for began := time.Now(); ; time.Sleep(time.Millisecond) {
 		got := n.request(t, http.MethodGet, "/readyz", "")
 		found := strings.Contains(got.body, `"name":"store-`)
-		if got.status == http.StatusOK && found == (name != "") && strings.Contains(got.body, name) && strings.Contains(got.body, text) {
+		if got.status == http.StatusOK && found == (name != "") && strings.Contains(got.body, name) &&
+			strings.Contains(got.body, text) {
 			return time.Since(began)
 		}
 		if time.Since(began) > 30*time.Second {
@@ -62,7 +64,8 @@ func (n *Node) awaitProblem(t *testing.T, name, text string) (took time.Duration
 func TestFullDiskIsReportedAndFailsWritesFast(t *testing.T) {
 	disktest.Run(t, func(t *testing.T, disk string) {
 		config := valid()
-		config.Store, config.SecretFile = "sqlite:"+filepath.Join(disk, "klatch.db"), filepath.Join(t.TempDir(), "secret")
+		config.Store, config.SecretFile = "sqlite:"+filepath.Join(disk, "klatch.db"), filepath.Join(t.TempDir(),
+			"secret")
 		n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
@@ -77,17 +80,23 @@ func TestFullDiskIsReportedAndFailsWritesFast(t *testing.T) {
 		path := "/v1/sessions/" + session.ID
 
 		release := disktest.Fill(t, disk)
-		for i, change := range [][3]string{{http.MethodPost, "/v1/sessions", "{}"}, {http.MethodPatch, path, `{"cart":"pen"}`}, {http.MethodDelete, path, ""}} {
+		for i, change := range [][3]string{
+			{http.MethodPost, "/v1/sessions", "{}"}, {http.MethodPatch, path, `{"cart":"pen"}`},
+			{http.MethodDelete, path, ""},
+		} {
 			got := n.request(t, change[0], change[1], change[2])
-			if got.status != http.StatusServiceUnavailable || got.retry == "" || !strings.Contains(got.body, "the disk of the store is full") || strings.Contains(got.body, "outcome-unknown") {
+			if got.status != http.StatusServiceUnavailable || got.retry == "" || !strings.Contains(got.body,
+				"the disk of the store is full") || strings.Contains(got.body, "outcome-unknown") {
 				t.Errorf("%s on a full disk = %+v, want 503 with Retry-After", change[0], got)
 			}
 			t.Logf("%s was refused after %s", change[0], got.took)
 			if i == 0 {
-				t.Logf("/readyz showed it after %s", n.awaitProblem(t, "store-read-only", "the disk of the store is full"))
+				t.Logf("/readyz showed it after %s",
+					n.awaitProblem(t, "store-read-only", "the disk of the store is full"))
 			}
 		}
-		if got := n.request(t, http.MethodGet, path+"?consistency=latest", ""); got.status != http.StatusOK || !strings.Contains(got.body, "book") {
+		if got := n.request(t, http.MethodGet, path+"?consistency=latest", ""); got.status != http.StatusOK ||
+			!strings.Contains(got.body, "book") {
 			t.Errorf("GET on a full disk = %+v, want 200", got)
 		}
 
@@ -125,7 +134,8 @@ func TestLockedStoreFileFailsWritesFastAndServesReads(t *testing.T) {
 		t.Errorf("POST = %+v, want 503 with Retry-After", got)
 	}
 	t.Logf("a change was refused after %s", got.took)
-	if got := n.request(t, http.MethodGet, "/v1/sessions/"+strings.Repeat("a", 27), ""); got.status != http.StatusNotFound {
+	if got := n.request(t, http.MethodGet, "/v1/sessions/"+strings.Repeat("a", 27),
+		""); got.status != http.StatusNotFound {
 		t.Errorf("GET = %+v, want 404", got)
 	}
 
@@ -147,7 +157,8 @@ func TestStoreOnNetworkFileSystemIsReported(t *testing.T) {
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		new(storeDisk).watch(ended, &config, problems)
-		if now := problems.Now(); len(now) != 1 || now[0].Kind != health.NetworkFile || !strings.Contains(now[0].Text, "fuse.sshfs") {
+		if now := problems.Now(); len(now) != 1 || now[0].Kind != health.NetworkFile ||
+			!strings.Contains(now[0].Text, "fuse.sshfs") {
 			t.Errorf("problems = %+v, want only the network file system", now)
 		}
 	})

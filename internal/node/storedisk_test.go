@@ -27,7 +27,9 @@ func TestNearlyFullDiskIsReported(t *testing.T) {
 			t.Fatal("timed out waiting for the warning")
 		}
 	}
-	for path, want := range map[string]string{"/readyz": `"name":"disk-low"`, "/metrics": "klatch_store_disk_free_bytes "} {
+	for path, want := range map[string]string{
+		"/readyz": `"name":"disk-low"`, "/metrics": "klatch_store_disk_free_bytes ",
+	} {
 		response, err := http.Get("http://" + n.Address("admin") + path)
 		if err != nil {
 			t.Fatal(err)

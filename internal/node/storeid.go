@@ -34,7 +34,7 @@ func storeID(ctx context.Context, s store.Store, first string) (string, error) {
 		return &record.Write[string]{Value: next, Encoded: []byte(next), TTL: store.Forever, Durable: true}, nil
 	})
 	if err != nil {
-		return "", fmt.Errorf("read the id of the store: %w", err)
+		return "", fmt.Errorf("read the store ID: %w", err)
 	}
 	return id, nil
 }

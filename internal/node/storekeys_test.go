@@ -81,10 +81,11 @@ func (k *keyed) until(step func() error) {
 
 func (k *keyed) save(name string) {
 	k.t.Helper()
-	_, err := k.Sessions().Update(k.t.Context(), k.id, session.LoadOptions{}, session.CommitOptions{}, func(s *session.Session) error {
-		s.Set(name, session.Value{Data: []byte(privateText)})
-		return nil
-	})
+	_, err := k.Sessions().Update(k.t.Context(), k.id, session.LoadOptions{}, session.CommitOptions{},
+		func(s *session.Session) error {
+			s.Set(name, session.Value{Data: []byte(privateText)})
+			return nil
+		})
 	k.must(err)
 }
 
@@ -160,7 +161,9 @@ func TestStoreCopyNeedsTheSameKey(t *testing.T) {
 	defer from.Close()
 	to := memory.New(memory.Options{})
 	defer to.Close()
-	k.must((&backup.Copier{From: from, To: to, Now: time.Now, Read: func() {}, Say: func(string) {}}).Finish(t.Context()))
+	k.must((&backup.Copier{
+		From: from, To: to, Now: time.Now, Read: func() {}, Say: func(string) {},
+	}).Finish(t.Context()))
 	if err := encryption.Off().Register(t.Context(), to, "n1"); !errors.Is(err, encryption.ErrNoKey) {
 		t.Errorf("Register() without the key = %v, want ErrNoKey", err)
 	}

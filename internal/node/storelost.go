@@ -33,7 +33,9 @@ const (
 	missInterval = 100 * time.Millisecond
 )
 
-var errStoreLost = &store.RefusedError{Reason: "the store is missing or was replaced by an empty one", Cause: errUnusable}
+var errStoreLost = &store.RefusedError{
+	Reason: "the store is missing or was replaced by an empty one", Cause: errUnusable,
+}
 
 // lostStore is the state of lost-store detection. It is owned by the watchStore goroutine.
 type lostStore struct {
@@ -143,7 +145,9 @@ func (n *Node) learnFromPeers(found identity, born birth) (usedByPeer bool) {
 	if n.cluster == nil {
 		return false
 	}
-	peers := slices.DeleteFunc(slices.Clone(n.cluster.Members()), func(m cluster.Member) bool { return m.Self || !m.Alive })
+	peers := slices.DeleteFunc(slices.Clone(n.cluster.Members()), func(m cluster.Member) bool {
+		return m.Self || !m.Alive
+	})
 	usedByPeer = slices.ContainsFunc(peers, func(m cluster.Member) bool {
 		return m.Meta.State == proto.Ready && m.Meta.StoreID == found.id
 	})
@@ -204,7 +208,8 @@ func (n *Node) reportLost(reason string) {
 	n.problems.Set(health.OtherStore, "")
 	n.problems.Set(health.StoreLost, fmt.Sprintf("the store %s is not the one that this cluster has used: %s. "+
 		"Put the store back, and the nodes recover by themselves; "+
-		"or %s %s FILE; or start empty, which logs all users out: klatch store accept %[4]s", url, reason, restore, flag))
+		"or %s %s FILE; or start empty, which logs all users out: klatch store accept %[4]s", url, reason, restore,
+		flag))
 	if n.cluster != nil {
 		n.cluster.SetStore(lostPrefix+l.expected.String(), url)
 	}
@@ -256,7 +261,8 @@ func (c *confirmedMisses) lost(ctx context.Context) bool {
 	id, failed := c.raw.Get(ctx, idKey)
 	_, automatic := parseAutomaticID(string(id.Value))
 	switch pinned := c.pin.id.Load(); {
-	case errors.Is(failed, store.ErrNotFound), failed == nil && automatic && pinned != nil && *pinned != string(id.Value):
+	case errors.Is(failed, store.ErrNotFound), failed == nil && automatic && pinned != nil &&
+		*pinned != string(id.Value):
 		return true
 	case failed != nil: // possibly only the server that holds the ID is down
 		c.next.Store(new(now().Add(storeWatchInterval)))

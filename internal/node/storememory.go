@@ -71,7 +71,7 @@ func (n *Node) expectStore(e expectedStore) {
 		return
 	}
 	if err := atomicfile.WriteFile(path, []byte(e.String()+"\n"), 0o600); err != nil {
-		n.logger.Warn("cannot record the ID of the store; after a restart, this node cannot detect whether it was emptied",
-			zap.Error(err))
+		n.logger.Warn("cannot record the ID of the store; "+
+			"after a restart, this node cannot detect whether it was emptied", zap.Error(err))
 	}
 }

@@ -84,7 +84,9 @@ func (n *Node) checkStore(ctx context.Context) (identified bool) {
 		w.known = found
 	}
 	if w.known.id != found.id && !n.followStore(ctx, found) {
-		if slices.ContainsFunc([]health.Kind{health.StoreRestoring, health.StoreReplaced, health.StoreKey}, n.problems.Has) {
+		if slices.ContainsFunc([]health.Kind{
+			health.StoreRestoring, health.StoreReplaced, health.StoreKey,
+		}, n.problems.Has) {
 			n.problems.Set(health.StoreLost, "")
 		}
 		return true
@@ -166,7 +168,8 @@ func (n *Node) checkUsable(ctx context.Context, id string) error {
 			"interrupted, run it again: klatch store restore --replace FILE, or klatch store copy --finish FROM TO"
 		refusal = errRestoring
 	case backup.Moved(id):
-		moved = "the records of this store are in another one now, by klatch store copy: start this node with --store set to the new one"
+		moved = "the records of this store are in another one now, by klatch store copy: " +
+			"start this node with --store set to the new one"
 		refusal = &store.RefusedError{Reason: "the records are in another store now", Cause: errUnusable}
 	default:
 		if err := n.checkStoreKeys(ctx); err != nil {

@@ -160,18 +160,22 @@ func (e *engine) startTenants(context.Context) (err error) {
 	meter := traffic.New()
 	meter.TraceWith(config.Traces)
 	if config.Access != nil && config.AccessLog != "none" {
-		meter.LogTo(traffic.AccessLog{Out: config.Access, JSON: config.AccessLog == "json", Trusted: config.TrustedProxies})
+		meter.LogTo(traffic.AccessLog{
+			Out: config.Access, JSON: config.AccessLog == "json", Trusted: config.TrustedProxies,
+		})
 	}
 	e.tenants = &Tenants{hosts: config.Hosts, traffic: meter, paused: e.opts.paused, unknown: &Tenant{
 		Middleware: sessionMiddleware(config, e.requestLog, e.onPlainHTTP),
 		Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
-		Limiter: limiter, Consistency: config.Session.Consistency, Traffic: meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
+		Limiter: limiter, Consistency: config.Session.Consistency,
+		Traffic:  meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
 		Upstream: Upstream{Tenant: proto.DefaultTenant, Origin: config.Origin},
 		Values:   e.values,
 	}}
 	e.tenants.Registry, err = tenant.New(tenant.Options[Tenant]{
-		Store: e.opts.store, Lister: lister, Publisher: e.publisher, Home: proto.DefaultTenant, Writer: e.opts.incarnation,
-		Make: e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
+		Store: e.opts.store, Lister: lister, Publisher: e.publisher, Home: proto.DefaultTenant,
+		Writer: e.opts.incarnation,
+		Make:   e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
 		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
 		Logger: logger.Named("tenants"),
 	})
@@ -187,7 +191,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 	logger := e.opts.logger.With(zap.String("tenant", t.Name))
 	config, unknown, err := e.opts.config.ForTenant(t.Settings)
 	if err != nil || len(unknown) > 0 {
-		logger.Warn("some settings of a tenant are not used", zap.Strings("unknown", unknown), zap.Error(err))
+		logger.Warn("ignoring invalid or unknown tenant settings", zap.Strings("unknown", unknown), zap.Error(err))
 	}
 	t.Limiter.SetLimits(config.Limits)
 	space := t.Space()
@@ -197,7 +201,8 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		Space:      space,
 		Sessions:   *e.sessions.Tenant(space, config.Session.Settings),
 		Documents:  e.documents.Tenant(space, config.Session.MaxBytes),
-		Limiter:    t.Limiter, Consistency: config.Session.Consistency, Traffic: e.tenants.traffic.Tenant(space, t.Name),
+		Limiter:    t.Limiter, Consistency: config.Session.Consistency,
+		Traffic:  e.tenants.traffic.Tenant(space, t.Name),
 		Values:   e.values.Tenant(space, config.Session.MaxBytes),
 		Upstream: Upstream{Tenant: space, Origin: config.Origin},
 	}
@@ -205,7 +210,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		made.Middleware = sessionMiddleware(&config, e.requestLog, e.onPlainHTTP)
 		// The node's settings may have changed since the tenant was created.
 		if err := config.Cookie.CheckCookie(); err != nil {
-			logger.Warn("browsers refuse the cookie of a tenant", zap.Error(err))
+			logger.Warn("browsers will reject the tenant's cookie", zap.Error(err))
 		}
 	}
 	e.records.SetShare(space, config.Near.Share)
@@ -283,13 +288,16 @@ func sessionMiddleware(c *config.Config, logger *zap.Logger, onPlainHTTP func(*h
 	}
 	opts.ReadOnly = c.Session.ReadOnly.MustMatch
 	opts.OnError = func(w http.ResponseWriter, r *http.Request, err error) {
-		if errors.Is(err, session.ErrTooLarge) || errors.Is(err, session.ErrReadOnly) || errors.Is(err, session.ErrInvalid) {
-			logger.Warn("a handler's changes of the session were refused", zap.String("path", r.URL.Path), zap.Error(err))
+		if errors.Is(err, session.ErrTooLarge) || errors.Is(err, session.ErrReadOnly) ||
+			errors.Is(err, session.ErrInvalid) {
+			logger.Warn("a handler's changes of the session were refused", zap.String("path", r.URL.Path),
+				zap.Error(err))
 		}
 		problem.Of(err).Write(w)
 	}
 	opts.OnLate = func(r *http.Request) {
-		logger.Warn("a handler changed the session after the response had begun; the change is lost", zap.String("path", r.URL.Path))
+		logger.Warn("a handler changed the session after the response had begun; the change is lost",
+			zap.String("path", r.URL.Path))
 	}
 	return session.NewMiddleware(opts)
 }
@@ -299,8 +307,9 @@ func warnOnce(logger *zap.Logger) func(*http.Request) {
 	var once sync.Once
 	return func(r *http.Request) {
 		once.Do(func() {
-			logger.Warn("a session cookie was set without Secure, because the request came over plain HTTP. If a proxy ends TLS, "+
-				"make it send X-Forwarded-Proto, or set cookie.secure=always. If there is no TLS, set cookie.secure=never",
+			logger.Warn("a session cookie was set without Secure, because the request came over plain HTTP. "+
+				"If a proxy terminates TLS, make it send X-Forwarded-Proto, or set cookie.secure=always. "+
+				"If there is no TLS, set cookie.secure=never",
 				zap.String("client", r.RemoteAddr))
 		})
 	}

@@ -31,11 +31,16 @@ type wiretap struct {
 
 func tap(t *testing.T, key []byte, found *evidence) *wiretap {
 	t.Helper()
-	network, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{"127.0.0.1"}, Logger: zap.NewStdLog(zap.NewNop())})
+	network, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
+		BindAddrs: []string{"127.0.0.1"}, Logger: zap.NewStdLog(zap.NewNop()),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &wiretap{Transport: network, key: key, evidence: found, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), stop: make(chan struct{})}
+	w := &wiretap{
+		Transport: network, key: key, evidence: found, packets: make(chan *memberlist.Packet),
+		streams: make(chan net.Conn), stop: make(chan struct{}),
+	}
 	w.running.Go(func() {
 		for {
 			select {

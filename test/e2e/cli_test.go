@@ -99,7 +99,7 @@ func TestCLIReportsErrorsWithOneLineAndExitCode(t *testing.T) {
 		"directory is a file":  {args: serve("--store", "sqlite:file/klatch.db"), code: 1, says: []string{"file/klatch.db", "not writable"}},
 		"not a database":       {args: serve("--store", "sqlite:junk.db"), code: 1, says: []string{"junk.db", "not a klatch store"}},
 		"seed is no address":   {args: serve("--join", "nowhere:x"), code: 2, says: []string{"host:port"}},
-		"no node there":        {args: []string{"status", "--admin", "http://" + free}, code: 1, says: []string{"no node answers", "--admin"}},
+		"no node there":        {args: []string{"status", "--admin", "http://" + free}, code: 1, says: []string{"no node is listening", "--admin"}},
 		"no demo there":        {args: []string{"demo", "kill", "n1", "--base-port", strings.TrimPrefix(free, "127.0.0.1:")}, code: 1, says: []string{"no demo runs", "klatch demo"}},
 		"demo of no nodes":     {args: []string{"demo", "--nodes", "0"}, code: 2, says: []string{"--nodes 0"}},
 		"bench: bad option":    {args: []string{"bench", "sessions", "-t", "0"}, code: 2, says: []string{"-t 0"}},

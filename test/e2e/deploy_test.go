@@ -363,7 +363,7 @@ func TestCLIUsesSettingsOfLocalNode(t *testing.T) {
 		t.Errorf("drain with a token that may only read exits with %d: %s", code, stderr)
 	}
 	n.kill()
-	if code, _, stderr := klatch(t, dir, nil, "health", "--admin", admin); code != 1 || !strings.Contains(stderr, "no node answers") {
+	if code, _, stderr := klatch(t, dir, nil, "health", "--admin", admin); code != 1 || !strings.Contains(stderr, "no node is listening") {
 		t.Errorf("health of a dead node exits with %d: %s", code, stderr)
 	}
 }

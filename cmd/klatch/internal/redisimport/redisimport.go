@@ -102,7 +102,8 @@ func (c *copier) copy(names []string) error {
 		}
 		switch {
 		case err != nil:
-			return fmt.Errorf("reading a %s from Redis: %w", map[bool]string{false: "string", true: "hash"}[e.isHash], err)
+			return fmt.Errorf("reading a %s from Redis: %w",
+				map[bool]string{false: "string", true: "hash"}[e.isHash], err)
 		case len(e.parts) == 0: // expired or deleted since the scan
 			continue
 		case e.size() > store.MaxValueBytes:
