@@ -189,8 +189,8 @@ func (c *Cluster) useSocket(opts Options, conf *memberlist.Config) (err error) {
 		socket.TLS().Close()
 		c.socket = socket
 	}
-	newGuard := func() *guard { return newGuard(opts.Label, c.keyring) }
-	c.transport = newTransport(socket, c.self.Incarnation, newGuard, c.receiver.enqueueMessage, conf.Logger)
+	makeGuard := func() *guard { return newGuard(opts.Label, c.keyring) }
+	c.transport = newTransport(socket, c.self.Incarnation, makeGuard, c.receiver.enqueueMessage, conf.Logger)
 	c.livenessConns.open = c.transport.dialLiveness
 	conf.DelegateProtocolMax = delegateProtocolMax
 	conf.Transport = boundedTransport{c.transport}

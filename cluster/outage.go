@@ -10,9 +10,9 @@ import (
 
 // outage decides how long cache entries stay usable after the node records in the store became unreadable.
 //
-// The records are the only complete list of the nodes that can write, so a successful read vouches for the cache for MaxLag
-// at most. A failed read proves nothing: this node may be the only one that cannot reach the store. It therefore needs a
-// confirmation, no older than MaxLag, that the store is down for the others too. Either of these suffices:
+// The records are the only complete list of the nodes that can write, so a successful read vouches for the cache for
+// MaxLag at most. A failed read proves nothing: this node may be the only one that cannot reach the store. It therefore
+// needs a confirmation, no older than MaxLag, that the store is down for the others too. Either of these suffices:
 //
 //   - Every member, and every node that was registered at the last successful read and has not left, confirms.
 //   - The nodes hold the store themselves, and a majority of its voters confirm. No write can then reach a quorum.
@@ -40,8 +40,8 @@ func (c *Cluster) StoreDown(at time.Time, voters []string) {
 }
 
 // PossibleWriters returns the sorted names of the nodes that keep this node from using its cache during a store outage,
-// because they have not confirmed the outage. It returns nil if InSync is true, or if the last successful read of the node
-// records began less than [MaxLag] ago.
+// because they have not confirmed the outage. It returns nil if InSync is true, or if the last successful read of the
+// node records began less than [MaxLag] ago.
 func (c *Cluster) PossibleWriters() []string { return c.health.possibleWriters(c.now()) }
 
 // register records a successful read of the node records.
@@ -82,8 +82,8 @@ func (h *peerHealth) storeDownFor(now time.Time) time.Duration {
 	return max(now.Sub(h.looked), time.Microsecond) // very long if no read has succeeded yet
 }
 
-// noteStore reports whether a heartbeat confirms the outage. It does not if the peer could read the store for longer than
-// this node: nodes may have registered and written in that time. The caller holds the lock.
+// noteStore reports whether a heartbeat confirms the outage. It does not if the peer could read the store for longer
+// than this node: nodes may have registered and written in that time. The caller holds the lock.
 func (h *peerHealth) noteStore(l *link, m proto.Heartbeat, at time.Time) (confirms bool) {
 	sent, ok := l.sentAt(m.Echo)
 	if !ok || m.StoreDownFor == 0 || at.Sub(h.looked)-m.StoreDownFor >= MaxLag {
@@ -93,8 +93,8 @@ func (h *peerHealth) noteStore(l *link, m proto.Heartbeat, at time.Time) (confir
 	return true
 }
 
-// joinedInOutage reports whether a peer has just joined during an outage. Such a peer has MaxLag for its first heartbeat,
-// like any other peer for its next one. The caller holds the lock.
+// joinedInOutage reports whether a peer has just joined during an outage. Such a peer has MaxLag for its first
+// heartbeat, like any other peer for its next one. The caller holds the lock.
 func (h *peerHealth) joinedInOutage(peer proto.Sender, l *link) bool {
 	return h.down() && l.knownUntil.IsZero() && !h.outage.registered[peer]
 }
@@ -130,8 +130,8 @@ func (h *peerHealth) nodesKnownUntil() time.Time {
 	return later(h.looked, confirmed)
 }
 
-// extendByQuorum moves knownUntil forward by the time in which the store had no quorum. This time must have begun while the
-// cache was still usable. Otherwise invalidations from before it may be missing. The caller holds the lock.
+// extendByQuorum moves knownUntil forward by the time in which the store had no quorum. This time must have begun while
+// the cache was still usable. Otherwise invalidations from before it may be missing. The caller holds the lock.
 func (h *peerHealth) extendByQuorum(knownUntil time.Time) time.Time {
 	o := &h.outage
 	if !h.down() || len(o.voters) == 0 {

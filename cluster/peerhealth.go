@@ -46,8 +46,8 @@ type unreachable struct {
 	knownUntil time.Time // from the failed member's link; zero if there was none
 }
 
-// syncState holds the lowest knownUntil of all links, including the links to failed members. With node records, it is also
-// limited by the time up to which the set of nodes is known; see outage. alone is set only without node records.
+// syncState holds the lowest knownUntil of all links, including the links to failed members. With node records, it is
+// also limited by the time up to which the set of nodes is known; see outage. alone is set only without node records.
 type syncState struct {
 	knownUntil time.Time
 	alone      bool

@@ -129,7 +129,9 @@ func (o *senders) contiguous(of proto.Sender) uint64 {
 // misses reports whether a batch in the range is missing.
 func (o *senders) misses(of proto.Sender, r proto.Range) bool {
 	return o.is(of, func(state *sender) bool {
-		return slices.ContainsFunc(state.numbers.gaps, func(g gap) bool { return g.first <= r.Last && r.First <= g.last })
+		return slices.ContainsFunc(state.numbers.gaps, func(g gap) bool {
+			return g.first <= r.Last && r.First <= g.last
+		})
 	})
 }
 

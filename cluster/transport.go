@@ -154,8 +154,8 @@ func (t *netTransport) Shutdown() error {
 	return err
 }
 
-// boundedTransport sets a deadline on every TCP connection that this node opens. memberlist sets none for user messages.
-// Without a deadline, a message to a frozen peer would block until TCP gives up.
+// boundedTransport sets a deadline on every TCP connection that this node opens. memberlist sets none for user
+// messages. Without a deadline, a message to a frozen peer would block until TCP gives up.
 type boundedTransport struct{ memberlist.Transport }
 
 // DialTimeout implements memberlist.Transport.

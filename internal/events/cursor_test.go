@@ -9,8 +9,8 @@ import (
 	"klatch/proto"
 )
 
-// hears publishes an event on the second node and checks that subscriber f receives it.
-func (c *cluster) hears(f *Subscriber, id string) {
+// expectEvent publishes an event on the second node and checks that subscriber f receives it.
+func (c *cluster) expectEvent(f *Subscriber, id string) {
 	c.t.Helper()
 	version := c.publish(1, id, 0)
 	c.deliver()
@@ -27,7 +27,7 @@ func TestJoinToleratesBogusCursor(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, c *cluster) {
 				f := c.subscribe(0, "")
 				if before {
-					c.hears(f, "a")
+					c.expectEvent(f, "a")
 				}
 				for _, incarnation := range []uint64{
 					feed, c.incarnations[0].Incarnation, c.incarnations[1].Incarnation, 77,
@@ -37,8 +37,8 @@ func TestJoinToleratesBogusCursor(t *testing.T) {
 					})
 				}
 				time.Sleep(2 * maxWait)
-				c.hears(f, "b")
-				c.hears(f, "c")
+				c.expectEvent(f, "b")
+				c.expectEvent(f, "c")
 				own := c.publish(0, "d", 0)
 				if got, _ := received(t, f); !slices.Equal(got, []proto.Version{own}) {
 					t.Errorf("after the cursor %d, the subscriber got %v for the node's own event", number, got)
@@ -71,8 +71,8 @@ func TestReceiveToleratesBogusEvents(t *testing.T) {
 				}
 				c.logs[0].Receive(from, wild)
 				time.Sleep(2 * maxWait)
-				c.hears(f, "a")
-				c.hears(f, "b")
+				c.expectEvent(f, "a")
+				c.expectEvent(f, "b")
 				if far := c.logs[0].reached[feed]; far > uint64(proto.VersionAt(time.Now().Add(maxSkew))) {
 					t.Errorf("feed position = %v, want no future time", proto.Version(far).Time())
 				}
@@ -89,6 +89,6 @@ func TestJoinLimitsSenders(t *testing.T) {
 		if n := len(c.logs[0].senders); n > maxSenders {
 			t.Errorf("tracking %d senders, want at most %d", n, maxSenders)
 		}
-		c.hears(c.subscribe(0, ""), "a")
+		c.expectEvent(c.subscribe(0, ""), "a")
 	})
 }

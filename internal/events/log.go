@@ -51,7 +51,7 @@ type sender struct {
 	next     uint64        // number of the next event to release
 	first    uint64        // the ring is complete from this number on
 	came     uint64        // highest number received directly from the sender
-	told     uint64        // highest number reported in peers' cursors
+	reported uint64        // highest number reported in peers' cursors
 	held     []proto.Event // events waiting for predecessors, sorted by number
 	since    time.Time     // when the wait for next began; zero if not waiting
 	lastSeen time.Time     // when the sender was last known to be alive
@@ -105,7 +105,7 @@ func (l *Log) Receive(from proto.Sender, e proto.Event) {
 	}
 	o := l.sender(from.Incarnation, 1) // start at 1: a new node's first events may be reordered
 	if o.denies(e.Number) {
-		o.next, o.told, o.came, o.held = e.Number, 0, 0, nil
+		o.next, o.reported, o.came, o.held = e.Number, 0, 0, nil
 		l.reset()
 	}
 	o.came = max(o.came, e.Number)
@@ -143,33 +143,33 @@ func (l *Log) Cursors() []proto.Notification {
 // If the sender is unknown and there are no subscribers, the log starts after that event. Otherwise it needs every
 // event up to it. These may be in flight, or may never have been sent because the sender did not know this node or
 // considered it dead. If they do not arrive within maxWait, subscribers are reset.
-func (l *Log) Join(told proto.EventCursor) {
-	if told.Incarnation == feed || told.Incarnation == l.self.Incarnation || told.Number > maxNumber {
+func (l *Log) Join(cursor proto.EventCursor) {
+	if cursor.Incarnation == feed || cursor.Incarnation == l.self.Incarnation || cursor.Number > maxNumber {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.joined = true
-	if now := l.now(); told.LastSeen.After(now) {
-		told.LastSeen = now
+	if now := l.now(); cursor.LastSeen.After(now) {
+		cursor.LastSeen = now
 	}
-	o := l.senders[told.Incarnation]
+	o := l.senders[cursor.Incarnation]
 	if o == nil {
-		if l.now().Sub(told.LastSeen) > forgetAfter || len(l.senders) >= maxSenders {
+		if l.now().Sub(cursor.LastSeen) > forgetAfter || len(l.senders) >= maxSenders {
 			return
 		}
-		begin := told.Number
+		begin := cursor.Number
 		if len(l.subscribers) > 0 {
 			begin = 0
 		}
-		o = l.sender(told.Incarnation, begin+1)
-		o.lastSeen = told.LastSeen
-		l.reached[told.Incarnation] = begin
+		o = l.sender(cursor.Incarnation, begin+1)
+		o.lastSeen = cursor.LastSeen
+		l.reached[cursor.Incarnation] = begin
 	}
-	if told.LastSeen.After(o.lastSeen) { // the sender is alive, even if it has published nothing
-		o.lastSeen = told.LastSeen
+	if cursor.LastSeen.After(o.lastSeen) { // the sender is alive, even if it has published nothing
+		o.lastSeen = cursor.LastSeen
 	}
-	if o.told = max(o.told, told.Number); o.misses() {
+	if o.reported = max(o.reported, cursor.Number); o.misses() {
 		l.releaseAll(l.now())
 	}
 }
@@ -186,7 +186,7 @@ func (o *sender) misses() bool {
 	if len(o.held) > 0 {
 		return o.held[0].Number > o.next
 	}
-	return o.told >= o.next
+	return o.reported >= o.next
 }
 
 // Fence resets all subscribers. Call it when events from peers may have been lost.
@@ -361,7 +361,7 @@ func (l *Log) lose() {
 		case len(o.held) > 0:
 			o.next = o.held[0].Number
 		case o.misses() && !o.since.IsZero() && l.now().Sub(o.since) >= maxWait: // a cursor may precede its events
-			o.next, o.since = o.told+1, time.Time{}
+			o.next, o.since = o.reported+1, time.Time{}
 		}
 	}
 	l.reset()
@@ -381,7 +381,7 @@ func (l *Log) reset() {
 
 // has reports whether the ring holds every event after p.
 func (l *Log) has(p position) bool {
-	if !l.joined && l.unheard(p) {
+	if !l.joined && l.hasUnknownSender(p) {
 		return false // once joined, the events may still arrive; see Subscriber.resetUnknown
 	}
 	for incarnation, o := range l.senders {
@@ -392,8 +392,8 @@ func (l *Log) has(p position) bool {
 	return true
 }
 
-// unheard reports whether p refers to an unknown sender.
-func (l *Log) unheard(p position) bool {
+// hasUnknownSender reports whether p refers to an unknown sender.
+func (l *Log) hasUnknownSender(p position) bool {
 	for incarnation, number := range p {
 		if incarnation != feed && number > 0 && l.senders[incarnation] == nil {
 			return true

@@ -481,7 +481,7 @@ func TestReceiveReorderedFirstEvents(t *testing.T) {
 // A third node's cursor refers to an event that has not arrived yet.
 func TestJoinCursorBeforeEvents(t *testing.T) {
 	for name, known := range map[string]bool{
-		"of a node that had told nothing": true, "of one that was not known": false,
+		"known sender": true, "unknown sender": false,
 	} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, c *cluster) {

@@ -81,7 +81,7 @@ func (l *Log) admit(f *Subscriber, lastID string) (ring []released, at position,
 		return nil, nil, nil
 	}
 	f.seen = maps.Clone(at)
-	if l.unheard(f.seen) {
+	if l.hasUnknownSender(f.seen) {
 		time.AfterFunc(maxWait, f.resetUnknown)
 	}
 	return l.ring, at, nil
@@ -135,7 +135,7 @@ func (f *Subscriber) Close() {
 func (f *Subscriber) resetUnknown() {
 	f.log.mu.Lock()
 	defer f.log.mu.Unlock()
-	if _, ok := f.log.subscribers[f]; ok && f.log.unheard(f.seen) {
+	if _, ok := f.log.subscribers[f]; ok && f.log.hasUnknownSender(f.seen) {
 		f.reset(f.log.reached)
 	}
 }

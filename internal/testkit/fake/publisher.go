@@ -8,7 +8,8 @@ import (
 
 // Publisher replaces the cluster bus. The zero value discards all notifications, like a node without peers.
 type Publisher struct {
-	// Deliver, if set, is called synchronously with each notification. It records the notification or applies it to peers.
+	// Deliver, if set, is called synchronously with each notification. It records the notification or applies it to
+	// peers.
 	Deliver func(proto.Notification)
 	// Unconfirmed lists the peers that never acknowledge a notification.
 	Unconfirmed []string

@@ -56,14 +56,14 @@ func (c Linearizable) run(steps []step) porcupine.CheckResult {
 // explain reports the first response that makes the history non-linearizable. Either that response is wrong, or it
 // exposes an earlier one as wrong.
 func (c Linearizable) explain(f *findings, name string, steps []step) {
-	answered := slices.DeleteFunc(slices.Clone(steps), func(s step) bool { return !s.recorded.answered() })
-	slices.SortFunc(answered, func(a, b step) int { return cmp.Compare(a.End, b.End) })
-	first := sort.Search(len(answered)-1, func(i int) bool {
-		return c.run(upTo(steps, answered[i].End)) == porcupine.Illegal
+	completed := slices.DeleteFunc(slices.Clone(steps), func(s step) bool { return !s.recorded.completed() })
+	slices.SortFunc(completed, func(a, b step) int { return cmp.Compare(a.End, b.End) })
+	first := sort.Search(len(completed)-1, func(i int) bool {
+		return c.run(upTo(steps, completed[i].End)) == porcupine.Illegal
 	})
-	wrong := answered[first].recorded
+	wrong := completed[first].recorded
 	f.add(append(around(steps, wrong), wrong),
-		"no order of the operations on %s explains the answer of operation #%d", name, wrong.ID)
+		"no order of the operations on %s explains the response of operation #%d", name, wrong.ID)
 }
 
 // around returns the context that usually explains a wrong response: the write of the version it returned, the most
@@ -77,7 +77,7 @@ func around(steps []step, wrong Operation) []Operation {
 		case o.ID == wrong.ID:
 		case o.writes() && o.acknowledged() && o.Version == wrong.Version:
 			others = append(others, o)
-		case o.answered() && o.End < wrong.End:
+		case o.completed() && o.End < wrong.End:
 			earlier = append(earlier, o)
 		case o.Start < wrong.End:
 			meanwhile = append(meanwhile, o)
@@ -117,7 +117,7 @@ type step struct {
 
 // until returns the latest time at which the step can have taken effect.
 func (s step) until() time.Duration {
-	if s.answered() {
+	if s.completed() {
 		return s.End
 	}
 	return math.MaxInt64

@@ -43,7 +43,7 @@ func TestLinearizable(t *testing.T) {
 		{"absent without a delete", c, true, history.History{
 			create(0, 1, rev(1)), read(latest, 2, 3, absent),
 		}, []int{1}},
-		{"a write that was answered absent from a near cache", c, false, history.History{
+		{"a write that returned absent from a near cache", c, false, history.History{
 			create(0, 1, rev(1)), write(2, 3, absent),
 		}, nil},
 		{"found after a delete", c, true, history.History{
@@ -64,10 +64,10 @@ func TestLinearizable(t *testing.T) {
 		{"a conflict without a cause", c, true, history.History{
 			create(0, 1, rev(1)), cas(1, 2, 3, conflict),
 		}, []int{1}},
-		{"a conflict caused by a write without an answer", c, false, history.History{
+		{"a conflict caused by a write without a response", c, false, history.History{
 			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), cas(1, 4, 5, conflict),
 		}, nil},
-		{"a CAS over a write without an answer, whose version a conflict showed", c, false, history.History{
+		{"a CAS over a write without a response, whose version a conflict showed", c, false, history.History{
 			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), cas(1, 4, 5, conflict, version(2)),
 			cas(2, 6, 7, rev(3)),
 		}, nil},
@@ -83,7 +83,7 @@ func TestLinearizable(t *testing.T) {
 			create(0, 1, rev(1)), write(2, 3, unknown, value(2)), read(latest, 4, 5, rev(2)),
 			read(latest, 6, 7, rev(1)),
 		}, []int{2, 3}},
-		{"never answered and done", c, false, history.History{
+		{"never completed and done", c, false, history.History{
 			create(0, 1, rev(1)), remove(2, 0, unknown), read(latest, 4, 5, rev(1)), read(latest, 6, 7, absent),
 		}, nil},
 		{"an unknown CAS that lost", c, true, history.History{

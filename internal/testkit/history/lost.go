@@ -72,7 +72,7 @@ func content(f *findings, key History, final Final) {
 		}
 	}
 	if final.Counter < least || final.Counter > most {
-		f.add(nil, "the counter of %s is %d at the end, but by the answers it must be between %d and %d",
+		f.add(nil, "the counter of %s is %d at the end, want between %d and %d",
 			key[0].Key, final.Counter, least, most)
 	}
 	for _, e := range final.Elements {

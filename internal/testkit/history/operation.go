@@ -107,10 +107,10 @@ func (o Operation) acknowledged() bool { return o.Outcome == OK }
 func (o Operation) possible() bool { return o.Outcome == OK || o.Outcome == Unknown }
 
 // before reports whether o completed before other was invoked.
-func (o Operation) before(other Operation) bool { return o.answered() && o.End < other.Start }
+func (o Operation) before(other Operation) bool { return o.completed() && o.End < other.Start }
 
-// answered reports whether the outcome is known.
-func (o Operation) answered() bool { return o.Outcome != Unknown && o.End > 0 }
+// completed reports whether the outcome is known.
+func (o Operation) completed() bool { return o.Outcome != Unknown && o.End > 0 }
 
 // String returns the operation on one line.
 func (o Operation) String() string {

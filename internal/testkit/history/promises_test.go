@@ -162,10 +162,10 @@ func TestBoundedStaleness(t *testing.T) {
 		{"behind a write that is younger than the bound", c, false, history.History{
 			create(0, 1, rev(1)), write(2, 3, rev(2)), write(50, 51, rev(3)), read(local, 104, 105, rev(2)),
 		}, nil},
-		{"behind an old write that was answered late", c, false, history.History{
+		{"behind an old write that was completed late", c, false, history.History{
 			create(0, 1, rev(1)), write(2, 80, rev(2)), read(local, 104, 105, rev(1)),
 		}, nil},
-		{"the newest counts, not the last answered", c, false, history.History{
+		{"the newest counts, not the last completed", c, false, history.History{
 			create(0, 1, rev(1)), write(2, 3, rev(3)), write(2, 4, by("d"), rev(2)), read(local, 200, 201, rev(3)),
 		}, nil},
 		{"deleted within the bound", c, false, history.History{
@@ -280,7 +280,7 @@ func TestMutualExclusion(t *testing.T) {
 		{"a late save succeeds", c, true, history.History{
 			created, first, second, cas(1, 12, 13, turn("a"), rev(6)),
 		}, []int{1, 2, 3}},
-		{"a late save succeeds that was asked for in time", c, true, history.History{
+		{"a late save succeeds that was sent in time", c, true, history.History{
 			created, first, cas(1, 4, 20, turn("a"), rev(6)), second,
 		}, []int{1, 2, 3}},
 		{"a save just before the next one gets the lease", c, false, history.History{
@@ -289,7 +289,7 @@ func TestMutualExclusion(t *testing.T) {
 		{"an update between reading and saving", c, true, history.History{
 			created, first, write(4, 5, by("d"), rev(3)), cas(1, 6, 7, turn("a"), rev(4)),
 		}, []int{2, 3}},
-		{"an update without an answer that another client has read", c, true, history.History{
+		{"an update without a response that another client has read", c, true, history.History{
 			created, first, write(4, 5, by("d"), unknown, value(3)), read(history.Latest, 6, 7, by("e"), rev(3)),
 			cas(1, 8, 9, turn("a"), rev(4)),
 		}, []int{3, 4}},

@@ -23,9 +23,9 @@ func NewRecorder(now func() time.Time) *Recorder {
 	return &Recorder{now: now, start: now()}
 }
 
-// stamp returns a strictly increasing timestamp. In a synctest bubble no time passes during an operation, so call order
+// timestamp returns a strictly increasing time. In a synctest bubble no time passes during an operation, so call order
 // breaks ties. The caller holds the lock.
-func (r *Recorder) stamp() time.Duration {
+func (r *Recorder) timestamp() time.Duration {
 	r.last = max(r.now().Sub(r.start), r.last+1)
 	return r.last
 }
@@ -38,14 +38,14 @@ type Pending struct {
 
 // Begin records an invocation, ignoring the response fields of its argument. The outcome is Unknown until End is
 // called.
-func (r *Recorder) Begin(asked Operation) *Pending {
+func (r *Recorder) Begin(request Operation) *Pending {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	asked.ID = len(r.operations)
-	asked.Outcome, asked.Version, asked.Lease, asked.Unconfirmed, asked.Note = Unknown, 0, 0, nil, ""
-	asked.Start, asked.End = r.stamp(), 0
-	r.operations = append(r.operations, asked)
-	return &Pending{r, asked.ID}
+	request.ID = len(r.operations)
+	request.Outcome, request.Version, request.Lease, request.Unconfirmed, request.Note = Unknown, 0, 0, nil, ""
+	request.Start, request.End = r.timestamp(), 0
+	r.operations = append(r.operations, request)
+	return &Pending{r, request.ID}
 }
 
 // Answer is the response to an operation.
@@ -72,7 +72,7 @@ func (p *Pending) End(answer Answer) {
 	if o.End > 0 {
 		return
 	}
-	o.End = r.stamp()
+	o.End = r.timestamp()
 	o.Outcome, o.Version, o.Lease = answer.Outcome, answer.Version, answer.Lease
 	o.Unconfirmed, o.Note = answer.Unconfirmed, answer.Note
 	if o.reads() {

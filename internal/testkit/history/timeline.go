@@ -20,7 +20,7 @@ type timeline struct {
 func newTimeline(h History, want func(Operation) bool) timeline {
 	t := timeline{}
 	for _, o := range h {
-		if o.acknowledged() && o.answered() && want(o) {
+		if o.acknowledged() && o.completed() && want(o) {
 			t.operations = append(t.operations, o)
 		}
 	}
@@ -62,6 +62,6 @@ func (t timeline) notAbove(limit proto.Version, at time.Duration) (Operation, bo
 // mayBeDeleted reports whether a delete of the key may have taken effect before o completed.
 func mayBeDeleted(key History, o Operation) bool {
 	return slices.ContainsFunc(key, func(d Operation) bool {
-		return d.Kind == Delete && d.possible() && (!o.answered() || d.Start < o.End)
+		return d.Kind == Delete && d.possible() && (!o.completed() || d.Start < o.End)
 	})
 }

@@ -76,7 +76,7 @@ func (o *opening) finish(conn *end, err error) {
 
 // try sends the SYN, and retransmits it with exponential backoff.
 func (o *opening) try(now time.Time, pause time.Duration) {
-	o.pass(o.there, now, o.asked)
+	o.pass(o.there, now, o.onSYN)
 	if pause < giveUp {
 		o.network.at(now.Add(pause), o.there.tie, func(now time.Time) {
 			if !o.over {
@@ -100,20 +100,20 @@ func (o *opening) pass(l *link, now time.Time, arrived func(now time.Time)) {
 	})
 }
 
-// asked handles the SYN at the listening node.
-func (o *opening) asked(now time.Time) {
+// onSYN handles the SYN at the listening node.
+func (o *opening) onSYN(now time.Time) {
 	if o.there.to.transport == nil {
 		o.pass(o.back, now, func(time.Time) {
 			o.finish(nil, os.NewSyscallError("connect", syscall.ECONNREFUSED))
 		})
 		return
 	}
-	o.pass(o.back, now, o.answered)
+	o.pass(o.back, now, o.onSYNACK)
 }
 
-// answered handles the SYN-ACK, which opens the stream for the dialer. The listener accepts it when the first segment
+// onSYNACK handles the SYN-ACK, which opens the stream for the dialer. The listener accepts it when the first segment
 // arrives.
-func (o *opening) answered(now time.Time) {
+func (o *opening) onSYNACK(now time.Time) {
 	from, to := o.there.from, o.there.to
 	from.lastPort++
 	local := &net.TCPAddr{IP: from.addr.Addr().AsSlice(), Port: 49152 + int(from.lastPort)%16384}

@@ -135,7 +135,7 @@ func (s *Server) Restart() error {
 		}
 		if time.Since(began) > startTimeout {
 			text, _ := os.ReadFile(s.logFile())
-			return fmt.Errorf("the server does not answer: %w: %s", err, text)
+			return fmt.Errorf("server is not responding: %w: %s", err, text)
 		}
 	}
 }
