@@ -31,7 +31,7 @@ var contenders = []struct {
 	{"Redis, cached by rueidis", startRedis},
 }
 
-// ttl is the time to live in all caches that have one.
+// ttl applies to every cache that supports one.
 const ttl = time.Hour
 
 func startKlatch(ctx context.Context, dir string, s source) cache {
@@ -49,7 +49,7 @@ func startKlatch(ctx context.Context, dir string, s source) cache {
 	}
 }
 
-// unreachable returns a cache that another node cannot tell of a change.
+// unreachable returns a cache without cross-node invalidation.
 func unreachable(get func(string) int64) cache { return cache{get, func(string) {}, func() {}} }
 
 func startOtter(ctx context.Context, _ string, s source) cache {
@@ -70,7 +70,8 @@ func startRistretto(_ context.Context, _ string, s source) cache {
 	})
 }
 
-// startGroupcache starts one node, because a process can have only one. So all hits are local, which is its best case.
+// startGroupcache starts a single node, the most that one process can have. All hits are therefore local, which is its
+// best case.
 func startGroupcache(ctx context.Context, _ string, s source) cache {
 	group := groupcache.NewGroup("c", 64<<20, groupcache.GetterFunc(func(_ context.Context, key string, to groupcache.Sink) error {
 		return to.SetString(strconv.FormatInt(s.version(key), 10))

@@ -1,7 +1,7 @@
-// Command caches compares klatch.NewCache with other caches for Go programs. Each cache has two nodes in this process. One node
-// changes values, and the other one reads them. Run it with make compare-caches.
+// Command caches benchmarks klatch.NewCache against other Go caches. Each cache has two in-process nodes, one writing
+// and one reading. Run it with make compare-caches.
 //
-// The flag -short makes it a smoke test whose figures mean nothing.
+// With -short it runs a smoke test, whose numbers are meaningless.
 package main
 
 import (
@@ -19,14 +19,14 @@ import (
 
 const (
 	keyCount = 1000
-	// patience is how long a change may take to be seen before the table says "never".
-	patience = time.Second
+	// visibilityTimeout is how long to wait for a write to become visible before reporting "never".
+	visibilityTimeout = time.Second
 )
 
-// cache is one of the caches that are compared. A value is a version, which only grows.
+// cache is a cache under test. Its values are monotonically increasing versions.
 type cache struct {
-	get     func(key string) int64 // on the reading node
-	changed func(key string)       // on the other node, after the source has changed
+	get     func(key string) int64 // runs on the reader node
+	changed func(key string)       // runs on the writer node, after the source has changed
 	close   func()
 }
 
@@ -35,12 +35,12 @@ type source map[string]*atomic.Int64
 
 func (s source) version(key string) int64 { return s[key].Load() }
 
-// trial is one cache with its source.
+// trial pairs a cache with its source.
 type trial struct {
 	cache
 	source source
 	keys   []string
-	scale  int // divides the durations and counts of the measurements
+	scale  int // divisor for durations and iteration counts
 }
 
 func main() {
@@ -69,11 +69,11 @@ func measure(name string, scale int, start func(ctx context.Context, dir string,
 	for _, key := range t.keys {
 		t.changed(key)
 	}
-	t.hits(1) // fills the cache
+	t.hits(1) // warm the cache
 	fmt.Printf("| %s | %.2f | %.2f | %s | %d |\n", name, t.hits(1)/1e6, t.hits(2)/1e6, t.delay(), t.stale())
 }
 
-// hits returns the reads per second of all threads together.
+// hits returns the total reads per second across all threads.
 func (t trial) hits(threads int) float64 {
 	var reads atomic.Int64
 	var reading sync.WaitGroup
@@ -92,13 +92,13 @@ func (t trial) hits(threads int) float64 {
 	return float64(reads.Load()) / time.Since(began).Seconds()
 }
 
-// delay returns the median of the time from a change of the source until the other node has read the new value.
+// delay returns the median time until a change to the source is visible on the reader node.
 func (t trial) delay() string {
 	var all []time.Duration
 	for _, key := range t.keys[:200/t.scale] {
 		began, version := time.Now(), t.source[key].Add(1)
 		for t.changed(key); t.get(key) < version; runtime.Gosched() {
-			if time.Since(began) > patience {
+			if time.Since(began) > visibilityTimeout {
 				return "never"
 			}
 		}
@@ -108,7 +108,8 @@ func (t trial) delay() string {
 	return fmt.Sprintf("%.2f ms", all[len(all)/2].Seconds()*1000)
 }
 
-// stale counts the reads that return an old value although its change had returned before. Every 200th read follows a change of its key.
+// stale counts reads that return an old value after its invalidation has completed. Every 200th read follows a write to
+// its key.
 func (t trial) stale() (count int) {
 	for i := range 1_000_000 / t.scale {
 		key := t.keys[i%7]
@@ -128,7 +129,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// check panics, so that deferred calls end the servers.
+// check panics on error, so that deferred calls still stop the servers.
 func check(err error) {
 	if err != nil {
 		panic(err)

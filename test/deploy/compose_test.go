@@ -25,10 +25,10 @@ import (
 
 const ownClusterSecret = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
 
-// welcome is what the log tells the user.
+// welcome holds the details from the startup message in the log.
 type welcome struct {
 	roundRobin, sticky, console, redis string
-	adminToken, appToken               string // the output of the commands that it names
+	adminToken, appToken               string // output of the commands that the message suggests
 }
 
 var welcomeText = regexp.MustCompile(`(?s)klatch is ready.*?(http://\S+) +round robin\s+(http://\S+) +sticky\s+` +
@@ -50,7 +50,7 @@ func (p *project) welcome() welcome {
 	return welcome{roundRobin: m[1], sticky: m[2], console: m[3], redis: m[5], adminToken: admin, appToken: app}
 }
 
-// browser is an HTTP client on the host, with cookies.
+// browser is an HTTP client on the host, with a cookie jar.
 type browser struct {
 	*http.Client
 	session string
@@ -63,7 +63,7 @@ func (p *project) browser() *browser {
 	return &browser{Client: &http.Client{Jar: jar, Transport: transport, Timeout: time.Minute}}
 }
 
-// body returns the body of a response with status 200.
+// body returns the response body, or an error unless the status is 200.
 func body(response *http.Response, err error) (string, error) {
 	if err != nil {
 		return "", err
@@ -76,12 +76,12 @@ func body(response *http.Response, err error) (string, error) {
 	return string(text), err
 }
 
-// visit loads the demo page and returns the node that served it. It retries while the site is unavailable, as after a
-// restart. The response must continue the session, with all acknowledged visits.
+// visit loads the demo page and returns the node that served it, retrying while the site is unavailable, as after a
+// restart. The session must persist and include all acknowledged visits.
 func (b *browser) visit(t *testing.T, address string) (node string) {
 	t.Helper()
 	var text string
-	attempts := 0 // a failed one may have been counted
+	attempts := 0 // failed attempts may still count as visits
 	testkit.Eventually(t, maxWait, func() (err error) {
 		attempts++
 		text, err = body(b.Get(address))
@@ -100,7 +100,7 @@ func (b *browser) visit(t *testing.T, address string) (node string) {
 	return page.Node
 }
 
-// servedBy returns how many nodes serve ten visits.
+// servedBy returns the number of distinct nodes that serve ten visits.
 func (b *browser) servedBy(t *testing.T, address string) int {
 	t.Helper()
 	nodes := map[string]bool{}
@@ -110,7 +110,7 @@ func (b *browser) servedBy(t *testing.T, address string) int {
 	return len(nodes)
 }
 
-// navigation asks for HTML. The console shares its port with the admin API.
+// navigation requests HTML, because the console shares its port with the admin API.
 type navigation struct{ http.RoundTripper }
 
 func (n navigation) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -142,7 +142,7 @@ func (p *project) checkConsole(w welcome) {
 	}
 }
 
-// redis sends inline commands on a new connection, and compares the replies.
+// redis sends inline commands on a new connection and checks the replies.
 func (p *project) redis(address, commands, want string) {
 	p.t.Helper()
 	testkit.Eventually(p.t, maxWait, func() error {
@@ -164,7 +164,7 @@ func (p *project) redis(address, commands, want string) {
 	})
 }
 
-// awaitReplicated waits until the data is on the three nodes with volumes, and on no other.
+// awaitReplicated waits until the data is on exactly the three nodes that have volumes.
 func (p *project) awaitReplicated() {
 	p.t.Helper()
 	testkit.Eventually(p.t, maxWait, func() error {
@@ -256,7 +256,7 @@ func TestComposeKeepsSessions(t *testing.T) {
 	})
 }
 
-// The extra nodes start first, so that they would become the voters if they could.
+// The extra nodes start first, so they would become voters if they were eligible.
 func TestComposeExtraNodesHoldNoData(t *testing.T) {
 	t.Parallel()
 	p := newProject(t)
@@ -271,7 +271,8 @@ func TestComposeExtraNodesHoldNoData(t *testing.T) {
 	w, user := p.welcome(), p.browser()
 	user.visit(t, w.roundRobin)
 
-	// A backup and a restore through the standard streams, as docs/how-to/docker.md and docs/how-to/kubernetes.md describe them.
+	// Back up and restore through stdout and stdin, as described in docs/how-to/docker.md and
+	// docs/how-to/kubernetes.md.
 	backup, err := output(p.of("klatch-extra")[0].command("/klatch", "store", "backup", "-"))
 	check(t, err)
 	for _, c := range p.containers {
@@ -317,7 +318,7 @@ func TestComposeOriginMonitoringAndSuppliedSecrets(t *testing.T) {
 		"KLATCH_INIT_GRAFANA_PASSWORD=" + grafana, "KLATCH_INIT_STORE_PASSWORD=" + store,
 	}
 	services := composeConfig(t, os.DevNull, variables...)
-	delete(services, "grafana") // there is no program to stand in for it
+	delete(services, "grafana") // no local binary can stand in for it
 	p.up(services)
 	w, user := p.welcome(), p.browser()
 	if w.adminToken != admin {
@@ -354,7 +355,7 @@ func TestComposeOriginMonitoringAndSuppliedSecrets(t *testing.T) {
 		}
 	}
 
-	// Grafana and Couchbase cannot run here. Their containers must be able to read their passwords.
+	// Grafana and Couchbase cannot run here, so only check that their containers can read their passwords.
 	services = composeConfig(t, os.DevNull, append(variables, withCouchbase)...)
 	for name, c := range map[string]struct{ files, want string }{
 		"grafana":        {"$GF_SECURITY_ADMIN_PASSWORD__FILE", grafana},

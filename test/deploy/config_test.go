@@ -76,7 +76,7 @@ func composeConfig(t *testing.T, envFile string, variables ...string) map[string
 		Services map[string]service
 	}
 	check(t, json.Unmarshal([]byte(out), &config))
-	if config.Name != "klatch" { // the documentation names volumes and containers
+	if config.Name != "klatch" { // the docs refer to volumes and containers by name
 		t.Errorf("project name = %q, want klatch in any directory", config.Name)
 	}
 	return config.Services

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// thirdParty has the user and the default command of each third-party image.
+// thirdParty records the user and default command of each third-party image.
 var thirdParty = map[string]image{
 	"haproxy": {user: "99:99"},
 	"prom/prometheus": {
@@ -30,7 +30,7 @@ var thirdParty = map[string]image{
 // container runs a service with its own network, mount and UTS namespaces, root directory and user.
 type container struct {
 	project *project
-	name    string // of the service
+	name    string // service name
 	service service
 	image   image
 	id      string
@@ -41,7 +41,7 @@ type container struct {
 	exited  chan struct{} // nil before the first start
 }
 
-// create prepares the file system of a container.
+// create prepares a container's file system.
 func (p *project) create(name string, s service) *container {
 	t := p.t
 	t.Helper()
@@ -114,7 +114,7 @@ func (c *container) environ() []string {
 	return append(c.service.environ(), "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
 }
 
-// start runs the command of the container.
+// start runs the container's command.
 func (c *container) start() {
 	t, n := c.project.t, c.project.network
 	t.Helper()
@@ -158,7 +158,7 @@ func (c *container) start() {
 	go func() {
 		defer close(exited)
 		_ = process.Wait()                                      // callers read ProcessState
-		_ = syscall.Kill(-process.Process.Pid, syscall.SIGKILL) // a container ends with its first process
+		_ = syscall.Kill(-process.Process.Pid, syscall.SIGKILL) // a container dies with its init process
 		n.detach(host)
 	}()
 }
@@ -180,14 +180,14 @@ func (c *container) wait() {
 	}
 }
 
-// stop does what docker stop does. A node must exit with status 0 within its grace period.
+// stop emulates docker stop. A node must exit with status 0 within its grace period.
 func (c *container) stop() {
 	if !c.running() {
 		return
 	}
 	signal := syscall.SIGTERM
 	if c.name == "haproxy" {
-		signal = syscall.SIGUSR1 // the STOPSIGNAL of its image
+		signal = syscall.SIGUSR1 // the image's STOPSIGNAL
 	}
 	_ = c.process.Process.Signal(signal)
 	grace, _ := time.ParseDuration(cmp.Or(c.service.StopGracePeriod, "10s")) // Compose has validated it
@@ -208,7 +208,7 @@ func (c *container) kill() {
 	}
 }
 
-// command prepares what docker exec does.
+// command returns a command that emulates docker exec.
 func (c *container) command(args ...string) *exec.Cmd {
 	uid, gid, _ := strings.Cut(c.image.user, ":")
 	enter := []string{"-t", fmt.Sprint(c.process.Process.Pid), "-m", "-n", "-u", "-r", "-w", "-S", uid, "-G", gid}

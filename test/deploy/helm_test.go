@@ -33,7 +33,7 @@ type release struct {
 	notes    string
 }
 
-// apiServer serves as much of the Kubernetes API as a dry run of Helm needs, and returns its kubeconfig file.
+// apiServer serves just enough of the Kubernetes API for a Helm dry run, and returns a kubeconfig file for it.
 func apiServer(t *testing.T, installed *apps.StatefulSet) string {
 	resources := func(version string, kinds ...string) any {
 		var list []any

@@ -19,10 +19,10 @@ import (
 	"github.com/moby/patternmatcher/ignorefile"
 )
 
-// image is what a container starts from.
+// image is a minimal model of a container image.
 type image struct {
-	root       string            // its files; empty for a third-party image, for which this machine's programs stand in
-	owners     map[string]string // uid:gid of the paths that root does not own
+	root       string            // root file system; empty for third-party images, which use host binaries
+	owners     map[string]string // uid:gid of paths not owned by root
 	user       string            // uid:gid
 	workdir    string
 	entrypoint []string
@@ -71,7 +71,7 @@ func copyContext(dir string) error {
 	return nil
 }
 
-// klatchImage executes the Dockerfile, with this machine's Go in place of the build image.
+// klatchImage interprets the Dockerfile, using the host's Go toolchain instead of the build image.
 var klatchImage = sync.OnceValues(func() (image, error) {
 	built := image{root: filepath.Join(scratch, "image"), owners: map[string]string{}}
 	src, out := filepath.Join(scratch, "src"), filepath.Join(scratch, "out")
@@ -124,7 +124,7 @@ var klatchImage = sync.OnceValues(func() (image, error) {
 	return built, nil
 })
 
-// klatchBinary returns the path of the program in the image.
+// klatchBinary returns the path of the binary in the image.
 func klatchBinary(t *testing.T) string {
 	t.Helper()
 	built, err := klatchImage()

@@ -1,8 +1,7 @@
 //go:build linux
 
-// Package deploy tests the Dockerfile, the Compose files and the Helm chart without a container engine.
-// deploy/check.sh runs it. It is a separate module, so that klatch does not depend on the libraries of Docker and
-// Kubernetes.
+// Package deploy tests the Dockerfile, the Compose files and the Helm chart without a container engine. It is run by
+// deploy/check.sh. It is a separate module to keep the Docker and Kubernetes libraries out of klatch's dependencies.
 package deploy
 
 import (
@@ -22,17 +21,17 @@ const isolatedEnv = "DEPLOY_TEST_ISOLATED"
 
 var (
 	repository string // absolute path
-	scratch    string // a directory that lives as long as the process
+	scratch    string // temporary directory shared by all tests
 )
 
-// TestMain runs the tests again in new network, mount and PID namespaces if it may create them. Interfaces, mounts and
-// processes then disappear with the test process, however it ends.
+// TestMain re-executes the tests in new network, mount and PID namespaces, if permitted. Interfaces, mounts and
+// processes are then cleaned up no matter how the test process exits.
 func TestMain(m *testing.M) {
 	unshare := []string{"--net", "--pid", "--fork", "--kill-child", "--mount-proc"}
 	if os.Getenv(isolatedEnv) == "" && exec.Command("unshare", append(unshare, "true")...).Run() == nil {
 		args := append([]string{"unshare"}, unshare...)
 		args = append(append(args, "sh", "-c", `ip link set lo up; "$@"`, "sh"), os.Args...)
-		path, _ := exec.LookPath("unshare") // it has just run
+		path, _ := exec.LookPath("unshare") // found a moment ago
 		fmt.Println(syscall.Exec(path, args, append(os.Environ(), isolatedEnv+"=1")))
 		os.Exit(1)
 	}
@@ -48,7 +47,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// output runs a command and returns its standard output. The error includes its standard error.
+// output runs a command and returns its stdout. Any error includes its stderr.
 func output(cmd *exec.Cmd) (string, error) {
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// network is a bridge with a DNS server and published ports, like a user-defined network of Docker. The test process
-// is the host.
+// network emulates a user-defined Docker network: a bridge with a DNS server and published ports. The test process acts
+// as the host.
 type network struct {
 	bridge string
 	number byte
@@ -27,7 +27,7 @@ type network struct {
 // endpoint is a running container on a network.
 type endpoint struct {
 	names []string
-	ports map[string]int // the container's port for each published address
+	ports map[string]int // container port by published address
 }
 
 var networkCount atomic.Int32
@@ -53,8 +53,7 @@ func (n *network) ip(host byte) string  { return fmt.Sprintf("172.20.%d.%d", n.n
 func (n *network) mac(host byte) string { return fmt.Sprintf("02:42:ac:14:%02x:%02x", n.number, host) }
 func (n *network) gateway() string      { return n.ip(1) }
 
-// attach gives an endpoint the lowest free address, as Docker does. So a container often gets the former address of
-// another one.
+// attach assigns the lowest free address, as Docker does, so addresses are often reused by other containers.
 func (n *network) attach(e endpoint) (host byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

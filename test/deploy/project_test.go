@@ -15,8 +15,8 @@ import (
 	"klatch/internal/testkit"
 )
 
-// project does what the commands of docker compose do, with processes in place of containers. A container that
-// exits is not restarted, but fails the test.
+// project emulates docker compose, with processes in place of containers. A container that exits fails the test instead
+// of being restarted.
 type project struct {
 	t          *testing.T
 	dir        string
@@ -63,7 +63,7 @@ func (p *project) of(name string) []*container {
 	return slices.DeleteFunc(slices.Clone(p.containers), func(c *container) bool { return c.name != name })
 }
 
-// up is docker compose up --wait.
+// up emulates docker compose up --wait.
 func (p *project) up(services map[string]service) {
 	p.t.Helper()
 	var obsolete []*container
@@ -132,7 +132,7 @@ func (p *project) awaitHealthy() {
 	}
 }
 
-// restart is docker compose restart, which ignores depends_on and also runs one-shot containers again.
+// restart emulates docker compose restart, which ignores depends_on and reruns one-shot containers.
 func (p *project) restart() {
 	p.t.Helper()
 	stopped := make(chan *container, len(p.containers))
@@ -148,7 +148,7 @@ func (p *project) restart() {
 	p.awaitHealthy()
 }
 
-// down is docker compose down.
+// down emulates docker compose down.
 func (p *project) down() { p.remove(slices.Clone(p.containers)) }
 
 func (p *project) remove(containers []*container) {
@@ -160,7 +160,7 @@ func (p *project) remove(containers []*container) {
 	p.containers = slices.DeleteFunc(p.containers, func(c *container) bool { return slices.Contains(containers, c) })
 }
 
-// exec is docker compose exec. The command line starts with the service.
+// exec emulates docker compose exec. The first word of line is the service.
 func (p *project) exec(line string) (string, error) {
 	words := strings.Fields(line)
 	out, err := output(p.of(words[0])[0].command(words[1:]...))

@@ -26,8 +26,8 @@ import (
 	scsstore "klatch/session/scs"
 )
 
-// Each subtest starts three programs that use the same session library, scs or gorilla. Each program runs one klatch
-// node. HAProxy sends each request to the next program. All programs must see the same session.
+// Each subtest runs three applications behind a round-robin HAProxy. Each embeds a klatch node and uses the same
+// session library (scs or gorilla), and all must see the same session.
 func TestAdaptersShareSessionsBehindHAProxy(t *testing.T) {
 	t.Parallel()
 	programs := map[string]func(*session.Manager) http.Handler{
@@ -66,7 +66,7 @@ func TestAdaptersShareSessionsBehindHAProxy(t *testing.T) {
 				n := runNode(t, fmt.Sprint("n", i+1), storeURL, gossip, seed)
 				mux := http.NewServeMux()
 				mux.HandleFunc("/readyz", func(http.ResponseWriter, *http.Request) {})
-				mux.Handle("/app", http.NotFoundHandler()) // runHAProxy waits until /app answers 404
+				mux.Handle("/app", http.NotFoundHandler()) // runHAProxy waits for a 404 from /app
 				mux.Handle("/", program((*session.Manager)(n.Sessions())))
 				server := httptest.NewServer(mux)
 				t.Cleanup(server.Close)
@@ -93,7 +93,7 @@ func TestAdaptersShareSessionsBehindHAProxy(t *testing.T) {
 	}
 }
 
-// runNode runs a node in the test process until the test ends.
+// runNode runs an in-process node until the test ends.
 func runNode(t *testing.T, name, storeURL, gossip, seed string) *embedded.Node {
 	t.Helper()
 	cfg := config.Default()

@@ -18,21 +18,21 @@ import (
 	"klatch/proto"
 )
 
-// These are packet types of memberlist, the protocol that carries klatch's gossip.
+// Packet types of memberlist, which carries klatch's gossip.
 const (
-	gossipLabel = 244 // the name of the cluster comes next
-	gossipUser  = 8   // a message of klatch comes next
+	gossipLabel = 244 // followed by the cluster name
+	gossipUser  = 8   // followed by a klatch message
 )
 
-// plainGossip packs a message in the same way as a cluster without encryption.
+// plainGossip frames a message as an unencrypted cluster would.
 func plainGossip(message []byte) []byte {
 	const cluster = "klatch"
 	packet := append([]byte{gossipLabel, byte(len(cluster))}, cluster...)
 	return append(append(packet, gossipUser), message...)
 }
 
-// forgedGossip sends forged messages to a node over UDP and TCP, without the cluster's secret. The node must ignore the
-// messages and count them.
+// forgedGossip sends forged messages to a node over UDP and TCP without knowing the cluster secret. The node must
+// reject and count them.
 func forgedGossip(t *testing.T, s *site) {
 	n := s.nodes[0]
 	if code, _, stderr := n.command("tenant", "add", "victim", "--host", "victim.example"); code != 0 {
@@ -55,21 +55,21 @@ func forgedGossip(t *testing.T, s *site) {
 			t.Fatal(err)
 		}
 		for range 20 { // UDP packets may be lost
-			_, _ = datagram.Write(plainGossip(message)) // an error means that the port is closed, which also stops the attack
+			_, _ = datagram.Write(plainGossip(message)) // a closed port stops the attack just as well
 		}
 		datagram.Close()
 		stream, err := net.Dial("tcp", n.gossip)
 		if err != nil {
 			t.Fatal(err)
 		}
-		header := append([]byte{0x81, 0xaa}, "UserMsgLen\xcd"...) // the message length, in msgpack format
+		header := append([]byte{0x81, 0xaa}, "UserMsgLen\xcd"...) // msgpack-encoded message length
 		header = bigendian.BigEndian.AppendUint16(header, uint16(len(message)))
 		_, _ = stream.Write(plainGossip(append(header, message...)))
 		stream.Close()
 	}
 	testkit.Eventually(t, maxWait, func() error {
 		if heard := n.counter("klatch_bus_rejected_total"); heard == strangers {
-			return fmt.Errorf("the node has not counted the stranger")
+			return fmt.Errorf("klatch_bus_rejected_total has not increased")
 		}
 		return nil
 	})
@@ -83,8 +83,7 @@ func forgedGossip(t *testing.T, s *site) {
 	s.nodes.waitWhole()
 }
 
-// leakedSecrets searches logs, metrics, events and the store for session secrets. With such a secret, an attacker could
-// use the session.
+// leakedSecrets searches logs, metrics, events and the store for session secrets, which would allow session hijacking.
 func leakedSecrets(t *testing.T, s *site) {
 	n := s.nodes[0]
 	events := &device{t: t, topic: "tenant"}
@@ -116,14 +115,14 @@ func leakedSecrets(t *testing.T, s *site) {
 	for place, content := range places {
 		for _, secret := range secrets {
 			if bytes.Contains(content, []byte(secret)) {
-				t.Errorf("%s has a value that logs a user in", place)
+				t.Errorf("%s contains a session secret", place)
 				break
 			}
 		}
 	}
 }
 
-// queriesAgainstTheDisk requests one large page with 600 different queries. The cached responses must not fill the
+// queriesAgainstTheDisk requests a large page with 600 different query strings. The cached responses must not fill the
 // session store.
 func queriesAgainstTheDisk(t *testing.T, s *site) {
 	size := func() (total int64) {

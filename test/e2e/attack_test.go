@@ -18,9 +18,9 @@ import (
 	"time"
 )
 
-// TestAttack attacks three nodes from outside, through HAProxy with the shipped configuration and directly at the
-// nodes' ports. Each attack succeeded against an earlier version, or is similar to an attack that did. The flag -long
-// adds repetitions.
+// TestAttack attacks a three-node cluster from outside, both through HAProxy with the shipped configuration and
+// directly on the nodes' ports. Each attack worked against an earlier version, or resembles one that did. The -long
+// flag adds repetitions.
 func TestAttack(t *testing.T) {
 	t.Parallel()
 	s := startSite(t)
@@ -47,15 +47,15 @@ func TestAttack(t *testing.T) {
 	}
 }
 
-// site is a public web site on three nodes. One HAProxy is in front of the test application, and one is in front of the
-// caching proxy.
+// site is a public website on three nodes, with one HAProxy in front of the test application and another in front of
+// the caching proxy.
 type site struct {
 	nodes  nodes
-	store  string // the URL of the store
+	store  string // store URL
 	origin *origin
 	app    haproxy // in front of the test application
 	pages  haproxy // in front of the caching proxy
-	times  int     // multiplies the number of requests in long attacks; 1 without the flag -long
+	times  int     // request count multiplier; 1 unless -long is set
 }
 
 func startSite(t *testing.T) *site {
@@ -76,14 +76,14 @@ func startSite(t *testing.T) *site {
 	return s
 }
 
-// origin is the web server behind the caching proxy. It counts the requests for each path.
+// origin is the web server behind the caching proxy. It counts requests per path.
 type origin struct {
 	*httptest.Server
 	mu    sync.Mutex // guards asked
 	asked map[string]int
 }
 
-// newOrigin starts an origin that is easy to attack, because its responses depend on headers and queries of the client.
+// newOrigin starts a deliberately vulnerable origin, whose responses depend on client headers and query parameters.
 func newOrigin(t *testing.T) *origin {
 	o := &origin{asked: map[string]int{}}
 	mux := http.NewServeMux()
@@ -94,8 +94,7 @@ func newOrigin(t *testing.T) *origin {
 		}
 		return strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	}
-	// /account is the personal page of a user. The query parameter control sets the Cache-Control header of the
-	// response.
+	// /account is a personalized page. The "control" query parameter sets the response's Cache-Control header.
 	mux.HandleFunc("/account", func(w http.ResponseWriter, r *http.Request) {
 		if control := r.URL.Query().Get("control"); control != "" {
 			w.Header().Set("Cache-Control", control)
@@ -122,7 +121,7 @@ func newOrigin(t *testing.T) *origin {
 		}
 	})
 	mux.HandleFunc("/slow", func(w http.ResponseWriter, r *http.Request) {
-		time.Sleep(200 * time.Millisecond) // gives the test time to send parallel requests
+		time.Sleep(200 * time.Millisecond) // long enough for concurrent requests to overlap
 		w.Header().Set("Cache-Control", "public, max-age=600")
 		fmt.Fprint(w, "slow")
 	})
@@ -131,7 +130,7 @@ func newOrigin(t *testing.T) *origin {
 		w.Header().Set("Cache-Control", "public, max-age=600")
 		_, _ = w.Write(large) // fails if the proxy has closed the connection
 	})
-	mux.Handle("/app", http.NotFoundHandler()) // runHAProxy waits until /app answers 404
+	mux.Handle("/app", http.NotFoundHandler()) // runHAProxy waits for a 404 from /app
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // fails if the client closes the connection early
 		w.Header().Set("Cache-Control", "public, max-age=600")
@@ -163,8 +162,8 @@ func (s *site) page(t *testing.T, method, path string, headers ...string) answer
 	return a
 }
 
-// raw sends text to an address without changes, so that a test can send invalid requests. It returns the status and the
-// body of the response. The status is 0 if there is no response.
+// raw sends text verbatim, so that tests can send malformed requests. It returns the response's status and body, or
+// status 0 if there is no response.
 func raw(t *testing.T, address, text string) (status int, body string) {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", address, maxWait)
@@ -181,11 +180,11 @@ func raw(t *testing.T, address, text string) (status int, body string) {
 		return 0, ""
 	}
 	defer response.Body.Close()
-	read, _ := io.ReadAll(response.Body) // after an error, the test still checks the part that has arrived
+	read, _ := io.ReadAll(response.Body) // a partial body is still worth checking
 	return response.StatusCode, string(read)
 }
 
-// together calls action n times in parallel. It returns how many calls returned true.
+// together runs n concurrent calls of action and returns how many reported true.
 func together(n int, action func(i int) bool) int {
 	var succeeded atomic.Int64
 	var running sync.WaitGroup
@@ -221,7 +220,7 @@ func pagesOfOthers(t *testing.T, s *site) {
 		for _, credentials := range []string{"Cookie: user=ann", "Authorization: Bearer ann"} {
 			cookies := strings.HasPrefix(credentials, "Cookie")
 			if control == "must-revalidate" || cookies && !strings.HasPrefix(control, "private") && strings.Contains(control, "max-age") {
-				continue // here the origin allows caches to share the page
+				continue // the origin allows shared caching here
 			}
 			path := fmt.Sprintf("/account?control=%s&n=%d%t", control, i, cookies)
 			if a := s.page(t, http.MethodGet, path, credentials); string(a.body) != "hello ann" {
@@ -286,7 +285,7 @@ func pagesAgainstTheAPI(t *testing.T, s *site) {
 }
 
 func purgesByStrangers(t *testing.T, s *site) {
-	s.page(t, http.MethodGet, "/purged") // puts the page into the cache of one node
+	s.page(t, http.MethodGet, "/purged") // warm one node's cache
 	for _, method := range []string{"PURGE", "BAN", http.MethodTrace, http.MethodConnect} {
 		status, _ := raw(t, s.pages.nonsticky, method+" /purged HTTP/1.1\r\nHost: "+s.pages.nonsticky+"\r\nConnection: close\r\n\r\n")
 		if method != "BAN" && (status < 400 || status >= 500) { // klatch passes unknown methods to the origin

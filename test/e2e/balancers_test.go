@@ -22,7 +22,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// balancerCommands start each load balancer in a directory that has its files from deploy.
+// balancerCommands holds the arguments for starting each load balancer in a copy of its deploy directory.
 var balancerCommands = map[string][]string{
 	"haproxy": {"-db", "-f", "haproxy.cfg"},
 	"nginx":   {"-p", ".", "-e", "stderr", "-c", "nginx.conf"},
@@ -31,14 +31,14 @@ var balancerCommands = map[string][]string{
 	"envoy":   {"--disable-hot-restart", "-c", "envoy.yaml"},
 }
 
-// nginxMain takes the place of /etc/nginx/nginx.conf.
+// nginxMain stands in for /etc/nginx/nginx.conf.
 const nginxMain = `daemon off; pid nginx.pid; error_log stderr; events {}
 http {
 	access_log off; client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
 	include klatch.conf;
 }`
 
-// TestBalancers runs the configurations in deploy. Run it by make balancers.
+// TestBalancers tests the load balancer configurations in deploy. Run it with make balancers.
 func TestBalancers(t *testing.T) {
 	for name := range balancerCommands {
 		t.Run(name, func(t *testing.T) {
@@ -49,8 +49,8 @@ func TestBalancers(t *testing.T) {
 	}
 }
 
-// startBalancer runs a load balancer before three servers, and returns its URL for each session.mode. It changes only addresses, names
-// of nodes and paths in the configuration.
+// startBalancer runs a load balancer in front of three servers and returns its URL for each session.mode. Only
+// addresses, node names and paths differ from the shipped configuration.
 func startBalancer(t *testing.T, name string, servers ...string) map[string]string {
 	t.Helper()
 	dir, sticky, nonsticky := t.TempDir(), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
@@ -84,9 +84,9 @@ func startBalancer(t *testing.T, name string, servers ...string) map[string]stri
 		t.Fatalf("%v: install it, or leave it out of BALANCERS", err)
 	}
 	t.Cleanup(func() {
-		http.DefaultClient.CloseIdleConnections() // some balancers would wait for them
+		http.DefaultClient.CloseIdleConnections() // some balancers wait for idle connections on shutdown
 		_ = process.Process.Signal(syscall.SIGTERM)
-		_ = process.Wait() // may return an error, because a signal ended the process
+		_ = process.Wait() // may report the signal as an error
 		if t.Failed() {
 			t.Logf("the log of %s:\n%.3000s", name, &log)
 		}
@@ -103,13 +103,13 @@ func startBalancer(t *testing.T, name string, servers ...string) map[string]stri
 	return urls
 }
 
-// balancedUser uses the test application, and keeps all cookies as a browser does.
+// balancedUser is a client of the test application with a cookie jar.
 type balancedUser struct {
 	client http.Client
 	url    string
 }
 
-// do returns the name of the node that has answered. If the session is lost, it returns an error.
+// do sends a request and returns the name of the node that served it. It fails if the session was lost.
 func (u *balancedUser) do(method string) (node string, err error) {
 	r, err := http.NewRequest(method, u.url+"/app", nil)
 	if err != nil {
@@ -128,12 +128,12 @@ func (u *balancedUser) do(method string) (node string, err error) {
 	return answer.Node, err
 }
 
-// testKilledNode kills a node while users change their sessions. Only requests that are under way at that moment may fail.
+// testKilledNode kills a node while users update their sessions. Only requests in flight at that moment may fail.
 func testKilledNode(t *testing.T, name, mode string) {
 	cluster := startNodes(t, 3, "--session.mode", mode)
 	url := startBalancer(t, name, cluster[0].app, cluster[1].app, cluster[2].app)[mode]
 	users := make([]balancedUser, 12)
-	var victim string // the node of the last user
+	var victim string // the last user's node
 	for i := range users {
 		jar, _ := cookiejar.New(nil) // never fails
 		users[i] = balancedUser{http.Client{Jar: jar, Timeout: maxWait}, url}
@@ -186,7 +186,8 @@ func testKilledNode(t *testing.T, name, mode string) {
 	t.Logf("%d of %d requests failed", failed.Load(), answered.Load())
 }
 
-// checkStickiness checks that each user has a session, and meets one node if the mode is sticky, and else several.
+// checkStickiness checks that each user still has a session and is served by one node in sticky mode, or by several
+// otherwise.
 func checkStickiness(t *testing.T, users []balancedUser, mode string) {
 	t.Helper()
 	for _, user := range users {
@@ -204,13 +205,13 @@ func checkStickiness(t *testing.T, users []balancedUser, mode string) {
 	}
 }
 
-// testPassedRequests checks that the servers get no forged header, no PURGE, and no POST twice.
+// testPassedRequests checks that forged headers, PURGE requests and duplicate POSTs never reach the servers.
 func testPassedRequests(t *testing.T, name string) {
 	var posts atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
 			posts.Add(1)
-			panic(http.ErrAbortHandler) // closes the connection, as a crash does
+			panic(http.ErrAbortHandler) // drop the connection, like a crash
 		}
 		_ = r.Header.Write(w)
 	}))
@@ -228,7 +229,7 @@ func testPassedRequests(t *testing.T, name string) {
 			t.Errorf("the server received:\n%s", got)
 		}
 		send(t, "PURGE", url, "", []int{http.StatusMethodNotAllowed, http.StatusNotFound})
-		_, _ = request(t.Context(), http.MethodPost, url, "") // the balancer answers with an error, or closes the connection
+		_, _ = request(t.Context(), http.MethodPost, url, "") // the balancer returns an error or drops the connection
 		if got := posts.Swap(0); got != 1 {
 			t.Errorf("the servers received one POST %d times", got)
 		}

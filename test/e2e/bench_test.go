@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// The commands klatch bench cache and klatch bench proxy start all servers that they need. They must exit without an
-// error and print a complete report.
+// klatch bench cache and klatch bench proxy start their own servers. Both must succeed and print a complete report.
 func TestBenchRunsCacheWorkloads(t *testing.T) {
 	for name, c := range map[string]struct {
 		args []string

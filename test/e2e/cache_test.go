@@ -9,8 +9,8 @@ import (
 	"klatch/internal/testkit/cachetest"
 )
 
-// TestCachingProxies runs the cache scenarios C1 to C10 of package cachetest on three node processes. The scenarios
-// also kill and restart a node.
+// TestCachingProxies runs cachetest scenarios C1 to C10, which include killing and restarting a node, against three
+// node processes.
 func TestCachingProxies(t *testing.T) {
 	origin := cachetest.NewOrigin(t)
 	store, disk := newStore(t), t.TempDir()

@@ -16,8 +16,8 @@ import (
 	"klatch/internal/testkit"
 )
 
-// shop is a document database that is compatible with CouchDB, with three nodes in front of it. The nodes publish each
-// change of the database as an event. Document ids have the form USER:NAME.
+// shop is a CouchDB-compatible database behind three nodes, which publish its change feed as events. Document IDs have
+// the form USER:NAME.
 type shop struct {
 	nodes
 	t        *testing.T
@@ -44,7 +44,7 @@ func openShop(t *testing.T) *shop {
 	return s
 }
 
-// watching waits until a node publishes the changes of the database, and returns this node.
+// watching waits for a node to own the change feed and returns it.
 func (s *shop) watching() (holder *node) {
 	s.t.Helper()
 	testkit.Eventually(s.t, maxWait, func() error {
@@ -59,7 +59,7 @@ func (s *shop) watching() (holder *node) {
 	return holder
 }
 
-// put writes the number n to a document. base is the URL of the database, directly or through a node's proxy.
+// put writes n to a document. base is the database URL, either direct or through a node's proxy.
 func (s *shop) put(base, id string, n int) {
 	s.t.Helper()
 	body, err := json.Marshal(map[string]any{"n": n})
@@ -77,7 +77,7 @@ func (s *shop) put(base, id string, n int) {
 	s.revision[id] = written.Rev
 }
 
-// read reads a document through a node's proxy and returns the number in it.
+// read returns the number in a document, fetched through a node's proxy.
 func (s *shop) read(n *node, id string) int {
 	s.t.Helper()
 	got := send(s.t, http.MethodGet, "http://"+n.proxy+"/shop/"+id, "", ok)
@@ -88,7 +88,7 @@ func (s *shop) read(n *node, id string) int {
 	return document.N
 }
 
-// changed returns the URLs from all events that the device has received, in order.
+// changed returns the URLs of all events received so far, in order.
 func (d *device) changed() (urls []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -98,8 +98,7 @@ func (d *device) changed() (urls []string) {
 	return urls
 }
 
-// hears waits until the device has received the given number of changes. It fails the test if the device has received
-// more.
+// hears waits until the device has received want changes. It fails the test if there are more.
 func (d *device) hears(want int) {
 	d.t.Helper()
 	testkit.Eventually(d.t, maxWait, func() error {
@@ -113,13 +112,12 @@ func (d *device) hears(want int) {
 	}
 }
 
-// missed compares the events of the device with changes, a list in the order of the database. missing is the first
-// change that the device did not receive. Changes do not count as missing if a reset event told the device that changes
-// were lost. twice is the first change that the device received twice.
+// missed compares the device's events with changes, which is in database order. It returns the first change that was
+// not delivered and the first that was delivered twice. Gaps covered by a reset event do not count as missing.
 func (d *device) missed(changes []string) (missing, twice string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	heard, reset := map[string]int{}, -1 // positions in d.events: of each change, and of the last reset
+	heard, reset := map[string]int{}, -1 // indexes in d.events of each change and of the last reset
 	for place, e := range d.events {
 		if e.kind == "reset" {
 			reset = place
@@ -144,8 +142,8 @@ func (d *device) missed(changes []string) (missing, twice string) {
 	return "", twice
 }
 
-// A user has three devices, and each device follows the events of another node. Each device must get each change
-// once and in order, even if it moves to another node. A read after an event must return this change or a newer one.
+// A user's three devices subscribe on different nodes. Each must receive every change exactly once and in order, even
+// after switching nodes. A read that follows an event must be at least as new as that event.
 func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
 	const changes = 30
 	s := openShop(t)
@@ -184,8 +182,8 @@ func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
 	}
 }
 
-// The node that publishes the changes is killed while clients change the database. Another node must continue. Each
-// device on a live node must get each change once, or a reset event if changes were lost.
+// The feed's owner is killed while clients write to the database, and another node must take over. Every device on a
+// surviving node must receive each change exactly once, or a reset event if changes were lost.
 func TestChangeFeedSurvivesKillOfItsOwner(t *testing.T) {
 	const changes = 300
 	s := openShop(t)
@@ -209,7 +207,7 @@ func TestChangeFeedSurvivesKillOfItsOwner(t *testing.T) {
 	}
 	for i, d := range devices {
 		var last time.Time
-		testkit.Eventually(t, maxWait, func() error { // write extra changes until the device gets one of them
+		testkit.Eventually(t, maxWait, func() error { // keep writing until a new change is delivered
 			if slices.ContainsFunc(d.changed(), func(url string) bool { return slices.Contains(want[changes:], url) }) {
 				return nil
 			}

@@ -19,28 +19,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fault is a mistake of an operator, or a part that breaks, in a cluster of three nodes under load.
+// fault is an operator error or component failure in a three-node cluster under load.
 type fault struct {
 	name string
-	// always is true for a fault that every run of the tests injects. The others need -long.
+	// always marks faults that are injected in every run. The rest require -long.
 	always bool
-	victim func(r *faulty) *netNode // nil: the test chooses the node
+	victim func(r *faulty) *netNode // nil lets the test choose
 	inject func(r *faulty)
-	// seen returns nil as soon as the cluster shows the fault as it should.
+	// seen returns nil once the cluster reports the fault as expected.
 	seen   func(r *faulty) error
 	repair func(r *faulty)
 }
 
-// faulty is a cluster in which a fault happens.
+// faulty is a cluster under fault injection.
 type faulty struct {
 	*network
 	t        *testing.T
 	storeDir string
 	victim   *netNode
-	undo     func() // set by inject for repair, where a fault needs it
+	undo     func() // optionally set by inject, for use by repair
 
-	shown, healthy string        // how long it took after the fault, and after the repair
-	readPause      time.Duration // longest pause of a client that reads what the other nodes have in memory
+	shown, healthy string        // time to detection, and time to recovery after the repair
+	readPause      time.Duration // longest stall of cached reads on the other nodes
 }
 
 var faults = []fault{
@@ -92,7 +92,7 @@ var faults = []fault{
 	{
 		name: "the disk of the store is full", always: true,
 		inject: func(r *faulty) { r.undo = fill(r.t, r.storeDir) },
-		seen:   func(r *faulty) error { return r.allSay("store-read-only", "disk-low") }, // small writes may still have room
+		seen:   func(r *faulty) error { return r.allSay("store-read-only", "disk-low") }, // small writes may still fit
 		repair: func(r *faulty) { r.undo() },
 	},
 	{
@@ -139,7 +139,7 @@ var faults = []fault{
 	},
 }
 
-// fill writes a file until its disk is full. undo removes the file.
+// fill writes a file until the disk is full. undo removes it.
 func fill(t *testing.T, dir string) (undo func()) {
 	t.Helper()
 	filler := filepath.Join(dir, "filler")
@@ -155,7 +155,7 @@ func fill(t *testing.T, dir string) (undo func()) {
 	return func() { _ = os.Remove(filler) }
 }
 
-// frozen stops a process for a while, as a hypervisor or a full memory does.
+// frozen suspends a process temporarily, as a hypervisor or memory pressure might.
 func frozen(lasts time.Duration) fault {
 	return fault{
 		name: fmt.Sprintf("a process is frozen for %s", lasts),
@@ -165,7 +165,7 @@ func frozen(lasts time.Duration) fault {
 		},
 		seen: func(r *faulty) error {
 			if lasts < 5*time.Second {
-				return nil // the fault may end before any node notices it
+				return nil // may be too short to detect
 			}
 			return r.missed()
 		},
@@ -202,24 +202,24 @@ func (r *faulty) missed() error {
 	return nil
 }
 
-// packetSize limits the bytes of each packet that a node sends.
+// packetSize sets the MTU on all nodes.
 func (r *faulty) packetSize(most int) {
 	for _, n := range r.nodes {
 		n.space.Command(r.t, fmt.Sprintf("link set eth0 mtu %d\n", most), "ip", "-batch", "-")
 	}
 }
 
-// link changes the network cable of a node.
+// link sets a node's network link up or down.
 func (r *faulty) link(n *netNode, state string) {
 	r.hub.Command(r.t, "link set "+n.name+" "+state+"\n", "ip", "-batch", "-")
 }
 
-// stranger adds a node that an operator has set up wrongly. It becomes the victim.
+// addMisconfigured adds a misconfigured node and makes it the victim.
 func (r *faulty) stranger(setUp func(*netNode)) {
 	store := r.store
 	if len(r.nodes) == 3 {
 		r.add("n4")
-	} else { // an earlier fault has added it
+	} else { // already added by an earlier fault
 		r.nodes[3].kill()
 	}
 	r.victim = r.nodes[3]
@@ -228,10 +228,10 @@ func (r *faulty) stranger(setUp func(*netNode)) {
 	r.store = store
 }
 
-// correct starts the node of stranger again, as it should be.
+// correct restarts the misconfigured node with valid settings.
 func (r *faulty) correct() {
 	select {
-	case <-r.victim.ended: // the cluster has refused it
+	case <-r.victim.ended: // the cluster rejected it
 	default:
 		r.victim.kill()
 	}
@@ -239,7 +239,7 @@ func (r *faulty) correct() {
 	r.victim.incarnation()
 }
 
-// refuses returns nil if the victim has the problem and is not ready, or did not even start because of it.
+// refuses returns nil if the problem made the victim unready or kept it from starting.
 func (r *faulty) refuses(problem string) error {
 	select {
 	case <-r.victim.ended:
@@ -257,7 +257,7 @@ func (r *faulty) refuses(problem string) error {
 	return r.victim.says(problem)
 }
 
-// says returns nil if /readyz of the node lists one of the problems.
+// says returns nil if the node's /readyz lists any of the problems.
 func (n *node) says(problems ...string) error {
 	got, err := request(n.t.Context(), http.MethodGet, "http://"+n.admin+"/readyz", "")
 	for _, problem := range problems {
@@ -277,7 +277,7 @@ func (r *faulty) allSay(problems ...string) error {
 	return nil
 }
 
-// isHealthy returns nil if all nodes know each other, and none has a problem.
+// isHealthy returns nil if membership has converged and no node reports a problem.
 func (r *faulty) isHealthy() error {
 	for _, n := range r.nodes {
 		got, err := request(r.t.Context(), http.MethodGet, "http://"+n.admin+"/readyz", "")
@@ -291,7 +291,7 @@ func (r *faulty) isHealthy() error {
 	return r.whole()
 }
 
-// until waits until check returns nil, and returns the time since begin for the table.
+// until polls check until it succeeds and returns the time since begin, formatted for the results table.
 func (r *faulty) until(begin time.Time, failure string, check func() error) string {
 	r.t.Helper()
 	for {
@@ -307,7 +307,7 @@ func (r *faulty) until(begin time.Time, failure string, check func() error) stri
 	}
 }
 
-// moveStore renames the files of the store.
+// moveStore renames the store's files.
 func (r *faulty) moveStore(from, to string) {
 	for _, suffix := range []string{"", "-wal", "-shm"} {
 		path := filepath.Join(r.storeDir, "klatch.db")
@@ -317,8 +317,8 @@ func (r *faulty) moveStore(from, to string) {
 	}
 }
 
-// TestChaosFaults injects each fault under load from HAProxy. It measures how long the cluster takes to show the fault, and how
-// long after the repair it is healthy again. No acknowledged change may be lost, and no deleted session may come back.
+// TestChaosFaults injects each fault under load through HAProxy, and measures the time to detection and the time to
+// recovery after the repair. Acknowledged writes must survive, and deleted sessions must stay deleted.
 func TestChaosFaults(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -344,8 +344,8 @@ func TestChaosFaults(t *testing.T) {
 	}
 }
 
-// readMemory reads a session that no client changes, so that each node has it in memory. stop ends this and returns the longest time
-// from one answer of a node to the next.
+// readMemory polls an unchanging session, which every node serves from its cache. stop ends the polling and returns the
+// longest gap between two responses from the same node.
 func (r *faulty) readMemory(nodes []*netNode) (stop func() time.Duration) {
 	path, _ := nodes[0].create(`{}`)
 	ctx, cancel := context.WithCancel(r.t.Context())
@@ -384,9 +384,9 @@ func startFaulty(t *testing.T) (*faulty, haproxy) {
 	return r, r.balance()
 }
 
-// round injects and repairs the fault while clients use the cluster through the balancer. It returns these clients, stopped.
+// round injects and repairs the fault under load through the balancer. It returns the stopped clients.
 func (f fault) round(r *faulty, balancer string) *counters {
-	// The fourth node may be set up wrongly. Clients reach only the nodes behind the balancer.
+	// Skip the fourth node, which may be misconfigured and is not behind the balancer.
 	others := slices.DeleteFunc(slices.Clone(r.nodes[:3]), func(n *netNode) bool { return n == r.victim })
 	clients := r.count(6, balancer)
 	traffic := newTraffic(r.network, 10)

@@ -11,12 +11,11 @@ import (
 	"klatch/internal/testkit/history"
 )
 
-// ringBatches is the number of sent batches that a node keeps, so that it can send them again. It equals maxRecent in
-// cluster/ring.go.
+// ringBatches is how many batches a node retains for retransmission. It matches maxRecent in cluster/ring.go.
 const ringBatches = 4096
 
-// One node is frozen. Meanwhile, another node sends more batches of news than it keeps. When the frozen node continues,
-// it cannot get the oldest batches any more. So it must check each of its copies with the store before using it.
+// While one node is frozen, a peer sends more batches than its retransmission ring holds. On resuming, the node cannot
+// recover the oldest ones, so it must revalidate every cache entry against the store before use.
 func TestChaosFreezeBeyondTheRing(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3)
@@ -29,8 +28,8 @@ func TestChaosFreezeBeyondTheRing(t *testing.T) {
 
 	frozen.freezeUnlocked(writer.node)
 	begin, sent := time.Now(), writer.counter("klatch_bus_batches_total", `direction="sent"`)
-	// These clients fill the ring with news: each deleted session causes its own batch. The requests of these clients
-	// are not recorded, because the checker does not need them.
+	// These clients overflow the ring, since each session deletion produces its own batch. The checker does not need
+	// their requests, so they are not recorded.
 	noise, quiet := context.WithCancel(t.Context())
 	defer quiet()
 	for range 12 {
@@ -80,7 +79,8 @@ func TestChaosFreezeBeyondTheRing(t *testing.T) {
 			reads++
 		}
 	}
-	t.Logf("frozen for %s, while %d batches were sent; the cluster was whole %s after the node woke; the node then answered %d reads, and raised fences for gaps: %d, first contact: %d, departures: %d",
+	t.Logf("frozen for %s, while %d batches were sent; the cluster was whole %s after the node woke; "+
+		"it then served %d reads and raised barriers for gaps: %d, first contact: %d, departures: %d",
 		woken.Sub(begin).Round(time.Millisecond), batches, whole.Round(time.Millisecond), reads,
 		frozen.counter("klatch_bus_barriers_total", "gap"), frozen.counter("klatch_bus_barriers_total", "first-contact"), frozen.counter("klatch_bus_barriers_total", "vanished"))
 	traffic.check()

@@ -21,11 +21,11 @@ import (
 	"klatch/internal/testkit"
 )
 
-// data returns the directory in which the node holds its part of the data. It is a disk of its own.
+// data returns the node's data directory, which is a separate file system.
 func (n *netNode) data() string { return filepath.Join(n.dir, "data") }
 
-// foundOrJoin does what an operator does on a machine before the first start: klatch init on the first one, and a copy of the secret
-// on the others.
+// foundOrJoin prepares a machine as an operator would: it runs klatch init on the first one and copies the secret to
+// the others.
 func (n *netNode) foundOrJoin() {
 	n.t.Helper()
 	if err := errors.Join(os.Mkdir(n.data(), 0o700), unix.Mount("tmpfs", n.data(), "tmpfs", 0, "size=512m")); err != nil {
@@ -61,7 +61,7 @@ func (n *netNode) copySecret(from *netNode) {
 	}
 }
 
-// loseData empties the disk of a node that has ended, and copies the secret to it again.
+// loseData wipes a stopped node's disk and restores only the secret.
 func (n *netNode) loseData(r *faulty) {
 	n.t.Helper()
 	entries, err := os.ReadDir(n.data())
@@ -74,7 +74,7 @@ func (n *netNode) loseData(r *faulty) {
 	n.copySecret(r.others()[0])
 }
 
-// others returns the nodes without the victim.
+// others returns all nodes except the victim.
 func (r *faulty) others() (others []*netNode) {
 	for _, n := range r.nodes {
 		if n != r.victim {
@@ -84,13 +84,13 @@ func (r *faulty) others() (others []*netNode) {
 	return others
 }
 
-// heldState is what a node tells the other nodes about its part in the store.
+// heldState is the embedded store state that a node reports to its peers.
 type heldState struct {
 	Member, Leader, Applied uint64
 	Peers                   []struct{ Learner bool }
 }
 
-// held asks a node as another node would: at its gossip address, with a certificate of the cluster.
+// held queries the node as a peer would, on its gossip address and with a cluster certificate.
 func (n *netNode) held() (state heldState, err error) {
 	secrets, err := secret.File(n.secret).Load()
 	if err != nil {
@@ -98,7 +98,7 @@ func (n *netNode) held() (state heldState, err error) {
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	defer transport.CloseIdleConnections()
-	transport.ForceAttemptHTTP2 = false // HTTP/2 is for clients of etcd
+	transport.ForceAttemptHTTP2 = false // HTTP/2 is reserved for etcd clients
 	if transport.TLSClientConfig, err = secret.TLS(secrets); err != nil {
 		return state, err
 	}
@@ -110,7 +110,7 @@ func (n *netNode) held() (state heldState, err error) {
 	return state, json.NewDecoder(got.Body).Decode(&state)
 }
 
-// leader returns the node that decides the order of writes.
+// leader returns the Raft leader.
 func (r *faulty) leader() (leader *netNode) {
 	r.t.Helper()
 	testkit.Eventually(r.t, maxWait, func() error {
@@ -128,7 +128,7 @@ func (r *faulty) leader() (leader *netNode) {
 	return leader
 }
 
-// heldFaults happen to the leader of three nodes that hold the data, except for the first.
+// heldFaults target a three-node cluster with embedded storage. All but the first hit the leader.
 var heldFaults = []fault{
 	{
 		name:   "a node that does not lead is killed",
@@ -191,10 +191,11 @@ var heldFaults = []fault{
 	},
 }
 
-// TestChaosHeld is TestChaosFaults for nodes that hold the data themselves.
+// TestChaosHeld is TestChaosFaults with embedded storage.
 func TestChaosHeld(t *testing.T) {
 	t.Parallel()
-	fmt.Println("| fault | shown after | healthy after the repair | requests | failed | longest pause of a client | longest pause of reads from memory |\n|---|---|---|---|---|---|---|")
+	fmt.Println("| fault | shown after | healthy after the repair | requests | failed | longest pause of a client | " +
+		"longest pause of reads from memory |\n|---|---|---|---|---|---|---|")
 	for _, f := range heldFaults {
 		if !f.always && !*long {
 			continue
@@ -217,7 +218,7 @@ func startHeld(t *testing.T, nodes int, flags ...string) *faulty {
 	return &faulty{network: setUp{held: true}.start(t, nodes, flags...), t: t}
 }
 
-// TestChaosHeldGrows adds two nodes to three, removes them, and kills all nodes at once, while clients change sessions.
+// TestChaosHeldGrows scales a cluster from three nodes to five and back while clients update sessions.
 func TestChaosHeldGrows(t *testing.T) {
 	t.Parallel()
 	r := startHeld(t, 3, "--store.replace-after", "3s")
@@ -243,7 +244,7 @@ func TestChaosHeldGrows(t *testing.T) {
 	}
 }
 
-// voters waits until the store has so many voters and no learner.
+// voters waits until the store has want voters and no learners.
 func (r *faulty) voters(want int) {
 	r.t.Helper()
 	testkit.Eventually(r.t, maxWait, func() error {
@@ -261,8 +262,9 @@ func (r *faulty) voters(want int) {
 	})
 }
 
-// TestChaosHeldIsLinearizable repeats short runs with random faults: clients change sessions, documents and locked sessions on all
-// nodes, and their histories must be linearizable. A failure names its seed, which decides the faults.
+// TestChaosHeldIsLinearizable does repeated short runs with random faults. Clients update sessions, documents and
+// locked sessions on all nodes, and the histories must be linearizable. A failure reports the seed that selected the
+// fault.
 func TestChaosHeldIsLinearizable(t *testing.T) {
 	t.Parallel()
 	r := startHeld(t, 3)
@@ -283,7 +285,7 @@ func TestChaosHeldIsLinearizable(t *testing.T) {
 		time.Sleep(time.Duration(random.Int64N(int64(3 * time.Second))))
 		f.repair(r)
 		r.waitWhole()
-		r.voters(3) // a node that has lost its data must have it again before another one loses its own
+		r.voters(3) // a wiped node must catch up before the next one is wiped
 		traffic.finish()
 		traffic.check()
 		if t.Failed() {
@@ -292,7 +294,7 @@ func TestChaosHeldIsLinearizable(t *testing.T) {
 	}
 }
 
-// briefFaults last for as long as TestChaosHeldIsLinearizable waits.
+// briefFaults last as long as TestChaosHeldIsLinearizable chooses to wait.
 var briefFaults = []fault{
 	{name: "kill", inject: func(r *faulty) { r.victim.kill() }, repair: func(r *faulty) { r.victim.incarnation() }},
 	{name: "cut", inject: func(r *faulty) { r.link(r.victim, "down") }, repair: func(r *faulty) { r.link(r.victim, "up") }},
@@ -314,7 +316,7 @@ var briefFaults = []fault{
 	},
 }
 
-// TestPartitionedNodeIsReadyOnceItsStoreWorks asks the node as a load balancer does.
+// TestPartitionedNodeIsReadyOnceItsStoreWorks probes the node as a load balancer would.
 func TestPartitionedNodeIsReadyOnceItsStoreWorks(t *testing.T) {
 	t.Parallel()
 	r := startHeld(t, 3)

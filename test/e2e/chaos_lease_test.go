@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// With a network fault: a node with a lease is killed, and two other nodes wait for the lease. They get no gossip
-// from each other, so only the store decides which node gets the lease.
+// The lease holder is killed while two other nodes wait for the lease. The waiters are partitioned from each other, so
+// the store alone decides which one gets it.
 func TestChaosLeaseTakeoverWithPartitionedWaiters(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3, "--session.locking", "exclusive")
@@ -24,8 +24,8 @@ func TestChaosLeaseTakeoverWithPartitionedWaiters(t *testing.T) {
 	n.waitWhole()
 }
 
-// With a network fault: the node that has a lease is frozen, and another node takes over. When the first node
-// continues, gossip does not reach it, so it does not know about the newer changes.
+// The lease holder is frozen and another node takes over. The old holder resumes behind a partition, unaware of the
+// newer writes.
 func TestChaosFrozenLeaseHolderResumesPartitioned(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3, "--session.mode", "sticky", "--session.locking", "exclusive")
@@ -34,8 +34,7 @@ func TestChaosFrozenLeaseHolderResumesPartitioned(t *testing.T) {
 	heals(t, n)
 }
 
-// For leases: a lease must never have two holders. The test checks this while one node is isolated, and again when
-// the network works.
+// A lease must never have two holders, whether a node is isolated or the network is healthy.
 func TestChaosLeaseNeverHasTwoHolders(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"non-sticky", "sticky"} {
@@ -46,13 +45,13 @@ func TestChaosLeaseNeverHasTwoHolders(t *testing.T) {
 	}
 }
 
-// isolate cuts the last node off from gossip. Meanwhile, clients of all nodes increment counters under leases.
+// isolate partitions the last node while clients on all nodes increment counters under leases.
 func isolate(t *testing.T, n *network) {
 	t.Helper()
 	path, created := n.nodes[0].create(`{"n":0,"m":0}`)
-	total := map[string]*atomic.Int64{"n": {}, "m": {}} // successful increments of each attribute
-	var counted, refused [3]atomic.Int64                // successful and refused increments on each node, since the last report
-	var holding sync.Mutex                              // locked by the client that has the lease
+	total := map[string]*atomic.Int64{"n": {}, "m": {}} // successful increments per attribute
+	var counted, refused [3]atomic.Int64                // per node, since the last report
+	var holding sync.Mutex                              // held by the current lease holder
 	stop := make(chan struct{})
 	var running sync.WaitGroup
 	client := func(node int, attribute string, increment func(*netNode) error) {

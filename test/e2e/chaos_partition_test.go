@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// lasting returns how long a fault lasts: short by default, lengthy with the flag -long.
+// lasting returns a fault's duration: short by default, or lengthy with -long.
 func lasting(short, lengthy time.Duration) time.Duration {
 	if *long {
 		return lengthy
@@ -15,11 +15,10 @@ func lasting(short, lengthy time.Duration) time.Duration {
 	return short
 }
 
-// healsWithin is the time within which a cluster must recover after a fault. The test restarts no node.
+// healsWithin is the deadline for a cluster to recover from a fault without any restart.
 const healsWithin = 30 * time.Second
 
-// heals ends all faults and waits until the cluster has recovered. It fails the test if this takes longer than
-// healsWithin.
+// heals clears all faults and checks that the cluster recovers within healsWithin.
 func heals(t *testing.T, n *network) {
 	t.Helper()
 	dropped := n.heal()
@@ -30,8 +29,8 @@ func heals(t *testing.T, n *network) {
 	}
 }
 
-// One node gets no gossip for ten seconds. Meanwhile, clients change and delete sessions on the other nodes. The
-// isolated node must not return copies that are too old.
+// One node receives no gossip for ten seconds while clients update and delete sessions on the others. Its reads must
+// stay within the staleness bound.
 func TestChaosLostInvalidations(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3)
@@ -60,7 +59,7 @@ func TestChaosLostInvalidations(t *testing.T) {
 	traffic.check()
 }
 
-// everywhere starts clients on all nodes. They change, delete and read sessions, with all consistency levels.
+// everywhere starts clients on all nodes that update, delete and read sessions at every consistency level.
 func (tr *traffic) everywhere() {
 	for _, n := range tr.network.nodes {
 		tr.run(1, 40*time.Millisecond, "changes", (*client).writes, n)
@@ -71,8 +70,8 @@ func (tr *traffic) everywhere() {
 	tr.run(2, 40*time.Millisecond, "browser", (*client).writesAndReads, all...)
 }
 
-// endure waits until the fault has lasted for the given time since begin. Then it ends the fault and checks all
-// recorded responses. No request may fail, because the fault affects only gossip.
+// endure clears the fault once it has lasted the given time since begin, and then checks the recorded history. The
+// fault affects only gossip, so no request may fail.
 func (tr *traffic) endure(begin time.Time, lasts time.Duration) {
 	tr.t.Helper()
 	time.Sleep(lasts - time.Since(begin))
@@ -85,8 +84,8 @@ func (tr *traffic) endure(begin time.Time, lasts time.Duration) {
 	tr.check()
 }
 
-// A network fault stops all gossip between two nodes and the other three. It lasts until each side considers the other
-// side dead. Both sides still reach the store, so clients change the same sessions on both sides.
+// Gossip is partitioned two nodes against three, until each side declares the other dead. Both sides still reach the
+// store, and clients update the same sessions on both.
 func TestChaosPartitionOfTwoAgainstThree(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 5)
@@ -100,8 +99,7 @@ func TestChaosPartitionOfTwoAgainstThree(t *testing.T) {
 	traffic.endure(begin, lasting(15*time.Second, 90*time.Second))
 }
 
-// The network fails in one direction: the second node gets no packets from the first. The first node still gets packets
-// from the second.
+// An asymmetric partition drops packets from the first node to the second, but not in the other direction.
 func TestChaosOneWayPartition(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3)
@@ -128,8 +126,7 @@ func TestChaosDatagramsBlocked(t *testing.T) {
 	traffic.endure(begin, lasting(10*time.Second, time.Minute))
 }
 
-// The network loses a fifth of all gossip packets while four clients write. At the end, all nodes must return the same
-// sessions as the store.
+// The network drops 20% of gossip packets while four clients write. All nodes must converge on the store's state.
 func TestChaosPacketLoss(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 5)

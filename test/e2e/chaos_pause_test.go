@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// A process is stopped for a while and goes on, as when its machine is suspended. It must return nothing that is older than the
-// bound, nor save under a lock that another node has taken over. Its return must not flood the store or the other nodes.
+// A process is paused and resumed, as when its machine is suspended. It must not exceed the staleness bound, write
+// under a lock that another node has taken over, or flood the store or its peers on resuming.
 func TestChaosPauseAndResume(t *testing.T) {
 	t.Parallel()
 	pauses := []time.Duration{time.Second, 10 * time.Second}
@@ -26,11 +26,11 @@ func TestChaosPauseAndResume(t *testing.T) {
 	traffic.run(2, 20*time.Millisecond, "changes", (*client).writesAndReads, n.nodes...)
 	traffic.run(1, 100*time.Millisecond, "deletes", (*client).deletes, n.nodes...)
 	path, created := other.create(`{"n":0,"m":0}`)
-	var leased, exclusive increments // of n and of m
+	var leased, exclusive increments // for n and m, respectively
 	traffic.run(3, 20*time.Millisecond, "leases", func(c *client) { c.incrementLeased(path, &leased) }, n.nodes...)
 	traffic.run(3, 20*time.Millisecond, "exclusive", func(c *client) { c.incrementExclusive(created.session.Secret, &exclusive) }, n.nodes...)
 
-	time.Sleep(time.Second) // let the traffic begin
+	time.Sleep(time.Second) // let the traffic ramp up
 	usual := n.measure(3 * time.Second)
 	for _, pause := range pauses {
 		paused.freezeUnlocked(other.node)
@@ -49,13 +49,13 @@ func TestChaosPauseAndResume(t *testing.T) {
 	exclusive.check(n, path, "m")
 }
 
-// increments counts the requests that add 1 to an attribute.
+// increments counts requests that add 1 to an attribute.
 type increments struct {
 	saved   atomic.Int64
-	unknown atomic.Int64 // were under way when the process froze, and the node does not know whether they were saved
+	unknown atomic.Int64 // in flight when the process froze; outcome unknown
 }
 
-// check fails the test if a saved increment is missing, or if one was counted twice.
+// check fails the test if an acknowledged increment was lost or applied twice.
 func (i *increments) check(n *network, path, attribute string) {
 	n.t.Helper()
 	saved, unknown := i.saved.Load(), i.unknown.Load()
@@ -68,14 +68,14 @@ func (i *increments) check(n *network, path, attribute string) {
 	n.t.Logf("%d increments of %s were all counted; of %d others the outcome was unknown", saved, attribute, unknown)
 }
 
-// work is what all nodes have done in some time.
+// work is the cluster's total activity over an interval.
 type work struct {
-	store   int // reads and writes of the store
-	batches int // batches of news that were sent
+	store   int // store reads and writes
+	batches int // notification batches sent
 }
 
 func (w work) String() string {
-	return fmt.Sprintf("%d operations of the store and %d batches of news", w.store, w.batches)
+	return fmt.Sprintf("%d store operations and %d notification batches", w.store, w.batches)
 }
 
 func (n *network) measure(during time.Duration) work {
@@ -93,8 +93,8 @@ func (n *network) measure(during time.Duration) work {
 	return work{after.store - before.store, after.batches - before.batches}
 }
 
-// incrementLeased adds 1 to n under the lease of a client. A paused node may answer when the lease has expired: the save must then be
-// refused.
+// incrementLeased adds 1 to n under a client lease. A paused node may respond after the lease has expired, in which
+// case the write must be rejected.
 func (c *client) incrementLeased(path string, count *increments) {
 	node := c.anyNode()
 	if lease, err := node.lend(path, `{"wait":"10s","ttl":"2s"}`); err == nil {
@@ -102,7 +102,7 @@ func (c *client) incrementLeased(path string, count *increments) {
 	}
 }
 
-// incrementExclusive adds 1 to m by a request that locks the session.
+// incrementExclusive adds 1 to m in a request that locks the session.
 func (c *client) incrementExclusive(secret string, count *increments) {
 	c.increment(count, http.MethodPut, "http://"+c.anyNode().app+"/app?name=m&add=1", "", "Cookie: klatch="+secret)
 }
@@ -117,7 +117,8 @@ func (c *client) increment(count *increments, method, url, body string, headers 
 		count.saved.Add(1)
 	case got.problem.Type == "urn:klatch:error:outcome-unknown":
 		count.unknown.Add(1)
-	case got.problem.Type == "urn:klatch:error:store-unavailable": // the time of the request ended while its node was frozen; nothing was saved
+	// The request timed out while its node was frozen, and nothing was written.
+	case got.problem.Type == "urn:klatch:error:store-unavailable":
 	case got.status != http.StatusLocked && got.problem.Type != "urn:klatch:error:lease-lost":
 		t.Errorf("%s %s: %d %s", method, url, got.status, got.body)
 	}

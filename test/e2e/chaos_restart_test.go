@@ -17,16 +17,16 @@ import (
 	"klatch/internal/testkit/history"
 )
 
-// counters is a group of clients of the test application, behind a balancer. Each client increments a counter in its
+// counters is a group of clients that call the test application through a balancer. Each increments a counter in its
 // own session.
 type counters struct {
 	t        *testing.T
 	running  sync.WaitGroup
 	over     atomic.Bool
 	all      []*counting
-	failures []failedRequest // set by stop, like all below
+	failures []failedRequest // set by stop, as are the fields below
 	requests int
-	pause    time.Duration // longest time that one client had to wait for its next success
+	pause    time.Duration // longest gap between successes for any client
 }
 
 type counting struct {
@@ -37,7 +37,7 @@ type counting struct {
 	failures []failedRequest
 }
 
-// count starts clients that send their requests to the given address of the balancer.
+// count starts clients against the given balancer address.
 func (n *network) count(clients int, address string) *counters {
 	n.t.Helper()
 	c := &counters{t: n.t}
@@ -64,7 +64,7 @@ func (n *network) count(clients int, address string) *counters {
 	return c
 }
 
-// stop stops the clients. It fails the test if a node returns a lower counter than a client has successfully saved.
+// stop stops the clients and checks that no node returns a counter below its last acknowledged value.
 func (c *counters) stop(n *network) {
 	c.t.Helper()
 	c.over.Store(true)
@@ -84,8 +84,7 @@ func (c *counters) stop(n *network) {
 	}
 }
 
-// load runs klatch bench sessions against the given address, again and again, until the caller calls stop. If a request
-// of the load tool fails, the test fails.
+// load runs klatch bench sessions against address in a loop until stop is called. Any failed request fails the test.
 func (n *network) load(address string) (stop func() (rounds, operations int)) {
 	n.t.Helper()
 	var over atomic.Bool
@@ -112,10 +111,10 @@ func (n *network) load(address string) (stop func() (rounds, operations int)) {
 	}
 }
 
-// Under load, one node after the other drains and restarts. No request may fail.
+// The nodes drain and restart one at a time under load. No request may fail.
 func TestChaosRollingRestart(t *testing.T) { rollingRestart(t, binary) }
 
-// The same, but the nodes run an older release before they restart.
+// Like TestChaosRollingRestart, but the nodes start out on an older release.
 func TestChaosRollingUpgrade(t *testing.T) {
 	if *oldProgram == "" {
 		t.Skip("NOT TESTED: make chaos builds an older release, and names it by -old")
@@ -141,7 +140,7 @@ func rollingRestart(t *testing.T, program string) {
 				node.program = binary
 				node.incarnation()
 				t.Logf("%s restarted; all nodes knew each other %s after its start", node.name, n.waitWhole().Round(time.Millisecond))
-				time.Sleep(time.Second) // gives HAProxy time to notice that the node is ready
+				time.Sleep(time.Second) // let HAProxy notice that the node is ready
 			}
 			rounds, operations := load()
 			clients.stop(n)
@@ -153,8 +152,7 @@ func rollingRestart(t *testing.T, program string) {
 	}
 }
 
-// Under load, two of three nodes are killed and restarted, one after the other. Only requests at the time of a
-// kill may fail.
+// Two of three nodes are killed and restarted in turn under load. Requests may fail only around the time of a kill.
 func TestChaosKillUnderLoad(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3)
@@ -170,8 +168,7 @@ func TestChaosKillUnderLoad(t *testing.T) {
 	}
 	time.Sleep(time.Second)
 	clients.stop(n)
-	// After a kill, requests on this node fail. HAProxy may also send new requests to the node until it has noticed the
-	// crash.
+	// In-flight requests fail on a kill, and HAProxy may keep routing to the node until it detects the crash.
 	const noticing = 2 * time.Second
 	for _, f := range clients.failures {
 		inFlight := false
@@ -189,9 +186,8 @@ func TestChaosKillUnderLoad(t *testing.T) {
 	t.Logf("%d requests, %d failed with the nodes that were killed", clients.requests, len(clients.failures))
 }
 
-// A node restarts five times, about every two seconds. Before each restart, the test either kills or drains the node.
-// The node keeps its name. In one case it also keeps its address, and in the other case it gets a new address each
-// time.
+// A node restarts five times at roughly two-second intervals, alternately killed and drained. It keeps its name, and
+// either keeps its address or gets a new one each time.
 func TestChaosFiveFastRestarts(t *testing.T) {
 	t.Parallel()
 	for _, moves := range []bool{false, true} {
@@ -239,8 +235,8 @@ func TestChaosFiveFastRestarts(t *testing.T) {
 	}
 }
 
-// A node is killed and restarts at a new address, before the other nodes have noticed the crash. The other nodes must
-// see the node as ready at the new address within ten seconds.
+// A node is killed and restarts at a new address before its peers detect the crash. They must see it as ready at the
+// new address within ten seconds.
 func TestChaosNewAddressIsSeenSoon(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 5)
@@ -270,13 +266,13 @@ func TestChaosNewAddressIsSeenSoon(t *testing.T) {
 		return nil
 	})
 	t.Logf("all nodes saw it as ready %s after its start, and trusted their copies %s later", took.Round(time.Millisecond), n.waitWhole().Round(time.Millisecond))
-	const soon = 10 * time.Second // shorter than the interval between two attempts to join the seeds
+	const soon = 10 * time.Second // shorter than the seed rejoin interval
 	if took > soon {
 		t.Errorf("it took %s until all nodes saw the node as ready at its new address, want at most %s", took, soon)
 	}
 }
 
-// A node drains under load, behind a balancer without sticky sessions. No request may fail.
+// A node drains under load behind a non-sticky balancer. No request may fail.
 func TestChaosDrainUnderLoad(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3, "--drain-grace", "2s")
@@ -298,8 +294,8 @@ func TestChaosDrainUnderLoad(t *testing.T) {
 	t.Logf("%d requests of counters, %d failed; %d operations in %d runs of the load tool", clients.requests, len(clients.failures), operations, rounds)
 }
 
-// The test kills or drains random nodes, sometimes two at once. Meanwhile, clients change, delete and read sessions on
-// all nodes.
+// Random nodes are killed or drained, sometimes two at once, while clients update, delete and read sessions on all
+// nodes.
 func TestChaosRandomKillsAndRestarts(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())

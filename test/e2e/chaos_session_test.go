@@ -13,8 +13,8 @@ import (
 	"klatch/internal/testkit"
 )
 
-// With a network fault: node A runs a slow request, and node B deletes the session of this request. Gossip does not
-// reach A, so A does not know about the delete. The request must still not save its change.
+// Node B deletes a session while a slow request for it runs on node A. A is partitioned and misses the invalidation,
+// but the request's write must still be rejected.
 func TestChaosLogoutWinsOverSlowSaveOnPartitionedNode(t *testing.T) {
 	t.Parallel()
 	n := startNetwork(t, 3)
@@ -50,8 +50,8 @@ func TestChaosLogoutWinsOverSlowSaveOnPartitionedNode(t *testing.T) {
 	}
 }
 
-// With a network fault: all sessions of a user are ended, but gossip does not reach one node. After three seconds
-// without gossip, this node checks every read with the store. From then on, the node must refuse the sessions too.
+// A user's sessions are revoked while one node is partitioned. After three seconds without gossip, that node
+// revalidates every read against the store, and from then on it must reject the sessions too.
 func TestChaosPartitionedNodeRejectsRevokedSessions(t *testing.T) {
 	const sessions = 50
 	t.Parallel()

@@ -16,7 +16,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// klatch runs a command in dir. It returns its exit code and its output.
+// klatch runs the binary in dir and returns its exit code and output.
 func klatch(t *testing.T, dir string, env []string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	command := exec.CommandContext(t.Context(), binary, args...)

@@ -17,9 +17,9 @@ import (
 	"klatch/internal/testkit"
 )
 
-// The clock of one node is wrong by five seconds. The node must report that it is not ready, so that balancers send it
-// no requests. If it still gets requests, no change may be lost. Versions contain a time, and the other nodes must
-// still create versions with the correct time.
+// One node's clock is off by five seconds. It must report not ready, so that balancers avoid it, and must lose no
+// writes if it still gets requests. Versions embed a timestamp, and the skew must not spread to the versions that other
+// nodes issue.
 func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 	t.Parallel()
 	for _, off := range []time.Duration{5 * time.Second, -5 * time.Second} {
@@ -71,7 +71,7 @@ func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 	}
 }
 
-// clockOff returns nil if the node reports that it is not ready because of a wrong clock.
+// clockOff returns nil if the node reports that it is not ready because of clock skew.
 func (n *node) clockOff() error {
 	response, err := http.Get("http://" + n.api + "/readyz")
 	if err != nil {
@@ -88,8 +88,7 @@ func (n *node) clockOff() error {
 	return nil
 }
 
-// increment adds one to attribute n of a session. It reads the value and saves the new value only if the session has
-// not changed. If the session has changed, it tries again.
+// increment adds one to attribute n of a session, using a conditional write that it retries on conflict.
 func (n *node) increment(path string) error {
 	for range 1000 {
 		got, err := request(n.t.Context(), http.MethodGet, "http://"+n.api+path, "")

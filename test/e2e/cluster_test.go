@@ -24,16 +24,16 @@ import (
 	"klatch/internal/testkit"
 )
 
-// maxWait is how long a test waits for an event before it fails. The limit is high, because test machines may be slow.
+// maxWait bounds every wait. It is generous because test machines may be slow.
 const maxWait = 90 * time.Second
 
 var (
-	binary   string // the klatch program
-	offset   string // klatch with a wrong clock; the environment variable TEST_CLOCK_OFFSET sets the error
-	cbserver string // test server for the Couchbase protocol, written for klatch
-	caves    string // test server for the Couchbase protocol, from another project
+	binary   string // the klatch binary
+	offset   string // klatch with its clock skewed by TEST_CLOCK_OFFSET
+	cbserver string // klatch's own mock Couchbase server
+	caves    string // third-party mock Couchbase server
 
-	secretFile string // file with the cluster secret; tests of the secret use other files
+	secretFile string // default cluster secret file
 
 	long        = flag.Bool("long", false, "let the faults of the chaos tests last long")
 	soakFor     = flag.Duration("soak", 0, "how long TestSoak lets random faults happen")
@@ -69,30 +69,30 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// node is one klatch process. The addresses have the form host:port.
+// node is a klatch process.
 type node struct {
 	t                       *testing.T
 	name                    string
 	api, admin, app, gossip string        // host:port
 	proxy                   string        // host:port
-	clock                   time.Duration // how far the node's clock is ahead; negative if it is behind
-	program                 string        // default: the klatch program under test
-	secret                  string        // the file with the cluster's secret; default: the file that all nodes of the tests share
-	dir                     string        // the working directory; default: that of the test
-	restart                 func()        // starts the node again with the same settings
+	clock                   time.Duration // clock skew; negative if behind
+	program                 string        // defaults to the binary under test
+	secret                  string        // cluster secret file; defaults to secretFile
+	dir                     string        // working directory; defaults to the test's
+	restart                 func()        // restarts the node with the same settings
 	process                 *exec.Cmd
 	log                     string
-	output                  *os.File // gets the log in place of the file; nil: the file gets it
+	output                  *os.File // if set, receives the log instead of the log file
 	ended                   chan struct{}
 	exit                    error
 	expectedToDie           bool
 }
 
-// nodes is a cluster of processes on one store.
+// nodes is a cluster of processes that share a store.
 type nodes []*node
 
-// startNodes starts n nodes on one store. It waits until all nodes are ready, know each other and use their near
-// caches. At the end of the test, it drains the nodes. Each node must exit with code 0.
+// startNodes starts n nodes on a shared store and waits until they are ready, have discovered each other and are in
+// sync. When the test ends, it drains them and checks that each exits with code 0.
 func startNodes(t *testing.T, n int, flags ...string) nodes {
 	t.Helper()
 	all := launchNodes(t, n, newStore(t), flags...)
@@ -109,7 +109,7 @@ func newStore(t *testing.T) string {
 	return "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 }
 
-// waitWhole waits until all nodes are ready, know each other and use their near caches.
+// waitWhole waits until all nodes are ready, have discovered each other and are in sync.
 func (all nodes) waitWhole() {
 	for _, n := range all {
 		n.waitReady()
@@ -129,7 +129,7 @@ func launchNodes(t *testing.T, n int, storeURL string, flags ...string) nodes {
 	return all
 }
 
-// newNodes chooses names, addresses and log files for n nodes. It does not start the nodes.
+// newNodes assigns names, addresses and log files to n nodes without starting them.
 func newNodes(t *testing.T, n int) (all nodes) {
 	t.Helper()
 	dir := t.TempDir()
@@ -156,7 +156,7 @@ func (n *node) start(seed, store string, flags ...string) {
 	args := append([]string{"serve", "--name", n.name, "--http", n.api, "--admin", n.admin, "--app", n.app,
 		"--gossip", n.gossip, "--join", seed, "--store", store, "--drain-grace", "100ms"}, flags...)
 	if slices.Contains(flags, "--origin") {
-		args = append([]string{"serve", "--proxy", n.proxy}, args[1:]...) // an address in flags replaces this one
+		args = append([]string{"serve", "--proxy", n.proxy}, args[1:]...) // flags may override this address
 	}
 	n.process = exec.Command(cmp.Or(n.program, binary), args...)
 	n.process.Env = append(os.Environ(), "KLATCH_SECRET_FILE="+cmp.Or(n.secret, secretFile), "KLATCH_STORE_USER=Administrator", "KLATCH_STORE_PASSWORD=password")
@@ -179,7 +179,7 @@ func (n *node) start(seed, store string, flags ...string) {
 	}()
 }
 
-// kill ends the process with SIGKILL, like a crash.
+// kill simulates a crash with SIGKILL.
 func (n *node) kill() {
 	n.t.Helper()
 	n.expectedToDie = true
@@ -199,8 +199,8 @@ func (n *node) signal(signal syscall.Signal) {
 	}
 }
 
-// freezeUnlocked freezes the node at a moment when the node does not lock the store's file. A frozen node with this
-// lock would block all other nodes. probe is another node: if it can write to the store, the file is not locked.
+// freezeUnlocked freezes the node while it does not hold the store's file lock, which would block all other nodes. It
+// verifies this by writing through probe, another node.
 func (n *node) freezeUnlocked(probe *node) {
 	n.t.Helper()
 	for range 20 {
@@ -217,12 +217,12 @@ func (n *node) freezeUnlocked(probe *node) {
 	n.t.Fatalf("%s held the lock of the store each time", n.name)
 }
 
-// stop drains all nodes at the same time. It checks the exit codes, and searches the logs for panics and data races.
+// stop drains all nodes concurrently, checks their exit codes, and scans their logs for panics and data races.
 func (all nodes) stop() {
 	for _, n := range all {
 		if !n.expectedToDie {
-			_ = n.process.Process.Signal(syscall.SIGTERM) // fails if the process has ended; the loop below checks the exit code
-			_ = n.process.Process.Signal(syscall.SIGCONT) // a frozen process must continue before it can exit
+			_ = n.process.Process.Signal(syscall.SIGTERM) // fails if already exited; the exit code is checked below
+			_ = n.process.Process.Signal(syscall.SIGCONT) // a frozen process cannot exit until it is resumed
 		}
 	}
 	for _, n := range all {
@@ -254,7 +254,7 @@ func (n *node) waitReady() {
 	testkit.Eventually(n.t, maxWait, func() error {
 		select {
 		case <-n.ended:
-			log, _ := os.ReadFile(n.log) // if this fails, the message below has no log
+			log, _ := os.ReadFile(n.log) // best effort
 			n.t.Fatalf("%s exited: %v\n%s", n.name, n.exit, log)
 		default:
 		}
@@ -292,8 +292,8 @@ func (n *node) waitMembers(want int) {
 	})
 }
 
-// waitTrusted waits until the node has received messages from all other members. Until then, the node checks each read
-// with the store.
+// waitTrusted waits until the node is in sync with all other members. Until then, it revalidates every read against the
+// store.
 func (n *node) waitTrusted() {
 	n.t.Helper()
 	testkit.Eventually(n.t, maxWait, func() error {
@@ -304,7 +304,7 @@ func (n *node) waitTrusted() {
 	})
 }
 
-// counter returns the sum of a metric over all label combinations that contain the given labels.
+// counter sums a metric over all series that have the given labels.
 func (n *node) counter(name string, labels ...string) (total int) {
 	n.t.Helper()
 	for line := range strings.SplitSeq(n.metrics(), "\n") {
@@ -319,7 +319,7 @@ func (n *node) counter(name string, labels ...string) (total int) {
 	return total
 }
 
-// nearReads returns how many sessions the node has loaded, from memory or from the store.
+// nearReads returns the node's number of session loads, both cache hits and misses.
 func (n *node) nearReads() int {
 	n.t.Helper()
 	return n.counter("klatch_near_reads_total", "")
@@ -352,19 +352,19 @@ func getJSON(url string, v any) error {
 	return json.NewDecoder(response.Body).Decode(v)
 }
 
-// answer is the response to one request.
+// reply is a parsed HTTP response.
 type answer struct {
 	status               int
-	node                 string // the node that answered
+	node                 string // the serving node
 	degraded, retryAfter string
 	etag                 string
-	after                string // the header Klatch-After: the version of a deleted document
-	cookie               string // the new session cookie, from Set-Cookie or Klatch-Set-Cookie; empty if there is none
+	after                string // Klatch-After header: the version of a deleted document
+	cookie               string // new session cookie from Set-Cookie or Klatch-Set-Cookie, if any
 	unconfirmed          []string
 	body                 []byte
 	session              struct {
 		ID         string
-		Secret     string // only in the response to a create
+		Secret     string // set only on creation
 		Version    string
 		Attributes json.RawMessage
 	}
@@ -376,10 +376,10 @@ type answer struct {
 	}
 }
 
-// attribute returns the value of an attribute as JSON. If the value is binary, it returns the decoded bytes.
+// attribute returns an attribute's value as JSON, or its decoded bytes if it is binary.
 func (a answer) attribute(name string) string {
 	var all map[string]json.RawMessage
-	_ = json.Unmarshal(a.session.Attributes, &all) // without attributes, the result is empty
+	_ = json.Unmarshal(a.session.Attributes, &all) // no attributes yields an empty result
 	var opaque struct {
 		Base64 []byte `json:"$base64"`
 	}
@@ -423,12 +423,12 @@ func request(ctx context.Context, method, url, body string, headers ...string) (
 		}
 	}
 	for _, form := range []any{&a.session, &a.app, &a.problem} {
-		_ = json.Unmarshal(text, form) // many responses have other fields, or no JSON
+		_ = json.Unmarshal(text, form) // the body may have another shape, or not be JSON
 	}
 	return a, nil
 }
 
-// do sends a request to the node's API. It fails the test if the response has a status that is not in statuses.
+// do sends a request to the node's API and fails the test unless the response status is in statuses.
 func (n *node) do(method, path, body string, statuses []int, headers ...string) answer {
 	n.t.Helper()
 	return send(n.t, method, "http://"+n.api+path, body, statuses, headers...)

@@ -25,10 +25,10 @@ import (
 
 var screenshots = flag.String("screenshots", "", "`directory` for pictures of the console's pages")
 
-// The widths of the window, in pixels.
+// Window widths in pixels.
 const narrowWindow, wideWindow = 390, 1280
 
-// operator has the console of the first node in a browser.
+// operator is a browser session on the first node's console.
 type operator struct {
 	player
 	all nodes
@@ -49,7 +49,7 @@ func TestConsoleWorksInABrowser(t *testing.T) {
 	t.Cleanup(origin.Close)
 	all := startNodes(t, 3, "--origin", origin.URL, "--session.idle", "2h")
 	o := operator{openBrowser(t)("http://" + all[0].admin + "/login"), all}
-	o.resize(wideWindow) // the text of a table depends on the width
+	o.resize(wideWindow) // table text depends on the width
 	o.shoot("login")
 
 	session := o.findsASessionByItsCookie()
@@ -79,7 +79,8 @@ func (o operator) findsTheHolderOfALock(session string) {
 	if _, err := o.all[1].lend(session, `{"ttl":"10m"}`); err != nil {
 		o.t.Fatal(err)
 	}
-	o.reloadUntil("/requests", "tbody tr", `/lease\t.*\tn3\tdefault\t423\t\S+ m?s\t\S+ m?s\t\S+ m?s\t\t`, func() { // lock and store, but no origin
+	// Expect lock and store timings, but no origin timing.
+	o.reloadUntil("/requests", "tbody tr", `/lease\t.*\tn3\tdefault\t423\t\S+ m?s\t\S+ m?s\t\S+ m?s\t\t`, func() {
 		o.all[2].do(http.MethodPost, session+"/lease", `{"wait":"300ms"}`, []int{http.StatusLocked})
 	})
 
@@ -135,7 +136,8 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 		return nil
 	})
 
-	o.reloadUntil("/requests", "tbody", `/broken\t.*\tn2\tdefault\t500\t\S+ m?s\t\t[^\t]*\t\S+ m?s`, func() { // the origin, but no lock
+	// Expect an origin timing, but no lock timing.
+	o.reloadUntil("/requests", "tbody", `/broken\t.*\tn2\tdefault\t500\t\S+ m?s\t\t[^\t]*\t\S+ m?s`, func() {
 		send(o.t, http.MethodGet, site+"/broken", "", []int{http.StatusInternalServerError})
 	})
 	o.shoot("requests")
@@ -180,7 +182,7 @@ func (o operator) open(page string) {
 	o.do("open "+page, chromedp.Navigate("http://"+o.all[0].admin+page))
 }
 
-// click waits until the page has loaded. Before that, an element may still move away from under the mouse.
+// click waits for the page to load before clicking, because elements may shift until then.
 func (o operator) click(selector string) {
 	o.t.Helper()
 	testkit.Eventually(o.t, maxWait, func() error {
@@ -192,14 +194,14 @@ func (o operator) click(selector string) {
 	o.player.click(selector)
 }
 
-// submit fills in a field of the first form, and sends the form.
+// submit fills in a field of the first form and submits it.
 func (o operator) submit(field, text string) {
 	o.t.Helper()
 	o.do("fill in "+field, chromedp.SetValue(chromedp.CSS("[name="+field+"]"), text))
 	o.click("main form button")
 }
 
-// confirm answers a question with yes, and waits for the receipt.
+// confirm accepts a confirmation prompt and waits for the result page.
 func (o operator) confirm(question string) {
 	o.t.Helper()
 	o.waitFor("h1", question)
@@ -209,7 +211,7 @@ func (o operator) confirm(question string) {
 	o.shoot("receipt")
 }
 
-// reloadUntil calls cause and opens a page, until the text of an element matches.
+// reloadUntil repeatedly calls cause and reloads page until the selected element's text matches pattern.
 func (o operator) reloadUntil(page, selector, pattern string, cause func()) {
 	o.t.Helper()
 	want := regexp.MustCompile(pattern)
@@ -228,7 +230,7 @@ func (o operator) resize(width int64) {
 	o.do("resize the window", chromedp.EmulateViewport(width, 600))
 }
 
-// shoot saves four pictures of the page, if the flag -screenshots is set.
+// shoot saves screenshots in both widths and color schemes, if -screenshots is set.
 func (o operator) shoot(name string) {
 	o.t.Helper()
 	if *screenshots == "" {

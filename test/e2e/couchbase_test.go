@@ -17,11 +17,11 @@ import (
 	"klatch/internal/testkit"
 )
 
-// couchbase is a test server for the Couchbase protocol. A test can make it fail with command.
+// couchbase is a mock Couchbase server. Tests inject faults with command.
 type couchbase struct {
 	t     *testing.T
-	url   string // store URL for the flag --store
-	admin string // URL for command
+	url   string // value for --store
+	admin string // control URL used by command
 }
 
 func startCouchbase(t *testing.T) *couchbase {
@@ -51,7 +51,7 @@ func startCouchbase(t *testing.T) *couchbase {
 	return &couchbase{t: t, url: strings.TrimSpace(url), admin: strings.TrimSpace(strings.TrimPrefix(admin, "admin "))}
 }
 
-// command sends a command to the test server, for example freeze or stop.
+// command sends a control command, such as freeze or stop, to the server.
 func (c *couchbase) command(text string) {
 	c.t.Helper()
 	response, err := http.Post(c.admin, "text/plain", strings.NewReader(text))
@@ -64,8 +64,7 @@ func (c *couchbase) command(text string) {
 	}
 }
 
-// This test uses the Couchbase test server of another project. If klatch and its own test server misunderstand the
-// protocol in the same way, only this test fails.
+// This test uses a third-party mock server, to catch protocol misunderstandings that klatch shares with its own mock.
 func TestCouchbaseCavesServesLoadWithoutErrors(t *testing.T) {
 	t.Parallel()
 	server := exec.Command(caves)
@@ -99,7 +98,7 @@ func TestCouchbaseCavesServesLoadWithoutErrors(t *testing.T) {
 	}
 }
 
-// readiness returns the status and the header Klatch-Degraded of /readyz. The status is 0 if the node does not answer.
+// readiness returns the status and Klatch-Degraded header of /readyz, or status 0 if the node does not respond.
 func (n *node) readiness() (status int, degraded string) {
 	n.t.Helper()
 	response, err := http.Get("http://" + n.api + "/readyz")
@@ -187,7 +186,7 @@ func TestStoreOutageServesCachedSessionsAndLosesNothing(t *testing.T) {
 			server.command(way.back)
 			a.waitReadiness(http.StatusOK, "")
 			t.Logf("it was noticed %s after the store was back", time.Since(back))
-			for _, n := range []*node{b, cluster[2], a} { // each node must be able to write before the test ends
+			for _, n := range []*node{b, cluster[2], a} { // every node must be able to write again
 				testkit.Eventually(t, maxWait, func() error {
 					got, err := request(t.Context(), http.MethodPatch, "http://"+n.api+cold, `{"y":2}`)
 					if err != nil || got.status != http.StatusOK {
@@ -201,7 +200,7 @@ func TestStoreOutageServesCachedSessionsAndLosesNothing(t *testing.T) {
 	}
 }
 
-// The store answers each write after 5 s. Requests must not wait for it, and must work again when the store is fast.
+// The store delays every write by 5 s. Requests must fail fast, and succeed again once the store recovers.
 func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 	t.Parallel()
 	server := startCouchbase(t)
@@ -250,8 +249,7 @@ func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 	t.Logf("the first change went through %s after the store was fast again", time.Since(fast))
 }
 
-// While a node has the current revision of a session in memory, a read does not use the store, and a change writes to
-// the store once.
+// When a node has a session's current version cached, a read costs no store operations and an update costs one write.
 func TestStoreOperationsPerRequest(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 2)
@@ -262,8 +260,8 @@ func TestStoreOperationsPerRequest(t *testing.T) {
 	b.expectOperations("a cold read", 1, 1, 0, func(int) { b.do(http.MethodGet, path, "", ok) })
 }
 
-// expectOperations calls do several times. It fails the test if each call does not cause the given reads and writes of
-// the store. It counts only operations on sessions, so health checks of the store do not matter.
+// expectOperations calls do repeatedly and checks the number of store reads and writes per call. It counts only session
+// operations, which excludes health probes.
 func (n *node) expectOperations(what string, times, reads, writes int, do func(i int)) {
 	n.t.Helper()
 	count := func(verb string) int {
@@ -292,8 +290,7 @@ func TestShutdownWithoutStoreReportsUnsavedWrites(t *testing.T) {
 	created := time.Now()
 	server.command("stop")
 	a.waitReadiness(http.StatusOK, "store")
-	// The node saves the time of the last access only when a tenth of the idle limit has passed. Here this is one
-	// second.
+	// The last-access time is persisted only after a tenth of the idle timeout, here one second.
 	testkit.Eventually(t, maxWait, func() error {
 		if left := time.Second + 100*time.Millisecond - time.Since(created); left > 0 {
 			return fmt.Errorf("%s until an access is due", left)

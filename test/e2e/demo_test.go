@@ -20,7 +20,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// demoCluster is a running klatch demo. The exported fields are from its JSON output.
+// demoCluster is a running klatch demo. The exported fields come from its JSON output.
 type demoCluster struct {
 	Sticky, Nonsticky, Admin string
 	Nodes                    []struct {
@@ -28,8 +28,8 @@ type demoCluster struct {
 		PID                           int
 	}
 	process  *exec.Cmd
-	basePort string // the first port of the demo, which also uses some higher ports
-	temp     string // directory for temporary files; it must be empty after the demo
+	basePort string // start of the demo's port range
+	temp     string // the demo's TMPDIR; must be empty afterwards
 	stdout   io.ReadCloser
 	output   *bufio.Reader // reads stdout
 }
@@ -55,7 +55,7 @@ func startDemo(t *testing.T, flags ...string) *demoCluster {
 	d.stdout, d.output = out, bufio.NewReader(out)
 	line, err := d.output.ReadString('\n')
 	if err != nil {
-		_ = d.process.Wait() // the message below shows stderr, which explains the error
+		_ = d.process.Wait() // stderr, reported below, explains the failure
 		t.Fatalf("the demo printed %q and %q: %v", line, stderr.String(), err)
 	}
 	if err := json.Unmarshal([]byte(line), d); err != nil {
@@ -64,7 +64,7 @@ func startDemo(t *testing.T, flags ...string) *demoCluster {
 	return d
 }
 
-// run runs a klatch demo command for this demo, such as kill or add, as a user would in a second terminal.
+// run runs a klatch demo subcommand, such as kill or add, as a user would from a second terminal.
 func (d *demoCluster) run(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(binary, append([]string{"demo", "--base-port", d.basePort}, args...)...).CombinedOutput()
@@ -78,7 +78,7 @@ func (d *demoCluster) expectAllGone(t *testing.T) {
 	t.Helper()
 	for _, n := range d.Nodes {
 		testkit.Eventually(t, maxWait, func() error {
-			// An ended process can still have an entry in /proc, with the state Z (zombie).
+			// An exited process may linger in /proc as a zombie (state Z).
 			status, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID))
 			if err == nil && !bytes.Contains(status, []byte(") Z ")) {
 				return fmt.Errorf("%s is still running as process %d", n.Name, n.PID)
@@ -110,7 +110,7 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 		})
 	}
 	d.run(t, "kill", "n1")
-	testkit.Eventually(t, maxWait, func() error { // requests may fail until HAProxy has noticed the crash
+	testkit.Eventually(t, maxWait, func() error { // requests may fail until the balancer detects the crash
 		a, err := request(t.Context(), http.MethodPut, d.Nonsticky+"/app?name=a0&value=x", "", "Cookie: klatch="+session.cookie)
 		if err != nil || a.status != http.StatusOK {
 			return fmt.Errorf("after the kill: %+v, %v", a, err)
@@ -153,7 +153,7 @@ func TestDemoNodesExitWithTheirParent(t *testing.T) {
 	if err := d.process.Process.Signal(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	_ = d.process.Wait() // returns an error, because the process was killed
+	_ = d.process.Wait() // reports the kill as an error
 	d.expectAllGone(t)
 }
 

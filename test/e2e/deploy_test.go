@@ -27,8 +27,8 @@ import (
 	"klatch/internal/testkit"
 )
 
-// names is a DNS server for one host name. Tests change the addresses of this name with set, as Docker does when
-// containers start and stop.
+// names is a DNS server for a single host name. Tests update its addresses with set, as Docker does when containers
+// start and stop.
 type names struct {
 	address string // IP:port
 
@@ -64,7 +64,7 @@ func startNames(t *testing.T) *names {
 	return n
 }
 
-// set replaces the addresses of the host name.
+// set replaces the host's addresses.
 func (n *names) set(addresses ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -95,8 +95,8 @@ func (n *names) answer(query []byte) []byte {
 	return packed
 }
 
-// The compose file gives HAProxy one DNS name for all nodes. HAProxy must send requests to a new node when its address
-// appears in DNS, and lose no request when a node stops.
+// The Compose file gives HAProxy one DNS name for all nodes. HAProxy must pick up a new node when it appears in DNS,
+// and must not drop requests when a node stops.
 func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" { // A records have no port, so each node needs its own IP address
@@ -104,7 +104,7 @@ func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 	}
 	dir := t.TempDir()
 	_, port, _ := net.SplitHostPort(testkit.ReserveAddress(t))
-	host := func(i int) string { return fmt.Sprintf("127.0.0.%d", i+1) } // on Linux, all addresses in 127.0.0.0/8 are loopback
+	host := func(i int) string { return fmt.Sprintf("127.0.0.%d", i+1) } // on Linux, all of 127.0.0.0/8 is loopback
 	newNode := func(i int) *node {
 		return &node{
 			t: t, name: fmt.Sprintf("n%d", i), api: testkit.ReserveAddress(t), admin: testkit.ReserveAddress(t),
@@ -165,8 +165,7 @@ func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 		}
 	}
 
-	// The test does the same as docker compose stop. It sends SIGTERM to the node, and removes the address from DNS
-	// after the process has ended.
+	// Mimic docker compose stop: send SIGTERM, then remove the address from DNS once the process has exited.
 	_ = cluster[0].process.Process.Signal(syscall.SIGTERM)
 	for drained := false; !drained; {
 		servedBy() // fails the test if a request fails
@@ -180,16 +179,16 @@ func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 	eventuallyServedBy("n2", "n3")
 }
 
-// restAPI simulates the part of Couchbase's REST API that deploy/couchbase/init.sh uses. It follows the documentation
-// of version 7.6. It was not compared with a real server.
+// restAPI fakes the part of Couchbase's REST API that deploy/couchbase/init.sh uses. It follows the 7.6 documentation
+// and has not been verified against a real server.
 type restAPI struct {
 	enterprise bool
 
-	mu       sync.Mutex // guards all below
-	admin    [2]string  // user and password of the administrator; empty until /clusterInit
+	mu       sync.Mutex // guards the fields below
+	admin    [2]string  // admin user and password; empty until /clusterInit
 	users    map[string]url.Values
 	made     map[string]url.Values
-	refusals int // how many changes to answer with status 503, like a busy server
+	refusals int // number of writes to reject with 503, like a busy server
 	changes  []string
 }
 
@@ -257,8 +256,8 @@ func (s *restAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// runInit runs deploy/couchbase/init.sh against the server and returns the output. It fails the test if the script
-// prints a password or leaves temporary files.
+// runInit runs deploy/couchbase/init.sh against server and returns its output. It fails the test if the script prints a
+// password or leaves temporary files behind.
 func runInit(t *testing.T, server *restAPI, adminPassword, storePassword string) (string, error) {
 	t.Helper()
 	listener := httptest.NewServer(server)
@@ -330,8 +329,8 @@ func TestCouchbaseInitIsIdempotent(t *testing.T) {
 	}
 }
 
-// In a container, health checks and other klatch commands have the environment of the node, but no shell. These commands
-// must work with environment variables such as KLATCH_TOKEN_FILE.
+// In a container, health checks and other klatch commands inherit the node's environment but have no shell, so they
+// must honor variables such as KLATCH_TOKEN_FILE.
 func TestCLIUsesSettingsOfLocalNode(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -1,3 +1,3 @@
-// Package e2e tests whole clusters with real processes: nodes, balancers and clients. Run the tests with make e2e,
-// which first builds the binaries. "make tools" installs HAProxy and the other programs.
+// Package e2e tests whole clusters of real processes: nodes, load balancers and clients. Run it with "make e2e", which
+// builds the binaries first. "make tools" installs HAProxy and the other dependencies.
 package e2e

@@ -15,12 +15,11 @@ import (
 	"klatch/internal/testkit"
 )
 
-// The subtests change documents through three nodes:
-//   - Increments with If-Match are never lost.
-//   - A client that sends the last version it has seen never gets an older state, even if the document was deleted and
-//     created again.
-//   - A document expires on time.
-//   - A document survives the crash of a node.
+// The subtests write documents through three nodes and check that:
+//   - increments with If-Match are never lost;
+//   - reads are monotonic for a client that sends its last seen version, even across deletion and re-creation;
+//   - documents expire on time;
+//   - documents survive a node crash.
 func TestDocumentsOnThreeNodesAgree(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
@@ -73,9 +72,8 @@ func countTogether(t *testing.T, cluster nodes) {
 	}
 }
 
-// makeAnew creates and deletes a document 20 times. Meanwhile, readers send requests to one node after the other, each
-// with the last version that the reader has seen. No reader may get an older version, and a follower must get all
-// events in order.
+// makeAnew creates and deletes a document 20 times while readers rotate through the nodes, each sending its last seen
+// version. Reads must be monotonic, and a subscriber must receive all events in order.
 func makeAnew(t *testing.T, cluster nodes) {
 	const path, rounds = "/v1/documents/phoenix", 20
 	subscriber := &device{t: t, topic: "document:phoenix"}
@@ -131,7 +129,7 @@ func makeAnew(t *testing.T, cluster nodes) {
 		return nil
 	})
 	if got := subscriber.versions(); !slices.Equal(got, want) {
-		t.Errorf("the follower got\n%v, want\n%v", got, want)
+		t.Errorf("the subscriber got\n%v, want\n%v", got, want)
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// device is a client that receives events. It can disconnect from one node and continue at another.
+// device is an event subscriber that can disconnect from one node and resume on another.
 type device struct {
 	t      *testing.T
 	topic  string
@@ -36,8 +36,7 @@ type deviceEvent struct {
 	at               time.Time
 }
 
-// connect receives events from a node until the caller calls leave. It continues after the last event that the device
-// has received.
+// connect streams events from n until leave is called, resuming after the last event received.
 func (d *device) connect(n *node) (leave func()) {
 	d.t.Helper()
 	ctx, cancel := context.WithCancel(d.t.Context())
@@ -90,9 +89,9 @@ func (d *device) versions() (versions []string) {
 	return versions
 }
 
-// A user has three devices, and each device follows the events of another node. Each device must get each change
-// of a session once and in order, even if it moves to another node. Then all sessions of the user are ended at once. No
-// node may accept the old session, even after a restart.
+// A user's three devices subscribe on different nodes. Each must receive every session change exactly once and in
+// order, even after switching nodes. The user's sessions are then revoked, and no node may accept the old one, even
+// after a restart.
 func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 	t.Parallel()
 	const changes = 60
@@ -118,7 +117,7 @@ func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 	for i, d := range devices {
 		var got []string
 		testkit.Eventually(t, maxWait, func() error {
-			// The list can begin with the event for the creation, if this event arrived after the device had connected.
+			// Ignore the creation event, which may arrive after the device has connected.
 			got = slices.DeleteFunc(d.versions(), func(s string) bool { return strings.HasPrefix(s, "created") })
 			if len(got) < changes {
 				return fmt.Errorf("device %d got %d of %d changes", i, len(got), changes)
@@ -132,7 +131,7 @@ func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 
 	var accepted sync.WaitGroup
 	if ended := cluster[1].do(http.MethodDelete, "/v1/principals/ann/sessions", "", []int{http.StatusNoContent}); len(ended.unconfirmed) > 0 {
-		time.Sleep(3 * time.Second) // after 3 s, even a node that has not confirmed checks every read
+		time.Sleep(3 * time.Second) // after 3 s, even an unconfirmed node revalidates every read
 	}
 	for i := range 10 {
 		accepted.Go(func() {
@@ -160,7 +159,7 @@ func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 	}
 }
 
-// A draining node must close its event streams at once, so that devices can connect to other nodes.
+// A draining node must close its event streams immediately, so that clients reconnect elsewhere.
 func TestDrainEndsStreams(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 2)

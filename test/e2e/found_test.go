@@ -16,7 +16,7 @@ import (
 	"klatch/internal/testkit/netns"
 )
 
-// machine stands for a machine with a network and a disk of its own.
+// machine simulates a host with its own network namespace and disk.
 type machine struct {
 	t       *testing.T
 	name    string
@@ -25,7 +25,7 @@ type machine struct {
 	dir     string // /var/lib/klatch
 }
 
-// machines returns three machines that reach each other.
+// machines returns three machines on one network.
 func machines(t *testing.T) (all []*machine) {
 	t.Helper()
 	hub := netns.NewBridge(t)
@@ -44,11 +44,12 @@ func (m *machine) klatch(args ...string) string {
 	return m.space.Command(m.t, "", binary, args...)
 }
 
-// serve starts a node, as an operator or systemd does it. The test stops it.
+// serve starts a node as an operator or systemd would, and stops it when the test ends.
 func (m *machine) serve(args ...string) {
 	m.t.Helper()
 	process := exec.Command(binary, append([]string{"serve"}, args...)...)
-	process.Env = append(os.Environ(), "KLATCH_NAME="+m.name, "KLATCH_DRAIN_GRACE=0s", "KLATCH_APP=127.0.0.1:7072") // all namespaces have one host name
+	// Set the node name explicitly, because all namespaces share a hostname.
+	process.Env = append(os.Environ(), "KLATCH_NAME="+m.name, "KLATCH_DRAIN_GRACE=0s", "KLATCH_APP=127.0.0.1:7072")
 	log, err := os.Create(filepath.Join(m.t.TempDir(), "log"))
 	if err != nil {
 		m.t.Fatal(err)

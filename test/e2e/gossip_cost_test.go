@@ -15,19 +15,19 @@ import (
 
 var pairs = flag.Int("pairs", 60, "pairs of runs that TestGossipCost makes of each load")
 
-// gossipRun is the result of one measurement of three nodes. Each node has its own load tool.
+// gossipRun is one measurement of three nodes, each with its own load generator.
 type gossipRun struct {
-	perSecond float64 // operations per second, sum of all nodes
-	meanMS    float64 // mean time of an operation, in ms
-	cpuMicros float64 // processor time of the nodes per operation, in µs
+	perSecond float64 // operations per second across all nodes
+	meanMS    float64 // mean latency in ms
+	cpuMicros float64 // node CPU time per operation in µs
 }
 
-// TestGossipCost measures how much gossip costs. It compares three normal nodes with three nodes of a build without
-// gossip. Each cluster has a store of its own.
+// TestGossipCost measures the overhead of gossip by comparing three normal nodes with three built without it. Each
+// cluster has its own store.
 //
-// Each node has its own clients, as with sticky sessions. If clients changed nodes, the nodes without gossip would
-// return old copies. The speed of the machine may change, so both clusters stay up and have the load in short
-// turns. The test compares the two runs of each pair.
+// Clients are pinned to nodes, as with sticky sessions, because the nodes without gossip would otherwise serve stale
+// entries. The machine's speed may drift, so both clusters stay up and take the load in short alternating runs, which
+// are compared pairwise.
 func TestGossipCost(t *testing.T) {
 	for _, load := range []struct {
 		name string
@@ -53,7 +53,8 @@ func TestGossipCost(t *testing.T) {
 				latency = append(latency, with.meanMS/without.meanMS)
 				processor = append(processor, with.cpuMicros/without.cpuMicros)
 			}
-			t.Logf("with gossip against without, median (quartiles) of %d pairs: operations per second %s, mean time %s, processor time per operation %s",
+			t.Logf("with gossip against without, median (quartiles) of %d pairs: "+
+				"operations per second %s, mean latency %s, CPU time per operation %s",
 				*pairs, spread(throughput), spread(latency), spread(processor))
 		})
 	}
@@ -113,7 +114,7 @@ func runGossip(t *testing.T, cluster nodes, args []string) (run gossipRun) {
 	return run
 }
 
-// withBinary calls f. Nodes that f starts use the given build of klatch.
+// withBinary calls f, making any nodes that it starts use the given klatch build.
 func withBinary(t *testing.T, build string, f func()) {
 	t.Helper()
 	before := binary
@@ -122,7 +123,7 @@ func withBinary(t *testing.T, build string, f func()) {
 	f()
 }
 
-// processorSeconds returns the processor time that all nodes together have used since their start.
+// processorSeconds returns the total CPU time used by all nodes since they started.
 func (all nodes) processorSeconds() (sum float64) {
 	for _, n := range all {
 		for line := range strings.SplitSeq(n.metrics(), "\n") {

@@ -20,10 +20,10 @@ import (
 	"klatch/internal/testkit"
 )
 
-// grayBound is the documented time within which a degraded node uses a healthy peer or is not ready.
+// grayBound is the documented time within which a degraded node either switches to a healthy peer or reports not ready.
 const grayBound = 5 * time.Second
 
-// mountLoop covers the node's directory with an ext4 file system, which can be frozen. Its image is in that directory.
+// mountLoop mounts a freezable ext4 file system over the node's data directory, which also holds the image.
 func (n *netNode) mountLoop() {
 	n.t.Helper()
 	image := filepath.Join(n.data(), "image")
@@ -40,8 +40,8 @@ func (n *netNode) mountLoop() {
 	})
 }
 
-// stallDisk freezes the file system of mountLoop until thaw is called. If seconds is not 0, it lets the waiting writes
-// pass at this interval, like a very slow disk. The shell thaws the file system even if the test is killed.
+// stallDisk freezes the mountLoop file system until thaw is called. If seconds is nonzero, it releases pending writes
+// at that interval to simulate a very slow disk. The shell thaws the file system even if the test is killed.
 func (n *netNode) stallDisk(seconds float64) (thaw func()) {
 	n.t.Helper()
 	if !n.network.freezable {
@@ -70,11 +70,11 @@ func (n *netNode) stallDisk(seconds float64) (thaw func()) {
 	return thaw
 }
 
-// grayFault degrades one of three voters. inject returns the repair.
+// grayFault degrades one of three voters. inject returns a function that repairs the fault.
 type grayFault struct {
 	name   string
-	always bool // false: only with -long
-	leader bool // the victim is the leader, else a follower
+	always bool // if false, runs only with -long
+	leader bool // target the leader rather than a follower
 	disk   bool
 	total  bool // the victim cannot reach any other node
 	inject func(r *faulty, leader *netNode) (repair func())
@@ -116,14 +116,15 @@ var grayFaults = []grayFault{
 	{name: "leader disk slow", leader: true, disk: true, inject: diskFault(0.7)},
 }
 
-// grayWrite is a write that a client has sent to one node, directly after asking for its readiness.
+// grayWrite records a write to a node and the readiness probe that immediately preceded it.
 type grayWrite struct {
 	at        time.Time
 	ready, ok bool
 	took      time.Duration
 }
 
-// writeTo sends a write to each node every 100 ms until stop is called, which returns them by node in order of time.
+// writeTo writes to each node every 100 ms until stop is called. stop returns each node's writes in chronological
+// order.
 func writeTo(t *testing.T, nodes []*netNode) (stop func() map[*netNode][]grayWrite) {
 	var (
 		running sync.WaitGroup
@@ -164,7 +165,8 @@ func writeTo(t *testing.T, nodes []*netNode) (stop func() map[*netNode][]grayWri
 	return stop
 }
 
-// lastWrite returns how long after from the last write before to began that meets the condition, and their number.
+// lastWrite considers the writes begun between from and to that satisfy condition. It returns the last one's offset
+// from from, and their count.
 func lastWrite(writes []grayWrite, from, to time.Time, condition func(grayWrite) bool) (after time.Duration, count int) {
 	for _, w := range writes {
 		if w.at.After(from) && w.at.Before(to) && condition(w) {
@@ -174,8 +176,8 @@ func lastWrite(writes []grayWrite, from, to time.Time, condition func(grayWrite)
 	return after, count
 }
 
-// TestGrayFailure degrades one voter of a cluster that also has a client node. Every node that still reaches a healthy
-// voter must keep acknowledging writes, and any other must not be ready.
+// TestGrayFailure degrades one voter in a cluster that also has a client-only node. Nodes that can still reach a
+// healthy voter must keep acknowledging writes; all others must report not ready.
 func TestGrayFailure(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -233,7 +235,7 @@ func (f grayFault) run(t *testing.T) {
 	testkit.Eventually(t, maxWait, r.isHealthy)
 }
 
-// report logs what the clients of a node have seen. With -long, which needs an idle machine, it checks grayBound.
+// report logs what a node's clients observed. With -long, which needs an idle machine, it also enforces grayBound.
 func (f grayFault) report(t *testing.T, n *netNode, victim bool, writes []grayWrite, began, repaired time.Time) {
 	t.Helper()
 	failed, failures := lastWrite(writes, began, repaired, func(w grayWrite) bool { return w.ready && !w.ok })
@@ -269,7 +271,7 @@ func (n *netNode) awaitServing() {
 	})
 }
 
-// checkResponsive checks that a node with a stalled disk names the disk wherever operators look.
+// checkResponsive checks that a node with a stalled disk reports it in /readyz, the admin API, the metrics and the CLI.
 func (n *netNode) checkResponsive() {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), maxWait)
@@ -291,8 +293,8 @@ func (n *netNode) checkResponsive() {
 	}
 }
 
-// TestStopWithHungDisk stops the leader while its disk is frozen. The kernel lets the process exit only after the thaw,
-// but the node must leave the cluster and report the disk before.
+// TestStopWithHungDisk stops the leader while its disk is frozen. The process cannot exit until the thaw, but the node
+// must leave the cluster and report the disk before then.
 func TestStopWithHungDisk(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()

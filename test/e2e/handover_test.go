@@ -13,16 +13,15 @@ import (
 	"time"
 )
 
-// visit has three times of a request, in µs since 1970: when the request arrived, when its session was loaded, and when
-// its session was saved.
+// visit records when a request arrived, loaded its session and saved it, in Unix microseconds.
 type visit struct {
 	Node               string
 	Came, Began, Ended int64
 }
 
-// Two clients change one session without a pause, each through its own node. While one request has the lease, the
-// request on the other node waits. The test measures the time from the end of one request's save to the moment when the
-// waiting request has the lease and the session.
+// Two clients update one session continuously through different nodes, so one request waits while the other holds the
+// lease. The test measures handover latency, from the end of one request's save until the waiter has the lease and the
+// session.
 func TestHandoverLatencyBetweenNodes(t *testing.T) {
 	t.Parallel()
 	const each = 300
@@ -49,8 +48,8 @@ func TestHandoverLatencyBetweenNodes(t *testing.T) {
 	var handOvers []time.Duration
 	for i, next := range visits[1:] {
 		if last := visits[i]; next.Node != last.Node && next.Came < last.Ended {
-			// A slow node may measure the end of its save late, when the next request already has the lease. Then the
-			// difference is negative, and counts as zero.
+			// A slow node may timestamp the end of its save after the next request has taken the lease. Clamp such
+			// negative differences to zero.
 			handOvers = append(handOvers, time.Duration(max(next.Began-last.Ended, 0))*time.Microsecond)
 		}
 	}

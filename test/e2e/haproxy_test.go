@@ -24,10 +24,10 @@ import (
 	"klatch/internal/testkit"
 )
 
-// haproxy has the addresses and the configuration of an HAProxy process in front of a cluster.
+// haproxy describes an HAProxy process in front of a cluster.
 type haproxy struct {
 	sticky, nonsticky string // host:port
-	config            string // path of the configuration file; empty means the file that klatch ships
+	config            string // config file path; defaults to the shipped one
 }
 
 func startHAProxy(t *testing.T, cluster nodes) haproxy {
@@ -39,8 +39,7 @@ func startHAProxy(t *testing.T, cluster nodes) haproxy {
 	return runHAProxy(t, servers...)
 }
 
-// runHAProxy starts HAProxy. env has the environment variables with the addresses of the nodes, such as
-// NODE1=host:port.
+// runHAProxy starts HAProxy. env supplies the node addresses, such as NODE1=host:port.
 func runHAProxy(t *testing.T, env ...string) haproxy {
 	t.Helper()
 	balancer := haproxy{sticky: testkit.ReserveAddress(t), nonsticky: testkit.ReserveAddress(t)}
@@ -48,7 +47,7 @@ func runHAProxy(t *testing.T, env ...string) haproxy {
 	return balancer
 }
 
-// run starts the HAProxy process by calling start. It waits until HAProxy forwards requests to a node.
+// run launches HAProxy with start and waits until it forwards requests to a node.
 func (balancer haproxy) run(t *testing.T, start func(*exec.Cmd) error, env ...string) {
 	t.Helper()
 	process := exec.Command("haproxy", "-db", "-f", cmp.Or(balancer.config, "../../deploy/haproxy/haproxy.cfg"))
@@ -61,7 +60,7 @@ func (balancer haproxy) run(t *testing.T, start func(*exec.Cmd) error, env ...st
 	}
 	t.Cleanup(func() {
 		_ = process.Process.Signal(syscall.SIGTERM)
-		_ = process.Wait() // returns an error, because a signal ended the process
+		_ = process.Wait() // reports the signal as an error
 		if t.Failed() {
 			t.Logf("HAProxy's log:\n%s", log.String())
 		}
@@ -73,7 +72,8 @@ func (balancer haproxy) run(t *testing.T, start func(*exec.Cmd) error, env ...st
 				return err
 			}
 			response.Body.Close()
-			if response.StatusCode != http.StatusNotFound { // the test application answers 404 to a request without a session
+			// The test application returns 404 for a request without a session.
+			if response.StatusCode != http.StatusNotFound {
 				return fmt.Errorf("HAProxy answers %s", response.Status)
 			}
 			return nil
@@ -120,8 +120,8 @@ func loadTool(ctx context.Context, start func(*exec.Cmd) error, address string, 
 	return report, nil
 }
 
-// classicLoad has the load tool's flags for the acceptance test: 16 threads, two parallel requests for each session, 20
-// attributes of 100 bytes, and a pause of 5 ms between requests.
+// classicLoad holds the load generator flags for the acceptance test: 16 threads, two concurrent requests per session,
+// 20 attributes of 100 bytes, and 5 ms of think time.
 var classicLoad = []string{"-t", "16", "-ct", "2", "-i", "5", "-ci", "20", "-a", "20", "-s", "100", "-ts", "5"}
 
 func TestHAProxyServesLoadWithoutErrors(t *testing.T) {
@@ -166,7 +166,7 @@ func TestHAProxyStickySessionFailsOver(t *testing.T) {
 		}
 	}
 	var heir string
-	testkit.Eventually(t, maxWait, func() error { // requests may fail until HAProxy has noticed the crash
+	testkit.Eventually(t, maxWait, func() error { // requests may fail until HAProxy detects the crash
 		a, err := request(t.Context(), http.MethodPut, url, "", "Cookie: klatch="+cookie)
 		if err != nil || a.status != http.StatusOK {
 			return fmt.Errorf("after the kill: %+v, %v", a, err)
@@ -181,8 +181,8 @@ func TestHAProxyStickySessionFailsOver(t *testing.T) {
 	}
 }
 
-// A node drains under load, and no request may fail. The node first reports that it is not ready, so HAProxy sends new
-// requests to other nodes. If the node refuses a connection, HAProxy tries another node.
+// No request may fail while a node drains under load. The node first reports not ready, so HAProxy routes new requests
+// elsewhere, and HAProxy retries refused connections on another node.
 func TestHAProxyDrainFailsNoRequest(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--drain-grace", "2s")
@@ -202,8 +202,8 @@ func TestHAProxyDrainFailsNoRequest(t *testing.T) {
 	}
 }
 
-// TestHAProxyStripsSpoofedHeaders sends headers that only a proxy or an operator may set, such as X-Forwarded-For.
-// HAProxy must remove these headers. The caching proxy trusts HAProxy, and would send them to the origin.
+// TestHAProxyStripsSpoofedHeaders sends headers that only a proxy or operator may set, such as X-Forwarded-For. HAProxy
+// must strip them, because the caching proxy trusts it and would forward them to the origin.
 func TestHAProxyStripsSpoofedHeaders(t *testing.T) {
 	t.Parallel()
 	seen := make(chan http.Header, 1)
@@ -258,8 +258,8 @@ func TestHAProxyStripsSpoofedHeaders(t *testing.T) {
 	}
 }
 
-// TestHAProxyKeepsIdleWebSocketOpen checks that HAProxy's timeouts do not close a silent WebSocket. To save time,
-// it changes the timeouts of the shipped configuration from 60 seconds to one second.
+// TestHAProxyKeepsIdleWebSocketOpen checks that HAProxy's timeouts do not close an idle WebSocket. For speed, it
+// shortens the shipped 60-second timeouts to one second.
 func TestHAProxyKeepsIdleWebSocketOpen(t *testing.T) {
 	t.Parallel()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -17,13 +17,13 @@ import (
 	"klatch/internal/testkit"
 )
 
-// player is a person in front of a browser.
+// player is a user's browser tab.
 type player struct {
 	t   *testing.T
 	tab context.Context
 }
 
-// openBrowser starts Chromium. Each player gets cookies of their own.
+// openBrowser starts Chromium. Each player gets a separate cookie jar.
 func openBrowser(t *testing.T) (visit func(url string) player) {
 	t.Helper()
 	options := chromedp.WithAllocatorOptions(chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.StartTimeout(4*maxWait))
@@ -35,7 +35,8 @@ func openBrowser(t *testing.T) (visit func(url string) player) {
 	return func(url string) player {
 		tab, stop := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 		t.Cleanup(stop)
-		if err := chromedp.Do(tab); err != nil { // the tab lives as long as this context, so it needs one without a time limit
+		// The tab lives as long as the context of its first action, so that context must have no deadline.
+		if err := chromedp.Do(tab); err != nil {
 			t.Fatal(err)
 		}
 		p := player{t, tab}
@@ -53,13 +54,13 @@ func (p player) do(what string, action chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// click waits until an element is visible and enabled, and clicks on it.
+// click waits until an element is visible and enabled, then clicks it.
 func (p player) click(selector string) {
 	p.t.Helper()
 	p.do("click on "+selector, chromedp.Click(chromedp.CSS(selector+":not(:disabled)"), chromedp.NodeVisible))
 }
 
-// try clicks on a button if the page shows it now.
+// try clicks a button if it is currently visible.
 func (p player) try(selector string) {
 	p.t.Helper()
 	script := fmt.Sprintf("{ const button = document.querySelector(%q); if (!button.hidden) button.click() }", selector)
@@ -69,11 +70,12 @@ func (p player) try(selector string) {
 func (p player) text(selector string) string {
 	ctx, cancel := context.WithTimeout(p.tab, maxWait)
 	defer cancel()
-	text, _ := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf("document.querySelector(%q).innerText", selector))) // the caller checks the text
+	// Errors are ignored because the caller checks the text.
+	text, _ := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf("document.querySelector(%q).innerText", selector)))
 	return text
 }
 
-// waitFor waits until an element has a text.
+// waitFor waits until an element's text contains want.
 func (p player) waitFor(selector, want string) string {
 	p.t.Helper()
 	text := ""

@@ -16,18 +16,17 @@ import (
 	"klatch/internal/testkit"
 )
 
-// lent is a lease that a client has acquired through the API.
+// lent is a lease acquired through the API.
 type lent struct {
-	header string // the request header with the token of the lease
-	n      int    // value of the session's attribute n when the client got the lease
+	header string // request header carrying the lease token
+	n      int    // session attribute n at acquisition
 	at     time.Time
 }
 
-// errLocked means that a client did not get the lease within its waiting time.
+// errLocked means that the wait for a lease timed out.
 var errLocked = errors.New("the session is locked")
 
-// lend acquires a lease for a client. It returns errLocked if another client keeps the lease. It is safe for concurrent
-// use.
+// lend acquires a client lease, or returns errLocked if the wait times out. It is safe for concurrent use.
 func (n *node) lend(path, body string) (lent, error) {
 	got, err := request(n.t.Context(), http.MethodPost, "http://"+n.api+path+"/lease", body)
 	if err == nil && got.status == http.StatusLocked {
@@ -57,8 +56,7 @@ func (n *node) free(path string, lease lent) error {
 	return nil
 }
 
-// incrementAlone acquires a lease through the node and adds one to attribute n. Saving the change also releases the
-// lease.
+// incrementAlone acquires a lease through the node and adds one to attribute n. The write also releases the lease.
 func (n *node) incrementAlone(path string) error {
 	lease, err := n.lend(path, `{"wait":"30s"}`)
 	if err != nil {
@@ -71,13 +69,13 @@ func (n *node) incrementAlone(path string) error {
 	return nil
 }
 
-// leases returns how often an event happened, from the metric klatch_leases_total.
+// leases returns the value of klatch_leases_total for an event.
 func (n *node) leases(event string) int {
 	n.t.Helper()
 	return n.counter("klatch_leases_total", `event="`+event+`"`)
 }
 
-// operations returns how many sessions all nodes together have read from the store and written to the store.
+// operations returns the cluster's total store reads and writes of sessions.
 func (all nodes) operations() (reads, writes int) {
 	for _, n := range all {
 		reads += n.counter("klatch_store_operations_total", `kind="session"`, `verb="get"`)
@@ -86,7 +84,7 @@ func (all nodes) operations() (reads, writes int) {
 	return reads, writes
 }
 
-// expectAttribute fails the test if a node returns another value for the attribute than want.
+// expectAttribute checks that every node returns want for the attribute.
 func (all nodes) expectAttribute(path, name, want string) {
 	for _, n := range all {
 		n.t.Helper()
@@ -96,7 +94,7 @@ func (all nodes) expectAttribute(path, name, want string) {
 	}
 }
 
-// With leases: eight clients increment a counter 200 times through three nodes. No increment may be lost.
+// Eight clients increment a counter 200 times under leases, through three nodes. No increment may be lost.
 func TestLeaseSerializesIncrements(t *testing.T) {
 	t.Parallel()
 	const writers, increments = 8, 200
@@ -138,8 +136,8 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 	}
 }
 
-// A client gets a lease of one second and does not renew it. After another client has taken over the lease, the
-// first client can neither save nor release.
+// A client lets its one-second lease expire. Once another client has taken over, the first can neither write nor
+// release.
 func TestLeaseFencesExpiredHolder(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
@@ -167,8 +165,7 @@ func TestLeaseFencesExpiredHolder(t *testing.T) {
 	cluster.expectAttribute(path, "x", "2")
 }
 
-// 20 requests on three nodes wait for the same lease. Each node must serve its waiting requests in the order of
-// their arrival.
+// Twenty requests on three nodes wait for one lease. Each node must serve its waiters in FIFO order.
 func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 	t.Parallel()
 	const waiters = 20
@@ -198,7 +195,7 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		testkit.Eventually(t, maxWait, func() error { // start the next waiter only when this one is waiting
+		testkit.Eventually(t, maxWait, func() error { // queue the waiters one at a time
 			if i < 3 && n.leases("waited") == 0 || i >= 3 && !strings.Contains(n.metrics(), fmt.Sprintf("\nklatch_lease_queue %d\n", i/3)) {
 				return fmt.Errorf("waiter %d is not waiting yet", i)
 			}
@@ -209,7 +206,7 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 	quiet := time.Now()
 	time.Sleep(300 * time.Millisecond)
 	r, w := cluster.operations()
-	// While requests wait, each node may read the record once a second.
+	// While requests wait, each node may read the record once per second.
 	if looks := len(cluster) * (1 + int(time.Since(quiet)/time.Second)); r-reads > looks || w > writes {
 		t.Errorf("%d reads and %d writes of the store while all requests only waited", r-reads, w-writes)
 	}
@@ -233,26 +230,23 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 	}
 	slices.Sort(handOvers)
 	r, w = cluster.operations()
-	t.Logf("%d hand-overs, from the request that frees the lease to the answer with the next lease: median %s, p99 %s; %d reads and %d writes of the store",
+	t.Logf("%d handovers, from release to next grant: median %s, p99 %s; %d store reads and %d writes",
 		len(handOvers), handOvers[len(handOvers)/2], handOvers[len(handOvers)*99/100], r-reads, w-writes)
-	// After each release, the first waiter on each node reads the record. If another node gets the lease first, the
-	// waiter reads again later.
+	// After each release, the head of each node's queue reads the record. If it loses the race, it reads again later.
 	if r-reads > 2*len(cluster)*waiters || w-writes != 2*waiters+1 {
 		t.Errorf("%d reads and %d writes of the store for %d hand-overs", r-reads, w-writes, waiters)
 	}
 }
 
-// A node is killed while one of its requests has the lease. Requests on the other nodes must get the lease, one at
-// a time.
+// A node is killed while holding a lease. Waiters on the other nodes must acquire it one at a time.
 func TestLeaseOfKilledNodePassesToOneWaiterAtATime(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--session.locking", "exclusive")
 	outlive(t, cluster[0], cluster[1:], func() {})
 }
 
-// outlive lets a request on holder acquire a lease, and requests on the other nodes wait for it. Then it kills holder.
-// The waiting requests must get the lease one after the other. outlive calls fault before the requests on the other
-// nodes begin to wait.
+// outlive has a request on holder acquire a lease, calls fault, queues waiters on the other nodes, and then kills
+// holder. The waiters must acquire the lease one at a time.
 func outlive(t *testing.T, holder *node, others nodes, fault func()) {
 	t.Helper()
 	path, created := holder.create(`{"x":0}`)
@@ -260,7 +254,7 @@ func outlive(t *testing.T, holder *node, others nodes, fault func()) {
 	go func() {
 		_, err := request(t.Context(), http.MethodPut, "http://"+holder.app+"/app?name=x&value=1&sleep=60000", "", "Cookie: klatch="+created.session.Secret)
 		if err == nil {
-			t.Error("got an answer from the killed node")
+			t.Error("request to the killed node succeeded, want an error")
 		}
 	}()
 	testkit.Eventually(t, maxWait, func() error {
@@ -272,7 +266,7 @@ func outlive(t *testing.T, holder *node, others nodes, fault func()) {
 	fault()
 
 	taken := make(chan time.Time, len(others))
-	var holding sync.Mutex // locked by the request that has the lease
+	var holding sync.Mutex // held by the current lease holder
 	var waiting sync.WaitGroup
 	for _, n := range others {
 		waited := n.leases("waited")
@@ -310,7 +304,7 @@ func outlive(t *testing.T, holder *node, others nodes, fault func()) {
 	others.expectAttribute(path, "x", "0")
 }
 
-// The flag --session.read-only names requests that only read. These requests must not wait for a lease.
+// Requests that match --session.read-only must not wait for a lease.
 func TestLeaseDoesNotBlockReads(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--session.locking", "exclusive", "--session.read-only", "GET /app")
@@ -339,11 +333,12 @@ func TestLeaseDoesNotBlockReads(t *testing.T) {
 		t.Errorf("50 reads caused %d reads and %d writes of the store, want none", r-reads, w-writes)
 	}
 	t.Logf("50 reads under a lease took %s", took)
-	cluster[1].do(http.MethodPatch, path+"?release", `{"x":1}`, ok, lease.header) // succeeds only if the client still has the lease
+	// This succeeds only if the client still holds the lease.
+	cluster[1].do(http.MethodPatch, path+"?release", `{"x":1}`, ok, lease.header)
 }
 
-// In sticky mode, one node keeps the lease of a session. This node must answer reads without the store, and write
-// to the store only for changes. When a request reaches another node, that node takes over.
+// In sticky mode, the owner retains a session's lease, so it must serve reads without the store and write only on
+// changes. Any other node that receives a request takes over.
 func TestLeaseLetsStickyOwnerReadWithoutTheStore(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--session.mode", "sticky", "--session.locking", "exclusive")
@@ -379,16 +374,15 @@ func TestLeaseLetsStickyOwnerReadWithoutTheStore(t *testing.T) {
 	cluster.expectAttribute(path, "n", "12")
 }
 
-// The node that has the lease of a session is frozen, and another node takes over. When the first node continues,
-// it must not overwrite newer changes. The test does this once with a running request and once without.
+// A session's owner is frozen and another node takes over. On resuming, the old owner must not overwrite newer writes,
+// with or without a request in flight.
 func TestLeaseFencesResumedOwner(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--session.mode", "sticky", "--session.locking", "exclusive")
 	failOverAndBack(t, cluster[0], cluster[1], func() {})
 }
 
-// failOverAndBack freezes a, which has the lease of a session, and lets b take over. Then it calls fault and lets a
-// continue.
+// failOverAndBack freezes a while it holds a session's lease and lets b take over. It then calls fault and resumes a.
 func failOverAndBack(t *testing.T, a, b *node, fault func()) {
 	t.Helper()
 	path, created := a.create(`{"k":0}`)
@@ -436,8 +430,7 @@ func failOverAndBack(t *testing.T, a, b *node, fault func()) {
 	}
 }
 
-// 50 parallel requests change one session on the node that has its lease. The node must acquire the lease only
-// once.
+// Fifty concurrent requests update one session on its owner, which must acquire the lease only once.
 func TestLeaseIsSharedByParallelRequestsOnOwner(t *testing.T) {
 	t.Parallel()
 	const tabs = 50
@@ -452,7 +445,7 @@ func TestLeaseIsSharedByParallelRequestsOnOwner(t *testing.T) {
 		running.Go(func() {
 			got, err := request(t.Context(), http.MethodPut, "http://"+a.app+"/app?name=n&add=1", "", "Cookie: klatch="+created.session.Secret)
 			if err != nil || got.status != http.StatusOK {
-				t.Errorf("%d %s, %v", got.status, got.body, err)
+				t.Errorf("PUT /app = %d %s, %v; want 200", got.status, got.body, err)
 			}
 		})
 	}

@@ -4,7 +4,7 @@ package e2e
 
 import "golang.org/x/sys/unix"
 
-// limitFiles sets how many files a running process may have open.
+// limitFiles sets the open file limit of a running process.
 func limitFiles(pid, count int) error {
 	return unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: uint64(count), Max: uint64(count)}, nil)
 }

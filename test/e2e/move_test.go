@@ -16,7 +16,8 @@ import (
 	"klatch/internal/testkit"
 )
 
-// moveSite is a store for the test of moves. Each node has a working directory of its own, and no --secret-file.
+// moveSite is a source or target store in a migration test. Each node has its own working directory and no
+// --secret-file.
 type moveSite struct {
 	kind string
 	url  func(n *node) string
@@ -40,7 +41,7 @@ func newMoveSite(t *testing.T, kind string) moveSite {
 	return moveSite{kind, func(*node) string { return shared }}
 }
 
-// dir returns the directory in which a node has its secret by default.
+// dir returns the default directory for a node's secret.
 func (s moveSite) dir(n *node) string {
 	switch _, path, _ := strings.Cut(s.url(n), ":"); s.kind {
 	case "cluster":
@@ -58,8 +59,8 @@ func copyInto(t *testing.T, from, to string, names ...string) {
 	}
 }
 
-// TestDocumentedMove follows docs/how-to/store-migration.md with encrypted records and a rotated secret, and then moves back.
-// With -long it tries all pairs of stores.
+// TestDocumentedMove follows docs/how-to/store-migration.md with encrypted records and a rotated secret, and then
+// migrates back. With -long it covers all pairs of stores.
 func TestDocumentedMove(t *testing.T) {
 	t.Parallel()
 	kinds := []string{"cluster", "sqlite", "postgres", "etcd"}
@@ -144,7 +145,7 @@ func testMove(t *testing.T, from, to moveSite) {
 	}
 }
 
-// rotateSecret replaces the secret of a cluster, and returns the new fingerprint.
+// rotateSecret rotates the cluster secret and returns the new fingerprint.
 func rotateSecret(n *node) string {
 	n.t.Helper()
 	file, old := secret.File(filepath.Join(n.t.TempDir(), "new.secret")), n.keyring()[0][0]
@@ -153,7 +154,7 @@ func rotateSecret(n *node) string {
 	secrets, err := file.Load()
 	check(n.t, err)
 	for _, step := range [][2]string{{"install", string(file)}, {"use", secrets[0].Fingerprint()}, {"remove", old}} {
-		testkit.Eventually(n.t, maxWait, func() error { // the documentation allows repeating a step
+		testkit.Eventually(n.t, maxWait, func() error { // the docs allow retrying a step
 			if code, _, stderr := n.command("keyring", step[0], step[1]); code != 0 {
 				return fmt.Errorf("keyring %s: %s", step[0], stderr)
 			}

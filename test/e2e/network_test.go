@@ -21,29 +21,29 @@ import (
 
 const gossipPort = "7946"
 
-// All helpers use the default HTTP client, which this lets reach the nodes in namespaces.
+// The helpers use the default HTTP client, so teach it to dial into network namespaces.
 func init() {
 	transport := http.DefaultTransport.(*http.Transport)
 	transport.DialContext, transport.MaxIdleConnsPerHost = netns.Dial, 64
 }
 
-// network is a cluster with each node in its own network namespace. A bridge connects the nodes. The bridge and the
-// clients are in another namespace, the hub.
+// network is a cluster whose nodes run in separate network namespaces, joined by a bridge. The bridge and the clients
+// live in another namespace, the hub.
 //
-// Faults affect only gossip. Clients always reach the nodes, and the nodes always reach the store, which is a file. If the nodes hold
-// the data themselves, faults affect the store too.
+// Faults affect only the gossip port. Clients can always reach the nodes, and nodes can always reach the SQLite file.
+// Embedded storage shares the gossip port, so faults affect it too.
 type network struct {
 	t         *testing.T
 	hub       *netns.Bridge
 	store     string
-	held      bool // each node holds the data in its directory, by cluster:
+	held      bool // use embedded storage (cluster:)
 	freezable bool // see setUp
 	flags     []string
 	nodes     []*netNode
-	pause     time.Duration // between two requests of a client that count starts
+	pause     time.Duration // think time of the clients started by count
 }
 
-// netNode is a node process in its namespace.
+// netNode is a node process in its own network namespace.
 type netNode struct {
 	*node
 	network      *network
@@ -53,19 +53,18 @@ type netNode struct {
 	incarnations int
 }
 
-// startNetwork starts n nodes on one SQLite file. It waits until all nodes are ready and have received messages from
-// each other.
+// startNetwork starts n nodes on a shared SQLite file and waits until they are ready and in sync.
 func startNetwork(t *testing.T, n int, flags ...string) *network {
 	t.Helper()
 	return setUp{storeDir: t.TempDir(), program: binary}.start(t, n, flags...)
 }
 
-// setUp is how a network differs from the usual one.
+// setUp holds the options for a network.
 type setUp struct {
-	storeDir  string // has the file of the store
-	held      bool   // the nodes hold the data themselves
-	freezable bool   // with held: their disks are loop devices
-	program   string // the klatch program of all nodes, at first
+	storeDir  string // directory of the SQLite file
+	held      bool   // use embedded storage
+	freezable bool   // with held: put the data on loop devices
+	program   string // initial klatch binary for all nodes
 }
 
 func (s setUp) start(t *testing.T, n int, flags ...string) *network {
@@ -91,7 +90,7 @@ func (s setUp) start(t *testing.T, n int, flags ...string) *network {
 	return net
 }
 
-// add creates a namespace for one more node. It does not start the node.
+// add creates the namespace for another node, without starting it.
 func (n *network) add(name string) {
 	n.t.Helper()
 	node := &netNode{
@@ -105,8 +104,8 @@ func (n *network) add(name string) {
 		node.foundOrJoin()
 	}
 	node.move(len(n.nodes))
-	// A fault is a firewall rule in the chain gossip. It drops packets when they arrive. A rule for outgoing packets
-	// would return an error to the sender. A real network fault returns no error.
+	// Faults are firewall rules in the gossip chain. They drop incoming packets, because dropping outgoing ones would
+	// return an error to the sender, which a real network does not.
 	node.space.Command(n.t, `table inet faults {
 		chain gossip { }
 		chain arrival {
@@ -117,7 +116,7 @@ func (n *network) add(name string) {
 	}`, "nft", "-f", "-")
 }
 
-// move gives the node another address. The node must not be running.
+// move assigns a new address to a stopped node.
 func (n *netNode) move(host int) {
 	n.t.Helper()
 	n.host = host
@@ -150,10 +149,10 @@ func (n *netNode) incarnation() {
 	}
 }
 
-// drain stops the node with SIGTERM. It fails the test if the exit code is not 0.
+// drain stops the node with SIGTERM and checks that it exits with code 0.
 func (n *netNode) drain() {
 	n.t.Helper()
-	// A new process cannot handle SIGTERM at once. After its first log line, the process can handle SIGTERM.
+	// Wait for the first log line, by which time the signal handler is installed.
 	testkit.Eventually(n.t, maxWait, func() error {
 		if log, err := os.ReadFile(n.log); err != nil || len(log) > 0 {
 			return err
@@ -181,8 +180,8 @@ func (n *network) stop() {
 	all.stop()
 }
 
-// whole returns nil if all nodes are ready, list exactly the nodes of this network with their addresses, and trust
-// their copies. Otherwise, the error describes the first problem.
+// whole returns nil if every node is ready, is in sync, and lists exactly this network's nodes at their current
+// addresses. Otherwise it returns the first discrepancy.
 func (n *network) whole() error {
 	want := map[string]string{}
 	for _, node := range n.nodes {
@@ -210,7 +209,7 @@ func (n *network) whole() error {
 	return nil
 }
 
-// waitWhole waits until whole returns nil. It returns the waiting time.
+// waitWhole waits until whole returns nil and returns the elapsed time.
 func (n *network) waitWhole() time.Duration {
 	n.t.Helper()
 	begin := time.Now()
@@ -218,20 +217,20 @@ func (n *network) waitWhole() time.Duration {
 	return time.Since(begin)
 }
 
-// trusts reports whether the node uses its copies in memory without checking the store.
+// trusts reports whether the node is in sync, and so serves cache entries without revalidating them.
 func (n *netNode) trusts() (bool, error) {
 	value, err := n.gauge("klatch_bus_in_sync")
 	return value == 1, err
 }
 
-// waitDistrust waits until the given nodes check every read with the store. It returns the waiting time.
+// waitDistrust waits until the given nodes are out of sync and revalidate every read. It returns the elapsed time.
 func waitDistrust(t *testing.T, all ...*netNode) time.Duration {
 	t.Helper()
 	begin := time.Now()
 	for _, n := range all {
 		testkit.Eventually(t, maxWait, func() error {
 			if trusted, err := n.trusts(); err != nil || trusted {
-				return fmt.Errorf("%s still uses copies without checking the store: %v", n.name, err)
+				return fmt.Errorf("%s is still in sync: %v", n.name, err)
 			}
 			return nil
 		})
@@ -249,18 +248,18 @@ func (n *netNode) gauge(name string) (value float64, err error) {
 	return 0, fmt.Errorf("%s has no metric %s", n.name, name)
 }
 
-// The functions below cause network faults. Each fault lasts until heal is called.
+// The functions below inject network faults, which last until heal is called.
 
-// rule drops all gossip packets that arrive at the node and match an nftables expression.
+// rule drops the node's incoming gossip packets that match an nftables expression.
 func (n *netNode) rule(match string) {
 	n.t.Helper()
 	n.space.Command(n.t, "add rule inet faults gossip "+match+" counter drop\n", "nft", "-f", "-")
 }
 
-// cut drops all gossip packets from one node to another. Packets in the other direction still arrive.
+// cut drops gossip packets from one node to another, in that direction only.
 func cut(from, to *netNode) { to.rule("ip saddr " + from.network.hub.Address(from.host)) }
 
-// split drops all gossip packets between the nodes in a and the nodes in b, in both directions.
+// split partitions a from b by dropping gossip packets in both directions.
 func split(a, b []*netNode) {
 	for _, x := range a {
 		for _, y := range b {
@@ -270,7 +269,7 @@ func split(a, b []*netNode) {
 	}
 }
 
-// lose drops the given percentage of the gossip packets that arrive at each node.
+// lose drops the given percentage of each node's incoming gossip packets.
 func (n *network) lose(percent int) {
 	for _, node := range n.nodes {
 		node.rule(fmt.Sprintf("numgen random mod 100 < %d", percent))
@@ -284,7 +283,7 @@ func (n *network) blockDatagrams() {
 	}
 }
 
-// duplicate delivers all gossip datagrams twice, until the caller calls stop.
+// duplicate delivers every gossip datagram twice until stop is called.
 func (n *network) duplicate() (stop func()) {
 	for _, node := range n.nodes {
 		rules := "table ip duplicates {\n chain leaving {\n type filter hook output priority 0;\n"
@@ -302,13 +301,13 @@ func (n *network) duplicate() (stop func()) {
 
 var droppedPackets = regexp.MustCompile(`counter packets (\d+)`)
 
-// heal ends all faults and returns the number of dropped packets. It fails the test if this number is 0, because then
-// the faults had no effect.
+// heal clears all faults and returns the number of dropped packets. It fails the test if there were none, since the
+// faults then had no effect.
 func (n *network) heal() (dropped int) {
 	n.t.Helper()
 	for _, node := range n.nodes {
 		for _, match := range droppedPackets.FindAllStringSubmatch(node.space.Command(n.t, "", "nft", "list", "chain", "inet", "faults", "gossip"), -1) {
-			count, _ := strconv.Atoi(match[1]) // cannot fail, because the pattern matches only digits
+			count, _ := strconv.Atoi(match[1]) // the pattern matches only digits
 			dropped += count
 		}
 		node.space.Command(n.t, "", "nft", "flush", "chain", "inet", "faults", "gossip")
@@ -319,7 +318,7 @@ func (n *network) heal() (dropped int) {
 	return dropped
 }
 
-// balance starts HAProxy in the clients' namespace, with the configuration that klatch ships.
+// balance starts HAProxy in the hub namespace with the shipped configuration.
 func (n *network) balance() haproxy {
 	n.t.Helper()
 	balancer := haproxy{sticky: n.hub.Address(netns.BridgeHost) + ":8001", nonsticky: n.hub.Address(netns.BridgeHost) + ":8002"}

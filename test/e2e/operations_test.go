@@ -23,7 +23,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// withFiles starts n nodes with the same cluster secret. Each node reads the secret from its own file.
+// withFiles starts n nodes that read the same cluster secret from separate files.
 func withFiles(t *testing.T, n int, secret string) (all nodes, files []string) {
 	t.Helper()
 	store := newStore(t)
@@ -41,13 +41,13 @@ func withFiles(t *testing.T, n int, secret string) (all nodes, files []string) {
 	return all, files
 }
 
-// command runs a klatch command with the flag --admin for this node.
+// command runs a klatch command against this node's admin address.
 func (n *node) command(args ...string) (code int, stdout, stderr string) {
 	n.t.Helper()
 	return klatch(n.t, n.t.TempDir(), nil, append(args, "--admin", "http://"+n.admin)...)
 }
 
-// keyring returns the fingerprints of the secrets that each node has.
+// keyring returns the secret fingerprints of each node.
 func (n *node) keyring() (secrets [][]string) {
 	n.t.Helper()
 	code, stdout, stderr := n.command("keyring", "list", "-o", "json")
@@ -63,8 +63,8 @@ func (n *node) keyring() (secrets [][]string) {
 	return secrets
 }
 
-// hammer changes a session through the node, again and again, until the caller calls stop. stop returns the number of
-// requests and the errors.
+// hammer updates a session through the node in a loop until stop is called. stop returns the request count and the
+// errors.
 func (n *node) hammer(path string) (stop func() (requests int, failures []string)) {
 	n.t.Helper()
 	ctx, cancel := context.WithCancel(n.t.Context())
@@ -118,7 +118,7 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 	must("keyring", "install", file)
 	second := a.keyring()[1][1]
 	c.kill()
-	refused("n3", "keyring", "use", second) // this step needs all nodes, but n3 is dead
+	refused("n3", "keyring", "use", second) // this step needs every node, and n3 is down
 	c.restart()
 	cluster.waitWhole()
 	must("keyring", "use", second[:8])
@@ -140,8 +140,8 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 	}
 	t.Logf("%d requests on n2 during the rotation, none failed", requests)
 
-	// A node with the old secret must exit within 5 s with a clear message. The other nodes must count its messages,
-	// but write only one log line.
+	// A node with the old secret must exit within 5 s with a clear error. Its peers must count the rejected messages
+	// but log only one line.
 	stranger := newNodes(t, 4)[3]
 	if err := os.WriteFile(file, []byte(old), 0o600); err != nil {
 		t.Fatal(err)
@@ -163,7 +163,7 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 
 func TestSIGHUPReloadsFiles(t *testing.T) {
 	t.Parallel()
-	all, files := withFiles(t, 1, secret.New().Encode()) // the test fails if the node does not exit with 0 at the end
+	all, files := withFiles(t, 1, secret.New().Encode()) // cleanup checks that the node exits with code 0
 	text, err := os.ReadFile(files[0])
 	if err != nil {
 		t.Fatal(err)
@@ -237,8 +237,8 @@ func TestMembersRemoveDropsFailedNode(t *testing.T) {
 	}
 }
 
-// A purge stamp marks all older cached responses of a scope, such as a tag, as invalid. When the API confirms a purge,
-// all nodes must already apply the stamp.
+// A purge invalidates all older cached responses in a scope, such as a tag. Every node must have applied it by the time
+// the API acknowledges it.
 func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
@@ -264,12 +264,12 @@ func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 		raiser := cluster[i%3]
 		before := stamps(raiser, http.MethodGet, "", "").Epoch
 		raised := stamps(raiser, http.MethodPost, "", `{"scopes":["tag:red"]}`)
-		if len(raised.Unconfirmed) > 0 { // a node was too slow to confirm; the response contains its name
+		if len(raised.Unconfirmed) > 0 { // the response names nodes that did not confirm in time
 			slow++
 			continue
 		}
 		if len(raised.Acknowledged) != 3 {
-			t.Fatalf("%+v", raised)
+			t.Fatalf("purge = %+v, want 3 acknowledgments", raised)
 		}
 		for _, n := range cluster {
 			for scope, alive := range map[string]bool{"tag:red": false, "tag:blue": true} {
@@ -278,12 +278,12 @@ func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 				}
 			}
 			if got := stamps(n, http.MethodGet, "?fetched="+raised.Epoch+"&scope=tag:red", ""); got.Alive == nil || !*got.Alive {
-				t.Errorf("a page that was fetched after the stamp is dead on %s: %+v", n.name, got)
+				t.Errorf("a page fetched after the purge is invalid on %s: %+v", n.name, got)
 			}
 		}
 	}
 	if slow > rounds/10 {
-		t.Errorf("%d of %d stamps were not confirmed by all nodes; want only a few", slow, rounds)
+		t.Errorf("%d of %d purges were not confirmed by all nodes; want only a few", slow, rounds)
 	}
 	cluster[1].kill()
 	cluster[1].restart()
@@ -332,6 +332,6 @@ func TestCoherenceCheckOnRunningCluster(t *testing.T) {
 		return nil
 	})
 	if n := cluster[1].counter("klatch_coherence_stale_total", ""); n != 0 {
-		t.Errorf("%d stale copies", n)
+		t.Errorf("klatch_coherence_stale_total = %d, want 0", n)
 	}
 }

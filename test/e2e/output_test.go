@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// unreadPipe returns a pipe that no process reads. Its buffer is full, or its other end is closed.
+// unreadPipe returns the write end of a pipe that is either full or closed at the other end.
 func unreadPipe(t *testing.T, closed bool) *os.File {
 	t.Helper()
 	reader, writer, err := os.Pipe()
@@ -25,7 +25,7 @@ func unreadPipe(t *testing.T, closed bool) *os.File {
 		return writer
 	}
 	t.Cleanup(func() { reader.Close() })
-	fd := int(writer.Fd()) // from now on, writes to this file wait
+	fd := int(writer.Fd()) // Fd puts the file in blocking mode
 	if err := syscall.SetNonblock(fd, true); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,8 @@ func TestDemoCleansUpWhenTerminalCloses(t *testing.T) {
 	for _, end := range []os.Signal{os.Interrupt, syscall.SIGHUP} {
 		t.Run(fmt.Sprint(end), func(t *testing.T) {
 			t.Parallel()
-			// Under nohup, the demo would go on. Children get signals that this process handles, even if it was started by nohup.
+			// Under nohup, the demo would inherit an ignored SIGHUP. Handling the signal here resets it to the default
+			// in child processes.
 			handled := make(chan os.Signal, 1)
 			signal.Notify(handled, end)
 			defer signal.Stop(handled)

@@ -25,17 +25,17 @@ import (
 	"klatch/internal/testkit/testcert"
 )
 
-// prometheus is a server that scrapes nodes twice a second.
+// prometheus is a Prometheus server that scrapes the nodes twice per second.
 type prometheus struct {
 	t       *testing.T
 	address string
 }
 
-// hurried shortens the times of alerts.yml. The other part of each alert stays as it is.
+// hurried shortens the range windows in alerts.yml.
 var hurried = strings.NewReplacer("[5m]", "[8s]", "[15m]", "[15s]", "[1d]", "[1m]")
 
-// startPrometheus starts a server with the alerts that ship with klatch. Targets are the admin addresses by scheme. It returns the names
-// of the alerts.
+// startPrometheus starts Prometheus with the shipped alert rules and returns the alert names. targets maps each URL
+// scheme to admin addresses.
 func startPrometheus(t *testing.T, targets map[string][]string, flags ...string) (p *prometheus, alerts []string) {
 	t.Helper()
 	program, err := exec.LookPath("prometheus")
@@ -73,7 +73,7 @@ func startPrometheus(t *testing.T, targets map[string][]string, flags ...string)
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = process.Process.Signal(os.Interrupt) // if it has ended before, Wait says so
+		_ = process.Process.Signal(os.Interrupt) // Wait reports an earlier exit
 		if err := process.Wait(); err != nil || t.Failed() {
 			t.Logf("Prometheus: %v\n%s", err, log)
 		}
@@ -85,7 +85,7 @@ func startPrometheus(t *testing.T, targets map[string][]string, flags ...string)
 	return p, alerts
 }
 
-// result is one series of an answer.
+// result is one series in a query response.
 type result struct {
 	Metric map[string]string
 	Value  [2]any
@@ -107,7 +107,7 @@ func (p *prometheus) query(expression string) (series []result, err error) {
 	return series, nil
 }
 
-// dashboardQueries returns the queries of the dashboard, with values for its variables.
+// dashboardQueries returns the dashboard's queries with its variables substituted.
 func dashboardQueries(t *testing.T) (all map[string][]string) {
 	t.Helper()
 	text, err := os.ReadFile("../../deploy/grafana/klatch.json")
@@ -136,8 +136,8 @@ func dashboardQueries(t *testing.T) (all map[string][]string) {
 	return all
 }
 
-// visits use the sessions and the cache of a cluster until the test ends. While missing is set, they ask for pages that are not in the
-// cache.
+// visits generates session and cache traffic until the test ends. While missing is set, every page request is a cache
+// miss.
 type visits struct {
 	missing atomic.Bool
 	stop    func()
@@ -162,7 +162,7 @@ func startVisits(t *testing.T, all nodes) *visits {
 					{http.MethodPatch, "http://" + n.api + path, fmt.Sprintf(`{"turn%d":%d}`, i, turn)},
 					{http.MethodPost, "http://" + n.api + "/v1/sessions", `{}`},
 				} {
-					_, _ = request(t.Context(), r[0], r[1], r[2]) // faults happen, and the metrics show them
+					_, _ = request(t.Context(), r[0], r[1], r[2]) // failures are expected and show up in the metrics
 				}
 				select {
 				case <-ended:
@@ -175,7 +175,7 @@ func startVisits(t *testing.T, all nodes) *visits {
 	return v
 }
 
-// sendCommand sends one command as a client of Redis.
+// sendCommand sends one Redis command.
 func sendCommand(t *testing.T, address string) {
 	t.Helper()
 	c, err := redigo.Dial("tcp", address, redigo.DialReadTimeout(maxWait))
@@ -188,7 +188,7 @@ func sendCommand(t *testing.T, address string) {
 	}
 }
 
-// Every query of the dashboard has a result, and every alert fires when its fault is made.
+// Every dashboard query must return data, and every alert must fire when its fault is injected.
 func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	t.Parallel()
 	origin := testkit.StoppableServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -239,7 +239,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	})
 	t.Logf("the dashboard was full after %v", time.Since(began))
 
-	testkit.Eventually(t, maxWait, func() error { // the start of a cluster may look like a fault
+	testkit.Eventually(t, maxWait, func() error { // cluster startup may trigger transient alerts
 		if firing, err := p.query(`ALERTS{alertname!~"KlatchDiskLow|KlatchCertificateExpires"}`); err != nil || len(firing) > 0 {
 			return fmt.Errorf("alerts without a fault: %v, %v", firing, err)
 		}
@@ -252,7 +252,8 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	load.missing.Store(true)
 	origin.Close()
 	all[2].freezeUnlocked(all[0])
-	time.Sleep(4 * time.Second) // the others check their copies from the third second until they know that it does not answer
+	// Peers revalidate their cache entries from the third second until they declare the node failed.
+	time.Sleep(4 * time.Second)
 	all[2].kill()
 	// These need an outage of the whole cluster. deploy/prometheus/alerts_test.yml covers them.
 	outages := []string{"KlatchAllNodesDown", "KlatchNoNodeReady", "KlatchNoQuorum"}
@@ -273,7 +274,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	})
 	faults.Wait()
 	load.stop()
-	alone.kill() // without its store it could only exit with an error
+	alone.kill() // without its store, it could not exit cleanly
 	t.Logf("the alerts fired after %v", seen)
 }
 
@@ -288,7 +289,7 @@ func waitForLocks(n *node) {
 	clients.Wait()
 }
 
-// doomed is a node alone, with its own store and a certificate that ends soon. Its disk has less room than it wants.
+// doomed is a standalone node with its own store, a certificate that expires soon, and too little free disk space.
 type doomed struct {
 	*node
 	store string
@@ -299,7 +300,7 @@ func startDoomed(t *testing.T) *doomed {
 	dir := t.TempDir()
 	cert, key := filepath.Join(dir, "node.pem"), filepath.Join(dir, "node.key")
 	testcert.New(t).Issue(t, cert, key, time.Now().Add(72*time.Hour), "localhost", "localhost")
-	backups := filepath.Join(dir, "backups") // a link, which fail replaces
+	backups := filepath.Join(dir, "backups") // a symlink, which fail replaces
 	if err := os.Symlink(t.TempDir(), backups); err != nil {
 		t.Fatal(err)
 	}
@@ -310,7 +311,7 @@ func startDoomed(t *testing.T) *doomed {
 	return f
 }
 
-// fail starts the node again two times, then takes away its store, and lets it open hardly any more files.
+// fail breaks the node's backups, restarts it twice, removes its store and nearly exhausts its file descriptors.
 func (f *doomed) fail() {
 	backups := filepath.Join(filepath.Dir(f.store), "backups")
 	if err := errors.Join(os.Symlink(os.DevNull, backups+".new"), os.Rename(backups+".new", backups)); err != nil {
@@ -334,7 +335,7 @@ func (f *doomed) fail() {
 	}
 }
 
-// waitScraped waits until the node is ready and Prometheus has read the metrics of this process.
+// waitScraped waits until the node is ready and Prometheus has scraped the current process.
 func (f *doomed) waitScraped() {
 	testkit.Eventually(f.t, maxWait, func() error {
 		log, err := os.ReadFile(f.log)

@@ -17,11 +17,11 @@ import (
 	"klatch/internal/testkit"
 )
 
-// redisApp is an application in test/redis/apps. All have the same pages: /login, /count, /look and /logout.
+// redisApp is an application in test/redis/apps. Each serves /login, /count, /look and /logout.
 type redisApp struct {
 	name, program, path string
-	// keeps says that parallel requests lose no change on klatch, and that no session comes back after a log-out. Else each request
-	// saves the whole session, and the later one undoes what the other one has changed.
+	// keeps is set if, on klatch, concurrent requests lose no updates and never resurrect a session after logout. The
+	// other applications write back the whole session, so the last writer wins.
 	keeps bool
 }
 
@@ -44,14 +44,15 @@ var redisApps = []redisApp{
 }
 
 const (
-	atOnce     = 20                    // parallel requests that each set another value
-	tabs       = 3                     // of a visitor who sends requests at the same time
-	stepsOfTab = 15                    // between a log-in and a log-out
-	pauseOfTab = 50 * time.Millisecond // between two requests
-	failOver   = 3 * time.Second       // after it, the loss of a node must cause no more errors
+	atOnce     = 20                    // concurrent requests, each setting a different value
+	tabs       = 3                     // concurrent tabs per visitor
+	stepsOfTab = 15                    // requests between login and logout
+	pauseOfTab = 50 * time.Millisecond // think time
+	failOver   = 3 * time.Second       // a node failure may cause errors for this long
 )
 
-// Real applications use klatch in place of Redis. One of three nodes is killed and comes back. Then they run on Redis, which stays up.
+// Real applications run against klatch while one of three nodes is killed and restarted. For comparison, they then run
+// against a healthy Redis.
 func TestRedisApplicationsRunUnchanged(t *testing.T) {
 	lasts := 9 * time.Second
 	if *long {
@@ -68,10 +69,10 @@ func TestRedisApplicationsRunUnchanged(t *testing.T) {
 	})
 	for i, app := range redisApps {
 		r := onKlatch[i]
-		// Django begins an empty session if it cannot read the old one, so the loss of a node may show as a lost change.
-		// PHP releases its lock before it deletes a session, so a request that waits for the lock may bring the session back.
+		// Django starts an empty session if a read fails, so a node failure may look like a lost update. PHP releases
+		// its lock before deleting a session, so a waiting request may resurrect it.
 		if r.lostAlone > 0 && app.path != "/django" || app.keeps && (r.lost > 0 || r.returned > 0 && app.program != "php" || r.kept < atOnce) {
-			t.Errorf("%s: %+v", app.name, r.tally)
+			t.Errorf("%s: got %+v, want no lost updates or resurrected sessions", app.name, r.tally)
 		}
 		for _, failure := range r.failures {
 			if failure.at.Before(began) || failure.at.After(began.Add(failOver)) {
@@ -97,22 +98,22 @@ func TestRedisApplicationsRunUnchanged(t *testing.T) {
 	t.Logf("klatch / Redis:\n%s", table.String())
 }
 
-// appRun is one application on one server.
+// appRun is a run of one application against one server.
 type appRun struct {
 	t   *testing.T
 	url string
 
-	mu sync.Mutex // guards all below
+	mu sync.Mutex // guards the fields below
 	tally
 	failures []appFailure
 }
 
 type tally struct {
 	requests  int
-	lostAlone int // answered changes that are gone, of a visitor who waits for each answer
-	lost      int // the same, of a visitor with several tabs
-	kept      int // of the values that requests have set at once
-	returned  int // sessions that were there again after a log-out
+	lostAlone int // acknowledged updates lost by a visitor with one tab
+	lost      int // the same, for a visitor with several tabs
+	kept      int // concurrently set values that survived
+	returned  int // sessions resurrected after logout
 }
 
 type appFailure struct {
@@ -120,7 +121,7 @@ type appFailure struct {
 	err error
 }
 
-// runRedisApps runs all applications on the server at this address. disturb runs at the same time as the visitors.
+// runRedisApps runs all applications against the server at address, calling disturb while the visitors are active.
 func runRedisApps(t *testing.T, address string, lasts time.Duration, disturb func()) []*appRun {
 	t.Helper()
 	urls := startRedisApps(t, address)
@@ -175,7 +176,7 @@ func (r *appRun) load(cookie, page string) (string, *http.Response, error) {
 	return body, response, err
 }
 
-// reload loads a page until it comes, as a user would.
+// reload retries a page until it loads, as a user would.
 func (r *appRun) reload(cookie, page string) (string, *http.Response) {
 	for end := time.Now().Add(maxWait); ; time.Sleep(pauseOfTab) {
 		body, response, err := r.load(cookie, page)
@@ -192,12 +193,12 @@ func (r *appRun) reload(cookie, page string) (string, *http.Response) {
 func (r *appRun) login() (cookie string) {
 	_, response := r.reload("", "/login?user=anna")
 	for _, c := range response.Cookies() {
-		cookie = c.Name + "=" + c.Value // the last one is of the session after the log-in
+		cookie = c.Name + "=" + c.Value // the last cookie is the post-login session
 	}
 	return cookie
 }
 
-// look returns a counter of the session, and whether its user is logged in.
+// look returns a session counter and whether the user is logged in.
 func (r *appRun) look(cookie, name string) (n int, loggedIn bool) {
 	body, _ := r.reload(cookie, "/look?name="+name)
 	count, user, _ := strings.Cut(body, " ")
@@ -208,7 +209,7 @@ func (r *appRun) look(cookie, name string) (n int, loggedIn bool) {
 	return n, user != ""
 }
 
-// visit logs in, counts in each tab, and logs out, again and again.
+// visit repeatedly logs in, increments a counter in each tab, and logs out.
 func (r *appRun) visit(tabs int, until time.Time, lost *int) {
 	for time.Now().Before(until) {
 		cookie := r.login()
@@ -219,7 +220,8 @@ func (r *appRun) visit(tabs int, until time.Time, lost *int) {
 		open.Wait()
 		var late sync.WaitGroup
 		if tabs > 1 {
-			late.Go(func() { _, _, _ = r.get(cookie, "/count?work=60&name=late") }) // some libraries refuse it, and rightly
+			// Some libraries rightly reject this request.
+			late.Go(func() { _, _, _ = r.get(cookie, "/count?work=60&name=late") })
 			time.Sleep(20 * time.Millisecond)
 		}
 		r.reload(cookie, "/logout")
@@ -232,7 +234,7 @@ func (r *appRun) visit(tabs int, until time.Time, lost *int) {
 	}
 }
 
-// count increases a counter in the session. No answered step may be lost.
+// count increments a session counter repeatedly, adding any lost acknowledged increments to lost.
 func (r *appRun) count(cookie, name string, lost *int) {
 	last := 0
 	expect := func(least, n int) {
@@ -248,14 +250,14 @@ func (r *appRun) count(cookie, name string, lost *int) {
 			expect(last+1, n)
 			continue
 		}
-		n, _ := r.look(cookie, name) // the change may have been saved, or not
+		n, _ := r.look(cookie, name) // the write may or may not have been applied
 		expect(last, n)
 	}
 	n, _ := r.look(cookie, name)
 	expect(last, n)
 }
 
-// setAtOnce sends requests at once that each set another value, and counts the values that are there afterwards.
+// setAtOnce sets different values in concurrent requests and counts how many survive.
 func (r *appRun) setAtOnce() {
 	cookie := r.login()
 	var all sync.WaitGroup
@@ -270,8 +272,8 @@ func (r *appRun) setAtOnce() {
 	r.reload(cookie, "/logout")
 }
 
-// lockHandover returns the median of the time from the end of a request that had the lock of a PHP session to the begin of the next one.
-// It counts only requests that were waiting for the lock.
+// lockHandover returns the median time from one request releasing a PHP session lock until the next one starts. Only
+// requests that were waiting for the lock count.
 func lockHandover(t *testing.T, url string) time.Duration {
 	t.Helper()
 	r := &appRun{t: t, url: url + "/locked"}

@@ -16,7 +16,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// startForRedis starts three nodes for clients of Redis behind HAProxy. Each connection goes to the next node.
+// startForRedis starts three nodes whose Redis ports are behind a round-robin HAProxy.
 func startForRedis(t *testing.T) (cluster nodes, address string) {
 	t.Helper()
 	cluster, address = newNodes(t, 3), testkit.ReserveAddress(t)
@@ -47,7 +47,7 @@ listen redis
 	return cluster, address
 }
 
-// startRedisApps starts the programs in test/redis/apps, and returns their URLs.
+// startRedisApps starts the applications in test/redis/apps and returns their URLs.
 func startRedisApps(t *testing.T, redis string) (urls map[string]string) {
 	t.Helper()
 	_, redisPort, _ := strings.Cut(redis, ":")
@@ -72,12 +72,12 @@ func startRedisApps(t *testing.T, redis string) (urls map[string]string) {
 	return urls
 }
 
-// startProgram starts a program and waits until it listens. The program ends with the test.
+// startProgram runs a program until the test ends, and waits for it to listen on address.
 func startProgram(t *testing.T, address string, env []string, command ...string) {
 	t.Helper()
 	process := exec.Command(command[0], command[1:]...)
 	process.Env = append(os.Environ(), env...)
-	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // PHP has a process for each worker
+	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // PHP forks a process per worker
 	var log bytes.Buffer
 	process.Stdout, process.Stderr = &log, &log
 	if err := process.Start(); err != nil {
@@ -85,7 +85,7 @@ func startProgram(t *testing.T, address string, env []string, command ...string)
 	}
 	t.Cleanup(func() {
 		_ = syscall.Kill(-process.Process.Pid, syscall.SIGKILL)
-		_ = process.Wait() // returns an error, because a signal ended the process
+		_ = process.Wait() // reports the signal as an error
 		if t.Failed() {
 			t.Logf("the end of the log of %s:\n%s", command[0], log.Bytes()[max(0, log.Len()-2000):])
 		}

@@ -23,7 +23,8 @@ import (
 	"klatch/internal/testkit/pgtest"
 )
 
-// restorable starts three nodes on each kind of store that can be backed up. It returns the flags that name the store.
+// restorable has an entry for each store that supports backups. Each starts three nodes and returns them with the flags
+// that select the store.
 var restorable = map[string]func(t *testing.T) (nodes, []string){
 	"sqlite": func(t *testing.T) (nodes, []string) {
 		store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
@@ -77,7 +78,7 @@ var restorable = map[string]func(t *testing.T) (nodes, []string){
 	},
 }
 
-// createdDocument is the outcome of a request that creates a document.
+// createdDocument is the outcome of a document creation request.
 type createdDocument struct {
 	path        string
 	status      int
@@ -114,7 +115,8 @@ func createDocuments(t *testing.T, all nodes) (stop func() []createdDocument) {
 	return stop
 }
 
-// A restore under traffic is interrupted, and finished with the command from its error while one node is paused.
+// A restore under load is interrupted and then completed with the command suggested in its error message, all while one
+// node is paused.
 func TestRestoreReplaceInARunningCluster(t *testing.T) {
 	t.Parallel()
 	for name, start := range restorable {
@@ -168,7 +170,7 @@ func TestRestoreReplaceInARunningCluster(t *testing.T) {
 				}
 			}
 
-			// The saved file undoes the restore.
+			// The automatic pre-restore backup can undo the restore.
 			other := "sqlite:" + filepath.Join(dir, "other.db")
 			if code, _, stderr := klatch(t, dir, nil, "store", "restore", "--store", other, saved); code != 0 {
 				t.Fatal(stderr)
@@ -186,7 +188,7 @@ func (n *node) expectStatus(method, path string, want int) error {
 	return err
 }
 
-// adviceCommand returns the command that an error message ends with.
+// adviceCommand returns the command suggested at the end of an error message.
 func adviceCommand(t *testing.T, dir, message string) *exec.Cmd {
 	t.Helper()
 	found := regexp.MustCompile(`run: klatch (.*)`).FindStringSubmatch(message)
@@ -198,7 +200,7 @@ func adviceCommand(t *testing.T, dir, message string) *exec.Cmd {
 	return command
 }
 
-// interruptRestore runs the command in a message, and interrupts it when it has saved the records of the store.
+// interruptRestore runs the command suggested in message and interrupts it once it has backed up the existing records.
 func interruptRestore(t *testing.T, dir, message string) (saved, stderr string) {
 	t.Helper()
 	log, err := os.Create(filepath.Join(dir, "stderr"))
@@ -220,9 +222,9 @@ func interruptRestore(t *testing.T, dir, message string) (saved, stderr string) 
 		saved = string(found[1])
 		return nil
 	})
-	_ = command.Process.Signal(os.Interrupt) // Wait reports a command that has ended already
+	_ = command.Process.Signal(os.Interrupt) // Wait reports an earlier exit
 	if err := command.Wait(); err == nil {
-		return saved, message // on a slow machine, the signal was too late
+		return saved, message // the signal came too late, as can happen on a slow machine
 	}
 	text, _ := os.ReadFile(log.Name())
 	return saved, string(text)

@@ -21,8 +21,7 @@ var (
 	notFound = []int{http.StatusNotFound}
 )
 
-// Two requests on two nodes change different attributes of a session. Both start from the same version. The nodes
-// must keep both changes.
+// Two requests on different nodes update different attributes of the same session version. Both updates must survive.
 func TestSessionMergeKeepsBothChanges(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
@@ -34,8 +33,8 @@ func TestSessionMergeKeepsBothChanges(t *testing.T) {
 	var writers sync.WaitGroup
 	for i, n := range []*node{a, b} {
 		writers.Go(func() {
-			// The application sleeps for one second between loading and saving. So both requests load the session
-			// before one of them saves it.
+			// The application sleeps for a second between load and save, so both requests load the session before
+			// either saves it.
 			url := fmt.Sprintf("http://%s/app?name=%s&value=%d&sleep=%d", n.app, []string{"a", "b"}[i], i+1, 1000+10*i)
 			if got, err := request(t.Context(), http.MethodPut, url, "", cookie); err != nil || got.status != http.StatusOK {
 				t.Errorf("saving on %s: %+v, %v", n.name, got, err)
@@ -95,12 +94,12 @@ func TestSessionStrictModeRejectsConflictingWrite(t *testing.T) {
 	}
 	writers.Wait()
 	if saved.Load() != 1 || conflicts.Load() != 1 {
-		t.Errorf("%d saved, %d conflicts", saved.Load(), conflicts.Load())
+		t.Errorf("got %d saved and %d conflicts, want 1 of each", saved.Load(), conflicts.Load())
 	}
 }
 
-// Without leases: six clients increment a counter 200 times through three nodes. Each client reads the value, and
-// saves the new value on condition that the version has not changed. No increment may be lost.
+// Six clients increment a counter 200 times through three nodes, using conditional writes instead of leases. No
+// increment may be lost.
 func TestSessionConditionalIncrementsAllCount(t *testing.T) {
 	t.Parallel()
 	const increments = 200
@@ -142,8 +141,8 @@ func TestSessionConditionalIncrementsAllCount(t *testing.T) {
 	t.Logf("%d increments met %d conflicts", increments, conflicts.Load())
 }
 
-// A slow request loads a session on node A. Meanwhile, node B deletes the session. Then the request must not save
-// its change, because this would restore the session.
+// Node B deletes a session after a slow request on node A has loaded it. The request's write must be rejected, or it
+// would resurrect the session.
 func TestSessionLogoutWinsOverSlowSave(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
@@ -177,16 +176,16 @@ func TestSessionLogoutWinsOverSlowSave(t *testing.T) {
 	}
 }
 
-// failedRequest describes a failed request. answeredBy is the node that returned the error, or empty if no node
-// answered.
+// failedRequest describes a failed request. answeredBy names the node that returned the error, or is empty if none
+// responded.
 type failedRequest struct {
 	at         time.Time
 	answeredBy string
 	what       string
 }
 
-// One node is killed under load. Only requests on this node may fail. Afterwards, the other nodes must have each
-// update for which a client received a success response.
+// One node is killed under load. Only requests to that node may fail, and the survivors must have every acknowledged
+// write.
 func TestSessionWritesSurviveKillUnderLoad(t *testing.T) {
 	t.Parallel()
 	const clients = 24
@@ -229,7 +228,7 @@ func TestSessionWritesSurviveKillUnderLoad(t *testing.T) {
 		requests += c.requests
 		failures += len(c.failures)
 		for _, f := range c.failures {
-			// HAProxy may send requests to the killed node until it has noticed the crash. These requests fail too.
+			// HAProxy may keep routing to the killed node until it detects the crash.
 			const noticing = 2 * time.Second
 			if after := f.at.Sub(killed); after < 0 || after > noticing {
 				t.Errorf("a request failed %s after the kill: %s", after, f.what)
@@ -248,7 +247,7 @@ func TestSessionWritesSurviveKillUnderLoad(t *testing.T) {
 	t.Logf("%d requests, %d failed with the node that was killed", requests, failures)
 }
 
-// Clients change one session through all nodes. When they have stopped, all nodes must return the same version.
+// After clients have updated one session through all nodes, the nodes must converge on the same version.
 func TestSessionsConvergeAfterLoad(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
@@ -259,7 +258,7 @@ func TestSessionsConvergeAfterLoad(t *testing.T) {
 			for j := range 30 {
 				body := fmt.Sprintf(`{"w%d":%d}`, i, j)
 				if got, err := request(t.Context(), http.MethodPatch, "http://"+cluster[(i+j)%3].api+path, body); err != nil || got.status != http.StatusOK {
-					t.Errorf("%+v, %v", got, err)
+					t.Errorf("PATCH = %+v, %v; want 200", got, err)
 				}
 			}
 		})
@@ -268,7 +267,7 @@ func TestSessionsConvergeAfterLoad(t *testing.T) {
 	truth := cluster[0].do(http.MethodGet, path+"?consistency=latest", "", ok)
 	var attributes map[string]int
 	if err := json.Unmarshal(truth.session.Attributes, &attributes); err != nil || len(attributes) != 9 {
-		t.Fatalf("%s, %v", truth.session.Attributes, err)
+		t.Fatalf("attributes = %s, %v; want 9", truth.session.Attributes, err)
 	}
 	for name, value := range attributes {
 		if value != 29 {

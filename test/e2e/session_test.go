@@ -18,8 +18,8 @@ import (
 	"klatch/store/sqlite"
 )
 
-// Each read extends the life of a session, but few reads cause a write. After the last read, a session must live
-// for its full idle limit, and at most a tenth longer.
+// Every read extends a session's lifetime, but few reads cause a write. After the last read, the session must live for
+// its full idle timeout and at most a tenth longer.
 func TestSessionReadsExtendIdleTimeoutWithFewWrites(t *testing.T) {
 	t.Parallel()
 	const idle = 5 * time.Second
@@ -39,8 +39,8 @@ func TestSessionReadsExtendIdleTimeoutWithFewWrites(t *testing.T) {
 		cluster[i%3].do(http.MethodGet, path, "", ok)
 		time.Sleep(10 * time.Millisecond)
 	}
-	// A write is due every half second, which is a tenth of the idle limit. If the news of the write is late, each of
-	// the three nodes may write.
+	// A touch is due every half second, a tenth of the idle timeout. If its notification is delayed, all three nodes
+	// may write.
 	if touches := writes() - before; touches > 3*30 {
 		t.Errorf("%d writes for reads during %s, want at most 90", touches, 3*idle)
 	} else {
@@ -62,7 +62,7 @@ func TestSessionReadsExtendIdleTimeoutWithFewWrites(t *testing.T) {
 	}
 }
 
-// All nodes enforce the time limits of a session, and return these limits to clients, also after a restart.
+// All nodes enforce a session's timeouts and report them to clients, even after a restart.
 func TestSessionTimeoutsHoldOnAllNodes(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
@@ -101,8 +101,8 @@ func TestSessionTimeoutsHoldOnAllNodes(t *testing.T) {
 	}
 }
 
-// A client logs in while nine of its other requests are running. The session gets a new id, and no change of the
-// running requests may be lost.
+// A client logs in while nine of its requests are in flight. The session ID is rotated, and none of their writes may be
+// lost.
 func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
@@ -161,8 +161,8 @@ func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 	})
 }
 
-// The node that serves a sticky session is killed, and another node takes over. The new cookie must name this
-// node, so that the balancer sends the next requests to it.
+// A sticky session's owner is killed and another node takes over. The new cookie must name that node, so that the
+// balancer routes later requests to it.
 func TestSessionRouteFollowsTakeover(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, "--session.mode", "sticky")
@@ -199,8 +199,8 @@ func TestSessionRouteFollowsTakeover(t *testing.T) {
 	}
 }
 
-// The stored record of one session is damaged. Requests for this session must get a clear error, and a metric must
-// count it. All other sessions must still work.
+// One session's stored record is corrupt. Requests for it must fail with a clear error and be counted in a metric.
+// Other sessions must be unaffected.
 func TestSessionCorruptionAffectsNoOtherSession(t *testing.T) {
 	t.Parallel()
 	url := newStore(t)
@@ -210,14 +210,14 @@ func TestSessionCorruptionAffectsNoOtherSession(t *testing.T) {
 	healthy, _ := cluster[0].create(`{"x":2}`)
 	key := proto.NewKey("default", proto.KindSession, created.session.ID)
 	damage(t, url, key)
-	for _, n := range cluster[1:] { // without the first node, which has the session in memory
+	for _, n := range cluster[1:] { // the first node has the session cached
 		got := n.do(http.MethodGet, damaged, "", []int{http.StatusInternalServerError})
 		if got.problem.Type != "urn:klatch:error:session-corrupt" {
 			t.Errorf("%s returned the wrong error: %s", n.name, got.body)
 		}
 		_, count, found := strings.Cut(n.metrics(), "\nklatch_sessions_corrupt_total ")
 		if !found || strings.HasPrefix(count, "0\n") {
-			t.Errorf("%s has not counted the damaged record", n.name)
+			t.Errorf("%s has not counted the corrupt record", n.name)
 		}
 	}
 	for _, n := range cluster {
@@ -229,7 +229,7 @@ func TestSessionCorruptionAffectsNoOtherSession(t *testing.T) {
 	}
 }
 
-// damage overwrites a record in the store with bytes that are not a valid record.
+// corruptRecord overwrites a stored record with garbage.
 func damage(t *testing.T, url string, key proto.Key) {
 	t.Helper()
 	var opened interface {

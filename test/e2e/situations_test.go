@@ -32,7 +32,7 @@ func TestBenchSituationsSucceedAndCleanUp(t *testing.T) {
 	}
 	for _, s := range table.Situations {
 		if s.Errors != 0 {
-			t.Errorf("%+v", s)
+			t.Errorf("got %+v, want no errors", s)
 		}
 	}
 	if left, err := os.ReadDir(temp); err != nil || len(left) > 0 {
@@ -52,7 +52,7 @@ func TestBenchInterruptStopsItsNodes(t *testing.T) {
 	if err := tool.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := said.Read(make([]byte, 1)); err != nil { // the first output appears when the nodes are running
+	if _, err := said.Read(make([]byte, 1)); err != nil { // the first output means that the nodes are up
 		t.Fatal(err)
 	}
 	nodes, err := exec.Command("pgrep", "-P", strconv.Itoa(tool.Process.Pid)).Output()
@@ -62,7 +62,7 @@ func TestBenchInterruptStopsItsNodes(t *testing.T) {
 	if err := tool.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
-	_ = tool.Wait() // returns an error, because the exit code is 1; the next line checks the code
+	_ = tool.Wait() // the exit code is checked below
 	if tool.ProcessState.ExitCode() != 1 {
 		t.Errorf("the tool ended with %s", tool.ProcessState)
 	}

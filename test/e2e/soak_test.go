@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// TestSoak lets random faults happen to random nodes, one after the other, for as long as -soak says. Meanwhile clients use the
-// cluster. It writes what the processes need to bin/soak.csv. After each fault, it checks that nothing was lost.
+// TestSoak injects one random fault after another into a loaded cluster for the duration given by -soak, checking after
+// each that no data was lost. It writes resource usage to bin/soak.csv.
 func TestSoak(t *testing.T) {
 	if *soakFor == 0 {
 		t.Skip("NOT TESTED: make soak runs this for an hour")
@@ -26,7 +26,7 @@ func TestSoak(t *testing.T) {
 	fmt.Fprintln(file, "minutes,node,megabytes,files,goroutines,requests,failed")
 
 	r, balancer := startFaulty(t)
-	r.pause = 50 * time.Millisecond // the history of an hour must fit into memory
+	r.pause = 50 * time.Millisecond // an hour of history must fit in memory
 	begin, requests, failed, count := time.Now(), 0, 0, 0
 	for time.Since(begin) < *soakFor {
 		f := faults[rand.IntN(len(faults))]
@@ -43,7 +43,7 @@ func TestSoak(t *testing.T) {
 	t.Logf("%d faults in %s; %d of %d requests failed", count, time.Since(begin).Round(time.Second), failed, requests)
 }
 
-// sample writes a row about the process of the node, and about the requests since the last sample.
+// sample writes a CSV row with the node's resource usage and the request counts since the last sample.
 func (n *netNode) sample(out io.Writer, at time.Duration, clients *counters) error {
 	row := []string{fmt.Sprintf("%.2f", at.Minutes()), n.name}
 	for _, metric := range []struct {

@@ -13,7 +13,8 @@ import (
 	"klatch/internal/testkit"
 )
 
-// changedOver waits until all nodes have the session of a path, with this attribute. It returns how long this took.
+// changedOver waits until every node serves the session at path with the given cart attribute. It returns the elapsed
+// time.
 func (all nodes) changedOver(path, attribute string) time.Duration {
 	all[0].t.Helper()
 	began := time.Now()
@@ -30,16 +31,16 @@ func (all nodes) changedOver(path, attribute string) time.Duration {
 	return time.Since(began)
 }
 
-// statusError is an answer that is not the expected one.
+// statusError reports an unexpected response.
 type statusError struct {
 	node   string
 	status int
 }
 
-func (e *statusError) Error() string { return e.node + " answers " + http.StatusText(e.status) }
+func (e *statusError) Error() string { return e.node + " responded with " + http.StatusText(e.status) }
 
-// An operator removes the file of the store under three nodes, starts one of them again and accepts an empty store.
-// Later the operator restores a backup.
+// An operator deletes the store file under three running nodes, restarts one, and accepts an empty store. Later they
+// restore a backup.
 func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 	t.Parallel()
 	if *onCouchbase {
@@ -84,7 +85,8 @@ func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 		t.Fatalf("exit code %d: %s%s", code, stdout, stderr)
 	}
 	t.Logf("after a restore, all nodes have its sessions within %v", all.changedOver(path, "book"))
-	cookie := "Cookie: klatch=" + first.session.Secret + "~" + newer.session.Version // a version that is newer than the backup
+	// This version is newer than the backup.
+	cookie := "Cookie: klatch=" + first.session.Secret + "~" + newer.session.Version
 	for _, n := range all {
 		for range 3 {
 			if got := send(t, http.MethodGet, "http://"+n.app+"/app?name=cart", "", []int{http.StatusOK}, cookie); got.cookie != "" && !strings.HasPrefix(got.cookie, first.session.Secret) {

@@ -29,11 +29,11 @@ func check(t *testing.T, errs ...error) {
 	}
 }
 
-// losable is a store that a test can replace by an empty one, and put back.
+// losable is a store that a test can swap for an empty one and then put back.
 type losable struct {
 	start         func(n *node)
 	lose, putBack func()
-	remembered    bool // the nodes have a directory
+	remembered    bool // the nodes have a data directory
 }
 
 func startOn(all nodes, store string, flags ...string) func(*node) {
@@ -63,7 +63,7 @@ func losablePostgres(lose, putBack string) func(*testing.T, nodes) losable {
 	}
 }
 
-// etcdAt returns a function that runs an etcd server with a directory, in place of the one before.
+// etcdAt returns a function that starts an etcd server on the given directory, replacing the previous server.
 func etcdAt(t *testing.T, address string) func(dir string) {
 	stop := func() {}
 	t.Cleanup(func() { stop() })
@@ -140,7 +140,7 @@ var losables = map[string]func(t *testing.T, all nodes) losable{
 	},
 }
 
-// waitLost waits until all nodes report that their store is lost, and returns the text of the first one.
+// waitLost waits until all nodes report store-lost, and returns the first node's message.
 func (all nodes) waitLost() (text string) {
 	for _, n := range all {
 		testkit.Eventually(n.t, maxWait, func() error {
@@ -158,7 +158,7 @@ func (all nodes) waitLost() (text string) {
 	return text
 }
 
-// changedOverTo waits until the node is ready and responds to a GET of path with a status.
+// changedOverTo waits until the node is ready and responds to a GET of path with status.
 func (n *node) changedOverTo(status int, path string) {
 	n.t.Helper()
 	testkit.Eventually(n.t, maxWait, func() error {
@@ -171,7 +171,7 @@ func (n *node) changedOverTo(status int, path string) {
 	n.waitReady()
 }
 
-// runAdvice runs the command from a message that begins with prefix. FILE stands for file.
+// runAdvice runs the command in text that starts with prefix, substituting file for FILE.
 func runAdvice(t *testing.T, text, prefix, file string) {
 	t.Helper()
 	line := regexp.MustCompile(prefix + `[^;]*`).FindString(text)
@@ -183,7 +183,7 @@ func runAdvice(t *testing.T, text, prefix, file string) {
 	}
 }
 
-// The store is lost three times. The operator takes each of the three ways that the nodes name.
+// The store is lost three times, and the operator follows each of the three remedies that the nodes suggest.
 func TestNodesRefuseAnEmptyStore(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range losables {
@@ -213,7 +213,8 @@ func TestNodesRefuseAnEmptyStore(t *testing.T) {
 			store.putBack()
 			all.changedOver(path, "book")
 
-			if file := filepath.Join(t.TempDir(), "klatch.backup"); name != "couchbase" { // it has its own backups
+			// Couchbase has its own backup tools
+			if file := filepath.Join(t.TempDir(), "klatch.backup"); name != "couchbase" {
 				if code, _, stderr := all[0].command("store", "backup", file); code != 0 {
 					t.Fatal(stderr)
 				}

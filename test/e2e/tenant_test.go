@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// as sends a request with the given Host header to the node's API. It returns the status.
+// as sends an API request with the given Host header and returns the response status.
 func (n *node) as(host, method, path string) int {
 	n.t.Helper()
 	request, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+n.api+path, strings.NewReader("{}"))
@@ -31,8 +31,8 @@ func (n *node) as(host, method, path string) int {
 	return response.StatusCode
 }
 
-// TestTenantAmongManyIsServedByAllNodes adds tenants to a cluster that already has 2,000 tenants. All nodes must serve
-// each new tenant. After a tenant is removed, no node may serve it.
+// TestTenantAmongManyIsServedByAllNodes adds tenants to a cluster that already has 2,000. Every node must serve each
+// new tenant, and none may serve a removed one.
 func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
 	all := startNodes(t, 3, "--host", "localhost")
 	for batch := range 2 {
@@ -42,7 +42,7 @@ func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
 		}
 		response, err := request(t.Context(), http.MethodPut, "http://"+all[batch].admin+"/v1/tenants", `{"tenants":[`+strings.Join(drafts, ",")+`]}`)
 		if err != nil || response.status != http.StatusOK {
-			t.Fatalf("%v %d", err, response.status)
+			t.Fatalf("PUT /v1/tenants: %v, status %d; want 200", err, response.status)
 		}
 	}
 	var took []time.Duration

@@ -13,7 +13,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// follow runs a command against the node until the test ends. expect waits until its output matches a pattern.
+// follow runs a command against the node until the test ends. expect waits for its output to match a pattern.
 func (n *node) follow(args ...string) (expect func(pattern string)) {
 	t := n.t
 	out, err := os.Create(filepath.Join(t.TempDir(), "output"))

@@ -18,7 +18,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// spans is a collector of OpenTelemetry.
+// spans is a fake OpenTelemetry collector.
 type spans struct {
 	mu      sync.Mutex // guards the fields below
 	all     []*trace.Span
@@ -26,7 +26,7 @@ type spans struct {
 }
 
 func (s *spans) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
-	body, _ := io.ReadAll(r.Body) // a body that is cut off cannot be decoded
+	body, _ := io.ReadAll(r.Body) // a truncated body fails to decode below
 	var sent collector.ExportTraceServiceRequest
 	if r.URL.Path != "/v1/traces" || proto.Unmarshal(body, &sent) != nil {
 		panic("not a request to a collector")
@@ -45,7 +45,7 @@ func (s *spans) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// trace returns the names of the spans in a trace, each with the name of its parent, and the ids of the spans by name.
+// trace returns two maps keyed by span name for the given trace: each span's parent name, and its ID.
 func (s *spans) trace(id string) (tree, ids map[string]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

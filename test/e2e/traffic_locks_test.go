@@ -15,7 +15,7 @@ import (
 	"klatch/proto"
 )
 
-// addDocuments creates documents for the step documents.
+// addDocuments creates documents for the changesDocuments step.
 func (tr *traffic) addDocuments(count int) {
 	c := tr.client("setup", tr.network.nodes...)
 	for range count {
@@ -27,7 +27,7 @@ func (tr *traffic) addDocuments(count int) {
 	}
 }
 
-// addLocked creates sessions for the step locks. Clients change them only under a lease.
+// addLocked creates sessions for the locks step, which updates them only under a lease.
 func (tr *traffic) addLocked(count int) {
 	c := tr.client("setup", tr.network.nodes...)
 	for range count {
@@ -39,8 +39,8 @@ func (tr *traffic) addLocked(count int) {
 	}
 }
 
-// changesDocuments is a step that reads, writes or deletes a document. Some writes are only valid for the version that the client has
-// read.
+// changesDocuments is a step that reads, writes or deletes a document. Some writes are conditional on the last version
+// the client saw.
 func (c *client) changesDocuments() {
 	id := c.traffic.documents[c.rand.IntN(len(c.traffic.documents))]
 	var expect proto.Version
@@ -54,7 +54,8 @@ func (c *client) changesDocuments() {
 		c.putDocument(c.anyNode(), id, expect)
 	default:
 		o := history.Operation{Key: id, Kind: history.Write, Ends: true}
-		c.askFor(documentOutcome, c.anyNode(), o, http.MethodDelete, "/v1/documents/"+id, "", "If-Match: *") // a second delete would return the version of the first
+		// Without If-Match, a second delete would return the version of the first.
+		c.askFor(documentOutcome, c.anyNode(), o, http.MethodDelete, "/v1/documents/"+id, "", "If-Match: *")
 	}
 }
 
@@ -77,7 +78,7 @@ func (c *client) putDocument(n *netNode, id string, expect proto.Version) answer
 	return c.askFor(documentOutcome, n, o, http.MethodPut, "/v1/documents/"+id, o.Value, headers...)
 }
 
-// documentOutcome is outcome for the answers about documents. A read of a deleted document returns the version of the deletion.
+// documentOutcome is like outcome, for documents. Reading a deleted document returns the tombstone's version.
 func documentOutcome(o history.Operation, got answer, err error) (history.Answer, error) {
 	version, value := got.etag, string(got.body)
 	switch {
@@ -100,8 +101,8 @@ func documentOutcome(o history.Operation, got answer, err error) (history.Answer
 	return history.Answer{Outcome: history.OK, Version: parsed, Value: value, Unconfirmed: got.unconfirmed}, err
 }
 
-// locks is a step that acquires the lease of a session, and changes the session by what it has read. Sometimes the lease expires
-// before that.
+// locks is a step that performs a read-modify-write on a session under its lease. It sometimes lets the lease expire
+// before writing.
 func (c *client) locks() {
 	key := c.traffic.locked[c.rand.IntN(len(c.traffic.locked))]
 	turn := c.traffic.next("turn")
@@ -140,12 +141,12 @@ func (c *client) locks() {
 	}
 	time.Sleep(time.Duration(c.rand.Int64N(int64(most))))
 	o := history.Operation{Key: key, Kind: history.CAS, Turn: turn, Value: c.traffic.next("v"), Element: c.traffic.next("e"), Delta: 1}
-	o.Expect, _ = proto.ParseVersion(taken.Session.Version) // cannot fail, because it was parsed above
+	o.Expect, _ = proto.ParseVersion(taken.Session.Version) // already parsed above
 	c.askFor(lockOutcome, c.anyNode(), o, http.MethodPatch, c.path(key)+"?release",
 		`{"value":`+strconv.Quote(o.Value)+`,"count":`+strconv.Itoa(taken.Session.Attributes.Count+1)+`,"`+o.Element+`":1}`, "Klatch-Lease: "+taken.Token)
 }
 
-// lockOutcome is outcome for requests that need a lease.
+// lockOutcome is like outcome, for requests that need a lease.
 func lockOutcome(o history.Operation, got answer, err error) (history.Answer, error) {
 	if err == nil && (got.status == http.StatusLocked || got.problem.Type == "urn:klatch:error:lease-lost") {
 		return history.Answer{Outcome: history.Failed, Note: got.problem.Type}, nil
@@ -153,7 +154,7 @@ func lockOutcome(o history.Operation, got answer, err error) (history.Answer, er
 	return outcome(o, got, err)
 }
 
-// finalDocuments waits until all nodes return the same version of each document, and adds it to final.
+// finalDocuments waits for all nodes to converge on each document and adds the result to final.
 func (tr *traffic) finalDocuments(final map[string]history.Final, deadline time.Time) {
 	tr.t.Helper()
 	c := tr.client("check", tr.network.nodes...)
@@ -167,7 +168,7 @@ func (tr *traffic) finalDocuments(final map[string]history.Final, deadline time.
 				time.Sleep(20 * time.Millisecond)
 			}
 		}
-		seen, _ := documentOutcome(history.Operation{}, truth, nil) // readDocument has checked it
+		seen, _ := documentOutcome(history.Operation{}, truth, nil) // already validated by readDocument
 		final[id] = history.Final{Found: seen.Outcome == history.OK, Version: seen.Version, Value: seen.Value}
 	}
 }

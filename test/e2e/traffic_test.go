@@ -21,14 +21,14 @@ import (
 	"klatch/proto"
 )
 
-// stalenessBound is the longest time for which a node may return an old copy after a change. Slow machines need no
-// extra time, because a node checks its copy only after the request has arrived.
+// stalenessBound is how long after a write a node may still serve the old value. Slow machines need no slack, because a
+// node checks an entry's freshness after the request has arrived.
 const stalenessBound = 3 * time.Second
 
-// requestLimit is the timeout of each recorded request. It is long, so that the test also checks slow responses.
+// requestLimit is the timeout for recorded requests. It is long, so that slow responses are checked too.
 const requestLimit = 40 * time.Second
 
-// traffic runs clients that change and read the sessions of a network. It records all requests and responses.
+// traffic runs clients that read and write sessions on a network, and records the history.
 type traffic struct {
 	t        *testing.T
 	network  *network
@@ -37,17 +37,17 @@ type traffic struct {
 	stopped  context.Context
 	running  sync.WaitGroup
 
-	documents []string // ids of documents; set before the clients start
+	documents []string // document IDs; set before the clients start
 
-	mu     sync.Mutex // guards all below
+	mu     sync.Mutex // guards the fields below
 	ids    map[string]string
-	living []string // keys of sessions that no client has tried to delete
-	dead   []string // keys of sessions that a client has tried to delete
-	locked []string // keys of sessions that clients change only under a lease
-	count  int      // last number in the name of a key, client or value
+	living []string // keys of sessions with no delete attempt
+	dead   []string // keys of sessions with a delete attempt
+	locked []string // keys of sessions updated only under a lease
+	count  int      // counter for unique key, client and value names
 }
 
-// newTraffic creates the given number of sessions. Clients start only with run.
+// newTraffic creates the given number of sessions. Use run to start clients.
 func newTraffic(n *network, sessions int) *traffic {
 	n.t.Helper()
 	stopped, stop := context.WithCancel(n.t.Context())
@@ -61,13 +61,13 @@ func newTraffic(n *network, sessions int) *traffic {
 	return tr
 }
 
-// client sends requests and records them. Only one goroutine may use it.
+// client sends and records requests. It is not safe for concurrent use.
 type client struct {
 	traffic *traffic
 	name    string
-	nodes   []*netNode // each request goes to a random node of this list
+	nodes   []*netNode // each request goes to a random one
 	rand    *rand.Rand
-	tokens  map[string]proto.Version // for each key, the highest version that this client has seen
+	tokens  map[string]proto.Version // highest version seen per key
 }
 
 func (tr *traffic) client(name string, nodes ...*netNode) *client {
@@ -77,7 +77,7 @@ func (tr *traffic) client(name string, nodes ...*netNode) *client {
 	return &client{tr, fmt.Sprintf("%s%d", name, tr.count), nodes, rand.New(rand.NewPCG(uint64(tr.count), 0)), map[string]proto.Version{}}
 }
 
-// run starts n clients. Each client calls step and pauses, again and again, until finish is called.
+// run starts n clients that call step in a loop, with jittered pauses, until finish is called.
 func (tr *traffic) run(n int, pause time.Duration, name string, step func(*client), nodes ...*netNode) {
 	for range n {
 		c := tr.client(name, nodes...)
@@ -93,13 +93,13 @@ func (tr *traffic) run(n int, pause time.Duration, name string, step func(*clien
 	}
 }
 
-// finish stops the clients and waits until their last requests have ended.
+// finish stops the clients and waits for their in-flight requests.
 func (tr *traffic) finish() {
 	tr.stop()
 	tr.running.Wait()
 }
 
-// The next methods are steps for run.
+// The following methods are steps for run.
 
 func (c *client) reads() {
 	key := c.anyKey()
@@ -114,15 +114,14 @@ func (c *client) writes() {
 	}
 }
 
-// writesAndReads writes a session through one random node and reads it through another, like the requests of one
-// browser.
+// writesAndReads writes a session through one random node and reads it back through another, as a browser would.
 func (c *client) writesAndReads() {
 	key := c.livingKey()
 	c.write(c.anyNode(), key, 0)
 	c.read(c.anyNode(), key, history.Session)
 }
 
-// deletes creates one session and deletes another. If a node cannot create a session, none is deleted, so that some remain.
+// deletes creates one session and deletes another. It skips the delete if creation fails, so the pool never runs dry.
 func (c *client) deletes() {
 	if c.create() {
 		c.delete(c.anyNode())
@@ -137,7 +136,7 @@ func (c *client) livingKey() string {
 	return c.traffic.living[c.rand.IntN(len(c.traffic.living))]
 }
 
-// anyKey returns the key of a random session. Sometimes the session is deleted, and nodes must not find it.
+// anyKey returns a random session key. It sometimes picks a deleted session, which nodes must not find.
 func (c *client) anyKey() string {
 	c.traffic.mu.Lock()
 	defer c.traffic.mu.Unlock()
@@ -180,8 +179,8 @@ func (c *client) read(n *netNode, key, level string) answer {
 	return c.ask(n, o, http.MethodGet, c.path(key)+"?consistency="+level, "", headers...)
 }
 
-// write changes two attributes of a session. All clients overwrite the attribute "value". The other attribute is new,
-// and no other write uses it. If expect is not 0, the node must refuse the write unless the session has this version.
+// write sets two attributes: "value", which all clients overwrite, and one unique to this write. If expect is nonzero,
+// the write is conditional on that version.
 func (c *client) write(n *netNode, key string, expect proto.Version) answer {
 	o := history.Operation{Key: key, Kind: history.Write, Value: c.traffic.next("v"), Element: c.traffic.next("e"), Expect: expect}
 	var headers []string
@@ -208,15 +207,15 @@ func (c *client) path(key string) string {
 	return "/v1/sessions/" + c.traffic.ids[key]
 }
 
-// ask sends a request about a session, and records the request and the response. It fails the test if the response is unexpected.
+// call sends a session request and records it with its response. An unexpected response fails the test.
 func (c *client) ask(n *netNode, o history.Operation, method, path, body string, headers ...string) answer {
 	return c.askFor(outcome, n, o, method, path, body, headers...)
 }
 
-// interpret converts a response to the form for the checker. It returns an error if the response is unexpected.
+// interpret converts a response for the history checker. It returns an error if the response is unexpected.
 type interpret func(o history.Operation, got answer, err error) (history.Answer, error)
 
-// askFor is like ask, for any kind of request.
+// callWith is like call, with a custom interpreter for the response.
 func (c *client) askFor(outcome interpret, n *netNode, o history.Operation, method, path, body string, headers ...string) answer {
 	o.Client, o.Node = c.name, n.name
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.traffic.t.Context()), requestLimit)
@@ -234,7 +233,7 @@ func (c *client) askFor(outcome interpret, n *netNode, o history.Operation, meth
 	return got
 }
 
-// outcome interprets the responses about sessions.
+// outcome interprets responses to session requests.
 func outcome(o history.Operation, got answer, err error) (history.Answer, error) {
 	var refused *net.OpError
 	switch {
@@ -261,12 +260,12 @@ func outcome(o history.Operation, got answer, err error) (history.Answer, error)
 	}
 }
 
-// agreeWithin limits the time after the last fault until all nodes return the same sessions. It is shorter than the
-// maximum age of a copy. So the test fails if old copies disappear only because of their age.
+// agreeWithin is the deadline for convergence after the last fault. It is below the near cache's maximum age, so the
+// test fails if stale entries merely age out.
 const agreeWithin = 15 * time.Second
 
-// check waits until all nodes return the same sessions as the store, at all consistency levels. Then it checks the
-// recorded requests against klatch's guarantees. It fails the test if one of these checks fails.
+// check waits for all nodes to converge on the store's state at every consistency level, and then verifies the recorded
+// history against klatch's guarantees.
 func (tr *traffic) check() {
 	tr.t.Helper()
 	final := tr.waitAgreement()
@@ -284,7 +283,7 @@ func (tr *traffic) check() {
 	tr.report(h)
 }
 
-// waitAgreement waits until all nodes return the same version of each session. It returns the final sessions by key.
+// waitAgreement waits for all nodes to converge on each session and returns the final states by key.
 func (tr *traffic) waitAgreement() map[string]history.Final {
 	tr.t.Helper()
 	final := map[string]history.Final{}
@@ -314,16 +313,16 @@ func (tr *traffic) waitAgreement() map[string]history.Final {
 	return final
 }
 
-// finalOf converts the session in a response to the form for the checker.
+// finalOf converts the session in a response for the history checker.
 func finalOf(a answer) history.Final {
 	if a.status != http.StatusOK {
 		return history.Final{}
 	}
 	var attributes map[string]json.RawMessage
 	_ = json.Unmarshal(a.session.Attributes, &attributes) // the API always returns valid JSON
-	version, _ := proto.ParseVersion(a.session.Version)   // cannot fail, because outcome has parsed the same version
+	version, _ := proto.ParseVersion(a.session.Version)   // already parsed by outcome
 	f := history.Final{Found: true, Version: version, Value: strings.Trim(a.attribute("value"), `"`)}
-	f.Counter, _ = strconv.ParseInt(string(attributes["count"]), 10, 64) // 0 for a session without one
+	f.Counter, _ = strconv.ParseInt(string(attributes["count"]), 10, 64) // 0 if the attribute is missing
 	for name := range attributes {
 		if name != "value" && name != "count" {
 			f.Elements = append(f.Elements, name)
@@ -332,7 +331,7 @@ func finalOf(a answer) history.Final {
 	return f
 }
 
-// report logs how many requests had which outcome, and how old the returned copies were.
+// report logs the outcome counts and the staleness of reads.
 func (tr *traffic) report(h history.History) {
 	tr.t.Helper()
 	outcomes := map[history.Outcome]int{}

@@ -13,8 +13,8 @@ import (
 	"klatch/internal/sys/secret"
 )
 
-// operations are what an operator or an orchestrator does on purpose. They wait only for /readyz and for the exit of
-// a process, and so prove that no further care is needed.
+// operations are the routine actions of an operator or orchestrator. They wait only for /readyz and for process exit,
+// which shows that no other precautions are needed.
 var operations = []action{
 	{name: "add a server", when: fewerServersThan(6), run: func(s *site) { s.add(1) }},
 	{name: "add two servers", when: fewerServersThan(5), run: func(s *site) { s.add(2) }},
@@ -47,7 +47,7 @@ func fewerServersThan(n int) func(*site) bool {
 	return func(s *site) bool { return len(s.servers()) < n }
 }
 
-// add starts servers with empty disks, and waits until they are ready.
+// add starts servers with empty disks and waits until they are ready.
 func (s *site) add(count int) {
 	var added []*machine
 	for range count {
@@ -57,8 +57,7 @@ func (s *site) add(count int) {
 	s.awaitReady(added...)
 }
 
-// stopAll stops machines gracefully: at the same moment, or one after the other. after is called for each that has
-// exited.
+// stopAll shuts machines down gracefully, either all at once or one by one, and calls after for those that have exited.
 func (s *site) stopAll(machines []*machine, after func(...*machine)) {
 	if pick(s, true, false) {
 		s.stop(machines...)
@@ -75,7 +74,7 @@ func (s *site) stopAll(machines []*machine, after func(...*machine)) {
 
 func keepDisks(...*machine) {}
 
-// retire stops servers, lets the rest work for a while, and then adds new ones if fewer than three are left.
+// retire stops servers, lets the rest run for a while, and then scales back up if fewer than three remain.
 func (s *site) retire(count int, keepDisk bool) {
 	after := s.discard
 	if keepDisk {
@@ -89,7 +88,7 @@ func (s *site) retire(count int, keepDisk bool) {
 	}
 }
 
-// blueGreen replaces all servers by three new ones.
+// blueGreen replaces all servers with three new ones.
 func (s *site) blueGreen() {
 	old := shuffled(s, s.servers())
 	s.add(3)
@@ -120,8 +119,8 @@ func (s *site) restartAll(newAddresses bool) {
 	s.start(shuffled(s, all)...)
 }
 
-// rollBack takes the store back in time. save preserves its state, and after some more writes, load returns to that
-// state. No node may serve the later state beyond the staleness bound.
+// rollBack rewinds the store. save captures its state, and after further writes, load restores it. No node may serve
+// the discarded state beyond the staleness bound.
 func (s *site) rollBack(save, load func()) {
 	var rollBackModel func()
 	s.clients.paused(func() {
@@ -148,8 +147,8 @@ func (s *site) backUpAndRestore() {
 	)
 }
 
-// moveToPostgres follows docs/how-to/store-migration.md. It ends a third of the seeds on cluster:, so it is not among the
-// operations.
+// moveToPostgres follows docs/how-to/store-migration.md. It is not in operations, because it runs as the final action
+// for a third of the cluster: seeds.
 var moveToPostgres = action{name: "move to PostgreSQL", run: func(s *site) {
 	applications := s.applications()
 	s.stop(applications...) // they would have to restart during the last step
@@ -177,7 +176,7 @@ var moveToPostgres = action{name: "move to PostgreSQL", run: func(s *site) {
 	}
 }}
 
-// rotateSecret follows docs/how-to/security.md, which says to repeat a step that is refused.
+// rotateSecret follows docs/how-to/security.md, which says to retry a rejected step.
 func (s *site) rotateSecret() {
 	next, file := secret.New(), filepath.Join(s.dir, "new.secret")
 	s.write(file, next.Encode())
@@ -217,7 +216,7 @@ func (s *site) rotateStoreKey() {
 	step(next)
 }
 
-// deployApplications starts two Go applications that embed a node, and ends all applications but one.
+// deployApplications starts two Go applications with embedded nodes and then terminates all applications but one.
 func (s *site) deployApplications(end func(...*machine)) {
 	added := []*machine{s.newMachine(true), s.newMachine(true)}
 	s.start(added...)
@@ -233,7 +232,7 @@ func (s *site) deployApplications(end func(...*machine)) {
 	s.discard(old...)
 }
 
-// revokeFromCronJob runs a short-lived program that opens the store, but no port, and logs a user out.
+// revokeFromCronJob revokes a user's sessions from a short-lived program that opens the store but listens on no port.
 func (s *site) revokeFromCronJob() {
 	m := pick(s, s.servers()...)
 	var id string

@@ -27,16 +27,16 @@ import (
 	"klatch/internal/testkit/netns"
 )
 
-// turnovers is how often each of a store's logs and intervals must have turned over before the first action.
+// turnovers is how many times each of the store's logs and intervals must roll over before the first action.
 const turnovers = 3
 
-// image is the data directories of three stopped servers.
+// image holds the data directories of three stopped servers.
 type image struct {
 	secret secret.Secret
 	dirs   []string
 }
 
-// agedCluster ages a cluster: store. This takes longer than many actions, so all seeds start from copies of it.
+// agedCluster ages a cluster: store. Aging is slow, so all seeds start from copies of the result.
 func agedCluster(t *testing.T) *image {
 	dir, aged := t.TempDir(), &image{}
 	ok := t.Run("aging", func(t *testing.T) {
@@ -56,7 +56,7 @@ func agedCluster(t *testing.T) *image {
 	return aged
 }
 
-// bootFrom starts three servers from copies of an image, and waits until they work.
+// bootFrom starts three servers from copies of an image and waits until they are healthy.
 func (s *site) bootFrom(aged *image) {
 	s.secret = aged.secret
 	for _, dir := range aged.dirs {
@@ -66,7 +66,7 @@ func (s *site) bootFrom(aged *image) {
 	s.settle()
 }
 
-// ageDatabase writes until the database is no longer young. The Couchbase test server has no log to age.
+// ageDatabase writes until the database's log has rolled over several times. The mock Couchbase server has no log.
 func (s *site) ageDatabase() {
 	switch db := s.database.(type) {
 	case *sqlite:
@@ -97,7 +97,7 @@ func atLeast(what string, got, want int64) error {
 	return nil
 }
 
-// writeBallast overwrites one large document, and returns the number of bytes acknowledged.
+// writeBallast repeatedly overwrites a large document and returns the number of bytes acknowledged.
 func (s *site) writeBallast(times int) (written int64) {
 	body := strings.Repeat(rand.Text(), 10_000)
 	for i := range times {
@@ -146,7 +146,7 @@ func (s *site) ageCluster() {
 			small.Go(func() { _ = voters[0].process.checkWrite() }) // only the number of log entries matters
 		}
 		small.Wait()
-		// Each time a revision that was current has been compacted, start over with the current one.
+		// Count compactions by tracking a revision until it is compacted, then starting over from the current one.
 		ctx, cancel := context.WithTimeout(s.t.Context(), probeTimeout)
 		got, err := etcd.Get(ctx, "any key", clientv3.WithRev(revision))
 		cancel()

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// counterAPI is one way to keep a counter in klatch.
+// counterAPI implements a counter on one of klatch's APIs.
 type counterAPI struct {
 	name       string
 	idempotent bool // increments with the same key are applied once
@@ -20,7 +20,7 @@ type counterAPI struct {
 	read       func(p *process, latest bool) (int, error)
 }
 
-// counterAPIs creates a counter with the value 0 for each API.
+// counterAPIs creates a zeroed counter for each API.
 func counterAPIs(s *site) []counterAPI {
 	p := s.servers()[0].process
 	return []counterAPI{
@@ -93,7 +93,7 @@ func lockedCounter(s *site, p *process) counterAPI {
 	return api
 }
 
-// cookieCounter goes through the Go middleware. Its value is the number of attributes that were added to a session.
+// cookieCounter uses the Go middleware. Its value is the number of attributes added to a session.
 func cookieCounter(s *site, p *process) counterAPI {
 	created, err := p.call(requestTimeout, http.MethodPost, appPort+"/app?attributes=1&size=1", "")
 	s.check(err)
@@ -147,7 +147,7 @@ func documentCounter(s *site, p *process) counterAPI {
 	return api
 }
 
-// transactionCounter reads one document, and writes it together with another, which is the one that readers check.
+// transactionCounter reads one document and updates it atomically with a second one, which readers check.
 func transactionCounter(s *site, p *process) counterAPI {
 	newDocumentCounter(s, p, "source")
 	api := newDocumentCounter(s, p, "transaction")
@@ -173,7 +173,7 @@ func redisCounter(s *site, p *process) counterAPI {
 	}
 }
 
-// churnAPI is one way to create and delete a record. read returns nil if the node serves the record.
+// churnAPI creates and deletes one kind of record. read returns nil if the node serves the record.
 type churnAPI struct {
 	name   string
 	create func(p *process) (id string, err error)
@@ -205,7 +205,7 @@ var churnAPIs = []churnAPI{
 	},
 }
 
-// logIn creates a session of a new user, and returns "USER/SESSION".
+// logIn creates a session for a new user and returns "USER/SESSION".
 func logIn(p *process) (string, error) {
 	user := rand.Text()
 	created, err := callJSON[sessionJSON](p, http.MethodPost, "/v1/sessions", `{"principal":"`+user+`"}`)

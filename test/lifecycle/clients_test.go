@@ -16,14 +16,15 @@ import (
 // stalenessBound is how long after an acknowledged change a node may serve the old state (docs/reference/guarantees.md).
 const stalenessBound = 3 * time.Second
 
-// clients use all APIs of a site and compare each response with a model. Writes go to ready nodes, as through a load
-// balancer. Reads go to every node, because a Go application does not ask its own node's /readyz.
+// clients exercises all of a site's APIs and checks each response against a model. Writes go to ready nodes, as they
+// would through a load balancer. Reads go to every node, because a Go application does not check its own node's
+// /readyz.
 type clients struct {
 	site     *site
 	counters []*counter
 	churns   []*churn
 
-	active  sync.RWMutex // read-locked during each step of a client; the operator locks it to pause them
+	active  sync.RWMutex // read-locked during each client step; write-locked to pause the clients
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
@@ -108,7 +109,7 @@ func (c *clients) verify() {
 	}
 }
 
-// finish stops the clients, and fails the test if one of the checks has never had anything to check.
+// finish stops the clients and fails the test if any check was vacuous.
 func (c *clients) finish() {
 	c.stop()
 	c.running.Wait()
@@ -134,8 +135,8 @@ func (c *clients) paused(f func()) {
 	f()
 }
 
-// checkpoint returns a function that takes the model back to its current state, for actions that take the store back.
-// Call both while the clients are paused.
+// checkpoint returns a function that rewinds the model to its current state, for actions that roll back the store. Call
+// both while the clients are paused.
 func (c *clients) checkpoint() (rollBack func()) {
 	var states []counterState
 	for _, k := range c.counters {
@@ -161,8 +162,8 @@ func (c *clients) verifyCaches() {
 	}
 }
 
-// counter is a record that one client increments. Increments commute, so a request that a node executes long after its
-// client gave up cannot legitimately lower the value.
+// counter is a record incremented by a single client. Increments commute, so even a request that executes long after
+// its client gave up cannot legitimately lower the value.
 type counter struct {
 	clients *clients
 	api     counterAPI
@@ -231,7 +232,7 @@ func (k *counter) increment() {
 	k.history, k.retry = append(k.history, ack{value, time.Now(), p.name}), ""
 }
 
-// read checks the value that a node returns. It returns an error if the node returned none.
+// read checks the value served by a node. It returns an error if the read fails.
 func (k *counter) read(p *process, latest bool) error {
 	if p == nil {
 		return errors.New("no node runs")
@@ -260,8 +261,8 @@ func (k *counter) read(p *process, latest bool) error {
 	return nil
 }
 
-// churn creates records, has every node cache them, and deletes them some seconds later. So whenever a fault begins,
-// all nodes have cache entries of records that are deleted during the fault.
+// churn creates records, has every node cache them, and deletes them a few seconds later. Whenever a fault begins, all
+// nodes therefore cache records that will be deleted during it.
 type churn struct {
 	clients *clients
 	api     churnAPI
@@ -277,7 +278,7 @@ type deletion struct {
 	at time.Time
 }
 
-const churnDepth = 5 // records that are kept alive, and deleted ones that are still read
+const churnDepth = 5 // how many live and deleted records to track
 
 func (k *churn) create() {
 	k.mu.Lock()
@@ -291,7 +292,7 @@ func (k *churn) create() {
 	if !k.clients.count(err) {
 		return
 	}
-	k.clients.everyNode(func(p *process) { _ = k.api.read(p, id) }) // a node that fails just has no cache entry
+	k.clients.everyNode(func(p *process) { _ = k.api.read(p, id) }) // a failed read just leaves no cache entry
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.live = append(k.live, id)
@@ -333,11 +334,11 @@ func (k *churn) read() {
 	}
 }
 
-// toggle checks writes that seem to have nothing to do: it deletes a Redis key through nodes that have cached its
-// absence, right after another node has created it.
+// toggle tests writes that look like no-ops. It deletes a newly created Redis key through a node that holds a negative
+// cache entry for it.
 type toggle struct {
 	clients *clients
-	key     string // absent, and cached as absent; empty if the next step must choose one
+	key     string // missing key with negative cache entries; empty if the next step must pick one
 }
 
 func (k *toggle) step() {
@@ -349,7 +350,7 @@ func (k *toggle) step() {
 	}
 }
 
-// cacheAbsence returns a new Redis key whose absence all nodes have cached.
+// cacheAbsence returns a new Redis key for which every node has a negative cache entry.
 func (c *clients) cacheAbsence() (key string) {
 	key = "toggle:" + rand.Text()
 	c.everyNode(func(p *process) { _, _ = p.redis(probeTimeout, "EXISTS", key) }) // only fills the cache

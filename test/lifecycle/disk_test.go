@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// disk is a machine's directory. If it holds a store's data, it is a loop-mounted file system of its own, which the
-// test may fill and freeze.
+// disk is a machine's directory. If it holds store data, it is a separate loop-mounted file system that the test can
+// fill and freeze.
 type disk struct {
 	site    *site
 	dir     string
@@ -64,8 +64,8 @@ func (s *site) shell(name string, args ...string) {
 	}
 }
 
-// freeze blocks all writes to the disk until thaw is called. A shell does it, which also thaws the disk if the test
-// process dies.
+// freeze blocks all writes to the disk until thaw is called. It uses a shell, so that the disk is thawed even if the
+// test process dies.
 func (d *disk) freeze() (thaw func()) {
 	s := d.site
 	if !d.mounted {
@@ -89,7 +89,7 @@ func (d *disk) freeze() (thaw func()) {
 	return thaw
 }
 
-// fill takes all free space of the disk until release is called.
+// fill consumes all free space on the disk until release is called.
 func (d *disk) fill() (release func()) {
 	s := d.site
 	if !d.mounted {
@@ -98,7 +98,8 @@ func (d *disk) fill() (release func()) {
 	filler, err := os.Create(filepath.Join(d.dir, "filler"))
 	s.check(err)
 	defer filler.Close()
-	if err := unix.Fallocate(int(filler.Fd()), 0, 0, 8<<30); !errors.Is(err, unix.ENOSPC) { // keeps what it got
+	// A partial allocation is kept.
+	if err := unix.Fallocate(int(filler.Fd()), 0, 0, 8<<30); !errors.Is(err, unix.ENOSPC) {
 		s.t.Fatalf("fallocate = %v, want ENOSPC", err)
 	}
 	return func() { s.check(os.Remove(filler.Name())) }

@@ -1,15 +1,15 @@
-// Package lifecycle is a seeded, model-based test of years of operation, on real processes, in the manner of etcd's
-// robustness tests and Jepsen. Run it with make lifecycle, as root.
+// Package lifecycle is a seeded, model-based test that simulates years of operation on real processes, in the style of
+// Jepsen and etcd's robustness tests. Run it as root with make lifecycle.
 //
-// Each seed builds a site: machines with a network namespace and a loop-mounted disk each, and one kind of store. It
-// ages the store, starts clients, and lets a random operator take one action after the other: a routine operation
-// (actions_test.go) or a fault that the store tolerates (faults_test.go). Meanwhile it checks that
+// Each seed builds a site: one kind of store, and machines that each have a network namespace and a loop-mounted disk.
+// It ages the store, starts clients, and performs a random sequence of routine operations (actions_test.go) and
+// tolerable faults (faults_test.go). Throughout, it checks that
 //
 //   - no acknowledged write is lost or applied twice (counter, in clients_test.go);
 //   - no node, ready or not, serves an overwritten or deleted record beyond the staleness bound (counter, churn);
 //   - no ready node keeps failing writes that a peer completes, and /readyz never hangs (process.watch);
-//   - no process exits unless told to, and each graceful stop exits with status 0 (site.start, site.stop);
-//   - after each action the cluster heals by itself, or by exactly the command that it names (site.settle).
+//   - no process exits unexpectedly, and every graceful shutdown exits with status 0 (site.start, site.stop);
+//   - after each action the cluster heals, either by itself or with exactly the command it suggests (site.settle).
 //
 // The seed determines the store and the sequence of actions, but not the timing, so replay a failure several times.
 package lifecycle

@@ -106,8 +106,8 @@ var faults = []action{
 	{name: "SQLite file replaced", stores: onSQLite, run: (*site).replaceFile},
 }
 
-// victim chooses a server, and returns it with the other nodes. On cluster: it first waits until the store tolerates
-// a failure; the victim is then a voter, and the leader is either the victim or the first of the others.
+// victim picks a server and returns it with the remaining nodes. On cluster: it first waits until the store can
+// tolerate a failure. The victim is then a voter, and the leader is either the victim or others[0].
 func (s *site) victim() (victim *machine, others []*machine) {
 	s.t.Helper()
 	candidates := shuffled(s, s.servers())
@@ -128,7 +128,7 @@ func (s *site) victimDisk() *disk {
 	return victim.disk
 }
 
-// endure lets a fault last. If the cluster should survive it, some ready node must complete a write before it ends.
+// endure waits out a fault. If survives is set, some ready node must complete a write before the fault ends.
 func (s *site) endure(survives bool) {
 	s.t.Helper()
 	s.sleep(faultDuration)
@@ -175,7 +175,7 @@ func (s *site) pause() {
 	s.logf("SIGSTOP %s", victim)
 	p.pauses.Add(1)
 	s.check(p.command.Process.Signal(syscall.SIGSTOP))
-	s.endure(s.kind != onSQLite) // the process may hold the lock of a SQLite file
+	s.endure(s.kind != onSQLite) // the process may hold the SQLite file lock
 	s.check(p.command.Process.Signal(syscall.SIGCONT))
 	p.pauses.Add(1)
 }
@@ -186,7 +186,7 @@ func partition(begin func(s *site, victim *machine, others []*machine)) func(*si
 		victim, others := s.victim()
 		key := s.clients.cacheAbsence()
 		begin(s, victim, others)
-		s.clients.createAndDelete(key, others[0].process, victim.process) // before the victim has noticed the fault
+		s.clients.createAndDelete(key, others[0].process, victim.process) // before the victim detects the fault
 		s.endure(true)
 		for _, m := range s.nodes() {
 			m.net.Command(s.t, "flush chain inet faults input", "nft", "-f", "-")
@@ -200,7 +200,7 @@ func (s *site) cut(senders []*machine, receivers ...*machine) {
 	}
 }
 
-// drop discards the packets that arrive at a machine and match an nftables expression.
+// drop discards a machine's incoming packets that match an nftables expression.
 func (s *site) drop(m *machine, match string) {
 	s.logf("%s (%s) drops %s", m, m.ip, match)
 	m.net.Command(s.t, "add rule inet faults input "+match+" drop", "nft", "-f", "-")
@@ -224,7 +224,7 @@ func (s *site) slowDisk() {
 	}
 }
 
-// corrupt damages one kind of file of a stopped server, in one way.
+// corrupt corrupts a random data file of a stopped server in a random way.
 func (s *site) corrupt(m *machine) {
 	pattern := pick(s, "etcd/member/snap/db", "etcd/member/snap/db", "etcd/member/snap/*.snap", "etcd/member/wal/*.wal",
 		"etcd/member/wal/*.wal", "members", "tls/*")
@@ -259,7 +259,7 @@ func (s *site) corrupt(m *machine) {
 	s.check(os.WriteFile(path, text, 0o600))
 }
 
-// rollBackDisk returns a server's disk to an earlier state, as the restore of a virtual machine's snapshot does.
+// rollBackDisk reverts a server's disk to an earlier state, like restoring a VM snapshot.
 func (s *site) rollBackDisk() {
 	victim, _ := s.victim()
 	saved := filepath.Join(s.t.TempDir(), "data")
@@ -274,9 +274,9 @@ func (s *site) rollBackDisk() {
 	s.start(victim)
 }
 
-// loseQuorum destroys all servers but the leader, and runs the command that klatch status then names.
+// loseQuorum destroys all servers but the leader and runs the recovery command that klatch status suggests.
 func (s *site) loseQuorum() {
-	s.clients.paused(func() { // recovery may lose the last writes, so there are none
+	s.clients.paused(func() { // recovery may lose the latest writes, so pause them
 		survivor := s.awaitTolerance()[0]
 		s.sleep(time.Second)
 		lost := without(s.servers(), survivor)
@@ -296,7 +296,7 @@ func (s *site) loseQuorum() {
 		if dir == "" {
 			dir = survivor.data()
 		}
-		s.signal(syscall.SIGTERM, []*machine{survivor}) // without a quorum, any exit status is right
+		s.signal(syscall.SIGTERM, []*machine{survivor}) // without a quorum, any exit status is acceptable
 		s.klatch(survivor, "store", "recover", "--yes", dir)
 		s.start(survivor)
 		s.awaitReady(survivor)
@@ -331,13 +331,13 @@ func (s *site) moveFileAway() {
 	s.discard(m)
 }
 
-// replaceFile renames an older copy of the SQLite file over it while the nodes run.
+// replaceFile overwrites the SQLite file with an older copy while the nodes are running.
 func (s *site) replaceFile() {
 	path := s.database.(*sqlite).path()
 	s.rollBack(func() {
 		all := s.nodes()
 		for _, m := range all {
-			s.stop(m) // the last one merges the WAL into the file
+			s.stop(m) // the last one checkpoints the WAL
 		}
 		if info, err := os.Stat(path + "-wal"); !errors.Is(err, fs.ErrNotExist) && (err != nil || info.Size() > 0) {
 			s.t.Fatalf("a WAL is left after a graceful stop: %v", err)
@@ -348,14 +348,14 @@ func (s *site) replaceFile() {
 	}, func() {
 		s.check(os.Rename(path+".copy", path))
 		s.sleep(3 * time.Second)
-		for _, m := range s.applications() { // only klatch serve opens another file by itself
+		for _, m := range s.applications() { // only klatch serve reopens a replaced file automatically
 			s.await("the advice of "+m.name, func() error {
 				if status := m.process.status(); !strings.Contains(status, "start other programs again") {
 					return errors.New(status)
 				}
 				return nil
 			})
-			s.signal(syscall.SIGTERM, []*machine{m}) // it has no store, so any exit status is right
+			s.signal(syscall.SIGTERM, []*machine{m}) // without a store, any exit status is acceptable
 			s.start(m)
 		}
 	})

@@ -31,7 +31,7 @@ var storeOf = [10]storeKind{
 	onCluster, onPostgres, onSQLite, onCluster, onCouchbase, onCluster, onCluster, onPostgres, onCluster, onCluster,
 }
 
-// action is one step of the operator.
+// action is one step taken by the simulated operator.
 type action struct {
 	name   string
 	stores storeKind        // the stores to which it applies; 0 means all
@@ -57,8 +57,8 @@ func TestLifecycle(t *testing.T) {
 	if slices.ContainsFunc(all, func(seed uint64) bool { return storeOf[seed%10] == onCluster }) {
 		aged = agedCluster(t)
 	}
-	// The checks have time bounds, which no node can keep on an overloaded machine. A site on cluster: needs about half
-	// a CPU, and any other site a quarter.
+	// The checks have time bounds that cannot be met on an overloaded machine. A cluster: site needs about half a CPU,
+	// and any other site a quarter.
 	quarters := semaphore.NewWeighted(int64(runtime.GOMAXPROCS(0)) * 7 / 2)
 	for _, seed := range all {
 		kind := storeOf[seed%10]
@@ -104,7 +104,7 @@ func TestLifecycle(t *testing.T) {
 
 // perform runs an action, waits until the cluster has healed, and checks the data.
 func (s *site) perform(next action, seed uint64, step int) {
-	s.random = rand.New(rand.NewPCG(seed, uint64(step))) // an action's draws do not shift the next one's
+	s.random = rand.New(rand.NewPCG(seed, uint64(step))) // independent random stream per action
 	s.logf("action %d: %s", step, next.name)
 	next.run(s)
 	s.settle()

@@ -24,10 +24,10 @@ const gossipPort, apiPort, adminPort, appPort, redisPort = ":7946", ":7070", ":7
 const (
 	// grayBound is how long a ready node may keep failing writes that a peer completes (docs/reference/guarantees.md).
 	grayBound = 5 * time.Second
-	// probeInterval and probeTimeout apply to /readyz and to the write that each node gets, ready or not.
+	// probeInterval and probeTimeout apply to /readyz and to the probe write sent to every node, ready or not.
 	probeInterval = 500 * time.Millisecond
 	probeTimeout  = 2 * time.Second
-	// requestTimeout exceeds the time in which a node resolves an ambiguous write, so that clients see late
+	// requestTimeout exceeds the time a node takes to resolve an ambiguous write, so that clients see late
 	// acknowledgments.
 	requestTimeout = 12 * time.Second
 )
@@ -60,7 +60,7 @@ func (r response) String() string {
 	return fmt.Sprintf("%d %s", r.status, strings.TrimSpace(string(r.body)))
 }
 
-// request sends an HTTP request. headers are pairs of name and value.
+// request sends an HTTP request. headers alternates names and values.
 func request(timeout time.Duration, method, url, body string, headers ...string) (response, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -80,10 +80,10 @@ func request(timeout time.Duration, method, url, body string, headers ...string)
 	return response{got.StatusCode, got.Header, text}, err
 }
 
-// errNotFound is the result of a request that a node has served, and for which it has no record.
+// errNotFound means that a node handled the request but found no record.
 var errNotFound = errors.New("not found")
 
-// call is request for a path of the node. Any status other than 2xx is an error.
+// call sends a request to the node. Any non-2xx status is an error.
 func (p *process) call(timeout time.Duration, method, portAndPath, body string, headers ...string) (response, error) {
 	got, err := request(timeout, method, "http://"+p.ip+portAndPath, body, headers...)
 	switch {
@@ -131,14 +131,16 @@ func (p *process) status() string {
 	return got.String()
 }
 
-// writesSince returns since when the node has completed all probe writes, if it completed one that began after t.
+// writesSince returns the start of the node's current streak of successful probe writes. ok reports whether one of them
+// began after t.
 func (p *process) writesSince(t time.Time) (since time.Time, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.worksSince, !p.worksSince.IsZero() && p.workedLast.After(t)
 }
 
-// watch polls /readyz as a load balancer does, and compares the node's writes with its peers', until it exits.
+// watch polls /readyz like a load balancer and compares the node's write availability with its peers', until the
+// process exits.
 func (p *process) watch(s *site) {
 	var poller sync.WaitGroup
 	defer poller.Wait()
@@ -194,7 +196,7 @@ func (p *process) ranSince(pauses int32) bool {
 	return pauses%2 == 0 && p.pauses.Load() == pauses && !p.mayExit.Load()
 }
 
-// wait sleeps for probeInterval, and reports whether the process still runs.
+// wait sleeps for probeInterval and reports whether the process is still running.
 func (p *process) wait() bool {
 	select {
 	case <-p.exited:

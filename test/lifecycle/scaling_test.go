@@ -21,11 +21,11 @@ import (
 	"klatch/internal/testkit/netns"
 )
 
-// TestScalingBehindHAProxy changes the number of servers under the shipped HAProxy configuration. Clients never
-// retry, and none of their requests may fail.
+// TestScalingBehindHAProxy scales the cluster behind the shipped HAProxy configuration. Clients never retry, and no
+// request may fail.
 //
-// The cases run one after the other. Together they have up to 20 nodes, which saturate two CPUs while they join and
-// leave, and a node without CPU time cannot meet the deadline of a request.
+// The cases run sequentially. In parallel they would have up to 20 nodes, which saturate two CPUs while joining and
+// leaving, and a starved node misses request deadlines.
 func TestScalingBehindHAProxy(t *testing.T) {
 	for name, change := range map[string]func(*site){
 		"3-7-1-3": func(s *site) {
@@ -78,11 +78,12 @@ func (s *site) startHAProxy() string {
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	s.check(s.bridge.Do(command.Start))
 	s.t.Cleanup(func() { _, _ = command.Process.Kill(), command.Wait() }) // the exit status is the signal
-	s.sleep(3 * time.Second)                                              // until the health checks of the unused addresses have timed out
+	// Let the health checks of the unused addresses time out.
+	s.sleep(3 * time.Second)
 	return "http://" + front + ":8002"
 }
 
-// startVisitors starts visitors that each change a session ten times a second. finish stops them and reports.
+// startVisitors starts visitors that each update a session ten times per second. finish stops them and logs the totals.
 func (s *site) startVisitors(url string) (finish func()) {
 	ctx, stop := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup

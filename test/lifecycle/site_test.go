@@ -24,10 +24,10 @@ import (
 	"klatch/internal/testkit/netns"
 )
 
-// healLimit is how long the cluster may take to heal, or a process to exit. It only detects that this never happens.
+// healLimit bounds the wait for the cluster to heal or a process to exit. It is only meant to detect hangs.
 const healLimit = 90 * time.Second
 
-// site is everything that one operator runs. Only the test's goroutine may use it, except where a method says otherwise.
+// site is a complete deployment. Unless noted otherwise, its methods may be called only from the test's goroutine.
 type site struct {
 	t       *testing.T
 	kind    storeKind
@@ -36,14 +36,14 @@ type site struct {
 	bridge  *netns.Bridge
 	clients *clients
 
-	flags    []string // of all nodes
+	flags    []string // common to all nodes
 	secret   secret.Secret
 	keyFile  string // empty if the records are not encrypted
 	database database
 
 	defaultSecretFile bool // nodes get no --secret-file
 
-	machines []*machine // those that still have their disks
+	machines []*machine // machines whose disks still exist
 	hosts    int        // the last host number used
 
 	violations atomic.Int32
@@ -95,7 +95,7 @@ func (s *site) configureAtRandom() {
 	s.logf("flags: %s; encrypted: %v", strings.Join(s.flags, " "), s.keyFile != "")
 }
 
-// boot starts three servers on an empty store, and waits until they work.
+// boot starts three servers on an empty store and waits until they are healthy.
 func (s *site) boot() {
 	first := s.newMachine(false)
 	if s.kind == onCluster {
@@ -126,14 +126,15 @@ func (s *site) violation(format string, args ...any) {
 	s.t.Fail()
 }
 
-// dumpGoroutines saves the goroutine profile of each node that responds next to its log, for go tool pprof -traces.
+// dumpGoroutines saves each responsive node's goroutine profile next to its log, for go tool pprof -traces.
 func (s *site) dumpGoroutines() {
 	var dumps sync.WaitGroup
 	defer dumps.Wait()
 	for _, p := range s.processes() {
 		dumps.Go(func() {
 			if got, err := p.call(probeTimeout, http.MethodGet, adminPort+"/debug/pprof/goroutine", ""); err == nil {
-				_ = os.WriteFile(filepath.Join(s.dir, p.name+".goroutines"), got.body, 0o600) // the test has failed anyway
+				// Best effort, since the test has already failed.
+				_ = os.WriteFile(filepath.Join(s.dir, p.name+".goroutines"), got.body, 0o600)
 			}
 		})
 	}
@@ -201,7 +202,7 @@ func (s *site) newMachine(application bool) *machine {
 	return m
 }
 
-// readdress gives a stopped machine an IP address that no machine has had.
+// readdress assigns a previously unused IP address to a stopped machine.
 func (s *site) readdress(m *machine) {
 	s.hosts++
 	m.ip = s.bridge.Address(s.hosts)
@@ -260,8 +261,8 @@ func (s *site) storeFlags(m *machine) []string {
 	return flags
 }
 
-// start starts nodes without waiting for them. Their --join names the servers that run now or start with them, as a
-// DNS name would.
+// start starts nodes without waiting for them. Their --join lists all running and starting servers, as a DNS name
+// would.
 func (s *site) start(machines ...*machine) {
 	s.logf("start %v", machines)
 	var join []string
@@ -321,7 +322,7 @@ func (s *site) launch(m *machine, command *exec.Cmd) *process {
 }
 
 func tail(path string) []byte {
-	text, _ := os.ReadFile(path) // only for a message
+	text, _ := os.ReadFile(path) // best effort
 	return text[max(0, len(text)-1500):]
 }
 
@@ -408,7 +409,7 @@ func (s *site) settle() {
 	})
 }
 
-// awaitLog waits until the logs of the machines, from the given offsets on, have a line that contains text.
+// awaitLog waits until each machine's log contains text past the given offset.
 func (s *site) awaitLog(offsets map[*machine]int, text string) {
 	s.t.Helper()
 	for m, offset := range offsets {

@@ -45,7 +45,7 @@ func (k storeKind) String() string {
 type database interface {
 	// connect makes the store reachable from a new machine.
 	connect(*machine)
-	// flags returns the flags that name the store on the machine.
+	// flags returns the flags that select the store on the machine.
 	flags(*machine) []string
 }
 
@@ -61,13 +61,13 @@ func startDatabase(s *site) database {
 	return embedded{}
 }
 
-// embedded is the store cluster:, whose data is on the servers' disks.
+// embedded is the cluster: store, which keeps its data on the servers' disks.
 type embedded struct{}
 
 func (embedded) connect(*machine)          {}
 func (embedded) flags(m *machine) []string { return []string{"--store=cluster:" + m.data()} }
 
-// raftState is what a node tells its peers about its etcd member.
+// raftState is the etcd member state that a node reports to its peers.
 type raftState struct {
 	Member, Leader uint64
 	Peers          []struct {
@@ -90,8 +90,8 @@ func (s *site) raftState(m *machine) (state raftState, err error) {
 	return state, json.NewDecoder(got.Body).Decode(&state)
 }
 
-// awaitTolerance waits until cluster: can lose any one node, which it must reach by itself with three servers or more.
-// It returns the running voters, the leader first.
+// awaitTolerance waits until the cluster: store can tolerate the loss of any one node, a state that it must reach
+// unaided with three or more servers. It returns the running voters, leader first.
 func (s *site) awaitTolerance() (voters []*machine) {
 	s.t.Helper()
 	s.await("the store to tolerate a failure", func() error {
@@ -134,10 +134,10 @@ func (*sqlite) connect(*machine)           {}
 func (db *sqlite) path() string            { return filepath.Join(db.disk.dir, "klatch.db") }
 func (db *sqlite) flags(*machine) []string { return []string{"--store=sqlite:" + db.path()} }
 
-// postgres is a primary with a synchronous standby. A machine reaches them at two ports of its loopback interface.
+// postgres is a primary with a synchronous standby. Each machine reaches them through two loopback ports.
 type postgres struct {
 	site    *site
-	name    string // of the database and its owner
+	name    string // database and owner name
 	servers [2]atomic.Pointer[pgtest.Server]
 	lead    int // index of the primary
 }
@@ -226,8 +226,8 @@ func (db *postgres) flags(*machine) []string {
 	return []string{"--store=" + db.url(), "--store-user=" + db.name}
 }
 
-// couchbase is the test server for the Couchbase protocol. It advertises loopback addresses, so each machine reaches
-// it at the same ports of its own loopback interface.
+// couchbase is the mock Couchbase server. It advertises loopback addresses, so each machine reaches it through relays
+// on the same loopback ports.
 type couchbase struct {
 	site         *site
 	url, admin   string
@@ -285,7 +285,7 @@ func (s *site) storePorts() string {
 	return "{ " + strings.Join(slices.Compact(ports), ", ") + " }"
 }
 
-// relay forwards the connections to an address inside a machine's namespace, until the test ends.
+// relay listens on address inside a machine's namespace and forwards connections until the test ends.
 func relay(s *site, m *machine, address string, dial func() (net.Conn, error)) {
 	var listener net.Listener
 	s.check(m.net.Do(func() (err error) {

@@ -24,7 +24,8 @@ func listDeps(t *testing.T, args ...string) []string {
 	return strings.FieldsFunc(string(output), func(r rune) bool { return r == '\n' })
 }
 
-// dependencies returns all packages that the given ones link. Those of the main module are named by their directory.
+// dependencies returns the transitive dependencies of the given packages. Those in the main module are named by their
+// directory.
 func dependencies(t *testing.T, dirs ...string) []string {
 	t.Helper()
 	module := matches(t, "go.mod", `^module (\S+)`)[0]
@@ -40,7 +41,7 @@ func links(deps []string, dir string) bool {
 	return slices.ContainsFunc(deps, func(pkg string) bool { return under(pkg, dir) })
 }
 
-// A program that imports the library pays only for the drivers and servers that it imports too.
+// Importing the library must not link any driver or server that the program does not import itself.
 func TestLibraryLinksNoDriverOrServer(t *testing.T) {
 	library := dependencies(t, ".")
 	for importer, unwanted := range map[string][]string{

@@ -136,8 +136,8 @@ func closest(pkg string, dirs []string) (found string) {
 	return found
 }
 
-// imports returns the imports of the main module's non-test files, whatever their build tags, each with one file that
-// has it.
+// imports returns the imports of the main module's non-test files, regardless of build tags. Each maps to one file that
+// contains it.
 func imports(t *testing.T) map[edge]string {
 	t.Helper()
 	module := matches(t, "go.mod", `^module (\S+)`)[0]

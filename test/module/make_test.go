@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// matches returns the first group of each match of a pattern in a file of the repository.
+// matches returns the first submatch of every match of pattern in a repository file.
 func matches(t *testing.T, file, pattern string) (found []string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(root, file))
@@ -23,7 +23,7 @@ func matches(t *testing.T, file, pattern string) (found []string) {
 	return found
 }
 
-// A target that nothing runs stops working without anyone noticing.
+// A target that is never run breaks unnoticed.
 func TestMakeTargetsRunInCIOrHaveAReason(t *testing.T) {
 	targets := matches(t, "Makefile", `^([a-z0-9-]+):`)
 	inCI := matches(t, ".ci/run", `^\t?make ([a-z0-9-]+)`)

@@ -22,7 +22,7 @@ func TestMakeModuleRenamesEverything(t *testing.T) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), name, args...)
 		cmd.Dir = dir
-		// The settings of make build let Go reuse the compiled dependencies.
+		// Match the settings of make build to share its build cache.
 		cmd.Env = append(os.Environ(), "GOPROXY=off", "GOWORK=off", "CGO_ENABLED=0", "GOFLAGS=-trimpath")
 		output, err := cmd.CombinedOutput()
 		if err != nil {
@@ -32,8 +32,8 @@ func TestMakeModuleRenamesEverything(t *testing.T) {
 	}
 	run("make", "module", "PATH="+address)
 
-	// go list fails if a package of the module, or one of its tests, imports a package that does not exist. To compile
-	// all packages would take minutes, so compile only the package that users import.
+	// go list catches imports of nonexistent packages, including in tests. Compiling everything would take minutes, so
+	// build only the root package.
 	run("go", "build", ".")
 	for _, module := range []string{".", "examples", "test"} {
 		for imported := range strings.Lines(run("go", "list", "-C", module, "-deps", "-test", "./...")) {

@@ -1,12 +1,12 @@
-// Redis compares sessions on klatch with sessions on Redis, and prints the results. Run it with make compare-redis.
+// Redis compares klatch with Redis as a session store and prints the results. Run it with make compare-redis.
 //
-// It runs the same small application on Express with connect-redis, and in Go, each on Redis and on klatch. Each
-// version runs as two processes, as it would behind a load balancer. It fails if klatch loses a change that it promises
-// to keep.
+// It runs the same small application in Go and on Express with connect-redis, against both Redis and klatch. Each
+// variant runs as two processes, as it would behind a load balancer. It fails if klatch loses an update that it
+// guarantees to keep.
 //
-// With the argument stores it measures klatch on each of its stores, and scs on Redis. Run this with make compare-stores.
+// With the argument "stores", it benchmarks klatch on each of its stores against scs on Redis (make compare-stores).
 //
-// The flag -short, before any argument, makes either comparison a smoke test whose speeds mean nothing.
+// The -short flag, which must precede the argument, runs a smoke test whose throughput numbers are meaningless.
 package main
 
 import (
@@ -28,9 +28,9 @@ import (
 )
 
 const (
-	changes    = 20                    // parallel changes of one session
-	trials     = 5                     // sessions that get these changes, for each application
-	thinking   = 30 * time.Millisecond // how long the application works on a change
+	changes    = 20                    // concurrent updates per session
+	trials     = 5                     // sessions per application
+	thinking   = 30 * time.Millisecond // simulated processing time per update
 	startLimit = 20 * time.Second
 )
 
@@ -58,8 +58,8 @@ func main() {
 	}
 }
 
-// compare counts the parallel changes that each application keeps. Then klatch and scs take turns at reading for
-// roundTime, in each of the rounds.
+// compare counts how many concurrent updates each application keeps. It then measures read throughput, alternating
+// between klatch and scs for roundTime per round.
 func compare(rounds int, roundTime time.Duration) error {
 	dir, err := os.MkdirTemp("", "klatch-redis-")
 	if err != nil {
@@ -156,8 +156,7 @@ func compare(rounds int, roundTime time.Duration) error {
 	return nil
 }
 
-// countKept creates a session and sends parallel requests. Each request sets a different value. countKept returns how
-// many of these values are in the session afterwards.
+// countKept sets different values of a new session in concurrent requests and returns how many survive.
 func countKept(urls []string) (int, error) {
 	visitor, err := newVisitor(urls[0])
 	if err != nil {
@@ -179,7 +178,7 @@ func countKept(urls []string) (int, error) {
 		}
 	}
 	// Responses can arrive out of order and leave the browser with an older cookie. For a few milliseconds, only the
-	// process that saved last is then certain to serve the newest version.
+	// last writer's process is then guaranteed to serve the latest version.
 	kept := 0
 	for _, url := range urls {
 		body, err := visitor.get(url + "/count")
@@ -190,14 +189,14 @@ func countKept(urls []string) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		kept = max(kept, n-1) // do not count the value that newVisitor has set
+		kept = max(kept, n-1) // exclude the value set by newVisitor
 	}
 	return kept, nil
 }
 
 var requestsPerSecond = regexp.MustCompile(`Requests/sec:\s+([\d.]+)`)
 
-// readSpeed returns how many reads of a session an application answers in a second.
+// readSpeed returns an application's session reads per second.
 func readSpeed(url string, duration time.Duration) (float64, error) {
 	visitor, err := newVisitor(url)
 	if err != nil {
@@ -217,7 +216,7 @@ func median(values []float64) float64 {
 	return sorted[len(sorted)/2]
 }
 
-// processes are the processes that this program has started.
+// processes tracks the child processes.
 type processes []*exec.Cmd
 
 // run starts a command and waits until it listens.

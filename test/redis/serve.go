@@ -16,11 +16,11 @@ import (
 	_ "klatch/store/postgres"
 )
 
-// mergedPrefix starts the Redis keys for which klatch merges parallel changes. It is the default of connect-redis.
+// mergedPrefix is the key prefix for which klatch merges concurrent updates. It is connect-redis's default.
 const mergedPrefix = "sess:"
 
-// serve runs the application on klatch or on scs. For scs, at is the port of Redis. For klatch, at has the URL of the store, the gossip
-// address, the addresses to join, the file of the secret and optionally the node's Redis port, with | between them.
+// serve runs the application on klatch or scs. For scs, at is the Redis port. For klatch, it is a |-separated list of
+// the store URL, gossip address, seed addresses, secret file and, optionally, the node's Redis port.
 func serve(kind, port, at string) error {
 	mux := http.NewServeMux()
 	if kind == "klatch" {

@@ -16,33 +16,34 @@ import (
 )
 
 const (
-	visitors = 48              // clients at the same time, each with a session of its own
-	failOver = 5 * time.Second // time for the others to notice that a machine is down
+	visitors = 48              // concurrent clients, each with its own session
+	failOver = 5 * time.Second // time allowed for failure detection
 )
 
-// loads are what the visitors do: the share of their requests that saves.
+// loads lists the workloads, which differ in their share of writes.
 var loads = []struct {
 	name  string
-	saves int // one of how many requests; 0: none
+	saves int // every nth request is a write; 0 for none
 }{{"reads", 0}, {"saves", 1}, {"mixed", 2}}
 
-// system is a way to keep sessions: three web servers, or one, and their store.
+// system is a deployment under test: one or three web servers and their session store.
 type system struct {
 	name string
-	// start starts the web servers and returns their URLs. The processes of the first machine come first, with its database.
+	// start starts the web servers and records their URLs. The first machine's processes, including its database, come
+	// first.
 	start func(s *system, dir string) error
 
 	urls      []string
 	processes processes // stopped at the end
-	close     func()    // stops what is no process of this program; may be nil
-	first     func()    // takes the first machine away; nil: there is no other one
+	close     func()    // stops anything not in processes; may be nil
+	first     func()    // takes down the first machine; nil if it is the only one
 	visitors  []visitor
 	speeds    [][]float64
 }
 
-// compareStores measures sessions on the stores of klatch, and with scs on Redis. All systems run at the same time and have the load
-// in turn, so that a change of the machine's speed does not favour one of them. In each of the rounds, every
-// system has each load for loadTime.
+// compareStores benchmarks sessions on each klatch store and with scs on Redis. All systems run side by side and take
+// the load in turn, so that drift in the machine's speed favors none of them. Each round runs every workload on every
+// system for loadTime.
 func compareStores(rounds int, loadTime time.Duration) (err error) {
 	dir, err := os.MkdirTemp("", "klatch-stores-")
 	if err != nil {
@@ -82,7 +83,7 @@ func compareStores(rounds int, loadTime time.Duration) (err error) {
 	return report(systems)
 }
 
-// report prints the table. Ratios are medians of the ratios in each round.
+// report prints the results table. Ratios are medians of the per-round ratios.
 func report(systems []*system) error {
 	survives := make([][2]string, len(systems))
 	var failing sync.WaitGroup
@@ -110,7 +111,7 @@ func report(systems []*system) error {
 	return table.Flush()
 }
 
-// greet creates the sessions of all visitors.
+// greet creates a session for every visitor.
 func (s *system) greet() error {
 	for i := range visitors {
 		v, err := newVisitor(s.urls[i%len(s.urls)])
@@ -122,13 +123,13 @@ func (s *system) greet() error {
 	return nil
 }
 
-// visit sends one request of a visitor, always to the same web server.
+// visit sends a request for a visitor, who is pinned to one web server.
 func (s *system) visit(visitor int, path string) error {
 	_, err := s.visitors[visitor].get(s.urls[visitor%len(s.urls)] + path)
 	return err
 }
 
-// measure returns how many requests a second all visitors together get answered.
+// measure returns the total throughput in requests per second.
 func (s *system) measure(saves int, loadTime time.Duration) (float64, error) {
 	var running sync.WaitGroup
 	var answered atomic.Int64
@@ -159,7 +160,7 @@ func (s *system) measure(saves int, loadTime time.Duration) (float64, error) {
 	}
 }
 
-// withoutFirst takes the first machine away, and says whether all others still answer.
+// withoutFirst takes down the first machine and reports whether the others still serve reads and writes.
 func (s *system) withoutFirst() (reads, saves string) {
 	if s.first == nil {
 		return "no", "no"
@@ -195,7 +196,7 @@ func (s *system) serveOn(kind, at string) error {
 	return s.processes.run(port, self, "serve", kind, port, at)
 }
 
-// stopProcess returns a function that kills a process of the system.
+// stopProcess returns a function that kills the system's ith process.
 func (s *system) stopProcess(i int) func() {
 	return func() {
 		_ = s.processes[i].Process.Kill()
@@ -203,8 +204,8 @@ func (s *system) stopProcess(i int) func() {
 	}
 }
 
-// startNodes starts a web server with a node inside for each store URL. secret is the file for all of them, or "" for the file in the
-// directory of each store.
+// startNodes starts a web server with an embedded node for each store URL. secret is the shared secret file, or "" to
+// use the one in each store's directory.
 func (s *system) startNodes(secret string, stores ...string) error {
 	var addresses []string
 	for range stores {
@@ -213,7 +214,7 @@ func (s *system) startNodes(secret string, stores ...string) error {
 	for i, store := range stores {
 		join := addresses
 		if secret != "" && i == 0 {
-			join = nil // it makes the secret
+			join = nil // the first node creates the secret
 		}
 		if err := s.serveOn("klatch", strings.Join([]string{store, addresses[i], strings.Join(join, ","), secret}, "|")); err != nil {
 			return err

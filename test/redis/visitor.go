@@ -11,8 +11,8 @@ import (
 
 var transport = &http.Transport{MaxIdleConnsPerHost: visitors}
 
-// visitor is a browser with a session. It sends the cookie that it received last to every port of 127.0.0.1, so all
-// processes of an application look like one site. This matters because klatch's cookie carries the session's version.
+// visitor is a browser with a session. It sends its latest cookie to every port on 127.0.0.1, so an application's
+// processes look like one site. This matters because klatch's cookie carries the session version.
 type visitor struct{ client *http.Client }
 
 // newVisitor creates a session with one value, named first.

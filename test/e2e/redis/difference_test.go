@@ -22,16 +22,16 @@ var (
 )
 
 const (
-	perStream      = 500              // commands of a stream, which begins with empty databases
-	maxDifferences = 20               // after so many, the test ends
-	maxAnswer      = 20 * time.Second // how long a server may take for its answers
+	perStream      = 500              // commands per stream; each stream starts with empty databases
+	maxDifferences = 20               // the test stops after this many
+	maxAnswer      = 20 * time.Second // reply timeout
 )
 
-// onPurpose lists what klatch answers in another way than Redis, and why. docs/reference/redis.md has the same list.
+// onPurpose lists the intentional differences from Redis, with reasons. Keep it in sync with docs/reference/redis.md.
 var onPurpose = []struct {
 	reason string
 	is     func(command []string, redis, klatch reply) bool
-	ends   bool // the data may differ afterwards, so the stream ends
+	ends   bool // the data may diverge, so abandon the stream
 }{
 	{reason: "Redis has no order for large hashes and for keys", is: func(command []string, redis, klatch reply) bool {
 		return slices.Contains([]string{"hgetall", "hkeys", "hvals", "hscan", "scan", "keys"}, command[0]) && redis.sorted().equal(klatch.sorted())
@@ -100,10 +100,10 @@ var onPurpose = []struct {
 	}},
 }
 
-// wholeDatabase are the commands that read or delete all keys.
+// wholeDatabase lists the commands that read or delete all keys.
 var wholeDatabase = []string{"scan", "keys", "dbsize", "randomkey", "flushdb", "flushall"}
 
-// judge reports whether both answers to a command are the same, or differ on purpose. ends is true if the stream cannot go on.
+// judge reports whether two replies are equal or differ intentionally. ends reports that the stream cannot continue.
 func judge(command []string, redis, klatch reply) (same, ends bool) {
 	same = redis.equal(klatch)
 	command = append([]string{strings.ToLower(command[0])}, command[1:]...)
@@ -115,7 +115,7 @@ func judge(command []string, redis, klatch reply) (same, ends bool) {
 	return same, false
 }
 
-// Random commands get the same answers from klatch and from Redis.
+// klatch and Redis must reply identically to random commands.
 func TestRepliesMatchRedis(t *testing.T) {
 	p := pair{startRedis(t), startKlatch(t)}
 	t.Logf("-seed %d", *seed)
@@ -141,15 +141,15 @@ func TestRepliesMatchRedis(t *testing.T) {
 	t.Logf("%d commands in %v", *commands, time.Since(began).Round(time.Millisecond))
 }
 
-// pair has the addresses of two servers.
+// pair holds the addresses of the two servers.
 type pair struct{ redis, klatch string }
 
-// difference is an answer that differs.
+// difference is a mismatch between two replies.
 type difference struct {
-	index         int // of the command in the stream
+	index         int // position of the command in the stream
 	command       []string
 	redis, klatch reply
-	err           error // a server did not answer
+	err           error // set if a server failed to reply
 }
 
 func (d *difference) String() string {
@@ -159,7 +159,7 @@ func (d *difference) String() string {
 	return fmt.Sprintf("  Redis:  %s\n  klatch: %s", d.redis, d.klatch)
 }
 
-// kind is the same for differences that probably have the same cause.
+// kind returns a key that groups differences likely to share a cause.
 func (d *difference) kind() string {
 	if d.err != nil {
 		return d.err.Error()
@@ -182,7 +182,7 @@ func describe(steps []step) string {
 	return text.String()
 }
 
-// shorten removes commands as long as the answers still differ.
+// shorten shrinks a failing stream by removing commands as long as the replies still differ.
 func (p pair) shorten(steps []step, d *difference) ([]step, *difference) {
 	steps = steps[:d.index+1]
 	for size := len(steps) / 2; size > 0; {
@@ -202,7 +202,7 @@ func (p pair) shorten(steps []step, d *difference) ([]step, *difference) {
 	return steps, d
 }
 
-// run sends a stream to both servers, and returns the first difference or nil.
+// run sends a stream to both servers and returns the first difference, or nil.
 func (p pair) run(steps []step) *difference {
 	redis, err := connect(p.redis)
 	if err != nil {
@@ -243,7 +243,7 @@ func (p pair) run(steps []step) *difference {
 	return nil
 }
 
-// compare compares the answers to a command. queued has the commands since MULTI, which EXEC answers.
+// compare compares the replies to a command. queued holds the commands since MULTI, whose results EXEC returns.
 func compare(command []string, redis, klatch reply, queued *[][]string) (d *difference, ends bool) {
 	commands, expected, answers := [][]string{command}, []reply{redis}, []reply{klatch}
 	switch name := strings.ToLower(command[0]); {
@@ -266,7 +266,7 @@ func compare(command []string, redis, klatch reply, queued *[][]string) (d *diff
 	return nil, false
 }
 
-// server has the connections of all clients to one server.
+// server holds each client's connection to one server.
 type server [clients]connection
 
 type connection struct {
@@ -274,7 +274,7 @@ type connection struct {
 	answers *bufio.Reader
 }
 
-// connect connects the clients, and deletes all data.
+// connect opens all client connections and flushes the server.
 func connect(address string) (s server, err error) {
 	for i := range s {
 		if s[i].net, err = net.Dial("tcp", address); err != nil {
@@ -300,7 +300,7 @@ func (s server) close() {
 	}
 }
 
-// send sends commands of one client at once, and returns their answers.
+// send pipelines one client's commands and returns the replies.
 func (s server) send(steps []step) ([]reply, error) {
 	var text []byte
 	for _, each := range steps {

@@ -10,10 +10,12 @@ import (
 	"strings"
 )
 
-// grammar makes commands: each name stands for one of its texts, chosen at random. In a text, <name> stands for another name, <name>* for
-// up to three of them, and <name>+ for one to three. The keys are few, so that types and states collide.
+// grammar generates commands. Each name expands to one of its productions, chosen at random. In a production, <name> is
+// a nonterminal, <name>* repeats it up to three times, and <name>+ one to three times. There are few keys, so that
+// types and states collide.
 //
-// Times to live are so long that no key ends during a test. Relative and absolute ones are far apart, so GT and LT do not depend on the clock.
+// TTLs are long enough that no key expires during a test. Relative and absolute times are far apart, so GT and LT do
+// not depend on the clock.
 var grammar = map[string][]string{
 	"command": {
 		"get <key>", "get <key>", "strlen <key>", "getrange <key> <index> <index>", "substr <key> <index> <index>", "mget <key>+",
@@ -79,7 +81,7 @@ var grammar = map[string][]string{
 	"keys":  {"0", "1 <key>", "1 <key> <value>", "2 <key> <key>", "1 <key> <value>+", "2 <key>", "-1", "x", "<integer> <key>"},
 }
 
-// scripts are the scripts that commands use.
+// scripts holds the Lua scripts used by generated commands.
 var scripts = []string{
 	"return 1", "return 'x'", "return nil", "return true", "return false", "return 3.99", "return -3.99", "return {1,2,{3,'x',nil,4}}", "return {ok='fine'}", "return {err='ERR bad'}",
 	"return {err='bad'}", "return {}", "return KEYS", "return ARGV", "return {KEYS[1],ARGV[1],#KEYS,#ARGV}", "return redis.status_reply('x')", "return redis.error_reply('MY error')",
@@ -96,7 +98,7 @@ var scripts = []string{
 	"return redis.call('expire',KEYS[1],10000)", "return redis.call('GET',KEYS[1])", "return redis.call('exists')", "return redis.call('append',KEYS[1],1)",
 }
 
-// words returns a random command for a name of the grammar.
+// words expands a grammar symbol into random arguments.
 func words(r *rand.Rand, name string) []string {
 	switch name {
 	case "script":
@@ -108,7 +110,7 @@ func words(r *rand.Rand, name string) []string {
 	texts := grammar[name]
 	text := texts[r.IntN(len(texts))]
 	if !strings.Contains(text, "<") && name != "command" && name != "keys" && name != "range" && !strings.HasSuffix(name, "-option") {
-		return []string{text} // one argument, which may have spaces
+		return []string{text} // a single argument, which may contain spaces
 	}
 	var all []string
 	for word := range strings.SplitSeq(text, " ") {
@@ -130,20 +132,20 @@ func words(r *rand.Rand, name string) []string {
 	return all
 }
 
-// step is one command of a client.
+// step is a command sent by one client.
 type step struct {
 	client int
 	args   []string
-	last   bool // the client reads the answers before it sends more
+	last   bool // ends a pipeline: read the replies before sending more
 }
 
-// clients is how many clients a stream has. The second one speaks RESP3.
+// clients is the number of clients per stream. The second one speaks RESP3.
 const clients = 2
 
-// stream returns random commands.
+// stream returns n random commands.
 func stream(r *rand.Rand, n int) []step {
 	steps := make([]step, n)
-	client, open := 0, [clients]bool{} // whether MULTI has begun a transaction
+	client, open := 0, [clients]bool{} // whether each client is inside MULTI
 	for i := range steps {
 		s := step{client: client, args: words(r, "command"), last: r.IntN(4) == 0}
 		for open[client] && slices.Contains(wholeDatabase, s.args[0]) {
@@ -155,7 +157,7 @@ func stream(r *rand.Rand, n int) []step {
 		case "exec", "discard", "reset":
 			open[client] = false
 		}
-		switch r.IntN(50) { // a wrong number of arguments
+		switch r.IntN(50) { // occasionally change the arity or the case
 		case 0:
 			s.args = append(s.args, words(r, "value")...)
 		case 1:

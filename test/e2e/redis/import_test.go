@@ -19,7 +19,7 @@ import (
 	"klatch/internal/testkit/testcert"
 )
 
-// runImport runs klatch redis import and returns what it prints.
+// runImport runs klatch redis import and returns its output.
 func runImport(t *testing.T, args ...string) string {
 	t.Helper()
 	command := exec.Command(klatch(t), append([]string{"redis", "import"}, args...)...)
@@ -41,7 +41,7 @@ func dial(t *testing.T, address string, options ...redis.DialOption) redis.Conn 
 	return c
 }
 
-// do runs a command, whose words have no spaces.
+// do runs a command. Its arguments must not contain spaces.
 func do(t *testing.T, c redis.Conn, format string, args ...any) any {
 	t.Helper()
 	words := redis.Args{}.AddFlat(strings.Fields(fmt.Sprintf(format, args...)))
@@ -52,19 +52,19 @@ func do(t *testing.T, c redis.Conn, format string, args ...any) any {
 	return answer
 }
 
-// fill makes keys: strings and hashes, every second one with a time to live.
+// fill is a script that creates strings and hashes, half of them with a TTL.
 const fill = `for i = 0, ARGV[1]-1 do
 	if i % 4 < 2 then redis.call('set', 'key:'..i, 'text'..i) else redis.call('hset', 'key:'..i, 'a', i, 'b', 2*i) end
 	if i % 2 == 1 then redis.call('expire', 'key:'..i, 1000+i) end
 end`
 
-// stored is a key as a server has it.
+// stored is a key's value and TTL on a server.
 type stored struct {
 	value string
 	ttl   time.Duration
 }
 
-// readAll returns the keys that fill has made.
+// readAll reads the keys created by fill.
 func readAll(t *testing.T, c redis.Conn, keys int) []stored {
 	t.Helper()
 	for i := range keys {
@@ -84,7 +84,7 @@ func readAll(t *testing.T, c redis.Conn, keys int) []stored {
 	return all
 }
 
-// klatch redis import copies strings and hashes with their times to live. A second run changes nothing.
+// klatch redis import copies strings and hashes with their TTLs. A second run changes nothing.
 func TestImportFromRedis(t *testing.T) {
 	const keys = 5000
 	from, to := startRedis(t, "--requirepass", "secret word"), startKlatch(t)
@@ -128,7 +128,7 @@ func TestImportFromRedis(t *testing.T) {
 	}
 }
 
-// The source may need TLS and a user, and the node a token.
+// The source may require TLS and a username, and the node a token.
 func TestImportWithTLSAndAToken(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
@@ -146,6 +146,6 @@ func TestImportWithTLSAndAToken(t *testing.T) {
 	do(t, dial(t, from), "SET a 1")
 	printed := runImport(t, "rediss://app:secret@localhost:"+port, "--ca-file", authority.File, "--to", to, "--token-file", file("token"))
 	if printed != "1 keys copied\n" {
-		t.Errorf("it printed %s", printed)
+		t.Errorf("import output = %q, want 1 key copied", printed)
 	}
 }

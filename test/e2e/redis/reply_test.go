@@ -11,11 +11,11 @@ import (
 	"strings"
 )
 
-// reply is an answer of a server.
+// reply is a parsed RESP reply.
 type reply struct {
-	kind  byte    // the first byte, such as $
-	text  string  // the rest of the first line, and the bytes of a string
-	parts []reply // of an array, a set or a map
+	kind  byte    // type byte, such as $
+	text  string  // rest of the first line, plus the payload of a bulk string
+	parts []reply // elements of an array, set or map
 }
 
 func readReply(r *bufio.Reader) (reply, error) {
@@ -24,7 +24,7 @@ func readReply(r *bufio.Reader) (reply, error) {
 		return reply{}, err
 	}
 	if len(line) < 3 || !strings.HasSuffix(line, "\r\n") {
-		return reply{}, fmt.Errorf("%q is no line of an answer", line)
+		return reply{}, fmt.Errorf("malformed reply line %q", line)
 	}
 	made := reply{kind: line[0], text: line[1 : len(line)-2]}
 	switch made.kind {
@@ -32,7 +32,7 @@ func readReply(r *bufio.Reader) (reply, error) {
 		return made, nil
 	case '$', '=', '*', '~', '%', '>':
 	default:
-		return reply{}, fmt.Errorf("%q is no line of an answer", line)
+		return reply{}, fmt.Errorf("malformed reply line %q", line)
 	}
 	n, err := strconv.Atoi(made.text)
 	if err != nil || n < 0 {
@@ -57,7 +57,7 @@ func readReply(r *bufio.Reader) (reply, error) {
 	return made, nil
 }
 
-// String returns the bytes of the answer in a readable form.
+// String returns a readable form of the reply.
 func (r reply) String() string {
 	if len(r.parts) == 0 {
 		return strings.Trim(strconv.Quote(string(r.kind)+r.text), `"`)
@@ -73,7 +73,7 @@ func (r reply) equal(other reply) bool {
 	return r.kind == other.kind && r.text == other.text && slices.EqualFunc(r.parts, other.parts, reply.equal)
 }
 
-// sorted returns the answer with all arrays in the same order.
+// sorted returns the reply with all arrays sorted recursively.
 func (r reply) sorted() reply {
 	r.parts = slices.Clone(r.parts)
 	for i, p := range r.parts {

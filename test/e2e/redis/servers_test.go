@@ -14,7 +14,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// maxStart is how long a server may take to start. Test machines may be slow.
+// maxStart is the server startup timeout. It is generous because test machines may be slow.
 const maxStart = 30 * time.Second
 
 // startRedis starts a Redis server and returns its address.
@@ -25,7 +25,7 @@ func startRedis(t *testing.T, options ...string) string {
 	return address
 }
 
-// startKlatch starts a node and returns its address for clients of Redis.
+// startKlatch starts a node and returns its Redis address.
 func startKlatch(t *testing.T, options ...string) string {
 	address := testkit.ReserveAddress(t)
 	startServer(t, address, append([]string{klatch(t), "serve", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
@@ -33,7 +33,7 @@ func startKlatch(t *testing.T, options ...string) string {
 	return address
 }
 
-// klatch returns the path of the program, which make build makes.
+// klatch returns the path of the binary built by make build.
 func klatch(t *testing.T) string {
 	path, err := filepath.Abs("../../../bin/klatch")
 	if err != nil {
@@ -42,13 +42,13 @@ func klatch(t *testing.T) string {
 	return path
 }
 
-// startServer starts a program and waits until it listens. The program ends with the test.
+// startServer runs a program until the test ends, and waits for it to listen on address.
 func startServer(t *testing.T, address string, command ...string) {
 	t.Helper()
 	process, log := exec.Command(command[0], command[1:]...), &bytes.Buffer{}
 	process.Dir, process.Stdout, process.Stderr = t.TempDir(), log, log
 	if err := process.Start(); err != nil {
-		t.Fatalf("%v (make build redis-apps-tools installs it)", err)
+		t.Fatalf("%v (run make build tools)", err)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- process.Wait() }()

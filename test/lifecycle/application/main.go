@@ -1,6 +1,6 @@
-// Command application is a Go program that embeds a klatch node, for the lifecycle test. It takes the arguments of
-// klatch serve, as --KEY=VALUE, and runs until SIGTERM. With the command "revoke USER" in place of "serve", it revokes
-// the user's sessions and exits, as a cron job would.
+// Command application is a Go program with an embedded klatch node, used by the lifecycle test. It takes the flags of
+// klatch serve as --KEY=VALUE and runs until SIGTERM. Given "revoke USER" instead of "serve", it revokes the user's
+// sessions and exits, like a cron job.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Apps is the application of the other files in this folder in Go, with scs and with gorilla: apps PORT REDIS-PORT
+// Apps is the Go version of the test application in this directory, on scs and gorilla. Usage: apps PORT REDIS-PORT
 package main
 
 import (
@@ -30,7 +30,7 @@ func main() {
 	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Args[1], nil))
 }
 
-// work is how long a request of this kind takes, between the read of its session and the save.
+// work returns the request's simulated processing time between session load and save.
 func work(r *http.Request) time.Duration {
 	ms, _ := strconv.Atoi(r.FormValue("work"))
 	return time.Duration(ms) * time.Millisecond
