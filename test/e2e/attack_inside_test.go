@@ -42,14 +42,14 @@ func forgedGossip(t *testing.T, s *site) {
 		_, list, _ := n.command("tenant", "list", "-o", "json")
 		return list
 	}
-	before, strangers := tenants(), n.counter("klatch_bus_rejected_total")
-	stranger := proto.Sender{Node: "n2", Incarnation: 4711}
+	before, rejected := tenants(), n.counter("klatch_bus_rejected_total")
+	attacker := proto.Sender{Node: "n2", Incarnation: 4711}
 	items := [][]byte{
 		proto.EncodeNotification(proto.TenantChanged{Name: "victim", Version: math.MaxInt64, Removed: true}),
 		proto.EncodeNotification(proto.Purge{Tenant: "default", Epoch: math.MaxUint64}),
 	}
-	batch, _ := proto.PackBatch(stranger, 1, items, true, proto.MaxMessageBytes)
-	for _, message := range [][]byte{batch, proto.EncodeMessage(proto.Leave{Sender: stranger, Last: 1})} {
+	batch, _ := proto.PackBatch(attacker, 1, items, true, proto.MaxMessageBytes)
+	for _, message := range [][]byte{batch, proto.EncodeMessage(proto.Leave{Sender: attacker, Last: 1})} {
 		datagram, err := net.Dial("udp", n.gossip)
 		if err != nil {
 			t.Fatal(err)
@@ -68,7 +68,7 @@ func forgedGossip(t *testing.T, s *site) {
 		stream.Close()
 	}
 	testkit.Eventually(t, maxWait, func() error {
-		if heard := n.counter("klatch_bus_rejected_total"); heard == strangers {
+		if received := n.counter("klatch_bus_rejected_total"); received == rejected {
 			return fmt.Errorf("klatch_bus_rejected_total has not increased")
 		}
 		return nil

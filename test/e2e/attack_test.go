@@ -35,7 +35,7 @@ func TestAttack(t *testing.T) {
 		{"Forged gossip changes nothing", forgedGossip},
 		{"No secret of a session is in logs, metrics, events or the store", leakedSecrets},
 		{"A web page cannot steer the API", pagesAgainstTheAPI},
-		{"Strangers cannot purge", purgesByStrangers},
+		{"Strangers cannot purge", unauthenticatedPurges},
 		{"Forwarding headers of clients are not believed", forwardingHeaders},
 		{"Writes to many URLs leave other objects in the cache", writesToManyURLs},
 		{"Requests that bypass the cache share a fetch", bypassTogether},
@@ -153,7 +153,7 @@ func (o *origin) count(path string) int {
 }
 
 // page sends a request to the caching proxy through HAProxy.
-func (s *site) page(t *testing.T, method, path string, headers ...string) answer {
+func (s *site) page(t *testing.T, method, path string, headers ...string) reply {
 	t.Helper()
 	a, err := request(t.Context(), method, "http://"+s.pages.nonsticky+path, "", headers...)
 	if err != nil {
@@ -284,7 +284,7 @@ func pagesAgainstTheAPI(t *testing.T, s *site) {
 	}
 }
 
-func purgesByStrangers(t *testing.T, s *site) {
+func unauthenticatedPurges(t *testing.T, s *site) {
 	s.page(t, http.MethodGet, "/purged") // warm one node's cache
 	for _, method := range []string{"PURGE", "BAN", http.MethodTrace, http.MethodConnect} {
 		status, _ := raw(t, s.pages.nonsticky, method+" /purged HTTP/1.1\r\nHost: "+s.pages.nonsticky+"\r\nConnection: close\r\n\r\n")
@@ -319,7 +319,7 @@ func forwardingHeaders(t *testing.T, s *site) {
 
 func writesToManyURLs(t *testing.T, s *site) {
 	url := "http://" + s.nodes[0].proxy
-	get := func(path string) answer { return send(t, http.MethodGet, url+path, "", ok) }
+	get := func(path string) reply { return send(t, http.MethodGet, url+path, "", ok) }
 	get("/kept")
 	before := s.origin.count("/kept")
 	const writers = 8

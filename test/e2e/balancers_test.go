@@ -123,9 +123,9 @@ func (u *balancedUser) do(method string) (node string, err error) {
 	if response.StatusCode/100 != 2 {
 		return "", fmt.Errorf("%s: %s", method, response.Status)
 	}
-	var answer struct{ Node string }
-	err = json.NewDecoder(response.Body).Decode(&answer)
-	return answer.Node, err
+	var reply struct{ Node string }
+	err = json.NewDecoder(response.Body).Decode(&reply)
+	return reply.Node, err
 }
 
 // testKilledNode kills a node while users update their sessions. Only requests in flight at that moment may fail.

@@ -98,8 +98,8 @@ func (d *device) changed() (urls []string) {
 	return urls
 }
 
-// hears waits until the device has received want changes. It fails the test if there are more.
-func (d *device) hears(want int) {
+// awaitChanges waits until the device has received want changes. It fails the test if there are more.
+func (d *device) awaitChanges(want int) {
 	d.t.Helper()
 	testkit.Eventually(d.t, maxWait, func() error {
 		if got := len(d.changed()); got < want {
@@ -117,21 +117,21 @@ func (d *device) hears(want int) {
 func (d *device) missed(changes []string) (missing, twice string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	heard, reset := map[string]int{}, -1 // indexes in d.events of each change and of the last reset
+	received, reset := map[string]int{}, -1 // indexes in d.events of each change and of the last reset
 	for place, e := range d.events {
 		if e.kind == "reset" {
 			reset = place
 		}
 		for _, url := range e.URLs {
-			if _, again := heard[url]; again && twice == "" {
+			if _, again := received[url]; again && twice == "" {
 				twice = url
 			}
-			heard[url] = place
+			received[url] = place
 		}
 	}
 	before := -1
 	for _, url := range changes {
-		place, ok := heard[url]
+		place, ok := received[url]
 		switch {
 		case ok:
 			before = place
@@ -156,7 +156,7 @@ func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
 	for i := range changes {
 		s.put("http://"+s.nodes[i%3].proxy+"/shop", "ann:cart", i)
 		for j, d := range devices {
-			d.hears(i + 1)
+			d.awaitChanges(i + 1)
 			if got := s.read(s.nodes[j], "ann:cart"); got != i {
 				t.Errorf("after the event for state %d, %s returned state %d", i, s.nodes[j].name, got)
 			}
@@ -174,7 +174,7 @@ func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
 		}
 	}
 	for i, d := range devices {
-		d.hears(2 * changes)
+		d.awaitChanges(2 * changes)
 		if got := d.changed()[changes:]; !slices.Equal(got, want) {
 			t.Errorf("device %d got %v\nwant %v", i, got, want)
 		}

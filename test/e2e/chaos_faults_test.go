@@ -72,33 +72,33 @@ var faults = []fault{
 	{
 		name: "a node has a store of its own", always: true,
 		inject: func(r *faulty) {
-			r.stranger(func(*netNode) { r.store = "sqlite:" + filepath.Join(r.t.TempDir(), "klatch.db") })
+			r.addMisconfigured(func(*netNode) { r.store = "sqlite:" + filepath.Join(r.t.TempDir(), "klatch.db") })
 		},
 		seen:   func(r *faulty) error { return r.refuses("other-store") },
 		repair: (*faulty).correct,
 	},
 	{
 		name:   "a node has the name of another",
-		inject: func(r *faulty) { r.stranger(func(n *netNode) { n.name = r.nodes[0].name }) },
+		inject: func(r *faulty) { r.addMisconfigured(func(n *netNode) { n.name = r.nodes[0].name }) },
 		seen:   func(r *faulty) error { return r.refuses("name-taken") },
 		repair: (*faulty).correct,
 	},
 	{
 		name:   "a node has a wrong clock",
-		inject: func(r *faulty) { r.stranger(func(n *netNode) { n.clock = 5 * time.Second }) },
+		inject: func(r *faulty) { r.addMisconfigured(func(n *netNode) { n.clock = 5 * time.Second }) },
 		seen:   func(r *faulty) error { return r.refuses("clock-off") },
 		repair: (*faulty).correct,
 	},
 	{
 		name: "the disk of the store is full", always: true,
 		inject: func(r *faulty) { r.undo = fill(r.t, r.storeDir) },
-		seen:   func(r *faulty) error { return r.allSay("store-read-only", "disk-low") }, // small writes may still fit
+		seen:   func(r *faulty) error { return r.allReport("store-read-only", "disk-low") }, // small writes may still fit
 		repair: func(r *faulty) { r.undo() },
 	},
 	{
 		name:   "the store's file is moved away",
 		inject: func(r *faulty) { r.moveStore("", ".away") },
-		seen:   func(r *faulty) error { return r.allSay("store-read-only") },
+		seen:   func(r *faulty) error { return r.allReport("store-read-only") },
 		repair: func(r *faulty) { r.moveStore(".away", "") },
 	},
 	{
@@ -114,7 +114,7 @@ var faults = []fault{
 			}
 			r.undo = func() { db.Close() }
 		},
-		seen:   func(r *faulty) error { return r.allSay("store-read-only") },
+		seen:   func(r *faulty) error { return r.allReport("store-read-only") },
 		repair: func(r *faulty) { time.Sleep(8 * time.Second); r.undo() },
 	},
 	{
@@ -134,7 +134,7 @@ var faults = []fault{
 			}
 			r.undo = func() { _ = unix.Prlimit(pid, unix.RLIMIT_NOFILE, &old, nil) }
 		},
-		seen:   func(r *faulty) error { return r.victim.says("files-low") },
+		seen:   func(r *faulty) error { return r.victim.reports("files-low") },
 		repair: func(r *faulty) { r.undo() },
 	},
 }
@@ -215,7 +215,7 @@ func (r *faulty) link(n *netNode, state string) {
 }
 
 // addMisconfigured adds a misconfigured node and makes it the victim.
-func (r *faulty) stranger(setUp func(*netNode)) {
+func (r *faulty) addMisconfigured(setUp func(*netNode)) {
 	store := r.store
 	if len(r.nodes) == 3 {
 		r.add("n4")
@@ -254,11 +254,11 @@ func (r *faulty) refuses(problem string) error {
 	if status, _ := r.victim.readiness(); status != http.StatusServiceUnavailable {
 		return fmt.Errorf("/readyz answers %d", status)
 	}
-	return r.victim.says(problem)
+	return r.victim.reports(problem)
 }
 
-// says returns nil if the node's /readyz lists any of the problems.
-func (n *node) says(problems ...string) error {
+// reports returns nil if the node's /readyz lists any of the problems.
+func (n *node) reports(problems ...string) error {
 	got, err := request(n.t.Context(), http.MethodGet, "http://"+n.admin+"/readyz", "")
 	for _, problem := range problems {
 		if err != nil || strings.Contains(string(got.body), `"`+problem+`"`) {
@@ -268,9 +268,9 @@ func (n *node) says(problems ...string) error {
 	return fmt.Errorf("%s says %s", n.name, got.body)
 }
 
-func (r *faulty) allSay(problems ...string) error {
+func (r *faulty) allReport(problems ...string) error {
 	for _, n := range r.nodes {
-		if err := n.says(problems...); err != nil {
+		if err := n.reports(problems...); err != nil {
 			return err
 		}
 	}

@@ -24,9 +24,9 @@ import (
 // data returns the node's data directory, which is a separate file system.
 func (n *netNode) data() string { return filepath.Join(n.dir, "data") }
 
-// foundOrJoin prepares a machine as an operator would: it runs klatch init on the first one and copies the secret to
+// bootstrapOrJoin prepares a machine as an operator would: it runs klatch init on the first one and copies the secret to
 // the others.
-func (n *netNode) foundOrJoin() {
+func (n *netNode) bootstrapOrJoin() {
 	n.t.Helper()
 	if err := errors.Join(os.Mkdir(n.data(), 0o700), unix.Mount("tmpfs", n.data(), "tmpfs", 0, "size=512m")); err != nil {
 		n.t.Fatal(err)
@@ -167,7 +167,7 @@ var heldFaults = []fault{
 	{
 		name: "the disk of the leader is full", always: true,
 		inject: func(r *faulty) { r.undo = fill(r.t, r.victim.data()) },
-		seen:   func(r *faulty) error { return r.victim.says("disk-low", "store-read-only") },
+		seen:   func(r *faulty) error { return r.victim.reports("disk-low", "store-read-only") },
 		repair: func(r *faulty) { r.undo() },
 	},
 	{
@@ -345,7 +345,7 @@ func TestPartitionedNodeIsReadyOnceItsStoreWorks(t *testing.T) {
 		}
 		return nil
 	})
-	testkit.Eventually(t, maxWait, func() error { return victim.says("isolated") })
+	testkit.Eventually(t, maxWait, func() error { return victim.reports("isolated") })
 	if status, _ := victim.readiness(); status != http.StatusServiceUnavailable {
 		t.Errorf("/readyz of the partitioned node: got %d, want 503", status)
 	}

@@ -76,7 +76,7 @@ func isolate(t *testing.T, n *network) {
 	}
 	for i := range n.nodes {
 		client(i, "n", func(n *netNode) error {
-			lease, err := n.lend(path, `{"wait":"10s"}`)
+			lease, err := n.acquire(path, `{"wait":"10s"}`)
 			if err != nil {
 				return err
 			}

@@ -48,7 +48,7 @@ func TestChaosLostInvalidations(t *testing.T) {
 
 	split([]*netNode{a, b}, []*netNode{c})
 	begin := time.Now()
-	t.Logf("the isolated node checked every read after %s", waitDistrust(t, c).Round(time.Millisecond))
+	t.Logf("the isolated node checked every read after %s", waitOutOfSync(t, c).Round(time.Millisecond))
 	time.Sleep(10*time.Second - time.Since(begin))
 	heals(t, n)
 	time.Sleep(time.Second)
@@ -95,7 +95,7 @@ func TestChaosPartitionOfTwoAgainstThree(t *testing.T) {
 
 	begin := time.Now()
 	split(n.nodes[:2], n.nodes[2:])
-	t.Logf("all nodes checked every read after %s", waitDistrust(t, n.nodes...).Round(time.Millisecond))
+	t.Logf("all nodes checked every read after %s", waitOutOfSync(t, n.nodes...).Round(time.Millisecond))
 	traffic.endure(begin, lasting(15*time.Second, 90*time.Second))
 }
 
@@ -109,7 +109,7 @@ func TestChaosOneWayPartition(t *testing.T) {
 
 	begin := time.Now()
 	cut(n.nodes[0], n.nodes[1])
-	t.Logf("the deaf node checked every read after %s", waitDistrust(t, n.nodes[1]).Round(time.Millisecond))
+	t.Logf("the deaf node checked every read after %s", waitOutOfSync(t, n.nodes[1]).Round(time.Millisecond))
 	traffic.endure(begin, lasting(10*time.Second, time.Minute))
 }
 

@@ -97,7 +97,7 @@ func (n *network) measure(during time.Duration) work {
 // case the write must be rejected.
 func (c *client) incrementLeased(path string, count *increments) {
 	node := c.anyNode()
-	if lease, err := node.lend(path, `{"wait":"10s","ttl":"2s"}`); err == nil {
+	if lease, err := node.acquire(path, `{"wait":"10s","ttl":"2s"}`); err == nil {
 		c.increment(count, http.MethodPatch, "http://"+node.api+path+"?release", fmt.Sprintf(`{"n":%d}`, lease.n+1), lease.header)
 	}
 }

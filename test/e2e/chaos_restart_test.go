@@ -93,7 +93,7 @@ func (n *network) load(address string) (stop func() (rounds, operations int)) {
 	go func() {
 		defer close(done)
 		for ; !over.Load(); rounds++ {
-			report, err := loadTool(n.t.Context(), func(process *exec.Cmd) error { return n.hub.Do(process.Start) },
+			report, err := loadGenerator(n.t.Context(), func(process *exec.Cmd) error { return n.hub.Do(process.Start) },
 				address, "-t", "4", "-ct", "2", "-i", "2", "-ci", "20", "-ts", "20")
 			if err != nil {
 				n.t.Errorf("load through %s: %v", address, err)
@@ -179,8 +179,8 @@ func TestChaosKillUnderLoad(t *testing.T) {
 		if !inFlight {
 			t.Errorf("a request failed although no node was killed at that time: %s", f.what)
 		}
-		if f.answeredBy != "" {
-			t.Errorf("a live node, %s, answered with an error: %s", f.answeredBy, f.what)
+		if f.servedBy != "" {
+			t.Errorf("a live node, %s, answered with an error: %s", f.servedBy, f.what)
 		}
 	}
 	t.Logf("%d requests, %d failed with the nodes that were killed", clients.requests, len(clients.failures))

@@ -21,7 +21,7 @@ func TestChaosLogoutWinsOverSlowSaveOnPartitionedNode(t *testing.T) {
 	a, b := n.nodes[0], n.nodes[1]
 	path, created := a.create(`{"x":0}`)
 	loads := a.nearReads()
-	slow := make(chan answer, 1)
+	slow := make(chan reply, 1)
 	go func() {
 		got, err := request(t.Context(), http.MethodPut, "http://"+a.app+"/app?name=x&value=1&sleep=2000", "", "Cookie: klatch="+created.session.Secret)
 		if err != nil {

@@ -67,42 +67,42 @@ func TestCLIReportsErrorsWithOneLineAndExitCode(t *testing.T) {
 	}
 
 	for name, c := range map[string]struct {
-		args []string
-		env  []string
-		code int
-		says []string
+		args    []string
+		env     []string
+		code    int
+		reports []string
 	}{
-		"unknown command":      {args: []string{"serv"}, code: 2, says: []string{`unknown command "serv"`, "serve"}},
-		"unknown flag":         {args: serve("--nme", "x"), code: 2, says: []string{"--nme", "--help"}},
-		"surplus argument":     {args: serve("x"), code: 2, says: []string{"no arguments"}},
-		"missing argument":     {args: []string{"session", "get"}, code: 2, says: []string{"usage:"}},
-		"unknown output":       {args: []string{"members", "-o", "yaml"}, code: 2, says: []string{"text or json"}},
-		"bad name":             {args: serve("--name", "A B"), code: 2, says: []string{"a-z"}},
-		"bad address":          {args: serve("--http", "nowhere"), code: 2, says: []string{"host:port"}},
-		"bad duration":         {args: serve("--session.idle", "soon"), code: 2, says: []string{"session.idle", "30m"}},
-		"too short":            {args: serve("--session.idle", "1ms"), code: 2, says: []string{"1s"}},
-		"bad conflict mode":    {args: serve("--session.conflict", "x"), code: 2, says: []string{"merge or strict"}},
-		"unknown store":        {args: serve("--store", "redis://x"), code: 2, says: []string{"redis", "sqlite:PATH"}},
-		"key mistyped in file": {args: serve("--config", typo), code: 2, says: []string{`"session.idel"`, `"session.idle"`}},
-		"file is not YAML":     {args: serve("--config", broken), code: 2, says: []string{broken}},
-		"no such file":         {args: serve("--config", filepath.Join(dir, "none")), code: 2, says: []string{"no such file"}},
-		"key mistyped in env":  {args: serve(), env: []string{"KLATCH_NAEM=x"}, code: 2, says: []string{"KLATCH_NAEM", "KLATCH_NAME"}},
-		"exposed http":         {args: serve("--http", "0.0.0.0:0"), code: 2, says: []string{"--tls-cert", "--insecure"}},
-		"secret too short":     {args: serve("--secret-file", badSecret), code: 2, says: []string{badSecret, "/dev/urandom"}},
-		"secret for all":       {args: serve("--secret-file", exposed), code: 2, says: []string{"chmod 600 " + exposed}},
-		"secret in clear text": {args: []string{"keyring", "install", badSecret, "--admin", "http://192.0.2.1:7071"}, code: 2, says: []string{"clear text", "https"}},
-		"no secret to join":    {args: serve("--join", "klatch.example:7946", "--store", "sqlite:new/klatch.db"), code: 2, says: []string{"scp klatch.example:new/secret new/secret"}},
-		"no token in the file": {args: serve("--api-tokens", badToken), code: 2, says: []string{"api-tokens", "line 1", "klatch token new"}},
-		"lone certificate":     {args: serve("--tls-cert", "x"), code: 2, says: []string{"tls-key"}},
-		"port in use":          {args: serve("--http", taken.Addr().String()), code: 1, says: []string{"--http " + taken.Addr().String(), "in use"}},
-		"gossip port in use":   {args: serve("--gossip", taken.Addr().String()), code: 1, says: []string{taken.Addr().String(), "in use"}},
-		"directory is a file":  {args: serve("--store", "sqlite:file/klatch.db"), code: 1, says: []string{"file/klatch.db", "not writable"}},
-		"not a database":       {args: serve("--store", "sqlite:junk.db"), code: 1, says: []string{"junk.db", "not a klatch store"}},
-		"seed is no address":   {args: serve("--join", "nowhere:x"), code: 2, says: []string{"host:port"}},
-		"no node there":        {args: []string{"status", "--admin", "http://" + free}, code: 1, says: []string{"no node is listening", "--admin"}},
-		"no demo there":        {args: []string{"demo", "kill", "n1", "--base-port", strings.TrimPrefix(free, "127.0.0.1:")}, code: 1, says: []string{"no demo runs", "klatch demo"}},
-		"demo of no nodes":     {args: []string{"demo", "--nodes", "0"}, code: 2, says: []string{"--nodes 0"}},
-		"bench: bad option":    {args: []string{"bench", "sessions", "-t", "0"}, code: 2, says: []string{"-t 0"}},
+		"unknown command":      {args: []string{"serv"}, code: 2, reports: []string{`unknown command "serv"`, "serve"}},
+		"unknown flag":         {args: serve("--nme", "x"), code: 2, reports: []string{"--nme", "--help"}},
+		"surplus argument":     {args: serve("x"), code: 2, reports: []string{"no arguments"}},
+		"missing argument":     {args: []string{"session", "get"}, code: 2, reports: []string{"usage:"}},
+		"unknown output":       {args: []string{"members", "-o", "yaml"}, code: 2, reports: []string{"text or json"}},
+		"bad name":             {args: serve("--name", "A B"), code: 2, reports: []string{"a-z"}},
+		"bad address":          {args: serve("--http", "nowhere"), code: 2, reports: []string{"host:port"}},
+		"bad duration":         {args: serve("--session.idle", "soon"), code: 2, reports: []string{"session.idle", "30m"}},
+		"too short":            {args: serve("--session.idle", "1ms"), code: 2, reports: []string{"1s"}},
+		"bad conflict mode":    {args: serve("--session.conflict", "x"), code: 2, reports: []string{"merge or strict"}},
+		"unknown store":        {args: serve("--store", "redis://x"), code: 2, reports: []string{"redis", "sqlite:PATH"}},
+		"key mistyped in file": {args: serve("--config", typo), code: 2, reports: []string{`"session.idel"`, `"session.idle"`}},
+		"file is not YAML":     {args: serve("--config", broken), code: 2, reports: []string{broken}},
+		"no such file":         {args: serve("--config", filepath.Join(dir, "none")), code: 2, reports: []string{"no such file"}},
+		"key mistyped in env":  {args: serve(), env: []string{"KLATCH_NAEM=x"}, code: 2, reports: []string{"KLATCH_NAEM", "KLATCH_NAME"}},
+		"exposed http":         {args: serve("--http", "0.0.0.0:0"), code: 2, reports: []string{"--tls-cert", "--insecure"}},
+		"secret too short":     {args: serve("--secret-file", badSecret), code: 2, reports: []string{badSecret, "/dev/urandom"}},
+		"secret for all":       {args: serve("--secret-file", exposed), code: 2, reports: []string{"chmod 600 " + exposed}},
+		"secret in clear text": {args: []string{"keyring", "install", badSecret, "--admin", "http://192.0.2.1:7071"}, code: 2, reports: []string{"clear text", "https"}},
+		"no secret to join":    {args: serve("--join", "klatch.example:7946", "--store", "sqlite:new/klatch.db"), code: 2, reports: []string{"scp klatch.example:new/secret new/secret"}},
+		"no token in the file": {args: serve("--api-tokens", badToken), code: 2, reports: []string{"api-tokens", "line 1", "klatch token new"}},
+		"lone certificate":     {args: serve("--tls-cert", "x"), code: 2, reports: []string{"tls-key"}},
+		"port in use":          {args: serve("--http", taken.Addr().String()), code: 1, reports: []string{"--http " + taken.Addr().String(), "in use"}},
+		"gossip port in use":   {args: serve("--gossip", taken.Addr().String()), code: 1, reports: []string{taken.Addr().String(), "in use"}},
+		"directory is a file":  {args: serve("--store", "sqlite:file/klatch.db"), code: 1, reports: []string{"file/klatch.db", "not writable"}},
+		"not a database":       {args: serve("--store", "sqlite:junk.db"), code: 1, reports: []string{"junk.db", "not a klatch store"}},
+		"seed is no address":   {args: serve("--join", "nowhere:x"), code: 2, reports: []string{"host:port"}},
+		"no node there":        {args: []string{"status", "--admin", "http://" + free}, code: 1, reports: []string{"no node is listening", "--admin"}},
+		"no demo there":        {args: []string{"demo", "kill", "n1", "--base-port", strings.TrimPrefix(free, "127.0.0.1:")}, code: 1, reports: []string{"no demo runs", "klatch demo"}},
+		"demo of no nodes":     {args: []string{"demo", "--nodes", "0"}, code: 2, reports: []string{"--nodes 0"}},
+		"bench: bad option":    {args: []string{"bench", "sessions", "-t", "0"}, code: 2, reports: []string{"-t 0"}},
 		"bench: no node there": {args: []string{"bench", "sessions", "-b", "http://" + free}, code: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -110,12 +110,12 @@ func TestCLIReportsErrorsWithOneLineAndExitCode(t *testing.T) {
 			if code != c.code {
 				t.Errorf("exit code %d, want %d: %s", code, c.code, stderr)
 			}
-			for _, text := range c.says {
+			for _, text := range c.reports {
 				if !strings.Contains(stderr, text) {
 					t.Errorf("the message does not contain %q: %s", text, stderr)
 				}
 			}
-			if c.says != nil && strings.Count(stderr, "\n") != 1 || strings.Contains(stderr, "goroutine") {
+			if c.reports != nil && strings.Count(stderr, "\n") != 1 || strings.Contains(stderr, "goroutine") {
 				t.Errorf("got more than one line: %s", stderr)
 			}
 		})
@@ -176,8 +176,8 @@ func TestCLIOperatorCommands(t *testing.T) {
 	}
 	_, created := cluster[1].create(`{"x":1}`)
 	for _, c := range []struct {
-		args []string
-		says string
+		args    []string
+		reports string
 	}{
 		{[]string{"status"}, "members of its cluster: 2"},
 		{[]string{"members"}, "n2"},
@@ -185,7 +185,7 @@ func TestCLIOperatorCommands(t *testing.T) {
 		{[]string{"join", cluster[1].gossip}, "joined"},
 		{[]string{"session", "delete", created.session.ID}, "deleted"},
 	} {
-		if out := run(c.args...); !strings.Contains(out, c.says) {
+		if out := run(c.args...); !strings.Contains(out, c.reports) {
 			t.Errorf("%v printed %s", c.args, out)
 		}
 		if out := run(append(c.args, "-o", "json")...); !json.Valid([]byte(out)) {

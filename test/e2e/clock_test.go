@@ -37,7 +37,7 @@ func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 			cluster[1].waitReady()
 			testkit.Eventually(t, maxWait, wrong.clockOff)
 			for _, n := range cluster {
-				n.waitTrusted()
+				n.waitInSync()
 			}
 
 			const each = 20

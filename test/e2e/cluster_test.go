@@ -114,7 +114,7 @@ func (all nodes) waitWhole() {
 	for _, n := range all {
 		n.waitReady()
 		n.waitMembers(len(all))
-		n.waitTrusted()
+		n.waitInSync()
 	}
 }
 
@@ -292,9 +292,9 @@ func (n *node) waitMembers(want int) {
 	})
 }
 
-// waitTrusted waits until the node is in sync with all other members. Until then, it revalidates every read against the
+// waitInSync waits until the node is in sync with all other members. Until then, it revalidates every read against the
 // store.
-func (n *node) waitTrusted() {
+func (n *node) waitInSync() {
 	n.t.Helper()
 	testkit.Eventually(n.t, maxWait, func() error {
 		if !strings.Contains(n.metrics(), "\nklatch_bus_in_sync 1\n") {
@@ -353,7 +353,7 @@ func getJSON(url string, v any) error {
 }
 
 // reply is a parsed HTTP response.
-type answer struct {
+type reply struct {
 	status               int
 	node                 string // the serving node
 	degraded, retryAfter string
@@ -377,7 +377,7 @@ type answer struct {
 }
 
 // attribute returns an attribute's value as JSON, or its decoded bytes if it is binary.
-func (a answer) attribute(name string) string {
+func (a reply) attribute(name string) string {
 	var all map[string]json.RawMessage
 	_ = json.Unmarshal(a.session.Attributes, &all) // no attributes yields an empty result
 	var opaque struct {
@@ -390,8 +390,8 @@ func (a answer) attribute(name string) string {
 }
 
 // request sends an HTTP request and returns the response. Each header has the form "Name: value".
-func request(ctx context.Context, method, url, body string, headers ...string) (answer, error) {
-	var a answer
+func request(ctx context.Context, method, url, body string, headers ...string) (reply, error) {
+	var a reply
 	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return a, err
@@ -429,12 +429,12 @@ func request(ctx context.Context, method, url, body string, headers ...string) (
 }
 
 // do sends a request to the node's API and fails the test unless the response status is in statuses.
-func (n *node) do(method, path, body string, statuses []int, headers ...string) answer {
+func (n *node) do(method, path, body string, statuses []int, headers ...string) reply {
 	n.t.Helper()
 	return send(n.t, method, "http://"+n.api+path, body, statuses, headers...)
 }
 
-func send(t *testing.T, method, url, body string, statuses []int, headers ...string) answer {
+func send(t *testing.T, method, url, body string, statuses []int, headers ...string) reply {
 	t.Helper()
 	a, err := request(t.Context(), method, url, body, headers...)
 	if err != nil {
@@ -449,7 +449,7 @@ func send(t *testing.T, method, url, body string, statuses []int, headers ...str
 	return a
 }
 
-func (n *node) create(attributes string) (path string, created answer) {
+func (n *node) create(attributes string) (path string, created reply) {
 	n.t.Helper()
 	created = n.do(http.MethodPost, "/v1/sessions", `{"attributes":`+attributes+`}`, []int{http.StatusCreated})
 	return "/v1/sessions/" + created.session.ID, created

@@ -76,7 +76,7 @@ func (o operator) findsASessionByItsCookie() (session string) {
 }
 
 func (o operator) findsTheHolderOfALock(session string) {
-	if _, err := o.all[1].lend(session, `{"ttl":"10m"}`); err != nil {
+	if _, err := o.all[1].acquire(session, `{"ttl":"10m"}`); err != nil {
 		o.t.Fatal(err)
 	}
 	// Expect lock and store timings, but no origin timing.

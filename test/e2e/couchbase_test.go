@@ -283,7 +283,7 @@ func TestShutdownWithoutStoreReportsUnsavedWrites(t *testing.T) {
 	for _, n := range cluster {
 		n.waitReady()
 		n.waitMembers(2)
-		n.waitTrusted()
+		n.waitInSync()
 	}
 	a := cluster[0]
 	path, _ := a.create(`{"x":1}`)

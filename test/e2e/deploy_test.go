@@ -52,8 +52,8 @@ func startNames(t *testing.T) *names {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			if answer := n.answer(buffer[:size]); answer != nil {
-				_, _ = socket.WriteTo(answer, from)
+			if reply := n.reply(buffer[:size]); reply != nil {
+				_, _ = socket.WriteTo(reply, from)
 			}
 		}
 	}()
@@ -71,7 +71,7 @@ func (n *names) set(addresses ...string) {
 	n.known = addresses
 }
 
-func (n *names) answer(query []byte) []byte {
+func (n *names) reply(query []byte) []byte {
 	var message dnsmessage.Message
 	if message.Unpack(query) != nil || len(message.Questions) != 1 {
 		return nil
@@ -198,30 +198,30 @@ func (s *restAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = r.ParseForm()
 	user, password, _ := r.BasicAuth()
 	form, path := r.PostForm, strings.TrimSuffix(r.URL.Path, "/")
-	answer := func(status int, body any) {
+	reply := func(status int, body any) {
 		w.WriteHeader(status)
 		_ = json.NewEncoder(w).Encode(body)
 	}
 	if path == "/pools" {
-		answer(200, map[string]any{"isEnterprise": s.enterprise, "pools": []string{}})
+		reply(200, map[string]any{"isEnterprise": s.enterprise, "pools": []string{}})
 		return
 	}
 	if path == "/whoami" {
 		if known, ok := s.users[user]; !ok || known.Get("password") != password {
-			answer(401, "")
+			reply(401, "")
 			return
 		}
-		answer(200, map[string]string{"id": user})
+		reply(200, map[string]string{"id": user})
 		return
 	}
 	if s.admin != [2]string{} && s.admin != [2]string{user, password} {
-		answer(401, "")
+		reply(401, "")
 		return
 	}
 	if r.Method != http.MethodGet {
 		if s.refusals > 0 {
 			s.refusals--
-			answer(503, "busy")
+			reply(503, "busy")
 			return
 		}
 		s.changes = append(s.changes, r.Method+" "+path)
@@ -231,28 +231,28 @@ func (s *restAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodPost && path == "/clusterInit":
 		s.admin = [2]string{form.Get("username"), form.Get("password")}
 		s.made[path] = form
-		answer(200, map[string]string{})
+		reply(200, map[string]string{})
 	case s.admin == [2]string{}:
-		answer(404, "unknown pool")
+		reply(404, "unknown pool")
 	case r.Method == http.MethodGet && path == "/pools/default":
-		answer(200, healthy)
+		reply(200, healthy)
 	case r.Method == http.MethodGet && s.made[path] != nil:
-		answer(200, healthy)
+		reply(200, healthy)
 	case r.Method == http.MethodGet:
-		answer(404, "Requested resource not found.")
+		reply(404, "Requested resource not found.")
 	case r.Method == http.MethodPut && strings.HasPrefix(path, "/settings/rbac/users/local/"):
 		s.users[filepath.Base(path)] = form
-		answer(200, "")
+		reply(200, "")
 	case r.Method == http.MethodPost:
 		name := path + "/" + form.Get("name")
 		if s.made[name] != nil {
-			answer(400, map[string]any{"errors": map[string]string{"_": fmt.Sprintf("%q already exists", form.Get("name"))}})
+			reply(400, map[string]any{"errors": map[string]string{"_": fmt.Sprintf("%q already exists", form.Get("name"))}})
 			return
 		}
 		s.made[name] = form
-		answer(202, "")
+		reply(202, "")
 	default:
-		answer(405, "")
+		reply(405, "")
 	}
 }
 

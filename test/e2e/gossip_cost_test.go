@@ -83,7 +83,7 @@ func startGossip(t *testing.T, build string) (cluster nodes) {
 			n.waitReady()
 			if build != "klatch-nogossip" {
 				n.waitMembers(3)
-				n.waitTrusted()
+				n.waitInSync()
 			}
 		}
 	})
@@ -92,7 +92,7 @@ func startGossip(t *testing.T, build string) (cluster nodes) {
 
 func runGossip(t *testing.T, cluster nodes, args []string) (run gossipRun) {
 	t.Helper()
-	before := cluster.processorSeconds()
+	before := cluster.cpuSeconds()
 	var operations int
 	var mu sync.Mutex // guards operations and run
 	var running sync.WaitGroup
@@ -110,7 +110,7 @@ func runGossip(t *testing.T, cluster nodes, args []string) (run gossipRun) {
 	}
 	running.Wait()
 	run.meanMS /= float64(operations)
-	run.cpuMicros = 1e6 * (cluster.processorSeconds() - before) / float64(operations)
+	run.cpuMicros = 1e6 * (cluster.cpuSeconds() - before) / float64(operations)
 	return run
 }
 
@@ -123,8 +123,8 @@ func withBinary(t *testing.T, build string, f func()) {
 	f()
 }
 
-// processorSeconds returns the total CPU time used by all nodes since they started.
-func (all nodes) processorSeconds() (sum float64) {
+// cpuSeconds returns the total CPU time used by all nodes since they started.
+func (all nodes) cpuSeconds() (sum float64) {
 	for _, n := range all {
 		for line := range strings.SplitSeq(n.metrics(), "\n") {
 			if text, ok := strings.CutPrefix(line, "process_cpu_seconds_total "); ok {

@@ -208,7 +208,7 @@ func (f grayFault) run(t *testing.T) {
 		}
 	}
 	if f.disk {
-		testkit.Eventually(t, maxWait, func() error { return r.victim.says("disk-slow") })
+		testkit.Eventually(t, maxWait, func() error { return r.victim.reports("disk-slow") })
 		r.victim.checkResponsive()
 	}
 	if *long {

@@ -95,15 +95,15 @@ type loadReport struct {
 
 func runLoad(t *testing.T, address string, options ...string) loadReport {
 	t.Helper()
-	report, err := loadTool(t.Context(), (*exec.Cmd).Start, address, options...)
+	report, err := loadGenerator(t.Context(), (*exec.Cmd).Start, address, options...)
 	if err != nil {
 		t.Errorf("load through %s: %v", address, err)
 	}
 	return report
 }
 
-// loadTool runs klatch bench sessions and returns its report. It returns an error if a request failed.
-func loadTool(ctx context.Context, start func(*exec.Cmd) error, address string, options ...string) (report loadReport, err error) {
+// loadGenerator runs klatch bench sessions and returns its report. It returns an error if a request failed.
+func loadGenerator(ctx context.Context, start func(*exec.Cmd) error, address string, options ...string) (report loadReport, err error) {
 	process := exec.CommandContext(ctx, binary, append([]string{"bench", "sessions", "-b", "http://" + address, "-o", "json"}, options...)...)
 	var stdout, stderr bytes.Buffer
 	process.Stdout, process.Stderr = &stdout, &stderr
@@ -149,7 +149,7 @@ func TestHAProxyStickySessionFailsOver(t *testing.T) {
 
 	created := send(t, http.MethodPost, url, "", []int{http.StatusCreated})
 	cookie, owner := created.cookie, created.app.Node
-	update := func() answer {
+	update := func() reply {
 		t.Helper()
 		a := send(t, http.MethodPut, url, "", ok, "Cookie: klatch="+cookie)
 		cookie = a.cookie

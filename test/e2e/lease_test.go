@@ -16,8 +16,8 @@ import (
 	"klatch/internal/testkit"
 )
 
-// lent is a lease acquired through the API.
-type lent struct {
+// clientLease is a lease acquired through the API.
+type clientLease struct {
 	header string // request header carrying the lease token
 	n      int    // session attribute n at acquisition
 	at     time.Time
@@ -26,16 +26,16 @@ type lent struct {
 // errLocked means that the wait for a lease timed out.
 var errLocked = errors.New("the session is locked")
 
-// lend acquires a client lease, or returns errLocked if the wait times out. It is safe for concurrent use.
-func (n *node) lend(path, body string) (lent, error) {
+// acquire acquires a client lease, or returns errLocked if the wait times out. It is safe for concurrent use.
+func (n *node) acquire(path, body string) (clientLease, error) {
 	got, err := request(n.t.Context(), http.MethodPost, "http://"+n.api+path+"/lease", body)
 	if err == nil && got.status == http.StatusLocked {
-		return lent{}, fmt.Errorf("%s: %w", n.name, errLocked)
+		return clientLease{}, fmt.Errorf("%s: %w", n.name, errLocked)
 	}
 	if err != nil || got.status != http.StatusOK {
-		return lent{}, fmt.Errorf("acquiring a lease through %s: %d %s, %v", n.name, got.status, got.body, err)
+		return clientLease{}, fmt.Errorf("acquiring a lease through %s: %d %s, %v", n.name, got.status, got.body, err)
 	}
-	lease := lent{at: time.Now()}
+	lease := clientLease{at: time.Now()}
 	var taken struct {
 		Token   string
 		Session struct {
@@ -48,7 +48,7 @@ func (n *node) lend(path, body string) (lent, error) {
 }
 
 // free releases a client's lease. It is safe for concurrent use.
-func (n *node) free(path string, lease lent) error {
+func (n *node) free(path string, lease clientLease) error {
 	got, err := request(n.t.Context(), http.MethodDelete, "http://"+n.api+path+"/lease", "", lease.header)
 	if err != nil || got.status != http.StatusNoContent {
 		return fmt.Errorf("releasing a lease through %s: %d %s, %v", n.name, got.status, got.body, err)
@@ -58,7 +58,7 @@ func (n *node) free(path string, lease lent) error {
 
 // incrementAlone acquires a lease through the node and adds one to attribute n. The write also releases the lease.
 func (n *node) incrementAlone(path string) error {
-	lease, err := n.lend(path, `{"wait":"30s"}`)
+	lease, err := n.acquire(path, `{"wait":"30s"}`)
 	if err != nil {
 		return err
 	}
@@ -143,18 +143,18 @@ func TestLeaseFencesExpiredHolder(t *testing.T) {
 	cluster := startNodes(t, 3)
 	a, b := cluster[0], cluster[1]
 	path, _ := a.create(`{"x":0}`)
-	late, err := a.lend(path, `{"ttl":"1s"}`)
+	late, err := a.acquire(path, `{"ttl":"1s"}`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	next, err := b.lend(path, `{"wait":"30s"}`)
+	next, err := b.acquire(path, `{"wait":"30s"}`)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("the lease of 1 s was taken over after %s", next.at.Sub(late.at).Round(time.Millisecond))
 	b.do(http.MethodPatch, path+"?release", `{"x":2}`, ok, next.header)
 
-	for _, refused := range []answer{
+	for _, refused := range []reply{
 		a.do(http.MethodPatch, path+"?release", `{"x":1}`, []int{http.StatusConflict}, late.header),
 		a.do(http.MethodDelete, path+"/lease", "", []int{http.StatusConflict}, late.header),
 	} {
@@ -171,7 +171,7 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 	const waiters = 20
 	cluster := startNodes(t, 3)
 	path, _ := cluster[0].create(`{}`)
-	holder, err := cluster[0].lend(path, "")
+	holder, err := cluster[0].acquire(path, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +185,7 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 	for i := range waiters {
 		n := cluster[i%3]
 		waiting.Go(func() {
-			lease, err := n.lend(path, `{"wait":"30s"}`)
+			lease, err := n.acquire(path, `{"wait":"30s"}`)
 			if err != nil {
 				t.Error(err)
 				return
@@ -271,7 +271,7 @@ func outlive(t *testing.T, holder *node, others nodes, fault func()) {
 	for _, n := range others {
 		waited := n.leases("waited")
 		waiting.Go(func() {
-			lease, err := n.lend(path, `{"wait":"30s"}`)
+			lease, err := n.acquire(path, `{"wait":"30s"}`)
 			if err != nil {
 				t.Error(err)
 				return
@@ -316,7 +316,7 @@ func TestLeaseDoesNotBlockReads(t *testing.T) {
 			t.Errorf("%s returned version %s, but version %s is committed", cluster[i%3].name, got.app.Version, created.session.Version)
 		}
 	}
-	lease, err := cluster[0].lend(path, "")
+	lease, err := cluster[0].acquire(path, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -350,7 +350,7 @@ func TestLeaseLetsStickyOwnerReadWithoutTheStore(t *testing.T) {
 	reads, writes := cluster.operations()
 	taken := a.leases("taken")
 	begun := time.Now()
-	var last answer
+	var last reply
 	for i := range 1000 {
 		send(t, http.MethodGet, "http://"+a.app+"/app", "", ok, cookie)
 		if i%100 == 0 {
@@ -387,13 +387,13 @@ func failOverAndBack(t *testing.T, a, b *node, fault func()) {
 	t.Helper()
 	path, created := a.create(`{"k":0}`)
 	cookie := "Cookie: klatch=" + created.session.Secret
-	put := func(n *node, value string, statuses ...int) answer {
+	put := func(n *node, value string, statuses ...int) reply {
 		t.Helper()
 		return send(t, http.MethodPut, "http://"+n.app+"/app?name=k&value="+value, "", statuses, cookie)
 	}
 	for _, busy := range []bool{false, true} {
 		put(a, "1", http.StatusOK)
-		late := make(chan answer, 1)
+		late := make(chan reply, 1)
 		if busy {
 			reads := a.nearReads()
 			go func() {

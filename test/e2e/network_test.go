@@ -101,7 +101,7 @@ func (n *network) add(name string) {
 	}
 	n.nodes = append(n.nodes, node)
 	if n.held {
-		node.foundOrJoin()
+		node.bootstrapOrJoin()
 	}
 	node.move(len(n.nodes))
 	// Faults are firewall rules in the gossip chain. They drop incoming packets, because dropping outgoing ones would
@@ -202,7 +202,7 @@ func (n *network) whole() error {
 		if !right {
 			return fmt.Errorf("%s sees %+v, ready %v", node.name, cluster.Members, cluster.Ready)
 		}
-		if trusted, err := node.trusts(); err != nil || !trusted {
+		if trusted, err := node.inSync(); err != nil || !trusted {
 			return fmt.Errorf("%s has not heard all members: %v", node.name, err)
 		}
 	}
@@ -217,19 +217,19 @@ func (n *network) waitWhole() time.Duration {
 	return time.Since(begin)
 }
 
-// trusts reports whether the node is in sync, and so serves cache entries without revalidating them.
-func (n *netNode) trusts() (bool, error) {
+// inSync reports whether the node is in sync, and so serves cache entries without revalidating them.
+func (n *netNode) inSync() (bool, error) {
 	value, err := n.gauge("klatch_bus_in_sync")
 	return value == 1, err
 }
 
-// waitDistrust waits until the given nodes are out of sync and revalidate every read. It returns the elapsed time.
-func waitDistrust(t *testing.T, all ...*netNode) time.Duration {
+// waitOutOfSync waits until the given nodes are out of sync and revalidate every read. It returns the elapsed time.
+func waitOutOfSync(t *testing.T, all ...*netNode) time.Duration {
 	t.Helper()
 	begin := time.Now()
 	for _, n := range all {
 		testkit.Eventually(t, maxWait, func() error {
-			if trusted, err := n.trusts(); err != nil || trusted {
+			if trusted, err := n.inSync(); err != nil || trusted {
 				return fmt.Errorf("%s is still in sync: %v", n.name, err)
 			}
 			return nil

@@ -51,13 +51,13 @@ func (n *node) command(args ...string) (code int, stdout, stderr string) {
 func (n *node) keyring() (secrets [][]string) {
 	n.t.Helper()
 	code, stdout, stderr := n.command("keyring", "list", "-o", "json")
-	var answer struct {
+	var reply struct {
 		Nodes []struct{ Secrets []string }
 	}
-	if err := json.Unmarshal([]byte(stdout), &answer); code != 0 || err != nil || len(answer.Nodes) == 0 {
+	if err := json.Unmarshal([]byte(stdout), &reply); code != 0 || err != nil || len(reply.Nodes) == 0 {
 		n.t.Fatalf("exit code %d, %v: %s%s", code, err, stdout, stderr)
 	}
-	for _, node := range answer.Nodes {
+	for _, node := range reply.Nodes {
 		secrets = append(secrets, node.Secrets)
 	}
 	return secrets
@@ -142,13 +142,13 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 
 	// A node with the old secret must exit within 5 s with a clear error. Its peers must count the rejected messages
 	// but log only one line.
-	stranger := newNodes(t, 4)[3]
+	outsider := newNodes(t, 4)[3]
 	if err := os.WriteFile(file, []byte(old), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	begun := time.Now()
-	code, _, stderr := klatch(t, t.TempDir(), nil, "serve", "--name", "n4", "--http", stranger.api, "--admin", stranger.admin,
-		"--gossip", stranger.gossip, "--join", a.gossip, "--store", "memory:", "--secret-file", file)
+	code, _, stderr := klatch(t, t.TempDir(), nil, "serve", "--name", "n4", "--http", outsider.api, "--admin", outsider.admin,
+		"--gossip", outsider.gossip, "--join", a.gossip, "--store", "memory:", "--secret-file", file)
 	if took := time.Since(begun); code != 1 || took > 5*time.Second || !strings.Contains(stderr, "has a different secret") || !strings.Contains(stderr, "copy the secret file") {
 		t.Errorf("the node with the old secret exited after %v with code %d: %s", took, code, stderr)
 	}
@@ -247,7 +247,7 @@ func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 		Acknowledged, Unconfirmed []string
 		Alive                     *bool
 	}
-	stamps := func(n *node, method, query, body string) (r receipt) {
+	purges := func(n *node, method, query, body string) (r receipt) {
 		t.Helper()
 		got, err := request(t.Context(), method, "http://"+n.admin+"/v1/stamps"+query, body)
 		if err == nil {
@@ -261,23 +261,23 @@ func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 	const rounds = 60
 	slow := 0
 	for i := range rounds {
-		raiser := cluster[i%3]
-		before := stamps(raiser, http.MethodGet, "", "").Epoch
-		raised := stamps(raiser, http.MethodPost, "", `{"scopes":["tag:red"]}`)
-		if len(raised.Unconfirmed) > 0 { // the response names nodes that did not confirm in time
+		purger := cluster[i%3]
+		before := purges(purger, http.MethodGet, "", "").Epoch
+		issued := purges(purger, http.MethodPost, "", `{"scopes":["tag:red"]}`)
+		if len(issued.Unconfirmed) > 0 { // the response names nodes that did not confirm in time
 			slow++
 			continue
 		}
-		if len(raised.Acknowledged) != 3 {
-			t.Fatalf("purge = %+v, want 3 acknowledgments", raised)
+		if len(issued.Acknowledged) != 3 {
+			t.Fatalf("purge = %+v, want 3 acknowledgments", issued)
 		}
 		for _, n := range cluster {
 			for scope, alive := range map[string]bool{"tag:red": false, "tag:blue": true} {
-				if got := stamps(n, http.MethodGet, "?fetched="+before+"&scope="+scope, ""); got.Alive == nil || *got.Alive != alive {
+				if got := purges(n, http.MethodGet, "?fetched="+before+"&scope="+scope, ""); got.Alive == nil || *got.Alive != alive {
 					t.Errorf("%s on %s after round %d: %+v, want alive %v", scope, n.name, i, got, alive)
 				}
 			}
-			if got := stamps(n, http.MethodGet, "?fetched="+raised.Epoch+"&scope=tag:red", ""); got.Alive == nil || !*got.Alive {
+			if got := purges(n, http.MethodGet, "?fetched="+issued.Epoch+"&scope=tag:red", ""); got.Alive == nil || !*got.Alive {
 				t.Errorf("a page fetched after the purge is invalid on %s: %+v", n.name, got)
 			}
 		}
@@ -288,7 +288,7 @@ func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 	cluster[1].kill()
 	cluster[1].restart()
 	cluster[1].waitReady()
-	if got := stamps(cluster[1], http.MethodGet, "?fetched=1&scope=tag:red", ""); got.Alive == nil || *got.Alive {
+	if got := purges(cluster[1], http.MethodGet, "?fetched=1&scope=tag:red", ""); got.Alive == nil || *got.Alive {
 		t.Errorf("after the restart, got %+v", got)
 	}
 }
@@ -306,17 +306,17 @@ func TestCoherenceCheckOnRunningCluster(t *testing.T) {
 	if code != 0 || len(failures) > 0 || requests == 0 {
 		t.Fatalf("exit code %d: %s%s; %d requests, failures: %v", code, stdout, stderr, requests, failures)
 	}
-	var answer struct {
+	var reply struct {
 		Nodes []struct {
 			Node    string
 			Sampled int
 			Looks   []struct{ Served, Stale int }
 		}
 	}
-	if err := json.Unmarshal([]byte(stdout), &answer); err != nil || len(answer.Nodes) != 3 {
+	if err := json.Unmarshal([]byte(stdout), &reply); err != nil || len(reply.Nodes) != 3 {
 		t.Fatalf("%v: %s", err, stdout)
 	}
-	if n := answer.Nodes[1]; n.Sampled != 1 || len(n.Looks) != 2 || n.Looks[1].Served != 1 {
+	if n := reply.Nodes[1]; n.Sampled != 1 || len(n.Looks) != 2 || n.Looks[1].Served != 1 {
 		t.Errorf("the node that writes: %+v", n)
 	}
 	if code, stdout, stderr := cluster[0].command("check", "coherence", "--after", "100ms"); code != 0 || !strings.Contains(stdout, "SERVED") {

@@ -92,14 +92,14 @@ type result struct {
 }
 
 func (p *prometheus) query(expression string) (series []result, err error) {
-	var answer struct {
+	var reply struct {
 		Error string
 		Data  struct{ Result []result }
 	}
-	if err := getJSON("http://"+p.address+"/api/v1/query?query="+url.QueryEscape(expression), &answer); err != nil {
+	if err := getJSON("http://"+p.address+"/api/v1/query?query="+url.QueryEscape(expression), &reply); err != nil {
 		return nil, err
 	}
-	for _, one := range answer.Data.Result {
+	for _, one := range reply.Data.Result {
 		if one.Value[1] != "NaN" {
 			series = append(series, one)
 		}

@@ -151,7 +151,7 @@ func TestSessionLogoutWinsOverSlowSave(t *testing.T) {
 	cookie := "Cookie: klatch=" + created.session.Secret + "~" + created.session.Version + ".n1"
 
 	loads := a.nearReads()
-	slow := make(chan answer, 1)
+	slow := make(chan reply, 1)
 	go func() {
 		got, err := request(t.Context(), http.MethodPut, "http://"+a.app+"/app?name=x&value=1&sleep=2000", "", cookie)
 		if err != nil {
@@ -176,12 +176,12 @@ func TestSessionLogoutWinsOverSlowSave(t *testing.T) {
 	}
 }
 
-// failedRequest describes a failed request. answeredBy names the node that returned the error, or is empty if none
+// failedRequest describes a failed request. servedBy names the node that returned the error, or is empty if none
 // responded.
 type failedRequest struct {
-	at         time.Time
-	answeredBy string
-	what       string
+	at       time.Time
+	servedBy string
+	what     string
 }
 
 // One node is killed under load. Only requests to that node may fail, and the survivors must have every acknowledged
@@ -233,8 +233,8 @@ func TestSessionWritesSurviveKillUnderLoad(t *testing.T) {
 			if after := f.at.Sub(killed); after < 0 || after > noticing {
 				t.Errorf("a request failed %s after the kill: %s", after, f.what)
 			}
-			if f.answeredBy != "" {
-				t.Errorf("a live node, %s, answered with an error: %s", f.answeredBy, f.what)
+			if f.servedBy != "" {
+				t.Errorf("a live node, %s, answered with an error: %s", f.servedBy, f.what)
 			}
 		}
 		for _, n := range []*node{cluster[0], cluster[2]} {

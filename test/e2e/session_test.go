@@ -115,9 +115,9 @@ func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 		return sum
 	}
 	before := loads()
-	var underWay sync.WaitGroup
+	var inFlight sync.WaitGroup
 	for i := range 9 {
-		underWay.Go(func() {
+		inFlight.Go(func() {
 			got, err := request(t.Context(), http.MethodPut, fmt.Sprintf("http://%s/app?name=a%d&value=1&sleep=2000", cluster[i%3].app, i), "", cookie)
 			if err != nil || got.status != http.StatusOK || got.cookie != "" {
 				t.Errorf("request %d: %+v, %v", i, got, err)
@@ -142,7 +142,7 @@ func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 		}
 		n.do(http.MethodPatch, path, `{"x":"planted"}`, []int{http.StatusConflict})
 	}
-	underWay.Wait()
+	inFlight.Wait()
 	for _, n := range cluster {
 		got := n.do(http.MethodGet, "/v1/sessions/"+next.session.ID+"?consistency=latest", "", ok)
 		for i := range 9 {
@@ -206,12 +206,12 @@ func TestSessionCorruptionAffectsNoOtherSession(t *testing.T) {
 	url := newStore(t)
 	cluster := launchNodes(t, 3, url)
 	cluster.waitWhole()
-	damaged, created := cluster[0].create(`{"x":1}`)
+	corrupt, created := cluster[0].create(`{"x":1}`)
 	healthy, _ := cluster[0].create(`{"x":2}`)
 	key := proto.NewKey("default", proto.KindSession, created.session.ID)
-	damage(t, url, key)
+	corruptRecord(t, url, key)
 	for _, n := range cluster[1:] { // the first node has the session cached
-		got := n.do(http.MethodGet, damaged, "", []int{http.StatusInternalServerError})
+		got := n.do(http.MethodGet, corrupt, "", []int{http.StatusInternalServerError})
 		if got.problem.Type != "urn:klatch:error:session-corrupt" {
 			t.Errorf("%s returned the wrong error: %s", n.name, got.body)
 		}
@@ -223,14 +223,14 @@ func TestSessionCorruptionAffectsNoOtherSession(t *testing.T) {
 	for _, n := range cluster {
 		n.do(http.MethodPatch, healthy, `{"y":1}`, ok)
 	}
-	cluster[1].do(http.MethodDelete, damaged, "", []int{http.StatusNoContent})
+	cluster[1].do(http.MethodDelete, corrupt, "", []int{http.StatusNoContent})
 	for _, n := range cluster {
-		n.do(http.MethodGet, damaged, "", notFound)
+		n.do(http.MethodGet, corrupt, "", notFound)
 	}
 }
 
 // corruptRecord overwrites a stored record with garbage.
-func damage(t *testing.T, url string, key proto.Key) {
+func corruptRecord(t *testing.T, url string, key proto.Key) {
 	t.Helper()
 	var opened interface {
 		store.Store

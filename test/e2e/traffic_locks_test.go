@@ -55,31 +55,31 @@ func (c *client) changesDocuments() {
 	default:
 		o := history.Operation{Key: id, Kind: history.Write, Ends: true}
 		// Without If-Match, a second delete would return the version of the first.
-		c.askFor(documentOutcome, c.anyNode(), o, http.MethodDelete, "/v1/documents/"+id, "", "If-Match: *")
+		c.callWith(documentOutcome, c.anyNode(), o, http.MethodDelete, "/v1/documents/"+id, "", "If-Match: *")
 	}
 }
 
-func (c *client) readDocument(n *netNode, id, level string) answer {
+func (c *client) readDocument(n *netNode, id, level string) reply {
 	o := history.Operation{Key: id, Kind: history.Read, Level: level}
 	var headers []string
 	if level == history.Session && c.tokens[id] > 0 {
 		o.Token = c.tokens[id]
 		headers = []string{"Klatch-After: " + o.Token.String()}
 	}
-	return c.askFor(documentOutcome, n, o, http.MethodGet, "/v1/documents/"+id+"?consistency="+level, "", headers...)
+	return c.callWith(documentOutcome, n, o, http.MethodGet, "/v1/documents/"+id+"?consistency="+level, "", headers...)
 }
 
-func (c *client) putDocument(n *netNode, id string, expect proto.Version) answer {
+func (c *client) putDocument(n *netNode, id string, expect proto.Version) reply {
 	o := history.Operation{Key: id, Kind: history.Write, Value: c.traffic.next("v"), Expect: expect}
 	var headers []string
 	if expect > 0 {
 		o.Kind, headers = history.CAS, []string{fmt.Sprintf(`If-Match: "%s"`, expect)}
 	}
-	return c.askFor(documentOutcome, n, o, http.MethodPut, "/v1/documents/"+id, o.Value, headers...)
+	return c.callWith(documentOutcome, n, o, http.MethodPut, "/v1/documents/"+id, o.Value, headers...)
 }
 
 // documentOutcome is like outcome, for documents. Reading a deleted document returns the tombstone's version.
-func documentOutcome(o history.Operation, got answer, err error) (history.Answer, error) {
+func documentOutcome(o history.Operation, got reply, err error) (history.Answer, error) {
 	version, value := got.etag, string(got.body)
 	switch {
 	case err != nil, got.status >= http.StatusInternalServerError:
@@ -117,7 +117,7 @@ func (c *client) locks() {
 		}
 	}
 	took := false
-	c.askFor(func(o history.Operation, got answer, err error) (history.Answer, error) {
+	c.callWith(func(o history.Operation, got reply, err error) (history.Answer, error) {
 		if err != nil || got.status != http.StatusOK {
 			return lockOutcome(o, got, err)
 		}
@@ -142,12 +142,12 @@ func (c *client) locks() {
 	time.Sleep(time.Duration(c.rand.Int64N(int64(most))))
 	o := history.Operation{Key: key, Kind: history.CAS, Turn: turn, Value: c.traffic.next("v"), Element: c.traffic.next("e"), Delta: 1}
 	o.Expect, _ = proto.ParseVersion(taken.Session.Version) // already parsed above
-	c.askFor(lockOutcome, c.anyNode(), o, http.MethodPatch, c.path(key)+"?release",
+	c.callWith(lockOutcome, c.anyNode(), o, http.MethodPatch, c.path(key)+"?release",
 		`{"value":`+strconv.Quote(o.Value)+`,"count":`+strconv.Itoa(taken.Session.Attributes.Count+1)+`,"`+o.Element+`":1}`, "Klatch-Lease: "+taken.Token)
 }
 
 // lockOutcome is like outcome, for requests that need a lease.
-func lockOutcome(o history.Operation, got answer, err error) (history.Answer, error) {
+func lockOutcome(o history.Operation, got reply, err error) (history.Answer, error) {
 	if err == nil && (got.status == http.StatusLocked || got.problem.Type == "urn:klatch:error:lease-lost") {
 		return history.Answer{Outcome: history.Failed, Note: got.problem.Type}, nil
 	}

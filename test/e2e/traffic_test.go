@@ -157,7 +157,7 @@ func (tr *traffic) next(prefix string) string {
 func (c *client) create() (ok bool) {
 	tr := c.traffic
 	key, value, element := tr.next("s"), tr.next("v"), tr.next("e")
-	got := c.ask(c.anyNode(), history.Operation{Key: key, Kind: history.Create, Value: value, Element: element},
+	got := c.call(c.anyNode(), history.Operation{Key: key, Kind: history.Create, Value: value, Element: element},
 		http.MethodPost, "/v1/sessions", fmt.Sprintf(`{"attributes":{"value":%q,%q:1}}`, value, element))
 	if got.status != http.StatusCreated {
 		return false
@@ -169,25 +169,25 @@ func (c *client) create() (ok bool) {
 	return true
 }
 
-func (c *client) read(n *netNode, key, level string) answer {
+func (c *client) read(n *netNode, key, level string) reply {
 	o := history.Operation{Key: key, Kind: history.Read, Level: level}
 	var headers []string
 	if level == history.Session && c.tokens[key] > 0 {
 		o.Token = c.tokens[key]
 		headers = []string{"Klatch-After: " + o.Token.String()}
 	}
-	return c.ask(n, o, http.MethodGet, c.path(key)+"?consistency="+level, "", headers...)
+	return c.call(n, o, http.MethodGet, c.path(key)+"?consistency="+level, "", headers...)
 }
 
 // write sets two attributes: "value", which all clients overwrite, and one unique to this write. If expect is nonzero,
 // the write is conditional on that version.
-func (c *client) write(n *netNode, key string, expect proto.Version) answer {
+func (c *client) write(n *netNode, key string, expect proto.Version) reply {
 	o := history.Operation{Key: key, Kind: history.Write, Value: c.traffic.next("v"), Element: c.traffic.next("e"), Expect: expect}
 	var headers []string
 	if expect > 0 {
 		o.Kind, headers = history.CAS, []string{fmt.Sprintf(`If-Match: "%s"`, expect)}
 	}
-	return c.ask(n, o, http.MethodPatch, c.path(key), fmt.Sprintf(`{"value":%q,%q:1}`, o.Value, o.Element), headers...)
+	return c.call(n, o, http.MethodPatch, c.path(key), fmt.Sprintf(`{"value":%q,%q:1}`, o.Value, o.Element), headers...)
 }
 
 func (c *client) delete(n *netNode) {
@@ -198,7 +198,7 @@ func (c *client) delete(n *netNode) {
 	tr.living = slices.Delete(tr.living, i, i+1)
 	tr.dead = append(tr.dead, key)
 	tr.mu.Unlock()
-	c.ask(n, history.Operation{Key: key, Kind: history.Delete}, http.MethodDelete, c.path(key), "")
+	c.call(n, history.Operation{Key: key, Kind: history.Delete}, http.MethodDelete, c.path(key), "")
 }
 
 func (c *client) path(key string) string {
@@ -208,15 +208,15 @@ func (c *client) path(key string) string {
 }
 
 // call sends a session request and records it with its response. An unexpected response fails the test.
-func (c *client) ask(n *netNode, o history.Operation, method, path, body string, headers ...string) answer {
-	return c.askFor(outcome, n, o, method, path, body, headers...)
+func (c *client) call(n *netNode, o history.Operation, method, path, body string, headers ...string) reply {
+	return c.callWith(outcome, n, o, method, path, body, headers...)
 }
 
 // interpret converts a response for the history checker. It returns an error if the response is unexpected.
-type interpret func(o history.Operation, got answer, err error) (history.Answer, error)
+type interpret func(o history.Operation, got reply, err error) (history.Answer, error)
 
 // callWith is like call, with a custom interpreter for the response.
-func (c *client) askFor(outcome interpret, n *netNode, o history.Operation, method, path, body string, headers ...string) answer {
+func (c *client) callWith(outcome interpret, n *netNode, o history.Operation, method, path, body string, headers ...string) reply {
 	o.Client, o.Node = c.name, n.name
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.traffic.t.Context()), requestLimit)
 	defer cancel()
@@ -234,7 +234,7 @@ func (c *client) askFor(outcome interpret, n *netNode, o history.Operation, meth
 }
 
 // outcome interprets responses to session requests.
-func outcome(o history.Operation, got answer, err error) (history.Answer, error) {
+func outcome(o history.Operation, got reply, err error) (history.Answer, error) {
 	var refused *net.OpError
 	switch {
 	case errors.As(err, &refused) && refused.Op == "dial", err != nil && o.Kind == history.Read:
@@ -314,7 +314,7 @@ func (tr *traffic) waitAgreement() map[string]history.Final {
 }
 
 // finalOf converts the session in a response for the history checker.
-func finalOf(a answer) history.Final {
+func finalOf(a reply) history.Final {
 	if a.status != http.StatusOK {
 		return history.Final{}
 	}

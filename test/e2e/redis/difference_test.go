@@ -24,7 +24,7 @@ var (
 const (
 	perStream      = 500              // commands per stream; each stream starts with empty databases
 	maxDifferences = 20               // the test stops after this many
-	maxAnswer      = 20 * time.Second // reply timeout
+	replyTimeout   = 20 * time.Second // reply timeout
 )
 
 // onPurpose lists the intentional differences from Redis, with reasons. Keep it in sync with docs/reference/redis.md.
@@ -225,12 +225,12 @@ func (p pair) run(steps []step) *difference {
 		if err != nil {
 			return &difference{index: end - 1, err: fmt.Errorf("Redis: %w", err)}
 		}
-		answers, err := klatch.send(part)
+		replies, err := klatch.send(part)
 		if err != nil {
 			return &difference{index: end - 1, err: fmt.Errorf("klatch: %w", err)}
 		}
 		for i, s := range part {
-			d, ends := compare(s.args, expected[i], answers[i], &queued[s.client])
+			d, ends := compare(s.args, expected[i], replies[i], &queued[s.client])
 			if d != nil {
 				d.index = end - 1 // the rest of the pipeline may matter too
 			}
@@ -245,17 +245,17 @@ func (p pair) run(steps []step) *difference {
 
 // compare compares the replies to a command. queued holds the commands since MULTI, whose results EXEC returns.
 func compare(command []string, redis, klatch reply, queued *[][]string) (d *difference, ends bool) {
-	commands, expected, answers := [][]string{command}, []reply{redis}, []reply{klatch}
+	commands, expected, replies := [][]string{command}, []reply{redis}, []reply{klatch}
 	switch name := strings.ToLower(command[0]); {
 	case redis.text == "QUEUED":
 		*queued = append(*queued, command)
 	case name == "exec" && redis.kind == '*' && len(redis.parts) == len(klatch.parts) && len(redis.parts) == len(*queued):
-		commands, expected, answers, *queued = *queued, redis.parts, klatch.parts, nil
+		commands, expected, replies, *queued = *queued, redis.parts, klatch.parts, nil
 	case name == "exec" || name == "discard" || name == "reset":
 		*queued = nil
 	}
 	for i, c := range commands {
-		same, end := judge(c, expected[i], answers[i])
+		same, end := judge(c, expected[i], replies[i])
 		if !same {
 			return &difference{command: c, redis: redis, klatch: klatch}, true
 		}
@@ -271,7 +271,7 @@ type server [clients]connection
 
 type connection struct {
 	net     net.Conn
-	answers *bufio.Reader
+	replies *bufio.Reader
 }
 
 // connect opens all client connections and flushes the server.
@@ -280,10 +280,10 @@ func connect(address string) (s server, err error) {
 		if s[i].net, err = net.Dial("tcp", address); err != nil {
 			return s, err
 		}
-		s[i].answers = bufio.NewReader(s[i].net)
+		s[i].replies = bufio.NewReader(s[i].net)
 	}
-	answers, err := s.send([]step{{args: []string{"flushall"}}, {args: []string{"script", "flush"}}})
-	for _, a := range answers {
+	replies, err := s.send([]step{{args: []string{"flushall"}}, {args: []string{"script", "flush"}}})
+	for _, a := range replies {
 		if a.kind == '-' {
 			return s, errors.New(a.text)
 		}
@@ -310,16 +310,16 @@ func (s server) send(steps []step) ([]reply, error) {
 		}
 	}
 	c := s[steps[0].client]
-	_ = c.net.SetDeadline(time.Now().Add(maxAnswer))
+	_ = c.net.SetDeadline(time.Now().Add(replyTimeout))
 	if _, err := c.net.Write(text); err != nil {
 		return nil, err
 	}
-	answers := make([]reply, len(steps))
-	for i := range answers {
+	replies := make([]reply, len(steps))
+	for i := range replies {
 		var err error
-		if answers[i], err = readReply(c.answers); err != nil {
+		if replies[i], err = readReply(c.replies); err != nil {
 			return nil, err
 		}
 	}
-	return answers, nil
+	return replies, nil
 }

@@ -45,11 +45,11 @@ func dial(t *testing.T, address string, options ...redis.DialOption) redis.Conn 
 func do(t *testing.T, c redis.Conn, format string, args ...any) any {
 	t.Helper()
 	words := redis.Args{}.AddFlat(strings.Fields(fmt.Sprintf(format, args...)))
-	answer, err := c.Do(words[0].(string), words[1:]...)
+	result, err := c.Do(words[0].(string), words[1:]...)
 	if err != nil {
 		t.Fatalf("%v: %v", words, err)
 	}
-	return answer
+	return result
 }
 
 // fill is a script that creates strings and hashes, half of them with a TTL.
@@ -73,13 +73,13 @@ func readAll(t *testing.T, c redis.Conn, keys int) []stored {
 			t.Fatal(err)
 		}
 	}
-	answers, err := redis.Values(c.Do(""))
+	replies, err := redis.Values(c.Do(""))
 	if err != nil {
 		t.Fatal(err)
 	}
 	all := make([]stored, keys)
 	for i := range all {
-		all[i] = stored{fmt.Sprintf("%s", answers[2*i]), time.Duration(answers[2*i+1].(int64)) * time.Millisecond}
+		all[i] = stored{fmt.Sprintf("%s", replies[2*i]), time.Duration(replies[2*i+1].(int64)) * time.Millisecond}
 	}
 	return all
 }
