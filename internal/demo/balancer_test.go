@@ -134,7 +134,7 @@ func TestStickyFollowsRoute(t *testing.T) {
 	url := startBalancer(t, p, sticky)
 	for _, route := range []string{"n1", "n2", "n3"} {
 		for range 10 {
-			if name := servedBy(t, url, "id~117.2~9."+route); name != route { // the route is the text after the last dot
+			if name := servedBy(t, url, "id~117.2~9."+route); name != route { // the route follows the last dot
 				t.Fatalf("%s's session was served by %s", route, name)
 			}
 		}

@@ -53,13 +53,20 @@ func startKlatch(ctx context.Context, dir string, s source) cache {
 func unreachable(get func(string) int64) cache { return cache{get, func(string) {}, func() {}} }
 
 func startOtter(ctx context.Context, _ string, s source) cache {
-	c := otter.Must(&otter.Options[string, int64]{MaximumSize: 10 * keyCount, ExpiryCalculator: otter.ExpiryWriting[string, int64](ttl)})
-	load := otter.LoaderFunc[string, int64](func(_ context.Context, key string) (int64, error) { return s.version(key), nil })
+	c := otter.Must(&otter.Options[string, int64]{
+		MaximumSize: 10 * keyCount, ExpiryCalculator: otter.ExpiryWriting[string, int64](ttl),
+	})
+	load := otter.LoaderFunc[string, int64](func(_ context.Context, key string) (int64,
+		error) {
+		return s.version(key), nil
+	})
 	return unreachable(func(key string) int64 { return must(c.Get(ctx, key, load)) })
 }
 
 func startRistretto(_ context.Context, _ string, s source) cache {
-	c := must(ristretto.NewCache(&ristretto.Config[string, int64]{NumCounters: 100 * keyCount, MaxCost: 64 << 20, BufferItems: 64}))
+	c := must(ristretto.NewCache(&ristretto.Config[string, int64]{
+		NumCounters: 100 * keyCount, MaxCost: 64 << 20, BufferItems: 64,
+	}))
 	return unreachable(func(key string) int64 {
 		version, ok := c.Get(key)
 		if !ok {
@@ -73,9 +80,10 @@ func startRistretto(_ context.Context, _ string, s source) cache {
 // startGroupcache starts a single node, the most that one process can have. All hits are therefore local, which is its
 // best case.
 func startGroupcache(ctx context.Context, _ string, s source) cache {
-	group := groupcache.NewGroup("c", 64<<20, groupcache.GetterFunc(func(_ context.Context, key string, to groupcache.Sink) error {
-		return to.SetString(strconv.FormatInt(s.version(key), 10))
-	}))
+	group := groupcache.NewGroup("c", 64<<20,
+		groupcache.GetterFunc(func(_ context.Context, key string, to groupcache.Sink) error {
+			return to.SetString(strconv.FormatInt(s.version(key), 10))
+		}))
 	return unreachable(func(key string) int64 {
 		var text string
 		check(group.Get(ctx, key, groupcache.StringSink(&text)))
@@ -124,7 +132,8 @@ func startRedis(ctx context.Context, dir string, s source) cache {
 			return must(reader.DoCache(ctx, reader.B().Get().Key(key).Cache(), ttl).AsInt64())
 		},
 		changed: func(key string) {
-			check(writer.Do(ctx, writer.B().Set().Key(key).Value(strconv.FormatInt(s.version(key), 10)).Build()).Error())
+			check(writer.Do(ctx,
+				writer.B().Set().Key(key).Value(strconv.FormatInt(s.version(key), 10)).Build()).Error())
 		},
 		close: func() { writer.Close(); reader.Close(); check(server.Process.Kill()) },
 	}

@@ -90,7 +90,8 @@ func leakedSecrets(t *testing.T, s *site) {
 	leave := events.connect(n)
 	var secrets []string
 	for range 20 {
-		created := send(t, http.MethodPost, "http://"+s.app.nonsticky+"/app?attributes=1", "", []int{http.StatusCreated})
+		created := send(t, http.MethodPost, "http://"+s.app.nonsticky+"/app?attributes=1", "",
+			[]int{http.StatusCreated})
 		changed := send(t, http.MethodPut, "http://"+s.app.nonsticky+"/app", "", ok, "Cookie: klatch="+created.cookie)
 		secret, _, _ := strings.Cut(changed.cookie, "~")
 		secrets = append(secrets, secret)

@@ -65,7 +65,8 @@ func startSite(t *testing.T) *site {
 		s.times = 10
 	}
 	s.store = newStore(t)
-	s.nodes = launchNodes(t, 3, s.store, "--origin", s.origin.URL, "--session.locking", "exclusive", "--session.read-only", "GET /")
+	s.nodes = launchNodes(t, 3, s.store, "--origin", s.origin.URL, "--session.locking", "exclusive",
+		"--session.read-only", "GET /")
 	s.nodes.waitWhole()
 	s.app = startHAProxy(t, s.nodes)
 	var proxies []string
@@ -204,7 +205,8 @@ func headerAgainstLocking(t *testing.T, s *site) {
 		url := "http://" + address + "/app"
 		cookie := send(t, http.MethodPost, url+"?attributes=1", "", []int{http.StatusCreated}).cookie
 		paid := together(20, func(int) bool {
-			a, err := request(t.Context(), http.MethodPut, url+"?name=paid&add=1&sleep=20", "", "Cookie: klatch="+cookie, "Klatch-Read-Only: true")
+			a, err := request(t.Context(), http.MethodPut, url+"?name=paid&add=1&sleep=20", "",
+				"Cookie: klatch="+cookie, "Klatch-Read-Only: true")
 			return err == nil && a.status == http.StatusOK
 		})
 		shown := send(t, http.MethodGet, url, "", ok, "Cookie: klatch="+cookie)
@@ -216,10 +218,13 @@ func headerAgainstLocking(t *testing.T, s *site) {
 }
 
 func pagesOfOthers(t *testing.T, s *site) {
-	for i, control := range []string{"", "max-age=60", "proxy-revalidate,+max-age=60", "private,+max-age=60", "must-revalidate"} {
+	for i, control := range []string{
+		"", "max-age=60", "proxy-revalidate,+max-age=60", "private,+max-age=60", "must-revalidate",
+	} {
 		for _, credentials := range []string{"Cookie: user=ann", "Authorization: Bearer ann"} {
 			cookies := strings.HasPrefix(credentials, "Cookie")
-			if control == "must-revalidate" || cookies && !strings.HasPrefix(control, "private") && strings.Contains(control, "max-age") {
+			if control == "must-revalidate" ||
+				cookies && !strings.HasPrefix(control, "private") && strings.Contains(control, "max-age") {
 				continue // the origin allows shared caching here
 			}
 			path := fmt.Sprintf("/account?control=%s&n=%d%t", control, i, cookies)
@@ -256,9 +261,16 @@ func oddRequests(t *testing.T, s *site) {
 }
 
 func hostsWithPaths(t *testing.T, s *site) {
-	for name, address := range map[string]string{"HAProxy": s.pages.nonsticky, "the proxy": s.nodes[0].proxy, "the application": s.nodes[0].app, "the API": s.nodes[0].api} {
-		for _, host := range []string{"shop.example/dir", "shop.example?q", "a@shop.example", "shop.example:80:80", "shop example", "shop.example:x", "shop.example#f", `shop.example\dir`} {
-			if status, body := raw(t, address, "GET /static HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); status != http.StatusBadRequest {
+	for name, address := range map[string]string{
+		"HAProxy": s.pages.nonsticky, "the proxy": s.nodes[0].proxy, "the application": s.nodes[0].app,
+		"the API": s.nodes[0].api,
+	} {
+		for _, host := range []string{
+			"shop.example/dir", "shop.example?q", "a@shop.example", "shop.example:80:80", "shop example",
+			"shop.example:x", "shop.example#f", `shop.example\dir`,
+		} {
+			status, body := raw(t, address, "GET /static HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n")
+			if status != http.StatusBadRequest {
 				t.Errorf("%s took the host %q: %d %.60q", name, host, status, body)
 			}
 		}
@@ -287,7 +299,8 @@ func pagesAgainstTheAPI(t *testing.T, s *site) {
 func unauthenticatedPurges(t *testing.T, s *site) {
 	s.page(t, http.MethodGet, "/purged") // warm one node's cache
 	for _, method := range []string{"PURGE", "BAN", http.MethodTrace, http.MethodConnect} {
-		status, _ := raw(t, s.pages.nonsticky, method+" /purged HTTP/1.1\r\nHost: "+s.pages.nonsticky+"\r\nConnection: close\r\n\r\n")
+		status, _ := raw(t, s.pages.nonsticky,
+			method+" /purged HTTP/1.1\r\nHost: "+s.pages.nonsticky+"\r\nConnection: close\r\n\r\n")
 		if method != "BAN" && (status < 400 || status >= 500) { // klatch passes unknown methods to the origin
 			t.Errorf("%s was answered with %d", method, status)
 		}
@@ -298,7 +311,8 @@ func forwardingHeaders(t *testing.T, s *site) {
 	const evil = "evil.example"
 	var forged []string
 	for _, name := range []string{
-		"X-Forwarded-Host", "X-Forwarded-For", "X-Forwarded-Server", "X-Real-IP", "X-Client-IP", "X-Cluster-Client-IP", "True-Client-IP",
+		"X-Forwarded-Host", "X-Forwarded-For", "X-Forwarded-Server", "X-Real-IP", "X-Client-IP", "X-Cluster-Client-IP",
+		"True-Client-IP",
 		"CF-Connecting-IP", "X-Original-URL", "X-Rewrite-URL", "X-Host", "Proxy", "Klatch-Tenant", "Klatch-Lease",
 	} {
 		forged = append(forged, name+": "+evil)
@@ -363,7 +377,8 @@ func forgedVersions(t *testing.T, s *site) {
 	before, began := reads(), time.Now()
 	const requests = 200
 	answered := together(requests, func(int) bool {
-		a, err := request(t.Context(), http.MethodGet, "http://"+n.app+"/app", "", "Cookie: klatch="+secret+"~9000000000000000000."+n.name)
+		a, err := request(t.Context(), http.MethodGet, "http://"+n.app+"/app", "",
+			"Cookie: klatch="+secret+"~9000000000000000000."+n.name)
 		return err == nil && a.status == http.StatusOK
 	})
 	if answered != requests {

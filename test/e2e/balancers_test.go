@@ -94,7 +94,8 @@ func startBalancer(t *testing.T, name string, servers ...string) map[string]stri
 	urls := map[string]string{"sticky": "http://" + sticky, "non-sticky": "http://" + nonsticky}
 	for _, url := range urls {
 		testkit.Eventually(t, maxWait, func() error {
-			if got, err := request(t.Context(), http.MethodGet, url+"/readyz", ""); err != nil || got.status != http.StatusOK {
+			got, err := request(t.Context(), http.MethodGet, url+"/readyz", "")
+			if err != nil || got.status != http.StatusOK {
 				return fmt.Errorf("%s is not ready: status %d, %v", name, got.status, err)
 			}
 			return nil
@@ -225,7 +226,8 @@ func testPassedRequests(t *testing.T, name string) {
 	}
 	for _, url := range startBalancer(t, name, address, address, address) {
 		got := string(send(t, http.MethodGet, url, "", ok, forged...).body)
-		if strings.Contains(got, "evil") || !strings.Contains(got, "X-Forwarded-For: 127.0.0.1\r\n") || !strings.Contains(got, "X-Forwarded-Proto: http\r\n") {
+		if strings.Contains(got, "evil") || !strings.Contains(got, "X-Forwarded-For: 127.0.0.1\r\n") ||
+			!strings.Contains(got, "X-Forwarded-Proto: http\r\n") {
 			t.Errorf("the server received:\n%s", got)
 		}
 		send(t, "PURGE", url, "", []int{http.StatusMethodNotAllowed, http.StatusNotFound})

@@ -14,11 +14,14 @@ func TestBenchRunsCacheWorkloads(t *testing.T) {
 		args []string
 		rows int
 	}{
-		"cache": {[]string{"--cache", "klatch", "--workload", "html,mixed", "--steady", "1s", "--rising", "1s", "--keep", "8"}, 8},
+		"cache": {[]string{
+			"--cache", "klatch", "--workload", "html,mixed", "--steady", "1s", "--rising", "1s", "--keep", "8",
+		}, 8},
 		"proxy": {[]string{"--rounds", "1", "--changes", "10", "--requests", "300", "--clients", "5"}, 2 + 3*4 + 4},
 	} {
 		t.Run(name, func(t *testing.T) {
-			command := exec.CommandContext(t.Context(), binary, append([]string{"bench", name, "-o", "json"}, c.args...)...)
+			command := exec.CommandContext(t.Context(), binary,
+				append([]string{"bench", name, "-o", "json"}, c.args...)...)
 			out, err := command.Output()
 			if err != nil {
 				t.Fatalf("%v: %s", err, out)

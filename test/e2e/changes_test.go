@@ -69,7 +69,8 @@ func (s *shop) put(base, id string, n int) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	got := send(s.t, http.MethodPut, base+"/"+id, string(body), []int{http.StatusCreated}, "Content-Type: application/json")
+	got := send(s.t, http.MethodPut, base+"/"+id, string(body), []int{http.StatusCreated},
+		"Content-Type: application/json")
 	var written struct{ Rev string }
 	if err := json.Unmarshal(got.body, &written); err != nil {
 		s.t.Fatal(err)
@@ -224,7 +225,8 @@ func TestChangeFeedSurvivesKillOfItsOwner(t *testing.T) {
 				t.Fatalf("device %d got the change of %s twice", i, twice)
 			}
 			if missing != "" {
-				return fmt.Errorf("device %d got %d of %d changes; it got neither %s nor a reset", i, len(d.changed()), changes, missing)
+				return fmt.Errorf("device %d got %d of %d changes; it got neither %s nor a reset",
+					i, len(d.changed()), changes, missing)
 			}
 			return nil
 		})

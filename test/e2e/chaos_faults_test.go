@@ -92,7 +92,8 @@ var faults = []fault{
 	{
 		name: "the disk of the store is full", always: true,
 		inject: func(r *faulty) { r.undo = fill(r.t, r.storeDir) },
-		seen:   func(r *faulty) error { return r.allReport("store-read-only", "disk-low") }, // small writes may still fit
+		// Small writes may still fit on the disk.
+		seen:   func(r *faulty) error { return r.allReport("store-read-only", "disk-low") },
 		repair: func(r *faulty) { r.undo() },
 	},
 	{
@@ -334,11 +335,13 @@ func TestChaosFaults(t *testing.T) {
 				clients := f.round(r, balancer.nonsticky)
 				mu.Lock()
 				defer mu.Unlock()
-				rows[f.name] = fmt.Sprintf("| %s | %s | %s | %d | %d | %.1f s |\n", f.name, r.shown, r.healthy, clients.requests, len(clients.failures), clients.pause.Seconds())
+				rows[f.name] = fmt.Sprintf("| %s | %s | %s | %d | %d | %.1f s |\n",
+					f.name, r.shown, r.healthy, clients.requests, len(clients.failures), clients.pause.Seconds())
 			})
 		}
 	})
-	fmt.Println("| fault | shown after | healthy after the repair | requests | failed | longest pause of a client |\n|---|---|---|---|---|---|")
+	fmt.Println("| fault | shown after | healthy after the repair | requests | failed | longest pause of a client |\n" +
+		"|---|---|---|---|---|---|")
 	for _, f := range faults {
 		fmt.Print(rows[f.name])
 	}
@@ -355,7 +358,8 @@ func (r *faulty) readMemory(nodes []*netNode) (stop func() time.Duration) {
 		n.do(http.MethodGet, path, "", ok)
 		reading.Go(func() {
 			for last := time.Now(); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-				if got, err := request(r.t.Context(), http.MethodGet, "http://"+n.api+path, ""); err == nil && got.status == http.StatusOK {
+				got, err := request(r.t.Context(), http.MethodGet, "http://"+n.api+path, "")
+				if err == nil && got.status == http.StatusOK {
 					slowest[i], last = max(slowest[i], time.Since(last)), time.Now()
 				}
 			}

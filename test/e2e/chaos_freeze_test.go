@@ -40,7 +40,8 @@ func TestChaosFreezeBeyondTheRing(t *testing.T) {
 					t.Errorf("creating a session to fill the ring: %d, %v: %s", made.status, err, made.body)
 					return
 				}
-				ended, err := request(t.Context(), http.MethodDelete, "http://"+writer.api+"/v1/sessions/"+made.session.ID, "")
+				ended, err := request(t.Context(), http.MethodDelete,
+					"http://"+writer.api+"/v1/sessions/"+made.session.ID, "")
 				if err != nil || ended.status != http.StatusNoContent {
 					t.Errorf("deleting a session to fill the ring: %d, %v: %s", ended.status, err, ended.body)
 					return
@@ -82,6 +83,7 @@ func TestChaosFreezeBeyondTheRing(t *testing.T) {
 	t.Logf("frozen for %s, while %d batches were sent; the cluster was whole %s after the node woke; "+
 		"it then served %d reads and raised barriers for gaps: %d, first contact: %d, departures: %d",
 		woken.Sub(begin).Round(time.Millisecond), batches, whole.Round(time.Millisecond), reads,
-		frozen.counter("klatch_bus_barriers_total", "gap"), frozen.counter("klatch_bus_barriers_total", "first-contact"), frozen.counter("klatch_bus_barriers_total", "vanished"))
+		frozen.counter("klatch_bus_barriers_total", "gap"), frozen.counter("klatch_bus_barriers_total",
+			"first-contact"), frozen.counter("klatch_bus_barriers_total", "vanished"))
 	traffic.check()
 }

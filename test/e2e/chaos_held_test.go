@@ -24,11 +24,12 @@ import (
 // data returns the node's data directory, which is a separate file system.
 func (n *netNode) data() string { return filepath.Join(n.dir, "data") }
 
-// bootstrapOrJoin prepares a machine as an operator would: it runs klatch init on the first one and copies the secret to
-// the others.
+// bootstrapOrJoin prepares a machine as an operator would: it runs klatch init on the first one and copies the secret
+// to the others.
 func (n *netNode) bootstrapOrJoin() {
 	n.t.Helper()
-	if err := errors.Join(os.Mkdir(n.data(), 0o700), unix.Mount("tmpfs", n.data(), "tmpfs", 0, "size=512m")); err != nil {
+	if err := errors.Join(os.Mkdir(n.data(), 0o700),
+		unix.Mount("tmpfs", n.data(), "tmpfs", 0, "size=512m")); err != nil {
 		n.t.Fatal(err)
 	}
 	n.t.Cleanup(func() {
@@ -208,7 +209,8 @@ func TestChaosHeld(t *testing.T) {
 				r.victim = f.victim(r)
 			}
 			clients := f.round(r, balancer.nonsticky)
-			fmt.Printf("| %s | %s | %s | %d | %d | %.1f s | %.0f ms |\n", f.name, r.shown, r.healthy, clients.requests, len(clients.failures), clients.pause.Seconds(), r.readPause.Seconds()*1000)
+			fmt.Printf("| %s | %s | %s | %d | %d | %.1f s | %.0f ms |\n", f.name, r.shown, r.healthy, clients.requests,
+				len(clients.failures), clients.pause.Seconds(), r.readPause.Seconds()*1000)
 		})
 	}
 }
@@ -297,10 +299,16 @@ func TestChaosHeldIsLinearizable(t *testing.T) {
 // briefFaults last as long as TestChaosHeldIsLinearizable chooses to wait.
 var briefFaults = []fault{
 	{name: "kill", inject: func(r *faulty) { r.victim.kill() }, repair: func(r *faulty) { r.victim.incarnation() }},
-	{name: "cut", inject: func(r *faulty) { r.link(r.victim, "down") }, repair: func(r *faulty) { r.link(r.victim, "up") }},
+	{
+		name: "cut", inject: func(r *faulty) { r.link(r.victim, "down") },
+		repair: func(r *faulty) { r.link(r.victim, "up") },
+	},
 	{name: "freeze", inject: func(r *faulty) { r.victim.freeze() }, repair: func(r *faulty) { r.victim.thaw() }},
 	{name: "restart", inject: func(r *faulty) { r.victim.drain() }, repair: func(r *faulty) { r.victim.incarnation() }},
-	{name: "empty", inject: func(r *faulty) { r.victim.kill(); r.victim.loseData(r) }, repair: func(r *faulty) { r.victim.incarnation() }},
+	{
+		name: "empty", inject: func(r *faulty) { r.victim.kill(); r.victim.loseData(r) },
+		repair: func(r *faulty) { r.victim.incarnation() },
+	},
 	{
 		name: "all",
 		inject: func(r *faulty) {
@@ -340,7 +348,8 @@ func TestPartitionedNodeIsReadyOnceItsStoreWorks(t *testing.T) {
 	time.Sleep(3 * time.Second) // the staleness bound
 	victim.do(http.MethodGet, path, "", []int{http.StatusServiceUnavailable})
 	testkit.Eventually(t, maxWait, func() error {
-		if got, err := request(t.Context(), http.MethodPost, "http://"+victim.app+"/app", ""); err != nil || got.status != http.StatusServiceUnavailable {
+		got, err := request(t.Context(), http.MethodPost, "http://"+victim.app+"/app", "")
+		if err != nil || got.status != http.StatusServiceUnavailable {
 			return fmt.Errorf("the node still saves sessions: %d, %v", got.status, err)
 		}
 		return nil

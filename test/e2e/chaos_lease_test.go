@@ -85,14 +85,16 @@ func isolate(t *testing.T, n *network) {
 			}
 			time.Sleep(time.Millisecond)
 			holding.Unlock()
-			got, err := request(t.Context(), http.MethodPatch, "http://"+n.api+path+"?release", fmt.Sprintf(`{"n":%d}`, lease.n+1), lease.header)
+			got, err := request(t.Context(), http.MethodPatch, "http://"+n.api+path+"?release",
+				fmt.Sprintf(`{"n":%d}`, lease.n+1), lease.header)
 			if err != nil || got.status != http.StatusOK {
 				return fmt.Errorf("saving through %s: %d %s, %v", n.name, got.status, got.body, err)
 			}
 			return nil
 		})
 		client(i, "m", func(n *netNode) error {
-			got, err := request(t.Context(), http.MethodPut, "http://"+n.app+"/app?name=m&add=1", "", "Cookie: klatch="+created.session.Secret)
+			got, err := request(t.Context(), http.MethodPut, "http://"+n.app+"/app?name=m&add=1", "",
+				"Cookie: klatch="+created.session.Secret)
 			switch {
 			case err == nil && got.status == http.StatusLocked:
 				return errLocked
@@ -103,7 +105,8 @@ func isolate(t *testing.T, n *network) {
 		})
 	}
 	report := func(when string) {
-		t.Logf("%s: counted on each node %d, %d and %d; refused %d, %d and %d", when, counted[0].Swap(0), counted[1].Swap(0), counted[2].Swap(0),
+		t.Logf("%s: counted on each node %d, %d and %d; refused %d, %d and %d",
+			when, counted[0].Swap(0), counted[1].Swap(0), counted[2].Swap(0),
 			refused[0].Swap(0), refused[1].Swap(0), refused[2].Swap(0))
 	}
 	time.Sleep(2 * time.Second)

@@ -28,7 +28,9 @@ func TestChaosPauseAndResume(t *testing.T) {
 	path, created := other.create(`{"n":0,"m":0}`)
 	var leased, exclusive increments // for n and m, respectively
 	traffic.run(3, 20*time.Millisecond, "leases", func(c *client) { c.incrementLeased(path, &leased) }, n.nodes...)
-	traffic.run(3, 20*time.Millisecond, "exclusive", func(c *client) { c.incrementExclusive(created.session.Secret, &exclusive) }, n.nodes...)
+	traffic.run(3, 20*time.Millisecond, "exclusive", func(c *client) {
+		c.incrementExclusive(created.session.Secret, &exclusive)
+	}, n.nodes...)
 
 	time.Sleep(time.Second) // let the traffic ramp up
 	usual := n.measure(3 * time.Second)
@@ -98,7 +100,8 @@ func (n *network) measure(during time.Duration) work {
 func (c *client) incrementLeased(path string, count *increments) {
 	node := c.anyNode()
 	if lease, err := node.acquire(path, `{"wait":"10s","ttl":"2s"}`); err == nil {
-		c.increment(count, http.MethodPatch, "http://"+node.api+path+"?release", fmt.Sprintf(`{"n":%d}`, lease.n+1), lease.header)
+		c.increment(count, http.MethodPatch, "http://"+node.api+path+"?release", fmt.Sprintf(`{"n":%d}`, lease.n+1),
+			lease.header)
 	}
 }
 

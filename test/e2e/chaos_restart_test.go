@@ -50,9 +50,11 @@ func (n *network) count(clients int, address string) *counters {
 			success := time.Now()
 			for i := 1; !c.over.Load(); i++ {
 				one.requests++
-				got, err := request(n.t.Context(), http.MethodPut, fmt.Sprintf("http://%s/app?name=n&value=%d", address, i), "", "Cookie: klatch="+cookie)
+				got, err := request(n.t.Context(), http.MethodPut,
+					fmt.Sprintf("http://%s/app?name=n&value=%d", address, i), "", "Cookie: klatch="+cookie)
 				if err != nil || got.status != http.StatusOK {
-					one.failures = append(one.failures, failedRequest{time.Now(), got.node, fmt.Sprintf("%d %s %v", got.status, got.problem.Type, err)})
+					one.failures = append(one.failures,
+						failedRequest{time.Now(), got.node, fmt.Sprintf("%d %s %v", got.status, got.problem.Type, err)})
 				} else {
 					one.acked, cookie = i, got.cookie
 					one.pause, success = max(one.pause, time.Since(success)), time.Now()
@@ -93,7 +95,8 @@ func (n *network) load(address string) (stop func() (rounds, operations int)) {
 	go func() {
 		defer close(done)
 		for ; !over.Load(); rounds++ {
-			report, err := loadGenerator(n.t.Context(), func(process *exec.Cmd) error { return n.hub.Do(process.Start) },
+			report, err := loadGenerator(n.t.Context(),
+				func(process *exec.Cmd) error { return n.hub.Do(process.Start) },
 				address, "-t", "4", "-ct", "2", "-i", "2", "-ci", "20", "-ts", "20")
 			if err != nil {
 				n.t.Errorf("load through %s: %v", address, err)
@@ -139,7 +142,8 @@ func rollingRestart(t *testing.T, program string) {
 				node.drain()
 				node.program = binary
 				node.incarnation()
-				t.Logf("%s restarted; all nodes knew each other %s after its start", node.name, n.waitWhole().Round(time.Millisecond))
+				t.Logf("%s restarted; all nodes knew each other %s after its start",
+					node.name, n.waitWhole().Round(time.Millisecond))
 				time.Sleep(time.Second) // let HAProxy notice that the node is ready
 			}
 			rounds, operations := load()
@@ -147,7 +151,8 @@ func rollingRestart(t *testing.T, program string) {
 			for _, f := range clients.failures {
 				t.Errorf("a request failed: %s", f.what)
 			}
-			t.Logf("%d requests of counters, %d failed; %d operations in %d runs of the load tool", clients.requests, len(clients.failures), operations, rounds)
+			t.Logf("%d requests of counters, %d failed; %d operations in %d runs of the load tool",
+				clients.requests, len(clients.failures), operations, rounds)
 		})
 	}
 }
@@ -164,7 +169,8 @@ func TestChaosKillUnderLoad(t *testing.T) {
 		node.kill()
 		time.Sleep(time.Second)
 		node.incarnation()
-		t.Logf("%s was killed and restarted; all nodes knew each other %s after its start", node.name, n.waitWhole().Round(time.Millisecond))
+		t.Logf("%s was killed and restarted; all nodes knew each other %s after its start",
+			node.name, n.waitWhole().Round(time.Millisecond))
 	}
 	time.Sleep(time.Second)
 	clients.stop(n)
@@ -226,7 +232,8 @@ func TestChaosFiveFastRestarts(t *testing.T) {
 			whole := n.waitWhole()
 			time.Sleep(time.Second)
 			traffic.finish()
-			t.Logf("a restart took up to %s; all nodes knew each other %s after the last one", slowest.Round(time.Millisecond), whole.Round(time.Millisecond))
+			t.Logf("a restart took up to %s; all nodes knew each other %s after the last one",
+				slowest.Round(time.Millisecond), whole.Round(time.Millisecond))
 			if failed := traffic.failures(); failed > 0 {
 				t.Errorf("%d requests failed on nodes that were ready", failed)
 			}
@@ -265,7 +272,8 @@ func TestChaosNewAddressIsSeenSoon(t *testing.T) {
 		took = time.Since(begin)
 		return nil
 	})
-	t.Logf("all nodes saw it as ready %s after its start, and trusted their copies %s later", took.Round(time.Millisecond), n.waitWhole().Round(time.Millisecond))
+	t.Logf("all nodes saw it as ready %s after its start, and trusted their copies %s later",
+		took.Round(time.Millisecond), n.waitWhole().Round(time.Millisecond))
 	const soon = 10 * time.Second // shorter than the seed rejoin interval
 	if took > soon {
 		t.Errorf("it took %s until all nodes saw the node as ready at its new address, want at most %s", took, soon)
@@ -291,7 +299,8 @@ func TestChaosDrainUnderLoad(t *testing.T) {
 	for _, f := range clients.failures {
 		t.Errorf("a request failed: %s", f.what)
 	}
-	t.Logf("%d requests of counters, %d failed; %d operations in %d runs of the load tool", clients.requests, len(clients.failures), operations, rounds)
+	t.Logf("%d requests of counters, %d failed; %d operations in %d runs of the load tool",
+		clients.requests, len(clients.failures), operations, rounds)
 }
 
 // Random nodes are killed or drained, sometimes two at once, while clients update, delete and read sessions on all
@@ -320,7 +329,8 @@ func TestChaosRandomKillsAndRestarts(t *testing.T) {
 			n.nodes[v].incarnation()
 		}
 	}
-	t.Logf("%d nodes were killed; all nodes knew each other %s after the last start", deaths, n.waitWhole().Round(time.Millisecond))
+	t.Logf("%d nodes were killed; all nodes knew each other %s after the last start",
+		deaths, n.waitWhole().Round(time.Millisecond))
 	time.Sleep(time.Second)
 	traffic.finish()
 	traffic.check()

@@ -23,7 +23,8 @@ func TestChaosLogoutWinsOverSlowSaveOnPartitionedNode(t *testing.T) {
 	loads := a.nearReads()
 	slow := make(chan reply, 1)
 	go func() {
-		got, err := request(t.Context(), http.MethodPut, "http://"+a.app+"/app?name=x&value=1&sleep=2000", "", "Cookie: klatch="+created.session.Secret)
+		got, err := request(t.Context(), http.MethodPut, "http://"+a.app+"/app?name=x&value=1&sleep=2000", "",
+			"Cookie: klatch="+created.session.Secret)
 		if err != nil {
 			t.Error(err)
 		}
@@ -36,7 +37,8 @@ func TestChaosLogoutWinsOverSlowSaveOnPartitionedNode(t *testing.T) {
 		return nil
 	})
 	split(n.nodes[:1], n.nodes[1:])
-	if got := b.do(http.MethodDelete, path, "", []int{http.StatusNoContent}); !slices.Contains(got.unconfirmed, a.name) {
+	if got := b.do(http.MethodDelete, path, "", []int{http.StatusNoContent}); !slices.Contains(got.unconfirmed,
+		a.name) {
 		t.Errorf("the node that is cut off is not listed as unconfirmed: %v", got.unconfirmed)
 	}
 	if got := <-slow; got.status != http.StatusNotFound || got.cookie != "" {
@@ -66,7 +68,8 @@ func TestChaosPartitionedNodeRejectsRevokedSessions(t *testing.T) {
 		deaf.do(http.MethodGet, path, "", ok)
 	}
 	split(n.nodes[:2], n.nodes[2:])
-	if got := n.nodes[1].do(http.MethodDelete, "/v1/principals/ann/sessions", "", []int{http.StatusNoContent}); !slices.Contains(got.unconfirmed, deaf.name) {
+	if got := n.nodes[1].do(http.MethodDelete, "/v1/principals/ann/sessions", "",
+		[]int{http.StatusNoContent}); !slices.Contains(got.unconfirmed, deaf.name) {
 		t.Errorf("the node that is cut off is not listed as unconfirmed: %v", got.unconfirmed)
 	}
 	answered := time.Now()
@@ -75,7 +78,8 @@ func TestChaosPartitionedNodeRejectsRevokedSessions(t *testing.T) {
 	}
 	testkit.Eventually(t, maxWait, func() error {
 		for _, path := range paths {
-			if got := deaf.do(http.MethodGet, path+"?consistency=local", "", []int{http.StatusOK, http.StatusNotFound}); got.status == http.StatusOK {
+			got := deaf.do(http.MethodGet, path+"?consistency=local", "", []int{http.StatusOK, http.StatusNotFound})
+			if got.status == http.StatusOK {
 				return fmt.Errorf("%s accepts a session that was revoked", deaf.name)
 			}
 		}

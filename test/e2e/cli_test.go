@@ -72,35 +72,75 @@ func TestCLIReportsErrorsWithOneLineAndExitCode(t *testing.T) {
 		code    int
 		reports []string
 	}{
-		"unknown command":      {args: []string{"serv"}, code: 2, reports: []string{`unknown command "serv"`, "serve"}},
-		"unknown flag":         {args: serve("--nme", "x"), code: 2, reports: []string{"--nme", "--help"}},
-		"surplus argument":     {args: serve("x"), code: 2, reports: []string{"no arguments"}},
-		"missing argument":     {args: []string{"session", "get"}, code: 2, reports: []string{"usage:"}},
-		"unknown output":       {args: []string{"members", "-o", "yaml"}, code: 2, reports: []string{"text or json"}},
-		"bad name":             {args: serve("--name", "A B"), code: 2, reports: []string{"a-z"}},
-		"bad address":          {args: serve("--http", "nowhere"), code: 2, reports: []string{"host:port"}},
-		"bad duration":         {args: serve("--session.idle", "soon"), code: 2, reports: []string{"session.idle", "30m"}},
-		"too short":            {args: serve("--session.idle", "1ms"), code: 2, reports: []string{"1s"}},
-		"bad conflict mode":    {args: serve("--session.conflict", "x"), code: 2, reports: []string{"merge or strict"}},
-		"unknown store":        {args: serve("--store", "redis://x"), code: 2, reports: []string{"redis", "sqlite:PATH"}},
-		"key mistyped in file": {args: serve("--config", typo), code: 2, reports: []string{`"session.idel"`, `"session.idle"`}},
-		"file is not YAML":     {args: serve("--config", broken), code: 2, reports: []string{broken}},
-		"no such file":         {args: serve("--config", filepath.Join(dir, "none")), code: 2, reports: []string{"no such file"}},
-		"key mistyped in env":  {args: serve(), env: []string{"KLATCH_NAEM=x"}, code: 2, reports: []string{"KLATCH_NAEM", "KLATCH_NAME"}},
-		"exposed http":         {args: serve("--http", "0.0.0.0:0"), code: 2, reports: []string{"--tls-cert", "--insecure"}},
-		"secret too short":     {args: serve("--secret-file", badSecret), code: 2, reports: []string{badSecret, "/dev/urandom"}},
-		"secret for all":       {args: serve("--secret-file", exposed), code: 2, reports: []string{"chmod 600 " + exposed}},
-		"secret in clear text": {args: []string{"keyring", "install", badSecret, "--admin", "http://192.0.2.1:7071"}, code: 2, reports: []string{"clear text", "https"}},
-		"no secret to join":    {args: serve("--join", "klatch.example:7946", "--store", "sqlite:new/klatch.db"), code: 2, reports: []string{"scp klatch.example:new/secret new/secret"}},
-		"no token in the file": {args: serve("--api-tokens", badToken), code: 2, reports: []string{"api-tokens", "line 1", "klatch token new"}},
-		"lone certificate":     {args: serve("--tls-cert", "x"), code: 2, reports: []string{"tls-key"}},
-		"port in use":          {args: serve("--http", taken.Addr().String()), code: 1, reports: []string{"--http " + taken.Addr().String(), "in use"}},
-		"gossip port in use":   {args: serve("--gossip", taken.Addr().String()), code: 1, reports: []string{taken.Addr().String(), "in use"}},
-		"directory is a file":  {args: serve("--store", "sqlite:file/klatch.db"), code: 1, reports: []string{"file/klatch.db", "not writable"}},
-		"not a database":       {args: serve("--store", "sqlite:junk.db"), code: 1, reports: []string{"junk.db", "not a klatch store"}},
-		"seed is no address":   {args: serve("--join", "nowhere:x"), code: 2, reports: []string{"host:port"}},
-		"no node there":        {args: []string{"status", "--admin", "http://" + free}, code: 1, reports: []string{"no node is listening", "--admin"}},
-		"no demo there":        {args: []string{"demo", "kill", "n1", "--base-port", strings.TrimPrefix(free, "127.0.0.1:")}, code: 1, reports: []string{"no demo runs", "klatch demo"}},
+		"unknown command":  {args: []string{"serv"}, code: 2, reports: []string{`unknown command "serv"`, "serve"}},
+		"unknown flag":     {args: serve("--nme", "x"), code: 2, reports: []string{"--nme", "--help"}},
+		"surplus argument": {args: serve("x"), code: 2, reports: []string{"no arguments"}},
+		"missing argument": {args: []string{"session", "get"}, code: 2, reports: []string{"usage:"}},
+		"unknown output":   {args: []string{"members", "-o", "yaml"}, code: 2, reports: []string{"text or json"}},
+		"bad name":         {args: serve("--name", "A B"), code: 2, reports: []string{"a-z"}},
+		"bad address":      {args: serve("--http", "nowhere"), code: 2, reports: []string{"host:port"}},
+		"bad duration": {
+			args: serve("--session.idle", "soon"), code: 2, reports: []string{"session.idle", "30m"},
+		},
+		"too short":         {args: serve("--session.idle", "1ms"), code: 2, reports: []string{"1s"}},
+		"bad conflict mode": {args: serve("--session.conflict", "x"), code: 2, reports: []string{"merge or strict"}},
+		"unknown store": {
+			args: serve("--store", "redis://x"), code: 2, reports: []string{"redis", "sqlite:PATH"},
+		},
+		"key mistyped in file": {
+			args: serve("--config", typo), code: 2, reports: []string{`"session.idel"`, `"session.idle"`},
+		},
+		"file is not YAML": {args: serve("--config", broken), code: 2, reports: []string{broken}},
+		"no such file": {
+			args: serve("--config", filepath.Join(dir, "none")), code: 2, reports: []string{"no such file"},
+		},
+		"key mistyped in env": {
+			args: serve(), env: []string{"KLATCH_NAEM=x"}, code: 2, reports: []string{"KLATCH_NAEM", "KLATCH_NAME"},
+		},
+		"exposed http": {
+			args: serve("--http", "0.0.0.0:0"), code: 2, reports: []string{"--tls-cert", "--insecure"},
+		},
+		"secret too short": {
+			args: serve("--secret-file", badSecret), code: 2, reports: []string{badSecret, "/dev/urandom"},
+		},
+		"secret for all": {
+			args: serve("--secret-file", exposed), code: 2, reports: []string{"chmod 600 " + exposed},
+		},
+		"secret in clear text": {
+			args: []string{"keyring", "install", badSecret, "--admin", "http://192.0.2.1:7071"}, code: 2,
+			reports: []string{"clear text", "https"},
+		},
+		"no secret to join": {
+			args: serve("--join", "klatch.example:7946", "--store", "sqlite:new/klatch.db"), code: 2,
+			reports: []string{"scp klatch.example:new/secret new/secret"},
+		},
+		"no token in the file": {
+			args: serve("--api-tokens", badToken), code: 2,
+			reports: []string{"api-tokens", "line 1", "klatch token new"},
+		},
+		"lone certificate": {args: serve("--tls-cert", "x"), code: 2, reports: []string{"tls-key"}},
+		"port in use": {
+			args: serve("--http", taken.Addr().String()), code: 1,
+			reports: []string{"--http " + taken.Addr().String(), "in use"},
+		},
+		"gossip port in use": {
+			args: serve("--gossip", taken.Addr().String()), code: 1, reports: []string{taken.Addr().String(), "in use"},
+		},
+		"directory is a file": {
+			args: serve("--store", "sqlite:file/klatch.db"), code: 1,
+			reports: []string{"file/klatch.db", "not writable"},
+		},
+		"not a database": {
+			args: serve("--store", "sqlite:junk.db"), code: 1, reports: []string{"junk.db", "not a klatch store"},
+		},
+		"seed is no address": {args: serve("--join", "nowhere:x"), code: 2, reports: []string{"host:port"}},
+		"no node there": {
+			args: []string{"status", "--admin", "http://" + free}, code: 1,
+			reports: []string{"no node is listening", "--admin"},
+		},
+		"no demo there": {args: []string{
+			"demo", "kill", "n1", "--base-port", strings.TrimPrefix(free, "127.0.0.1:"),
+		}, code: 1, reports: []string{"no demo runs", "klatch demo"}},
 		"demo of no nodes":     {args: []string{"demo", "--nodes", "0"}, code: 2, reports: []string{"--nodes 0"}},
 		"bench: bad option":    {args: []string{"bench", "sessions", "-t", "0"}, code: 2, reports: []string{"-t 0"}},
 		"bench: no node there": {args: []string{"bench", "sessions", "-b", "http://" + free}, code: 1},
@@ -126,14 +166,19 @@ func TestSettingsPreferFlagThenEnvironmentThenFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	config := filepath.Join(dir, "klatch.yaml")
-	if err := os.WriteFile(config, []byte("name: file\ncluster: file\nsession:\n  idle: 1h\njoin: [a:1, b:2]\n"), 0o600); err != nil {
+	err := os.WriteFile(config, []byte("name: file\ncluster: file\nsession:\n  idle: 1h\njoin: [a:1, b:2]\n"), 0o600)
+	if err != nil {
 		t.Fatal(err)
 	}
-	code, stdout, stderr := klatch(t, dir, []string{"KLATCH_NAME=env", "KLATCH_CLUSTER=env", "KLATCH_SESSION_MAX_BYTES=5000"}, "serve", "--config", config, "--name", "flag", "--print-config")
+	code, stdout, stderr := klatch(t, dir, []string{
+		"KLATCH_NAME=env", "KLATCH_CLUSTER=env", "KLATCH_SESSION_MAX_BYTES=5000",
+	}, "serve", "--config", config, "--name", "flag", "--print-config")
 	if code != 0 {
 		t.Fatalf("exit code %d: %s", code, stderr)
 	}
-	for _, line := range []string{"name: flag", "cluster: env", "idle: 1h", "max-bytes: 5000", "absolute: never", "- a:1"} {
+	for _, line := range []string{
+		"name: flag", "cluster: env", "idle: 1h", "max-bytes: 5000", "absolute: never", "- a:1",
+	} {
 		if !strings.Contains(stdout, line) {
 			t.Errorf("the configuration does not contain %q:\n%s", line, stdout)
 		}
@@ -143,10 +188,13 @@ func TestSettingsPreferFlagThenEnvironmentThenFile(t *testing.T) {
 func TestServeExplainsLowFileLimit(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []string{"12", "20", "40"} {
-		command := exec.CommandContext(t.Context(), "sh", "-c", "ulimit -n "+limit+` && exec "$0" serve --http 127.0.0.1:0 --admin 127.0.0.1:0 --gossip 127.0.0.1:0`, binary)
+		command := exec.CommandContext(t.Context(), "sh",
+			"-c", "ulimit -n "+limit+` && exec "$0" serve --http 127.0.0.1:0 --admin 127.0.0.1:0 --gossip 127.0.0.1:0`,
+			binary)
 		command.Dir = t.TempDir()
 		out, err := command.CombinedOutput()
-		if err == nil || !strings.Contains(string(out), "LimitNOFILE") || strings.Contains(string(out), "permission") || strings.Count(string(out), "\n") != 1 {
+		if err == nil || !strings.Contains(string(out), "LimitNOFILE") || strings.Contains(string(out), "permission") ||
+			strings.Count(string(out), "\n") != 1 {
 			t.Errorf("limit %s: %v, %s", limit, err, out)
 		}
 	}

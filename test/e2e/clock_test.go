@@ -54,7 +54,8 @@ func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 			}
 			writers.Wait()
 			for _, n := range cluster {
-				if got := n.do(http.MethodGet, path+"?consistency=latest", "", ok).attribute("n"); got != fmt.Sprint(3*each) {
+				got := n.do(http.MethodGet, path+"?consistency=latest", "", ok).attribute("n")
+				if got != fmt.Sprint(3*each) {
 					t.Errorf("%s has counter %s, want %d", n.name, got, 3*each)
 				}
 			}
@@ -99,7 +100,8 @@ func (n *node) increment(path string) error {
 		if err := json.Unmarshal([]byte(got.attribute("n")), &count); err != nil {
 			return err
 		}
-		got, err = request(n.t.Context(), http.MethodPatch, "http://"+n.api+path, fmt.Sprintf(`{"n":%d}`, count+1), "If-Match: "+got.etag)
+		got, err = request(n.t.Context(), http.MethodPatch, "http://"+n.api+path, fmt.Sprintf(`{"n":%d}`, count+1),
+			"If-Match: "+got.etag)
 		switch {
 		case err != nil:
 			return err

@@ -40,12 +40,15 @@ var (
 	oldProgram  = flag.String("old", "", "a klatch program of an older release, from which a cluster is upgraded")
 	heldRuns    = flag.Int("held-runs", 3, "how many random faults TestChaosHeldIsLinearizable tries")
 	heldSeed    = flag.Int("held-seed", 0, "the first seed that it tries")
-	onCouchbase = flag.Bool("couchbase", false, "run the clusters on the Couchbase-protocol test server instead of SQLite")
+	onCouchbase = flag.Bool("couchbase", false,
+		"run the clusters on the Couchbase-protocol test server instead of SQLite")
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	for path, name := range map[*string]string{&binary: "klatch", &offset: "klatch-clockoffset", &cbserver: "cbserver", &caves: "cavesserver"} {
+	for path, name := range map[*string]string{
+		&binary: "klatch", &offset: "klatch-clockoffset", &cbserver: "cbserver", &caves: "cavesserver",
+	} {
 		var err error
 		if *path, err = filepath.Abs("../../bin/" + name); err == nil {
 			_, err = os.Stat(*path)
@@ -104,7 +107,8 @@ func startNodes(t *testing.T, n int, flags ...string) nodes {
 func newStore(t *testing.T) string {
 	t.Helper()
 	if *onCouchbase {
-		return startCouchbase(t).url + "?kv-timeout=10s&durable-timeout=10s" // a slow machine may pause for one or two seconds
+		// A slow machine may stall for a second or two.
+		return startCouchbase(t).url + "?kv-timeout=10s&durable-timeout=10s"
 	}
 	return "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 }
@@ -159,7 +163,8 @@ func (n *node) start(seed, store string, flags ...string) {
 		args = append([]string{"serve", "--proxy", n.proxy}, args[1:]...) // flags may override this address
 	}
 	n.process = exec.Command(cmp.Or(n.program, binary), args...)
-	n.process.Env = append(os.Environ(), "KLATCH_SECRET_FILE="+cmp.Or(n.secret, secretFile), "KLATCH_STORE_USER=Administrator", "KLATCH_STORE_PASSWORD=password")
+	n.process.Env = append(os.Environ(), "KLATCH_SECRET_FILE="+cmp.Or(n.secret, secretFile),
+		"KLATCH_STORE_USER=Administrator", "KLATCH_STORE_PASSWORD=password")
 	if n.clock != 0 {
 		n.process = exec.Command(offset, args...)
 		n.process.Env = append(os.Environ(), "KLATCH_SECRET_FILE="+secretFile, "TEST_CLOCK_OFFSET="+n.clock.String())
@@ -308,7 +313,8 @@ func (n *node) waitInSync() {
 func (n *node) counter(name string, labels ...string) (total int) {
 	n.t.Helper()
 	for line := range strings.SplitSeq(n.metrics(), "\n") {
-		if strings.HasPrefix(line, name+"{") && !slices.ContainsFunc(labels, func(l string) bool { return !strings.Contains(line, l) }) {
+		if strings.HasPrefix(line, name+"{") &&
+			!slices.ContainsFunc(labels, func(l string) bool { return !strings.Contains(line, l) }) {
 			var value float64
 			if _, err := fmt.Sscanf(line[strings.LastIndexByte(line, ' ')+1:], "%g", &value); err != nil {
 				n.t.Fatalf("%q: %v", line, err)
@@ -416,7 +422,8 @@ func request(ctx context.Context, method, url, body string, headers ...string) (
 	if names := response.Header.Get("Klatch-Unconfirmed"); names != "" {
 		a.unconfirmed = strings.Split(names, ", ")
 	}
-	response.Header["Set-Cookie"] = append(response.Header["Set-Cookie"], response.Header.Values("Klatch-Set-Cookie")...)
+	response.Header["Set-Cookie"] = append(response.Header["Set-Cookie"],
+		response.Header.Values("Klatch-Set-Cookie")...)
 	for _, cookie := range response.Cookies() {
 		if cookie.Name == "klatch" {
 			a.cookie = cookie.Value

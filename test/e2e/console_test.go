@@ -61,7 +61,9 @@ func TestConsoleWorksInABrowser(t *testing.T) {
 }
 
 func (o operator) findsASessionByItsCookie() (session string) {
-	made := o.all[1].do(http.MethodPost, "/v1/sessions", `{"principal":"ann","label":"Firefox on Android","attributes":{"cart":["oolong","sencha"]}}`, []int{http.StatusCreated})
+	made := o.all[1].do(http.MethodPost, "/v1/sessions",
+		`{"principal":"ann","label":"Firefox on Android","attributes":{"cart":["oolong","sencha"]}}`,
+		[]int{http.StatusCreated})
 	session = "/v1/sessions/" + made.session.ID
 	o.open("/sessions")
 	o.submit("text", made.cookie)
@@ -95,7 +97,8 @@ func (o operator) findsTheHolderOfALock(session string) {
 			}
 		})
 	}
-	o.reloadUntil("/sessions?id="+path.Base(session), "#lock", `(?s)A client of the API holds the lock.*through n2.*1 on n1, 2 on n3`, func() {})
+	o.reloadUntil("/sessions?id="+path.Base(session), "#lock",
+		`(?s)A client of the API holds the lock.*through n2.*1 on n1, 2 on n3`, func() {})
 	o.shoot("session-locked")
 }
 
@@ -121,10 +124,11 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 	get := func(language string) string {
 		return string(send(o.t, http.MethodGet, site+"/tea", "", ok, "Accept-Language: "+language).body)
 	}
-	o.reloadUntil("/cache?url="+site+"/tea", "#copies", `(?s)n2\s+Accept-Language: de\s+memory.*n2\s+Accept-Language: en`, func() {
-		get("de")
-		get("en")
-	})
+	o.reloadUntil("/cache?url="+site+"/tea", "#copies",
+		`(?s)n2\s+Accept-Language: de\s+memory.*n2\s+Accept-Language: en`, func() {
+			get("de")
+			get("en")
+		})
 	o.shoot("cache")
 	price.Store(7)
 	o.click(`[action="/cache/purge"] button`)
@@ -147,7 +151,8 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 }
 
 func (o operator) looksAtATenant() {
-	send(o.t, http.MethodPut, "http://"+o.all[0].admin+"/v1/tenants/shop", `{"hosts":["shop.example"],"settings":{"limits.rate":100,"limits.concurrent":8}}`, []int{http.StatusCreated})
+	send(o.t, http.MethodPut, "http://"+o.all[0].admin+"/v1/tenants/shop",
+		`{"hosts":["shop.example"],"settings":{"limits.rate":100,"limits.concurrent":8}}`, []int{http.StatusCreated})
 	o.all[0].as("shop.example", http.MethodPost, "/v1/sessions")
 	o.open("/tenants")
 	o.waitFor("main", "shop.example")
@@ -165,7 +170,8 @@ func (o operator) seesANodeDie() {
 	o.open("/")
 	o.waitFor("h1", "All is well.")
 	o.shoot("overview")
-	o.do("mark the page, which a reload would undo", chromedp.Steps(chromedp.Evaluate[chromedp.Void]("document.body.id = 'first'")))
+	o.do("mark the page, which a reload would undo",
+		chromedp.Steps(chromedp.Evaluate[chromedp.Void]("document.body.id = 'first'")))
 	killed := time.Now()
 	o.all[1].kill()
 	o.waitFor("#first h1", "n2 has vanished")
@@ -239,13 +245,16 @@ func (o operator) shoot(name string) {
 	for _, width := range []int64{narrowWindow, wideWindow} {
 		o.resize(width)
 		for _, scheme := range []string{"dark", "light"} {
-			media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}
+			media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{
+				Name: "prefers-color-scheme", Value: scheme,
+			}}}
 			if _, err := chromedp.Call(o.tab, emulation.SetEmulatedMedia, media); err != nil {
 				o.t.Fatal(err)
 			}
 			picture, err := chromedp.Run(o.tab, chromedp.FullScreenshot(100))
 			if err == nil {
-				err = os.WriteFile(filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, scheme)), picture, 0o600)
+				err = os.WriteFile(filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, scheme)),
+					picture, 0o600)
 			}
 			if err != nil {
 				o.t.Fatal(err)

@@ -256,7 +256,9 @@ func TestStoreOperationsPerRequest(t *testing.T) {
 	a, b := cluster[0], cluster[1]
 	path, _ := a.create(`{"x":0}`)
 	a.expectOperations("a warm read", 20, 0, 0, func(int) { a.do(http.MethodGet, path, "", ok) })
-	a.expectOperations("a warm change", 20, 0, 1, func(i int) { a.do(http.MethodPatch, path, fmt.Sprintf(`{"x":%d}`, i+1), ok) })
+	a.expectOperations("a warm change", 20, 0, 1, func(i int) {
+		a.do(http.MethodPatch, path, fmt.Sprintf(`{"x":%d}`, i+1), ok)
+	})
 	b.expectOperations("a cold read", 1, 1, 0, func(int) { b.do(http.MethodGet, path, "", ok) })
 }
 
@@ -272,7 +274,8 @@ func (n *node) expectOperations(what string, times, reads, writes int, do func(i
 		do(i)
 	}
 	if gets, puts = count("get")-gets, count("put")-puts; gets != reads*times || puts != writes*times {
-		n.t.Errorf("%s, %d times: %d reads and %d writes of the store, want %d and %d", what, times, gets, puts, reads*times, writes*times)
+		n.t.Errorf("%s, %d times: %d reads and %d writes of the store, want %d and %d",
+			what, times, gets, puts, reads*times, writes*times)
 	}
 }
 
@@ -322,7 +325,8 @@ func TestShutdownWithoutStoreReportsUnsavedWrites(t *testing.T) {
 			t.Errorf("the log of %s does not contain %q:\n%s", n.name, want, log)
 		}
 		if unrecorded := strings.Contains(string(log), "1 sessions may expire early"); unrecorded != (n == a) {
-			t.Errorf("%s says that an access is not recorded: %v; only %s had one:\n%s", n.name, unrecorded, a.name, log)
+			t.Errorf("%s says that an access is not recorded: %v; only %s had one:\n%s",
+				n.name, unrecorded, a.name, log)
 		}
 	}
 }

@@ -111,7 +111,8 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 	}
 	d.run(t, "kill", "n1")
 	testkit.Eventually(t, maxWait, func() error { // requests may fail until the balancer detects the crash
-		a, err := request(t.Context(), http.MethodPut, d.Nonsticky+"/app?name=a0&value=x", "", "Cookie: klatch="+session.cookie)
+		a, err := request(t.Context(), http.MethodPut, d.Nonsticky+"/app?name=a0&value=x", "",
+			"Cookie: klatch="+session.cookie)
 		if err != nil || a.status != http.StatusOK {
 			return fmt.Errorf("after the kill: %+v, %v", a, err)
 		}
@@ -161,7 +162,8 @@ func TestDemoExplainsPortConflict(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, "--nodes", "1")
 	out, err := exec.Command(binary, "demo", "--base-port", d.basePort).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "port "+d.basePort+" is in use") || !strings.Contains(string(out), "--base-port") {
+	if err == nil || !strings.Contains(string(out), "port "+d.basePort+" is in use") ||
+		!strings.Contains(string(out), "--base-port") {
 		t.Errorf("%v: %s", err, out)
 	}
 	send(t, http.MethodPost, d.Nonsticky+"/app", "", []int{http.StatusCreated})

@@ -246,7 +246,8 @@ func (s *restAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodPost:
 		name := path + "/" + form.Get("name")
 		if s.made[name] != nil {
-			reply(400, map[string]any{"errors": map[string]string{"_": fmt.Sprintf("%q already exists", form.Get("name"))}})
+			reply(400, map[string]any{"errors": map[string]string{"_": fmt.Sprintf("%q already exists",
+				form.Get("name"))}})
 			return
 		}
 		s.made[name] = form
@@ -294,12 +295,17 @@ func TestCouchbaseInitIsIdempotent(t *testing.T) {
 		"enterprise": "data_reader[klatch:klatch:records],data_writer[klatch:klatch:records]",
 	} {
 		t.Run(edition, func(t *testing.T) {
-			server := &restAPI{enterprise: edition == "enterprise", users: map[string]url.Values{}, made: map[string]url.Values{}, refusals: 2}
+			server := &restAPI{
+				enterprise: edition == "enterprise", users: map[string]url.Values{}, made: map[string]url.Values{},
+				refusals: 2,
+			}
 			if out, err := runInit(t, server, adminPassword, storePassword); err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
 			const bucket = "/pools/default/buckets/klatch"
-			for _, path := range []string{"/clusterInit", bucket, bucket + "/scopes/klatch", bucket + "/scopes/klatch/collections/records"} {
+			for _, path := range []string{
+				"/clusterInit", bucket, bucket + "/scopes/klatch", bucket + "/scopes/klatch/collections/records",
+			} {
 				if server.made[path] == nil {
 					t.Errorf("%s was not created", path)
 				}
@@ -315,14 +321,16 @@ func TestCouchbaseInitIsIdempotent(t *testing.T) {
 			if out, err := runInit(t, server, adminPassword, "rotated"); err != nil {
 				t.Fatalf("the second run failed: %v\n%s", err, out)
 			}
-			if slices.Contains(server.changes, "POST /clusterInit") || slices.Contains(server.changes, "POST /pools/default/buckets") {
+			if slices.Contains(server.changes, "POST /clusterInit") ||
+				slices.Contains(server.changes, "POST /pools/default/buckets") {
 				t.Errorf("the second run changed %v, want nothing", server.changes)
 			}
 			if got := server.users["klatch"].Get("password"); got != "rotated" {
 				t.Errorf("the password is still %q after the rotation", got)
 			}
 
-			if out, err := runInit(t, server, "another", storePassword); err == nil || !strings.Contains(out, "refuses the password") {
+			out, err := runInit(t, server, "another", storePassword)
+			if err == nil || !strings.Contains(out, "refuses the password") {
 				t.Errorf("with another administrator's password: %v\n%s", err, out)
 			}
 		})
@@ -337,7 +345,8 @@ func TestCLIUsesSettingsOfLocalNode(t *testing.T) {
 	tokens, token := filepath.Join(dir, "tokens"), filepath.Join(dir, "token")
 	_, printed, _ := klatch(t, dir, nil, "token", "new", "ops", "--scope", "read", "--append-to", tokens, "-o", "json")
 	var made struct{ Secret string }
-	if err := errors.Join(json.Unmarshal([]byte(printed), &made), os.WriteFile(token, []byte(made.Secret+"\n"), 0o600)); err != nil {
+	err := errors.Join(json.Unmarshal([]byte(printed), &made), os.WriteFile(token, []byte(made.Secret+"\n"), 0o600))
+	if err != nil {
 		t.Fatal(err)
 	}
 	n := &node{
@@ -349,20 +358,24 @@ func TestCLIUsesSettingsOfLocalNode(t *testing.T) {
 	t.Cleanup(nodes{n}.stop)
 	n.waitReady()
 	admin := "http://" + n.admin
-	if code, out, stderr := klatch(t, dir, nil, "health", "--admin", admin); code != 0 || !strings.Contains(out, "n1 is ready") {
+	if code, out, stderr := klatch(t, dir, nil, "health", "--admin", admin); code != 0 ||
+		!strings.Contains(out, "n1 is ready") {
 		t.Errorf("health exits with %d: %s%s", code, out, stderr)
 	}
 	if code, _, _ := klatch(t, dir, nil, "status", "--admin", admin); code != 1 {
 		t.Errorf("status without the token exits with %d", code)
 	}
-	if code, _, stderr := klatch(t, dir, []string{"KLATCH_TOKEN_FILE=" + token}, "status", "--admin", admin); code != 0 {
+	if code, _, stderr := klatch(t, dir, []string{"KLATCH_TOKEN_FILE=" + token}, "status",
+		"--admin", admin); code != 0 {
 		t.Errorf("status with the token exits with %d: %s", code, stderr)
 	}
-	if code, _, stderr := klatch(t, dir, []string{"KLATCH_TOKEN_FILE=" + token}, "drain", "--admin", admin); code != 1 || !strings.Contains(stderr, "lacks the scope admin") {
+	if code, _, stderr := klatch(t, dir, []string{"KLATCH_TOKEN_FILE=" + token}, "drain",
+		"--admin", admin); code != 1 || !strings.Contains(stderr, "lacks the scope admin") {
 		t.Errorf("drain with a token that may only read exits with %d: %s", code, stderr)
 	}
 	n.kill()
-	if code, _, stderr := klatch(t, dir, nil, "health", "--admin", admin); code != 1 || !strings.Contains(stderr, "no node is listening") {
+	code, _, stderr := klatch(t, dir, nil, "health", "--admin", admin)
+	if code != 1 || !strings.Contains(stderr, "no node is listening") {
 		t.Errorf("health of a dead node exits with %d: %s", code, stderr)
 	}
 }

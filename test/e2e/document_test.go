@@ -66,7 +66,8 @@ func countTogether(t *testing.T, cluster nodes) {
 	}
 	counting.Wait()
 	for _, n := range cluster {
-		if got := n.do(http.MethodGet, path+"?consistency=latest", "", ok); string(got.body) != strconv.Itoa(clients*each) {
+		got := n.do(http.MethodGet, path+"?consistency=latest", "", ok)
+		if string(got.body) != strconv.Itoa(clients*each) {
 			t.Errorf("%s has counter %s, want %d", n.name, got.body, clients*each)
 		}
 	}
@@ -90,14 +91,16 @@ func makeAnew(t *testing.T, cluster nodes) {
 					return
 				default:
 				}
-				got, err := request(t.Context(), http.MethodGet, "http://"+cluster[turn%3].api+path, "", "Klatch-After: "+strconv.FormatUint(seen, 10))
+				got, err := request(t.Context(), http.MethodGet, "http://"+cluster[turn%3].api+path, "",
+					"Klatch-After: "+strconv.FormatUint(seen, 10))
 				if err != nil || got.status != http.StatusOK && got.status != http.StatusNotFound {
 					t.Errorf("reading: %+v, %v", got, err)
 					return
 				}
 				version, _ := strconv.ParseUint(strings.Trim(got.etag, `"`)+got.after, 10, 64)
 				if version < seen {
-					t.Errorf("%s returned status %d and version %d, but the reader had already seen version %d", got.node, got.status, version, seen)
+					t.Errorf("%s returned status %d and version %d, but the reader had already seen version %d",
+						got.node, got.status, version, seen)
 				}
 				seen = version
 			}

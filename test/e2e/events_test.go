@@ -96,7 +96,8 @@ func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 	t.Parallel()
 	const changes = 60
 	cluster := startNodes(t, 3)
-	created := cluster[0].do(http.MethodPost, "/v1/sessions", `{"attributes":{"n":0},"principal":"ann","label":"phone"}`, []int{http.StatusCreated})
+	created := cluster[0].do(http.MethodPost, "/v1/sessions",
+		`{"attributes":{"n":0},"principal":"ann","label":"phone"}`, []int{http.StatusCreated})
 	path := "/v1/sessions/" + created.session.ID
 	devices := make([]*device, 3)
 	leave := make([]func(), 3)
@@ -130,13 +131,16 @@ func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 	}
 
 	var accepted sync.WaitGroup
-	if ended := cluster[1].do(http.MethodDelete, "/v1/principals/ann/sessions", "", []int{http.StatusNoContent}); len(ended.unconfirmed) > 0 {
+	ended := cluster[1].do(http.MethodDelete, "/v1/principals/ann/sessions", "", []int{http.StatusNoContent})
+	if len(ended.unconfirmed) > 0 {
 		time.Sleep(3 * time.Second) // after 3 s, even an unconfirmed node revalidates every read
 	}
 	for i := range 10 {
 		accepted.Go(func() {
 			for j := range 100 {
-				if got, err := request(t.Context(), http.MethodGet, "http://"+cluster[(i+j)%3].api+path+"?consistency=local", ""); err != nil || got.status != http.StatusNotFound {
+				got, err := request(t.Context(), http.MethodGet,
+					"http://"+cluster[(i+j)%3].api+path+"?consistency=local", "")
+				if err != nil || got.status != http.StatusNotFound {
 					t.Errorf("after the revocation: %+v, %v", got, err)
 					return
 				}

@@ -30,7 +30,9 @@ func machines(t *testing.T) (all []*machine) {
 	t.Helper()
 	hub := netns.NewBridge(t)
 	for i := range 3 {
-		m := &machine{t: t, name: fmt.Sprint("web", i+1), address: hub.Address(i + 1), dir: filepath.Join(t.TempDir(), "klatch")}
+		m := &machine{
+			t: t, name: fmt.Sprint("web", i+1), address: hub.Address(i + 1), dir: filepath.Join(t.TempDir(), "klatch"),
+		}
 		m.space = hub.Attach(t, m.name)
 		m.space.SetAddress(t, m.address)
 		all = append(all, m)
@@ -77,7 +79,9 @@ func TestInitBootstrapsThreeMachines(t *testing.T) {
 		t.Errorf("klatch init does not say how to go on:\n%s", said)
 	}
 	for _, other := range all[1:] {
-		if out, err := exec.Command("sh", "-c", fmt.Sprintf("mkdir -p %s && cp %s/secret %[1]s/secret", other.dir, all[0].dir)).CombinedOutput(); err != nil {
+		out, err := exec.Command("sh",
+			"-c", fmt.Sprintf("mkdir -p %s && cp %s/secret %[1]s/secret", other.dir, all[0].dir)).CombinedOutput()
+		if err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
@@ -85,14 +89,16 @@ func TestInitBootstrapsThreeMachines(t *testing.T) {
 		m.serve("--store", "cluster:"+m.dir, "--join", all[0].address+","+all[1].address+","+all[2].address)
 	}
 	for _, m := range all {
-		m.space.Command(t, "", "timeout", "30", "sh", "-c", "until curl -sf http://127.0.0.1:7070/readyz; do sleep 0.05; done")
+		m.space.Command(t, "", "timeout", "30", "sh",
+			"-c", "until curl -sf http://127.0.0.1:7070/readyz; do sleep 0.05; done")
 	}
 	t.Logf("three machines are ready after %v", time.Since(began).Round(10*time.Millisecond))
 
 	jar := filepath.Join(t.TempDir(), "jar")
 	all[0].space.Command(t, "", "curl", "-sf", "-c", jar, "-X", "POST", "http://127.0.0.1:7072/app?attributes=1")
 	all[1].space.Command(t, "", "curl", "-sf", "-b", jar, "-X", "PUT", "http://127.0.0.1:7072/app?name=a0&value=hello")
-	if got := all[2].space.Command(t, "", "curl", "-sf", "-b", jar, "http://127.0.0.1:7072/app?name=a0"); !strings.Contains(got, "hello") {
+	got := all[2].space.Command(t, "", "curl", "-sf", "-b", jar, "http://127.0.0.1:7072/app?name=a0")
+	if !strings.Contains(got, "hello") {
 		t.Errorf("the third machine does not have the session: %s", got)
 	}
 	testkit.Eventually(t, maxWait, func() error {

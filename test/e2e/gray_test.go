@@ -27,7 +27,8 @@ const grayBound = 5 * time.Second
 func (n *netNode) mountLoop() {
 	n.t.Helper()
 	image := filepath.Join(n.data(), "image")
-	if out, err := exec.Command(testkit.Program(n.t, "mkfs.ext4", "/usr/sbin"), "-q", "-m0", image, "1G").CombinedOutput(); err != nil {
+	if out, err := exec.Command(testkit.Program(n.t, "mkfs.ext4", "/usr/sbin"), "-q", "-m0", image,
+		"1G").CombinedOutput(); err != nil {
 		n.t.Fatalf("mkfs.ext4: %v: %s", err, out)
 	}
 	if out, err := exec.Command("mount", "-o", "loop", image, n.data()).CombinedOutput(); err != nil {
@@ -51,7 +52,8 @@ func (n *netNode) stallDisk(seconds float64) (thaw func()) {
 	if seconds > 0 {
 		script = fmt.Sprintf(`echo; while "$0" -f "$1"; read -t %g; status=$?; "$0" -u "$1"; [ $status -gt 128 ]; do :; done`, seconds)
 	}
-	shell := exec.Command("bash", "-c", "trap '' INT TERM; "+script, testkit.Program(n.t, "fsfreeze", "/usr/sbin"), n.data())
+	shell := exec.Command("bash", "-c", "trap '' INT TERM; "+script, testkit.Program(n.t, "fsfreeze", "/usr/sbin"),
+		n.data())
 	in, _ := shell.StdinPipe() // the pipes fail only after Start
 	out, _ := shell.StdoutPipe()
 	if err := shell.Start(); err != nil {
@@ -143,7 +145,9 @@ func writeTo(t *testing.T, nodes []*netNode) (stop func() map[*netNode][]grayWri
 		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 			for _, n := range nodes {
 				running.Go(func() {
-					w := grayWrite{at: time.Now(), ready: get(http.MethodGet, "http://"+n.app+"/readyz", "") == http.StatusOK}
+					w := grayWrite{
+						at: time.Now(), ready: get(http.MethodGet, "http://"+n.app+"/readyz", "") == http.StatusOK,
+					}
 					w.ok = get(http.MethodPost, "http://"+n.api+"/v1/sessions", body) == http.StatusCreated
 					w.took = time.Since(w.at)
 					mu.Lock()
@@ -167,7 +171,9 @@ func writeTo(t *testing.T, nodes []*netNode) (stop func() map[*netNode][]grayWri
 
 // lastWrite considers the writes begun between from and to that satisfy condition. It returns the last one's offset
 // from from, and their count.
-func lastWrite(writes []grayWrite, from, to time.Time, condition func(grayWrite) bool) (after time.Duration, count int) {
+func lastWrite(
+	writes []grayWrite, from, to time.Time, condition func(grayWrite) bool,
+) (after time.Duration, count int) {
 	for _, w := range writes {
 		if w.at.After(from) && w.at.Before(to) && condition(w) {
 			after, count = w.at.Sub(from).Round(100*time.Millisecond), count+1
@@ -239,10 +245,13 @@ func (f grayFault) run(t *testing.T) {
 func (f grayFault) report(t *testing.T, n *netNode, victim bool, writes []grayWrite, began, repaired time.Time) {
 	t.Helper()
 	failed, failures := lastWrite(writes, began, repaired, func(w grayWrite) bool { return w.ready && !w.ok })
-	slow, _ := lastWrite(writes, began, repaired, func(w grayWrite) bool { return w.ready && w.took > 500*time.Millisecond })
+	slow, _ := lastWrite(writes, began, repaired, func(w grayWrite) bool {
+		return w.ready && w.took > 500*time.Millisecond
+	})
 	unready, _ := lastWrite(writes, began, repaired, func(w grayWrite) bool { return !w.ready })
 	healed, _ := lastWrite(writes, repaired, time.Now(), func(w grayWrite) bool { return !w.ready || !w.ok })
-	t.Logf("%s (victim %v): %d failed while ready, the last at %s; last slow at %s; last unready at %s; works %s after the repair",
+	t.Logf("%s (victim %v): %d failed while ready, the last at %s; last slow at %s; "+
+		"last unready at %s; works %s after the repair",
 		n.name, victim, failures, failed, slow, unready, healed)
 	bound := grayBound
 	if victim && f.leader { // no peer is better until the leader is replaced
@@ -260,7 +269,8 @@ func (n *netNode) awaitServing() {
 		ctx, cancel := context.WithTimeout(n.t.Context(), grayBound)
 		defer cancel()
 		for range 10 {
-			if got, err := request(ctx, http.MethodPost, "http://"+n.api+"/v1/sessions", "{}"); got.status != http.StatusCreated {
+			got, err := request(ctx, http.MethodPost, "http://"+n.api+"/v1/sessions", "{}")
+			if got.status != http.StatusCreated {
 				return fmt.Errorf("write to %s = %d, %v, want 201", n.name, got.status, err)
 			}
 		}
@@ -277,9 +287,11 @@ func (n *netNode) checkResponsive() {
 	ctx, cancel := context.WithTimeout(n.t.Context(), maxWait)
 	defer cancel()
 	for path, want := range map[string]string{
-		"/readyz": `"disk-slow"`, "/v1/cluster": "the disk of " + n.data(), "/metrics": `klatch_problem{problem="disk-slow"} 1`,
+		"/readyz": `"disk-slow"`, "/v1/cluster": "the disk of " + n.data(),
+		"/metrics": `klatch_problem{problem="disk-slow"} 1`,
 	} {
-		if got, err := request(ctx, http.MethodGet, "http://"+n.admin+path, ""); err != nil || !strings.Contains(string(got.body), want) {
+		got, err := request(ctx, http.MethodGet, "http://"+n.admin+path, "")
+		if err != nil || !strings.Contains(string(got.body), want) {
 			n.t.Errorf("GET %s = %.500s, %v, want %s in it", path, got.body, err, want)
 		}
 	}
@@ -307,7 +319,8 @@ func TestStopWithHungDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, maxWait, func() error {
-		if log, err := os.ReadFile(r.victim.log); err != nil || !strings.Contains(string(log), "has not closed its data: check the disk") {
+		log, err := os.ReadFile(r.victim.log)
+		if err != nil || !strings.Contains(string(log), "has not closed its data: check the disk") {
 			return fmt.Errorf("log = %s, %v, want an error that names the disk", log, err)
 		}
 		return nil

@@ -32,7 +32,8 @@ func TestHandoverLatencyBetweenNodes(t *testing.T) {
 	for i, n := range cluster {
 		clients.Go(func() {
 			for j := range each {
-				got, err := request(context.WithoutCancel(t.Context()), http.MethodPut, "http://"+n.app+"/app", "", "Cookie: klatch="+made.cookie)
+				got, err := request(context.WithoutCancel(t.Context()), http.MethodPut, "http://"+n.app+"/app", "",
+					"Cookie: klatch="+made.cookie)
 				if err != nil || got.status != http.StatusOK || json.Unmarshal(got.body, &visits[i*each+j]) != nil {
 					t.Errorf("%s: %+v, %v", n.name, got, err)
 					return
@@ -58,5 +59,6 @@ func TestHandoverLatencyBetweenNodes(t *testing.T) {
 	}
 	slices.Sort(handOvers)
 	at := func(percent int) time.Duration { return handOvers[len(handOvers)*percent/100] }
-	t.Logf("%d hand-overs in %d requests: p50 %s, p90 %s, p99 %s, max %s", len(handOvers), len(visits), at(50), at(90), at(99), handOvers[len(handOvers)-1])
+	t.Logf("%d hand-overs in %d requests: p50 %s, p90 %s, p99 %s, max %s",
+		len(handOvers), len(visits), at(50), at(90), at(99), handOvers[len(handOvers)-1])
 }

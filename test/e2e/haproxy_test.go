@@ -103,8 +103,11 @@ func runLoad(t *testing.T, address string, options ...string) loadReport {
 }
 
 // loadGenerator runs klatch bench sessions and returns its report. It returns an error if a request failed.
-func loadGenerator(ctx context.Context, start func(*exec.Cmd) error, address string, options ...string) (report loadReport, err error) {
-	process := exec.CommandContext(ctx, binary, append([]string{"bench", "sessions", "-b", "http://" + address, "-o", "json"}, options...)...)
+func loadGenerator(
+	ctx context.Context, start func(*exec.Cmd) error, address string, options ...string,
+) (report loadReport, err error) {
+	process := exec.CommandContext(ctx, binary,
+		append([]string{"bench", "sessions", "-b", "http://" + address, "-o", "json"}, options...)...)
 	var stdout, stderr bytes.Buffer
 	process.Stdout, process.Stderr = &stdout, &stderr
 	if err := start(process); err != nil {
@@ -219,9 +222,12 @@ func TestHAProxyStripsSpoofedHeaders(t *testing.T) {
 	balancer := runHAProxy(t, "NODE1="+node.proxy, "NODE2="+node.proxy, "NODE3="+node.proxy)
 
 	forged := []string{
-		"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Prefix", "X_Forwarded_For", "Forwarded", "X-Real-IP", "True-Client-IP", "CF-Connecting-IP",
-		"X-Client-IP", "X-Cluster-Client-IP", "Proxy", "Client-Cert", "X-Original-URL", "X-Rewrite-URL", "Klatch-Read-Only", "Klatch-Tenant", "Klatch_Session",
-		"Remote-User", "X_Remote_User", "Client-IP", "Fastly-Client-IP", "X-Azure-ClientIP", "X-Client-Cert", "SSL-Client-Verify", "X-SSL-Client-S-DN",
+		"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Prefix", "X_Forwarded_For",
+		"Forwarded", "X-Real-IP", "True-Client-IP", "CF-Connecting-IP",
+		"X-Client-IP", "X-Cluster-Client-IP", "Proxy", "Client-Cert", "X-Original-URL", "X-Rewrite-URL",
+		"Klatch-Read-Only", "Klatch-Tenant", "Klatch_Session",
+		"Remote-User", "X_Remote_User", "Client-IP", "Fastly-Client-IP", "X-Azure-ClientIP", "X-Client-Cert",
+		"SSL-Client-Verify", "X-SSL-Client-S-DN",
 		"X-Envoy-External-Address", "Forwarded-Host", "X-Forward-Proto", "X-Forwarded", "X-Scheme", "X-Script-Name",
 	}
 	for _, address := range []string{balancer.sticky, balancer.nonsticky} {
@@ -236,7 +242,8 @@ func TestHAProxyStripsSpoofedHeaders(t *testing.T) {
 				t.Errorf("the origin received the header %s: %q", name, values)
 			}
 		}
-		if !strings.HasPrefix(header.Get("X-Forwarded-For"), "127.0.0.1") || header.Get("X-Forwarded-Host") != address || header.Get("X-Forwarded-Proto") != "http" {
+		if !strings.HasPrefix(header.Get("X-Forwarded-For"), "127.0.0.1") ||
+			header.Get("X-Forwarded-Host") != address || header.Get("X-Forwarded-Proto") != "http" {
 			t.Errorf("the origin did not receive the address of the client: %v", header)
 		}
 		for _, method := range []string{"PURGE", "TRACE"} {
@@ -253,7 +260,8 @@ func TestHAProxyStripsSpoofedHeaders(t *testing.T) {
 	if _, err := io.WriteString(slow, "GET /seen HTTP/1.1\r\nHost: a"); err != nil {
 		t.Fatal(err)
 	}
-	if response, err := http.ReadResponse(bufio.NewReader(slow), nil); err != nil || response.StatusCode != http.StatusRequestTimeout {
+	if response, err := http.ReadResponse(bufio.NewReader(slow), nil); err != nil ||
+		response.StatusCode != http.StatusRequestTimeout {
 		t.Errorf("after a header that does not end: got %v, %v", response, err)
 	}
 }
@@ -285,7 +293,8 @@ func TestHAProxyKeepsIdleWebSocketOpen(t *testing.T) {
 	}
 	balancer := haproxy{sticky: testkit.ReserveAddress(t), nonsticky: testkit.ReserveAddress(t),
 		config: filepath.Join(t.TempDir(), "haproxy.cfg")}
-	if err := os.WriteFile(balancer.config, bytes.ReplaceAll(shipped, []byte(" 60s"), []byte(" 1s")), 0o600); err != nil {
+	if err := os.WriteFile(balancer.config, bytes.ReplaceAll(shipped, []byte(" 60s"), []byte(" 1s")),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	balancer.run(t, (*exec.Cmd).Start, "NODE1="+node.proxy, "NODE2="+node.proxy, "NODE3="+node.proxy)
@@ -297,9 +306,10 @@ func TestHAProxyKeepsIdleWebSocketOpen(t *testing.T) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(maxWait))
 	_, _ = io.WriteString(conn, "GET /chat HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
-		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n") // ReadResponse reports errors
+		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n")
 	reader := bufio.NewReader(conn)
-	if response, err := http.ReadResponse(reader, nil); err != nil || response.StatusCode != http.StatusSwitchingProtocols {
+	if response, err := http.ReadResponse(reader, nil); err != nil ||
+		response.StatusCode != http.StatusSwitchingProtocols {
 		t.Fatalf("no tunnel: %v, %v", response, err)
 	}
 	time.Sleep(3 * time.Second) // longer than the timeouts

@@ -26,7 +26,8 @@ type player struct {
 // openBrowser starts Chromium. Each player gets a separate cookie jar.
 func openBrowser(t *testing.T) (visit func(url string) player) {
 	t.Helper()
-	options := chromedp.WithAllocatorOptions(chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.StartTimeout(4*maxWait))
+	options := chromedp.WithAllocatorOptions(chromedp.ExecPath("chromium"), chromedp.NoSandbox,
+		chromedp.StartTimeout(4*maxWait))
 	browser, stop := chromedp.NewContext(t.Context(), options)
 	t.Cleanup(stop)
 	if err := chromedp.Do(browser); err != nil {
@@ -71,7 +72,8 @@ func (p player) text(selector string) string {
 	ctx, cancel := context.WithTimeout(p.tab, maxWait)
 	defer cancel()
 	// Errors are ignored because the caller checks the text.
-	text, _ := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf("document.querySelector(%q).innerText", selector)))
+	text, _ := chromedp.Run(ctx,
+		chromedp.Evaluate[string](fmt.Sprintf("document.querySelector(%q).innerText", selector)))
 	return text
 }
 
@@ -147,7 +149,8 @@ func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
 	if err := json.Unmarshal(send(t, http.MethodGet, d.Nonsticky+"/chips", "", ok).body, &chips); err != nil {
 		t.Fatal(err)
 	}
-	if chips.Issued != 2000 || chips.Bets != 0 || chips.Players+chips.House != chips.Issued || ann.chips()+bob.chips() != chips.Players {
+	if chips.Issued != 2000 || chips.Bets != 0 || chips.Players+chips.House != chips.Issued ||
+		ann.chips()+bob.chips() != chips.Players {
 		t.Errorf("the chips are %+v, and the players see %d and %d", chips, ann.chips(), bob.chips())
 	}
 

@@ -62,7 +62,8 @@ func (n *node) incrementAlone(path string) error {
 	if err != nil {
 		return err
 	}
-	got, err := request(n.t.Context(), http.MethodPatch, "http://"+n.api+path+"?release", fmt.Sprintf(`{"n":%d}`, lease.n+1), lease.header)
+	got, err := request(n.t.Context(), http.MethodPatch, "http://"+n.api+path+"?release",
+		fmt.Sprintf(`{"n":%d}`, lease.n+1), lease.header)
 	if err != nil || got.status != http.StatusOK {
 		return fmt.Errorf("saving through %s: %d %s, %v", n.name, got.status, got.body, err)
 	}
@@ -105,7 +106,8 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 	}{
 		{"clients with leases", func(n *node, path, _ string) error { return n.incrementAlone(path) }},
 		{"exclusive requests", func(n *node, _, secret string) error {
-			got, err := request(t.Context(), http.MethodPut, "http://"+n.app+"/app?name=n&add=1", "", "Cookie: klatch="+secret)
+			got, err := request(t.Context(), http.MethodPut, "http://"+n.app+"/app?name=n&add=1", "",
+				"Cookie: klatch="+secret)
 			if err != nil || got.status != http.StatusOK {
 				return fmt.Errorf("through %s: %d %s, %v", n.name, got.status, got.body, err)
 			}
@@ -129,7 +131,8 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 		took := time.Since(begun)
 		_, writes := cluster.operations()
 		cluster.expectAttribute(path, "n", fmt.Sprint(increments))
-		t.Logf("%s: %d increments in %s, %d writes of the store", c.by, increments, took.Round(time.Millisecond), writes-before)
+		t.Logf("%s: %d increments in %s, %d writes of the store",
+			c.by, increments, took.Round(time.Millisecond), writes-before)
 		if writes-before > 2*increments {
 			t.Errorf("%s: more than two writes of the store for each increment", c.by)
 		}
@@ -196,7 +199,8 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 			}
 		})
 		testkit.Eventually(t, maxWait, func() error { // queue the waiters one at a time
-			if i < 3 && n.leases("waited") == 0 || i >= 3 && !strings.Contains(n.metrics(), fmt.Sprintf("\nklatch_lease_queue %d\n", i/3)) {
+			if i < 3 && n.leases("waited") == 0 ||
+				i >= 3 && !strings.Contains(n.metrics(), fmt.Sprintf("\nklatch_lease_queue %d\n", i/3)) {
 				return fmt.Errorf("waiter %d is not waiting yet", i)
 			}
 			return nil
@@ -224,7 +228,8 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 		handOvers = append(handOvers, turn.taken.Sub(freed))
 		freed = turn.freed
 		if turn.waiter < last[turn.node] {
-			t.Errorf("%s gave the lease to waiter %d after waiter %d", cluster[turn.node].name, turn.waiter, last[turn.node])
+			t.Errorf("%s gave the lease to waiter %d after waiter %d",
+				cluster[turn.node].name, turn.waiter, last[turn.node])
 		}
 		last[turn.node] = turn.waiter
 	}
@@ -252,7 +257,8 @@ func outlive(t *testing.T, holder *node, others nodes, fault func()) {
 	path, created := holder.create(`{"x":0}`)
 	leases := holder.leases("taken")
 	go func() {
-		_, err := request(t.Context(), http.MethodPut, "http://"+holder.app+"/app?name=x&value=1&sleep=60000", "", "Cookie: klatch="+created.session.Secret)
+		_, err := request(t.Context(), http.MethodPut, "http://"+holder.app+"/app?name=x&value=1&sleep=60000", "",
+			"Cookie: klatch="+created.session.Secret)
 		if err == nil {
 			t.Error("request to the killed node succeeded, want an error")
 		}
@@ -312,8 +318,10 @@ func TestLeaseDoesNotBlockReads(t *testing.T) {
 	read := func(i int) {
 		t.Helper()
 		cookie := "Cookie: klatch=" + created.session.Secret
-		if got := send(t, http.MethodGet, "http://"+cluster[i%3].app+"/app", "", ok, cookie); got.app.Version != created.session.Version {
-			t.Errorf("%s returned version %s, but version %s is committed", cluster[i%3].name, got.app.Version, created.session.Version)
+		got := send(t, http.MethodGet, "http://"+cluster[i%3].app+"/app", "", ok, cookie)
+		if got.app.Version != created.session.Version {
+			t.Errorf("%s returned version %s, but version %s is committed",
+				cluster[i%3].name, got.app.Version, created.session.Version)
 		}
 	}
 	lease, err := cluster[0].acquire(path, "")
@@ -359,13 +367,16 @@ func TestLeaseLetsStickyOwnerReadWithoutTheStore(t *testing.T) {
 	}
 	took := time.Since(begun)
 	if r, w := cluster.operations(); r != reads || w-writes != 10 || a.leases("taken") != taken {
-		t.Errorf("1000 reads and 10 changes: %d reads and %d writes of the store, %d leases taken", r-reads, w-writes, a.leases("taken")-taken)
+		t.Errorf("1000 reads and 10 changes: %d reads and %d writes of the store, %d leases taken",
+			r-reads, w-writes, a.leases("taken")-taken)
 	}
 	t.Logf("1000 reads and 10 changes on the owner took %s", took)
 
 	begun = time.Now()
-	if got := send(t, http.MethodGet, "http://"+b.app+"/app", "", ok, cookie); got.app.Version != last.app.Version || !strings.HasSuffix(got.cookie, "."+b.name) {
-		t.Errorf("%s took over with version %s, but version %s was saved; the cookie is %s", b.name, got.app.Version, last.app.Version, got.cookie)
+	got := send(t, http.MethodGet, "http://"+b.app+"/app", "", ok, cookie)
+	if got.app.Version != last.app.Version || !strings.HasSuffix(got.cookie, "."+b.name) {
+		t.Errorf("%s took over with version %s, but version %s was saved; the cookie is %s",
+			b.name, got.app.Version, last.app.Version, got.cookie)
 	}
 	t.Logf("%s took over in %s", b.name, time.Since(begun))
 	send(t, http.MethodPut, "http://"+b.app+"/app?name=n&add=1", "", ok, cookie)
@@ -397,7 +408,8 @@ func failOverAndBack(t *testing.T, a, b *node, fault func()) {
 		if busy {
 			reads := a.nearReads()
 			go func() {
-				got, err := request(t.Context(), http.MethodPut, "http://"+a.app+"/app?name=k&value=late&sleep=4000", "", cookie)
+				got, err := request(t.Context(), http.MethodPut, "http://"+a.app+"/app?name=k&value=late&sleep=4000",
+					"", cookie)
 				if err != nil {
 					t.Error(err)
 				}
@@ -413,7 +425,8 @@ func failOverAndBack(t *testing.T, a, b *node, fault func()) {
 		a.freezeUnlocked(b)
 		frozen := time.Now()
 		put(b, "2", http.StatusOK)
-		t.Logf("busy %v: %s took over %s after %s was frozen", busy, b.name, time.Since(frozen).Round(time.Millisecond), a.name)
+		t.Logf("busy %v: %s took over %s after %s was frozen",
+			busy, b.name, time.Since(frozen).Round(time.Millisecond), a.name)
 		fault()
 		a.thaw()
 		if busy {
@@ -421,7 +434,8 @@ func failOverAndBack(t *testing.T, a, b *node, fault func()) {
 				t.Errorf("the request that was frozen got %d %s", got.status, got.body)
 			}
 		}
-		if got := send(t, http.MethodGet, "http://"+a.app+"/app", "", ok, cookie); got.app.Version == created.session.Version {
+		got := send(t, http.MethodGet, "http://"+a.app+"/app", "", ok, cookie)
+		if got.app.Version == created.session.Version {
 			t.Errorf("%s returned an old version", a.name)
 		}
 		nodes{a, b}.expectAttribute(path, "k", "2")
@@ -434,7 +448,8 @@ func failOverAndBack(t *testing.T, a, b *node, fault func()) {
 func TestLeaseIsSharedByParallelRequestsOnOwner(t *testing.T) {
 	t.Parallel()
 	const tabs = 50
-	cluster := startNodes(t, 3, "--session.mode", "sticky", "--session.locking", "exclusive", "--session.lease-wait", "30s")
+	cluster := startNodes(t, 3, "--session.mode", "sticky", "--session.locking", "exclusive",
+		"--session.lease-wait", "30s")
 	a := cluster[0]
 	path, created := a.create(`{"n":0}`)
 	_, before := cluster.operations()
@@ -443,7 +458,8 @@ func TestLeaseIsSharedByParallelRequestsOnOwner(t *testing.T) {
 	var running sync.WaitGroup
 	for range tabs {
 		running.Go(func() {
-			got, err := request(t.Context(), http.MethodPut, "http://"+a.app+"/app?name=n&add=1", "", "Cookie: klatch="+created.session.Secret)
+			got, err := request(t.Context(), http.MethodPut, "http://"+a.app+"/app?name=n&add=1", "",
+				"Cookie: klatch="+created.session.Secret)
 			if err != nil || got.status != http.StatusOK {
 				t.Errorf("PUT /app = %d %s, %v; want 200", got.status, got.body, err)
 			}

@@ -86,7 +86,8 @@ func testMove(t *testing.T, from, to moveSite) {
 	}
 	run := func(args ...string) {
 		t.Helper()
-		if code, _, stderr := klatch(t, all[0].dir, []string{"KLATCH_STORE_KEY_FILE=" + string(keyFile)}, args...); code != 0 {
+		code, _, stderr := klatch(t, all[0].dir, []string{"KLATCH_STORE_KEY_FILE=" + string(keyFile)}, args...)
+		if code != 0 {
 			t.Fatalf("klatch %s: exit code %d: %s", args, code, stderr)
 		}
 	}
@@ -120,7 +121,10 @@ func testMove(t *testing.T, from, to moveSite) {
 			start(founder, founder, to)
 			founder.waitReady()
 			for _, n := range all {
-				testkit.Eventually(t, maxWait, func() error { _, err := os.Stat(filepath.Join(to.dir(founder), "members")); return err })
+				testkit.Eventually(t, maxWait, func() error {
+					_, err := os.Stat(filepath.Join(to.dir(founder), "members"))
+					return err
+				})
 				copyInto(t, to.dir(founder), to.dir(n), "secret", "members")
 			}
 			fingerprint, seed = founder.keyring()[0][0], founder

@@ -306,7 +306,8 @@ var droppedPackets = regexp.MustCompile(`counter packets (\d+)`)
 func (n *network) heal() (dropped int) {
 	n.t.Helper()
 	for _, node := range n.nodes {
-		for _, match := range droppedPackets.FindAllStringSubmatch(node.space.Command(n.t, "", "nft", "list", "chain", "inet", "faults", "gossip"), -1) {
+		for _, match := range droppedPackets.FindAllStringSubmatch(node.space.Command(n.t, "", "nft", "list", "chain",
+			"inet", "faults", "gossip"), -1) {
 			count, _ := strconv.Atoi(match[1]) // the pattern matches only digits
 			dropped += count
 		}
@@ -321,7 +322,9 @@ func (n *network) heal() (dropped int) {
 // balance starts HAProxy in the hub namespace with the shipped configuration.
 func (n *network) balance() haproxy {
 	n.t.Helper()
-	balancer := haproxy{sticky: n.hub.Address(netns.BridgeHost) + ":8001", nonsticky: n.hub.Address(netns.BridgeHost) + ":8002"}
+	balancer := haproxy{
+		sticky: n.hub.Address(netns.BridgeHost) + ":8001", nonsticky: n.hub.Address(netns.BridgeHost) + ":8002",
+	}
 	var env []string
 	for i, node := range n.nodes {
 		env = append(env, fmt.Sprintf("NODE%d=%s", i+1, node.app))

@@ -130,7 +130,8 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 		}
 	}
 	for _, file := range files {
-		if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), fresh) || strings.Contains(string(text), old) {
+		text, err := os.ReadFile(file)
+		if err != nil || !strings.Contains(string(text), fresh) || strings.Contains(string(text), old) {
 			t.Errorf("%v: %s", err, text)
 		}
 	}
@@ -147,9 +148,12 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 		t.Fatal(err)
 	}
 	begun := time.Now()
-	code, _, stderr := klatch(t, t.TempDir(), nil, "serve", "--name", "n4", "--http", outsider.api, "--admin", outsider.admin,
+	code, _, stderr := klatch(t, t.TempDir(), nil, "serve", "--name", "n4", "--http", outsider.api,
+		"--admin", outsider.admin,
 		"--gossip", outsider.gossip, "--join", a.gossip, "--store", "memory:", "--secret-file", file)
-	if took := time.Since(begun); code != 1 || took > 5*time.Second || !strings.Contains(stderr, "has a different secret") || !strings.Contains(stderr, "copy the secret file") {
+	took := time.Since(begun)
+	if code != 1 || took > 5*time.Second || !strings.Contains(stderr, "has a different secret") ||
+		!strings.Contains(stderr, "copy the secret file") {
 		t.Errorf("the node with the old secret exited after %v with code %d: %s", took, code, stderr)
 	}
 	if n := a.counter("klatch_bus_rejected_total", `reason="key"`); n == 0 {
@@ -218,7 +222,9 @@ func TestMembersRemoveDropsFailedNode(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3)
 	a, b, c := cluster[0], cluster[1], cluster[2]
-	for name, why := range map[string]string{"n3": "klatch leave --admin " + c.admin, "typo": "no such node to forget"} {
+	for name, why := range map[string]string{
+		"n3": "klatch leave --admin " + c.admin, "typo": "no such node to forget",
+	} {
 		if code, _, stderr := a.command("members", "remove", name); code != 1 || !strings.Contains(stderr, why) {
 			t.Errorf("members remove %s: exit code %d, want a refusal with %q: %s", name, code, why, stderr)
 		}
@@ -273,11 +279,13 @@ func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 		}
 		for _, n := range cluster {
 			for scope, alive := range map[string]bool{"tag:red": false, "tag:blue": true} {
-				if got := purges(n, http.MethodGet, "?fetched="+before+"&scope="+scope, ""); got.Alive == nil || *got.Alive != alive {
+				got := purges(n, http.MethodGet, "?fetched="+before+"&scope="+scope, "")
+				if got.Alive == nil || *got.Alive != alive {
 					t.Errorf("%s on %s after round %d: %+v, want alive %v", scope, n.name, i, got, alive)
 				}
 			}
-			if got := purges(n, http.MethodGet, "?fetched="+issued.Epoch+"&scope=tag:red", ""); got.Alive == nil || !*got.Alive {
+			got := purges(n, http.MethodGet, "?fetched="+issued.Epoch+"&scope=tag:red", "")
+			if got.Alive == nil || !*got.Alive {
 				t.Errorf("a page fetched after the purge is invalid on %s: %+v", n.name, got)
 			}
 		}
@@ -319,10 +327,12 @@ func TestCoherenceCheckOnRunningCluster(t *testing.T) {
 	if n := reply.Nodes[1]; n.Sampled != 1 || len(n.Looks) != 2 || n.Looks[1].Served != 1 {
 		t.Errorf("the node that writes: %+v", n)
 	}
-	if code, stdout, stderr := cluster[0].command("check", "coherence", "--after", "100ms"); code != 0 || !strings.Contains(stdout, "SERVED") {
+	if code, stdout, stderr := cluster[0].command("check", "coherence", "--after", "100ms"); code != 0 ||
+		!strings.Contains(stdout, "SERVED") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
-	if code, _, stderr := cluster[0].command("check", "coherence", "--samples", "-1"); code != 1 || !strings.Contains(stderr, "samples") {
+	if code, _, stderr := cluster[0].command("check", "coherence", "--samples", "-1"); code != 1 ||
+		!strings.Contains(stderr, "samples") {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	testkit.Eventually(t, maxWait, func() error {

@@ -53,7 +53,8 @@ func startPrometheus(t *testing.T, targets map[string][]string, flags ...string)
 	config := "global: {scrape_interval: 500ms, evaluation_interval: 500ms}\nrule_files: [alerts.yml]\nscrape_configs:\n" +
 		"  - job_name: klatch\n    tls_config: {insecure_skip_verify: true}\n    static_configs:\n"
 	for scheme, addresses := range targets {
-		config += fmt.Sprintf("      - {labels: {__scheme__: %s}, targets: ['%s']}\n", scheme, strings.Join(addresses, "', '"))
+		config += fmt.Sprintf("      - {labels: {__scheme__: %s}, targets: ['%s']}\n",
+			scheme, strings.Join(addresses, "', '"))
 	}
 	files := map[string]string{
 		"prometheus.yml": config,
@@ -204,7 +205,8 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	all.waitWhole()
 	sendCommand(t, redis)
 	alone := startDoomed(t)
-	p, alerts := startPrometheus(t, map[string][]string{"http": {all[0].admin, all[1].admin, all[2].admin}, "https": {alone.admin}})
+	p, alerts := startPrometheus(t,
+		map[string][]string{"http": {all[0].admin, all[1].admin, all[2].admin}, "https": {alone.admin}})
 	native, _ := startPrometheus(t, map[string][]string{"http": {all[0].admin}}, "--enable-feature=native-histograms")
 	load := startVisits(t, all)
 	check := exec.Command("promtool", "check", "metrics")
@@ -226,7 +228,8 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 		}
 	}
 	testkit.Eventually(t, maxWait, func() error {
-		if found, err := native.query(`histogram_quantile(0.9, sum(rate(klatch_http_request_duration_seconds[8s])))`); err != nil || len(found) != 1 {
+		found, err := native.query(`histogram_quantile(0.9, sum(rate(klatch_http_request_duration_seconds[8s])))`)
+		if err != nil || len(found) != 1 {
 			return fmt.Errorf("the native histogram has no percentile: %v, %v", found, err)
 		}
 		return nil
@@ -240,7 +243,8 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	t.Logf("the dashboard was full after %v", time.Since(began))
 
 	testkit.Eventually(t, maxWait, func() error { // cluster startup may trigger transient alerts
-		if firing, err := p.query(`ALERTS{alertname!~"KlatchDiskLow|KlatchCertificateExpires"}`); err != nil || len(firing) > 0 {
+		firing, err := p.query(`ALERTS{alertname!~"KlatchDiskLow|KlatchCertificateExpires"}`)
+		if err != nil || len(firing) > 0 {
 			return fmt.Errorf("alerts without a fault: %v, %v", firing, err)
 		}
 		return nil
@@ -260,7 +264,8 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	alerts = slices.DeleteFunc(alerts, func(name string) bool { return slices.Contains(outages, name) })
 	seen := map[string]time.Duration{}
 	testkit.Eventually(t, maxWait, func() error {
-		firing, err := p.query(fmt.Sprintf(`max_over_time(ALERTS{alertstate="firing"}[%dms])`, time.Since(began).Milliseconds()))
+		firing, err := p.query(fmt.Sprintf(`max_over_time(ALERTS{alertstate="firing"}[%dms])`,
+			time.Since(began).Milliseconds()))
 		for _, one := range firing {
 			if name := one.Metric["alertname"]; seen[name] == 0 {
 				seen[name] = time.Since(began)

@@ -71,7 +71,8 @@ func TestRedisApplicationsRunUnchanged(t *testing.T) {
 		r := onKlatch[i]
 		// Django starts an empty session if a read fails, so a node failure may look like a lost update. PHP releases
 		// its lock before deleting a session, so a waiting request may resurrect it.
-		if r.lostAlone > 0 && app.path != "/django" || app.keeps && (r.lost > 0 || r.returned > 0 && app.program != "php" || r.kept < atOnce) {
+		if r.lostAlone > 0 && app.path != "/django" ||
+			app.keeps && (r.lost > 0 || r.returned > 0 && app.program != "php" || r.kept < atOnce) {
 			t.Errorf("%s: got %+v, want no lost updates or resurrected sessions", app.name, r.tally)
 		}
 		for _, failure := range r.failures {
@@ -91,7 +92,8 @@ func TestRedisApplicationsRunUnchanged(t *testing.T) {
 	fmt.Fprintln(w, "\tapplication\trequests\terrors\tlost\tlost of parallel\tof 20 at once\tback after log-out\t")
 	for i, app := range redisApps {
 		k, r := onKlatch[i], onRedis[i]
-		fmt.Fprintf(w, "\t%s\t%d / %d\t%d / %d\t%d / %d\t%d / %d\t%d / %d\t%d / %d\t\n", app.name, k.requests, r.requests, len(k.failures), len(r.failures),
+		fmt.Fprintf(w, "\t%s\t%d / %d\t%d / %d\t%d / %d\t%d / %d\t%d / %d\t%d / %d\t\n", app.name, k.requests,
+			r.requests, len(k.failures), len(r.failures),
 			k.lostAlone, r.lostAlone, k.lost, r.lost, k.kept, r.kept, k.returned, r.returned)
 	}
 	_ = w.Flush()

@@ -61,7 +61,9 @@ func startRedisApps(t *testing.T, redis string) (urls map[string]string) {
 	start("express", func(_, port string) []string {
 		return []string{"node", "../../bin/redis-apps/express.mjs", port, redisPort}
 	})
-	start("php", func(address, _ string) []string { return []string{"php", "-S", address, "../redis/apps/session.php"} })
+	start("php", func(address, _ string) []string {
+		return []string{"php", "-S", address, "../redis/apps/session.php"}
+	})
 	start("python", func(_, port string) []string {
 		return []string{"/usr/bin/python3", "../redis/apps/python_apps.py", port, redisPort}
 	})

@@ -155,9 +155,12 @@ func TestRestoreReplaceInARunningCluster(t *testing.T) {
 			}
 			t.Logf("all nodes serve the restored session after %v", all.changedOver(path, "book"))
 			for _, n := range all {
-				testkit.Eventually(t, maxWait, func() error { return n.expectStatus(http.MethodPost, "/v1/sessions", http.StatusCreated) })
+				testkit.Eventually(t, maxWait, func() error {
+					return n.expectStatus(http.MethodPost, "/v1/sessions", http.StatusCreated)
+				})
 			}
-			if got := all[2].do(http.MethodGet, path, "", []int{http.StatusOK}); got.session.Version <= newer.session.Version {
+			got := all[2].do(http.MethodGet, path, "", []int{http.StatusOK})
+			if got.session.Version <= newer.session.Version {
 				t.Errorf("version = %s, want more than %s", got.session.Version, newer.session.Version)
 			}
 			for _, d := range stop() {

@@ -36,7 +36,8 @@ func TestSessionMergeKeepsBothChanges(t *testing.T) {
 			// The application sleeps for a second between load and save, so both requests load the session before
 			// either saves it.
 			url := fmt.Sprintf("http://%s/app?name=%s&value=%d&sleep=%d", n.app, []string{"a", "b"}[i], i+1, 1000+10*i)
-			if got, err := request(t.Context(), http.MethodPut, url, "", cookie); err != nil || got.status != http.StatusOK {
+			got, err := request(t.Context(), http.MethodPut, url, "", cookie)
+			if err != nil || got.status != http.StatusOK {
 				t.Errorf("saving on %s: %+v, %v", n.name, got, err)
 			}
 		})
@@ -61,7 +62,8 @@ func TestSessionConditionRejectsSecondWriter(t *testing.T) {
 	time.Sleep(10 * time.Millisecond)
 	second := b.do(http.MethodPatch, path, `{"b":2}`, []int{http.StatusPreconditionFailed}, "If-Match: "+created.etag)
 	if second.problem.CurrentVersion != first.session.Version {
-		t.Errorf("the conflict names version %q, the session has %q", second.problem.CurrentVersion, first.session.Version)
+		t.Errorf("the conflict names version %q, the session has %q",
+			second.problem.CurrentVersion, first.session.Version)
 	}
 	for _, n := range cluster {
 		got := n.do(http.MethodGet, path+"?consistency=latest", "", ok)
@@ -119,7 +121,8 @@ func TestSessionConditionalIncrementsAllCount(t *testing.T) {
 						return
 					}
 					count, _ := strconv.Atoi(read.attribute("n"))
-					write, err := request(t.Context(), http.MethodPatch, "http://"+n.api+path, fmt.Sprintf(`{"n":%d}`, count+1), "If-Match: "+read.etag)
+					write, err := request(t.Context(), http.MethodPatch, "http://"+n.api+path,
+						fmt.Sprintf(`{"n":%d}`, count+1), "If-Match: "+read.etag)
 					if err == nil && write.status == http.StatusOK {
 						break
 					}
@@ -134,7 +137,8 @@ func TestSessionConditionalIncrementsAllCount(t *testing.T) {
 	}
 	writers.Wait()
 	for _, n := range cluster {
-		if got := n.do(http.MethodGet, path+"?consistency=latest", "", ok); got.attribute("n") != strconv.Itoa(increments) {
+		got := n.do(http.MethodGet, path+"?consistency=latest", "", ok)
+		if got.attribute("n") != strconv.Itoa(increments) {
 			t.Errorf("%s has the wrong count %s", n.name, got.attribute("n"))
 		}
 	}
@@ -166,7 +170,8 @@ func TestSessionLogoutWinsOverSlowSave(t *testing.T) {
 		return nil
 	})
 	b.do(http.MethodDelete, path, "", []int{http.StatusNoContent})
-	if got := <-slow; got.status != http.StatusNotFound || got.problem.Type != "urn:klatch:error:session-gone" || got.cookie != "" {
+	got := <-slow
+	if got.status != http.StatusNotFound || got.problem.Type != "urn:klatch:error:session-gone" || got.cookie != "" {
 		t.Errorf("the slow save got %+v, want a refusal", got)
 	}
 	for _, n := range cluster {
@@ -209,9 +214,11 @@ func TestSessionWritesSurviveKillUnderLoad(t *testing.T) {
 			cookie := created.session.Secret + "~" + created.session.Version
 			for n := 1; time.Now().Before(deadline); n++ {
 				c.requests++
-				got, err := request(t.Context(), http.MethodPut, fmt.Sprintf("http://%s/app?name=n&value=%d", balancer.nonsticky, n), "", "Cookie: klatch="+cookie)
+				got, err := request(t.Context(), http.MethodPut,
+					fmt.Sprintf("http://%s/app?name=n&value=%d", balancer.nonsticky, n), "", "Cookie: klatch="+cookie)
 				if err != nil || got.status != http.StatusOK {
-					c.failures = append(c.failures, failedRequest{time.Now(), got.node, fmt.Sprintf("%d %s %v", got.status, got.problem.Type, err)})
+					c.failures = append(c.failures,
+						failedRequest{time.Now(), got.node, fmt.Sprintf("%d %s %v", got.status, got.problem.Type, err)})
 					continue
 				}
 				c.acked, cookie = n, got.cookie
@@ -257,7 +264,8 @@ func TestSessionsConvergeAfterLoad(t *testing.T) {
 		writers.Go(func() {
 			for j := range 30 {
 				body := fmt.Sprintf(`{"w%d":%d}`, i, j)
-				if got, err := request(t.Context(), http.MethodPatch, "http://"+cluster[(i+j)%3].api+path, body); err != nil || got.status != http.StatusOK {
+				got, err := request(t.Context(), http.MethodPatch, "http://"+cluster[(i+j)%3].api+path, body)
+				if err != nil || got.status != http.StatusOK {
 					t.Errorf("PATCH = %+v, %v; want 200", got, err)
 				}
 			}
@@ -278,7 +286,8 @@ func TestSessionsConvergeAfterLoad(t *testing.T) {
 		testkit.Eventually(t, maxWait, func() error {
 			got := n.do(http.MethodGet, path+"?consistency=local", "", ok)
 			if got.session.Version != truth.session.Version {
-				return fmt.Errorf("%s still has version %s, the store has %s", n.name, got.session.Version, truth.session.Version)
+				return fmt.Errorf("%s still has version %s, the store has %s",
+					n.name, got.session.Version, truth.session.Version)
 			}
 			return nil
 		})

@@ -24,7 +24,8 @@ func TestSessionReadsExtendIdleTimeoutWithFewWrites(t *testing.T) {
 	t.Parallel()
 	const idle = 5 * time.Second
 	cluster := startNodes(t, 3)
-	created := cluster[0].do(http.MethodPost, "/v1/sessions", `{"attributes":{},"idle":"5s"}`, []int{http.StatusCreated})
+	created := cluster[0].do(http.MethodPost, "/v1/sessions", `{"attributes":{},"idle":"5s"}`,
+		[]int{http.StatusCreated})
 	path := "/v1/sessions/" + created.session.ID
 	writes := func() (sum int) {
 		for _, n := range cluster {
@@ -49,7 +50,8 @@ func TestSessionReadsExtendIdleTimeoutWithFewWrites(t *testing.T) {
 	var ended time.Time
 	testkit.Eventually(t, maxWait, func() error {
 		asked := time.Now()
-		if got := cluster[1].do(http.MethodGet, path+"?passive", "", []int{http.StatusOK, http.StatusNotFound}); got.status == http.StatusOK {
+		got := cluster[1].do(http.MethodGet, path+"?passive", "", []int{http.StatusOK, http.StatusNotFound})
+		if got.status == http.StatusOK {
 			return errors.New("the session has not expired yet")
 		}
 		ended = asked
@@ -69,7 +71,8 @@ func TestSessionTimeoutsHoldOnAllNodes(t *testing.T) {
 	limits := []string{"never", "696h", "720h", "744h", "9600h"} // 29, 30, 31 and 400 days
 	paths := map[string]string{}
 	for _, limit := range limits {
-		created := cluster[0].do(http.MethodPost, "/v1/sessions", fmt.Sprintf(`{"idle":%q,"absolute":%q}`, limit, limit), []int{http.StatusCreated})
+		created := cluster[0].do(http.MethodPost, "/v1/sessions",
+			fmt.Sprintf(`{"idle":%q,"absolute":%q}`, limit, limit), []int{http.StatusCreated})
 		paths[limit] = "/v1/sessions/" + created.session.ID
 	}
 	short := cluster[0].do(http.MethodPost, "/v1/sessions", `{"absolute":"2s"}`, []int{http.StatusCreated})
@@ -79,7 +82,8 @@ func TestSessionTimeoutsHoldOnAllNodes(t *testing.T) {
 	}
 	testkit.Eventually(t, maxWait, func() error {
 		for _, n := range cluster {
-			if got := n.do(http.MethodGet, "/v1/sessions/"+short.session.ID, "", []int{http.StatusOK, http.StatusNotFound}); got.status == http.StatusOK {
+			got := n.do(http.MethodGet, "/v1/sessions/"+short.session.ID, "", []int{http.StatusOK, http.StatusNotFound})
+			if got.status == http.StatusOK {
 				return fmt.Errorf("on %s, a session with a limit of 2 s has not expired yet", n.name)
 			}
 		}
@@ -118,7 +122,8 @@ func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 	var inFlight sync.WaitGroup
 	for i := range 9 {
 		inFlight.Go(func() {
-			got, err := request(t.Context(), http.MethodPut, fmt.Sprintf("http://%s/app?name=a%d&value=1&sleep=2000", cluster[i%3].app, i), "", cookie)
+			got, err := request(t.Context(), http.MethodPut,
+				fmt.Sprintf("http://%s/app?name=a%d&value=1&sleep=2000", cluster[i%3].app, i), "", cookie)
 			if err != nil || got.status != http.StatusOK || got.cookie != "" {
 				t.Errorf("request %d: %+v, %v", i, got, err)
 			}
@@ -137,7 +142,8 @@ func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 	newSecret, _, _ := strings.Cut(next.cookie, "~")
 	for _, n := range cluster {
 		got := n.do(http.MethodGet, path, "", ok)
-		if got.attribute("x") != `"0"` || strings.Contains(string(got.body), next.session.ID) || strings.Contains(string(got.body), newSecret) {
+		if got.attribute("x") != `"0"` || strings.Contains(string(got.body), next.session.ID) ||
+			strings.Contains(string(got.body), newSecret) {
 			t.Errorf("%s shows %s for the old id", n.name, got.body)
 		}
 		n.do(http.MethodPatch, path, `{"x":"planted"}`, []int{http.StatusConflict})
@@ -153,7 +159,8 @@ func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 	}
 	testkit.Eventually(t, maxWait, func() error {
 		for _, n := range cluster {
-			if got := n.do(http.MethodGet, path, "", []int{http.StatusOK, http.StatusNotFound}); got.status == http.StatusOK {
+			got := n.do(http.MethodGet, path, "", []int{http.StatusOK, http.StatusNotFound})
+			if got.status == http.StatusOK {
 				return fmt.Errorf("%s still knows the old id", n.name)
 			}
 		}
@@ -171,7 +178,8 @@ func TestSessionRouteFollowsTakeover(t *testing.T) {
 	owner := made.app.Node
 	cookie := made.cookie
 	for range 5 {
-		if got := send(t, http.MethodGet, "http://"+balancer.sticky+"/app", "", ok, "Cookie: klatch="+cookie); got.app.Node != owner {
+		got := send(t, http.MethodGet, "http://"+balancer.sticky+"/app", "", ok, "Cookie: klatch="+cookie)
+		if got.app.Node != owner {
 			t.Errorf("%s served the request, but %s owns the session", got.app.Node, owner)
 		}
 	}
@@ -189,11 +197,13 @@ func TestSessionRouteFollowsTakeover(t *testing.T) {
 		next, cookie = got.app.Node, got.cookie
 		return nil
 	})
-	if id, _, _ := strings.Cut(cookie, "~"); next == owner || !strings.HasSuffix(cookie, "."+next) || !strings.HasPrefix(made.cookie, id) {
+	id, _, _ := strings.Cut(cookie, "~")
+	if next == owner || !strings.HasSuffix(cookie, "."+next) || !strings.HasPrefix(made.cookie, id) {
 		t.Errorf("%s has taken over from %s, the cookie is %s", next, owner, cookie)
 	}
 	for range 5 {
-		if got := send(t, http.MethodGet, "http://"+balancer.sticky+"/app", "", ok, "Cookie: klatch="+cookie); got.app.Node != next || got.cookie != "" {
+		got := send(t, http.MethodGet, "http://"+balancer.sticky+"/app", "", ok, "Cookie: klatch="+cookie)
+		if got.app.Node != next || got.cookie != "" {
 			t.Errorf("%s served the request and set the cookie %q, want no new cookie", got.app.Node, got.cookie)
 		}
 	}

@@ -14,7 +14,10 @@ import (
 func TestBenchSituationsSucceedAndCleanUp(t *testing.T) {
 	t.Parallel()
 	temp := t.TempDir()
-	args := []string{"bench", "sessions", "--situations", "--couchbase", startCouchbase(t).url, "-t", "2", "-i", "1", "-ci", "5", "-ts", "0", "-o", "json"}
+	args := []string{
+		"bench", "sessions", "--situations", "--couchbase", startCouchbase(t).url, "-t", "2", "-i", "1", "-ci", "5",
+		"-ts", "0", "-o", "json",
+	}
 	tool := exec.Command(binary, args...)
 	tool.Env = append(os.Environ(), "TMPDIR="+temp, "KLATCH_STORE_USER=Administrator", "KLATCH_STORE_PASSWORD=password")
 	out, err := tool.Output()

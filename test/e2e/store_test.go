@@ -50,7 +50,8 @@ func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 	all := launchNodes(t, 3, "sqlite:"+file)
 	all.waitWhole()
 	path, first := all[0].create(`{"cart":"book"}`)
-	if code, stdout, stderr := all[0].command("store", "backup", saved); code != 0 || !strings.Contains(stdout, "records are in "+saved) {
+	if code, stdout, stderr := all[0].command("store", "backup", saved); code != 0 ||
+		!strings.Contains(stdout, "records are in "+saved) {
 		t.Fatalf("exit code %d: %s%s", code, stdout, stderr)
 	}
 	if info, err := os.Stat(saved); err != nil || info.Mode().Perm() != 0o600 {
@@ -75,13 +76,15 @@ func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 		n.do(http.MethodPatch, empty, `{"by":"`+n.name+`"}`, []int{http.StatusOK})
 	}
 
-	if code, _, stderr := klatch(t, t.TempDir(), nil, "store", "restore", "--store", "sqlite:"+file, saved); code == 0 || !strings.Contains(stderr, "not empty") {
+	if code, _, stderr := klatch(t, t.TempDir(), nil, "store", "restore", "--store", "sqlite:"+file,
+		saved); code == 0 || !strings.Contains(stderr, "not empty") {
 		t.Errorf("restoring into a store in use: exit code %d, %s", code, stderr)
 	}
 	if err := os.Rename(file, file+".old"); err != nil {
 		t.Fatal(err)
 	}
-	if code, stdout, stderr := klatch(t, t.TempDir(), nil, "store", "restore", "--store", "sqlite:"+file, saved); code != 0 {
+	code, stdout, stderr := klatch(t, t.TempDir(), nil, "store", "restore", "--store", "sqlite:"+file, saved)
+	if code != 0 {
 		t.Fatalf("exit code %d: %s%s", code, stdout, stderr)
 	}
 	t.Logf("after a restore, all nodes have its sessions within %v", all.changedOver(path, "book"))
@@ -89,7 +92,8 @@ func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 	cookie := "Cookie: klatch=" + first.session.Secret + "~" + newer.session.Version
 	for _, n := range all {
 		for range 3 {
-			if got := send(t, http.MethodGet, "http://"+n.app+"/app?name=cart", "", []int{http.StatusOK}, cookie); got.cookie != "" && !strings.HasPrefix(got.cookie, first.session.Secret) {
+			got := send(t, http.MethodGet, "http://"+n.app+"/app?name=cart", "", []int{http.StatusOK}, cookie)
+			if got.cookie != "" && !strings.HasPrefix(got.cookie, first.session.Secret) {
 				t.Errorf("%s gives the browser a new session", n.name)
 			}
 		}

@@ -107,7 +107,9 @@ var losables = map[string]func(t *testing.T, all nodes) losable{
 		address, first := testkit.ReserveAddress(t), t.TempDir()
 		run := etcdAt(t, address)
 		run(first)
-		return losable{start: startOn(all, "etcd://"+address), lose: func() { run(t.TempDir()) }, putBack: func() { run(first) }}
+		return losable{
+			start: startOn(all, "etcd://"+address), lose: func() { run(t.TempDir()) }, putBack: func() { run(first) },
+		}
 	},
 	"couchbase": func(t *testing.T, all nodes) losable {
 		server := startCouchbase(t)
@@ -147,7 +149,8 @@ func (all nodes) waitLost() (text string) {
 			got, err := request(n.t.Context(), http.MethodGet, "http://"+n.admin+"/readyz", "")
 			found := regexp.MustCompile(`"store-lost","text":"(.*?)","since`).FindSubmatch(got.body)
 			if err != nil || got.status != http.StatusServiceUnavailable || found == nil {
-				return fmt.Errorf("/readyz of %s = %d %s, %v, want 503 with store-lost", n.name, got.status, got.body, err)
+				return fmt.Errorf("/readyz of %s = %d %s, %v, want 503 with store-lost",
+					n.name, got.status, got.body, err)
 			}
 			if n == all[0] {
 				text = strings.ReplaceAll(string(found[1]), `\u0026`, "&")
@@ -177,7 +180,8 @@ func runAdvice(t *testing.T, text, prefix, file string) {
 	line := regexp.MustCompile(prefix + `[^;]*`).FindString(text)
 	command := exec.CommandContext(t.Context(), "sh", "-c", strings.Replace(line, "FILE", file, 1))
 	command.Dir = t.TempDir()
-	command.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "KLATCH_STORE_PASSWORD=password")
+	command.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"),
+		"KLATCH_STORE_PASSWORD=password")
 	if out, err := command.CombinedOutput(); err != nil || line == "" {
 		t.Fatalf("%q from %q: %v: %s", line, text, err, out)
 	}

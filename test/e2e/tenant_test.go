@@ -40,7 +40,8 @@ func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
 		for i := range 1000 {
 			drafts = append(drafts, fmt.Sprintf(`{"name":"t%d-%d","hosts":["t%d-%d.example"]}`, batch, i, batch, i))
 		}
-		response, err := request(t.Context(), http.MethodPut, "http://"+all[batch].admin+"/v1/tenants", `{"tenants":[`+strings.Join(drafts, ",")+`]}`)
+		response, err := request(t.Context(), http.MethodPut, "http://"+all[batch].admin+"/v1/tenants",
+			`{"tenants":[`+strings.Join(drafts, ",")+`]}`)
 		if err != nil || response.status != http.StatusOK {
 			t.Fatalf("PUT /v1/tenants: %v, status %d; want 200", err, response.status)
 		}
@@ -48,7 +49,8 @@ func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
 	var took []time.Duration
 	for i := range 15 {
 		name, host := fmt.Sprintf("shop-%d", i), fmt.Sprintf("shop-%d.example", i)
-		if code, _, stderr := all[i%3].command("tenant", "add", name, "--host", host, "--set", "session.idle=5m"); code != 0 {
+		code, _, stderr := all[i%3].command("tenant", "add", name, "--host", host, "--set", "session.idle=5m")
+		if code != 0 {
 			t.Fatal(stderr)
 		}
 		added := time.Now()
@@ -62,7 +64,8 @@ func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
 		took = append(took, time.Since(added))
 	}
 	slices.Sort(took)
-	t.Logf("all nodes served a new tenant %v after the command had ended (median; the last %v)", took[len(took)/2], took[len(took)-1])
+	t.Logf("all nodes served a new tenant %v after the command had ended (median; the last %v)",
+		took[len(took)/2], took[len(took)-1])
 
 	all[2].kill()
 	all[2].restart()

@@ -98,7 +98,8 @@ func TestTracesPropagateFromClientToOrigin(t *testing.T) {
 	},
 		map[string]string{"GET": "", "origin": "GET"})
 	if parent := <-parents; parent != "00-"+id+"-"+ids["origin"]+"-01r1" {
-		t.Errorf("the origin got the parent and the request id %q, want the span %s of the trace %s, and r1", parent, ids["origin"], id)
+		t.Errorf("the origin got the parent and the request id %q, want the span %s of the trace %s, and r1",
+			parent, ids["origin"], id)
 	}
 	expect(2, func(header string) {
 		n.do(http.MethodGet, path+"?consistency=latest", "", []int{http.StatusOK}, header)

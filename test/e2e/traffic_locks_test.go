@@ -130,8 +130,11 @@ func (c *client) locks() {
 		if failed != nil {
 			err = failed
 		}
-		return history.Answer{Outcome: history.OK, Version: version, Lease: token, Value: taken.Session.Attributes.Value}, err
-	}, c.anyNode(), history.Operation{Key: key, Kind: history.Take, Turn: turn}, http.MethodPost, c.path(key)+"/lease", `{"ttl":"1s","wait":"2s"}`)
+		return history.Answer{
+			Outcome: history.OK, Version: version, Lease: token, Value: taken.Session.Attributes.Value,
+		}, err
+	}, c.anyNode(), history.Operation{Key: key, Kind: history.Take, Turn: turn}, http.MethodPost, c.path(key)+"/lease",
+		`{"ttl":"1s","wait":"2s"}`)
 	if !took {
 		return
 	}
@@ -140,7 +143,9 @@ func (c *client) locks() {
 		most = 2 * time.Second
 	}
 	time.Sleep(time.Duration(c.rand.Int64N(int64(most))))
-	o := history.Operation{Key: key, Kind: history.CAS, Turn: turn, Value: c.traffic.next("v"), Element: c.traffic.next("e"), Delta: 1}
+	o := history.Operation{
+		Key: key, Kind: history.CAS, Turn: turn, Value: c.traffic.next("v"), Element: c.traffic.next("e"), Delta: 1,
+	}
 	o.Expect, _ = proto.ParseVersion(taken.Session.Version) // already parsed above
 	c.callWith(lockOutcome, c.anyNode(), o, http.MethodPatch, c.path(key)+"?release",
 		`{"value":`+strconv.Quote(o.Value)+`,"count":`+strconv.Itoa(taken.Session.Attributes.Count+1)+`,"`+o.Element+`":1}`, "Klatch-Lease: "+taken.Token)
@@ -161,9 +166,11 @@ func (tr *traffic) finalDocuments(final map[string]history.Final, deadline time.
 	for _, id := range tr.documents {
 		truth := c.readDocument(tr.network.nodes[0], id, history.Latest)
 		for _, n := range tr.network.nodes {
-			for got := c.readDocument(n, id, history.Local); got.etag != truth.etag || got.after != truth.after; got = c.readDocument(n, id, history.Local) {
+			for got := c.readDocument(n, id, history.Local); got.etag != truth.etag ||
+				got.after != truth.after; got = c.readDocument(n, id, history.Local) {
 				if time.Now().After(deadline) {
-					tr.t.Fatalf("%s has %s %s of %s; the store has %s %s", n.name, got.etag, got.after, id, truth.etag, truth.after)
+					tr.t.Fatalf("%s has %s %s of %s; the store has %s %s",
+						n.name, got.etag, got.after, id, truth.etag, truth.after)
 				}
 				time.Sleep(20 * time.Millisecond)
 			}

@@ -51,7 +51,10 @@ type traffic struct {
 func newTraffic(n *network, sessions int) *traffic {
 	n.t.Helper()
 	stopped, stop := context.WithCancel(n.t.Context())
-	tr := &traffic{t: n.t, network: n, recorder: history.NewRecorder(time.Now), stop: stop, stopped: stopped, ids: map[string]string{}}
+	tr := &traffic{
+		t: n.t, network: n, recorder: history.NewRecorder(time.Now), stop: stop, stopped: stopped,
+		ids: map[string]string{},
+	}
 	setup := tr.client("setup", n.nodes...)
 	for range sessions {
 		if !setup.create() {
@@ -74,7 +77,10 @@ func (tr *traffic) client(name string, nodes ...*netNode) *client {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	tr.count++
-	return &client{tr, fmt.Sprintf("%s%d", name, tr.count), nodes, rand.New(rand.NewPCG(uint64(tr.count), 0)), map[string]proto.Version{}}
+	return &client{
+		tr, fmt.Sprintf("%s%d", name, tr.count), nodes, rand.New(rand.NewPCG(uint64(tr.count), 0)),
+		map[string]proto.Version{},
+	}
 }
 
 // run starts n clients that call step in a loop, with jittered pauses, until finish is called.
@@ -182,7 +188,9 @@ func (c *client) read(n *netNode, key, level string) reply {
 // write sets two attributes: "value", which all clients overwrite, and one unique to this write. If expect is nonzero,
 // the write is conditional on that version.
 func (c *client) write(n *netNode, key string, expect proto.Version) reply {
-	o := history.Operation{Key: key, Kind: history.Write, Value: c.traffic.next("v"), Element: c.traffic.next("e"), Expect: expect}
+	o := history.Operation{
+		Key: key, Kind: history.Write, Value: c.traffic.next("v"), Element: c.traffic.next("e"), Expect: expect,
+	}
 	var headers []string
 	if expect > 0 {
 		o.Kind, headers = history.CAS, []string{fmt.Sprintf(`If-Match: "%s"`, expect)}
@@ -216,7 +224,9 @@ func (c *client) call(n *netNode, o history.Operation, method, path, body string
 type interpret func(o history.Operation, got reply, err error) (history.Answer, error)
 
 // callWith is like call, with a custom interpreter for the response.
-func (c *client) callWith(outcome interpret, n *netNode, o history.Operation, method, path, body string, headers ...string) reply {
+func (c *client) callWith(
+	outcome interpret, n *netNode, o history.Operation, method, path, body string, headers ...string,
+) reply {
 	o.Client, o.Node = c.name, n.name
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.traffic.t.Context()), requestLimit)
 	defer cancel()
@@ -254,7 +264,8 @@ func outcome(o history.Operation, got reply, err error) (history.Answer, error) 
 		return history.Answer{Outcome: history.OK, Unconfirmed: got.unconfirmed}, nil
 	case got.status == http.StatusOK || got.status == http.StatusCreated:
 		version, err := proto.ParseVersion(got.session.Version)
-		return history.Answer{Outcome: history.OK, Version: version, Value: strings.Trim(got.attribute("value"), `"`)}, err
+		return history.Answer{Outcome: history.OK, Version: version, Value: strings.Trim(got.attribute("value"), `"`)},
+			err
 	default:
 		return history.Answer{Outcome: history.Unknown}, fmt.Errorf("unexpected answer %+v", got)
 	}
@@ -299,9 +310,11 @@ func (tr *traffic) waitAgreement() map[string]history.Final {
 		for _, n := range nodes {
 			for _, level := range []string{history.Local, history.Session, history.Latest} {
 				got := c.read(n, key, level)
-				for ; got.status != truth.status || got.session.Version != truth.session.Version; got = c.read(n, key, level) {
+				for ; got.status != truth.status ||
+					got.session.Version != truth.session.Version; got = c.read(n, key, level) {
 					if time.Now().After(deadline) {
-						tr.t.Fatalf("%s at %s: status %d, version %s; the store has %d, %s", n.name, level, got.status, got.session.Version, truth.status, truth.session.Version)
+						tr.t.Fatalf("%s at %s: status %d, version %s; the store has %d, %s",
+							n.name, level, got.status, got.session.Version, truth.status, truth.session.Version)
 					}
 					time.Sleep(20 * time.Millisecond)
 				}
@@ -341,7 +354,8 @@ func (tr *traffic) report(h history.History) {
 	tr.t.Logf("%d operations on %d sessions checked: %v", len(h), len(tr.ids), outcomes)
 	for _, level := range []string{history.Local, history.Session} {
 		if lags := history.Staleness(h, level); len(lags) > 0 {
-			tr.t.Logf("%d reads at %s: staleness p50 %s, p99 %s, max %s", len(lags), level, lags[len(lags)/2].Round(time.Microsecond),
+			tr.t.Logf("%d reads at %s: staleness p50 %s, p99 %s, max %s",
+				len(lags), level, lags[len(lags)/2].Round(time.Microsecond),
 				lags[len(lags)*99/100].Round(time.Microsecond), lags[len(lags)-1].Round(time.Microsecond))
 		}
 	}

@@ -181,7 +181,9 @@ func (s *site) rotateSecret() {
 	next, file := secret.New(), filepath.Join(s.dir, "new.secret")
 	s.write(file, next.Encode())
 	m := pick(s, s.servers()...)
-	for _, step := range [][]string{{"install", file}, {"use", next.Fingerprint()}, {"remove", s.secret.Fingerprint()}} {
+	for _, step := range [][]string{
+		{"install", file}, {"use", next.Fingerprint()}, {"remove", s.secret.Fingerprint()},
+	} {
 		s.repeatCommand(m, append([]string{"keyring"}, step...)...)
 	}
 	s.secret = next

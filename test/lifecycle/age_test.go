@@ -102,7 +102,8 @@ func (s *site) writeBallast(times int) (written int64) {
 	body := strings.Repeat(rand.Text(), 10_000)
 	for i := range times {
 		p := s.servers()[0].process
-		if _, err := p.call(requestTimeout, http.MethodPut, apiPort+"/v1/documents/ballast", fmt.Sprint(i, body)); err == nil {
+		_, err := p.call(requestTimeout, http.MethodPut, apiPort+"/v1/documents/ballast", fmt.Sprint(i, body))
+		if err == nil {
 			written += int64(len(body))
 		}
 	}

@@ -69,7 +69,8 @@ func sessionCounter(s *site, p *process) counterAPI {
 	api, path := newSessionCounter(s, p, "session with Idempotency-Key")
 	api.idempotent = true
 	api.increment = func(p *process, key string) (int, error) {
-		got, err := callJSON[sessionJSON](p, http.MethodPost, path+"/add", `{"n":1}`, "Idempotency-Key", strconv.Quote(key))
+		got, err := callJSON[sessionJSON](p, http.MethodPost, path+"/add", `{"n":1}`, "Idempotency-Key",
+			strconv.Quote(key))
 		return got.Attributes.N, err
 	}
 	return api
@@ -108,7 +109,8 @@ func cookieCounter(s *site, p *process) counterAPI {
 	return counterAPI{
 		name: "session behind the middleware",
 		increment: func(p *process, key string) (int, error) {
-			return count(p.call(requestTimeout, http.MethodPut, appPort+"/app?value=1&name="+key[:8], "", "Cookie", cookie))
+			return count(p.call(requestTimeout, http.MethodPut, appPort+"/app?value=1&name="+key[:8], "", "Cookie",
+				cookie))
 		},
 		read: func(p *process, _ bool) (int, error) {
 			return count(p.call(probeTimeout, http.MethodGet, appPort+"/app", "", "Cookie", cookie))
@@ -140,7 +142,8 @@ func documentCounter(s *site, p *process) counterAPI {
 	api.increment = func(p *process, _ string) (int, error) {
 		value, etag, err := readDocument(p, "document", false)
 		if err == nil {
-			_, err = p.call(requestTimeout, http.MethodPut, apiPort+"/v1/documents/document", fmt.Sprint(value+1), "If-Match", etag)
+			_, err = p.call(requestTimeout, http.MethodPut, apiPort+"/v1/documents/document", fmt.Sprint(value+1),
+				"If-Match", etag)
 		}
 		return value + 1, err
 	}

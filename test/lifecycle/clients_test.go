@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// stalenessBound is how long after an acknowledged change a node may serve the old state (docs/reference/guarantees.md).
+// stalenessBound is how long after an acknowledged write a node may serve the old state (docs/reference/guarantees.md).
 const stalenessBound = 3 * time.Second
 
 // clients exercises all of a site's APIs and checks each response against a model. Writes go to ready nodes, as they

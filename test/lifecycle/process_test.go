@@ -169,7 +169,8 @@ func (p *process) watch(s *site) {
 		}
 		limit := began.Add(-grayBound - probeInterval) // ready may be one poll old
 		for _, peer := range s.processes() {
-			if since, ok := peer.writesSince(began.Add(-probeTimeout)); ok && since.Before(limit) && failsSince.Before(limit) {
+			since, ok := peer.writesSince(began.Add(-probeTimeout))
+			if ok && since.Before(limit) && failsSince.Before(limit) {
 				s.violation("%s is ready, but has failed all writes for %s while %s completed them: %v",
 					p.name, began.Sub(failsSince).Round(time.Second), peer.name, err)
 				failsSince = time.Time{}

@@ -369,7 +369,8 @@ func (s *site) signal(signal syscall.Signal, machines []*machine) (exited []*pro
 
 // try runs a program on a machine, and returns its output.
 func (s *site) try(m *machine, program string, args ...string) (string, error) {
-	command := exec.Command("timeout", append([]string{fmt.Sprint(healLimit.Seconds()), s.program(program)}, args...)...)
+	command := exec.Command("timeout",
+		append([]string{fmt.Sprint(healLimit.Seconds()), s.program(program)}, args...)...)
 	var out bytes.Buffer
 	command.Dir, command.Stdout, command.Stderr = s.dir, &out, &out
 	if err := m.net.Do(command.Run); err != nil {

@@ -37,7 +37,9 @@ const (
 )
 
 func (k storeKind) String() string {
-	names := map[storeKind]string{onCluster: "cluster", onPostgres: "postgres", onSQLite: "sqlite", onCouchbase: "couchbase"}
+	names := map[storeKind]string{
+		onCluster: "cluster", onPostgres: "postgres", onSQLite: "sqlite", onCouchbase: "couchbase",
+	}
 	return names[k]
 }
 
@@ -82,7 +84,8 @@ func (s *site) raftState(m *machine) (state raftState, err error) {
 		return state, err
 	}
 	transport := &http.Transport{DialContext: netns.Dial, TLSClientConfig: config, DisableKeepAlives: true}
-	got, err := (&http.Client{Transport: transport, Timeout: probeTimeout}).Get("https://" + m.ip + gossipPort + "/klatch/state")
+	got, err := (&http.Client{Transport: transport, Timeout: probeTimeout}).Get("https://" + m.ip + gossipPort +
+		"/klatch/state")
 	if err != nil {
 		return state, err
 	}
@@ -184,7 +187,8 @@ func (db *postgres) setSynchronous(on bool) {
 	}
 	db.exec("ALTER SYSTEM SET synchronous_standby_names = '" + names + "'")
 	db.exec("SELECT pg_reload_conf()")
-	query := "SELECT sync_state FROM pg_stat_replication WHERE flush_lsn >= '" + db.exec("SELECT pg_current_wal_lsn()") + "'"
+	query := "SELECT sync_state FROM pg_stat_replication WHERE flush_lsn >= '" +
+		db.exec("SELECT pg_current_wal_lsn()") + "'"
 	db.site.await("the standby to catch up", func() error {
 		if got := db.exec(query); got != want {
 			return fmt.Errorf("sync_state = %q, want %q", got, want)

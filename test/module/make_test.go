@@ -33,7 +33,8 @@ func TestMakeTargetsRunInCIOrHaveAReason(t *testing.T) {
 	}
 	for _, target := range targets {
 		if run, listed := slices.Contains(inCI, target), slices.Contains(explained, target); run == listed {
-			t.Errorf("make %s: in .ci/run = %t, in the table of CONTRIBUTING.md = %t, want exactly one", target, run, listed)
+			t.Errorf("make %s: in .ci/run = %t, in the table of CONTRIBUTING.md = %t, want exactly one",
+				target, run, listed)
 		}
 	}
 	for _, name := range slices.Concat(inCI, explained) {

@@ -152,7 +152,8 @@ func compare(rounds int, roundTime time.Duration) error {
 	for _, name := range names {
 		fmt.Printf("  %-32s %.0f a second\n", name, median(speeds[name]))
 	}
-	fmt.Printf("  klatch reads %.1f times as fast (%.1f to %.1f)\n", median(ratios), slices.Min(ratios), slices.Max(ratios))
+	fmt.Printf("  klatch reads %.1f times as fast (%.1f to %.1f)\n",
+		median(ratios), slices.Min(ratios), slices.Max(ratios))
 	return nil
 }
 

@@ -55,7 +55,9 @@ func serve(kind, port, at string) error {
 		mux.HandleFunc("/get", func(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprint(w, session.From(r).String(r.FormValue("name")))
 		})
-		mux.HandleFunc("/count", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, len(session.From(r).Keys())) })
+		mux.HandleFunc("/count", func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprint(w, len(session.From(r).Keys()))
+		})
 		return http.ListenAndServe("127.0.0.1:"+port, node.Middleware(mux))
 	}
 	sessions := scs.New()
@@ -73,6 +75,8 @@ func serve(kind, port, at string) error {
 	mux.HandleFunc("/get", func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, sessions.GetString(r.Context(), r.FormValue("name")))
 	})
-	mux.HandleFunc("/count", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, len(sessions.Keys(r.Context()))) })
+	mux.HandleFunc("/count", func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, len(sessions.Keys(r.Context())))
+	})
 	return http.ListenAndServe("127.0.0.1:"+port, sessions.LoadAndSave(mux))
 }

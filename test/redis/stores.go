@@ -216,7 +216,8 @@ func (s *system) startNodes(secret string, stores ...string) error {
 		if secret != "" && i == 0 {
 			join = nil // the first node creates the secret
 		}
-		if err := s.serveOn("klatch", strings.Join([]string{store, addresses[i], strings.Join(join, ","), secret}, "|")); err != nil {
+		err := s.serveOn("klatch", strings.Join([]string{store, addresses[i], strings.Join(join, ","), secret}, "|"))
+		if err != nil {
 			return err
 		}
 	}
@@ -241,7 +242,8 @@ func startCluster(nodes int) func(*system, string) error {
 				continue
 			}
 			secret, err := os.ReadFile(filepath.Join(dir, "0", "secret"))
-			if err := errors.Join(err, os.Mkdir(own, 0o700), os.WriteFile(filepath.Join(own, "secret"), secret, 0o600)); err != nil {
+			if err := errors.Join(err, os.Mkdir(own, 0o700),
+				os.WriteFile(filepath.Join(own, "secret"), secret, 0o600)); err != nil {
 				return err
 			}
 		}
@@ -269,7 +271,8 @@ func startPostgres(s *system, dir string) error {
 func startRedis(fsync string) func(*system, string) error {
 	return func(s *system, dir string) error {
 		port := freePort()
-		if err := s.processes.run(port, "redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", dir, "--appendonly", "yes", "--appendfsync", fsync); err != nil {
+		if err := s.processes.run(port, "redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", dir,
+			"--appendonly", "yes", "--appendfsync", fsync); err != nil {
 			return err
 		}
 		s.first = func() {

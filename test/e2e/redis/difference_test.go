@@ -34,14 +34,17 @@ var onPurpose = []struct {
 	ends   bool // the data may diverge, so abandon the stream
 }{
 	{reason: "Redis has no order for large hashes and for keys", is: func(command []string, redis, klatch reply) bool {
-		return slices.Contains([]string{"hgetall", "hkeys", "hvals", "hscan", "scan", "keys"}, command[0]) && redis.sorted().equal(klatch.sorted())
+		return slices.Contains([]string{"hgetall", "hkeys", "hvals", "hscan", "scan", "keys"}, command[0]) &&
+			redis.sorted().equal(klatch.sorted())
 	}},
 	{reason: "the answer is random", is: func(command []string, redis, klatch reply) bool {
-		return slices.Contains([]string{"randomkey", "hrandfield"}, command[0]) && redis.kind == klatch.kind && len(redis.parts) == len(klatch.parts)
+		return slices.Contains([]string{"randomkey", "hrandfield"}, command[0]) && redis.kind == klatch.kind &&
+			len(redis.parts) == len(klatch.parts)
 	}},
-	{reason: "klatch says that it is another release, and numbers its connections itself", is: func(command []string, redis, klatch reply) bool {
-		return command[0] == "hello" && len(redis.parts) == len(klatch.parts) && len(redis.parts) > 0
-	}},
+	{reason: "klatch says that it is another release, and numbers its connections itself",
+		is: func(command []string, redis, klatch reply) bool {
+			return command[0] == "hello" && len(redis.parts) == len(klatch.parts) && len(redis.parts) > 0
+		}},
 	{reason: "klatch refuses cursors that no SCAN has answered", is: func(command []string, _, klatch reply) bool {
 		return slices.Contains([]string{"scan", "hscan"}, command[0]) && klatch.text == "ERR invalid cursor"
 	}},
@@ -57,38 +60,47 @@ var onPurpose = []struct {
 	{reason: "a deadline is in the year 2255 at the latest", is: func(command []string, redis, klatch reply) bool {
 		r, _ := strconv.ParseFloat(redis.text, 64)
 		k, _ := strconv.ParseFloat(klatch.text, 64)
-		return (strings.HasSuffix(command[0], "ttl") || strings.HasSuffix(command[0], "expiretime")) && r > k && k > 7_000_000_000
+		return (strings.HasSuffix(command[0], "ttl") || strings.HasSuffix(command[0], "expiretime")) && r > k &&
+			k > 7_000_000_000
 	}},
 	{reason: "EVAL_RO writes nothing, so it does not store its script", is: func(command []string, _, _ reply) bool {
 		return command[0] == "script" && strings.EqualFold(command[1], "exists")
 	}},
-	{reason: "the error names the unknown command that a script has called", is: func(_ []string, redis, klatch reply) bool {
-		return strings.Contains(redis.text, "Unknown Redis command called from script") && strings.Contains(klatch.text, "Unknown Redis command called from script: ")
-	}},
-	{reason: "an empty range of bits has no bit, and all words of a range are checked in their order", is: func(command []string, redis, klatch reply) bool {
-		return slices.Contains([]string{"bitcount", "bitpos"}, command[0]) && (strings.HasPrefix(command[len(command)-2], "-") || redis.kind == '-' && klatch.kind == '-')
-	}},
+	{reason: "the error names the unknown command that a script has called",
+		is: func(_ []string, redis, klatch reply) bool {
+			return strings.Contains(redis.text, "Unknown Redis command called from script") &&
+				strings.Contains(klatch.text, "Unknown Redis command called from script: ")
+		}},
+	{reason: "an empty range of bits has no bit, and all words of a range are checked in their order",
+		is: func(command []string, redis, klatch reply) bool {
+			return slices.Contains([]string{"bitcount", "bitpos"}, command[0]) &&
+				(strings.HasPrefix(command[len(command)-2], "-") || redis.kind == '-' && klatch.kind == '-')
+		}},
 	{ends: true, reason: "a pipeline that meets a conflict runs again, and then knows the scripts of its later commands", is: func(command []string, redis, klatch reply) bool {
-		return strings.HasPrefix(command[0], "evalsha") && strings.HasPrefix(redis.text, "NOSCRIPT") && !strings.HasPrefix(klatch.text, "NOSCRIPT")
+		return strings.HasPrefix(command[0], "evalsha") && strings.HasPrefix(redis.text, "NOSCRIPT") &&
+			!strings.HasPrefix(klatch.text, "NOSCRIPT")
 	}},
 	{reason: "the pattern ** matches also the empty name", is: func(command []string, _, _ reply) bool {
 		return slices.Contains(command[1:], "**")
 	}},
-	{ends: true, reason: "a watched key that was missing and is missing again has not changed", is: func(command []string, redis, klatch reply) bool {
-		return command[0] == "exec" && klatch.kind == '*' && (redis.kind == '_' || redis.text == "-1")
-	}},
+	{ends: true, reason: "a watched key that was missing and is missing again has not changed",
+		is: func(command []string, redis, klatch reply) bool {
+			return command[0] == "exec" && klatch.kind == '*' && (redis.kind == '_' || redis.text == "-1")
+		}},
 	{reason: "a script cannot list keys", is: func(_ []string, _, klatch reply) bool {
 		return strings.HasPrefix(klatch.text, "ERR This Redis command is not allowed from script")
 	}},
 	{reason: "cjson.decode reads what JSON allows, not +1 and 0x10", is: func(_ []string, _, klatch reply) bool {
 		return strings.HasPrefix(klatch.text, "ERR user_script:1: Expected value")
 	}},
-	{reason: "Redis counts a key that has ended until it removes the key", is: func(command []string, redis, klatch reply) bool {
-		return command[0] == "dbsize" && redis.kind == ':' && klatch.kind == ':' && redis.text > klatch.text
-	}},
-	{ends: true, reason: "EXEC with arguments is an error, and does not end the transaction", is: func(command []string, redis, klatch reply) bool {
-		return command[0] == "exec" && len(command) > 1
-	}},
+	{reason: "Redis counts a key that has ended until it removes the key",
+		is: func(command []string, redis, klatch reply) bool {
+			return command[0] == "dbsize" && redis.kind == ':' && klatch.kind == ':' && redis.text > klatch.text
+		}},
+	{ends: true, reason: "EXEC with arguments is an error, and does not end the transaction",
+		is: func(command []string, redis, klatch reply) bool {
+			return command[0] == "exec" && len(command) > 1
+		}},
 	{ends: true, reason: "in a transaction, these commands do not see the other changes, and FLUSHDB and FLUSHALL come first", is: func(command []string, redis, _ reply) bool {
 		return redis.text == "QUEUED" && slices.Contains(wholeDatabase, command[0])
 	}},
@@ -96,7 +108,8 @@ var onPurpose = []struct {
 		r, err1 := strconv.ParseInt(redis.text, 10, 64)
 		k, err2 := strconv.ParseInt(klatch.text, 10, 64)
 		tolerance := map[string]int64{"ttl": 5, "expiretime": 5, "pttl": 5000, "pexpiretime": 5000}[command[0]]
-		return redis.kind == ':' && klatch.kind == ':' && err1 == nil && err2 == nil && r > 0 && k > 0 && max(r-k, k-r) <= tolerance
+		return redis.kind == ':' && klatch.kind == ':' && err1 == nil && err2 == nil && r > 0 && k > 0 &&
+			max(r-k, k-r) <= tolerance
 	}},
 }
 
@@ -249,7 +262,8 @@ func compare(command []string, redis, klatch reply, queued *[][]string) (d *diff
 	switch name := strings.ToLower(command[0]); {
 	case redis.text == "QUEUED":
 		*queued = append(*queued, command)
-	case name == "exec" && redis.kind == '*' && len(redis.parts) == len(klatch.parts) && len(redis.parts) == len(*queued):
+	case name == "exec" && redis.kind == '*' && len(redis.parts) == len(klatch.parts) &&
+		len(redis.parts) == len(*queued):
 		commands, expected, replies, *queued = *queued, redis.parts, klatch.parts, nil
 	case name == "exec" || name == "discard" || name == "reset":
 		*queued = nil

@@ -18,45 +18,68 @@ import (
 // not depend on the clock.
 var grammar = map[string][]string{
 	"command": {
-		"get <key>", "get <key>", "strlen <key>", "getrange <key> <index> <index>", "substr <key> <index> <index>", "mget <key>+",
+		"get <key>", "get <key>", "strlen <key>", "getrange <key> <index> <index>", "substr <key> <index> <index>",
+		"mget <key>+",
 		"set <key> <value>", "set <key> <value>", "set <key> <value> <set-option>*", "set <key> <value> <set-option>*",
-		"setex <key> <seconds> <value>", "psetex <key> <milliseconds> <value>", "setnx <key> <value>", "getset <key> <value>", "getdel <key>",
-		"getex <key>", "getex <key> <getex-option>", "getex <key> <getex-option>*", "mset <key-value>+", "msetnx <key-value>+",
-		"append <key> <value>", "setrange <key> <index> <value>", "incr <key>", "decr <key>", "incrby <key> <integer>", "decrby <key> <integer>",
+		"setex <key> <seconds> <value>", "psetex <key> <milliseconds> <value>", "setnx <key> <value>",
+		"getset <key> <value>", "getdel <key>",
+		"getex <key>", "getex <key> <getex-option>", "getex <key> <getex-option>*", "mset <key-value>+",
+		"msetnx <key-value>+",
+		"append <key> <value>", "setrange <key> <index> <value>", "incr <key>", "decr <key>", "incrby <key> <integer>",
+		"decrby <key> <integer>",
 		"incrbyfloat <key> <float>", "lcs <key> <key> <lcs-option>*",
-		"getbit <key> <index>", "setbit <key> <index> <bit>", "bitcount <key> <range>", "bitpos <key> <bit> <range>", "bitop <bit-operation> <key> <key>+",
+		"getbit <key> <index>", "setbit <key> <index> <bit>", "bitcount <key> <range>", "bitpos <key> <bit> <range>",
+		"bitop <bit-operation> <key> <key>+",
 
-		"hget <key> <field>", "hmget <key> <field>+", "hgetall <key>", "hkeys <key>", "hvals <key>", "hlen <key>", "hexists <key> <field>",
-		"hstrlen <key> <field>", "hset <key> <field-value>+", "hset <key> <field-value>+", "hmset <key> <field-value>+", "hsetnx <key> <field> <value>",
-		"hdel <key> <field>+", "hincrby <key> <field> <integer>", "hincrbyfloat <key> <field> <float>", "hscan <key> 0 <scan-option>*",
+		"hget <key> <field>", "hmget <key> <field>+", "hgetall <key>", "hkeys <key>", "hvals <key>", "hlen <key>",
+		"hexists <key> <field>",
+		"hstrlen <key> <field>", "hset <key> <field-value>+", "hset <key> <field-value>+", "hmset <key> <field-value>+",
+		"hsetnx <key> <field> <value>",
+		"hdel <key> <field>+", "hincrby <key> <field> <integer>", "hincrbyfloat <key> <field> <float>",
+		"hscan <key> 0 <scan-option>*",
 		"hrandfield <key> <count> <random-option>",
 
-		"del <key>+", "unlink <key>+", "exists <key>+", "touch <key>+", "type <key>", "ttl <key>", "pttl <key>", "expiretime <key>", "pexpiretime <key>",
+		"del <key>+", "unlink <key>+", "exists <key>+", "touch <key>+", "type <key>", "ttl <key>", "pttl <key>",
+		"expiretime <key>", "pexpiretime <key>",
 		"persist <key>", "expire <key> <seconds> <expire-option>*", "pexpire <key> <milliseconds> <expire-option>*",
 		"expireat <key> <time> <compare-option>*", "pexpireat <key> <time-milliseconds> <compare-option>*",
 		"rename <key> <key>", "renamenx <key> <key>", "copy <key> <key> <copy-option>*", "move <key> <database>",
 		"scan <cursor> count 1000 <scan-option>*", "keys <pattern>", "dbsize", "randomkey", "object refcount nokey",
 
 		"multi", "multi", "multi", "exec", "exec", "exec", "exec", "discard", "watch <key>+", "watch <key>+", "unwatch",
-		"eval <script> <keys>", "eval <script> <keys>", "eval_ro <script> <keys>", "evalsha <hash> <keys>", "evalsha_ro <hash> <keys>",
+		"eval <script> <keys>", "eval <script> <keys>", "eval_ro <script> <keys>", "evalsha <hash> <keys>",
+		"evalsha_ro <hash> <keys>",
 		"script load <script>", "script exists <hash>+",
 
-		"select <database>", "ping", "ping <value>", "echo <value>", "client setname <field>", "client getname", "hello <protocol>",
-		"reset", "flushdb", "flushall", "nosuchcommand <value>*", "client nosuchcommand", "script nosuchcommand", "object nosuchcommand <key>",
+		"select <database>", "ping", "ping <value>", "echo <value>", "client setname <field>", "client getname",
+		"hello <protocol>",
+		"reset", "flushdb", "flushall", "nosuchcommand <value>*", "client nosuchcommand", "script nosuchcommand",
+		"object nosuchcommand <key>",
 		"config nosuchcommand",
 	},
-	"key":       {"a", "a", "b", "b", "c", "h", "h", "sess:1", "", "\x00\xff\r\n"},
-	"field":     {"f", "f", "g", "1", "", "\x00\xff\r\n", "a field that is longer than sixty-four characters, so that Redis keeps it in another way"},
+	"key": {"a", "a", "b", "b", "c", "h", "h", "sess:1", "", "\x00\xff\r\n"},
+	"field": {
+		"f", "f", "g", "1", "", "\x00\xff\r\n",
+		"a field that is longer than sixty-four characters, so that Redis keeps it in another way",
+	},
 	"key-value": {"<key> <value>"}, "field-value": {"<field> <value>"},
 	"value": {
-		"", "x", "hello", "0", "1", "-1", "10", "007", "+1", " 1", "1 ", "3.0", "1e2", "0x10", "9223372036854775807", "-9223372036854775808", "9223372036854775808",
-		"\x00\xff\r\n", "ünï", "{}", `{"a":1}`, "a text of more than forty-four characters, which Redis keeps as it is", "nan", "inf", "-0", "0.1", "<float>", "<integer>",
+		"", "x", "hello", "0", "1", "-1", "10", "007", "+1", " 1", "1 ", "3.0", "1e2", "0x10", "9223372036854775807",
+		"-9223372036854775808", "9223372036854775808",
+		"\x00\xff\r\n", "ünï", "{}", `{"a":1}`, "a text of more than forty-four characters, which Redis keeps as it is",
+		"nan", "inf", "-0", "0.1", "<float>", "<integer>",
 	},
 	"count": {"0", "1", "2", "-1", "-5", "100", "x"},
 	"bit":   {"0", "1", "2", "-1", "x"}, "bit-operation": {"and", "or", "xor", "not", "x"},
-	"index":   {"0", "1", "2", "3", "5", "-1", "-2", "-5", "100", "-100", "<integer>"},
-	"integer": {"1", "2", "-1", "10", "0", "9223372036854775807", "-9223372036854775808", "9223372036854775808", "-0", "01", "1.5", "x", "", "5000000000"},
-	"float":   {"1", "0.1", "-0.1", "3.14159", "1e3", "5.0e-2", "-1e10", "0", "-0.0", "inf", "-inf", "nan", "x", "", " 1", "1 ", "0x10", "1e400", "1e17", "123456789012345678", "0.00000000000000001"},
+	"index": {"0", "1", "2", "3", "5", "-1", "-2", "-5", "100", "-100", "<integer>"},
+	"integer": {
+		"1", "2", "-1", "10", "0", "9223372036854775807", "-9223372036854775808", "9223372036854775808", "-0", "01",
+		"1.5", "x", "", "5000000000",
+	},
+	"float": {
+		"1", "0.1", "-0.1", "3.14159", "1e3", "5.0e-2", "-1e10", "0", "-0.0", "inf", "-inf", "nan", "x", "", " 1", "1 ",
+		"0x10", "1e400", "1e17", "123456789012345678", "0.00000000000000001",
+	},
 
 	"seconds":           {"10000", "20000", "30000", "0", "-1", "<bad-time>"},
 	"milliseconds":      {"10000000", "20000000", "0", "-1", "<bad-time>"},
@@ -64,38 +87,61 @@ var grammar = map[string][]string{
 	"time-milliseconds": {"4102444800000", "4102448400000", "4102452000000", "1", "0", "-1", "<bad-time>"},
 	"bad-time":          {"9223372036854775807", "-9223372036854775808", "9223372036854775", "x", "1.5", ""},
 
-	"set-option":     {"nx", "xx", "get", "keepttl", "ex <seconds>", "px <milliseconds>", "exat <time>", "pxat <time-milliseconds>", "ex", "persist", "x"},
-	"getex-option":   {"persist", "ex <seconds>", "px <milliseconds>", "exat <time>", "pxat <time-milliseconds>", "ex", "keepttl", "x"},
+	"set-option": {
+		"nx", "xx", "get", "keepttl", "ex <seconds>", "px <milliseconds>", "exat <time>", "pxat <time-milliseconds>",
+		"ex", "persist", "x",
+	},
+	"getex-option": {
+		"persist", "ex <seconds>", "px <milliseconds>", "exat <time>", "pxat <time-milliseconds>", "ex", "keepttl", "x",
+	},
 	"lcs-option":     {"len", "idx", "withmatchlen", "minmatchlen <integer>", "x"},
 	"random-option":  {"withvalues", "withvalues", "x"},
 	"expire-option":  {"nx", "xx", "x"},
 	"compare-option": {"nx", "xx", "gt", "lt", "gt", "lt", "x"},
 	"copy-option":    {"replace", "db <database>", "replace", "db", "x"},
-	"scan-option":    {"match <pattern>", "count 1000", "type string", "type hash", "type nosuchtype", "match", "count 0", "count x", "x"},
-	"cursor":         {"0", "0", "0", "0", "x", "-1", "", "1x"},
-	"pattern":        {"*", "*", "?", "[a-c]", "[^a]", "sess:*", `\a`, "a*", "*1", "[", "[a", "", "h", "[c-a]", `[\a]`, "**", "a[]"},
-	"database":       {"0", "0", "0", "1", "1", "16", "-1", "x"},
-	"protocol":       {"2", "3", "3", "4", "x"},
+	"scan-option": {
+		"match <pattern>", "count 1000", "type string", "type hash", "type nosuchtype", "match", "count 0",
+		"count x", "x",
+	},
+	"cursor": {"0", "0", "0", "0", "x", "-1", "", "1x"},
+	"pattern": {
+		"*", "*", "?", "[a-c]", "[^a]", "sess:*", `\a`, "a*", "*1", "[", "[a", "", "h", "[c-a]", `[\a]`, "**", "a[]",
+	},
+	"database": {"0", "0", "0", "1", "1", "16", "-1", "x"},
+	"protocol": {"2", "3", "3", "4", "x"},
 
 	"range": {"0 -1", "<index>", "<index> <index>", "<index> <index> byte", "<index> <index> bit", "<index> <index> x"},
-	"keys":  {"0", "1 <key>", "1 <key> <value>", "2 <key> <key>", "1 <key> <value>+", "2 <key>", "-1", "x", "<integer> <key>"},
+	"keys": {
+		"0", "1 <key>", "1 <key> <value>", "2 <key> <key>", "1 <key> <value>+", "2 <key>", "-1", "x", "<integer> <key>",
+	},
 }
 
 // scripts holds the Lua scripts used by generated commands.
 var scripts = []string{
-	"return 1", "return 'x'", "return nil", "return true", "return false", "return 3.99", "return -3.99", "return {1,2,{3,'x',nil,4}}", "return {ok='fine'}", "return {err='ERR bad'}",
-	"return {err='bad'}", "return {}", "return KEYS", "return ARGV", "return {KEYS[1],ARGV[1],#KEYS,#ARGV}", "return redis.status_reply('x')", "return redis.error_reply('MY error')",
+	"return 1", "return 'x'", "return nil", "return true", "return false", "return 3.99", "return -3.99",
+	"return {1,2,{3,'x',nil,4}}", "return {ok='fine'}", "return {err='ERR bad'}",
+	"return {err='bad'}", "return {}", "return KEYS", "return ARGV", "return {KEYS[1],ARGV[1],#KEYS,#ARGV}",
+	"return redis.status_reply('x')", "return redis.error_reply('MY error')",
 	"return redis.error_reply('myerror')", "return redis.error_reply('-MY error')",
-	"return redis.call('get',KEYS[1])", "return redis.pcall('get',KEYS[1])", "return redis.call('set',KEYS[1],ARGV[1])", "return redis.call('incr',KEYS[1])",
-	"return redis.call('hget',KEYS[1],'f')", "return redis.call('hmget',KEYS[1],'f','g')", "return redis.call('hset',KEYS[1],'f',1)", "return redis.call('del',KEYS[1])",
+	"return redis.call('get',KEYS[1])", "return redis.pcall('get',KEYS[1])", "return redis.call('set',KEYS[1],ARGV[1])",
+	"return redis.call('incr',KEYS[1])",
+	"return redis.call('hget',KEYS[1],'f')", "return redis.call('hmget',KEYS[1],'f','g')",
+	"return redis.call('hset',KEYS[1],'f',1)", "return redis.call('del',KEYS[1])",
 	"local v = redis.call('get',KEYS[1]) if v then return redis.call('set',KEYS[1],v..'x') else return redis.call('hlen',KEYS[1]) end",
-	"redis.call('set',KEYS[1],'y') return redis.call('nosuch')", "return redis.call('get')", "return redis.call()", "return redis.pcall('get')", "return redis.pcall('nosuch')",
-	"local r = redis.pcall('incr',KEYS[1]) if type(r)=='table' then return r.err end return r", "return redis.call('type',KEYS[1])", "return redis.call('type',KEYS[1]).ok",
-	"return redis.call('ttl','nokey')", "return redis.call('exists',KEYS[1])", "return redis.call('set',KEYS[1],10.5)", "return redis.call('set',KEYS[1],1e15)",
-	"return redis.call('set',KEYS[1],{})", "return tostring(redis.call('get','nokey'))", "return redis.sha1hex('x')", "error('x')", "error({err='MY error'})", "return nosuchvariable",
-	"x = 1", "return", "return (", "return string.format('%d %s %5.2f',3,'x',1.5)", "return cjson.encode({1,'x',true})", "return cjson.decode(ARGV[1])", "return tonumber(ARGV[1])",
-	"return redis.call('eval','return 1',0)", "return redis.call('multi')", "return redis.call('mget',KEYS[1],'nokey')", "return #redis.call('keys','*')", "return redis.call('getex',KEYS[1])",
-	"return redis.call('expire',KEYS[1],10000)", "return redis.call('GET',KEYS[1])", "return redis.call('exists')", "return redis.call('append',KEYS[1],1)",
+	"redis.call('set',KEYS[1],'y') return redis.call('nosuch')", "return redis.call('get')", "return redis.call()",
+	"return redis.pcall('get')", "return redis.pcall('nosuch')",
+	"local r = redis.pcall('incr',KEYS[1]) if type(r)=='table' then return r.err end return r",
+	"return redis.call('type',KEYS[1])", "return redis.call('type',KEYS[1]).ok",
+	"return redis.call('ttl','nokey')", "return redis.call('exists',KEYS[1])", "return redis.call('set',KEYS[1],10.5)",
+	"return redis.call('set',KEYS[1],1e15)",
+	"return redis.call('set',KEYS[1],{})", "return tostring(redis.call('get','nokey'))", "return redis.sha1hex('x')",
+	"error('x')", "error({err='MY error'})", "return nosuchvariable",
+	"x = 1", "return", "return (", "return string.format('%d %s %5.2f',3,'x',1.5)", "return cjson.encode({1,'x',true})",
+	"return cjson.decode(ARGV[1])", "return tonumber(ARGV[1])",
+	"return redis.call('eval','return 1',0)", "return redis.call('multi')", "return redis.call('mget',KEYS[1],'nokey')",
+	"return #redis.call('keys','*')", "return redis.call('getex',KEYS[1])",
+	"return redis.call('expire',KEYS[1],10000)", "return redis.call('GET',KEYS[1])", "return redis.call('exists')",
+	"return redis.call('append',KEYS[1],1)",
 }
 
 // words expands a grammar symbol into random arguments.
@@ -109,7 +155,8 @@ func words(r *rand.Rand, name string) []string {
 	}
 	texts := grammar[name]
 	text := texts[r.IntN(len(texts))]
-	if !strings.Contains(text, "<") && name != "command" && name != "keys" && name != "range" && !strings.HasSuffix(name, "-option") {
+	if !strings.Contains(text, "<") && name != "command" && name != "keys" && name != "range" &&
+		!strings.HasSuffix(name, "-option") {
 		return []string{text} // a single argument, which may contain spaces
 	}
 	var all []string

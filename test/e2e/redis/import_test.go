@@ -69,7 +69,8 @@ func readAll(t *testing.T, c redis.Conn, keys int) []stored {
 	t.Helper()
 	for i := range keys {
 		key := fmt.Sprintf("key:%d", i)
-		if err := errors.Join(c.Send(map[bool]string{true: "GET", false: "HGETALL"}[i%4 < 2], key), c.Send("PTTL", key)); err != nil {
+		err := errors.Join(c.Send(map[bool]string{true: "GET", false: "HGETALL"}[i%4 < 2], key), c.Send("PTTL", key))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -88,7 +89,8 @@ func readAll(t *testing.T, c redis.Conn, keys int) []stored {
 func TestImportFromRedis(t *testing.T) {
 	const keys = 5000
 	from, to := startRedis(t, "--requirepass", "secret word"), startKlatch(t)
-	source, target := dial(t, from, redis.DialPassword("secret word"), redis.DialDatabase(2)), dial(t, to, redis.DialDatabase(2))
+	source, target := dial(t, from, redis.DialPassword("secret word"), redis.DialDatabase(2)),
+		dial(t, to, redis.DialDatabase(2))
 	if _, err := source.Do("EVAL", fill, 0, keys); err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +102,10 @@ func TestImportFromRedis(t *testing.T) {
 	do(t, target, "HSET taken a klatch")
 
 	printed := runImport(t, from+"/2", "--to", to)
-	for _, want := range []string{"5000 keys copied", "1 keys were in klatch already", "2 left out: klatch has no type list", "1 left out: klatch has no type set", "1 left out: larger"} {
+	for _, want := range []string{
+		"5000 keys copied", "1 keys were in klatch already", "2 left out: klatch has no type list",
+		"1 left out: klatch has no type set", "1 left out: larger",
+	} {
 		if !strings.Contains(printed, want) {
 			t.Errorf("%q is missing in %s", want, printed)
 		}
@@ -113,17 +118,20 @@ func TestImportFromRedis(t *testing.T) {
 	}
 
 	do(t, target, "SET key:0 changed")
-	if printed = runImport(t, "redis://:secret%20word@"+from+"/2", "--to", to); !strings.Contains(printed, "0 keys copied\n5001 keys were in klatch already") {
+	if printed = runImport(t, "redis://:secret%20word@"+from+"/2", "--to", to); !strings.Contains(printed,
+		"0 keys copied\n5001 keys were in klatch already") {
 		t.Errorf("the second run printed %s", printed)
 	}
-	if got := fmt.Sprintf("%s %s", do(t, target, "GET key:0"), do(t, target, "HGETALL taken")); got != "changed [a klatch]" {
+	if got := fmt.Sprintf("%s %s",
+		do(t, target, "GET key:0"), do(t, target, "HGETALL taken")); got != "changed [a klatch]" {
 		t.Errorf("after the second run: %s", got)
 	}
 
 	if printed = runImport(t, from+"/2", "--to", to, "--replace"); !strings.Contains(printed, "5001 keys copied\n") {
 		t.Errorf("with --replace: %s", printed)
 	}
-	if got := fmt.Sprintf("%s %s", do(t, target, "GET key:0"), do(t, target, "HGETALL taken")); got != "text0 [a redis b redis]" {
+	if got := fmt.Sprintf("%s %s",
+		do(t, target, "GET key:0"), do(t, target, "HGETALL taken")); got != "text0 [a redis b redis]" {
 		t.Errorf("after --replace: %s", got)
 	}
 }
@@ -134,17 +142,20 @@ func TestImportWithTLSAndAToken(t *testing.T) {
 	file := func(name string) string { return filepath.Join(dir, name) }
 	authority := testcert.New(t)
 	authority.Issue(t, file("cert"), file("key"), time.Now().Add(time.Hour), "redis", "localhost")
-	token, err := exec.Command(klatch(t), "token", "new", "shop", "--scope", "write", "--append-to", file("tokens")).Output()
+	token, err := exec.Command(klatch(t), "token", "new", "shop", "--scope", "write",
+		"--append-to", file("tokens")).Output()
 	if err := errors.Join(err, os.WriteFile(file("token"), token, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	secure := testkit.ReserveAddress(t)
 	_, port, _ := net.SplitHostPort(secure)
-	from := startRedis(t, "--tls-port", port, "--tls-cert-file", file("cert"), "--tls-key-file", file("key"), "--tls-ca-cert-file", authority.File,
+	from := startRedis(t, "--tls-port", port, "--tls-cert-file", file("cert"), "--tls-key-file", file("key"),
+		"--tls-ca-cert-file", authority.File,
 		"--tls-auth-clients", "no", "--user", "app", "on", ">secret", "~*", "+@all")
 	to := startKlatch(t, "--api-tokens", file("tokens"))
 	do(t, dial(t, from), "SET a 1")
-	printed := runImport(t, "rediss://app:secret@localhost:"+port, "--ca-file", authority.File, "--to", to, "--token-file", file("token"))
+	printed := runImport(t, "rediss://app:secret@localhost:"+port, "--ca-file", authority.File, "--to", to,
+		"--token-file", file("token"))
 	if printed != "1 keys copied\n" {
 		t.Errorf("import output = %q, want 1 key copied", printed)
 	}

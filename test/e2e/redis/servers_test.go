@@ -21,15 +21,19 @@ const maxStart = 30 * time.Second
 func startRedis(t *testing.T, options ...string) string {
 	address := testkit.ReserveAddress(t)
 	_, port, _ := net.SplitHostPort(address)
-	startServer(t, address, append([]string{"redis-server", "--port", port, "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir()}, options...)...)
+	startServer(t, address,
+		append([]string{"redis-server", "--port", port, "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir()},
+			options...)...)
 	return address
 }
 
 // startKlatch starts a node and returns its Redis address.
 func startKlatch(t *testing.T, options ...string) string {
 	address := testkit.ReserveAddress(t)
-	startServer(t, address, append([]string{klatch(t), "serve", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
-		"--store", "memory:", "--redis", address}, options...)...)
+	startServer(t, address,
+		append([]string{klatch(t), "serve", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0",
+			"--gossip", "127.0.0.1:0",
+			"--store", "memory:", "--redis", address}, options...)...)
 	return address
 }
 

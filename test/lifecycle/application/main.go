@@ -28,7 +28,9 @@ func main() {
 			settings[strings.TrimPrefix(key, "--")] = value
 		}
 	}
-	node, err := klatch.Open(klatch.Config{Settings: settings, Servers: server.New(server.Options{}), Logger: slog.Default()})
+	node, err := klatch.Open(klatch.Config{
+		Settings: settings, Servers: server.New(server.Options{}), Logger: slog.Default(),
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
