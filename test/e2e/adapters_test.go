@@ -86,7 +86,7 @@ func TestAdaptersShareSessionsBehindHAProxy(t *testing.T) {
 				text, err := io.ReadAll(response.Body)
 				response.Body.Close()
 				if err != nil || string(text) != strconv.Itoa(i+1) {
-					t.Fatalf("visit %d: got answer %q, %v", i+1, text, err)
+					t.Fatalf("visit %d: got %q, %v", i+1, text, err)
 				}
 			}
 		})

@@ -30,18 +30,18 @@ func TestAttack(t *testing.T) {
 	}{
 		{"A header does not switch locking off", headerAgainstLocking},
 		{"A page for one user is not given to others", pagesOfOthers},
-		{"An odd request does not spoil the answer for others", oddRequests},
+		{"An odd request does not poison the cache", oddRequests},
 		{"A host with a path in it reaches no other URL", hostsWithPaths},
 		{"Forged gossip changes nothing", forgedGossip},
 		{"No secret of a session is in logs, metrics, events or the store", leakedSecrets},
 		{"A web page cannot steer the API", pagesAgainstTheAPI},
-		{"Strangers cannot purge", unauthenticatedPurges},
+		{"Unauthenticated clients cannot purge", unauthenticatedPurges},
 		{"Forwarding headers of clients are not believed", forwardingHeaders},
 		{"Writes to many URLs leave other objects in the cache", writesToManyURLs},
 		{"Requests that bypass the cache share a fetch", bypassTogether},
 		{"A forged version costs few reads of the store", forgedVersions},
 		{"Different queries do not fill the store", queriesAgainstTheDisk},
-		{"A body that trickles in is cut off", tricklingBody},
+		{"A slow request body times out", tricklingBody},
 	} {
 		t.Run(attack.name, func(t *testing.T) { attack.run(t, s) })
 	}
@@ -302,7 +302,7 @@ func unauthenticatedPurges(t *testing.T, s *site) {
 		status, _ := raw(t, s.pages.nonsticky,
 			method+" /purged HTTP/1.1\r\nHost: "+s.pages.nonsticky+"\r\nConnection: close\r\n\r\n")
 		if method != "BAN" && (status < 400 || status >= 500) { // klatch passes unknown methods to the origin
-			t.Errorf("%s was answered with %d", method, status)
+			t.Errorf("%s = %d, want 4xx", method, status)
 		}
 	}
 }
@@ -382,7 +382,7 @@ func forgedVersions(t *testing.T, s *site) {
 		return err == nil && a.status == http.StatusOK
 	})
 	if answered != requests {
-		t.Errorf("%d of %d requests with a forged version were answered", answered, requests)
+		t.Errorf("%d of %d requests with a forged version completed", answered, requests)
 	}
 	if asked, most := reads()-before, int(time.Since(began)/time.Second)+5; asked > most {
 		t.Errorf("requests with a forged version caused %d reads of the store, want at most %d", asked, most)

@@ -168,7 +168,7 @@ func testKilledNode(t *testing.T, name, mode string) {
 		want := answered.Load() + 500
 		testkit.Eventually(t, maxWait, func() error {
 			if got := answered.Load(); got < want {
-				return fmt.Errorf("%d of %d requests were answered", got, want)
+				return fmt.Errorf("%d of %d requests completed", got, want)
 			}
 			return nil
 		})

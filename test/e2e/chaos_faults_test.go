@@ -253,7 +253,7 @@ func (r *faulty) refuses(problem string) error {
 	default:
 	}
 	if status, _ := r.victim.readiness(); status != http.StatusServiceUnavailable {
-		return fmt.Errorf("/readyz answers %d", status)
+		return fmt.Errorf("/readyz = %d", status)
 	}
 	return r.victim.reports(problem)
 }

@@ -364,7 +364,7 @@ func TestPartitionedNodeIsReadyOnceItsStoreWorks(t *testing.T) {
 		ready, err := request(t.Context(), http.MethodGet, "http://"+victim.app+"/readyz", "")
 		if err != nil || ready.status != http.StatusOK {
 			refused++
-			return fmt.Errorf("/readyz answers %d, %v", ready.status, err)
+			return fmt.Errorf("/readyz = %d, %v", ready.status, err)
 		}
 		return nil
 	})

@@ -151,7 +151,7 @@ func rollingRestart(t *testing.T, program string) {
 			for _, f := range clients.failures {
 				t.Errorf("a request failed: %s", f.what)
 			}
-			t.Logf("%d requests of counters, %d failed; %d operations in %d runs of the load tool",
+			t.Logf("%d requests of counters, %d failed; %d operations in %d load generator runs",
 				clients.requests, len(clients.failures), operations, rounds)
 		})
 	}
@@ -186,7 +186,7 @@ func TestChaosKillUnderLoad(t *testing.T) {
 			t.Errorf("a request failed although no node was killed at that time: %s", f.what)
 		}
 		if f.servedBy != "" {
-			t.Errorf("a live node, %s, answered with an error: %s", f.servedBy, f.what)
+			t.Errorf("live node %s returned an error: %s", f.servedBy, f.what)
 		}
 	}
 	t.Logf("%d requests, %d failed with the nodes that were killed", clients.requests, len(clients.failures))
@@ -272,7 +272,7 @@ func TestChaosNewAddressIsSeenSoon(t *testing.T) {
 		took = time.Since(begin)
 		return nil
 	})
-	t.Logf("all nodes saw it as ready %s after its start, and trusted their copies %s later",
+	t.Logf("all nodes saw it as ready %s after its start, and were in sync %s later",
 		took.Round(time.Millisecond), n.waitWhole().Round(time.Millisecond))
 	const soon = 10 * time.Second // shorter than the seed rejoin interval
 	if took > soon {
@@ -299,7 +299,7 @@ func TestChaosDrainUnderLoad(t *testing.T) {
 	for _, f := range clients.failures {
 		t.Errorf("a request failed: %s", f.what)
 	}
-	t.Logf("%d requests of counters, %d failed; %d operations in %d runs of the load tool",
+	t.Logf("%d requests of counters, %d failed; %d operations in %d load generator runs",
 		clients.requests, len(clients.failures), operations, rounds)
 }
 

@@ -39,7 +39,7 @@ func TestChaosLogoutWinsOverSlowSaveOnPartitionedNode(t *testing.T) {
 	split(n.nodes[:1], n.nodes[1:])
 	if got := b.do(http.MethodDelete, path, "", []int{http.StatusNoContent}); !slices.Contains(got.unconfirmed,
 		a.name) {
-		t.Errorf("the node that is cut off is not listed as unconfirmed: %v", got.unconfirmed)
+		t.Errorf("the partitioned node is not listed as unconfirmed: %v", got.unconfirmed)
 	}
 	if got := <-slow; got.status != http.StatusNotFound || got.cookie != "" {
 		t.Errorf("the slow save got %+v, want a refusal", got)
@@ -70,7 +70,7 @@ func TestChaosPartitionedNodeRejectsRevokedSessions(t *testing.T) {
 	split(n.nodes[:2], n.nodes[2:])
 	if got := n.nodes[1].do(http.MethodDelete, "/v1/principals/ann/sessions", "",
 		[]int{http.StatusNoContent}); !slices.Contains(got.unconfirmed, deaf.name) {
-		t.Errorf("the node that is cut off is not listed as unconfirmed: %v", got.unconfirmed)
+		t.Errorf("the partitioned node is not listed as unconfirmed: %v", got.unconfirmed)
 	}
 	answered := time.Now()
 	for _, path := range paths {
@@ -85,6 +85,6 @@ func TestChaosPartitionedNodeRejectsRevokedSessions(t *testing.T) {
 		}
 		return nil
 	})
-	t.Logf("the node that is cut off refused all %d sessions %s after the answer", sessions, time.Since(answered))
+	t.Logf("the partitioned node refused all %d sessions %s after the acknowledgment", sessions, time.Since(answered))
 	heals(t, n)
 }

@@ -84,7 +84,7 @@ func (n *node) clockOff() error {
 		return err
 	}
 	if response.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(text), "clock-off") {
-		return fmt.Errorf("%s answers %s: %s", n.name, response.Status, text)
+		return fmt.Errorf("/readyz of %s = %s: %s", n.name, response.Status, text)
 	}
 	return nil
 }

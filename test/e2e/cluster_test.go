@@ -303,7 +303,7 @@ func (n *node) waitInSync() {
 	n.t.Helper()
 	testkit.Eventually(n.t, maxWait, func() error {
 		if !strings.Contains(n.metrics(), "\nklatch_bus_in_sync 1\n") {
-			return fmt.Errorf("%s has not heard all members", n.name)
+			return fmt.Errorf("%s is not in sync", n.name)
 		}
 		return nil
 	})

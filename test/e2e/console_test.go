@@ -112,7 +112,7 @@ func (o operator) logsOutAUser(session string) {
 	for _, n := range o.all {
 		testkit.Eventually(o.t, maxWait, func() error {
 			if status := n.as(n.api, http.MethodGet, session); status != http.StatusNotFound {
-				return fmt.Errorf("%s answers %d for the session", n.name, status)
+				return fmt.Errorf("GET session on %s = %d, want 404", n.name, status)
 			}
 			return nil
 		})

@@ -113,7 +113,7 @@ func (n *node) waitReadiness(status int, degraded string) {
 	n.t.Helper()
 	testkit.Eventually(n.t, maxWait, func() error {
 		if s, d := n.readiness(); s != status || d != degraded {
-			return fmt.Errorf("%s answers %d, degraded %q; want %d, %q", n.name, s, d, status, degraded)
+			return fmt.Errorf("/readyz of %s = %d, degraded %q; want %d, %q", n.name, s, d, status, degraded)
 		}
 		return nil
 	})

@@ -74,7 +74,7 @@ func (balancer haproxy) run(t *testing.T, start func(*exec.Cmd) error, env ...st
 			response.Body.Close()
 			// The test application returns 404 for a request without a session.
 			if response.StatusCode != http.StatusNotFound {
-				return fmt.Errorf("HAProxy answers %s", response.Status)
+				return fmt.Errorf("GET /app through HAProxy = %s, want 404", response.Status)
 			}
 			return nil
 		})
@@ -315,6 +315,6 @@ func TestHAProxyKeepsIdleWebSocketOpen(t *testing.T) {
 	time.Sleep(3 * time.Second) // longer than the timeouts
 	_, _ = io.WriteString(conn, "x")
 	if echo, err := reader.ReadByte(); echo != 'x' || err != nil {
-		t.Errorf("after the silence, got the answer %q, %v", echo, err)
+		t.Errorf("echo after idling = %q, %v; want x", echo, err)
 	}
 }

@@ -203,7 +203,7 @@ func (n *network) whole() error {
 			return fmt.Errorf("%s sees %+v, ready %v", node.name, cluster.Members, cluster.Ready)
 		}
 		if trusted, err := node.inSync(); err != nil || !trusted {
-			return fmt.Errorf("%s has not heard all members: %v", node.name, err)
+			return fmt.Errorf("%s is not in sync: %v", node.name, err)
 		}
 	}
 	return nil

@@ -241,7 +241,7 @@ func TestSessionWritesSurviveKillUnderLoad(t *testing.T) {
 				t.Errorf("a request failed %s after the kill: %s", after, f.what)
 			}
 			if f.servedBy != "" {
-				t.Errorf("a live node, %s, answered with an error: %s", f.servedBy, f.what)
+				t.Errorf("live node %s returned an error: %s", f.servedBy, f.what)
 			}
 		}
 		for _, n := range []*node{cluster[0], cluster[2]} {

@@ -267,7 +267,7 @@ func outcome(o history.Operation, got reply, err error) (history.Answer, error) 
 		return history.Answer{Outcome: history.OK, Version: version, Value: strings.Trim(got.attribute("value"), `"`)},
 			err
 	default:
-		return history.Answer{Outcome: history.Unknown}, fmt.Errorf("unexpected answer %+v", got)
+		return history.Answer{Outcome: history.Unknown}, fmt.Errorf("unexpected response %+v", got)
 	}
 }
 

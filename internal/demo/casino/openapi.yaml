@@ -4,10 +4,10 @@ info:
   version: "1"
   license: { name: Apache 2.0, identifier: Apache-2.0 }
   description: |
-    A blackjack casino on several servers. Every server answers every request.
+    A blackjack casino that runs on several servers. Any server can handle any request.
 
-    Each operation has a `uid`, which names the client, and an `oid`, which is new for each operation of this client. If you get no answer, or
-    503, send the same operation again, to any server. The casino applies it only once.
+    Every operation carries a client ID (`uid`) and an operation ID (`oid`) that is unique per client. After a 503 or no
+    response, retry with the same IDs on any server. The casino applies each operation only once.
 servers:
   - { url: "http://127.0.0.1:8080" }
 security: []
@@ -15,7 +15,7 @@ paths:
   /savePlayer:
     post:
       operationId: savePlayer
-      summary: Save a player. The casino issues the chips of the balance
+      summary: Create or update a player, issuing chips to match the balance
       requestBody:
         required: true
         content:
@@ -36,7 +36,7 @@ paths:
   /createTable:
     post:
       operationId: createTable
-      summary: Open a table. A table with this name stays as it is
+      summary: Open a table, unless it already exists
       requestBody:
         required: true
         content:
@@ -55,7 +55,7 @@ paths:
   /joinTable:
     post:
       operationId: joinTable
-      summary: Give a player a seat. A player who sits at another table leaves it
+      summary: Seat a player, who leaves any other table first
       requestBody:
         required: true
         content:
@@ -75,7 +75,7 @@ paths:
   /leaveTable:
     post:
       operationId: leaveTable
-      summary: Free the seat of a player. The bet of a running round stays on the table
+      summary: Free a player's seat. A hand in progress stays in play
       requestBody:
         required: true
         content:
@@ -94,7 +94,7 @@ paths:
   /placeBet:
     post:
       operationId: placeBet
-      summary: Move chips from the player to the table, for the next round. A second bet replaces the first one
+      summary: Stake chips on the next round, replacing any earlier bet
       requestBody:
         required: true
         content:
@@ -114,7 +114,7 @@ paths:
   /startGame:
     post:
       operationId: startGame
-      summary: Do not wait for other bets. The round begins when all players at the table have said so, or some seconds after the first bet
+      summary: Mark a player as ready. The round starts once all are ready, or shortly after the first bet
       requestBody:
         required: true
         content:
@@ -134,7 +134,7 @@ paths:
   /play:
     post:
       operationId: play
-      summary: Make a move with the hand whose turn it is
+      summary: Make a move on the active hand
       requestBody:
         required: true
         content:
@@ -173,7 +173,7 @@ paths:
   /dealDealer:
     post:
       operationId: dealDealer
-      summary: The player of this client takes no more cards. After the last player, the dealer takes cards and pays
+      summary: Make this client's player stand. After the last player, the dealer draws and settles the bets
       requestBody:
         required: true
         content:
@@ -223,7 +223,7 @@ paths:
               properties:
                 playerID: { $ref: "#/components/schemas/playerID" }
       responses:
-        "200": { description: The answer., content: { application/json: { schema: { $ref: "#/components/schemas/Card" } } } }
+        "200": { description: The result., content: { application/json: { schema: { $ref: "#/components/schemas/Card" } } } }
         "409": { $ref: "#/components/responses/Refused" }
         "503": { $ref: "#/components/responses/Unavailable" }
   /lastDealtDealerCard:
@@ -240,7 +240,7 @@ paths:
               properties:
                 tableName: { $ref: "#/components/schemas/tableName" }
       responses:
-        "200": { description: The answer., content: { application/json: { schema: { $ref: "#/components/schemas/Card" } } } }
+        "200": { description: The result., content: { application/json: { schema: { $ref: "#/components/schemas/Card" } } } }
         "409": { $ref: "#/components/responses/Refused" }
         "503": { $ref: "#/components/responses/Unavailable" }
   /readBalance:
@@ -257,7 +257,7 @@ paths:
               properties:
                 playerID: { $ref: "#/components/schemas/playerID" }
       responses:
-        "200": { description: The answer., content: { application/json: { schema: { type: integer } } } }
+        "200": { description: The result., content: { application/json: { schema: { type: integer } } } }
         "409": { $ref: "#/components/responses/Refused" }
         "503": { $ref: "#/components/responses/Unavailable" }
   /getPlayerName:
@@ -274,7 +274,7 @@ paths:
               properties:
                 id: { $ref: "#/components/schemas/id" }
       responses:
-        "200": { description: The answer., content: { application/json: { schema: { type: string } } } }
+        "200": { description: The result., content: { application/json: { schema: { type: string } } } }
         "409": { $ref: "#/components/responses/Refused" }
         "503": { $ref: "#/components/responses/Unavailable" }
   /getTableName:
@@ -291,7 +291,7 @@ paths:
               properties:
                 uid: { $ref: "#/components/schemas/uid" }
       responses:
-        "200": { description: The answer., content: { application/json: { schema: { type: string } } } }
+        "200": { description: The result., content: { application/json: { schema: { type: string } } } }
         "409": { $ref: "#/components/responses/Refused" }
         "503": { $ref: "#/components/responses/Unavailable" }
   /table:
@@ -308,13 +308,13 @@ paths:
               properties:
                 tableName: { $ref: "#/components/schemas/tableName" }
       responses:
-        "200": { description: The answer., content: { application/json: { schema: { $ref: "#/components/schemas/Table" } } } }
+        "200": { description: The result., content: { application/json: { schema: { $ref: "#/components/schemas/Table" } } } }
         "409": { $ref: "#/components/responses/Refused" }
         "503": { $ref: "#/components/responses/Unavailable" }
   /chips:
     post:
       operationId: chips
-      summary: Count all chips in one step
+      summary: Audit all chips in one transaction
       requestBody:
         required: true
         content:
@@ -322,7 +322,7 @@ paths:
             schema:
               type: object
       responses:
-        "200": { description: The answer., content: { application/json: { schema: { $ref: "#/components/schemas/Chips" } } } }
+        "200": { description: The result., content: { application/json: { schema: { $ref: "#/components/schemas/Chips" } } } }
         "409": { $ref: "#/components/responses/Refused" }
         "503": { $ref: "#/components/responses/Unavailable" }
 components:
@@ -335,8 +335,8 @@ components:
       description: Send the same operation again, here or to another server.
       content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } }
   schemas:
-    uid: { type: string, description: Names the client. }
-    oid: { type: string, description: Names the operation. }
+    uid: { type: string, description: Client ID. }
+    oid: { type: string, description: Operation ID. }
     id: { type: string, description: The id of a player. }
     playerID: { type: string }
     name: { type: string }
@@ -354,13 +354,13 @@ components:
         total: { type: integer }
         bet: { type: integer }
         result: { enum: ["", blackjack, win, push, lose], description: Empty until the round has ended. }
-        paid: { type: integer, description: "What the player got back, with the bet." }
+        paid: { type: integer, description: "Payout, including the stake." }
     Table:
       type: object
       properties:
         name: { type: string }
-        step: { type: integer, description: Grows with each change. }
-        round: { type: integer, description: Grows with each deal. }
+        step: { type: integer, description: Incremented on every change. }
+        round: { type: integer, description: Incremented on every deal. }
         seats:
           type: array
           items:
@@ -381,7 +381,7 @@ components:
             player: { type: string }
             hand: { type: integer, description: The index of the hand. }
             moves: { type: array, items: { $ref: "#/components/schemas/move" } }
-        until: { type: string, format: date-time, description: When the table goes on without its players. }
+        until: { type: string, format: date-time, description: When the table advances on its own. }
         dealtBy: { type: string, description: The server that dealt the last card. }
         house: { type: integer, description: What the house has won at this table. }
     Chips:

@@ -37,7 +37,7 @@ var onPurpose = []struct {
 		return slices.Contains([]string{"hgetall", "hkeys", "hvals", "hscan", "scan", "keys"}, command[0]) &&
 			redis.sorted().equal(klatch.sorted())
 	}},
-	{reason: "the answer is random", is: func(command []string, redis, klatch reply) bool {
+	{reason: "the reply is random", is: func(command []string, redis, klatch reply) bool {
 		return slices.Contains([]string{"randomkey", "hrandfield"}, command[0]) && redis.kind == klatch.kind &&
 			len(redis.parts) == len(klatch.parts)
 	}},
@@ -45,7 +45,7 @@ var onPurpose = []struct {
 		is: func(command []string, redis, klatch reply) bool {
 			return command[0] == "hello" && len(redis.parts) == len(klatch.parts) && len(redis.parts) > 0
 		}},
-	{reason: "klatch refuses cursors that no SCAN has answered", is: func(command []string, _, klatch reply) bool {
+	{reason: "klatch refuses cursors that no SCAN returned", is: func(command []string, _, klatch reply) bool {
 		return slices.Contains([]string{"scan", "hscan"}, command[0]) && klatch.text == "ERR invalid cursor"
 	}},
 	{reason: "the interpreter for Lua has other words for its errors", is: func(_ []string, redis, klatch reply) bool {
@@ -104,7 +104,7 @@ var onPurpose = []struct {
 	{ends: true, reason: "in a transaction, these commands do not see the other changes, and FLUSHDB and FLUSHALL come first", is: func(command []string, redis, _ reply) bool {
 		return redis.text == "QUEUED" && slices.Contains(wholeDatabase, command[0])
 	}},
-	{reason: "the clock goes on between two answers", is: func(command []string, redis, klatch reply) bool {
+	{reason: "time passes between the two replies", is: func(command []string, redis, klatch reply) bool {
 		r, err1 := strconv.ParseInt(redis.text, 10, 64)
 		k, err2 := strconv.ParseInt(klatch.text, 10, 64)
 		tolerance := map[string]int64{"ttl": 5, "expiretime": 5, "pttl": 5000, "pexpiretime": 5000}[command[0]]
