@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"klatch/proto"
@@ -132,13 +133,40 @@ func Invalid(problems []error) error {
 	}
 }
 
+// renamedTenantKeys maps the keys under which older builds stored tenant settings to the current keys.
+var renamedTenantKeys = map[string]string{
+	"session.per-principal": "session.per-user",
+	"session.saving":        "session.write-behind",
+	"changes.principal":     "changes.user",
+}
+
+// withCurrentKeys returns a copy of a tenant's stored settings, with renamed keys translated. If a setting is stored
+// under both keys, the current one wins.
+func withCurrentKeys(texts map[string]string) map[string]string {
+	current := maps.Clone(texts)
+	for old, key := range renamedTenantKeys {
+		text, stored := current[old]
+		if !stored {
+			continue
+		}
+		delete(current, old)
+		if old == "session.saving" { // was sync or async
+			text = strconv.FormatBool(strings.TrimSpace(text) == "async")
+		}
+		if _, both := current[key]; !both {
+			current[key] = text
+		}
+	}
+	return current
+}
+
 // ForTenant returns c with a tenant's overrides applied. The change feed is not inherited, because it belongs to the
 // default tenant. Invalid overrides are skipped and reported in err. unknown lists the keys that tenants cannot set in
 // this release.
 func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []string, err error) {
 	config = *c
 	config.Changes = ChangesConfig{}
-	rest := maps.Clone(texts)
+	rest := withCurrentKeys(texts)
 	var problems []error
 	for _, s := range config.settings() {
 		text, given := rest[s.Key]
@@ -154,7 +182,7 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 }
 
 // CheckTenant validates a tenant's settings. It accepts an unknown setting that is unchanged from before, because a
-// newer release may have set it.
+// newer release may have set it. The same applies to a renamed setting under its old key.
 func (c *Config) CheckTenant(texts, before map[string]string) error {
 	config, unknown, err := c.ForTenant(texts)
 	_, unusable := config.Changes.Mapping()
@@ -164,6 +192,12 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 		problems = append(problems, errors.New("changes.* does nothing without changes.feed: set that too, "+
 			"or leave out the others"))
 	}
+	for old := range renamedTenantKeys {
+		if _, given := texts[old]; given {
+			unknown = append(unknown, old)
+		}
+	}
+	slices.Sort(unknown)
 	for _, key := range unknown {
 		if text, had := before[key]; !had || text != texts[key] {
 			problems = append(problems,
@@ -181,6 +215,10 @@ type Effective struct {
 
 // Explain returns a tenant's effective settings and their sources. t is nil for the default tenant.
 func (c *Config) Explain(t *proto.Tenant) (all []Effective) {
+	var overrides map[string]string
+	if t != nil {
+		overrides = withCurrentKeys(t.Settings)
+	}
 	for _, s := range Settings() {
 		if !s.PerTenant {
 			continue
@@ -189,10 +227,8 @@ func (c *Config) Explain(t *proto.Tenant) (all []Effective) {
 		if text, given := c.given[s.Key]; given && (t == nil || !strings.HasPrefix(s.Key, "changes.")) {
 			found.Value, found.Source = text, "node "+c.Name
 		}
-		if t != nil {
-			if text, given := t.Settings[s.Key]; given && s.set(s.Clean(text)) == nil {
-				found.Value, found.Source = text, "the tenant"
-			}
+		if text, given := overrides[s.Key]; given && s.set(s.Clean(text)) == nil {
+			found.Value, found.Source = text, "the tenant"
 		}
 		all = append(all, found)
 	}
