@@ -181,7 +181,7 @@ chaos: e2e-build ## run the chaos tests for long (RUNS=1000 seeds), with injecte
 	$(GO) test -C test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./e2e -args -long -old $(CURDIR)/bin/klatch-old
 
 # Output directory for the charts from make soak and make scaling.
-CHARTS ?= docs
+CHARTS ?= docs/images
 
 .PHONY: soak
 soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h), and chart its resource use: docs/images/soak.svg
